@@ -69,7 +69,7 @@ func TestPanicInProcess(t *testing.T) {
 		var at []time.Duration
 		others := 0
 		begin, before := time.Now(), count("panicking")
-		l, err := New(Config[string]{Name: "panicking", Workers: 1, RetryStart: time.Second, RetryMax: time.Minute, Process: func(_ context.Context, key string) Result {
+		process := func(_ context.Context, key string) Result {
 			if key == "good" {
 				others++
 				return Done()
@@ -79,14 +79,15 @@ func TestPanicInProcess(t *testing.T) {
 				return Done()
 			}
 			panic("no such place")
-		}})
+		}
+		l, err := New(Config[string]{Name: "panicking", Workers: 1, RetryStart: time.Second, RetryMax: time.Minute})
 		if err != nil {
 			t.Fatal(err)
 		}
 		stop, cancel := context.WithCancel(ctx)
 		l.Add("bad")
 		l.Add("good")
-		go l.Run(stop, ctx)
+		go l.Run(stop, ctx, process)
 		time.Sleep(time.Hour)
 		l.Add("good")
 		time.Sleep(time.Second)
@@ -107,6 +108,7 @@ func TestPanicInGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, _ := logged(t)
 		asked, runs := 0, 0
+		process := func(context.Context, string) Result { runs++; return Done() }
 		l := newLoop(t, Config[string]{
 			Workers: 1,
 			Gate: func(context.Context) error {
@@ -115,11 +117,10 @@ func TestPanicInGate(t *testing.T) {
 				}
 				return nil
 			},
-			Process: func(context.Context, string) Result { runs++; return Done() },
 		})
 		stop, cancel := context.WithCancel(ctx)
 		l.Add("a")
-		go l.Run(stop, ctx)
+		go l.Run(stop, ctx, process)
 		time.Sleep(time.Minute)
 		cancel()
 		synctest.Wait()

@@ -11,15 +11,16 @@ import (
 	"k8s.io/klog/v2"
 )
 
+// Process processes a key. It is never called concurrently for the same key. Its context is the work context of Run; see
+// UntilStop. A panic has the same effect as Requeue.
+type Process[K comparable] func(ctx context.Context, key K) Result
+
 // Config configures a Loop.
 type Config[K comparable] struct {
 	// Name is the name in logs, the label "name" of the workqueue metrics, and the component of panics. Required.
 	Name string
 	// Workers is the number of keys that are processed concurrently. Zero means that no keys are processed.
 	Workers int
-	// Process processes a key. It is never called concurrently for the same key. Its context is the work context of Run; see
-	// UntilStop. A panic has the same effect as Requeue. Required.
-	Process func(ctx context.Context, key K) Result
 	// Gate is called before each key is processed and may block to pause the loop. It gets the stop context of Run, and returns an
 	// error only if that has ended. Nil means no pause.
 	Gate func(ctx context.Context) error
@@ -41,9 +42,6 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 	var errs []error
 	if cfg.Name == "" {
 		errs = append(errs, errors.New("no name"))
-	}
-	if cfg.Process == nil {
-		errs = append(errs, errors.New("no Process"))
 	}
 	if cfg.RetryStart <= 0 || cfg.RetryMax <= 0 {
 		errs = append(errs, errors.New("RetryStart and RetryMax must be positive"))
@@ -75,14 +73,14 @@ func (l *Loop[K]) Forget(key K) { l.backoff.forget(key) }
 // Len returns the number of queued keys, without delayed ones.
 func (l *Loop[K]) Len() int { return l.queue.Len() }
 
-// Run processes keys until stop ends, and returns when the last call of Process has returned. Process gets the context work,
+// Run processes keys until stop ends, and returns when the last call of process has returned. process gets the context work,
 // which must end later than stop, so that these calls can finish.
-func (l *Loop[K]) Run(stop, work context.Context) {
+func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
 	logger := klog.LoggerWithName(klog.FromContext(work), l.cfg.Name)
 	work = withStop(klog.NewContext(work, logger), stop)
 	var workers sync.WaitGroup
 	if l.cfg.Workers > 0 {
-		workers.Go(func() { l.dispatch(stop, work, &workers) })
+		workers.Go(func() { l.dispatch(stop, work, process, &workers) })
 	}
 	<-stop.Done()
 	l.queue.ShutDown()
@@ -91,7 +89,7 @@ func (l *Loop[K]) Run(stop, work context.Context) {
 
 // dispatch starts a goroutine for each key, until the queue is shut down. A fixed set of workers would keep the memory of their
 // grown stacks while they are idle.
-func (l *Loop[K]) dispatch(stop, work context.Context, workers *sync.WaitGroup) {
+func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], workers *sync.WaitGroup) {
 	slots := make(chan struct{}, l.cfg.Workers)
 	for {
 		slots <- struct{}{}
@@ -107,7 +105,7 @@ func (l *Loop[K]) dispatch(stop, work context.Context, workers *sync.WaitGroup) 
 		}
 		workers.Go(func() {
 			defer func() { <-slots }()
-			l.step(work, key)
+			l.step(work, process, key)
 		})
 	}
 }
@@ -126,12 +124,12 @@ func (l *Loop[K]) admit(stop context.Context, key K) bool {
 }
 
 // step processes one key. After a panic it is queued again with its backoff.
-func (l *Loop[K]) step(work context.Context, key K) {
+func (l *Loop[K]) step(work context.Context, process Process[K], key K) {
 	defer l.queue.Done(key)
 	logger := klog.LoggerWithValues(klog.FromContext(work), "key", key)
 	result := Requeue()
 	_ = Guard(klog.NewContext(work, logger), l.cfg.Name, func() error {
-		result = l.cfg.Process(klog.NewContext(work, logger), key)
+		result = process(klog.NewContext(work, logger), key)
 		return nil
 	})
 	logger.V(5).Info("Processed", "result", result.String())

@@ -30,7 +30,7 @@ func TestNewErrors(t *testing.T) {
 	if err == nil {
 		t.Fatal("an empty Config was accepted")
 	}
-	for _, want := range []string{"no name", "no Process", "RetryStart"} {
+	for _, want := range []string{"no name", "RetryStart"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("error %q does not mention %q", err, want)
 		}
@@ -43,16 +43,17 @@ func TestRequeue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var at []time.Duration
 		begin := time.Now()
-		l := newLoop(t, Config[string]{Workers: 2, RetryStart: time.Second, RetryMax: 10 * time.Second, Process: func(context.Context, string) Result {
+		process := func(context.Context, string) Result {
 			at = append(at, time.Since(begin))
 			if len(at) == 6 {
 				return Done()
 			}
 			return Requeue()
-		}})
+		}
+		l := newLoop(t, Config[string]{Workers: 2, RetryStart: time.Second, RetryMax: 10 * time.Second})
 		stop, cancel := context.WithCancel(t.Context())
 		l.Add("a")
-		go l.Run(stop, t.Context())
+		go l.Run(stop, t.Context(), process)
 		time.Sleep(time.Minute)
 		cancel()
 		synctest.Wait()
@@ -75,13 +76,14 @@ func TestWait(t *testing.T) {
 		var at []time.Duration
 		begin := time.Now()
 		results := []Result{Requeue(), Wait(), Requeue(), Done()}
-		l := newLoop(t, Config[string]{Workers: 1, Process: func(context.Context, string) Result {
+		process := func(context.Context, string) Result {
 			at = append(at, time.Since(begin).Round(time.Second))
 			return results[len(at)-1]
-		}})
+		}
+		l := newLoop(t, Config[string]{Workers: 1})
 		stop, cancel := context.WithCancel(t.Context())
 		l.Add("a")
-		go l.Run(stop, t.Context())
+		go l.Run(stop, t.Context(), process)
 		time.Sleep(time.Hour)
 		l.Add("a")
 		time.Sleep(time.Hour)
@@ -100,13 +102,14 @@ func TestDoneResetsBackoff(t *testing.T) {
 		var at []time.Duration
 		var begin time.Time
 		results := []Result{Requeue(), RequeueBusy(), Requeue(), RequeueBusy(), Done(), Requeue(), RequeueBusy(), Done()}
-		l := newLoop(t, Config[string]{Workers: 1, Process: func(context.Context, string) Result {
+		process := func(context.Context, string) Result {
 			at = append(at, time.Since(begin))
 			return results[len(at)-1]
-		}})
+		}
+		l := newLoop(t, Config[string]{Workers: 1})
 		stop, cancel := context.WithCancel(t.Context())
 		l.Add("a")
-		go l.Run(stop, t.Context())
+		go l.Run(stop, t.Context(), process)
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		begin = time.Now()
@@ -136,14 +139,15 @@ func TestRequeueBusyLimit(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var longest time.Duration
 				last := time.Now()
-				l := newLoop(t, Config[string]{Workers: 1, RetryStart: time.Second, RetryMax: tc.retryMax, BusyMax: tc.busyMax, Process: func(context.Context, string) Result {
+				process := func(context.Context, string) Result {
 					longest = max(longest, time.Since(last))
 					last = time.Now()
 					return RequeueBusy()
-				}})
+				}
+				l := newLoop(t, Config[string]{Workers: 1, RetryStart: time.Second, RetryMax: tc.retryMax, BusyMax: tc.busyMax})
 				stop, cancel := context.WithCancel(t.Context())
 				l.Add("a")
-				go l.Run(stop, t.Context())
+				go l.Run(stop, t.Context(), process)
 				time.Sleep(2 * time.Hour)
 				cancel()
 				synctest.Wait()
@@ -183,7 +187,7 @@ func TestNoConcurrentCallsForKey(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var running, runs atomic.Int32
-		l := newLoop(t, Config[string]{Workers: 4, Process: func(context.Context, string) Result {
+		process := func(context.Context, string) Result {
 			if running.Add(1) != 1 {
 				t.Error("concurrent calls for one key")
 			}
@@ -191,9 +195,10 @@ func TestNoConcurrentCallsForKey(t *testing.T) {
 			running.Add(-1)
 			runs.Add(1)
 			return Done()
-		}})
+		}
+		l := newLoop(t, Config[string]{Workers: 4})
 		stop, cancel := context.WithCancel(t.Context())
-		go l.Run(stop, t.Context())
+		go l.Run(stop, t.Context(), process)
 		for range 10 {
 			l.Add("a")
 		}
@@ -213,7 +218,7 @@ func TestGracefulStop(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var finished, begun atomic.Int32
-		l := newLoop(t, Config[string]{Workers: 1, Process: func(ctx context.Context, _ string) Result {
+		process := func(ctx context.Context, _ string) Result {
 			begun.Add(1)
 			select {
 			case <-ctx.Done():
@@ -221,12 +226,13 @@ func TestGracefulStop(t *testing.T) {
 				finished.Add(1)
 			}
 			return Requeue()
-		}})
+		}
+		l := newLoop(t, Config[string]{Workers: 1})
 		stop, cancel := context.WithCancel(t.Context())
 		work, release := Drain(stop, 20*time.Second)
 		defer release()
 		ended := make(chan struct{})
-		go func() { l.Run(stop, work); close(ended) }()
+		go func() { l.Run(stop, work, process); close(ended) }()
 		l.Add("a")
 		l.Add("b")
 		time.Sleep(time.Second)
@@ -289,6 +295,7 @@ func TestGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		open := make(chan struct{})
 		var runs atomic.Int32
+		process := func(context.Context, string) Result { runs.Add(1); return Done() }
 		l := newLoop(t, Config[string]{
 			Workers: 3,
 			Gate: func(ctx context.Context) error {
@@ -299,10 +306,9 @@ func TestGate(t *testing.T) {
 					return ctx.Err()
 				}
 			},
-			Process: func(context.Context, string) Result { runs.Add(1); return Done() },
 		})
 		stop, cancel := context.WithCancel(t.Context())
-		go l.Run(stop, t.Context())
+		go l.Run(stop, t.Context(), process)
 		for _, key := range []string{"a", "b", "c", "d", "a"} {
 			l.Add(key)
 		}

@@ -20,23 +20,23 @@ func TestUntilStop(t *testing.T) {
 				begun := make(chan struct{})
 				var took time.Duration
 				var cut, work error
-				l, err := New(Config[string]{Name: "test", Workers: 1, RetryStart: time.Second, RetryMax: time.Second,
-					Process: func(ctx context.Context, _ string) Result {
-						until, cancel := UntilStop(context.WithoutCancel(ctx), grace)
-						defer cancel()
-						close(begun)
-						time.Sleep(time.Minute)
-						stopped := time.Now()
-						<-until.Done()
-						took, cut, work = time.Since(stopped), context.Cause(until), ctx.Err()
-						return Done()
-					}})
+				process := func(ctx context.Context, _ string) Result {
+					until, cancel := UntilStop(context.WithoutCancel(ctx), grace)
+					defer cancel()
+					close(begun)
+					time.Sleep(time.Minute)
+					stopped := time.Now()
+					<-until.Done()
+					took, cut, work = time.Since(stopped), context.Cause(until), ctx.Err()
+					return Done()
+				}
+				l, err := New(Config[string]{Name: "test", Workers: 1, RetryStart: time.Second, RetryMax: time.Second})
 				if err != nil {
 					t.Fatal(err)
 				}
 				stop, end := context.WithCancelCause(t.Context())
 				var running sync.WaitGroup
-				running.Go(func() { l.Run(stop, t.Context()) })
+				running.Go(func() { l.Run(stop, t.Context(), process) })
 				l.Add("key")
 				<-begun
 				time.Sleep(time.Minute)

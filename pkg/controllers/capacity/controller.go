@@ -48,7 +48,7 @@ func New(cfg Config) (*Controller, error) {
 	}
 	var err error
 	c.loop, err = loop.New(loop.Config[Key]{
-		Name: queueName, Workers: cfg.Threads, Process: c.process, Gate: cfg.Gate, RetryStart: cfg.RetryStart,
+		Name: queueName, Workers: cfg.Threads, Gate: cfg.Gate, RetryStart: cfg.RetryStart,
 		// The retries of a failing pair replace its polls, and so must be as frequent.
 		RetryMax: min(cfg.RetryMax, max(cfg.PollInterval, cfg.RetryStart)),
 	})
@@ -88,7 +88,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	c.change(func(s *state) { found = s.counts })
 	klog.FromContext(stop).Info("Publishing storage capacity", "driver", c.id.driver, "namespace", c.id.namespace,
 		"desired", found.goal, "present", found.current, "obsolete", found.obsolete)
-	c.loop.Run(stop, work)
+	c.loop.Run(stop, work, c.process)
 	return nil
 }
 

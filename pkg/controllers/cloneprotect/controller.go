@@ -71,7 +71,7 @@ func New(cfg Config) (*Controller, error) {
 	c := &Controller{cfg: cfg}
 	var err error
 	c.loop, err = loop.New(loop.Config[types.NamespacedName]{
-		Name: "cloneprotection", Workers: cfg.Threads, Process: c.process,
+		Name: "cloneprotection", Workers: cfg.Threads,
 		RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 	})
 	if err != nil {
@@ -85,7 +85,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if _, err := c.cfg.Claims.OnClaim(c.changed); err != nil {
 		return fmt.Errorf("cloneprotect: %w", err)
 	}
-	c.loop.Run(stop, work)
+	c.loop.Run(stop, work, c.process)
 	return nil
 }
 

@@ -80,10 +80,10 @@ func New(cfg Config) (*Controller, error) {
 	var errs [3]error
 	c.metrics, errs[0] = newMetrics(cfg.Registerer, cfg.Reader.Cache.Class)
 	c.queue, errs[1] = loop.New(loop.Config[string]{
-		Name: "volumes", Workers: cfg.Workers, Process: c.sync, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Name: "volumes", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 	})
 	c.finalizers, errs[2] = loop.New(loop.Config[string]{
-		Name: "pvfinalizers", Workers: finalizerWorkers, Process: c.syncFinalizer, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Name: "pvfinalizers", Workers: finalizerWorkers, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 	})
 	if err := errors.Join(errs[:]...); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
@@ -110,8 +110,8 @@ func (c *Controller) Run(stop, work context.Context) error {
 		return fmt.Errorf("deleter: %w", err)
 	}
 	var workers sync.WaitGroup
-	workers.Go(func() { c.queue.Run(stop, work) })
-	workers.Go(func() { c.finalizers.Run(stop, stop) }) // its requests are canceled: the next process repeats them
+	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
+	workers.Go(func() { c.finalizers.Run(stop, stop, c.syncFinalizer) }) // its requests are canceled: the next process repeats them
 	workers.Go(func() { c.cfg.Finalizers.Run(stop, c.retryDenied) })
 	<-stop.Done()
 	stopped := make(chan struct{})

@@ -77,10 +77,10 @@ func New(cfg Config) (*Controller, error) {
 	}}
 	var errs [6]error
 	c.claims, errs[0] = loop.New(loop.Config[types.UID]{
-		Name: "claims", Workers: cfg.Workers, Process: c.syncClaim, Gate: c.gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Name: "claims", Workers: cfg.Workers, Gate: c.gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 	})
 	c.unsaved, errs[1] = loop.New(loop.Config[types.UID]{
-		Name: "unsavedpvs", Workers: saveWorkers, Process: c.syncUnsaved, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
+		Name: "unsavedpvs", Workers: saveWorkers, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
 	})
 	c.sources, errs[2] = newSources(c)
 	c.operations, errs[3] = newOperationStore(cfg.Operations, c)
@@ -108,9 +108,9 @@ func (c *Controller) Run(stop, work context.Context) error {
 	var store sync.WaitGroup
 	store.Go(func() { loop.Restart(storing, "operations", c.operations.Run) })
 	var workers sync.WaitGroup
-	workers.Go(func() { c.claims.Run(stop, work) })
-	workers.Go(func() { c.unsaved.Run(stop, work) })
-	workers.Go(func() { c.sources.queue.Run(stop, work) })
+	workers.Go(func() { c.claims.Run(stop, work, c.syncClaim) })
+	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
+	workers.Go(func() { c.sources.queue.Run(stop, work, c.sources.sync) })
 	<-stop.Done()
 	c.sourceLimiter.drain()
 	c.recoveryLimiter.drain()

@@ -45,7 +45,7 @@ func newSources(c *Controller) (*sources, error) {
 	}
 	var err error
 	s.queue, err = loop.New(loop.Config[types.NamespacedName]{
-		Name: "snapshotprotection", Workers: 1, Process: s.sync, RetryStart: c.cfg.RetryStart, RetryMax: c.cfg.RetryMax,
+		Name: "snapshotprotection", Workers: 1, RetryStart: c.cfg.RetryStart, RetryMax: c.cfg.RetryMax,
 	})
 	return s, err
 }
