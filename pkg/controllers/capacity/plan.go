@@ -74,6 +74,16 @@ type identity struct {
 	owner                        *metav1.OwnerReference // nil: none
 }
 
+// view is a copy of one pair for a worker.
+type view struct {
+	key     Key
+	desired bool
+	// object is the object to keep; nil if there is none, or the pair is not desired.
+	object *storagev1.CSIStorageCapacity
+	// surplus are the objects to delete.
+	surplus []*storagev1.CSIStorageCapacity
+}
+
 // amount is the driver's answer to GetCapacity.
 type amount struct {
 	available *resource.Quantity

@@ -220,16 +220,6 @@ func (s *state) forget(uid types.UID) {
 	s.changed(p, lost)
 }
 
-// view is a copy of one pair for a worker.
-type view struct {
-	key     Key
-	desired bool
-	// object is the object to keep; nil if there is none, or the pair is not desired.
-	object *storagev1.CSIStorageCapacity
-	// surplus are the objects to delete.
-	surplus []*storagev1.CSIStorageCapacity
-}
-
 // view returns the pair without own writes that have expired.
 func (s *state) view(key Key, now time.Time) view {
 	p := s.pairs[key]

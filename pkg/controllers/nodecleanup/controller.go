@@ -1,7 +1,6 @@
 package nodecleanup
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
-	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
@@ -92,26 +90,6 @@ func New(cfg Config) (*Controller, error) {
 		cfg: cfg, names: names{driver: cfg.Driver, inTree: cfg.InTree},
 		claims: map[types.UID]*corev1.PersistentVolumeClaim{}, pvs: map[types.UID]*corev1.PersistentVolume{},
 	}, nil
-}
-
-// Run cleans up until stop ends; an object whose clean-up has begun is then finished with work. Only one instance may run for all nodes.
-// It may be called again after it has returned, and then starts from the beginning.
-func (c *Controller) Run(stop, work context.Context) error {
-	if err := c.registerHandlers(); err != nil {
-		return fmt.Errorf("nodecleanup: %w", err)
-	}
-	klog.FromContext(stop).Info("Cleaning up after nodes", "driver", c.cfg.Driver)
-	c.histories = histories{}
-	ticker := time.NewTicker(c.cfg.Interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-stop.Done():
-			return nil
-		case <-ticker.C:
-			c.round(stop, work)
-		}
-	}
 }
 
 // registerHandlers registers the handlers once, because they cannot be removed.

@@ -4,19 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 const (
@@ -27,9 +25,6 @@ const (
 	// readyTimeout limits the wait for the operations of earlier processes to be read. After that, an event on the claim says why its
 	// operation cannot be recorded.
 	readyTimeout = 5 * time.Second
-	// flushTimeout limits the time for removing ended operations from their Leases during a stop. The next process resumes those that
-	// remain, and finds their PersistentVolumes.
-	flushTimeout = 2 * time.Second
 )
 
 // Controller creates volumes. Create it with New. It has the queues; worker processes the claims.
@@ -82,9 +77,9 @@ func New(cfg Config) (*Controller, error) {
 	c.unsaved, errs[1] = loop.New(loop.Config[types.UID]{
 		Name: "unsavedpvs", Workers: saveWorkers, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
 	})
-	c.sources, errs[2] = newSources(c)
-	c.operations, errs[3] = newOperationStore(cfg.Operations, c)
-	c.metrics, errs[4] = newMetrics(c)
+	c.sources, errs[2] = newSources(cfg, c.states, c.ForSource)
+	c.operations, errs[3] = newOperationStore(cfg, operationListener{c})
+	c.metrics, errs[4] = newMetrics(cfg, c.states)
 	// Operations of earlier processes occupy at most half of the workers, so that new claims are not delayed.
 	c.recoveryLimiter = newLimiter(max(1, cfg.Workers/2), c.claims.Add)
 	c.sourceLimiter = newLimiter(cfg.MaxPerSource, c.claims.Add)
@@ -93,40 +88,6 @@ func New(cfg Config) (*Controller, error) {
 		return nil, fmt.Errorf("provisioner: %w", err)
 	}
 	return c, nil
-}
-
-// Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is recorded for the next
-// process, or when work ends. It must be called once.
-func (c *Controller) Run(stop, work context.Context) error {
-	if err := c.listen(stop); err != nil {
-		return fmt.Errorf("provisioner: %w", err)
-	}
-	c.cfg.Finalizers.Ask(stop) // before the first PersistentVolume is created
-	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.cfg.Workers)
-
-	storing, stopStore := context.WithCancel(work)
-	var store sync.WaitGroup
-	store.Go(func() { loop.Restart(storing, "operations", c.operations.Run) })
-	var workers sync.WaitGroup
-	workers.Go(func() { c.claims.Run(stop, work, c.syncClaim) })
-	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
-	workers.Go(func() { c.sources.queue.Run(stop, work, c.sources.sync) })
-	<-stop.Done()
-	c.sourceLimiter.drain()
-	c.recoveryLimiter.drain()
-	stopped := make(chan struct{})
-	go func() { workers.Wait(); close(stopped) }()
-	loop.Finish(work, stopped, func() []loop.Task { return c.unfinished(work) })
-	<-stopped
-	c.cfg.Events.Stop()
-	c.withdrawAll()
-	flushing, cancel := context.WithTimeout(work, flushTimeout)
-	defer cancel()
-	c.operations.Flush(flushing)
-	stopStore()
-	store.Wait()
-	c.reportUnfinished(work)
-	return nil
 }
 
 // gate blocks until the driver is connected and, for at most readyTimeout, until the operations of earlier processes are read.
@@ -142,91 +103,42 @@ func (c *Controller) gate(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// listen registers the event handlers. They fill the queues.
-func (c *Controller) listen(ctx context.Context) error {
-	_, errClass := c.cfg.Informers.OnClass(func(old, now *storagev1.StorageClass) { c.onClass(ctx, old, now) })
-	_, errPV := c.cfg.Informers.OnPV(c.onPV)
-	_, errClaim := c.cfg.Informers.OnClaim(c.onClaim)
-	return errors.Join(errClass, errPV, errClaim)
-}
-
-// onClaim queues claims that may need a volume or that have a state.
-func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
-	c.sources.onClaim(old, now)
-	if now == nil {
-		c.claims.Forget(old.UID)
-		c.metrics.labels.Forget(old.UID)
-		if c.cfg.Ownership != nil {
-			c.cfg.Ownership.Forget(old.UID)
-		}
-		if state := c.states.get(old.UID); state != nil && !provisioning.Outstanding(state) {
-			c.claims.Add(old.UID)
-		}
-		c.forgetEvents(old.UID)
-		return
-	}
-	if now.Spec.VolumeName != "" {
-		c.forgetEvents(now.UID)
-	}
-	_, marked := c.formerMarkerOf(now)
-	if marked || c.states.get(now.UID) != nil || (now.Spec.VolumeName == "" && c.settings.Ours(now) && !c.isOfOtherNode(now)) {
-		c.claims.Add(now.UID)
-	}
-}
-
-// isOfOtherNode reports in node deployment whether another node is selected for the claim, and counts the claim as ignored. Queueing it would
-// waste a worker, since each instance gets the events of all claims.
-func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
-	selected := claim.Annotations[wellknown.AnnSelectedNode]
-	if c.cfg.Reader.Node == "" || selected == "" || selected == c.cfg.Reader.Node {
-		return false
-	}
-	c.cfg.Ownership.Forget(claim.UID)
-	c.metrics.ignored(claim, provisioning.IgnoredNode)
-	return true
-}
-
-// onPV queues the claim of a deleted PersistentVolume. If the claim was not bound to it yet, there may be no other event for it.
-func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
-	if now != nil || old.Spec.ClaimRef == nil {
-		return
-	}
-	if claim := c.cfg.Informers.ClaimByUID(old.Spec.ClaimRef.UID); claim != nil && claim.Spec.VolumeName == "" && c.settings.Ours(claim) {
-		c.claims.Add(claim.UID)
-	}
-}
-
-// onClass queues the claims that wait for a change of the class.
-func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageClass) {
-	if now == nil {
-		c.metrics.labels.ForgetClass(old.Name)
-		return
-	}
-	if now.Provisioner == c.settings.Driver && volume.HasDeprecatedFSType(now.Parameters) {
-		klog.FromContext(ctx).Info("StorageClass has a deprecated parameter", "class", now.Name, "parameter", wellknown.DeprecatedParamFSType, "use", wellknown.ParamFSType)
-	}
-	for _, uid := range c.states.where(func(s provisioning.State) bool { return waitsForClass(s, now.Name) }) {
-		c.claims.Add(uid)
-	}
-}
-
-func waitsForClass(s provisioning.State, class string) bool {
-	switch s := s.(type) {
-	case provisioning.Blocked:
-	case provisioning.Skipped:
-		if s.Populator {
-			return false
-		}
-	default:
-		if op, _ := provisioning.OperationOf(s); !op.Recovered {
-			return false
-		}
-	}
-	return volume.ClassName(provisioning.ClaimOf(s)) == class
-}
-
 // ForSource reports whether this process has an outstanding operation that creates a volume from the source with that source.Key, even if its
 // claim is deleted. It returns true until the operations of earlier processes are read. Safe for concurrent use.
 func (c *Controller) ForSource(key string) bool {
 	return !c.operations.IsReady() || c.recovered.fromSource(key) || c.states.hasSource(key)
+}
+
+// OperationEnded reports whether no Lease records the operation that created the volume of the claim. Until then the volume must not be deleted,
+// since a later process would create it again. If it returns false, the functions of OnOperationChange are called when that may have changed.
+// Safe for concurrent use.
+func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
+
+// OnOperationChange registers a function that is called when the operation of a claim may have ended. It must be called before Run.
+func (c *Controller) OnOperationChange(changed func(claim types.UID)) {
+	c.operationChanged = append(c.operationChanged, changed)
+}
+
+// operationListener queues claims when their operations change.
+type operationListener struct{ c *Controller }
+
+// Changed implements operations.Listener.
+func (l operationListener) Changed(claim types.UID) {
+	l.c.claims.Add(claim)
+	for _, changed := range l.c.operationChanged {
+		changed(claim)
+	}
+}
+
+// Recovered implements operations.Listener.
+func (l operationListener) Recovered(op operations.Operation) {
+	l.c.recovered.put(op)
+	l.c.sourceLimiter.markBusy(op.Claim.UID, source.Key(op.Plan().Claim))
+	l.c.claims.Add(op.Claim.UID)
+}
+
+// Reported implements operations.Listener.
+func (l operationListener) Reported(lease *coordinationv1.Lease, reason error) {
+	l.c.cfg.LeaseEvents.Eventf(lease, corev1.EventTypeWarning, "OperationNotReplayed",
+		"The CreateVolume operation in this Lease is not continued by driver %s: %v. Look for its volume in the storage system, then delete the Lease", l.c.settings.Driver, reason)
 }

@@ -5,7 +5,7 @@
 //
 // A file uses those below it:
 //
-//	controller.go    queues, event handlers, start and stop
+//	run.go           start and stop, event handlers
 //	drain.go         operations that must finish before the process ends
 //	unsaved.go       the queue of PersistentVolumes that the API server has not accepted yet
 //	sync.go          processes one claim
@@ -16,8 +16,11 @@
 //	record.go        records the operation in a Lease before the first call
 //	create.go        calls CreateVolume, and deletes volumes that cannot be used
 //	save.go          creates the PersistentVolume
-//	sources.go       the finalizer on the source of a clone or restore
 //	limits.go        limits on concurrent calls
 //	existing.go      checks whether a claim needs another attempt
-//	config.go, states.go, waiting.go, limiter.go, metrics.go, trace.go
+//	waiting.go       lists the claims that wait for a volume
+//	trace.go         starts spans
+//	controller.go    the Controller with its queues
+//	sources.go       the finalizer on the source of a clone or restore
+//	store.go, metrics.go, states.go, limiter.go, config.go
 package provisioner

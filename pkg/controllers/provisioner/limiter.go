@@ -1,6 +1,7 @@
 package provisioner
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -199,4 +200,23 @@ func (s *keyState) remove(uid types.UID) {
 	delete(s.busy, uid)
 	is := func(other types.UID) bool { return other == uid }
 	s.retries, s.firstCalls = slices.DeleteFunc(s.retries, is), slices.DeleteFunc(s.firstCalls, is)
+}
+
+// slots is a semaphore. It limits the claims that workers and the tasks of a stop process concurrently.
+type slots chan struct{}
+
+// newSlots returns n slots, at least one.
+func newSlots(n int) slots { return make(slots, max(1, n)) }
+
+// acquire blocks until a slot is free. It returns false if ctx ends first.
+func (s slots) acquire(ctx context.Context) (release func(), ok bool) {
+	if ctx.Err() != nil {
+		return nil, false
+	}
+	select {
+	case s <- struct{}{}:
+		return func() { <-s }, true
+	case <-ctx.Done():
+		return nil, false
+	}
 }

@@ -39,22 +39,3 @@ func (w *worker) releaseLimits(uid types.UID, next loop.Result) {
 	// An operation counts as busy for at most RetryMax, so that a driver which never finishes it does not block other claims.
 	w.sourceLimiter.release(uid, !op.BusySince.IsZero() && time.Since(op.BusySince) < w.cfg.RetryMax)
 }
-
-// slots is a semaphore. It limits the claims that workers and the tasks of a stop process concurrently.
-type slots chan struct{}
-
-// newSlots returns n slots, at least one.
-func newSlots(n int) slots { return make(slots, max(1, n)) }
-
-// acquire blocks until a slot is free. It returns false if ctx ends first.
-func (s slots) acquire(ctx context.Context) (release func(), ok bool) {
-	if ctx.Err() != nil {
-		return nil, false
-	}
-	select {
-	case s <- struct{}{}:
-		return func() { <-s }, true
-	case <-ctx.Done():
-		return nil, false
-	}
-}

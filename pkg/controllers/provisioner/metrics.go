@@ -32,7 +32,7 @@ type metrics struct {
 // endToEndBuckets range from one second, the resolution of the timestamps, to the hours that some drivers need to copy data.
 var endToEndBuckets = []float64{1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14400}
 
-func newMetrics(c *Controller) (*metrics, error) {
+func newMetrics(cfg Config, states *states) (*metrics, error) {
 	m := &metrics{
 		Metrics: libmetrics.New("controller"),
 		saveFailed: prometheus.NewCounter(prometheus.CounterOpts{
@@ -59,21 +59,21 @@ func newMetrics(c *Controller) (*metrics, error) {
 		}, []string{"class", "reason"}),
 	}
 	m.labels = series.New(series.Config{
-		ClassExists:  func(name string) bool { return c.cfg.Reader.Cache.Class(name) != nil },
-		ObjectExists: func(uid types.UID) bool { return c.cfg.Informers.ClaimByUID(uid) != nil },
+		ClassExists:  func(name string) bool { return cfg.Reader.Cache.Class(name) != nil },
+		ObjectExists: func(uid types.UID) bool { return cfg.Informers.ClaimByUID(uid) != nil },
 		BySource: []series.Metric{
 			m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal, m.PersistentVolumeClaimProvisionDurationSeconds,
 		},
 		ByClass: []series.Metric{m.endToEnd, m.attemptsFailed, m.claimsIgnored},
 	})
-	if c.cfg.Registerer == nil {
+	if cfg.Registerer == nil {
 		return m, nil
 	}
 	outstanding := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller", Name: "unanswered_creates",
 		Help: "CreateVolume operations with unknown result: a volume may exist in the storage system.",
 	}, func() float64 {
-		return float64(len(c.states.where(func(s provisioning.State) bool {
+		return float64(len(states.where(func(s provisioning.State) bool {
 			op, _ := provisioning.OperationOf(s)
 			return op.Calls.Unanswered
 		})))
@@ -82,7 +82,7 @@ func newMetrics(c *Controller) (*metrics, error) {
 		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal, m.PersistentVolumeClaimProvisionDurationSeconds,
 		m.saveFailed, m.extraVolumes, outstanding, m.endToEnd, m.attemptsFailed, m.claimsIgnored,
 	} {
-		if err := c.cfg.Registerer.Register(collector); err != nil {
+		if err := cfg.Registerer.Register(collector); err != nil {
 			return nil, err
 		}
 	}

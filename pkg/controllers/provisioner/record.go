@@ -3,103 +3,18 @@ package provisioner
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
-
-// operationStore records operations. It is implemented by operations.Store, which describes the methods.
-type operationStore interface {
-	Run(ctx context.Context)
-	Begin(op operations.Operation) operations.Status
-	End(claim types.UID)
-	Withdraw(claim types.UID)
-	Ended(claim types.UID) bool
-	Check(ctx context.Context, claim types.UID) error
-	Flush(ctx context.Context)
-	Ready(ctx context.Context)
-	IsReady() bool
-}
-
-// noOperationStore is the operationStore if operations are not recorded.
-type noOperationStore struct{}
-
-func (noOperationStore) Run(ctx context.Context)                { <-ctx.Done() }
-func (noOperationStore) End(types.UID)                          {}
-func (noOperationStore) Withdraw(types.UID)                     {}
-func (noOperationStore) Ended(types.UID) bool                   { return true }
-func (noOperationStore) Check(context.Context, types.UID) error { return nil }
-func (noOperationStore) Flush(context.Context)                  {}
-func (noOperationStore) Ready(context.Context)                  {}
-func (noOperationStore) IsReady() bool                          { return true }
-func (noOperationStore) Begin(operations.Operation) operations.Status {
-	return operations.Status{State: operations.Unprotected}
-}
-
-// newOperationStore returns a store that notifies c of changes. If cfg is nil, it returns a noOperationStore.
-func newOperationStore(cfg *operations.Config, c *Controller) (operationStore, error) {
-	if cfg == nil {
-		return noOperationStore{}, nil
-	}
-	with := *cfg
-	with.Listener = operationListener{c}
-	store, err := operations.New(with)
-	if err != nil {
-		return nil, err
-	}
-	if c.cfg.Registerer != nil {
-		if err := store.Register(c.cfg.Registerer); err != nil {
-			return nil, fmt.Errorf("register metrics of operations: %w", err)
-		}
-	}
-	return store, nil
-}
-
-// operationListener queues claims when their operations change.
-type operationListener struct{ c *Controller }
-
-// Changed implements operations.Listener.
-func (l operationListener) Changed(claim types.UID) {
-	l.c.claims.Add(claim)
-	for _, changed := range l.c.operationChanged {
-		changed(claim)
-	}
-}
-
-// Recovered implements operations.Listener.
-func (l operationListener) Recovered(op operations.Operation) {
-	l.c.recovered.put(op)
-	l.c.sourceLimiter.markBusy(op.Claim.UID, source.Key(op.Plan().Claim))
-	l.c.claims.Add(op.Claim.UID)
-}
-
-// Reported implements operations.Listener.
-func (l operationListener) Reported(lease *coordinationv1.Lease, reason error) {
-	l.c.cfg.LeaseEvents.Eventf(lease, corev1.EventTypeWarning, "OperationNotReplayed",
-		"The CreateVolume operation in this Lease is not continued by driver %s: %v. Look for its volume in the storage system, then delete the Lease", l.c.settings.Driver, reason)
-}
-
-// OperationEnded reports whether no Lease records the operation that created the volume of the claim. Until then the volume must not be deleted,
-// since a later process would create it again. If it returns false, the functions of OnOperationChange are called when that may have changed.
-// Safe for concurrent use.
-func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
-
-// OnOperationChange registers a function that is called when the operation of a claim may have ended. It must be called before Run.
-func (c *Controller) OnOperationChange(changed func(claim types.UID)) {
-	c.operationChanged = append(c.operationChanged, changed)
-}
 
 // recordOperation records the operation of the claim in a Lease. It does not wait for the request: while in is nil, operationListener queues the
 // claim when the result is known.

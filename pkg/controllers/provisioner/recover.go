@@ -5,63 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
-
-// recoveredOperations has the operations of earlier processes that are not resumed yet. The zero value is empty. Safe for concurrent use.
-type recoveredOperations struct {
-	mu    sync.Mutex
-	byUID map[types.UID]operations.Operation
-}
-
-func (r *recoveredOperations) put(op operations.Operation) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.byUID == nil {
-		r.byUID = map[types.UID]operations.Operation{}
-	}
-	r.byUID[op.Claim.UID] = op
-}
-
-func (r *recoveredOperations) get(claim types.UID) (operations.Operation, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	op, ok := r.byUID[claim]
-	return op, ok
-}
-
-// fromSource reports whether one of the operations creates a volume from the source with that source.Key.
-func (r *recoveredOperations) fromSource(key string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, op := range r.byUID {
-		if source.Key(op.Plan().Claim) == key {
-			return true
-		}
-	}
-	return false
-}
-
-func (r *recoveredOperations) drop(claim types.UID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.byUID, claim)
-}
 
 // resumeRecovered continues the operation of an earlier process. The operation ends if its PersistentVolume exists; otherwise it is outstanding
 // until the driver answers. An error means that the PersistentVolume or the claim cannot be read, and nothing has changed.

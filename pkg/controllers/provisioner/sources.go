@@ -37,15 +37,15 @@ type sources struct {
 	due map[types.NamespacedName]types.UID // snapshots that lose their finalizer when no claim needs them → UID, "" for any
 }
 
-func newSources(c *Controller) (*sources, error) {
-	s := &sources{reader: c.cfg.Reader, informers: c.cfg.Informers, outstanding: c.ForSource, due: map[types.NamespacedName]types.UID{}}
+func newSources(cfg Config, states *states, outstanding func(key string) bool) (*sources, error) {
+	s := &sources{reader: cfg.Reader, informers: cfg.Informers, outstanding: outstanding, due: map[types.NamespacedName]types.UID{}}
 	s.hasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
-		_, saved := c.states.get(claim.UID).(provisioning.Saved) // not bound yet
-		return claim.Spec.VolumeName != "" || saved || c.cfg.Reader.ProvisionedPV(claim) != nil
+		_, saved := states.get(claim.UID).(provisioning.Saved) // not bound yet
+		return claim.Spec.VolumeName != "" || saved || cfg.Reader.ProvisionedPV(claim) != nil
 	}
 	var err error
 	s.queue, err = loop.New(loop.Config[types.NamespacedName]{
-		Name: "snapshotprotection", Workers: 1, RetryStart: c.cfg.RetryStart, RetryMax: c.cfg.RetryMax,
+		Name: "snapshotprotection", Workers: 1, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 	})
 	return s, err
 }

@@ -64,6 +64,18 @@ func requeue(r provisioning.Requeue) loop.Result {
 	return loop.Requeue()
 }
 
+// notNeeded drops the state of a claim that needs no volume.
+func (w *worker) notNeeded(ctx context.Context, state provisioning.State) loop.Result {
+	if state == nil {
+		return loop.Done()
+	}
+	claim := provisioning.ClaimOf(state)
+	if w.cfg.Ownership != nil {
+		w.cfg.Ownership.Forget(claim.UID)
+	}
+	return w.step(ctx, claim, provisioning.NotNeeded{})
+}
+
 // fail reports an attempt that failed before the driver was called, and calls step.
 func (w *worker) fail(ctx context.Context, claim *corev1.PersistentVolumeClaim, err error) loop.Result {
 	return w.step(ctx, claim, w.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: err}))

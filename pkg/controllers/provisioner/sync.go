@@ -84,18 +84,6 @@ func (w *worker) resumeRecording(ctx context.Context, s provisioning.Beginning, 
 	return w.step(ctx, s.Plan.Claim, provisioning.Resumed{})
 }
 
-// notNeeded drops the state of a claim that needs no volume.
-func (w *worker) notNeeded(ctx context.Context, state provisioning.State) loop.Result {
-	if state == nil {
-		return loop.Done()
-	}
-	claim := provisioning.ClaimOf(state)
-	if w.cfg.Ownership != nil {
-		w.cfg.Ownership.Forget(claim.UID)
-	}
-	return w.step(ctx, claim, provisioning.NotNeeded{})
-}
-
 // syncWithoutOperation starts an attempt if the claim, which has no operation, needs a volume now.
 func (w *worker) syncWithoutOperation(ctx context.Context, state provisioning.State, claim *corev1.PersistentVolumeClaim) loop.Result {
 	class := w.cfg.Reader.Cache.Class(volume.ClassName(claim))

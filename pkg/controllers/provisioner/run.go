@@ -1,0 +1,139 @@
+package provisioner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// flushTimeout limits the time for removing ended operations from their Leases during a stop. The next process resumes those that
+// remain, and finds their PersistentVolumes.
+const flushTimeout = 2 * time.Second
+
+// Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is recorded for the next
+// process, or when work ends. It must be called once.
+func (c *Controller) Run(stop, work context.Context) error {
+	if err := c.listen(stop); err != nil {
+		return fmt.Errorf("provisioner: %w", err)
+	}
+	c.cfg.Finalizers.Ask(stop) // before the first PersistentVolume is created
+	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.cfg.Workers)
+
+	storing, stopStore := context.WithCancel(work)
+	var store sync.WaitGroup
+	store.Go(func() { loop.Restart(storing, "operations", c.operations.Run) })
+	var workers sync.WaitGroup
+	workers.Go(func() { c.claims.Run(stop, work, c.syncClaim) })
+	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
+	workers.Go(func() { c.sources.queue.Run(stop, work, c.sources.sync) })
+	<-stop.Done()
+	c.sourceLimiter.drain()
+	c.recoveryLimiter.drain()
+	stopped := make(chan struct{})
+	go func() { workers.Wait(); close(stopped) }()
+	loop.Finish(work, stopped, func() []loop.Task { return c.unfinished(work) })
+	<-stopped
+	c.cfg.Events.Stop()
+	c.withdrawAll()
+	flushing, cancel := context.WithTimeout(work, flushTimeout)
+	defer cancel()
+	c.operations.Flush(flushing)
+	stopStore()
+	store.Wait()
+	c.reportUnfinished(work)
+	return nil
+}
+
+// listen registers the event handlers. They fill the queues.
+func (c *Controller) listen(ctx context.Context) error {
+	_, errClass := c.cfg.Informers.OnClass(func(old, now *storagev1.StorageClass) { c.onClass(ctx, old, now) })
+	_, errPV := c.cfg.Informers.OnPV(c.onPV)
+	_, errClaim := c.cfg.Informers.OnClaim(c.onClaim)
+	return errors.Join(errClass, errPV, errClaim)
+}
+
+// onClaim queues claims that may need a volume or that have a state.
+func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
+	c.sources.onClaim(old, now)
+	if now == nil {
+		c.claims.Forget(old.UID)
+		c.metrics.labels.Forget(old.UID)
+		if c.cfg.Ownership != nil {
+			c.cfg.Ownership.Forget(old.UID)
+		}
+		if state := c.states.get(old.UID); state != nil && !provisioning.Outstanding(state) {
+			c.claims.Add(old.UID)
+		}
+		c.forgetEvents(old.UID)
+		return
+	}
+	if now.Spec.VolumeName != "" {
+		c.forgetEvents(now.UID)
+	}
+	_, marked := c.formerMarkerOf(now)
+	if marked || c.states.get(now.UID) != nil || (now.Spec.VolumeName == "" && c.settings.Ours(now) && !c.isOfOtherNode(now)) {
+		c.claims.Add(now.UID)
+	}
+}
+
+// isOfOtherNode reports in node deployment whether another node is selected for the claim, and counts the claim as ignored. Queueing it would
+// waste a worker, since each instance gets the events of all claims.
+func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
+	selected := claim.Annotations[wellknown.AnnSelectedNode]
+	if c.cfg.Reader.Node == "" || selected == "" || selected == c.cfg.Reader.Node {
+		return false
+	}
+	c.cfg.Ownership.Forget(claim.UID)
+	c.metrics.ignored(claim, provisioning.IgnoredNode)
+	return true
+}
+
+// onPV queues the claim of a deleted PersistentVolume. If the claim was not bound to it yet, there may be no other event for it.
+func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
+	if now != nil || old.Spec.ClaimRef == nil {
+		return
+	}
+	if claim := c.cfg.Informers.ClaimByUID(old.Spec.ClaimRef.UID); claim != nil && claim.Spec.VolumeName == "" && c.settings.Ours(claim) {
+		c.claims.Add(claim.UID)
+	}
+}
+
+// onClass queues the claims that wait for a change of the class.
+func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageClass) {
+	if now == nil {
+		c.metrics.labels.ForgetClass(old.Name)
+		return
+	}
+	if now.Provisioner == c.settings.Driver && volume.HasDeprecatedFSType(now.Parameters) {
+		klog.FromContext(ctx).Info("StorageClass has a deprecated parameter", "class", now.Name, "parameter", wellknown.DeprecatedParamFSType, "use", wellknown.ParamFSType)
+	}
+	for _, uid := range c.states.where(func(s provisioning.State) bool { return waitsForClass(s, now.Name) }) {
+		c.claims.Add(uid)
+	}
+}
+
+func waitsForClass(s provisioning.State, class string) bool {
+	switch s := s.(type) {
+	case provisioning.Blocked:
+	case provisioning.Skipped:
+		if s.Populator {
+			return false
+		}
+	default:
+		if op, _ := provisioning.OperationOf(s); !op.Recovered {
+			return false
+		}
+	}
+	return volume.ClassName(provisioning.ClaimOf(s)) == class
+}
