@@ -242,7 +242,7 @@ linters:
         # The deciding files of this package do no I/O.
         operations-pure-files:
           list-mode: lax
-          files: ["**/pkg/operations/classify.go", "**/pkg/operations/codec.go", "**/pkg/operations/names.go", "**/pkg/operations/operation.go", "**/pkg/operations/requestjson.go", "**/pkg/operations/response.go", "**/pkg/operations/slot.go", "**/pkg/operations/slots.go", "**/pkg/operations/tracker.go"]
+          files: ["**/pkg/operations/classify.go", "**/pkg/operations/codec.go", "**/pkg/operations/names.go", "**/pkg/operations/operation.go", "**/pkg/operations/requestjson.go", "**/pkg/operations/response.go", "**/pkg/operations/slot.go", "**/pkg/operations/slots.go", "**/pkg/operations/status.go", "**/pkg/operations/tracker.go"]
           deny:
             - {pkg: context, desc: this file decides; other files read and write}
             - {pkg: k8s.io/client-go, desc: this file decides; other files read and write}
@@ -526,7 +526,7 @@ linters:
         path: ^(cmd|pkg/app)/
         text: "pkg:"
       - linters: [forbidigo]
-        path: (/main\.go$|^pkg/app/program\.go$|_test\.go$)
+        path: (/main\.go$|^pkg/app/command\.go$|_test\.go$)
         text: "main:"
       # A story told by a test may be long, and its helpers may take what they need.
       - linters: [funlen, gocognit, noctx, contextcheck, unparam, gosec, containedctx, bodyclose, protogetter, dupword]

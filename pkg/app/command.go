@@ -1,16 +1,57 @@
 package app
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
-const runCommand = "run"
+// Main runs the command line of this process and returns its exit code: 0 for success, 2 for a command line that cannot be parsed, 1 for
+// other errors. version is that of the program.
+func Main(version string) int {
+	recoverClientGoPanics()
+	p := program{
+		args: os.Args, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv,
+		accountDir: process.ServiceAccountDir, terminationLog: process.TerminationLog,
+		version: version, run: Run, exit: os.Exit,
+	}
+	return p.main()
+}
+
+// recoverClientGoPanics makes client-go log and count panics of its goroutines. By default they end the process. It must be called
+// before any of these goroutines runs.
+func recoverClientGoPanics() {
+	utilruntime.ReallyCrash = false
+	utilruntime.PanicHandlers = append(utilruntime.PanicHandlers, func(context.Context, any) { loop.CountPanic("client-go") })
+}
+
+// main returns the exit code.
+func (p *program) main() int {
+	options := NewOptions(ReadEnvironment(p.getenv, p.accountDir))
+	options.Version = p.version
+	code := exitOK
+	root := p.command(options, &code)
+	root.SetArgs(options.trim(root, p.args[1:]))
+	if command, err := root.ExecuteC(); err != nil {
+		code = exitUsage
+		p.printError(command.CommandPath(), err)
+		fmt.Fprintf(p.stderr, "See %s --help.\n", command.CommandPath())
+		if command == root || command.Name() == runCommand {
+			p.terminationMessage(err)
+		}
+	}
+	return code
+}
 
 // command returns the root command. Its Execute returns only errors of the command line; other exit codes are written to code. All
 // commands have the flags of the sidecar, so that its arguments can be pasted.

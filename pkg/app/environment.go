@@ -2,7 +2,11 @@ package app
 
 import (
 	"cmp"
+	"math"
 	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
@@ -57,4 +61,24 @@ func ReadEnvironment(getenv func(string) string, accountDir string) Environment 
 	env.hostname, _ = os.Hostname() // may be empty
 	env.accountNamespace, env.accountPod = process.ReadServiceAccount(accountDir)
 	return env
+}
+
+// cgroupRoot has the limits of the container.
+const cgroupRoot = "/sys/fs/cgroup"
+
+// readMemoryLimit returns the memory limit of the container in bytes, of cgroup version 2 or 1; 0 for none.
+func readMemoryLimit(root string) int64 {
+	for _, file := range []string{"memory.max", filepath.Join("memory", "memory.limit_in_bytes")} {
+		text, err := os.ReadFile(filepath.Join(root, file)) //nolint:gosec // a constant but in tests
+		if err != nil {
+			continue
+		}
+		limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+		// Version 2 says "max", version 1 a number that no machine has.
+		if err != nil || limit <= 0 || limit > math.MaxInt64/2 {
+			return 0
+		}
+		return limit
+	}
+	return 0
 }

@@ -2,14 +2,9 @@ package app
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/container-storage-interface/spec/lib/go/csi"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 )
 
 const explainHelp = `csi-provisioner explain shows why a claim is pending, or why the volume of a PersistentVolume is not
@@ -95,32 +90,4 @@ func (o *explainOptions) setObject(arg string) error {
 		o.namespace, o.claim = before, name
 	}
 	return nil
-}
-
-// identityOf returns the identity of a driver with these plugin and controller capabilities. The error for unknown ones lists the known.
-func identityOf(name string, capabilities []string) (driver.Identity, error) {
-	id := driver.Identity{Name: name, Plugin: driver.PluginSet{}, Controller: driver.ControllerSet{}}
-	var unknown []string
-	for _, capability := range capabilities {
-		capability = strings.TrimSpace(capability)
-		if value, ok := csi.ControllerServiceCapability_RPC_Type_value[capability]; ok && value != 0 {
-			id.Controller[csi.ControllerServiceCapability_RPC_Type(value)] = struct{}{}
-			id.Plugin[csi.PluginCapability_Service_CONTROLLER_SERVICE] = struct{}{}
-		} else if value, ok := csi.PluginCapability_Service_Type_value[capability]; ok && value != 0 {
-			id.Plugin[csi.PluginCapability_Service_Type(value)] = struct{}{}
-		} else if capability != "" {
-			unknown = append(unknown, capability)
-		}
-	}
-	if len(unknown) > 0 {
-		return id, fmt.Errorf("unknown %s; known are %s", strings.Join(unknown, ", "), strings.Join(knownCapabilities(), ", "))
-	}
-	return id, nil
-}
-
-// knownCapabilities returns the names of all capabilities, sorted.
-func knownCapabilities() []string {
-	names := append(slices.Collect(maps.Keys(csi.ControllerServiceCapability_RPC_Type_value)), slices.Collect(maps.Keys(csi.PluginCapability_Service_Type_value))...)
-	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "UNKNOWN" })
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
+const runCommand = "run"
+
 const (
 	helpIndent = "        "
 	helpWidth  = 100

@@ -2,13 +2,14 @@ package app
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 	logsapi "k8s.io/component-base/logs/api/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
 
 // Options configure one sidecar. NewOptions returns the defaults. Flags change them, and so may a program that embeds the sidecar. Run does
@@ -40,7 +41,7 @@ type flagGroup struct {
 	title string
 	flags *pflag.FlagSet
 	// validate adds errors and warnings about the values.
-	validate func(*Options, *findings)
+	validate func(Environment, *findings)
 }
 
 // NewOptions returns the defaults.
@@ -49,7 +50,7 @@ func NewOptions(env Environment) *Options {
 	for _, group := range []struct {
 		title    string
 		addFlags func(*pflag.FlagSet)
-		validate func(*Options, *findings)
+		validate func(Environment, *findings)
 	}{
 		{"API server connection and basics", o.Connection.addFlags, o.Connection.validate},
 		{"Provisioning", o.Provisioning.addFlags, o.Provisioning.validate},
@@ -59,7 +60,7 @@ func NewOptions(env Environment) *Options {
 		{"Leader election", o.Election.addFlags, o.Election.validate},
 		{"HTTP", o.HTTP.addFlags, o.HTTP.validate},
 		{"Traces", o.Traces.addFlags, o.Traces.validate},
-		{"Logging", o.addLogging, (*Options).validateLogging},
+		{"Logging", o.addLogging, o.validateLogging},
 	} {
 		flags := pflag.NewFlagSet(group.title, pflag.ContinueOnError)
 		flags.SortFlags = false
@@ -95,6 +96,27 @@ func (o *Options) isSet(name string) bool {
 	return slices.ContainsFunc(o.groups, func(group flagGroup) bool { return group.flags.Changed(name) })
 }
 
+func (o *Options) provisioningLimits() cluster.Limits {
+	return o.limitsOf("kube-api", o.Connection.Limits, cluster.FleetLimits.Provisioning)
+}
+
+func (o *Options) capacityLimits() cluster.Limits {
+	return o.limitsOf("kube-api-capacity", o.Capacity.Limits, cluster.FleetLimits.Capacity)
+}
+
+// limitsOf returns the rate limits of the flags with this prefix. The flags have the defaults of central mode. Instead, a limit that is not set
+// is that of fleet in node deployment, because each node sends requests, and also if only the other limit is set, as in external-provisioner.
+func (o *Options) limitsOf(prefix string, l, fleet cluster.Limits) cluster.Limits {
+	rate, burst := o.isSet(prefix+"-qps"), o.isSet(prefix+"-burst")
+	if !rate && (o.Node.Enabled || burst) {
+		l.QPS = fleet.QPS
+	}
+	if !burst && (o.Node.Enabled || rate) {
+		l.Burst = fleet.Burst
+	}
+	return l
+}
+
 // Validate returns warnings, one line each, and joins all errors of flags and environment. It does no I/O.
 func (o *Options) Validate() (warnings []string, err error) {
 	var f findings
@@ -103,9 +125,23 @@ func (o *Options) Validate() (warnings []string, err error) {
 		f.warnf(true, "%q after --%s is ignored, and the flag is true: write --%s=%s, or delete it", word, flag, flag, word)
 	}
 	for _, group := range o.groups {
-		group.validate(o, &f)
+		group.validate(o.Environment, &f)
 	}
+	o.validateCombinations(&f)
 	return f.warnings, errors.Join(f.errs...)
+}
+
+// validateCombinations checks what depends on several groups, or on which flags are set.
+func (o *Options) validateCombinations(f *findings) {
+	f.limits("kube-api", o.provisioningLimits())
+	if o.Capacity.Enabled {
+		f.limits("kube-api-capacity", o.capacityLimits())
+	}
+	if o.Node.Enabled && o.Node.Cleanup && !o.Election.Enabled {
+		o.Election.validateLease(f) // the clean-up has a lease too
+	}
+	f.warnf(o.Node.Enabled && o.Election.Enabled, "--node-deployment with --leader-election: all nodes share one lease, so only one of them works: remove --leader-election")
+	f.warnf(o.isSet("provisioning-marker-delay"), "--provisioning-marker-delay has no effect: claims are not marked any more, remove it; see --operation-leases")
 }
 
 // addLogging adds the logging flags of component-base with shorter usages.
@@ -129,7 +165,7 @@ func (o *Options) addLogging(fs *pflag.FlagSet) {
 	}
 }
 
-func (o *Options) validateLogging(f *findings) {
+func (o *Options) validateLogging(_ Environment, f *findings) {
 	for _, err := range logsapi.Validate(o.Logging, nil, nil) {
 		f.errorf("logging configuration: %w", err)
 	}
@@ -137,31 +173,3 @@ func (o *Options) validateLogging(f *findings) {
 
 // isEmpty reports whether text is empty or only white space.
 func isEmpty(text string) bool { return strings.TrimSpace(text) == "" }
-
-// findings collect the errors and warnings of Validate.
-type findings struct {
-	errs     []error
-	warnings []string
-}
-
-func (f *findings) errorf(format string, args ...any) {
-	f.errs = append(f.errs, fmt.Errorf(format, args...))
-}
-
-// warnf adds a warning if when is true.
-func (f *findings) warnf(when bool, format string, args ...any) {
-	if when {
-		f.warnings = append(f.warnings, fmt.Sprintf(format, args...))
-	}
-}
-
-// each adds the errors that err joins.
-func (f *findings) each(flag string, err error) {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, one := range joined.Unwrap() {
-			f.errorf("--%s: %w", flag, one)
-		}
-	} else if err != nil {
-		f.errorf("--%s: %w", flag, err)
-	}
-}

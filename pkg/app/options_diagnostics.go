@@ -2,8 +2,6 @@ package app
 
 import (
 	"cmp"
-	"context"
-	"errors"
 
 	"github.com/spf13/pflag"
 
@@ -28,7 +26,7 @@ func (h *HTTPOptions) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&h.Pprof, "enable-pprof", false, "Serve /debug/pprof/ too, without authentication.")
 }
 
-func (h *HTTPOptions) validate(_ *Options, f *findings) {
+func (h *HTTPOptions) validate(_ Environment, f *findings) {
 	f.warnf(h.MetricsAddress != "", "--metrics-address is deprecated: use --http-endpoint=%s", h.MetricsAddress)
 	if h.address() == "" {
 		f.warnf(h.Pprof, "--enable-pprof does nothing without --http-endpoint")
@@ -60,18 +58,17 @@ func (t *TracesOptions) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&t.Endpoint, "otlp-endpoint", "", "`host:port` of a collector to export traces to, over OTLP/gRPC: without encryption, or with TLS if https:// precedes it. Empty disables traces.")
 }
 
-func (t *TracesOptions) validate(o *Options, f *findings) {
+func (t *TracesOptions) validate(env Environment, f *findings) {
 	if t.Endpoint != "" {
-		_, err := o.traceConfig()
+		_, err := t.config(env)
 		f.errs = append(f.errs, err...)
 	}
 }
 
-// traceConfig returns the configuration of traces, and all errors in it.
-func (o *Options) traceConfig() (trace.Config, []error) {
-	env := &o.Environment
+// config returns the configuration of traces without its Version, and all errors in it.
+func (t *TracesOptions) config(env Environment) (trace.Config, []error) {
 	var f findings
-	endpoint, err := trace.ParseEndpoint(o.Traces.Endpoint)
+	endpoint, err := trace.ParseEndpoint(t.Endpoint)
 	if err != nil {
 		f.errorf("--otlp-endpoint %w", err)
 	}
@@ -83,17 +80,5 @@ func (o *Options) traceConfig() (trace.Config, []error) {
 	if err != nil {
 		f.errorf("the environment variable %w", err)
 	}
-	return trace.Config{Endpoint: endpoint, Ratio: ratio, Headers: headers, CAFile: env.otlpCertificate, Version: o.Version, Instance: env.hostname}, f.errs
-}
-
-// tracer returns nil if traces are disabled.
-func (o *Options) tracer(ctx context.Context) (*trace.Tracer, error) {
-	if o.Traces.Endpoint == "" {
-		return nil, nil //nolint:nilnil // not wanted
-	}
-	cfg, errs := o.traceConfig()
-	if len(errs) > 0 {
-		return nil, errors.Join(errs...)
-	}
-	return trace.New(ctx, cfg)
+	return trace.Config{Endpoint: endpoint, Ratio: ratio, Headers: headers, CAFile: env.otlpCertificate, Instance: env.hostname}, f.errs
 }

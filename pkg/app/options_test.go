@@ -209,9 +209,9 @@ func TestTraceConfig(t *testing.T) {
 	env := Environment{hostname: "host", otlpHeaders: "api-key=x", otlpCertificate: "/ca.crt", traceSampler: "parentbased_traceidratio", traceSamplerArg: "0.1"}
 	want := trace.Config{
 		Endpoint: trace.Endpoint{Target: "c:4317", TLS: true}, Ratio: 0.1, Headers: map[string]string{"api-key": "x"}, CAFile: "/ca.crt",
-		Version: "unknown", Instance: "host",
+		Instance: "host",
 	}
-	got, errs := valid(t, env, "--otlp-endpoint=https://c:4317").traceConfig()
+	got, errs := valid(t, env, "--otlp-endpoint=https://c:4317").Traces.config(env)
 	if diff := cmp.Diff(want, got); diff != "" || len(errs) > 0 {
 		t.Errorf("errors %v, traces (-want +got):\n%s", errs, diff)
 	}

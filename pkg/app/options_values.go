@@ -7,12 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
-	"k8s.io/apimachinery/pkg/util/validation"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
 
 // count is a flag value for an integer that is not negative.
@@ -73,42 +69,3 @@ func (l *labels) String() string {
 
 // Type is the kind of value that the usage text shows.
 func (l *labels) Type() string { return "key:value,..." }
-
-func (f *findings) positive(flag string, d time.Duration) {
-	if d <= 0 {
-		f.errorf("--%s must be above zero, is %s", flag, d)
-	}
-}
-
-func (f *findings) notNegative(flag string, d time.Duration) {
-	if d < 0 {
-		f.errorf("--%s must not be negative, is %s", flag, d)
-	}
-}
-
-// namespace checks a flag's value that may be empty.
-func (f *findings) namespace(flag, name string) {
-	if problems := validation.IsDNS1123Label(name); name != "" && len(problems) > 0 {
-		f.errorf("--%s: %q is not a namespace: %s", flag, name, strings.Join(problems, "; "))
-	}
-}
-
-// limits checks the rate limits of the flags that begin with prefix.
-func (f *findings) limits(prefix string, l cluster.Limits) {
-	if err := l.Validate(); err != nil {
-		f.errorf("--%s-qps=%v with --%s-burst=%d: %w", prefix, l.QPS, prefix, l.Burst, err)
-	}
-}
-
-// limitsOf returns the rate limits of the flags with this prefix. The flags have the defaults of central mode. Instead, a limit that is not set
-// is that of fleet in node deployment, because each node sends requests, and also if only the other limit is set, as in external-provisioner.
-func (o *Options) limitsOf(prefix string, l, fleet cluster.Limits) cluster.Limits {
-	rate, burst := o.isSet(prefix+"-qps"), o.isSet(prefix+"-burst")
-	if !rate && (o.Node.Enabled || burst) {
-		l.QPS = fleet.QPS
-	}
-	if !burst && (o.Node.Enabled || rate) {
-		l.Burst = fleet.Burst
-	}
-	return l
-}

@@ -49,7 +49,7 @@ func (w *WorkOptions) addFlags(fs *pflag.FlagSet) {
 	fs.DurationVar(&w.DrainTimeout, "shutdown-drain-timeout", 20*time.Second, "How long running CSI calls, and saving their PersistentVolumes, may take at shutdown. Keep it below the pod's terminationGracePeriodSeconds.")
 }
 
-func (w *WorkOptions) validate(o *Options, f *findings) {
+func (w *WorkOptions) validate(_ Environment, f *findings) {
 	f.positive("timeout", w.Timeout)
 	f.notNegative("create-timeout", w.Timeouts.Create)
 	f.notNegative("restore-timeout", w.Timeouts.Restore)
@@ -63,7 +63,6 @@ func (w *WorkOptions) validate(o *Options, f *findings) {
 	f.warnf(noCreates && !noDeletes, "--worker-threads=0 without --create-threads: no claim is provisioned")
 	f.warnf(noDeletes && !noCreates, "--worker-threads=0 without --delete-threads: no PersistentVolume is deleted")
 	f.warnf(w.CloneWorkers == 0, "--cloning-protection-threads=0: the finalizers on sources of clones are never removed")
-	f.warnf(o.isSet("provisioning-marker-delay"), "--provisioning-marker-delay has no effect: claims are not marked any more, remove it; see --operation-leases")
 }
 
 // creating and deleting return the number of workers for claims and for PersistentVolumes.

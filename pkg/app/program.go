@@ -9,13 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 
-	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/component-base/logs"
 	logsapi "k8s.io/component-base/logs/api/v1"
 	_ "k8s.io/component-base/logs/json/register" // --logging-format=json
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
@@ -24,25 +22,6 @@ const (
 	exitError = 1
 	exitUsage = 2
 )
-
-// Main runs the command line of this process and returns its exit code: 0 for success, 2 for a command line that cannot be parsed, 1 for
-// other errors. version is that of the program.
-func Main(version string) int {
-	recoverClientGoPanics()
-	p := program{
-		args: os.Args, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv,
-		accountDir: process.ServiceAccountDir, terminationLog: process.TerminationLog,
-		version: version, run: Run, exit: os.Exit,
-	}
-	return p.main()
-}
-
-// recoverClientGoPanics makes client-go log and count panics of its goroutines. By default they end the process. It must be called
-// before any of these goroutines runs.
-func recoverClientGoPanics() {
-	utilruntime.ReallyCrash = false
-	utilruntime.PanicHandlers = append(utilruntime.PanicHandlers, func(context.Context, any) { loop.CountPanic("client-go") })
-}
 
 // program is the process with its environment, which tests replace.
 type program struct {
@@ -54,24 +33,6 @@ type program struct {
 	version        string
 	run            func(context.Context, *Options) error
 	exit           func(code int) // ends the process at the second signal
-}
-
-// main returns the exit code.
-func (p *program) main() int {
-	options := NewOptions(ReadEnvironment(p.getenv, p.accountDir))
-	options.Version = p.version
-	code := exitOK
-	root := p.command(options, &code)
-	root.SetArgs(options.trim(root, p.args[1:]))
-	if command, err := root.ExecuteC(); err != nil {
-		code = exitUsage
-		p.printError(command.CommandPath(), err)
-		fmt.Fprintf(p.stderr, "See %s --help.\n", command.CommandPath())
-		if command == root || command.Name() == runCommand {
-			p.terminationMessage(err)
-		}
-	}
-	return code
 }
 
 // serve is the command run. It returns the exit code.

@@ -109,6 +109,39 @@ func (s *startup) start(ctx context.Context) error {
 	return s.startWork(ctx, r)
 }
 
+// assemble builds the components for the connected driver. It starts nothing.
+func (s *startup) assemble(ctx context.Context, d *driver.Driver) (*components, error) {
+	r, err := newComponents(ctx, s.options, s.api, d.Identity())
+	if err != nil {
+		return nil, err
+	}
+	r.driver, r.metrics = d, s.metrics
+	if r.holder, err = s.options.holder(r.name); err != nil {
+		klog.FromContext(ctx).V(2).Info("Leases of an earlier process of this pod can be taken over only after they expire", "reason", err.Error())
+	}
+	node, err := r.nodeDeployment(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.watchTopology(); err != nil {
+		return nil, err
+	}
+	observer, err := r.capacityController(ctx)
+	if err != nil {
+		return nil, err
+	}
+	parts := r.sharedParts(ctx, r.vacEnabled())
+	parts.Tracer, parts.Registerer, parts.Gate, parts.WithMigrated = s.api.tracer, s.registry, r.gate, driver.WithMigrated
+	if observer != nil {
+		parts.Observer = observer
+		r.others = append(r.others, observer)
+	}
+	if err := r.manageVolumes(parts, node); err != nil {
+		return nil, err
+	}
+	return r, errors.Join(r.addDriverAway(), r.addNodeCleanup(), r.addSourceProtection())
+}
+
 // startHTTP starts the HTTP server. It runs before the driver is connected, so that probes are answered and a wrong address is reported at once.
 func (s *startup) startHTTP(ctx context.Context, metrics ...prometheus.Gatherer) (err error) {
 	o := s.options.HTTP

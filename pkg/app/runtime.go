@@ -1,13 +1,8 @@
 package app
 
 import (
-	"math"
-	"os"
-	"path/filepath"
 	"runtime"
 	"runtime/debug"
-	"strconv"
-	"strings"
 
 	"k8s.io/klog/v2"
 )
@@ -21,8 +16,6 @@ const (
 	// procs is GOMAXPROCS. One processor is enough for hundreds of volumes a second. More of them cost wake-ups of idle threads: 15 % of the
 	// CPU on two cores, and more on bigger nodes.
 	procs = 1
-	// cgroupRoot has the limits of the container.
-	cgroupRoot = "/sys/fs/cgroup"
 )
 
 // setUpMemory sets GOGC and GOMEMLIMIT unless the environment does.
@@ -50,21 +43,4 @@ func setUpProcs(logger klog.Logger, env Environment, follow bool) {
 	case follow:
 		logger.Info("GOMAXPROCS is left as the environment has it", "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	}
-}
-
-// readMemoryLimit returns the memory limit of the container in bytes, of cgroup version 2 or 1; 0 for none.
-func readMemoryLimit(root string) int64 {
-	for _, file := range []string{"memory.max", filepath.Join("memory", "memory.limit_in_bytes")} {
-		text, err := os.ReadFile(filepath.Join(root, file)) //nolint:gosec // a constant but in tests
-		if err != nil {
-			continue
-		}
-		limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-		// Version 2 says "max", version 1 a number that no machine has.
-		if err != nil || limit <= 0 || limit > math.MaxInt64/2 {
-			return 0
-		}
-		return limit
-	}
-	return 0
 }

@@ -1,11 +1,6 @@
 package app
 
 import (
-	"errors"
-	"fmt"
-	"math/rand/v2"
-	"time"
-
 	"github.com/spf13/pflag"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -42,7 +37,7 @@ func (p *ProvisioningOptions) addFlags(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&p.CopyLabels, "pv-copy-labels", nil, "Labels of the claim to copy to its PersistentVolume: `keys`, or prefixes as in example.com/*. Those of Kubernetes itself are never copied.")
 }
 
-func (p *ProvisioningOptions) validate(_ *Options, f *findings) {
+func (p *ProvisioningOptions) validate(_ Environment, f *findings) {
 	if err := volume.CheckNaming(p.VolumeNamePrefix, p.VolumeNameUUIDLength); err != nil {
 		f.errs = append(f.errs, err)
 	}
@@ -67,26 +62,4 @@ func (p *ProvisioningOptions) validate(_ *Options, f *findings) {
 			f.warnf(keys.dropped(pattern), "--%s: %q has no effect: keys of Kubernetes and of csi-provisioner are left out", keys.flag, pattern)
 		}
 	}
-}
-
-// settings returns the settings of the controllers of volumes without those that depend on the driver.
-func (o *Options) settings() (provisioning.Settings, error) {
-	p := &o.Provisioning
-	s := p.Settings
-	s.CrossNamespace = o.gates().CrossNamespaceVolumeDataSource
-	var errs [4]error
-	s.CreateMetadata.Annotations, errs[0] = volume.ParseKeys(p.CreateAnnotations)
-	s.CreateMetadata.Labels, errs[1] = volume.ParseKeys(p.CreateLabels)
-	s.CopyToPV.Annotations, errs[2] = volume.ParseKeys(p.CopyAnnotations)
-	s.CopyToPV.Labels, errs[3] = volume.ParseKeys(p.CopyLabels)
-	return s, errors.Join(errs[:]...)
-}
-
-// identity returns the unique name of this process for the volume attributes of PersistentVolumes.
-func (o *Options) identity(driverName string) string {
-	identity := fmt.Sprintf("%d-%d-%s", time.Now().UnixMilli(), rand.IntN(10000), driverName) //nolint:gosec // identifies processes, protects nothing
-	if o.Node.Enabled {
-		identity += "-" + o.Environment.nodeName
-	}
-	return identity
 }

@@ -1,0 +1,63 @@
+package app
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+	cliflag "k8s.io/component-base/cli/flag"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/features"
+)
+
+// ConnectionOptions configure the connections to driver and API server, feature gates and GOMAXPROCS.
+type ConnectionOptions struct {
+	// CSIAddress is the driver's socket: an absolute path, alone or after unix://.
+	CSIAddress string
+	// Kubeconfig is a file, Master the URL of the API server. Both may be empty, as inside of a cluster.
+	Kubeconfig, Master string
+	// Limits are those of each client for provisioning.
+	Limits cluster.Limits
+	// FeatureGates are the values of feature gates that are not the default, by name.
+	FeatureGates map[string]bool
+
+	version     bool
+	setMaxProcs bool
+	// asKubectl selects the kubeconfig as kubectl does: --kubeconfig has precedence over KUBECONFIG, and ~/.kube/config is the default.
+	// context and as are the flags of these names.
+	asKubectl   bool
+	context, as string
+}
+
+func (c *ConnectionOptions) addFlags(fs *pflag.FlagSet) {
+	limits := cluster.CentralLimits.Provisioning
+	fs.StringVar(&c.CSIAddress, "csi-address", "/run/csi/socket", "Socket of the CSI driver: an absolute path, alone or after unix://.")
+	fs.StringVar(&c.Kubeconfig, "kubeconfig", "", "A kubeconfig `file`, needed only outside of a cluster. The environment variable KUBECONFIG wins over it.")
+	fs.StringVar(&c.Master, "master", "", "`URL` of the API server, alone or in place of the server that the kubeconfig names.")
+	fs.Float32Var(&c.Limits.QPS, "kube-api-qps", limits.QPS, "Requests per second that each client for provisioning may send to the API server. 5 with --node-deployment, and where only --kube-api-burst is set. 0 means 5, negative means no limit.")
+	fs.IntVar(&c.Limits.Burst, "kube-api-burst", limits.Burst, "Burst of those requests, above zero. 10 with --node-deployment, and where only --kube-api-qps is set.")
+	fs.BoolVar(&c.version, "version", false, "Print the version and exit.")
+	fs.BoolFunc("automaxprocs", "Set GOMAXPROCS from the CPU limit of the container and log it. The environment variable GOMAXPROCS wins over it. Without either one processor is used, which is enough for hundreds of volumes a second.", func(text string) (err error) {
+		if c.setMaxProcs = true; text != "" { // --automaxprocs= is how some manifests write it
+			if c.setMaxProcs, err = strconv.ParseBool(text); err != nil {
+				return errors.New("want true or false")
+			}
+		}
+		return nil
+	})
+	fs.Var(cliflag.NewMapStringBool(&c.FeatureGates), "feature-gates", "Feature gates to set, as `Name=true|false,...`; may be repeated. Known are:\n"+strings.Join(features.Help(), "\n"))
+}
+
+func (c *ConnectionOptions) validate(env Environment, f *findings) {
+	if err := driver.CheckAddress(c.CSIAddress); err != nil {
+		f.errorf("--csi-address: %w", err)
+	}
+	f.warnf(env.kubeconfig != "" && c.Kubeconfig != "" && !c.asKubectl, "the environment variable KUBECONFIG (%s) wins over --kubeconfig (%s)", env.kubeconfig, c.Kubeconfig)
+	gates, notes, err := features.Resolve(c.FeatureGates)
+	f.each("feature-gates", err)
+	f.warnings = append(f.warnings, notes...)
+	f.warnf(gates.ReleaseLeaderElectionOnExit, "feature gate ReleaseLeaderElectionOnExit changes nothing: the lease is always released on a clean stop")
+}
