@@ -16,11 +16,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// VolumeLister is the driver's ListVolumes (CSI specification, section "ListVolumes").
-type VolumeLister interface {
-	ListVolumes(ctx context.Context, req *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error)
-}
-
 // Config describes an audit. All fields are required unless they say otherwise.
 type Config struct {
 	// Driver is the driver's name; InTree is the in-tree plugin that it replaces, "" for none.

@@ -11,6 +11,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// VolumeLister is the driver's ListVolumes (CSI specification, section "ListVolumes").
+type VolumeLister interface {
+	ListVolumes(ctx context.Context, req *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error)
+}
+
 const (
 	// pageSize is how many volumes one request asks for. A driver may return fewer, or all.
 	pageSize = 500

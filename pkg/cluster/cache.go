@@ -11,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
@@ -143,4 +144,62 @@ func advice(resource string, err error) string {
 		return fmt.Sprintf("the API server does not serve %s: install its CRD or upgrade the cluster", resource)
 	}
 	return "check that the API server can be reached"
+}
+
+// guard calls f and recovers a panic.
+func (c *Cache) guard(f func()) {
+	c.mu.Lock()
+	logger := c.logger
+	c.mu.Unlock()
+	ctx := klog.NewContext(context.Background(), logger) //nolint:forbidigo // informers pass no context
+	loop.GuardFunc(ctx, c.name, f)
+}
+
+// guardTrim recovers panics of trim. After a panic the object is stored as it is then.
+func (c *Cache) guardTrim(trim cache.TransformFunc) cache.TransformFunc {
+	return func(obj any) (trimmed any, err error) {
+		trimmed = obj
+		c.guard(func() { trimmed, err = trim(obj) })
+		return trimmed, err
+	}
+}
+
+// guardIndexers recovers panics of the index functions. After a panic the object is missing in that index.
+func (c *Cache) guardIndexers(indexers cache.Indexers) cache.Indexers {
+	guarded := cache.Indexers{}
+	for name, index := range indexers {
+		guarded[name] = func(obj any) (keys []string, err error) {
+			c.guard(func() { keys, err = index(obj) })
+			return keys, err
+		}
+	}
+	return guarded
+}
+
+// catchUp compares the resource version of a cache with a target: the version that the API server had when this process
+// became the leader. Until the cache has reached it, its content may be arbitrarily old, because the watch of a standby may
+// have been interrupted. The zero value has not caught up. Its methods may be called concurrently.
+type catchUp struct {
+	mu      sync.Mutex
+	version string // the target; "" until it is read
+	done    bool
+}
+
+// setTarget sets the resource version to reach.
+func (u *catchUp) setTarget(version string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.version, u.done = version, false
+}
+
+// reached reports whether the cache has reached the target. stored returns its resource version, "" if that is unknown.
+// Versions that cannot be compared are not reached.
+func (u *catchUp) reached(stored func() string) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if !u.done {
+		order, err := resourceversion.CompareResourceVersion(stored(), u.version)
+		u.done = err == nil && order >= 0
+	}
+	return u.done
 }

@@ -8,7 +8,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/klog/v2"
 )
@@ -25,34 +24,6 @@ const (
 
 // catchUpRetry is the pause after a failed read of the current version.
 const catchUpRetry = time.Second
-
-// catchUp compares the resource version of a cache with a target: the version that the API server had when this process
-// became the leader. Until the cache has reached it, its content may be arbitrarily old, because the watch of a standby may
-// have been interrupted. The zero value has not caught up. Its methods may be called concurrently.
-type catchUp struct {
-	mu      sync.Mutex
-	version string // the target; "" until it is read
-	done    bool
-}
-
-// setTarget sets the resource version to reach.
-func (u *catchUp) setTarget(version string) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.version, u.done = version, false
-}
-
-// reached reports whether the cache has reached the target. stored returns its resource version, "" if that is unknown.
-// Versions that cannot be compared are not reached.
-func (u *catchUp) reached(stored func() string) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if !u.done {
-		order, err := resourceversion.CompareResourceVersion(stored(), u.version)
-		u.done = err == nil && order >= 0
-	}
-	return u.done
-}
 
 // CatchUp reads from the API server the resource version that each cache must reach for CaughtUp. It retries until it has
 // all of them or ctx ends. Call it after this process has become the leader: then the changes of earlier leaders are older

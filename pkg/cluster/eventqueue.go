@@ -1,20 +1,14 @@
 package cluster
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
-	"k8s.io/klog/v2"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
 const (
@@ -155,76 +149,4 @@ func (q *eventQueue) requeue(o *objectEvents, done bool) {
 		q.queue = nil // frees its array
 	}
 	q.signalEmpty()
-}
-
-// run writes events until ctx ends.
-func (q *eventQueue) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		o, event, wait := q.next(time.Now())
-		if o == nil {
-			q.waitForEvent(ctx, wait)
-			continue
-		}
-		err := loop.Guard(ctx, "events", func() error { return q.write(ctx, o, event) })
-		q.requeue(o, q.isDone(ctx, o, event, err))
-		if q.pause > 0 {
-			select {
-			case <-time.After(q.pause):
-			case <-ctx.Done():
-			}
-		}
-	}
-}
-
-// waitForEvent returns when an event is added, after d unless that is zero, or when ctx ends.
-func (q *eventQueue) waitForEvent(ctx context.Context, d time.Duration) {
-	var due <-chan time.Time
-	if d > 0 {
-		due = time.After(d)
-	}
-	select {
-	case <-q.added:
-	case <-due:
-	case <-ctx.Done():
-	}
-}
-
-// isDone reports whether the event needs no other attempt after one that ended with err: it is written, refused, or was sent
-// eventTries times. An attempt counts only if the API server has responded to it, or to another one since the attempt before.
-// So no event is dropped because the API server is unavailable.
-func (q *eventQueue) isDone(ctx context.Context, o *objectEvents, event *corev1.Event, err error) bool {
-	if ctx.Err() != nil && err != nil {
-		return false
-	}
-	_, panicked := errors.AsType[*loop.PanicError](err)
-	_, responded := errors.AsType[*apierrors.StatusError](err)
-	if err == nil || responded || panicked {
-		q.responses++
-		q.pause = 0
-	} else {
-		q.pause = min(max(2*q.pause, eventRetryStart), eventRetryMax)
-	}
-	if err == nil {
-		return true
-	}
-	logger := klog.LoggerWithValues(klog.FromContext(ctx), "reason", event.Reason, "object", klog.KRef(event.InvolvedObject.Namespace, event.InvolvedObject.Name))
-	if refused(err) {
-		if apierrors.IsAlreadyExists(err) || apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-			logger = logger.V(5)
-		}
-		logger.Info("API server refuses event", "err", err)
-		return true
-	}
-	if q.responses > o.responses {
-		o.tries++
-	}
-	o.responses = q.responses
-	if o.tries >= eventTries {
-		logger.Error(err, "Event dropped after too many attempts", "tries", o.tries)
-		return true
-	}
-	o.backoff = min(max(2*o.backoff, eventRetryStart), eventRetryMax)
-	o.due = time.Now().Add(o.backoff)
-	logger.V(2).Info("Cannot write event, retrying", "err", err, "after", o.backoff)
-	return false
 }

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/klog/v2"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
@@ -164,4 +165,37 @@ func (i *Informers) Run(ctx context.Context) {
 		watches.Go(func() { loop.Restart(ctx, "grants", i.reportGrants) })
 	}
 	watches.Wait()
+}
+
+// grantsTried reports whether the ReferenceGrants are in sync or could not be read. Without them only claims with a source
+// in another namespace fail.
+func (i *Informers) grantsTried() bool { return i.grants.HasSynced() || i.grants.LastError() != nil }
+
+// grantsReportDelay is how long ReferenceGrants may take to sync before that is logged, grantsReportInterval how often it is
+// logged again.
+const grantsReportDelay, grantsReportInterval = 30 * time.Second, 5 * time.Minute
+
+// reportGrants logs repeatedly that the ReferenceGrants are not in sync, until they are. The watch is retried all the time,
+// so a CRD or a right that is added later takes effect.
+func (i *Informers) reportGrants(ctx context.Context) {
+	logger := klog.FromContext(ctx)
+	timeout := grantsReportDelay
+	for reported := false; ; {
+		waiting, cancel := context.WithTimeout(ctx, timeout)
+		synced := cache.WaitForCacheSync(waiting.Done(), i.grants.HasSynced)
+		cancel()
+		if synced {
+			if reported {
+				logger.Info("ReferenceGrants are in sync; sources in other namespaces work now")
+			}
+			return
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		err := i.grants.LastError()
+		logger.Error(err, "ReferenceGrants cannot be read: claims with a source in another namespace fail, all others work",
+			"advice", advice(i.grants.name, err), "turnOff", "--feature-gates=CrossNamespaceVolumeDataSource=false")
+		reported, timeout = true, grantsReportInterval
+	}
 }

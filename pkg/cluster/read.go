@@ -10,6 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
+	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 )
 
 // Claim returns a claim, nil if the cache does not have it. Claims that are bound or belong to another driver have only
@@ -103,6 +104,27 @@ func (i *Informers) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
 		}
 	}
 	return attachments
+}
+
+// Grants returns the ReferenceGrants of a namespace, in no order, and an error if they are not watched or not in sync.
+func (i *Informers) Grants(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
+	switch {
+	case i.grants == nil:
+		return nil, fmt.Errorf("ReferenceGrants of namespace %q are not watched: the feature gate CrossNamespaceVolumeDataSource is off", namespace)
+	case !i.grants.HasSynced():
+		err := i.grants.LastError()
+		if err == nil {
+			return nil, fmt.Errorf("ReferenceGrants of namespace %q have not been read yet", namespace)
+		}
+		return nil, fmt.Errorf("ReferenceGrants of namespace %q cannot be read: %w", namespace, err)
+	}
+	var grants []*gatewayv1beta1.ReferenceGrant
+	for _, obj := range byIndex(i.grants, indexNS, namespace) {
+		if grant, ok := obj.(*gatewayv1beta1.ReferenceGrant); ok {
+			grants = append(grants, grant)
+		}
+	}
+	return grants, nil
 }
 
 func get(c *Cache, key string) any {

@@ -13,15 +13,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
-// Timeouts are the timeouts of some calls. Zero means Config.Timeout.
-type Timeouts struct {
-	// Create is for CreateVolume without a content source (--create-timeout), Restore for a snapshot as the source
-	// (--restore-timeout), Clone for a volume (--clone-timeout).
-	Create, Restore, Clone time.Duration
-	// Delete is for DeleteVolume (--delete-timeout).
-	Delete time.Duration
-}
-
 // method is a method of a generated client.
 type method[Q, R any] func(context.Context, Q, ...grpc.CallOption) (R, error)
 

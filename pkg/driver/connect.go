@@ -5,68 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"k8s.io/klog/v2"
 )
 
 // probeInterval is the interval of Probe calls while the driver is not ready.
 const probeInterval = time.Second
-
-var (
-	// errNotYet means that the driver is connected but not ready.
-	errNotYet = errors.New("the CSI driver is not ready")
-	// errRestarted means that the connection was lost before the driver was identified.
-	errRestarted = errors.New("the CSI driver closed the connection before it was identified")
-)
-
-// Config configures the connection.
-type Config struct {
-	// Address is the socket (--csi-address): an absolute path, or unix:// and an absolute path. Required.
-	Address string
-	// Timeout is the timeout of calls (--timeout). Required.
-	Timeout time.Duration
-	// Timeouts replace Timeout for some calls.
-	Timeouts Timeouts
-	// AwayLimit is how long Supervise waits for a lost driver. Zero means no limit.
-	AwayLimit time.Duration
-	// MayGiveUp is called after each AwayLimit without the driver. If it returns false, Supervise continues to wait. It must not
-	// block. Nil means true.
-	MayGiveUp func() bool
-	// Migrated reports whether the driver serves the migrated volumes of an in-tree plugin. It is then probed a second time, and
-	// the metrics of calls have the label "migrated". Nil means false.
-	Migrated func(driverName string) bool
-	// Node is set in node deployment: the identity of the driver then includes the topology of its node (NodeGetInfo).
-	Node bool
-	// Metrics records the calls. Nil means none.
-	Metrics *Metrics
-	// MayCall is called immediately before each CreateVolume, DeleteVolume and GetCapacity. If it returns an error, the call is not
-	// sent. It must not block. Nil means that all calls are allowed.
-	MayCall func() error
-	// Intercept is an interceptor for all calls. It gets their errors without secrets. Nil means none.
-	Intercept grpc.UnaryClientInterceptor
-
-	// dial connects to the socket. Only tests set it.
-	dial func(ctx context.Context, path string) (net.Conn, error)
-}
-
-// Driver is the connection to the CSI driver. Its methods may be called concurrently, except Supervise and Close.
-type Driver struct {
-	cfg      Config
-	path     string
-	identity Identity
-
-	mu   sync.Mutex // guards the fields below
-	link *link      // the last connection, which may be lost
-	// back is closed when a lost driver is connected again. It is nil while the driver is connected.
-	back chan struct{}
-	wait *waitReporter // of the last loss
-}
 
 // Connect waits until the driver is ready, or until ctx ends, and reads its identity. It returns an error if cfg is not valid, if
 // Probe fails with a permanent error, or if another call fails. Call Supervise afterwards, and Close when all calls have ended.
@@ -93,16 +40,6 @@ func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 	klog.FromContext(ctx).Info("Connected to the CSI driver", "driver", d.identity.Name, "address", cfg.Address,
 		"pluginCapabilities", names(d.identity.Plugin), "controllerCapabilities", names(d.identity.Controller))
 	return d, nil
-}
-
-// Identity returns the identity of the driver, which never changes.
-func (d *Driver) Identity() Identity { return d.identity }
-
-// Close closes the connection when no call is in flight. Supervise must have returned.
-func (d *Driver) Close() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.link.retire()
 }
 
 func dialUnix(ctx context.Context, path string) (net.Conn, error) {
@@ -204,16 +141,6 @@ func (d *Driver) probe(ctx context.Context, l *link, wait *waitReporter) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-	}
-}
-
-// notYet reports whether the error of a call is temporary.
-func notYet(err error) bool {
-	switch status.Code(err) { //nolint:exhaustive // all others are permanent
-	case codes.Unavailable, codes.Aborted, codes.ResourceExhausted, codes.DeadlineExceeded:
-		return true
-	default:
-		return false
 	}
 }
 

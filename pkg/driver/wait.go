@@ -10,7 +10,16 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"k8s.io/klog/v2"
+)
+
+var (
+	// errNotYet means that the driver is connected but not ready.
+	errNotYet = errors.New("the CSI driver is not ready")
+	// errRestarted means that the connection was lost before the driver was identified.
+	errRestarted = errors.New("the CSI driver closed the connection before it was identified")
 )
 
 const (
@@ -84,5 +93,15 @@ func hint(reason error) string {
 		return "the driver container is running but not ready; see its log"
 	default:
 		return "the driver container must create this socket and listen on it; see its log"
+	}
+}
+
+// notYet reports whether the error of a call is temporary.
+func notYet(err error) bool {
+	switch status.Code(err) { //nolint:exhaustive // all others are permanent
+	case codes.Unavailable, codes.Aborted, codes.ResourceExhausted, codes.DeadlineExceeded:
+		return true
+	default:
+		return false
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -15,7 +14,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -24,38 +22,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// ClaimExplanation is the Explanation of a claim.
-type ClaimExplanation struct {
-	Explanation
-	// Claim is the explained claim. Read-only.
-	Claim *corev1.PersistentVolumeClaim
-	// Plan has the CreateVolume request; nil if the driver would not be called. Read-only.
-	Plan *provisioning.Plan
-	// SourceFinalizer is added to Plan.Source before the call; empty for none. SourceProtected reports that it is there already.
-	SourceFinalizer string
-	SourceProtected bool
-}
-
-// Explainer explains for one driver. Its fields are set once. Its methods must not be called concurrently.
-type Explainer struct {
-	// Reader reads the objects that the checks need. Its caches must be synced.
-	Reader *lookup.Reader
-	// Ownership is nil in central mode.
-	Ownership *nodedeployment.Ownership
-	// ClaimsBySource returns the claims whose data source has the key of source.Key.
-	ClaimsBySource func(key string) []*corev1.PersistentVolumeClaim
-	// Segments returns the topology segments in which the driver has nodes, false if they are not known.
-	Segments func() ([]map[string]string, bool)
-	// SecretExists reads the metadata of a secret and returns the error of the request.
-	SecretExists func(ctx context.Context, namespace, name string) error
-	// Operations describes the Leases in which operations are recorded; nil for none.
-	Operations *operations.Config
-	// RetryStart and RetryMax bound the back-off of the controllers.
-	RetryStart, RetryMax time.Duration
-
-	inFlight map[types.UID]*operations.Operation // by claim; read once, nil before
-}
 
 // Claim explains what would be done for the claim now. It writes nothing, reads no contents of secrets, and calls at most GetCapacity of
 // the driver. The error is ErrNoObject if the claim does not exist, else that of an object that cannot be read.

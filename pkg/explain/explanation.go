@@ -4,6 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -73,6 +76,26 @@ type Explanation struct {
 	LastFailure *Failure
 	// Notes are sentences about what happens before and after the call, and what else may keep the object waiting.
 	Notes []string
+}
+
+// Failure is the newest Warning event of an object.
+type Failure struct {
+	// Reason and Message are those of the event. Count is how many times it was recorded, Last the time of the last one.
+	Reason, Message string
+	Count           int32
+	Last            time.Time
+}
+
+// ClaimExplanation is the Explanation of a claim.
+type ClaimExplanation struct {
+	Explanation
+	// Claim is the explained claim. Read-only.
+	Claim *corev1.PersistentVolumeClaim
+	// Plan has the CreateVolume request; nil if the driver would not be called. Read-only.
+	Plan *provisioning.Plan
+	// SourceFinalizer is added to Plan.Source before the call; empty for none. SourceProtected reports that it is there already.
+	SourceFinalizer string
+	SourceProtected bool
 }
 
 // addStage adds the checks of a stage with the result CheckNotReached.

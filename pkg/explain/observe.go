@@ -20,14 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Failure is the newest Warning event of an object.
-type Failure struct {
-	// Reason and Message are those of the event. Count is how many times it was recorded, Last the time of the last one.
-	Reason, Message string
-	Count           int32
-	Last            time.Time
-}
-
 // observeClaim adds what the controllers do not check: the last failure, whether the secret exists, and why no node is selected.
 // The result is CheckUnknown for what cannot be read.
 func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {

@@ -10,6 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
@@ -67,6 +68,32 @@ func (r *Reader) Claim(ctx context.Context, namespace, name string, uid types.UI
 		return nil, nil //nolint:nilnil // nil means that the claim does not exist
 	}
 	return live, nil
+}
+
+// PV reads a PersistentVolume from the API server; nil if it does not exist. Without permission for get it uses list, which the caches need too.
+func (r *Reader) PV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
+	pvs := r.Client.CoreV1().PersistentVolumes()
+	live, err := found(pvs.Get(ctx, name, metav1.GetOptions{}))
+	if apierrors.IsForbidden(err) {
+		var list *corev1.PersistentVolumeList
+		list, err = pvs.List(ctx, metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()})
+		if err == nil && len(list.Items) > 0 {
+			live = &list.Items[0]
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read PersistentVolume %s: %w", name, err)
+	}
+	return live, nil
+}
+
+// ExistingPV returns the cached PersistentVolume with the name of the claim's volume; nil for none. It may be for another claim.
+func (r *Reader) ExistingPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
+	name, err := r.Settings.VolumeName(claim.UID)
+	if err != nil {
+		return nil
+	}
+	return r.Cache.PV(name)
 }
 
 // Current returns the current versions of the claim and of the PersistentVolume with the name of its volume; nil if they do not exist. It reads

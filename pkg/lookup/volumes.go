@@ -7,9 +7,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -19,15 +16,6 @@ import (
 // HandleOf returns the volume handle of pv; see provisioning.HandleOf.
 func (r *Reader) HandleOf(pv *corev1.PersistentVolume) string {
 	return provisioning.HandleOf(r.Settings.Driver, r.Translator)(pv)
-}
-
-// ExistingPV returns the cached PersistentVolume with the name of the claim's volume; nil for none. It may be for another claim.
-func (r *Reader) ExistingPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
-	name, err := r.Settings.VolumeName(claim.UID)
-	if err != nil {
-		return nil
-	}
-	return r.Cache.PV(name)
 }
 
 // ProvisionedPV returns the cached PersistentVolume that was provisioned for the claim; nil for none.
@@ -51,23 +39,6 @@ func (r *Reader) LivePV(ctx context.Context, pv *corev1.PersistentVolume) (*core
 	live, err := r.PV(ctx, pv.Name)
 	if err != nil || live == nil || live.UID != pv.UID {
 		return nil, err
-	}
-	return live, nil
-}
-
-// PV reads a PersistentVolume from the API server; nil if it does not exist. Without permission for get it uses list, which the caches need too.
-func (r *Reader) PV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
-	pvs := r.Client.CoreV1().PersistentVolumes()
-	live, err := found(pvs.Get(ctx, name, metav1.GetOptions{}))
-	if apierrors.IsForbidden(err) {
-		var list *corev1.PersistentVolumeList
-		list, err = pvs.List(ctx, metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()})
-		if err == nil && len(list.Items) > 0 {
-			live = &list.Items[0]
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read PersistentVolume %s: %w", name, err)
 	}
 	return live, nil
 }

@@ -129,13 +129,6 @@ func Decode(text string, lease types.UID) (Operation, error) {
 	return op, op.validate()
 }
 
-// unmarshalStrict returns an error for unknown fields: without them the request would be another one.
-func unmarshalStrict(text []byte, into any) error {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	return d.Decode(into)
-}
-
 // validate returns an error that names the required fields that are missing.
 func (op Operation) validate() error {
 	var errs []error

@@ -4,22 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
-)
-
-const (
-	// maxOperations limits the operations in flight. One namespace may have half of them.
-	maxOperations = 2000
-	// maxRequests limits the concurrent requests.
-	maxRequests = 8
-	// leaseDuration is leaseDurationSeconds of the Leases.
-	leaseDuration = time.Minute
-	// recheckInterval is how often missing rights are checked again.
-	recheckInterval = time.Minute
 )
 
 // Rights reports which verbs on Leases this service account may use in their namespace.

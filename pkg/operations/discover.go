@@ -34,28 +34,6 @@ type seen struct {
 	since   time.Time
 }
 
-// search reads the Leases and schedules the next search. mu is not held.
-func (s *Store) search(ctx context.Context) {
-	s.recheckRights(ctx)
-	leases, err := findLeases(ctx, s.cfg.Leases, s.cfg.names())
-	if err != nil {
-		s.observe(ctx, "get", err)
-	}
-	now := time.Now()
-	s.mu.Lock()
-	defer s.unlock()
-	s.discovery.running = false
-	if err != nil {
-		klog.FromContext(ctx).Info("Cannot read the Leases of operations, trying again", "err", err.Error())
-		s.discovery.err = err
-		s.discovery.failures++
-	} else {
-		s.discovery.update(ctx, leases, now)
-		s.updateReady()
-	}
-	s.discovery.at = s.discovery.next(now, s.denied != nil)
-}
-
 // next returns when the search after one that ended now is due; zero means never. denied is set if a right is missing.
 func (d *discovery) next(now time.Time, denied bool) time.Time {
 	switch {

@@ -2,8 +2,8 @@
 // it. It does not call the driver.
 //
 // Callers use Store (store.go, end.go, run.go). It sends the requests (request.go, rights.go) and searches for the Leases of earlier
-// processes (discover.go, find.go). The other files are pure:
-//   - tracker keeps the operation of each claim (tracker.go, response.go),
+// processes (find.go, discover.go). The other files are pure:
+//   - tracker keeps the operation of each claim (status.go, tracker.go, response.go),
 //   - slots and slot keep the state of the Leases (slots.go, slot.go),
 //   - classify.go decides whether the operation of another process may be taken over,
 //   - names.go, operation.go, plan.go, codec.go and requestjson.go define the content of the Leases.

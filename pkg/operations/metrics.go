@@ -2,18 +2,6 @@ package operations
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// newUnprotected returns the counter operations_unprotected_total.
-func newUnprotected() *prometheus.CounterVec {
-	unprotected := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Subsystem: "controller", Name: "operations_unprotected_total",
-		Help: "CreateVolume operations without a Lease, by reason.",
-	}, []string{"reason"})
-	for _, reason := range []string{"denied", "too_large"} {
-		unprotected.WithLabelValues(reason) // exported with value 0
-	}
-	return unprotected
-}
-
 // gauges returns the metrics that read the state of the Store.
 func gauges(s *Store) []prometheus.Collector {
 	gauge := func(name, help string, value func() int) prometheus.Collector {

@@ -14,9 +14,6 @@ import (
 // requestTimeout is the timeout of one request.
 const requestTimeout = 10 * time.Second
 
-// verbs are the RBAC verbs that the actions need.
-var verbs = map[action]string{getLease: "get", createLease: "create", writeOperation: "update", renewLease: "update", clearOperation: "update"}
-
 // request is a request for the Lease of a slot, with a copy of what it needs of the slot.
 type request struct {
 	action action

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -214,4 +215,11 @@ func (j capabilityJSON) capability() (*csi.VolumeCapability, error) {
 		c.AccessMode.Mode = csi.VolumeCapability_AccessMode_Mode(mode)
 	}
 	return c, nil
+}
+
+// unmarshalStrict returns an error for unknown fields: without them the request would be another one.
+func unmarshalStrict(text []byte, into any) error {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	return d.Decode(into)
 }

@@ -8,6 +8,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
+// verbs are the RBAC verbs that the actions need.
+var verbs = map[action]string{getLease: "get", createLease: "create", writeOperation: "update", renewLease: "update", clearOperation: "update"}
+
 // observe handles the error of a request. If it is a 403 and the verb is not granted, operations go on without protection. mu is not
 // held.
 func (s *Store) observe(ctx context.Context, verb string, err error) {

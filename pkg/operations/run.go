@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"k8s.io/klog/v2"
 )
 
 // Run takes over the operations of earlier processes and records new ones until ctx ends. It returns when the last request has ended. It
@@ -46,6 +48,28 @@ func (s *Store) startRequests(ctx context.Context, requests *sync.WaitGroup) (ne
 		s.tracker.assign()
 	}
 	return earlier(next, s.updateLeases(ctx, requests, now))
+}
+
+// search reads the Leases and schedules the next search. mu is not held.
+func (s *Store) search(ctx context.Context) {
+	s.recheckRights(ctx)
+	leases, err := findLeases(ctx, s.cfg.Leases, s.cfg.names())
+	if err != nil {
+		s.observe(ctx, "get", err)
+	}
+	now := time.Now()
+	s.mu.Lock()
+	defer s.unlock()
+	s.discovery.running = false
+	if err != nil {
+		klog.FromContext(ctx).Info("Cannot read the Leases of operations, trying again", "err", err.Error())
+		s.discovery.err = err
+		s.discovery.failures++
+	} else {
+		s.discovery.update(ctx, leases, now)
+		s.updateReady()
+	}
+	s.discovery.at = s.discovery.next(now, s.denied != nil)
 }
 
 // updateLeases starts the requests for slots that are due, first those that operations wait for. It returns when the next one is due; zero
@@ -123,37 +147,4 @@ func (s *Store) Flush(ctx context.Context) {
 	case <-flushed:
 	case <-ctx.Done():
 	}
-}
-
-// Ready waits until this process has taken over the operations of earlier processes, or cannot for lack of a right, or until ctx ends.
-func (s *Store) Ready(ctx context.Context) {
-	select {
-	case <-s.ready:
-	case <-ctx.Done():
-	}
-}
-
-// IsReady reports whether Ready would return at once.
-func (s *Store) IsReady() bool {
-	select {
-	case <-s.ready:
-		return true
-	default:
-		return false
-	}
-}
-
-// updateReady closes ready if its condition holds, after the listener was called for all recovered operations. It also notifies the
-// listener of the claims for which Ended returned false. mu is held.
-func (s *Store) updateReady() {
-	tookOver := s.discovery.done && !s.tracker.slots.contain(func(slot *slot) bool { return slot.recovered && !slot.recorded })
-	if s.readyClosed || (!tookOver && s.denied == nil) {
-		return
-	}
-	s.readyClosed = true
-	for claim := range s.tracker.awaited {
-		s.tracker.notify(claim)
-	}
-	clear(s.tracker.awaited)
-	s.tracker.callbacks = append(s.tracker.callbacks, func() { close(s.ready) })
 }

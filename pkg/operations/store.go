@@ -1,45 +1,10 @@
 package operations
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"sync"
 )
-
-var (
-	// ErrForgotten means that an administrator ended the operation: the Lease was deleted or annotated.
-	ErrForgotten = errors.New("an administrator ended the operation")
-	// ErrLost means that another process has taken over the operation.
-	ErrLost = errors.New("another process has taken over the operation")
-	// errLimit means that too many operations are in flight.
-	errLimit = errors.New("the limit of concurrent operations is reached")
-)
-
-// State is the state of an operation.
-type State int
-
-const (
-	// Waiting means that the operation is not recorded yet: the driver must not be called.
-	Waiting State = iota
-	// Recorded means that the operation is in a Lease: a later process would find it.
-	Recorded
-	// Unprotected means that the operation cannot be recorded. The driver may be called.
-	Unprotected
-	// Recovered means that an earlier process began the operation and this one must finish it. The operation is the one that
-	// Listener.Recovered was called with.
-	Recovered
-	// Lost means that another process has taken over the operation: this one must not continue it.
-	Lost
-	// Forgotten means that an administrator ended the operation.
-	Forgotten
-)
-
-// Status is the state of an operation. Err says why it is Waiting or Unprotected. It is nil if the API server has not answered yet, or if
-// Config.ReadOnly is set.
-type Status struct {
-	State State
-	Err   error
-}
 
 // Store records operations. Its methods may be called concurrently. Only Run, Flush, Ready and Check block.
 type Store struct {
@@ -103,6 +68,39 @@ func (s *Store) statusOf(e *entry) Status {
 		status.Err = errLimit
 	}
 	return status
+}
+
+// Ready waits until this process has taken over the operations of earlier processes, or cannot for lack of a right, or until ctx ends.
+func (s *Store) Ready(ctx context.Context) {
+	select {
+	case <-s.ready:
+	case <-ctx.Done():
+	}
+}
+
+// IsReady reports whether Ready would return at once.
+func (s *Store) IsReady() bool {
+	select {
+	case <-s.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// updateReady closes ready if its condition holds, after the listener was called for all recovered operations. It also notifies the
+// listener of the claims for which Ended returned false. mu is held.
+func (s *Store) updateReady() {
+	tookOver := s.discovery.done && !s.tracker.slots.contain(func(slot *slot) bool { return slot.recovered && !slot.recorded })
+	if s.readyClosed || (!tookOver && s.denied == nil) {
+		return
+	}
+	s.readyClosed = true
+	for claim := range s.tracker.awaited {
+		s.tracker.notify(claim)
+	}
+	clear(s.tracker.awaited)
+	s.tracker.callbacks = append(s.tracker.callbacks, func() { close(s.ready) })
 }
 
 // unlock unlocks mu, calls the listener, and wakes Run.

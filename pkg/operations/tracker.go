@@ -43,6 +43,18 @@ func newTracker(cfg *Config) *tracker {
 	}
 }
 
+// newUnprotected returns the counter operations_unprotected_total.
+func newUnprotected() *prometheus.CounterVec {
+	unprotected := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Subsystem: "controller", Name: "operations_unprotected_total",
+		Help: "CreateVolume operations without a Lease, by reason.",
+	}, []string{"reason"})
+	for _, reason := range []string{"denied", "too_large"} {
+		unprotected.WithLabelValues(reason) // exported with value 0
+	}
+	return unprotected
+}
+
 // enter gives a slot to the entry.
 func (t *tracker) enter(e *entry, in *slot) {
 	e.slot = in

@@ -12,23 +12,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-)
-
-// Limits of the diagnostics server, which has no authentication.
-const (
-	readTimeout    = 10 * time.Second
-	writeTimeout   = 30 * time.Second
-	idleTimeout    = 2 * time.Minute
-	profileTimeout = 5 * time.Minute // the longest CPU profile or trace
-	maxHeaderBytes = 64 << 10
-	closeTimeout   = time.Second
 )
 
 // The pages of the server besides the metrics; profiles only with HTTPConfig.Pprof.
@@ -184,13 +173,6 @@ func (h *HTTP) serveReady(w http.ResponseWriter, _ *http.Request) {
 	}
 	slices.Sort(missing)
 	answer(w, http.StatusServiceUnavailable, strings.Join(missing, "\n")+"\n")
-}
-
-func answer(w http.ResponseWriter, status int, body string) {
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.WriteHeader(status)
-	_, _ = w.Write([]byte(body))
 }
 
 // logWriter logs messages of http.Server.

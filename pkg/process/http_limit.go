@@ -4,6 +4,17 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"time"
+)
+
+// Limits of the diagnostics server, which has no authentication.
+const (
+	readTimeout    = 10 * time.Second
+	writeTimeout   = 30 * time.Second
+	idleTimeout    = 2 * time.Minute
+	profileTimeout = 5 * time.Minute // the longest CPU profile or trace
+	maxHeaderBytes = 64 << 10
+	closeTimeout   = time.Second
 )
 
 // maxInFlight is the highest number of concurrent requests for the metrics, and for each profile. It bounds memory: a scrape
@@ -33,4 +44,11 @@ func bounded(next http.HandlerFunc) http.Handler {
 		defer cancel()
 		next(w, r.WithContext(ctx))
 	})
+}
+
+func answer(w http.ResponseWriter, status int, body string) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	_, _ = w.Write([]byte(body))
 }

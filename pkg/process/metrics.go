@@ -1,119 +1,11 @@
 package process
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"sync"
-	"time"
 
 	"k8s.io/component-base/metrics"
 	"k8s.io/component-base/metrics/legacyregistry"
 )
-
-// Leading reports whether this process is the leader. Use Holds before an operation that only the leader may start.
-func (l *Leader) Leading() bool {
-	leading, _ := l.state()
-	return leading
-}
-
-// Healthy returns an error if this process is still leading 20 s after its lease has expired, which means that it hangs. A
-// standby is always healthy.
-func (l *Leader) Healthy() error {
-	leading, renewed := l.state()
-	if age := time.Since(renewed); leading && age > l.cfg.LeaseDuration+healthMargin {
-		return fmt.Errorf("failed to renew the leader lease %s/%s for %s", l.cfg.Namespace, l.name, age.Round(time.Second))
-	}
-	return nil
-}
-
-// Ready returns an error if the API server has refused all requests for the lease with 401 or 403. It returns nil after one
-// request has succeeded, and while the API server is unavailable.
-func (l *Leader) Ready() error {
-	if err := l.client.refusal(); err != nil {
-		return fmt.Errorf("leader lease %s/%s: %w", l.cfg.Namespace, l.name, err)
-	}
-	return nil
-}
-
-// Holds returns nil if this process may start an operation as the leader, also while it drains: it has sent the last successful
-// renewal within the renew deadline, and has not lost the lease. It does not block.
-func (l *Leader) Holds() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.holds()
-}
-
-// holds is Holds for callers that hold mu.
-func (l *Leader) holds() error {
-	switch age := time.Since(l.renewed); {
-	case !l.leading:
-		return errors.New("this process does not hold the leader lease")
-	case l.lost:
-		return ErrLeaseLost
-	case age >= l.cfg.RenewDeadline:
-		return fmt.Errorf("the leader lease was last renewed %s ago and may expire soon", age.Round(time.Millisecond))
-	}
-	return nil
-}
-
-// Gate blocks until Holds returns nil. It returns an error only if ctx ends first. Call it before new work.
-func (l *Leader) Gate(ctx context.Context) error {
-	for {
-		l.mu.Lock()
-		err, signal := l.holds(), l.signal
-		l.mu.Unlock()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-signal:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-func (l *Leader) state() (leading bool, renewed time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.leading, l.renewed
-}
-
-func (l *Leader) setLeading(on bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.leading = on
-	status := 0.0
-	if on {
-		status = 1
-	}
-	masterStatus.WithLabelValues(l.name).Set(status)
-}
-
-// heldUntil returns the time before which no other process acquires the lease.
-func (l *Leader) heldUntil() time.Time {
-	_, renewed := l.state()
-	return renewed.Add(l.cfg.LeaseDuration)
-}
-
-// lose marks the lease as lost, and returns how long calls in flight may continue.
-func (l *Leader) lose() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.lost = true
-	return max(0, min(time.Until(l.renewed.Add(l.cfg.LeaseDuration)), l.cfg.LeaseDuration-l.cfg.RenewDeadline))
-}
-
-// noteRenewal stores the time at which a successful renewal was sent. For other processes the lease lasts longer, because they
-// count from the time at which they see the renewal.
-func (l *Leader) noteRenewal(sent time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.renewed = sent
-	close(l.signal)
-	l.signal = make(chan struct{})
-}
 
 // The metrics have the names and the meaning of those of client-go.
 var (

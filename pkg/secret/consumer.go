@@ -11,6 +11,11 @@ type Consumer struct {
 	deprecated pair // the deprecated parameters, zero for none
 }
 
+// pair holds the keys of the parameters for the name and namespace of a Secret, or their values, which are templates.
+type pair struct {
+	name, namespace string
+}
+
 // The consumers. Read-only.
 var (
 	// Provisioner is for CreateVolume and DeleteVolume.

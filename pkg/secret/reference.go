@@ -1,23 +1,10 @@
 package secret
 
 import (
-	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 )
-
-// Names holds the values for the tokens in templates.
-type Names struct {
-	// PVName is the name of the PersistentVolume.
-	PVName                    string
-	ClaimName, ClaimNamespace string
-	// ClaimAnnotations are the annotations of the claim, nil if it does not exist. Read-only.
-	ClaimAnnotations map[string]string
-}
-
-// ErrNoAnnotation means that the template of a Secret's name uses an annotation that the claim does not have.
-var ErrNoAnnotation = errors.New("an annotation of the claim is missing")
 
 // Resolve returns the Secret that the parameters name for c, else the default Secret, nil if there is none. The Secret need not
 // exist. The error is ErrNoAnnotation if the claim must be changed; any other error means that the StorageClass must be changed.
@@ -40,11 +27,6 @@ func Resolve(c Consumer, parameters map[string]string, n Names) (*corev1.SecretR
 		return nil, fmt.Errorf("name of the %s secret: %w", c, err)
 	}
 	return &corev1.SecretReference{Name: name, Namespace: namespace}, nil
-}
-
-// pair holds the keys of the parameters for the name and namespace of a Secret, or their values, which are templates.
-type pair struct {
-	name, namespace string
 }
 
 // templates returns the templates of the consumer, and false if the parameters have none.

@@ -10,6 +10,18 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
+// Names holds the values for the tokens in templates.
+type Names struct {
+	// PVName is the name of the PersistentVolume.
+	PVName                    string
+	ClaimName, ClaimNamespace string
+	// ClaimAnnotations are the annotations of the claim, nil if it does not exist. Read-only.
+	ClaimAnnotations map[string]string
+}
+
+// ErrNoAnnotation means that the template of a Secret's name uses an annotation that the claim does not have.
+var ErrNoAnnotation = errors.New("an annotation of the claim is missing")
+
 const (
 	tokenPVName         = "pv.name"
 	tokenClaimNamespace = "pvc.namespace"

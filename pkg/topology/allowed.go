@@ -95,3 +95,12 @@ func appendProduct(segments []Segment, expressions []corev1.TopologySelectorLabe
 	choose(0)
 	return segments
 }
+
+// sameAllowed reports whether two lists have the same entries in the same order.
+func sameAllowed(a, b []corev1.TopologySelectorTerm) bool {
+	return slices.EqualFunc(a, b, func(a, b corev1.TopologySelectorTerm) bool {
+		return slices.EqualFunc(a.MatchLabelExpressions, b.MatchLabelExpressions, func(a, b corev1.TopologySelectorLabelRequirement) bool {
+			return a.Key == b.Key && slices.Equal(a.Values, b.Values)
+		})
+	})
+}

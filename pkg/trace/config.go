@@ -9,6 +9,20 @@ import (
 	"strings"
 )
 
+// Config configures a Tracer.
+type Config struct {
+	// Endpoint is the address of the collector (--otlp-endpoint). Required.
+	Endpoint Endpoint
+	// Ratio is the ratio of sampled traces, 0 to 1; see ParseRatio.
+	Ratio float64
+	// Headers are sent with each request to the collector; see ParseHeaders. Optional.
+	Headers map[string]string
+	// CAFile has the CA certificates for the collector. Default: those of the system.
+	CAFile string
+	// Version is the version of this program, and Instance identifies the process. Optional.
+	Version, Instance string
+}
+
 // Endpoint is the address of a collector for OTLP over gRPC.
 type Endpoint struct {
 	// Target is host:port.

@@ -20,20 +20,6 @@ import (
 // flushTimeout is how long Run waits for the collector after its context has ended.
 const flushTimeout = 2 * time.Second
 
-// Config configures a Tracer.
-type Config struct {
-	// Endpoint is the address of the collector (--otlp-endpoint). Required.
-	Endpoint Endpoint
-	// Ratio is the ratio of sampled traces, 0 to 1; see ParseRatio.
-	Ratio float64
-	// Headers are sent with each request to the collector; see ParseHeaders. Optional.
-	Headers map[string]string
-	// CAFile has the CA certificates for the collector. Default: those of the system.
-	CAFile string
-	// Version is the version of this program, and Instance identifies the process. Optional.
-	Version, Instance string
-}
-
 // Tracer starts spans and exports them. A nil Tracer does nothing. It may be used concurrently.
 type Tracer struct {
 	sender   *sender
