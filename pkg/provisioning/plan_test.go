@@ -155,7 +155,7 @@ func invalidCases() []invalidCase {
 			s.Facts.Claim.Spec.Selector = fixture.Claim("").Selector("a", "b").Obj().Spec.Selector
 			s.Facts.Claim.Spec.Selector.MatchLabels = nil // empty, not nil
 		}, outcome.Failed, []string{"selector"}},
-		{"the name prefix is empty", func(s *planInput) { s.Settings.VolumeNamePrefix = "" }, outcome.Failed, []string{"prefix"}},
+		{"the claim has no UID", func(s *planInput) { s.Facts.Claim.UID = "" }, outcome.Failed, []string{"missing UID"}},
 		{"the name is that of another claim's PersistentVolume", func(s *planInput) {
 			s.Facts.ExistingPV = fixture.PV("pvc-0123-4567").BoundTo(fixture.Claim("x").UID("x").Obj()).Obj()
 		}, outcome.Failed, []string{"pvc-0123-4567", "another claim"}},

@@ -17,6 +17,7 @@ type Settings struct {
 	// Identity is the identity of this process. It is a volume attribute of each PersistentVolume.
 	Identity string
 	// VolumeNamePrefix and VolumeNameUUIDLength form the names of volumes (--volume-name-prefix, --volume-name-uuid-length).
+	// volume.CheckNaming must accept them.
 	VolumeNamePrefix     string
 	VolumeNameUUIDLength int
 	// DefaultFSType is used if the StorageClass names no file system type (--default-fstype); empty for none.

@@ -35,11 +35,9 @@ func CheckNaming(prefix string, uuidLength int) error {
 }
 
 // Name returns the name of the volume, and of the PersistentVolume, for the claim with this UID: the prefix, and the first uuidLength digits
-// of the UID without its dashes. A uuidLength of -1 means the unchanged UID. The outcome of an error is Failed.
+// of the UID without its dashes. A uuidLength of -1 means the unchanged UID. CheckNaming must have accepted prefix and uuidLength. The
+// error is for an empty UID, and its outcome is Failed.
 func Name(prefix string, uuidLength int, uid types.UID) (string, error) {
-	if err := CheckNaming(prefix, uuidLength); err != nil {
-		return "", outcome.With(outcome.Failed, err)
-	}
 	if uid == "" {
 		return "", outcome.With(outcome.Failed, errors.New("the volume cannot be named: missing UID of the claim"))
 	}

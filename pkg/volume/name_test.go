@@ -44,6 +44,12 @@ func TestName(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if err := CheckNaming(tc.prefix, tc.length); err != nil {
+				if tc.wantErr == "" || !strings.Contains(err.Error(), tc.wantErr) {
+					t.Errorf("error %q, want %q", err, tc.wantErr)
+				}
+				return
+			}
 			got, err := Name(tc.prefix, tc.length, tc.uid)
 			checkFailed(t, err, tc.wantErr)
 			if got != tc.want {
@@ -53,7 +59,7 @@ func TestName(t *testing.T) {
 	}
 }
 
-// Name returns a valid name if CheckNaming accepts the options, else an error.
+// Name returns a valid name if CheckNaming accepts the options.
 func FuzzName(f *testing.F) {
 	f.Add("pvc", -1)
 	f.Add("pvc", 0)
@@ -62,12 +68,12 @@ func FuzzName(f *testing.F) {
 	f.Add("Ä", 33)
 	f.Add("x-", -2)
 	f.Fuzz(func(t *testing.T, prefix string, length int) {
-		got, err := Name(prefix, length, testUID)
-		if usable := CheckNaming(prefix, length) == nil; usable != (err == nil) {
-			t.Fatalf("CheckNaming accepts the options: %v; error of Name: %v", usable, err)
-		}
-		if err != nil {
+		if CheckNaming(prefix, length) != nil {
 			return
+		}
+		got, err := Name(prefix, length, testUID)
+		if err != nil {
+			t.Fatal(err)
 		}
 		if p := validation.IsDNS1123Subdomain(got); len(p) > 0 {
 			t.Errorf("%q: %v", got, p)
