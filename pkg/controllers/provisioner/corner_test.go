@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
@@ -144,6 +146,36 @@ func TestReducedTopologyIsComputedAgain(t *testing.T) {
 		}
 		if got := w.driver.createCalls()[0].req.GetAccessibilityRequirements(); len(got.GetRequisite()) != 1 || w.pv("pvc-uid-of-c") == nil {
 			t.Errorf("requirement %v, PersistentVolume %v", got, w.pv("pvc-uid-of-c"))
+		}
+	})
+}
+
+// withoutNodes is a Topologies for a cluster without nodes.
+type withoutNodes struct{}
+
+func (withoutNodes) Require(_ context.Context, r topology.Request) (*csi.TopologyRequirement, error) {
+	return topology.Require(r, topology.Facts{})
+}
+
+func TestReducedTopologyKeepsAllowedTopologies(t *testing.T) {
+	inWorld(t, func(cfg *setup) { cfg.Settings.Capabilities.Topology, cfg.Topologies = true, withoutNodes{} }, func(t *testing.T, w *world) {
+		hosts := make([]string, 500)
+		for i := range hosts {
+			hosts[i] = strconv.Itoa(i)
+		}
+		w.put(fixture.Class("fast").UID("class-1").Provisioner(driverName).Allow("example.com/host", hosts...).Obj())
+		w.driver.answers(madeInBad)
+		w.claim("c")
+		w.pass(100 * time.Millisecond)
+		w.die()
+		w.start()
+		w.pass(time.Second)
+		calls := w.driver.createCalls()
+		if len(calls) != 2 {
+			t.Fatalf("%d calls, want 2", len(calls))
+		}
+		if first, again := calls[0].req.GetAccessibilityRequirements(), calls[1].req.GetAccessibilityRequirements(); first == nil || !proto.Equal(first, again) {
+			t.Errorf("the requirement had %d bytes, and another one of %d bytes was sent after the restart", proto.Size(first), proto.Size(again))
 		}
 	})
 }

@@ -105,9 +105,7 @@ func (v *volumes) withFullTopology(ctx context.Context, plan *provisioning.Plan)
 	if terms := slices.Concat(reduced.GetPreferred(), reduced.GetRequisite()); len(terms) > 0 {
 		hint = terms[0].GetSegments()
 	}
-	requirement, err := v.cfg.Reader.Topologies.Require(ctx, v.settings.TopologyRequest(plan.Claim, plan.Class, provisioning.Placement{
-		Node: plan.SelectedNode, Hint: hint, Outstanding: true,
-	}))
+	requirement, err := v.requireTopology(ctx, plan, provisioning.Placement{Node: plan.SelectedNode, Hint: hint, Outstanding: true})
 	if err != nil {
 		err = outcome.With(outcome.Unchanged, fmt.Errorf("generate accessibility requirements: %w", err))
 		return plan, provisioning.WithReason(provisioning.ReasonTopology, err)
@@ -116,4 +114,17 @@ func (v *volumes) withFullTopology(ctx context.Context, plan *provisioning.Plan)
 	full.Request, _ = proto.Clone(plan.Request).(*csi.CreateVolumeRequest)
 	full.Request.AccessibilityRequirements, full.TopologyReduced = requirement, false
 	return &full, nil
+}
+
+// requireTopology computes the topology requirement of a recovered plan. A Lease does not record allowedTopologies, so they are taken from the
+// StorageClass if it still exists.
+func (v *volumes) requireTopology(ctx context.Context, plan *provisioning.Plan, where provisioning.Placement) (*csi.TopologyRequirement, error) {
+	class := plan.Class
+	if current := v.cfg.Reader.Cache.Class(class.Name); current != nil && current.UID == class.UID {
+		var err error
+		if class, err = v.settings.TranslateClass(current, v.cfg.Reader.Translator); err != nil {
+			return nil, err
+		}
+	}
+	return v.cfg.Reader.Topologies.Require(ctx, v.settings.TopologyRequest(plan.Claim, class, where))
 }
