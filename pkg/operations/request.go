@@ -57,7 +57,9 @@ func (s *Store) do(ctx context.Context, r request, now time.Time) (*coordination
 		lease.Spec.HolderIdentity = new("")
 	case noRequest:
 	}
-	lease.ManagedFields = nil // the API server keeps its own
+	// One empty entry clears the managed fields, so that the API server does not compute them for each write:
+	// https://kubernetes.io/docs/reference/using-api/server-side-apply/#clearing-managedfields
+	lease.ManagedFields = []metav1.ManagedFieldsEntry{{}}
 	return s.cfg.Leases.Update(ctx, lease, metav1.UpdateOptions{})
 }
 

@@ -113,6 +113,9 @@ func TestOperationLeases(t *testing.T) {
 	if err != nil || len(list.Items) != 2 {
 		t.Fatalf("%d Leases, %v; want 2", len(list.Items), err)
 	}
+	if managed := list.Items[0].ManagedFields; len(managed) > 0 {
+		t.Errorf("the API server tracks the managed fields of a Lease: %v", managed)
+	}
 
 	second := startRecorder(t, ns, "second")
 	eventually(t, "the operation is taken over", func() bool { return second.Begin(operationOf("a")).State == operations.Recovered })
