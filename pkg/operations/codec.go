@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -64,16 +65,11 @@ type secretRefs struct {
 // Encode returns the operation as JSON for the Lease with that UID. The same operation always gives the same text. A long topology
 // requirement is reduced. It returns an error if the operation is too large for an annotation or the request is not valid UTF-8.
 func Encode(op Operation, lease types.UID) (string, error) {
-	r := requestToJSON(op.Request)
-	topology, err := json.Marshal(r.AccessibilityRequirements)
-	if err != nil {
-		return "", fmt.Errorf("encode the topology requirement: %w", err)
+	requirement := op.Request.GetAccessibilityRequirements()
+	if isLong(requirement) {
+		requirement, op.TopologyReduced = firstTerm(requirement), true
 	}
-	if len(topology) > maxTopologyBytes {
-		r.AccessibilityRequirements = r.AccessibilityRequirements.firstTerm()
-		op.TopologyReduced = true
-	}
-	request, err := r.marshal()
+	request, err := requestToJSON(op.Request, requirement).marshal()
 	if err != nil {
 		return "", fmt.Errorf("encode the CreateVolume request: %w", err)
 	}
@@ -95,6 +91,33 @@ func Encode(op Operation, lease types.UID) (string, error) {
 		return "", fmt.Errorf("%w: %d bytes, at most %d", errTooLarge, len(text), maxBytes)
 	}
 	return string(text), nil
+}
+
+// isLong reports whether the JSON of the requirement has more than about maxTopologyBytes. It reads no more terms than that takes, because
+// a requirement may have two for each node.
+func isLong(r *csi.TopologyRequirement) bool {
+	size := 0
+	for _, terms := range [][]*csi.Topology{r.GetRequisite(), r.GetPreferred()} {
+		for _, term := range terms {
+			size += len(`{"segments":{}}`)
+			for key, value := range term.GetSegments() {
+				size += len(key) + len(value) + len(`"":"",`)
+			}
+			if size > maxTopologyBytes {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// firstTerm returns a requirement with only the first preferred term or, if no term is preferred, the first requisite one.
+func firstTerm(r *csi.TopologyRequirement) *csi.TopologyRequirement {
+	terms := r.GetPreferred()
+	if len(terms) == 0 {
+		terms = r.GetRequisite()
+	}
+	return &csi.TopologyRequirement{Requisite: terms[:1], Preferred: terms[:1]}
 }
 
 // Decode is the reverse of Encode. The error is ErrOtherLease if the text was written for a Lease with another UID.

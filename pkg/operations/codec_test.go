@@ -147,6 +147,38 @@ func TestLongTopologyIsReduced(t *testing.T) {
 	wantOperation(t, got, want)
 }
 
+// withNodes returns an operation with a topology term for each of n nodes.
+func withNodes(n int) Operation {
+	op, terms := full(), make([]*csi.Topology, n)
+	for i := range terms {
+		terms[i] = &csi.Topology{Segments: map[string]string{"topology.example.com/host": fmt.Sprintf("host-%d", i)}}
+	}
+	op.Request.AccessibilityRequirements = &csi.TopologyRequirement{Requisite: terms, Preferred: terms}
+	return op
+}
+
+func TestEncodeDoesNotGrowWithNodes(t *testing.T) {
+	small, large := withNodes(500), withNodes(5000)
+	few, many := testing.AllocsPerRun(10, func() { mustEncode(t, small) }), testing.AllocsPerRun(10, func() { mustEncode(t, large) })
+	if many > 2*few {
+		t.Errorf("%.0f allocations with 5,000 nodes, %.0f with 500", many, few)
+	}
+}
+
+func BenchmarkEncode(b *testing.B) {
+	for _, nodes := range []int{3, 500, 5000} {
+		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
+			op := withNodes(nodes)
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, err := Encode(op, leaseUID); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
 func TestLongRequestIsCompressed(t *testing.T) {
 	op := full()
 	op.Request.Parameters["long"] = strings.Repeat("0123456789", compressAbove/10)

@@ -68,7 +68,7 @@ type topologyJSON struct {
 // MarshalRequest returns the request as JSON without its secrets. The same request always gives the same text. It returns an error if a
 // string is not valid UTF-8.
 func MarshalRequest(req *csi.CreateVolumeRequest) ([]byte, error) {
-	return requestToJSON(req).marshal()
+	return requestToJSON(req, req.GetAccessibilityRequirements()).marshal()
 }
 
 func (r requestJSON) marshal() ([]byte, error) {
@@ -83,7 +83,8 @@ func (r requestJSON) marshal() ([]byte, error) {
 	return json.Marshal(r)
 }
 
-func requestToJSON(req *csi.CreateVolumeRequest) requestJSON {
+// requestToJSON converts the request with this topology requirement instead of its own; nil means none.
+func requestToJSON(req *csi.CreateVolumeRequest, requirement *csi.TopologyRequirement) requestJSON {
 	r := requestJSON{Name: req.GetName(), Parameters: req.GetParameters(), MutableParameters: req.GetMutableParameters()}
 	if capacity := req.GetCapacityRange(); capacity != nil {
 		r.CapacityRange = &rangeJSON{RequiredBytes: capacity.GetRequiredBytes(), LimitBytes: capacity.GetLimitBytes()}
@@ -100,8 +101,8 @@ func requestToJSON(req *csi.CreateVolumeRequest) requestJSON {
 			r.VolumeContentSource.Volume = &volumeJSON{VolumeID: source.GetVolume().GetVolumeId()}
 		}
 	}
-	if a := req.GetAccessibilityRequirements(); a != nil {
-		r.AccessibilityRequirements = &requirementsJSON{Requisite: termsToJSON(a.GetRequisite()), Preferred: termsToJSON(a.GetPreferred())}
+	if requirement != nil {
+		r.AccessibilityRequirements = &requirementsJSON{Requisite: termsToJSON(requirement.GetRequisite()), Preferred: termsToJSON(requirement.GetPreferred())}
 	}
 	return r
 }
@@ -111,15 +112,6 @@ func termsToJSON(terms []*csi.Topology) (list []topologyJSON) {
 		list = append(list, topologyJSON{Segments: term.GetSegments()})
 	}
 	return list
-}
-
-// firstTerm returns a requirement with only the first preferred term or, if no term is preferred, the first requisite one.
-func (r requirementsJSON) firstTerm() *requirementsJSON {
-	terms := r.Preferred
-	if len(terms) == 0 {
-		terms = r.Requisite
-	}
-	return &requirementsJSON{Requisite: terms[:1], Preferred: terms[:1]}
 }
 
 func capabilityToJSON(c *csi.VolumeCapability) capabilityJSON {
