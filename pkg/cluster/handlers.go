@@ -42,6 +42,9 @@ func (h *eventHandler) OnDelete(obj any) {
 
 // identity returns the UID of an object, "" if it has none.
 func identity(obj any) types.UID {
+	if short, ok := obj.(*shortClaim); ok {
+		return types.UID(short.uid) // GetObjectMeta would allocate
+	}
 	object, err := meta.Accessor(obj)
 	if err != nil {
 		return ""

@@ -126,11 +126,11 @@ func claimUIDs(obj any) ([]string, error) {
 	if irrelevant(obj) {
 		return nil, nil
 	}
-	return []string{string(asClaim(obj).UID)}, nil
+	return []string{string(identity(obj))}, nil
 }
 
 func claimSources(obj any) ([]string, error) {
-	if irrelevant(obj) {
+	if short, ok := obj.(*shortClaim); ok && short.extra == nil {
 		return nil, nil
 	}
 	if key := source.Key(asClaim(obj)); key != "" {

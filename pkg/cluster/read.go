@@ -183,8 +183,8 @@ func register[T comparable](c *Cache, convert func(any) T, ignore func(any) bool
 	var none T
 	registration, err := c.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(obj any) {
-			if added := convert(obj); !ignore(obj) && added != none {
-				handler(none, added)
+			if !ignore(obj) {
+				handler(none, convert(obj))
 			}
 		},
 		UpdateFunc: func(before, after any) {

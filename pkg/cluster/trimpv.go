@@ -73,18 +73,25 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 
 // sharedMap returns the entries of m with these keys, in a map that all objects with equal entries share; nil for none.
 func (t *trimmer) sharedMap(m map[string]string, keys ...string) map[string]string {
-	kept := make(map[string]string, len(keys))
-	var id strings.Builder
+	id := make([]byte, 0, 512)
 	for _, key := range keys {
 		if value, ok := m[key]; ok {
-			kept[key] = value
-			id.WriteString(key + "\x00" + value + "\x00")
+			id = append(append(id, key...), 0)
+			id = append(append(id, value...), 0)
 		}
 	}
-	if len(kept) == 0 {
+	if len(id) == 0 {
 		return nil
 	}
-	return t.maps.get(id.String(), func() map[string]string { return kept })
+	return t.maps.get(string(id), func() map[string]string {
+		kept := map[string]string{}
+		for _, key := range keys {
+			if value, ok := m[key]; ok {
+				kept[key] = value
+			}
+		}
+		return kept
+	})
 }
 
 // ownPV reports whether this driver may have to delete a PersistentVolume or clone it. One that another provisioner created

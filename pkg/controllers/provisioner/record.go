@@ -55,7 +55,7 @@ func (v *volumes) isPlanCurrent(p *provisioning.Plan, claim *corev1.PersistentVo
 
 // sameRequest reports whether two versions of a claim request the same volume.
 func sameRequest(a, b *corev1.PersistentVolumeClaim) bool {
-	return equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(a.Labels, b.Labels) && maps.Equal(a.Annotations, b.Annotations)
+	return a == b || equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(a.Labels, b.Labels) && maps.Equal(a.Annotations, b.Annotations)
 }
 
 // withdrawAll withdraws the operations for which the driver was not called. It must be called after the workers have stopped. The next process
