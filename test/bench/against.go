@@ -35,9 +35,11 @@ var compared = []struct {
 	{"CPU of the start", func(r result) float64 { return r.StartCPU }},
 	{"CPU of a create", func(r result) float64 { return r.CreateCPU }},
 	{"CPU of a delete", func(r result) float64 { return r.DeleteCPU }},
+	{"CPU of the control plane", func(r result) float64 { return r.ControlPlaneCPU }},
 	{"memory after start", func(r result) float64 { return float64(r.SyncedBytes) }},
 	{"peak memory", func(r result) float64 { return float64(r.PeakBytes) }},
 	{"requests a volume", func(r result) float64 { return r.RequestsPerVolume }},
+	{"time to a volume, p99", func(r result) float64 { return r.SavedP99 }},
 	{"volumes made a second", func(r result) float64 { return r.VolumesPerSecond }},
 	{"volumes deleted a second", func(r result) float64 { return r.DeletionsPerSec }},
 }

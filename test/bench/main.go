@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -24,6 +25,9 @@ func main() {
 	flag.Var(&b.nodes, "nodes", "numbers of nodes with one topology segment each; empty to skip this sweep")
 	flag.Var(&b.foreign, "foreign", "numbers of claims of another driver; empty to skip this sweep")
 	flag.Var(&b.own, "own", "numbers of existing volumes of the driver, which take minutes to create; empty to skip this sweep")
+	flag.Var(&b.fleet, "fleet", "numbers of instances with --node-deployment; empty to skip this sweep")
+	flag.BoolVar(&b.immediate, "immediate", false, "with -fleet, select no nodes for the claims, so that the instances contend for them")
+	flag.BoolVar(&b.defaultLimits, "default-limits", false, "keep the program's default rate limits instead of 1,000 requests per second")
 	flag.DurationVar(&b.idle, "idle", 0, "how long to measure the idle program in each case")
 	flag.IntVar(&b.each, "n", 200, "number of claims to create in the other sweeps")
 	b.claims, b.nodes, b.foreign = sizes{100, 300, 1000}, sizes{1, 500, 1000, 2000}, sizes{0, 5000, 10_000, 20_000}
@@ -89,6 +93,9 @@ func (b *bench) run(ctx context.Context) error {
 			return fmt.Errorf("-rounds must be above zero, is %d", b.rounds)
 		}
 	}
+	if slices.Contains(b.fleet, 0) {
+		return errors.New("-fleet needs at least one instance")
+	}
 	if err := os.MkdirAll(b.out, 0o750); err != nil {
 		return err
 	}
@@ -98,6 +105,7 @@ func (b *bench) run(ctx context.Context) error {
 		{Over: overNodes, sizes: b.nodes},
 		{Over: overForeign, sizes: b.foreign},
 		{Over: overOwn, sizes: b.own},
+		{Over: overFleet, sizes: b.fleet},
 	} {
 		if len(s.sizes) == 0 {
 			continue

@@ -23,11 +23,12 @@ type result struct {
 	SavedP99          float64 `json:"savedP99Milliseconds"` // from sending the claim until its PersistentVolume is seen
 	ReadySeconds      float64 `json:"readySeconds"`         // from the start until /readyz answers
 	StartCPU          float64 `json:"startCPUMilliseconds"`
-	IdleCPU           float64 `json:"idleCPUMillisecondsAnHour"` // extrapolated from the measured time; 0 if not measured
-	CreateCPU         float64 `json:"createCPUMilliseconds"`     // per volume
-	DeleteCPU         float64 `json:"deleteCPUMilliseconds"`     // per volume
-	SyncedBytes       int64   `json:"syncedBytes"`               // resident memory after the caches have synced
-	SyncedAnonymous   int64   `json:"syncedAnonymousBytes"`      // the part of SyncedBytes that is not mapped from the binary
+	IdleCPU           float64 `json:"idleCPUMillisecondsAnHour"`   // extrapolated from the measured time; 0 if not measured
+	CreateCPU         float64 `json:"createCPUMilliseconds"`       // per volume
+	DeleteCPU         float64 `json:"deleteCPUMilliseconds"`       // per volume
+	ControlPlaneCPU   float64 `json:"controlPlaneCPUMilliseconds"` // per volume: API server, etcd and kube-controller-manager
+	SyncedBytes       int64   `json:"syncedBytes"`                 // resident memory after the caches have synced
+	SyncedAnonymous   int64   `json:"syncedAnonymousBytes"`        // the part of SyncedBytes that is not mapped from the binary
 	PeakBytes         int64   `json:"peakBytes"`
 	EndBytes          int64   `json:"endBytes"`
 	RequestsPerVolume float64 `json:"requestsPerVolume"` // without watches
@@ -47,20 +48,20 @@ type line struct {
 func claimName(i int) string { return fmt.Sprintf("claim-%d", i) }
 
 // measure measures the idle program, and then the creation and deletion of n volumes.
-func (s *subject) measure(ctx context.Context, w *world, n int, idle time.Duration) (result, error) {
+func (s subject) measure(ctx context.Context, w *world, n int, idle time.Duration) (result, error) {
 	r := result{Volumes: n}
 	started := time.Now()
-	if err := s.ready(ctx); err != nil {
+	if err := parallel(len(s), func(i int) error { return s[i].ready(ctx) }); err != nil {
 		return result{}, err
 	}
 	r.ReadySeconds = time.Since(started).Seconds()
-	begin, err := s.quiet(ctx, w.proxy)
+	begin, err := s.quiet(ctx, w)
 	if err != nil {
 		return result{}, err
 	}
 	r.StartCPU = milliseconds(begin.cpu)
 	if idle > 0 {
-		if begin, err = r.rest(ctx, s, begin, idle); err != nil {
+		if begin, err = r.rest(ctx, s, w, begin, idle); err != nil {
 			return result{}, err
 		}
 	}
@@ -78,18 +79,19 @@ func (s *subject) measure(ctx context.Context, w *world, n int, idle time.Durati
 	if err := r.create(ctx, w, watcher); err != nil {
 		return result{}, err
 	}
-	middle, err := s.quiet(ctx, w.proxy)
+	middle, err := s.quiet(ctx, w)
 	if err != nil {
 		return result{}, err
 	}
 	if err := r.remove(ctx, w, watcher); err != nil {
 		return result{}, err
 	}
-	end, err := s.quiet(ctx, w.proxy)
+	end, err := s.quiet(ctx, w)
 	if err != nil {
 		return result{}, err
 	}
 	r.CreateCPU, r.DeleteCPU = milliseconds(middle.cpu-begin.cpu)/float64(n), milliseconds(end.cpu-middle.cpu)/float64(n)
+	r.ControlPlaneCPU = milliseconds(end.controlPlaneCPU-begin.controlPlaneCPU) / float64(n)
 	r.countTraffic(since(begin.traffic, end.traffic))
 	if r.PeakBytes, err = s.memory("VmHWM"); err != nil {
 		return result{}, err
@@ -99,16 +101,18 @@ func (s *subject) measure(ctx context.Context, w *world, n int, idle time.Durati
 }
 
 // rest measures the idle program and returns its resource usage at the end.
-func (r *result) rest(ctx context.Context, s *subject, begin moment, idle time.Duration) (moment, error) {
+func (r *result) rest(ctx context.Context, s subject, w *world, begin moment, idle time.Duration) (moment, error) {
 	select {
 	case <-time.After(idle):
 	case <-ctx.Done():
 		return moment{}, context.Cause(ctx)
 	}
 	cpu, err := s.cpu()
+	if err != nil {
+		return moment{}, err
+	}
 	r.IdleCPU = milliseconds(cpu-begin.cpu) * float64(time.Hour) / float64(idle)
-	begin.cpu = cpu
-	return begin, err
+	return s.quiet(ctx, w)
 }
 
 // create creates the claims and waits until all are bound.
@@ -118,7 +122,7 @@ func (r *result) create(ctx context.Context, w *world, watcher *watcher) error {
 	begin := time.Now()
 	err := parallel(r.Volumes, func(i int) error {
 		sent[i] = time.Now()
-		_, err := claims.Create(ctx, claim(claimName(i), className), metav1.CreateOptions{})
+		_, err := claims.Create(ctx, w.measuredClaim(i), metav1.CreateOptions{})
 		return err
 	})
 	if err != nil {

@@ -14,8 +14,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
-// subject is the running program that is measured.
-type subject struct {
+// subject is the running program that is measured: one instance, or one for each node in node deployment.
+type subject []*instance
+
+// instance is a process of the program.
+type instance struct {
 	process *cluster.Process
 	address string // of its HTTP server
 }
@@ -28,10 +31,10 @@ const (
 	ticksPerSecond = 100
 )
 
-// ready waits until /readyz returns 200.
-func (s *subject) ready(ctx context.Context) error {
-	return s.process.WaitReady(ctx, func(ctx context.Context) error {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.address+"/readyz", nil)
+// ready waits until /readyz returns 200. A program without that page, such as external-provisioner, is ready when it serves HTTP.
+func (i *instance) ready(ctx context.Context) error {
+	return i.process.WaitReady(ctx, func(ctx context.Context) error {
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+i.address+"/readyz", nil)
 		if err != nil {
 			return err
 		}
@@ -43,7 +46,7 @@ func (s *subject) ready(ctx context.Context) error {
 		if _, err := io.Copy(io.Discard, response.Body); err != nil {
 			return err
 		}
-		if response.StatusCode != http.StatusOK {
+		if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusNotFound {
 			return fmt.Errorf("not ready: %s", response.Status)
 		}
 		return nil
@@ -52,12 +55,12 @@ func (s *subject) ready(ctx context.Context) error {
 
 // moment is the resource usage of the program at one point in time.
 type moment struct {
-	cpu     time.Duration
-	traffic map[operation]amount
+	cpu, controlPlaneCPU time.Duration
+	traffic              map[operation]amount
 }
 
 // quiet waits until the program is idle and returns its resource usage.
-func (s *subject) quiet(ctx context.Context, p *proxy) (moment, error) {
+func (s subject) quiet(ctx context.Context, w *world) (moment, error) {
 	var last moment
 	since, tick := time.Now(), time.NewTicker(quietTick)
 	defer tick.Stop()
@@ -66,17 +69,16 @@ func (s *subject) quiet(ctx context.Context, p *proxy) (moment, error) {
 		if err != nil {
 			return moment{}, err
 		}
-		now := moment{cpu: cpu, traffic: p.snapshot()}
+		now := moment{cpu: cpu, traffic: w.proxy.snapshot()}
 		if last.traffic == nil || busier(last, now) {
 			last, since = now, time.Now()
 		}
 		if time.Since(since) >= quietFor {
-			return now, nil
+			now.controlPlaneCPU, err = cpuOf(w.cluster.PIDs())
+			return now, err
 		}
 		select {
 		case <-tick.C:
-		case <-s.process.Done():
-			return moment{}, fmt.Errorf("the program has ended:\n%s", s.process.Log())
 		case <-ctx.Done():
 			return moment{}, fmt.Errorf("the program does not come to rest: %w", context.Cause(ctx))
 		}
@@ -97,17 +99,35 @@ func busier(last, now moment) bool {
 	return false
 }
 
-// cpu returns the user and system CPU time of the program.
-func (s *subject) cpu() (time.Duration, error) {
-	text, err := os.ReadFile(s.proc("stat"))
-	if err != nil {
-		return 0, err
+// cpu returns the user and system CPU time of all instances.
+func (s subject) cpu() (time.Duration, error) {
+	var pids []int
+	for _, i := range s {
+		if !i.process.Running() {
+			return 0, fmt.Errorf("the program has ended:\n%s", i.process.Log())
+		}
+		pids = append(pids, i.process.PID())
 	}
-	return parseCPU(string(text))
+	return cpuOf(pids)
 }
 
-func (s *subject) proc(file string) string {
-	return filepath.Join("/proc", strconv.Itoa(s.process.PID()), file)
+// cpuOf returns the user and system CPU time of the processes.
+func cpuOf(pids []int) (time.Duration, error) { return sum(pids, "stat", parseCPU) }
+
+// sum adds the values in a file of /proc/<pid> of the processes.
+func sum[T ~int64](pids []int, file string, parse func(string) (T, error)) (total T, err error) {
+	for _, pid := range pids {
+		text, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), file))
+		if err != nil {
+			return 0, err
+		}
+		value, err := parse(string(text))
+		if err != nil {
+			return 0, err
+		}
+		total += value
+	}
+	return total, nil
 }
 
 // parseCPU parses /proc/<pid>/stat. The name in parentheses can contain any character, so fields are counted from its
@@ -129,13 +149,9 @@ func parseCPU(stat string) (time.Duration, error) {
 	return time.Duration(ticks) * time.Second / ticksPerSecond, nil
 }
 
-// memory returns a value of /proc/<pid>/status in bytes: VmRSS, VmHWM or RssAnon.
-func (s *subject) memory(line string) (int64, error) {
-	text, err := os.ReadFile(s.proc("status"))
-	if err != nil {
-		return 0, err
-	}
-	return parseMemory(string(text), line)
+// memory returns a value of /proc/<pid>/status of the first instance in bytes: VmRSS, VmHWM or RssAnon.
+func (s subject) memory(line string) (int64, error) {
+	return sum([]int{s[0].process.PID()}, "status", func(status string) (int64, error) { return parseMemory(status, line) })
 }
 
 func parseMemory(status, line string) (int64, error) {

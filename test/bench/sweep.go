@@ -19,7 +19,9 @@ type bench struct {
 	against                string // another program to compare with; empty for none
 	rounds                 int    // number of measurements of each program, with against
 	claims, nodes, foreign sizes
-	own                    sizes
+	own, fleet             sizes
+	immediate              bool // see world
+	defaultLimits          bool // pass no rate limits to the program
 	each                   int
 	idle                   time.Duration // how long to measure the idle program
 	log                    io.Writer     // progress messages
@@ -33,6 +35,7 @@ const (
 	overNodes   dimension = "nodes"
 	overForeign dimension = "foreign claims"
 	overOwn     dimension = "own volumes"
+	overFleet   dimension = "instances"
 )
 
 // sweep is a series of measurements on one control plane.
@@ -56,7 +59,7 @@ func (b *bench) sweep(ctx context.Context, s sweep) ([]result, []comparison, err
 		return nil, nil, err
 	}
 	defer counter.stop()
-	w := &world{cluster: c, proxy: counter, topology: s.Over == overNodes}
+	w := &world{cluster: c, proxy: counter, topology: s.Over == overNodes || s.Over == overFleet, fleet: s.Over == overFleet, immediate: b.immediate}
 	if err := w.createClasses(ctx); err != nil {
 		return nil, nil, err
 	}
@@ -67,7 +70,7 @@ func (b *bench) sweep(ctx context.Context, s sweep) ([]result, []comparison, err
 		switch s.Over {
 		case overClaims:
 			n = size
-		case overNodes:
+		case overNodes, overFleet:
 			err = w.growNodes(ctx, size)
 		case overForeign:
 			err = w.growForeign(ctx, size)
@@ -122,42 +125,56 @@ func (b *bench) measure(ctx context.Context, binary string, w *world, n int) (re
 		return result{}, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // best effort: it is a temporary directory
-	cfg := memdriver.Config{Name: driverName, Socket: filepath.Join(dir, "csi.sock"), Capabilities: []memdriver.Capability{memdriver.CreateDelete}}
-	if w.topology {
-		cfg.Topology = map[string]string{topologyKey: nodeName(0)}
+	s := make(subject, 1)
+	if w.fleet {
+		s = make(subject, w.nodes)
 	}
-	driver, err := memdriver.New(cfg)
-	if err != nil {
-		return result{}, err
+	for i := range s {
+		driver, err := startDriver(w, dir, nodeName(i))
+		if err != nil {
+			return result{}, err
+		}
+		defer driver.Stop()
+		if s[i], err = b.startInstance(binary, w, driver.Socket(), nodeName(i)); err != nil {
+			return result{}, err
+		}
+		defer s[i].process.Stop(30 * time.Second)
 	}
-	if err := driver.Start(); err != nil {
-		return result{}, err
-	}
-	defer driver.Stop()
-	s, err := b.startSubject(binary, w, dir, driver.Socket())
-	if err != nil {
-		return result{}, err
-	}
-	defer s.process.Stop(30 * time.Second)
 	return s.measure(ctx, w, n, b.idle)
 }
 
-// startSubject starts the program that is measured.
-func (b *bench) startSubject(binary string, w *world, dir, socket string) (*subject, error) {
+// startDriver starts the driver of a node, with its socket in dir.
+func startDriver(w *world, dir, node string) (*memdriver.Driver, error) {
+	cfg := memdriver.Config{Name: driverName, NodeID: node, Socket: filepath.Join(dir, node+".sock"), Capabilities: []memdriver.Capability{memdriver.CreateDelete}}
+	if w.topology {
+		cfg.Topology = map[string]string{topologyKey: node}
+	}
+	driver, err := memdriver.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	return driver, driver.Start()
+}
+
+// startInstance starts the program that is measured, with its log beside the socket.
+func (b *bench) startInstance(binary string, w *world, socket, node string) (*instance, error) {
 	port, err := cluster.FreePort()
 	if err != nil {
 		return nil, err
 	}
 	address := fmt.Sprintf("127.0.0.1:%d", port)
-	args := append([]string{
-		"--csi-address=" + socket, "--kubeconfig=" + w.proxy.kubeconfig, "--http-endpoint=" + address,
-		"--kube-api-qps=1000", "--kube-api-burst=2000", "--v=2",
-	}, strings.Fields(b.args)...)
+	args := []string{"--csi-address=" + socket, "--kubeconfig=" + w.proxy.kubeconfig, "--http-endpoint=" + address, "--v=2"}
+	if !b.defaultLimits {
+		args = append(args, "--kube-api-qps=1000", "--kube-api-burst=2000")
+	}
+	if w.fleet {
+		args = append(args, "--node-deployment")
+	}
 	p, err := cluster.StartProcess(cluster.Command{
-		Name: "csi-provisioner", Path: binary, Args: args, LogFile: filepath.Join(dir, "csi-provisioner.log"),
+		Name: "csi-provisioner", Path: binary, Args: append(args, strings.Fields(b.args)...), Env: []string{"NODE_NAME=" + node}, LogFile: socket + ".log",
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &subject{process: p, address: address}, nil
+	return &instance{process: p, address: address}, nil
 }

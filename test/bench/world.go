@@ -35,8 +35,10 @@ type world struct {
 	cluster        *cluster.Cluster
 	proxy          *proxy
 	topology       bool
-	nodes, foreign int // number of objects
-	own            int // volumes of the driver, bound to their claims
+	fleet          bool // each node has an instance of the program
+	immediate      bool // in a fleet, claims have no selected node
+	nodes, foreign int  // number of objects
+	own            int  // volumes of the driver, bound to their claims
 }
 
 func (w *world) createClasses(ctx context.Context) error {
@@ -52,6 +54,15 @@ func (w *world) createClasses(ctx context.Context) error {
 // claim returns a claim with an annotation, like those of users.
 func claim(name, class string) *corev1.PersistentVolumeClaim {
 	return fixture.Claim(name).Class(class).Annotation("example.com/note", strings.Repeat("x", 300)).Obj()
+}
+
+// measuredClaim returns the i-th claim of a measurement.
+func (w *world) measuredClaim(i int) *corev1.PersistentVolumeClaim {
+	c := claim(claimName(i), className)
+	if w.fleet && !w.immediate {
+		c.Annotations[wellknown.AnnSelectedNode] = nodeName(i % w.nodes)
+	}
+	return c
 }
 
 func (w *world) growForeign(ctx context.Context, size int) error {
