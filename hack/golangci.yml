@@ -184,6 +184,10 @@ linters:
             - k8s.io/klog/v2$
             - k8s.io/utils/clock$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
+        engine-readbatch:
+          list-mode: strict
+          files: ["**/pkg/readbatch/*.go", "!$test"]
+          allow: [$gostd]
         engine-features:
           list-mode: strict
           files: ["**/pkg/features/*.go", "!$test"]
@@ -217,6 +221,7 @@ linters:
             - sigs.k8s.io/gateway-api/
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
+            - github.com/csi-sidecars/external-provisioner/pkg/readbatch$
             - github.com/csi-sidecars/external-provisioner/pkg/source$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$

@@ -4,16 +4,20 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	goruntime "runtime"
+	"time"
 
 	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/transport"
 	"k8s.io/client-go/util/flowcontrol"
 	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
 )
 
 // ClientConfig configures the clients. Limits with the zero value get the default of their field.
@@ -67,42 +71,61 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	); err != nil {
 		return nil, err
 	}
+	batcher := readbatch.New()
+	serializer := newCodecs(batcher.Observe)
+	shared, err := newHTTPClient(cfg, clients.Version, batcher)
+	if err != nil {
+		return nil, fmt.Errorf("HTTP client: %w", err)
+	}
+	writeLimited := *shared
+	writeLimited.Transport = limitWrites(shared.Transport)
 	unlimited := Limits{QPS: -1}
 	c := &Clients{}
 	for _, client := range []struct {
 		name   string
 		into   *kubernetes.Interface
 		limits Limits
-		wrap   transport.WrapperFunc
+		http   *http.Client
 	}{
-		{"core", &c.Core, clients.Provisioning, limitWrites},
-		{"event", &c.Events, clients.Events, nil},
-		{"lease", &c.Lease, unlimited, nil},
-		{"background", &c.Background, backgroundLimits, nil},
-		{"capacity", &c.Capacity, clients.Capacity, nil},
+		{"core", &c.Core, clients.Provisioning, &writeLimited},
+		{"event", &c.Events, clients.Events, shared},
+		{"lease", &c.Lease, unlimited, shared},
+		{"background", &c.Background, backgroundLimits, shared},
+		{"capacity", &c.Capacity, clients.Capacity, shared},
 	} {
-		config := limited(cfg, clients.Version, client.limits, contentTypeProtobuf)
-		config.Wrap(client.wrap)
-		var err error
-		if *client.into, err = newClient(config); err != nil {
+		if *client.into, err = newClient(limited(cfg, client.limits, contentTypeProtobuf), client.http, serializer); err != nil {
 			return nil, fmt.Errorf("%s client: %w", client.name, err)
 		}
 	}
 	// The API server serves custom resources only as JSON.
 	json := func() *rest.Config {
-		return limited(cfg, clients.Version, clients.Provisioning, runtime.ContentTypeJSON)
+		return limited(cfg, clients.Provisioning, runtime.ContentTypeJSON)
 	}
-	var err error
-	if c.Metadata, err = metadata.NewForConfig(json()); err != nil {
+	if c.Metadata, err = metadata.NewForConfigAndClient(json(), shared); err != nil {
 		return nil, fmt.Errorf("metadata client: %w", err)
 	}
-	if c.Snapshot, err = snapclientset.NewForConfig(json()); err != nil {
+	if c.Snapshot, err = snapclientset.NewForConfigAndClient(json(), shared); err != nil {
 		return nil, fmt.Errorf("snapshot client: %w", err)
 	}
-	if c.Gateway, err = gatewayclient.NewForConfig(json()); err != nil {
+	if c.Gateway, err = gatewayclient.NewForConfigAndClient(json(), shared); err != nil {
 		return nil, fmt.Errorf("gateway client: %w", err)
 	}
 	return c, nil
+}
+
+// newHTTPClient returns the HTTP client of all clients, so that they share one connection.
+func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher) (*http.Client, error) {
+	c := rest.CopyConfig(cfg)
+	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s/%s)", cmp.Or(version, "unknown"), goruntime.GOOS, goruntime.GOARCH)
+	// Since Kubernetes 1.37 (feature gate WatchListCompression), the API server compresses each event of a watch that began with
+	// the initial list, separately for each client. That takes more CPU time on both sides than the event itself.
+	c.DisableCompression = true
+	if c.Dial == nil {
+		c.Dial = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}).DialContext // the default of client-go
+	}
+	c.Dial = batcher.Dial(c.Dial)
+	c.Wrap(batcher.Wrap)
+	return rest.HTTPClientFor(c)
 }
 
 func wrapLimits(name string, l Limits) error {
@@ -130,10 +153,9 @@ func (c ClientConfig) withDefaults() ClientConfig {
 	return c
 }
 
-// limited returns a copy of cfg with user agent, content type and one rate limiter for all API groups of a clientset.
-func limited(cfg *rest.Config, version string, limits Limits, contentType string) *rest.Config {
+// limited returns a copy of cfg with content type and one rate limiter for all API groups of a clientset.
+func limited(cfg *rest.Config, limits Limits, contentType string) *rest.Config {
 	c := rest.CopyConfig(cfg)
-	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s/%s)", cmp.Or(version, "unknown"), goruntime.GOOS, goruntime.GOARCH)
 	c.QPS, c.Burst = limits.QPS, limits.Burst
 	if limits.QPS >= 0 {
 		c.RateLimiter = flowcontrol.NewTokenBucketRateLimiter(limits.QPS, limits.Burst)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"math"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -65,6 +67,33 @@ func TestDefaultLimits(t *testing.T) {
 	}
 }
 
+func TestClientsShareOneConnection(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	var connections atomic.Int32
+	clients, err := NewClients(&rest.Config{
+		Host: server.URL, TLSClientConfig: rest.TLSClientConfig{Insecure: true},
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			connections.Add(1)
+			return (&net.Dialer{}).DialContext(ctx, network, address)
+		},
+	}, ClientConfig{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, client := range []kubernetes.Interface{clients.Core, clients.Events, clients.Lease, clients.Background, clients.Capacity} {
+		if _, err := client.CoreV1().Secrets("a").Get(t.Context(), "b", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+			t.Fatalf("error %v, want NotFound", err)
+		}
+	}
+	if got := connections.Load(); got != 1 {
+		t.Errorf("%d connections, want 1", got)
+	}
+}
+
 // All clients set user agent and content type, and do not change the given configuration.
 func TestContentTypes(t *testing.T) { //nolint:tparallel // the requests go to one server, one by one
 	t.Parallel()
@@ -102,6 +131,9 @@ func TestContentTypes(t *testing.T) { //nolint:tparallel // the requests go to o
 			head := <-heads
 			if got := head.Get("User-Agent"); !strings.HasPrefix(got, "csi-provisioner/v9 (") {
 				t.Errorf("user agent %q", got)
+			}
+			if got := head.Get("Accept-Encoding"); got != "" {
+				t.Errorf("accepts the compression %q", got)
 			}
 			if got, _, _ := strings.Cut(head.Get("Accept"), ","); !strings.HasSuffix(got, tc.accept) {
 				t.Errorf("accepts %q first, want %s", got, tc.accept)

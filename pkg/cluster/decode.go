@@ -3,12 +3,14 @@ package cluster
 import (
 	"bytes"
 	"errors"
+	"net/http"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/kubernetes"
@@ -31,16 +33,12 @@ func (c *client) CoreV1() coreclient.CoreV1Interface                         { r
 func (c *client) StorageV1() storageclient.StorageV1Interface                { return c.storage }
 func (c *client) CoordinationV1() coordinationclient.CoordinationV1Interface { return c.coordination }
 
-func newClient(config *rest.Config) (kubernetes.Interface, error) {
-	transport, err := rest.HTTPClientFor(config)
-	if err != nil {
-		return nil, err
-	}
+func newClient(config *rest.Config, transport *http.Client, serializer codecs) (kubernetes.Interface, error) {
+	var err error
 	c := &client{}
 	if c.Interface, err = kubernetes.NewForConfigAndClient(config, transport); err != nil {
 		return nil, err
 	}
-	serializer := newCodecs(scheme.Codecs.WithoutConversion())
 	group := func(path string, version schema.GroupVersion) rest.Interface {
 		config := *config
 		config.APIPath, config.GroupVersion = path, &version
@@ -61,12 +59,17 @@ type codecs struct {
 	mediaTypes []runtime.SerializerInfo // read for each request
 }
 
-// newCodecs returns the codecs of client-go with protobufSerializer for protobuf.
-func newCodecs(base runtime.NegotiatedSerializer) codecs {
+// newCodecs returns the codecs of client-go with protobufSerializer and watchEventSerializer for protobuf. They call observe with the UID
+// of the object of each watch event.
+func newCodecs(observe func(uid string)) codecs {
+	base := scheme.Codecs.WithoutConversion()
 	c := codecs{base, slices.Clone(base.SupportedMediaTypes())}
 	for i := range c.mediaTypes {
 		if c.mediaTypes[i].MediaType == runtime.ContentTypeProtobuf {
 			c.mediaTypes[i].Serializer = protobufSerializer{c.mediaTypes[i].Serializer}
+			stream := *c.mediaTypes[i].StreamSerializer
+			stream.Serializer = watchEventSerializer{stream.Serializer, observe}
+			c.mediaTypes[i].StreamSerializer = &stream
 		}
 	}
 	return c
@@ -84,12 +87,16 @@ const (
 	typeMetaAPIVersion    = 1  // TypeMeta
 	typeMetaKind          = 2  // TypeMeta
 	objectMetadata        = 1  // of every kind: ObjectMeta, or ListMeta
+	metadataUID           = 5  // ObjectMeta
 	metadataManagedFields = 17 // ObjectMeta
 	metadataReserved      = 16 // ObjectMeta: not in use any more, so that decoders skip it
+	watchEventType        = 1  // WatchEvent
+	watchEventObject      = 2  // WatchEvent: a RawExtension
+	rawExtensionRaw       = 1  // RawExtension
 	protobufEnvelope      = "k8s\x00"
 )
 
-// Decode decodes a response or a watch event, and changes data. Unlike the decoder of client-go it does not copy the object
+// Decode decodes a response or the object of a watch event, and changes data. Unlike the decoder of client-go it does not copy the object
 // first. It passes data that it cannot decode to that decoder.
 func (s protobufSerializer) Decode(data []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
 	message, _ := bytes.CutPrefix(data, []byte(protobufEnvelope))
@@ -105,6 +112,25 @@ func (s protobufSerializer) Decode(data []byte, defaults *schema.GroupVersionKin
 		}
 	}
 	return s.Serializer.Decode(data, defaults, into)
+}
+
+type watchEventSerializer struct {
+	runtime.Serializer
+	observe func(uid string)
+}
+
+// Decode decodes the envelope of a watch event. The encoded object in the result shares memory with data: client-go decodes it before it
+// reads the next event.
+func (s watchEventSerializer) Decode(data []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
+	event, ok := into.(*metav1.WatchEvent)
+	raw := field(field(data, watchEventObject), rawExtensionRaw)
+	if !ok || raw == nil {
+		return s.Serializer.Decode(data, defaults, into)
+	}
+	object := field(bytes.TrimPrefix(raw, []byte(protobufEnvelope)), unknownRaw)
+	s.observe(string(field(field(object, objectMetadata), metadataUID)))
+	*event = metav1.WatchEvent{Type: string(field(data, watchEventType)), Object: runtime.RawExtension{Raw: raw}}
+	return event, defaults, nil
 }
 
 // protobufObject is implemented by all API types.

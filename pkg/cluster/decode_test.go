@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"io"
 	"testing"
 	"time"
 
@@ -9,7 +10,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer/streaming"
+	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes/scheme"
+	restwatch "k8s.io/client-go/rest/watch"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -55,7 +59,7 @@ func managedClaim() (claim *corev1.PersistentVolumeClaim, selected metav1.Manage
 
 func TestObjectsAreDecodedWithoutManagedFields(t *testing.T) {
 	t.Parallel()
-	decoder := protobufInfo(t, newCodecs(scheme.Codecs.WithoutConversion()))
+	decoder := protobufInfo(t, newCodecs(nil))
 	claim, selected := managedClaim()
 	pv := fullPV(testDriver)
 	pv.APIVersion, pv.Kind, pv.ManagedFields = "v1", "PersistentVolume", claim.ManagedFields[:1]
@@ -81,9 +85,47 @@ func TestObjectsAreDecodedWithoutManagedFields(t *testing.T) {
 	}
 }
 
+// The watch decoder of client-go reads all events into one buffer. Their objects must not share memory with it.
+func TestDecodeWatchEvents(t *testing.T) {
+	t.Parallel()
+	var observed []string
+	info, _ := runtime.SerializerInfoForMediaType(newCodecs(func(uid string) { observed = append(observed, uid) }).SupportedMediaTypes(), contentTypeProtobuf)
+	first, selected := managedClaim()
+	first.UID, first.ManagedFields = "first", []metav1.ManagedFieldsEntry{selected}
+	second := first.DeepCopy()
+	second.UID, second.ManagedFields = "second", nil
+	want := []watch.Event{
+		{Type: watch.Added, Object: first},
+		{Type: watch.Deleted, Object: second},
+		{Type: watch.Error, Object: &metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Code: 410}},
+	}
+	var data bytes.Buffer
+	stream := info.StreamSerializer
+	encoder := restwatch.NewEncoder(streaming.NewEncoder(stream.NewFrameWriter(&data), stream), info.Serializer)
+	for _, event := range want {
+		if err := encoder.Encode(&event); err != nil {
+			t.Fatal(err)
+		}
+	}
+	decoder := restwatch.NewDecoder(streaming.NewDecoder(stream.NewFrameReader(io.NopCloser(&data)), stream), info.Serializer)
+	got := make([]watch.Event, len(want))
+	for i := range got {
+		var err error
+		if got[i].Type, got[i].Object, err = decoder.Decode(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("events (-want +got):\n%s", diff)
+	}
+	if diff := cmp.Diff([]string{"first", "second", ""}, observed); diff != "" {
+		t.Errorf("observed UIDs (-want +got):\n%s", diff)
+	}
+}
+
 func TestDecodeTruncatedData(t *testing.T) {
 	t.Parallel()
-	ours, theirs := protobufInfo(t, newCodecs(scheme.Codecs.WithoutConversion())), protobufInfo(t, scheme.Codecs.WithoutConversion())
+	ours, theirs := protobufInfo(t, newCodecs(nil)), protobufInfo(t, scheme.Codecs.WithoutConversion())
 	claim, _ := managedClaim()
 	data := encoded(t, claim)
 	const after = 4 // bytes of the envelope after the object
@@ -99,7 +141,7 @@ func BenchmarkDecodeClaim(b *testing.B) {
 	claim, _ := managedClaim()
 	data := encoded(b, claim)
 	for name, from := range map[string]runtime.NegotiatedSerializer{
-		"client-go": scheme.Codecs.WithoutConversion(), "ours": newCodecs(scheme.Codecs.WithoutConversion()),
+		"client-go": scheme.Codecs.WithoutConversion(), "ours": newCodecs(nil),
 	} {
 		b.Run(name, func(b *testing.B) {
 			decoder, buffer := protobufInfo(b, from), make([]byte, len(data))

@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxQueuedEvents and maxQueuedBytes bound the events of one queue and their messages.
-	maxQueuedEvents, maxQueuedBytes = 5000, 2 << 20
+	maxQueuedEvents, maxQueuedBytes = 1250, 512 << 10
 	// eventTries is how often an event is sent at most. client-go has the same limit.
 	eventTries = 12
 	// eventRetryStart and eventRetryMax bound the backoff between attempts.

@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// eventQueues is the number of queues, each with one writer.
-	eventQueues = 4
+	// eventQueues is the number of queues, each with one writer. During a burst, a writer may get only one response for each pause of
+	// package readbatch.
+	eventQueues = 16
 	// eventCacheSize is the size of the caches of the correlator, as in client-go.
 	eventCacheSize = 4096
 )
