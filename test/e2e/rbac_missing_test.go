@@ -177,7 +177,11 @@ var missingRights = map[string]missingRight{
 	},
 	"without watch on leases leader changes take longer": {
 		feature: "leader election", resource: "leases", verbs: "watch",
-		check: func(s *environment) { s.mustProvision("data") }, wantLog: "The leader lease may not be watched",
+		check: func(s *environment) {
+			s.mustProvision("data")
+			s.sidecar = s.start("POD_NAME=second") // the first one may have become the leader before its watch was refused
+		},
+		wantLog: "The leader lease may not be watched",
 	},
 	"without csistoragecapacities nothing works with capacity": {
 		feature: "capacity", resource: "csistoragecapacities", check: staysUnready,

@@ -311,6 +311,12 @@ func (s *environment) eventsOf(namespace string, uid types.UID) []string {
 	if err := s.events.Flush(ctx); err != nil {
 		s.Fatal(err)
 	}
+	return s.writtenEventsOf(namespace, uid)
+}
+
+// writtenEventsOf is eventsOf without the events that are still queued. While claims are retried, the queue may never be empty.
+func (s *environment) writtenEventsOf(namespace string, uid types.UID) []string {
+	s.Helper()
 	list, err := s.clients.Core.CoreV1().Events(namespace).List(s.Context(), metav1.ListOptions{
 		FieldSelector: fields.OneTermEqualSelector("involvedObject.uid", string(uid)).String(),
 	})
@@ -329,7 +335,7 @@ func (s *environment) eventsOf(namespace string, uid types.UID) []string {
 func (s *environment) waitForEvent(namespace string, uid types.UID, reason string, words ...string) {
 	s.Helper()
 	eventually(s.T, "event "+reason+" with "+strings.Join(words, ", "), func() bool {
-		return slices.ContainsFunc(s.eventsOf(namespace, uid), func(line string) bool {
+		return slices.ContainsFunc(s.writtenEventsOf(namespace, uid), func(line string) bool {
 			return strings.HasPrefix(line, reason+":") && !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) })
 		})
 	})

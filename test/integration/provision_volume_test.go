@@ -301,7 +301,7 @@ func TestVolumeNameCollisions(t *testing.T) {
 			switch {
 			case g.getClaim(name).Status.Phase == corev1.ClaimBound:
 				bound++
-			case slices.ContainsFunc(g.eventsOf(g.ns, claim.UID), func(line string) bool {
+			case slices.ContainsFunc(g.writtenEventsOf(g.ns, claim.UID), func(line string) bool {
 				return strings.HasPrefix(line, "ProvisioningFailed") && (strings.Contains(line, "another claim") || strings.Contains(line, "in use"))
 			}):
 				failed++
