@@ -44,7 +44,7 @@ type sweep struct {
 	sizes sizes
 }
 
-// caseLimit is the timeout of one measurement.
+// caseLimit is the timeout of one measurement, without its idle time.
 const caseLimit = 15 * time.Minute
 
 // sweep measures all sizes on a new control plane. With two programs, the results are those of the last round.
@@ -118,7 +118,7 @@ func (b *bench) inTurn(ctx context.Context, w *world, n int) ([]pair, error) {
 
 // measure runs a program for one case.
 func (b *bench) measure(ctx context.Context, binary string, w *world, n int) (result, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit, fmt.Errorf("not done after %s", caseLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit+b.idle, fmt.Errorf("not done after %s", caseLimit+b.idle))
 	defer cancel()
 	dir, err := os.MkdirTemp("", "bench-")
 	if err != nil {
