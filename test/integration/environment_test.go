@@ -80,6 +80,7 @@ func withSecret(name string) func(*fixture.ClassBuilder) {
 type requestLog struct {
 	mu       sync.Mutex
 	requests []request
+	sent     []chan struct{} // one for each request, closed when it has ended
 }
 
 type request struct {
@@ -89,6 +90,11 @@ type request struct {
 
 func (tr *requestLog) record(next http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
+		ended := make(chan struct{})
+		defer close(ended)
+		tr.mu.Lock()
+		tr.sent = append(tr.sent, ended)
+		tr.mu.Unlock()
 		response, err := next.RoundTrip(r)
 		if err == nil {
 			tr.mu.Lock()
@@ -103,8 +109,15 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// count returns the number of requests that match.
+// count returns the number of requests that match. It waits for those in flight, because a test may see the effect of a request before
+// its sender has read the response.
 func (tr *requestLog) count(match func(request) bool) int {
+	tr.mu.Lock()
+	sent := tr.sent
+	tr.mu.Unlock()
+	for _, ended := range sent {
+		<-ended
+	}
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	n := 0
