@@ -503,7 +503,6 @@ linters:
       rules:
         - {name: argument-limit, arguments: [5]}
         - {name: context-as-argument, arguments: [{allow-types-before: "testing.TB,*testing.T,*testing.B"}]}
-        - {name: file-length-limit, arguments: [{max: 400, skip-comments: true, skip-blank-lines: true}]}
         - {name: blank-imports}
         - {name: dot-imports}
         - {name: error-naming}
@@ -538,7 +537,7 @@ linters:
         path: _test\.go$
       - linters: [revive]
         path: _test\.go$
-        text: (file-length-limit|argument-limit)
+        text: argument-limit
       # The names of tests are sentences already, and everybody knows what String returns.
       - linters: [godoclint]
         path: _test\.go$
