@@ -45,7 +45,10 @@ func (r *components) serveNode(ctx context.Context, info *csi.NodeGetInfoRespons
 		return nil, err
 	}
 	r.index = segments.NewFixed(name, r.nodeTopology) //nolint:contextcheck // it calls nothing yet
-	return &nodedeployment.Ownership{Contention: contention, Driver: capacity, ImmediateBinding: o.ImmediateBinding, RetryStart: r.options.Work.RetryStart}, nil
+	return &nodedeployment.Ownership{
+		Contention: contention, Driver: capacity, ImmediateBinding: o.ImmediateBinding,
+		RetryStart: r.options.Work.RetryStart, RetryMax: r.options.Work.RetryMax,
+	}, nil
 }
 
 // watchTopology builds the index of Nodes and CSINodes if topology or capacity needs it.

@@ -2,11 +2,16 @@ package nodedeployment
 
 import (
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 )
+
+// refusalMemory is how long a node remembers that it gave a claim back, after its last wait for that claim. Forget
+// cannot end that: it is also called while another node has the claim, which may give it back, too.
+const refusalMemory = time.Hour
 
 // ContentionConfig describes a Contention.
 type ContentionConfig struct {
@@ -24,8 +29,19 @@ type ContentionConfig struct {
 type Contention struct {
 	cfg ContentionConfig
 
-	mu     sync.Mutex
-	claims map[types.UID]attempt // guarded by mu
+	mu       sync.Mutex
+	claims   map[types.UID]attempt // guarded by mu
+	refusals map[types.UID]refusal // guarded by mu
+}
+
+// refusal records that this node gave a claim back.
+type refusal struct {
+	count int
+	// margin is how much longer than all other nodes this one waits.
+	margin time.Duration
+	// notBefore is the end of the backoff.
+	notBefore time.Time
+	expires   time.Time
 }
 
 // attempt is the next try to become the owner of a claim.
@@ -42,24 +58,47 @@ func NewContention(cfg ContentionConfig) (*Contention, error) {
 	if cfg.Base < 0 || cfg.Max < 0 {
 		return nil, errors.New("contention: Base and Max must not be below zero")
 	}
-	return &Contention{cfg: cfg, claims: map[types.UID]attempt{}}, nil
+	return &Contention{cfg: cfg, claims: map[types.UID]attempt{}, refusals: map[types.UID]refusal{}}, nil
 }
 
 // Wait returns how long to wait before this node may try to become the owner of the claim; zero: it may now. A claim that is new
-// is added: its first wait follows the order, and is random if the order is zero.
+// is added: its first wait follows the order, and is random if the order is zero. A node that gave the claim back goes last.
 func (c *Contention) Wait(uid types.UID, now time.Time, order Order) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next, ok := c.claims[uid]
 	if !ok {
-		if order.Of > 0 {
+		switch r, refused := c.refusals[uid]; {
+		case refused:
+			next.due = now.Add(c.lastWait(r, now))
+			r.expires = next.due.Add(refusalMemory)
+			c.refusals[uid] = r
+		case order.Of > 0:
 			next.due = now.Add(order.firstWait(c.cfg.Base, c.cfg.Max))
-		} else {
+		default:
 			next = c.attempt(0, now)
 		}
 		c.claims[uid] = next
 	}
 	return max(0, next.due.Sub(now))
+}
+
+// lastWait returns a first wait that is longer than that of any node that has not given the claim back. Its random part
+// gives each node a turn if all have.
+func (c *Contention) lastWait(r refusal, now time.Time) time.Duration {
+	afterOthers := min(c.cfg.Base, c.cfg.Max) + r.margin
+	return max(afterOthers, r.notBefore.Sub(now)) + time.Duration(c.cfg.Random()*float64(afterOthers/2))
+}
+
+// gaveBack makes this node go last for the claim, and starts a backoff that doubles each time from start to limit.
+func (c *Contention) gaveBack(uid types.UID, now time.Time, start, limit time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	count := c.refusals[uid].count
+	maps.DeleteFunc(c.refusals, func(_ types.UID, r refusal) bool { return now.After(r.expires) })
+	notBefore := now.Add(delay(start, limit, count, 0))
+	c.refusals[uid] = refusal{count: count + 1, margin: start, notBefore: notBefore, expires: notBefore.Add(refusalMemory)}
+	delete(c.claims, uid)
 }
 
 // Has reports whether this node contends for the claim.
@@ -83,7 +122,7 @@ func (c *Contention) Backoff(uid types.UID, now time.Time) time.Duration {
 	return max(0, next.due.Sub(now))
 }
 
-// Forget removes a claim that has an owner or is gone.
+// Forget ends the wait for a claim that has an owner or is gone.
 func (c *Contention) Forget(uid types.UID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

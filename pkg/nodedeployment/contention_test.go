@@ -2,6 +2,8 @@ package nodedeployment
 
 import (
 	"math"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -183,5 +185,84 @@ func TestTopologyWarning(t *testing.T) {
 				t.Errorf("warning %q, want one with %q", got, tc.want)
 			}
 		})
+	}
+}
+
+// contenders has the Contention of each node, in their order for the claim "c".
+type contenders struct {
+	nodes []*Contention
+	now   time.Time
+}
+
+func newContenders(t *testing.T, size int, base time.Duration) *contenders {
+	t.Helper()
+	f, random := &contenders{now: time.Unix(0, 0)}, rand.New(rand.NewPCG(1, 2))
+	for range size {
+		node, err := NewContention(ContentionConfig{Base: base, Max: time.Minute, Random: random.Float64})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.nodes = append(f.nodes, node)
+	}
+	return f
+}
+
+// round lets the node with the shortest wait take the claim and give it back, and returns its place.
+func (f *contenders) round(ordered bool) int {
+	var waits []time.Duration
+	for place, node := range f.nodes {
+		var order Order
+		if ordered {
+			order = Order{Place: place, Of: len(f.nodes)}
+		}
+		waits = append(waits, node.Wait("c", f.now, order))
+		node.Forget("c") // a node is selected
+	}
+	winner := slices.Index(waits, slices.Min(waits))
+	f.now = f.now.Add(waits[winner])
+	f.nodes[winner].gaveBack("c", f.now, time.Second, 5*time.Minute)
+	return winner
+}
+
+// Full nodes do not pass a claim between them while another node has not had it.
+func TestNodeThatGaveBackGoesLast(t *testing.T) {
+	t.Parallel()
+	for _, base := range []time.Duration{0, 20 * time.Second, time.Hour} {
+		for _, ordered := range []bool{true, false} {
+			f, had := newContenders(t, 20, base), map[int]bool{}
+			for range f.nodes {
+				had[f.round(ordered)] = true
+			}
+			if len(had) != len(f.nodes) {
+				t.Errorf("base %s, ordered %v: only %d nodes had the claim in 20 rounds", base, ordered, len(had))
+			}
+		}
+	}
+}
+
+// If all nodes are full, each keeps trying, about once in the longest backoff.
+func TestFullNodesTakeTurnsWithBackoff(t *testing.T) {
+	t.Parallel()
+	f := newContenders(t, 3, 20*time.Second)
+	for range 50 {
+		f.round(true)
+	}
+	turns := make([]int, len(f.nodes))
+	for end := f.now.Add(time.Hour); f.now.Before(end); {
+		turns[f.round(true)]++
+	}
+	if slices.Min(turns) < 10 || slices.Max(turns) > 13 {
+		t.Errorf("turns of the nodes in an hour: %v, want about 12 each", turns)
+	}
+}
+
+func TestOldRefusalsAreDropped(t *testing.T) {
+	t.Parallel()
+	f := newContenders(t, 1, time.Second)
+	f.round(true)
+	node := f.nodes[0]
+	node.gaveBack("other", f.now.Add(2*refusalMemory), time.Second, time.Minute)
+	if _, kept := node.refusals["c"]; kept {
+		t.Error("the node still remembers the claim")
 	}
 }

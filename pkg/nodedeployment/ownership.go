@@ -53,6 +53,8 @@ type Ownership struct {
 	ImmediateBinding bool
 	// RetryStart is the shortest wait after a failure.
 	RetryStart time.Duration
+	// RetryMax bounds the backoff for a claim that this node gave back. Zero: the backoff does not grow.
+	RetryMax time.Duration
 }
 
 // Decision is what the instance of one node does about a claim.
@@ -124,7 +126,13 @@ func (o *Ownership) Own(ctx context.Context, claim *corev1.PersistentVolumeClaim
 	return false, false, o.contend(ctx, claim, class)
 }
 
-// Forget removes a claim that is gone.
+// GaveBack records that this node cannot create the volume of the claim. Call it before the selected node is removed.
+// Whenever the claim has no node from then on, this one contends after all that have not given it back.
+func (o *Ownership) GaveBack(claim types.UID) {
+	o.Contention.gaveBack(claim, time.Now(), o.RetryStart, max(o.RetryStart, o.RetryMax))
+}
+
+// Forget ends the wait for a claim that has an owner or is gone.
 func (o *Ownership) Forget(claim types.UID) { o.Contention.Forget(claim) }
 
 // wait returns how long to wait before this node may try to become the owner of the claim.
