@@ -51,10 +51,12 @@ func (r *components) addDriverAway() error {
 }
 
 // sharedParts returns what the controllers of volumes and explain have in common. Call it after watchTopology.
-func (r *components) sharedParts(ctx context.Context, vacEnabled func() bool) *shared.Parts {
+func (r *components) sharedParts(ctx context.Context) *shared.Parts {
+	gates := r.options.gates()
 	reader := &lookup.Reader{
-		Client: r.api.clients.Core, Snapshots: r.api.clients.Snapshot, Cache: r.informers, Settings: r.settings, Topologies: r.topologies(), VACEnabled: vacEnabled,
-		Node: r.options.nodeName(), NodeTopology: r.nodeTopology,
+		Client: r.api.clients.Core, Snapshots: r.api.clients.Snapshot, Cache: r.informers, Settings: r.settings, Topologies: r.topologies(),
+		VACEnabled: func() bool { return gates.VolumeAttributesClass },
+		Node:       r.options.nodeName(), NodeTopology: r.nodeTopology,
 	}
 	if r.inTree != "" {
 		reader.Translator = newTranslator(klog.FromContext(ctx))

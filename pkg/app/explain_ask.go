@@ -80,9 +80,9 @@ func (o *explainOptions) answer(ctx context.Context) (answer, error) {
 
 // explainer returns an Explainer with the configuration of the controllers. d is nil with --driver.
 func (r *components) explainer(ctx context.Context, d *driver.Driver) (*explain.Explainer, error) {
-	hasVAC, err := cluster.HasKind(ctx, r.api.clients.Core.Discovery(), "storage.k8s.io/v1", "VolumeAttributesClass")
-	if err != nil {
-		return nil, err
+	// The caches would wait for an API server that cannot be reached, without naming the cause.
+	if err := r.api.clients.Core.Discovery().RESTClient().Get().AbsPath("/api").Do(ctx).Error(); err != nil {
+		return nil, fmt.Errorf("ask the API server: %w", err)
 	}
 	node, err := r.nodeOwnership(ctx, d)
 	if err != nil {
@@ -91,8 +91,7 @@ func (r *components) explainer(ctx context.Context, d *driver.Driver) (*explain.
 	if err := r.watchTopology(); err != nil {
 		return nil, err
 	}
-	gates := r.options.gates()
-	parts := r.sharedParts(ctx, func() bool { return gates.VolumeAttributesClass && (hasVAC || gates.VolumeAttributesClassSet) })
+	parts := r.sharedParts(ctx)
 	if node != nil {
 		node.Reader = parts.Reader
 	}

@@ -130,7 +130,7 @@ func (s *startup) assemble(ctx context.Context, d *driver.Driver) (*components, 
 	if err != nil {
 		return nil, err
 	}
-	parts := r.sharedParts(ctx, r.vacEnabled())
+	parts := r.sharedParts(ctx)
 	parts.Tracer, parts.Registerer, parts.Gate, parts.WithMigrated = s.api.tracer, s.registry, r.gate, driver.WithMigrated
 	if observer != nil {
 		parts.Observer = observer

@@ -32,7 +32,7 @@ type Gates struct {
 	Topology bool
 	// VolumeAttributesClass passes the parameters of a claim's VolumeAttributesClass to the driver.
 	VolumeAttributesClass bool
-	// VolumeAttributesClassSet reports that VolumeAttributesClass was set explicitly. Then it stays on if the API server lacks that API.
+	// VolumeAttributesClassSet reports that VolumeAttributesClass was set explicitly.
 	VolumeAttributesClassSet bool
 	// CrossNamespaceVolumeDataSource admits sources of other namespaces that a ReferenceGrant allows.
 	CrossNamespaceVolumeDataSource bool

@@ -56,7 +56,7 @@ func (r *Report) checkRights(f Facts) {
 func (r *Report) checkKinds(s Settings, f Facts) {
 	const kind = "CustomResources"
 	switch {
-	case !s.Snapshots && !s.CrossNamespace:
+	case !s.Snapshots && !s.CrossNamespace && !s.Modify:
 	case f.KindsErr != nil:
 		r.unknown(kind, f.KindsErr)
 	default:
@@ -67,7 +67,12 @@ func (r *Report) checkKinds(s Settings, f Facts) {
 		if noGrants {
 			r.Add(Failed, kind, "the API server does not serve ReferenceGrant in gateway.networking.k8s.io/v1beta1: claims with a source in another namespace fail. Install the CRD, or switch feature gate CrossNamespaceVolumeDataSource off")
 		}
-		if !noSnapshots && !noGrants {
+		noAttributes := s.Modify && f.NoAttributesClasses
+		if noAttributes {
+			r.Add(Warning, kind, "the API server does not serve VolumeAttributesClass in storage.k8s.io/v1: claims that name one fail. "+
+				"Upgrade to Kubernetes 1.34, or ignore their class with --feature-gates=VolumeAttributesClass=false")
+		}
+		if !noSnapshots && !noGrants && !noAttributes {
 			r.Add(OK, kind, "the API server serves what the driver and the feature gates need")
 		}
 	}

@@ -52,6 +52,7 @@ func TestEvaluate(t *testing.T) {
 		"rights that are unknown":  {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
 		"somebody else's rights":   {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
 		"no snapshots":             {func(_ *Settings, f *Facts) { f.NoSnapshots = true }, Check{"CustomResources", Warning, "does not serve VolumeSnapshot"}},
+		"no attributes classes":    {func(s *Settings, f *Facts) { s.Modify, f.NoAttributesClasses = true, true }, Check{"CustomResources", Warning, "does not serve VolumeAttributesClass"}},
 		"no grants":                {func(_ *Settings, f *Facts) { f.NoGrants = true }, Check{"CustomResources", Failed, "does not serve ReferenceGrant"}},
 		"kinds that are unknown":   {func(_ *Settings, f *Facts) { f.KindsErr = errors.New("away") }, Check{"CustomResources", Unknown, "away"}},
 		"no CSIDriver":             {func(_ *Settings, f *Facts) { f.CSIDriverErr = missing }, Check{"CSIDriver", Warning, "no CSIDriver object d"}},

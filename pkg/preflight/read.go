@@ -31,11 +31,13 @@ type Facts struct {
 	Rights []Rights
 	// NoSnapshots and NoGrants report that the API server does not serve VolumeSnapshots or ReferenceGrants.
 	NoSnapshots, NoGrants bool
-	KindsErr              error
-	Classes               []storagev1.StorageClass
-	ClassesErr            error
-	CSIDriver             *storagev1.CSIDriver
-	CSIDriverErr          error
+	// NoAttributesClasses reports the same for VolumeAttributesClasses.
+	NoAttributesClasses bool
+	KindsErr            error
+	Classes             []storagev1.StorageClass
+	ClassesErr          error
+	CSIDriver           *storagev1.CSIDriver
+	CSIDriverErr        error
 	// Nodes is the number of nodes on which the driver is registered.
 	Nodes    int
 	NodesErr error
@@ -62,7 +64,9 @@ func Read(ctx context.Context, client kubernetes.Interface, s Settings) (Facts, 
 	f.User = review.Status.UserInfo.Username
 	snapshots, err := cluster.HasKind(ctx, client.Discovery(), "snapshot.storage.k8s.io/v1", "VolumeSnapshot")
 	grants, gerr := cluster.HasKind(ctx, client.Discovery(), "gateway.networking.k8s.io/v1beta1", "ReferenceGrant")
-	f.NoSnapshots, f.NoGrants, f.KindsErr = !snapshots, !grants, errors.Join(err, gerr)
+	attributes, aerr := cluster.HasKind(ctx, client.Discovery(), "storage.k8s.io/v1", "VolumeAttributesClass")
+	f.NoSnapshots, f.NoGrants, f.NoAttributesClasses = !snapshots, !grants, !attributes
+	f.KindsErr = errors.Join(err, gerr, aerr)
 	classes, err := client.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
 	if f.ClassesErr = err; err == nil {
 		f.Classes = classes.Items
