@@ -312,6 +312,16 @@ linters:
             - github.com/csi-sidecars/external-provisioner/deploy$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+        edge-protection:
+          list-mode: strict
+          files: ["**/pkg/internal/protection/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/kubernetes-csi/external-snapshotter/client/v8/
+            - k8s.io/
+            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
+            - github.com/csi-sidecars/external-provisioner/pkg/source$
+            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         edge-series:
           list-mode: strict
           files: ["**/pkg/series/*.go", "!$test"]
@@ -373,6 +383,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$
             - github.com/csi-sidecars/external-provisioner/pkg/events$
             - github.com/csi-sidecars/external-provisioner/pkg/features$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/protection$
             - github.com/csi-sidecars/external-provisioner/pkg/lookup$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/operations$

@@ -73,6 +73,7 @@ func (r *components) addSourceProtection() error {
 	}
 	if r.capabilities.Clone {
 		err := r.addController(cloneprotect.New(cloneprotect.Config{
+			Driver: r.name, PV: r.informers.PV,
 			Claims: r.informers, Client: r.api.clients.Core, Outstanding: r.provisioner, Grants: grants, Threads: r.options.Work.CloneWorkers,
 			RetryStart: r.options.Work.RetryStart, RetryMax: r.options.Work.RetryMax, Spread: r.options.spread(),
 		}))
@@ -83,7 +84,7 @@ func (r *components) addSourceProtection() error {
 	if r.capabilities.Snapshot && r.options.Work.SnapshotSweep > 0 {
 		return r.addController(snapshotprotect.New(snapshotprotect.Config{
 			Claims: r.informers, Client: r.api.clients.Core, Snapshots: r.api.clients.Snapshot, Discovery: r.api.clients.Core.Discovery(),
-			Driver: r.name, Grants: grants, Outstanding: r.provisioner,
+			Driver: r.name, Grants: grants, Outstanding: r.provisioner, OrphanLimit: r.options.Work.RetryMax,
 			Interval: r.options.Work.SnapshotSweep, Spread: r.options.spread(),
 		}))
 	}

@@ -151,7 +151,8 @@ func (x *Explainer) observeFinalizers(e *ClaimExplanation) {
 					users = append(users, claim.Namespace+"/"+claim.Name)
 				}
 			}
-			e.notef("The finalizer %s stays while clones of the claim are pending: %s.", finalizer, cmp.Or(strings.Join(users, ", "), "none, it is about to be removed"))
+			e.notef("The finalizer %s stays while clones of the claim are pending: %s.", finalizer, cmp.Or(strings.Join(users, ", "),
+				"none. The sidecar of its driver removes it within --retry-interval-max of the deletion"))
 		case "kubernetes.io/pvc-protection":
 			e.notef("The finalizer %s stays while a pod uses the claim.", finalizer)
 		default:

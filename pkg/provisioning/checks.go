@@ -127,7 +127,7 @@ func setContentSource(f Facts, s Settings, p *Plan) error {
 		}
 		content, err = source.CheckClone(source.CloneFacts{
 			Claim: f.Claim, DriverName: driver, Reference: f.Source, Source: f.SourceClaim, SourcePV: f.SourcePV,
-			ReadErr: f.ContentErr, OutstandingCreate: f.Outstanding, GrowToSourceSize: s.GrowToSourceSize,
+			ReadErr: f.ContentErr, GrowToSourceSize: s.GrowToSourceSize,
 		})
 	}
 	if err != nil {

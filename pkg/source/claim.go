@@ -23,8 +23,9 @@ type CloneFacts struct {
 	ReadErr error
 	// DriverName is the required driver of the source volume: the provisioner of the claim's class, or the CSI driver that replaces it.
 	DriverName string
-	// OutstandingCreate says that the driver may already be creating this clone. A source that is being deleted can then still be cloned if it
-	// has the finalizer.
+	// OutstandingCreate says that the driver may already be creating this clone.
+	//
+	// Deprecated: It is not needed. A source that is being deleted can be cloned whenever it has the finalizer.
 	OutstandingCreate bool
 	// GrowToSourceSize raises a request that is less than the size of the source volume to that size (--grow-to-source-size).
 	GrowToSourceSize bool
@@ -51,13 +52,13 @@ func CheckClone(f CloneFacts) (Content, error) {
 // checkClone returns an error if the clone is not possible. Users know the order of the errors, and each case relies on those before it.
 func checkClone(f CloneFacts) error {
 	source, requested := f.Source, inBytes(f.Claim.Spec.Resources.Requests.Storage())
-	kept := f.OutstandingCreate && source != nil && slices.Contains(source.Finalizers, wellknown.FinalizerCloneSource)
 	switch {
 	case source == nil:
 		return fmt.Errorf("get PVC %s in namespace %s: %w", f.Reference.Name, f.Reference.Namespace, readError(f.ReadErr))
 	case source.Status.Phase != corev1.ClaimBound:
 		return fmt.Errorf("the PVC DataSource %s must have a status of Bound, got %q", source.Name, source.Status.Phase)
-	case source.DeletionTimestamp != nil && !kept:
+	// With the finalizer the source waits for this clone, so the clone must not wait for the source.
+	case source.DeletionTimestamp != nil && !slices.Contains(source.Finalizers, wellknown.FinalizerCloneSource):
 		return fmt.Errorf("the PVC DataSource %s is currently being deleted", source.Name)
 	case source.Spec.StorageClassName == nil:
 		return fmt.Errorf("the source PVC (%s) storageclass cannot be empty: spec.storageClassName is not set", source.Name)

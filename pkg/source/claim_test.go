@@ -105,12 +105,9 @@ func TestCheckClone(t *testing.T) {
 		},
 		"a source that was lost":          {facts: func(f *CloneFacts) { f.Source.Status.Phase = corev1.ClaimLost }, wantErr: []string{"Bound", "Lost"}},
 		"a source without a phase":        {facts: func(f *CloneFacts) { f.Source.Status.Phase = "" }, wantErr: []string{"Bound"}},
-		"a terminating source, protected": {facts: func(f *CloneFacts) { terminating(f, ours) }, wantErr: []string{"being deleted"}},
-		"a terminating source, protected, the clone being made": {
-			facts: func(f *CloneFacts) { terminating(f, ours); f.OutstandingCreate = true },
-		},
-		"a terminating source, not protected, the clone being made": {
-			facts:   func(f *CloneFacts) { terminating(f, "other"); f.OutstandingCreate = true },
+		"a terminating source, protected": {facts: func(f *CloneFacts) { terminating(f, ours) }},
+		"a terminating source, not protected": {
+			facts:   func(f *CloneFacts) { terminating(f, "other") },
 			wantErr: []string{"being deleted"},
 		},
 		"exactly the size": {facts: func(f *CloneFacts) { sized(f.Claim, "1Gi") }, want: 1 << 30},
@@ -171,12 +168,12 @@ func TestCheckClone(t *testing.T) {
 
 // FuzzCheckClone spoils any set of facts: there is no panic, and what is shown is the first failure in the order.
 func FuzzCheckClone(f *testing.F) {
-	f.Add(uint16(0), true, false)
-	f.Add(uint16(1<<2), false, true)
-	f.Add(uint16(1<<14-1), true, true)
-	f.Fuzz(func(t *testing.T, set uint16, outstanding, grow bool) {
+	f.Add(uint16(0), false)
+	f.Add(uint16(1<<2), true)
+	f.Add(uint16(1<<14-1), true)
+	f.Fuzz(func(t *testing.T, set uint16, grow bool) {
 		facts := goodClone()
-		facts.OutstandingCreate, facts.GrowToSourceSize = outstanding, grow
+		facts.GrowToSourceSize = grow
 		var first *failure[CloneFacts]
 		for i := len(cloneFailures) - 1; i >= 0; i-- {
 			failure := &cloneFailures[i]

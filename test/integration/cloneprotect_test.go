@@ -179,7 +179,7 @@ func TestSourceWaitsForACreateWithoutAClaim(t *testing.T) { //nolint:paralleltes
 	caches := startInformers(t, c, w.ns)
 	controller, err := cloneprotect.New(cloneprotect.Config{
 		Claims: caches, Client: c.Core, Outstanding: creates, Grants: caches.Grants, Threads: 1,
-		RetryStart: 10 * time.Millisecond, RetryMax: 100 * time.Millisecond,
+		RetryStart: 10 * time.Millisecond, RetryMax: time.Hour,
 	})
 	if err != nil {
 		t.Fatal(err)

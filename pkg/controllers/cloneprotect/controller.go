@@ -14,10 +14,15 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
+
+// orphanPoll is the interval of the checks whether an orphaned operation still holds a source. No event follows its
+// end, and a check sends no request.
+const orphanPoll = time.Second
 
 // Claims is the cache of claims. It is implemented by *cluster.Informers.
 type Claims interface {
@@ -43,7 +48,12 @@ type Config struct {
 	Claims Claims
 	// Client writes claims. Required.
 	Client kubernetes.Interface
-	// Outstanding protects the sources of operations whose claim is gone. Nil: there are none.
+	// Driver is the name of the driver, and PV returns a cached PersistentVolume, nil for none. They identify the sources
+	// of other drivers, which are left alone. Without PV all sources count as those of this driver.
+	Driver string
+	PV     func(name string) *corev1.PersistentVolume
+	// Outstanding protects the sources of operations whose claim is gone, for at most RetryMax from the deletion of the
+	// source. Nil: there are none.
 	Outstanding Outstanding
 	// Grants returns ReferenceGrants. Nil: clones are in the namespace of their source (the feature gate
 	// CrossNamespaceVolumeDataSource is off).
@@ -59,8 +69,9 @@ type Config struct {
 
 // Controller removes the finalizers of source claims.
 type Controller struct {
-	cfg  Config
-	loop *loop.Loop[types.NamespacedName]
+	cfg   Config
+	users protection.Users
+	loop  *loop.Loop[types.NamespacedName]
 }
 
 // New checks cfg and returns a controller that is not running.
@@ -68,7 +79,11 @@ func New(cfg Config) (*Controller, error) {
 	if cfg.Claims == nil || cfg.Client == nil {
 		return nil, errors.New("cloneprotect: Claims and Client are required")
 	}
-	c := &Controller{cfg: cfg}
+	users := protection.Users{Claims: cfg.Claims.ClaimsBySource, Grants: cfg.Grants, OrphanLimit: cfg.RetryMax}
+	if cfg.Outstanding != nil {
+		users.Operations = cfg.Outstanding.ForSource
+	}
+	c := &Controller{cfg: cfg, users: users}
 	var err error
 	c.loop, err = loop.New(loop.Config[types.NamespacedName]{
 		Name: "cloneprotection", Workers: cfg.Threads,
@@ -94,7 +109,7 @@ func (c *Controller) changed(before, after *corev1.PersistentVolumeClaim) {
 	if after != nil && protected(after) {
 		c.enqueue(types.NamespacedName{Namespace: after.Namespace, Name: after.Name})
 	}
-	if before == nil || !source.Pending(before) || after != nil && source.Pending(after) {
+	if before == nil || !source.Pending(before) || after != nil && source.Pending(after) && after.DeletionTimestamp == nil {
 		return
 	}
 	if ref, err := source.Of(before, true); err == nil && ref.Kind == source.Claim {
@@ -114,36 +129,55 @@ func (c *Controller) enqueue(name types.NamespacedName) {
 func (c *Controller) process(ctx context.Context, name types.NamespacedName) loop.Result {
 	logger := klog.FromContext(ctx)
 	claim := c.cfg.Claims.Claim(name.Namespace, name.Name)
-	if claim == nil || !protected(claim) {
+	if claim == nil || !protected(claim) || c.ofOtherDriver(claim) {
 		return loop.Done()
 	}
-	key := source.ClaimKey(name.Namespace, name.Name)
-	clone, err := source.InUse(c.cfg.Claims.ClaimsBySource(key), c.cfg.Grants)
-	switch {
-	case err != nil:
-		logger.Error(err, "Cannot determine whether a clone needs the source, keeping its finalizer", "PVC", klog.KObj(claim))
-		return loop.Requeue()
-	case clone != nil:
-		logger.V(4).Info("Keeping the finalizer of the source: a clone is not bound", "PVC", klog.KObj(claim), "clone", klog.KObj(clone))
-		return loop.Requeue()
+	held, next := c.isHeld(logger, claim)
+	if held {
+		return next
 	}
-	if c.cfg.Outstanding != nil && c.cfg.Outstanding.ForSource(key) {
-		logger.V(4).Info("Keeping the finalizer of the source: it is being cloned", "PVC", klog.KObj(claim))
-		// No event follows the end of the operation if its claim is gone.
-		return loop.RequeueBusy()
-	}
-	_, err = cluster.UpdateClaim(ctx, c.cfg.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) (changed bool) {
-		if protected(live) {
-			live.Finalizers, changed = cluster.RemoveFinalizer(live.Finalizers, wellknown.FinalizerCloneSource)
+	_, err := cluster.UpdateClaim(ctx, c.cfg.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
+		// A clone may have begun during the read.
+		if held, next = c.isHeld(logger, claim); held || !protected(live) {
+			return false
 		}
-		return changed
+		logger.V(2).Info("Removing the finalizer of the source", "PVC", klog.KObj(claim))
+		live.Finalizers, _ = cluster.RemoveFinalizer(live.Finalizers, wellknown.FinalizerCloneSource)
+		return true
 	})
 	if err != nil && !errors.Is(err, cluster.ErrGone) {
 		logger.Error(err, "Cannot remove the finalizer of the source, trying again", "PVC", klog.KObj(claim))
 		return loop.Requeue()
 	}
-	logger.V(2).Info("Removed the finalizer of the source", "PVC", klog.KObj(claim))
-	return loop.Done()
+	return next
+}
+
+// isHeld reports whether the source must keep its finalizer, and when to look again.
+func (c *Controller) isHeld(logger klog.Logger, claim *corev1.PersistentVolumeClaim) (bool, loop.Result) {
+	hold, err := c.users.Hold(source.ClaimKey(claim.Namespace, claim.Name), claim.DeletionTimestamp)
+	switch {
+	case err != nil:
+		logger.Error(err, "Cannot determine whether a clone needs the source, keeping its finalizer", "PVC", klog.KObj(claim))
+		return true, loop.Requeue()
+	case hold.Claim != nil:
+		logger.V(4).Info("Keeping the finalizer of the source: a clone is not bound",
+			"PVC", klog.KObj(claim), "clone", klog.KObj(hold.Claim))
+		return true, loop.Requeue()
+	case hold.Orphan:
+		logger.V(4).Info("Keeping the finalizer of the source: it is being cloned", "PVC", klog.KObj(claim), "until", hold.Until)
+		return true, loop.RequeueAfter(min(orphanPoll, time.Until(hold.Until)))
+	}
+	return false, loop.Done()
+}
+
+// ofOtherDriver reports whether the volume of the claim belongs to another CSI driver. All drivers use the same
+// finalizer, but only that one knows its operations. Any driver may release a claim without a CSI volume.
+func (c *Controller) ofOtherDriver(claim *corev1.PersistentVolumeClaim) bool {
+	if c.cfg.PV == nil {
+		return false
+	}
+	pv := c.cfg.PV(claim.Spec.VolumeName)
+	return pv != nil && pv.Spec.CSI != nil && pv.Spec.CSI.Driver != c.cfg.Driver
 }
 
 // protected reports whether a claim is being deleted and has the finalizer.

@@ -108,6 +108,13 @@ func writes(client *fake.Clientset) (count int, finalizers []string) {
 func TestProcess(t *testing.T) {
 	t.Parallel()
 	going := origin().Terminating().Obj()
+	going.DeletionTimestamp = new(metav1.NewTime(time.Now().Add(time.Hour))) // its limit never passes during the test
+	overdue := going.DeepCopy()
+	overdue.DeletionTimestamp = new(metav1.NewTime(time.Now().Add(-5 * time.Minute)))
+	volumes := map[string]*corev1.PersistentVolume{
+		"own":     fixture.PV("own").Driver("driver.test").Obj(),
+		"foreign": fixture.PV("foreign").Driver("other.test").Obj(),
+	}
 	self := origin().Terminating().FromClaim("src").Obj()
 	claims := schema.GroupResource{Resource: "persistentvolumeclaims"}
 	for name, tc := range map[string]struct {
@@ -140,8 +147,20 @@ func TestProcess(t *testing.T) {
 			clones: []*corev1.PersistentVolumeClaim{clone("c").Bound("pv").Obj(), clone("d").Obj()},
 		},
 		"a clone that is being deleted and has no volume yet needs it": {
-			origin: going, want: "requeue", clones: []*corev1.PersistentVolumeClaim{clone("c").Terminating().Obj()},
+			origin: going, want: "requeue after 1s", clones: []*corev1.PersistentVolumeClaim{clone("c").Terminating().Obj()},
 		},
+		"after the limit a clone that is being deleted does not": {
+			origin: overdue, want: "done", wantWrites: 1, clones: []*corev1.PersistentVolumeClaim{clone("c").Terminating().Obj()},
+		},
+		"after the limit a create whose claim is gone does not": {
+			origin: overdue, want: "done", wantWrites: 1, outstanding: creates{source.ClaimKey("default", "src"): true},
+		},
+		"after the limit a living clone still needs it": {
+			origin: overdue, want: "requeue", clones: []*corev1.PersistentVolumeClaim{clone("c").Obj()},
+		},
+		"its volume is of this driver":    {origin: origin().Bound("own").Terminating().Obj(), want: "done", wantWrites: 1},
+		"its volume is of another driver": {origin: origin().Bound("foreign").Terminating().Obj(), want: "done"},
+		"its volume is gone":              {origin: origin().Bound("gone").Terminating().Obj(), want: "done", wantWrites: 1},
 		"a clone in another namespace needs it": {
 			origin: going, want: "requeue", clones: []*corev1.PersistentVolumeClaim{abroad().Obj()}, grants: granted,
 		},
@@ -158,7 +177,7 @@ func TestProcess(t *testing.T) {
 			grants: func(string) ([]*gatewayv1beta1.ReferenceGrant, error) { return nil, nil },
 		},
 		"a create of one whose grant was withdrawn needs it": {
-			origin: going, want: "requeue: busy", clones: []*corev1.PersistentVolumeClaim{abroad().Obj()},
+			origin: going, want: "requeue after 1s", clones: []*corev1.PersistentVolumeClaim{abroad().Obj()},
 			outstanding: creates{source.ClaimKey("default", "src"): true},
 		},
 		"one may need it while grants cannot be read": {
@@ -175,7 +194,7 @@ func TestProcess(t *testing.T) {
 		},
 		"it does not wait for itself": {origin: self, want: "done", wantWrites: 1},
 		"a create whose claim is gone needs it": {
-			origin: going, want: "requeue: busy", outstanding: creates{source.ClaimKey("default", "src"): true},
+			origin: going, want: "requeue after 1s", outstanding: creates{source.ClaimKey("default", "src"): true},
 		},
 		"a create from another source does not": {
 			origin: going, want: "done", wantWrites: 1, outstanding: creates{source.ClaimKey("default", "other"): true},
@@ -208,7 +227,10 @@ func TestProcess(t *testing.T) {
 			if tc.err != nil {
 				client.PrependReactor("update", "*", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, tc.err })
 			}
-			c := newController(t, Config{Claims: cached, Client: client, Outstanding: tc.outstanding, Grants: tc.grants})
+			c := newController(t, Config{
+				Claims: cached, Client: client, Outstanding: tc.outstanding, Grants: tc.grants,
+				Driver: "driver.test", PV: func(name string) *corev1.PersistentVolume { return volumes[name] },
+			})
 			if got := c.process(t.Context(), types.NamespacedName{Namespace: "default", Name: "src"}).String(); got != tc.want {
 				t.Errorf("result %s, want %s", got, tc.want)
 			}
@@ -219,10 +241,25 @@ func TestProcess(t *testing.T) {
 			if count > 0 && !slices.Equal(finalizers, []string{"a", foreign}) {
 				t.Errorf("finalizers %v were written, want the others in their order", finalizers)
 			}
-			if cached.bySource > 1 {
-				t.Errorf("the index was asked %d times, want once", cached.bySource)
+			if reads := len(client.Actions()) - count; cached.bySource > 1+reads {
+				t.Errorf("the index was asked %d times, want once and after each of %d reads", cached.bySource, reads)
 			}
 		})
+	}
+}
+
+func TestCloneThatBeginsDuringTheReleaseKeepsItsSource(t *testing.T) {
+	t.Parallel()
+	going := origin().Terminating().Obj()
+	cached, client := newCache(going), fake.NewClientset(going)
+	client.PrependReactor("get", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
+		cached.claims["default/c"] = clone("c").Obj()
+		return false, nil, nil
+	})
+	c := newController(t, Config{Claims: cached, Client: client})
+	result := c.process(t.Context(), types.NamespacedName{Namespace: "default", Name: "src"})
+	if count, _ := writes(client); count != 0 || result.String() != "requeue" {
+		t.Errorf("%d writes and result %s, want none and a requeue", count, result)
 	}
 }
 
@@ -255,6 +292,7 @@ func TestChanged(t *testing.T) {
 		"a clone becomes bound":                      {before: clone("c").Obj(), after: clone("c").Bound("pv").Obj(), want: 1},
 		"a clone is lost":                            {before: clone("c").Obj(), after: phase(clone("c").Obj(), corev1.ClaimLost), want: 1},
 		"a clone is gone":                            {before: phase(clone("c").Obj(), corev1.ClaimPending), want: 1},
+		"a clone begins to go":                       {before: clone("c").Obj(), after: clone("c").Terminating().Obj(), want: 1},
 		"a clone appears":                            {after: clone("c").Obj()},
 		"a clone gets a phase":                       {before: clone("c").Obj(), after: phase(clone("c").Obj(), corev1.ClaimPending)},
 		"a bound clone changes":                      {before: clone("c").Bound("pv").Obj(), after: clone("c").Bound("pv").Obj()},

@@ -154,6 +154,7 @@ func TestReleaseSnapshot(t *testing.T) {
 				if tc.err != nil {
 					client.PrependReactor("update", "volumesnapshots", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, tc.err })
 				}
+				clear(w.c.sources.due)
 				if tc.due != "" {
 					w.c.sources.due[name] = tc.due
 				}

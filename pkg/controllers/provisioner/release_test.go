@@ -6,8 +6,10 @@ import (
 	"testing"
 	"time"
 
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
 	snapfake "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned/fake"
+	"google.golang.org/grpc/codes"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -38,6 +40,20 @@ func protects(t *testing.T, snapshots snapclientset.Interface) bool {
 		t.Fatal(err)
 	}
 	return slices.Contains(live.Finalizers, wellknown.FinalizerSnapshotSource)
+}
+
+// changeSnapshot updates the snapshot "snap".
+func (w *world) changeSnapshot(edit func(*snapv1.VolumeSnapshot)) {
+	w.Helper()
+	client := w.cfg.Snapshots.SnapshotV1().VolumeSnapshots("default")
+	live, err := client.Get(w.Context(), "snap", metav1.GetOptions{})
+	if err != nil {
+		w.Fatal(err)
+	}
+	edit(live)
+	if _, err := client.Update(w.Context(), live, metav1.UpdateOptions{}); err != nil {
+		w.Fatal(err)
+	}
 }
 
 func restore(name string) *fixture.ClaimBuilder {
@@ -81,6 +97,14 @@ func TestSnapshotIsReleased(t *testing.T) {
 				w.put(restore("b").Obj())
 			},
 			kept: true, end: func(w *world) { w.pass(10 * time.Second) },
+		},
+		"when a restore that fails is deleted": {
+			play: func(w *world) {
+				w.driver.answers(slices.Repeat([]answer{final}, 100)...)
+				w.put(restore("a").Obj())
+				w.pass(time.Minute)
+			},
+			kept: true, end: func(w *world) { w.remove(w.live("a")) },
 		},
 		"not while a claim waits for its node, which goes": {
 			play: func(w *world) {
@@ -169,6 +193,86 @@ func TestSnapshotIsReleased(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An earlier process has added the finalizer, and this one never gets as far as a call.
+func TestDeletedRestoreReleasesOnlyOwnSnapshot(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		driver string // of the snapshot
+		onNode bool
+		kept   bool
+	}{
+		"of this driver":           {driver: driverName},
+		"of another driver":        {driver: "other", kept: true},
+		"restored on another node": {driver: driverName, onNode: true, kept: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			edit := func(cfg *setup) {
+				snapshot := fixture.Snapshot("snap").Finalizer(wellknown.FinalizerSnapshotSource).Ready("content", "1Gi").Obj()
+				content := fixture.Content("content").Driver(tc.driver).Obj()
+				cfg.Snapshots = snapfake.NewSimpleClientset(snapshot, content) //nolint:staticcheck // the module has no other
+				if tc.onNode {
+					onNode(cfg)
+				}
+			}
+			inWorld(t, edit, func(t *testing.T, w *world) {
+				w.put(restore("a").Class("missing").SelectedNode("there").Obj())
+				w.pass(time.Minute)
+				w.remove(w.live("a"))
+				w.pass(time.Second)
+				if got := protects(t, w.cfg.Snapshots); got != tc.kept {
+					t.Errorf("protected: %v, want %v", got, tc.kept)
+				}
+			})
+		})
+	}
+}
+
+func TestOrphanHoldsDeletedSnapshotForRetryMax(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		play func(w *world)
+		kept bool
+	}{
+		"the claim lives":            {play: func(*world) {}, kept: true},
+		"the claim is being deleted": {play: func(w *world) { w.terminate("a") }},
+		"the claim is gone":          {play: func(w *world) { w.remove(w.live("a")) }},
+		"it went during a restart":   {play: func(w *world) { w.die(); w.remove(w.live("a")); w.start() }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(cfg *setup) { withSnapshot(cfg) }, func(t *testing.T, w *world) {
+				w.driver.answers(slices.Repeat([]answer{{code: codes.Aborted}}, 1000)...)
+				w.put(restore("a").Finalizer("kubernetes.io/pvc-protection").Obj())
+				w.pass(time.Minute)
+				tc.play(w)
+				w.pass(2 * w.cfg.RetryMax)
+				w.changeSnapshot(func(s *snapv1.VolumeSnapshot) { s.DeletionTimestamp = new(metav1.Now()) })
+				w.pass(w.cfg.RetryMax - time.Second)
+				if !protects(t, w.cfg.Snapshots) {
+					t.Fatal("released before the limit")
+				}
+				w.pass(time.Second)
+				if got := protects(t, w.cfg.Snapshots); got != tc.kept {
+					t.Errorf("protected at the limit: %v, want %v", got, tc.kept)
+				}
+			})
+		})
+	}
+}
+
+func TestCloneGoesOnAfterFinalErrorAndDeletionOfSource(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.driver.answers(final)
+		w.origin("src")
+		w.clone("c", "src")
+		w.pass(100 * time.Millisecond)
+		w.terminate("src")
+		w.pass(time.Minute)
+		if calls := len(w.driver.createCalls()); calls != 2 || w.pv("pvc-uid-of-c") == nil {
+			t.Errorf("%d calls, want a volume from the second; events: %q", calls, w.events.having("Warning"))
+		}
+	})
 }
 
 func TestReleaseOfSnapshotIsRetried(t *testing.T) {

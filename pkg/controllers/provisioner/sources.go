@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -15,33 +16,49 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
+
+// recheckProtected is the time after which a snapshot that got the finalizer is checked for users. Its claim may have
+// been deleted before, and then no event follows.
+const recheckProtected = 5 * time.Second
 
 // sources adds a finalizer to the sources of clones and restores, and removes it from snapshots that no claim needs any more. The controllers
 // cloneprotect and snapshotprotect remove it from claims, and from snapshots that this process does not know of. Safe for concurrent use.
 type sources struct {
-	reader    *lookup.Reader
-	informers Informers
-	queue     *loop.Loop[types.NamespacedName] // snapshots that lose their finalizer
-	// outstanding reports whether a volume from the source with that source.Key is outstanding.
-	outstanding func(key string) bool
+	reader *lookup.Reader
+	users  protection.Users
+	queue  *loop.Loop[types.NamespacedName] // snapshots that lose their finalizer
 	// hasVolume reports whether the claim has a PersistentVolume.
 	hasVolume func(claim *corev1.PersistentVolumeClaim) bool
 
-	mu  sync.Mutex
-	due map[types.NamespacedName]types.UID // snapshots that lose their finalizer when no claim needs them → UID, "" for any
+	mu sync.Mutex
+	// due has the snapshots that lose their finalizer when nothing holds them. The UID is that of a plan. It is empty if
+	// the snapshot was not read yet, and may belong to another driver.
+	due map[types.NamespacedName]types.UID
 }
 
 func newSources(cfg Config, states *states, outstanding func(key string) bool) (*sources, error) {
-	s := &sources{reader: cfg.Reader, informers: cfg.Informers, outstanding: outstanding, due: map[types.NamespacedName]types.UID{}}
+	s := &sources{reader: cfg.Reader, due: map[types.NamespacedName]types.UID{}}
 	s.hasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
 		_, saved := states.get(claim.UID).(provisioning.Saved) // not bound yet
 		return claim.Spec.VolumeName != "" || saved || cfg.Reader.ProvisionedPV(claim) != nil
+	}
+	s.users = protection.Users{
+		Claims: func(key string) []*corev1.PersistentVolumeClaim {
+			return slices.DeleteFunc(slices.Clone(cfg.Informers.ClaimsBySource(key)), s.hasVolume)
+		},
+		Operations:  outstanding,
+		OrphanLimit: cfg.RetryMax,
+	}
+	if cfg.Reader.Settings.CrossNamespace {
+		s.users.Grants = cfg.Reader.Cache.Grants
 	}
 	var err error
 	s.queue, err = loop.New(loop.Config[types.NamespacedName]{
@@ -67,6 +84,10 @@ func (s *sources) protect(ctx context.Context, plan *provisioning.Plan, asRead *
 			klog.FromContext(ctx).Info("Restoring from a snapshot without the finalizer that protects it, grant update on volumesnapshots.snapshot.storage.k8s.io", "VolumeSnapshot", klog.KRef(ref.Namespace, ref.Name), "err", err)
 			return nil
 		}
+		if !errors.Is(err, cluster.ErrGone) { // a write that failed may have taken effect
+			s.setDue(name, plan.SourceUID)
+			s.queue.AddAfter(name, recheckProtected)
+		}
 	}
 	if err == nil || outstanding {
 		return nil
@@ -75,7 +96,10 @@ func (s *sources) protect(ctx context.Context, plan *provisioning.Plan, asRead *
 }
 
 func (s *sources) protectClaim(ctx context.Context, name types.NamespacedName, uid types.UID) error {
-	if claim := s.reader.Cache.Claim(name.Namespace, name.Name); claim != nil && claim.UID == uid && slices.Contains(claim.Finalizers, wellknown.FinalizerCloneSource) {
+	// The cache does not count for a source that is being deleted: that may just have lost the finalizer.
+	cached := s.reader.Cache.Claim(name.Namespace, name.Name)
+	if cached != nil && cached.UID == uid && cached.DeletionTimestamp == nil &&
+		slices.Contains(cached.Finalizers, wellknown.FinalizerCloneSource) {
 		return nil
 	}
 	_, err := cluster.UpdateClaim(ctx, s.reader.Client, name, uid, func(live *corev1.PersistentVolumeClaim) (changed bool) {
@@ -112,15 +136,19 @@ func (s *sources) release(ctx context.Context, plan *provisioning.Plan) {
 		return
 	}
 	name := types.NamespacedName{Namespace: plan.Source.Namespace, Name: plan.Source.Name}
-	s.mu.Lock()
-	s.due[name] = plan.SourceUID
-	s.mu.Unlock()
+	s.setDue(name, plan.SourceUID)
 	if s.sync(ctx, name) != loop.Done() {
 		s.queue.Add(name)
 	}
 }
 
-// sync removes the finalizer from the snapshot, unless a claim needs it. Then onClaim queues the snapshot when the claim is bound or deleted.
+func (s *sources) setDue(name types.NamespacedName, uid types.UID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.due[name] = uid
+}
+
+// sync removes the finalizer from the snapshot, unless something holds it.
 func (s *sources) sync(ctx context.Context, name types.NamespacedName) loop.Result {
 	s.mu.Lock()
 	uid, due := s.due[name]
@@ -128,21 +156,22 @@ func (s *sources) sync(ctx context.Context, name types.NamespacedName) loop.Resu
 	if !due {
 		return loop.Done()
 	}
-	needed, err := s.isNeeded(name)
-	if needed {
-		return loop.Done()
-	}
-	if err == nil {
-		_, err = cluster.UpdateSnapshot(ctx, s.reader.Snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (changed bool) {
-			live.Finalizers, changed = cluster.RemoveFinalizer(live.Finalizers, wellknown.FinalizerSnapshotSource)
-			return changed
-		})
-	}
-	if err != nil && !errors.Is(err, cluster.ErrGone) {
-		klog.FromContext(ctx).V(2).Info("Cannot remove the finalizer from the snapshot", "VolumeSnapshot", klog.KRef(name.Namespace, name.Name), "err", err)
+	hold, err := s.releaseSnapshot(ctx, name, uid)
+	switch {
+	case err != nil:
+		klog.FromContext(ctx).V(2).Info("Cannot remove the finalizer from the snapshot",
+			"VolumeSnapshot", klog.KRef(name.Namespace, name.Name), "err", err)
 		if !apierrors.IsForbidden(err) {
 			return loop.Requeue()
 		}
+	case hold.Claim != nil:
+		return loop.Done() // onClaim queues the snapshot again
+	case hold.Orphan:
+		// Snapshots are not watched. No backoff is longer than the hold, so a deletion is noticed before the hold ends.
+		if !hold.Until.IsZero() {
+			s.queue.AddAfter(name, time.Until(hold.Until))
+		}
+		return loop.Requeue()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,24 +179,22 @@ func (s *sources) sync(ctx context.Context, name types.NamespacedName) loop.Resu
 	return loop.Done()
 }
 
-// isNeeded reports whether a volume from the snapshot is outstanding, or a claim without a volume has the snapshot as its source.
-func (s *sources) isNeeded(name types.NamespacedName) (bool, error) {
-	key := source.SnapshotKey(name.Namespace, name.Name)
-	if s.outstanding(key) {
-		return true, nil
+// releaseSnapshot removes the finalizer, or returns what holds the snapshot. It sends no request while a claim does.
+func (s *sources) releaseSnapshot(ctx context.Context, name types.NamespacedName, uid types.UID) (protection.Hold, error) {
+	if hold, err := s.users.Hold(source.SnapshotKey(name.Namespace, name.Name), nil); err != nil || hold.Claim != nil {
+		return hold, err
 	}
-	var grants source.Grants
-	if s.reader.Settings.CrossNamespace {
-		grants = s.reader.Cache.Grants
-	}
-	claims := slices.DeleteFunc(slices.Clone(s.informers.ClaimsBySource(key)), s.hasVolume)
-	by, err := source.InUse(claims, grants)
-	return by != nil, err
+	return s.users.ReleaseSnapshot(ctx, s.reader.Snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (bool, error) {
+		if uid != "" {
+			return true, nil // the plan has checked the driver
+		}
+		return protection.OwnsContent(ctx, s.reader.Snapshots, s.reader.Settings.Driver, protection.ContentName(live))
+	})
 }
 
-// onClaim queues the source snapshot of a claim that is now bound or deleted.
+// onClaim queues the source snapshot of a claim that is now bound, being deleted or gone.
 func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
-	if old == nil || old.Spec.VolumeName != "" || (now != nil && now.Spec.VolumeName == "") {
+	if old == nil || old.Spec.VolumeName != "" || awaitsVolume(now) {
 		return
 	}
 	ref, err := source.Of(old, true)
@@ -175,9 +202,25 @@ func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		return
 	}
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+	abandoned := s.restores(old) && !s.hasVolume(old)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, due := s.due[name]; due {
-		s.queue.Add(name)
+	if _, due := s.due[name]; !due {
+		if !abandoned {
+			return
+		}
+		s.due[name] = "" // an earlier process may have added the finalizer
 	}
+	s.queue.Add(name)
+}
+
+// restores reports whether this instance is the one that restores the snapshot of the claim.
+func (s *sources) restores(claim *corev1.PersistentVolumeClaim) bool {
+	r := s.reader
+	return r.Settings.Capabilities.Snapshot && r.Settings.Ours(claim) && (r.Node == "" || r.Node == volume.SelectedNode(claim))
+}
+
+// awaitsVolume reports whether the claim exists, and is neither bound nor being deleted.
+func awaitsVolume(claim *corev1.PersistentVolumeClaim) bool {
+	return claim != nil && claim.Spec.VolumeName == "" && claim.DeletionTimestamp == nil
 }

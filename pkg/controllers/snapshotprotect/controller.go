@@ -54,6 +54,8 @@ type Config struct {
 	Grants source.Grants
 	// Outstanding protects the snapshots of operations whose claim is gone. Nil: there are none.
 	Outstanding Outstanding
+	// OrphanLimit is how long such operations hold a snapshot after its deletion (--retry-interval-max). Zero: no limit.
+	OrphanLimit time.Duration
 	// Interval is the pause between two sweeps (--snapshot-orphan-sweep-interval). Required.
 	Interval time.Duration
 	// Spread is the longest random delay before the first sweep, for the many instances of node deployment. Zero: no delay.

@@ -97,7 +97,7 @@ func (w *world) controller(t *testing.T) *Controller {
 	}}}
 	c, err := New(Config{
 		Claims: w.cached, Client: w.client, Snapshots: w.snap, Discovery: w.disc, Driver: driver,
-		Grants: w.grants, Outstanding: w.creates, Interval: 5 * time.Minute,
+		Grants: w.grants, Outstanding: w.creates, OrphanLimit: time.Hour, Interval: 5 * time.Minute,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -154,11 +154,22 @@ func TestSweep(t *testing.T) {
 	abroad := fixture.Claim("c").Namespace("other").FromAbroad(wellknown.GroupSnapshot, wellknown.KindSnapshot, "default", "s").Obj()
 	gone := protectedSnapshot().Obj()
 	gone.Status = nil
+	leaving := fixture.Claim("c").FromSnapshot("s").Terminating().Obj()
+	orphan := creates{source.SnapshotKey("default", "s"): true}
+	deleted := func(ago time.Duration) []runtime.Object {
+		snapshot := protectedSnapshot().Obj()
+		snapshot.DeletionTimestamp = new(metav1.NewTime(time.Now().Add(-ago)))
+		return []runtime.Object{snapshot, content(driver)}
+	}
 	for name, tc := range map[string]struct {
 		world
 		want bool
 	}{
-		"nobody needs it": {world{snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)}}, true},
+		"nobody needs it":                        {world{snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)}}, true},
+		"just deleted, an orphan holds it":       {world{creates: orphan, snapshots: deleted(0)}, false},
+		"after the limit an orphan does not":     {world{creates: orphan, snapshots: deleted(time.Hour)}, true},
+		"nor does a claim that is being deleted": {world{cached: cacheOf{leaving}, live: claims{leaving}, snapshots: deleted(time.Hour)}, true},
+		"but a living claim does":                {world{live: claims{pending}, snapshots: deleted(time.Hour)}, false},
 		"a pending claim needs it, says the cache": {world{
 			cached: cacheOf{pending}, snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)},
 		}, false},

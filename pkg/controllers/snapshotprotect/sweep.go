@@ -2,7 +2,6 @@ package snapshotprotect
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -11,10 +10,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/klog/v2"
-	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -25,6 +23,7 @@ type candidate struct {
 	name    types.NamespacedName
 	uid     types.UID
 	content string // the name of its VolumeSnapshotContent; empty: none
+	deleted *metav1.Time
 }
 
 // key is the source.Key of the claims that are restored from the snapshot.
@@ -73,9 +72,9 @@ func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 		}
 		candidate := candidate{
 			name: types.NamespacedName{Namespace: snapshot.Namespace, Name: snapshot.Name},
-			uid:  snapshot.UID, content: contentName(snapshot),
+			uid:  snapshot.UID, content: protection.ContentName(snapshot), deleted: snapshot.DeletionTimestamp,
 		}
-		if inUse, err := c.knownInUse(ctx, candidate.key()); err != nil || !inUse { // release reports the error
+		if inUse, err := c.knownInUse(ctx, candidate); err != nil || !inUse { // release reports the error
 			found = append(found, candidate)
 		}
 	}
@@ -83,16 +82,21 @@ func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 }
 
 // knownInUse reports whether an operation of this process or a claim in the cache uses the source. It sends no request for claims.
-func (c *Controller) knownInUse(ctx context.Context, key string) (inUse bool, err error) {
-	if c.cfg.Outstanding != nil && c.cfg.Outstanding.ForSource(key) {
-		return true, nil
-	}
+func (c *Controller) knownInUse(ctx context.Context, candidate candidate) (inUse bool, err error) {
 	err = loop.Guard(ctx, component, func() error {
-		by, err := source.InUse(c.cfg.Claims.ClaimsBySource(key), c.cfg.Grants)
-		inUse = by != nil
+		hold, err := c.users().Hold(candidate.key(), candidate.deleted)
+		inUse = hold.Held()
 		return err
 	})
 	return inUse, err
+}
+
+func (c *Controller) users() protection.Users {
+	users := protection.Users{Claims: c.cfg.Claims.ClaimsBySource, Grants: c.cfg.Grants, OrphanLimit: c.cfg.OrphanLimit}
+	if c.cfg.Outstanding != nil {
+		users.Operations = c.cfg.Outstanding.ForSource
+	}
+	return users
 }
 
 // usage has the keys of the sources that claims need. The value is an error if that cannot be determined, else nil.
@@ -111,12 +115,12 @@ func (c *Controller) usedIn(ctx context.Context, namespace string) (usage, error
 	return used, nil
 }
 
-// add adds the source of a claim.
+// add adds the source of a claim. One that is being deleted holds it only for a time, which knownInUse decides.
 func (u usage) add(claim *corev1.PersistentVolumeClaim, grants source.Grants) {
 	key := source.Key(claim)
 	by, err := source.InUse([]*corev1.PersistentVolumeClaim{claim}, grants)
 	switch _, known := u[key]; {
-	case key == "":
+	case key == "", claim.DeletionTimestamp != nil:
 	case by != nil:
 		u[key] = nil
 	case err != nil && !known:
@@ -129,57 +133,26 @@ func (c *Controller) release(ctx context.Context, candidate candidate, used usag
 	if unknown, inUse := used[candidate.key()]; inUse {
 		return unknown
 	}
-	if inUse, err := c.knownInUse(ctx, candidate.key()); err != nil || inUse {
+	if inUse, err := c.knownInUse(ctx, candidate); err != nil || inUse {
 		return err
 	}
-	if own, err := c.ownDriver(ctx, candidate); err != nil || !own {
+	if own, err := protection.OwnsContent(ctx, c.cfg.Snapshots, c.cfg.Driver, candidate.content); !own {
 		return err
 	}
-	removed := false
-	_, err := cluster.UpdateSnapshot(ctx, c.cfg.Snapshots, candidate.name, candidate.uid, func(live *snapv1.VolumeSnapshot) bool {
-		inUse, err := c.knownInUse(ctx, candidate.key())
-		if removed = protected(live) && contentName(live) == candidate.content && !inUse && err == nil; removed {
-			live.Finalizers, _ = cluster.RemoveFinalizer(live.Finalizers, wellknown.FinalizerSnapshotSource)
-		}
-		return removed
-	})
+	sameContent := func(live *snapv1.VolumeSnapshot) (bool, error) {
+		return protection.ContentName(live) == candidate.content, nil
+	}
+	_, err := c.users().ReleaseSnapshot(ctx, c.cfg.Snapshots, candidate.name, candidate.uid, sameContent)
 	switch {
-	case errors.Is(err, cluster.ErrGone), apierrors.IsConflict(err):
+	case apierrors.IsConflict(err):
 		return nil
 	case apierrors.IsForbidden(err):
 		return fmt.Errorf("%w; grant the verb update on volumesnapshots.snapshot.storage.k8s.io", err)
-	case err == nil && removed:
-		klog.FromContext(ctx).V(2).Info("Removed the orphaned finalizer of the snapshot",
-			"VolumeSnapshot", klog.KRef(candidate.name.Namespace, candidate.name.Name))
 	}
 	return err
-}
-
-// ownDriver reads the content of a candidate and reports whether it is one of the driver. Without content it returns true: any driver may
-// then remove the finalizer.
-func (c *Controller) ownDriver(ctx context.Context, candidate candidate) (bool, error) {
-	if candidate.content == "" {
-		return true, nil
-	}
-	content, err := c.cfg.Snapshots.SnapshotV1().VolumeSnapshotContents().Get(ctx, candidate.content, metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err):
-		return true, nil
-	case err != nil:
-		return false, fmt.Errorf("read content %q: %w", candidate.content, err)
-	}
-	return content.Spec.Driver == c.cfg.Driver, nil
 }
 
 // protected reports whether a snapshot has the finalizer.
 func protected(snapshot *snapv1.VolumeSnapshot) bool {
 	return slices.Contains(snapshot.Finalizers, wellknown.FinalizerSnapshotSource)
-}
-
-// contentName returns the name of the snapshot's content; "" if there is none yet.
-func contentName(snapshot *snapv1.VolumeSnapshot) string {
-	if snapshot.Status != nil && snapshot.Status.BoundVolumeSnapshotContentName != nil {
-		return *snapshot.Status.BoundVolumeSnapshotContentName
-	}
-	return ptr.Deref(snapshot.Spec.Source.VolumeSnapshotContentName, "")
 }

@@ -1,0 +1,133 @@
+package protection
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// Hold is why a source keeps its finalizer. The zero value means that nothing holds it.
+type Hold struct {
+	// Claim is a claim that waits for a volume from the source. It holds the source without a time limit.
+	Claim *corev1.PersistentVolumeClaim
+	// Orphan reports that the driver may still read the source, for a volume that no claim waits for.
+	Orphan bool
+	// Until is when the hold of an orphan ends; zero if no end is set.
+	Until time.Time
+}
+
+// Held reports whether the finalizer must stay.
+func (h Hold) Held() bool { return h.Claim != nil || h.Orphan }
+
+// Users knows the claims and operations that use sources. Keys are those of source.Key.
+type Users struct {
+	// Claims returns the cached claims that name a source.
+	Claims func(key string) []*corev1.PersistentVolumeClaim
+	// Grants is nil if claims cannot use sources in other namespaces.
+	Grants source.Grants
+	// Operations, optional, reports whether an open operation of this process uses a source.
+	Operations func(key string) bool
+	// OrphanLimit is how long orphans hold a source after its deletion timestamp. Zero means no limit.
+	OrphanLimit time.Duration
+}
+
+// Hold returns what holds a source with that deletion timestamp, which may be nil. It sends no request. After an error
+// the finalizer must stay.
+func (u Users) Hold(key string, deleted *metav1.Time) (Hold, error) {
+	var living, leaving []*corev1.PersistentVolumeClaim
+	for _, claim := range u.Claims(key) {
+		if claim.DeletionTimestamp == nil {
+			living = append(living, claim)
+		} else {
+			leaving = append(leaving, claim)
+		}
+	}
+	if claim, err := source.InUse(living, u.Grants); claim != nil || err != nil {
+		return Hold{Claim: claim}, err
+	}
+
+	orphan := Hold{Orphan: true}
+	if deleted != nil && u.OrphanLimit > 0 {
+		orphan.Until = deleted.Add(u.OrphanLimit)
+		if !time.Now().Before(orphan.Until) {
+			return Hold{}, nil
+		}
+	}
+	if u.Operations != nil && u.Operations(key) {
+		return orphan, nil
+	}
+	// Another process may have an operation for a claim that is being deleted.
+	if claim, err := source.InUse(leaving, u.Grants); claim == nil {
+		return Hold{}, err
+	}
+	return orphan, nil
+}
+
+// ReleaseSnapshot removes the finalizer from a snapshot, or returns what holds it. It leaves a snapshot alone if that is
+// gone, has another UID ("" means any), or if isOwn returns false for it.
+func (u Users) ReleaseSnapshot(ctx context.Context, client snapclientset.Interface, name types.NamespacedName, uid types.UID,
+	isOwn func(*snapv1.VolumeSnapshot) (bool, error),
+) (Hold, error) {
+	var hold Hold
+	var undecided error
+	_, err := cluster.UpdateSnapshot(ctx, client, name, uid, func(live *snapv1.VolumeSnapshot) bool {
+		if !slices.Contains(live.Finalizers, wellknown.FinalizerSnapshotSource) {
+			return false
+		}
+		if own, err := isOwn(live); !own {
+			undecided = err
+			return false
+		}
+		// After all reads, because a restore may have begun during them.
+		hold, undecided = u.Hold(source.SnapshotKey(name.Namespace, name.Name), live.DeletionTimestamp)
+		if undecided != nil || hold.Held() {
+			return false
+		}
+		klog.FromContext(ctx).V(2).Info("Removing the finalizer of the snapshot", "VolumeSnapshot", klog.KObj(live))
+		live.Finalizers, _ = cluster.RemoveFinalizer(live.Finalizers, wellknown.FinalizerSnapshotSource)
+		return true
+	})
+	if err != nil && !errors.Is(err, cluster.ErrGone) {
+		return hold, err
+	}
+	return hold, undecided
+}
+
+// ContentName returns the name of the snapshot's content; "" if there is none yet.
+func ContentName(snapshot *snapv1.VolumeSnapshot) string {
+	if snapshot.Status != nil && snapshot.Status.BoundVolumeSnapshotContentName != nil {
+		return *snapshot.Status.BoundVolumeSnapshotContentName
+	}
+	return ptr.Deref(snapshot.Spec.Source.VolumeSnapshotContentName, "")
+}
+
+// OwnsContent reads a VolumeSnapshotContent and reports whether it is one of the driver. Without a content it returns
+// true: any driver may then remove the finalizer.
+func OwnsContent(ctx context.Context, client snapclientset.Interface, driver, name string) (bool, error) {
+	if name == "" {
+		return true, nil
+	}
+	content, err := client.SnapshotV1().VolumeSnapshotContents().Get(ctx, name, metav1.GetOptions{})
+	switch {
+	case apierrors.IsNotFound(err):
+		return true, nil
+	case err != nil:
+		return false, fmt.Errorf("read content %q: %w", name, err)
+	}
+	return content.Spec.Driver == driver, nil
+}
