@@ -1,8 +1,8 @@
 package driver
 
 import (
-	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -16,39 +16,61 @@ import (
 // method is a method of a generated client.
 type method[Q, R any] func(context.Context, Q, ...grpc.CallOption) (R, error)
 
-// CreateTimeout returns the timeout of CreateVolume for the request.
-func (d *Driver) CreateTimeout(req *csi.CreateVolumeRequest) time.Duration {
-	timeout := d.cfg.Timeouts.Create
+// timeout is the time that a call may take.
+type timeout struct {
+	duration time.Duration
+	flags    string // that raise it
+}
+
+func (d *Driver) defaultTimeout() timeout { return timeout{d.cfg.Timeout, "--timeout"} }
+
+// timeoutOf returns the timeout of a flag whose zero value means --timeout.
+func (d *Driver) timeoutOf(flag string, value time.Duration) timeout {
+	if value == 0 {
+		return timeout{d.cfg.Timeout, "--timeout or " + flag}
+	}
+	return timeout{value, flag}
+}
+
+func (d *Driver) timeoutOfRequest(req *csi.CreateVolumeRequest) timeout {
 	switch req.GetVolumeContentSource().GetType().(type) {
 	case *csi.VolumeContentSource_Snapshot:
-		timeout = d.cfg.Timeouts.Restore
+		return d.timeoutOf("--restore-timeout", d.cfg.Timeouts.Restore)
 	case *csi.VolumeContentSource_Volume:
-		timeout = d.cfg.Timeouts.Clone
+		return d.timeoutOf("--clone-timeout", d.cfg.Timeouts.Clone)
+	default:
+		return d.timeoutOf("--create-timeout", d.cfg.Timeouts.Create)
 	}
-	return cmp.Or(timeout, d.cfg.Timeout)
+}
+
+// CreateTimeout returns the timeout of CreateVolume for the request.
+func (d *Driver) CreateTimeout(req *csi.CreateVolumeRequest) time.Duration {
+	return d.timeoutOfRequest(req).duration
 }
 
 // CreateVolume calls the driver. It blocks until the response, the timeout CreateTimeout or the end of ctx. Each error has a gRPC status.
 // Its type says where it comes from:
 //   - outcome.Error with outcome.Unchanged: the request was not sent, because the driver is not connected, Config.MayCall returned
 //     an error, ctx has ended, or req cannot be encoded;
-//   - outcome.Error made by outcome.WithoutAnswer: the request was sent, but no valid response arrived;
-//   - any other type: the driver returned the error.
+//   - outcome.Error with CutOff: the timeout, the end of ctx or the loss of the connection ended the call. After the
+//     timeout, the text names its flag;
+//   - outcome.Error with outcome.Background, without CutOff: the driver responded, but the response cannot be read;
+//   - any other type: the driver sent this status, with or without a response message before it.
 //
 // It does not change req.
 func (d *Driver) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
-	return send(ctx, d, d.CreateTimeout(req), csi.ControllerClient.CreateVolume, req)
+	return send(ctx, d, d.timeoutOfRequest(req), csi.ControllerClient.CreateVolume, req)
 }
 
 // DeleteVolume calls the driver with Timeouts.Delete. Errors are as for CreateVolume.
 func (d *Driver) DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error {
-	_, err := send(ctx, d, cmp.Or(d.cfg.Timeouts.Delete, d.cfg.Timeout), csi.ControllerClient.DeleteVolume, req)
+	_, err := send(ctx, d, d.timeoutOf("--delete-timeout", d.cfg.Timeouts.Delete), csi.ControllerClient.DeleteVolume, req)
 	return err
 }
 
 // GetCapacity calls the driver with Config.Timeout. Errors are as for CreateVolume.
 func (d *Driver) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
-	return send(ctx, d, d.cfg.Timeout, csi.ControllerClient.GetCapacity, req)
+	return send(ctx, d, d.defaultTimeout(), csi.ControllerClient.GetCapacity, req)
 }
 
 // maxListSize is the maximum size of a response to ListVolumes. A driver without paging returns all volumes at once.
@@ -64,7 +86,7 @@ func (d *Driver) ListVolumes(ctx context.Context, req *csi.ListVolumesRequest) (
 	list := func(ctx context.Context, req *csi.ListVolumesRequest, opts ...grpc.CallOption) (*csi.ListVolumesResponse, error) {
 		return l.controller.ListVolumes(ctx, req, append(opts, grpc.MaxCallRecvMsgSize(maxListSize))...)
 	}
-	return call(ctx, &exchange{}, d.cfg.Timeout, list, req)
+	return call(ctx, &exchange{}, d.defaultTimeout(), list, req)
 }
 
 // MayCall returns the result of Config.MayCall, nil without one.
@@ -91,7 +113,7 @@ func (d *Driver) acquire(ctx context.Context) (*link, error) {
 }
 
 // send calls a method of the controller service, unless Config.MayCall returns an error.
-func send[Q, R any](ctx context.Context, d *Driver, timeout time.Duration,
+func send[Q, R any](ctx context.Context, d *Driver, limit timeout,
 	f func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
 ) (resp R, err error) {
 	l, err := d.acquire(ctx)
@@ -99,17 +121,21 @@ func send[Q, R any](ctx context.Context, d *Driver, timeout time.Duration,
 		return resp, err
 	}
 	defer l.release()
-	return call(ctx, &exchange{mayCall: d.MayCall}, timeout, func(ctx context.Context, req Q, opts ...grpc.CallOption) (R, error) {
+	return call(ctx, &exchange{mayCall: d.MayCall}, limit, func(ctx context.Context, req Q, opts ...grpc.CallOption) (R, error) {
 		return f(l.controller, ctx, req, opts...)
 	}, req)
 }
 
 // call calls f with a timeout and records the call in e. Errors are as for CreateVolume.
-func call[Q, R any](ctx context.Context, e *exchange, timeout time.Duration, f method[Q, R], req Q) (R, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func call[Q, R any](ctx context.Context, e *exchange, limit timeout, f method[Q, R], req Q) (R, error) {
+	limited, cancel := context.WithTimeout(ctx, limit.duration)
 	defer cancel()
-	resp, err := f(e.recorded(ctx), req)
-	return resp, e.origin(err)
+	resp, err := f(e.recorded(limited), req)
+	err = e.origin(limited, err)
+	if status.Code(err) == codes.DeadlineExceeded && expired(limited) && !expired(ctx) {
+		err = fmt.Errorf("%w (no response within %s; if the driver needs longer, raise %s)", err, limit.duration, limit.flags)
+	}
+	return resp, err
 }
 
 // ask calls f on a connection whose driver is not identified yet. If the connection is lost, it returns errRestarted. The driver gets the
@@ -118,7 +144,7 @@ func ask[Q, R any](ctx context.Context, d *Driver, l *link, f method[Q, R], req 
 	callCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	resp, err := call(callCtx, &exchange{}, d.cfg.Timeout, f, req)
+	resp, err := call(callCtx, &exchange{}, d.defaultTimeout(), f, req)
 	if err != nil && l.lostBy(ctx, err) {
 		err = errRestarted
 	}

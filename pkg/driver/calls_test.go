@@ -63,7 +63,8 @@ func TestCallTimeout(t *testing.T) {
 			return status.FromContextError(ctx.Err()).Err()
 		}
 		s := fake.serve(t, w.listen())
-		d := connect(t, quiet(t), Config{Address: "/mem", Timeout: 15 * time.Second, dial: w.dial})
+		d := connect(t, quiet(t), Config{Address: "/mem", Timeout: 15 * time.Second, Timeouts: Timeouts{Delete: 15 * time.Second}, dial: w.dial})
+		advice := map[string]string{"CreateVolume": "raise --timeout or --create-timeout", "DeleteVolume": "raise --delete-timeout"}
 		for name, do := range map[string]func() error{
 			"CreateVolume": func() error {
 				_, err := d.CreateVolume(quiet(t), &csi.CreateVolumeRequest{Name: "v"})
@@ -75,6 +76,9 @@ func TestCallTimeout(t *testing.T) {
 			err := do()
 			if status.Code(err) != codes.DeadlineExceeded || time.Since(begin) != 15*time.Second {
 				t.Errorf("%s: %v after %s, want DeadlineExceeded after 15s", name, err, time.Since(begin))
+			}
+			if !strings.Contains(err.Error(), advice[name]) {
+				t.Errorf("%s: %v, want the advice %q", name, err, advice[name])
 			}
 			if outcome.OfCreate(err, false) != outcome.Background {
 				t.Errorf("%s: outcome %s", name, outcome.OfCreate(err, false))

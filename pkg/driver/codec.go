@@ -20,7 +20,7 @@ const (
 )
 
 // codec is the codec of gRPC with two additions. It does not copy accessibility requirements that package topology has encoded: in a large
-// cluster they have hundreds of kilobytes, the same for all calls in flight. And it records in the exchange that a response arrived.
+// cluster they have hundreds of kilobytes, the same for all calls in flight. And it records in the exchange that a response is garbled.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{CodecV2: encoding.GetCodecV2("proto")} }
@@ -47,11 +47,13 @@ func (c codec) Marshal(message any) (mem.BufferSlice, error) {
 
 // Unmarshal decodes a message.
 func (c codec) Unmarshal(data mem.BufferSlice, message any) error {
-	if r, ok := message.(*recordedReply); ok {
-		r.exchange.message.Store(true)
-		message = r.reply
+	r, ok := message.(*recordedReply)
+	if !ok {
+		return c.CodecV2.Unmarshal(data, message)
 	}
-	return c.CodecV2.Unmarshal(data, message)
+	err := c.CodecV2.Unmarshal(data, r.reply)
+	r.exchange.garbled.Store(err != nil)
+	return err
 }
 
 // encodedRequirements returns requirements that package topology has encoded, nil for all others.

@@ -2,7 +2,9 @@ package driver
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -22,8 +24,8 @@ type exchange struct {
 	refused atomic.Bool
 	// sent is set before the first byte of the request is sent.
 	sent atomic.Bool
-	// message is set when a response message arrived, valid or not. The driver did not return an error then.
-	message atomic.Bool
+	// garbled is set if a response message cannot be decoded.
+	garbled atomic.Bool
 	// trailers is set when the trailers arrived, which contain the status of the driver.
 	trailers atomic.Bool
 }
@@ -41,19 +43,42 @@ func exchangeOf(ctx context.Context) *exchange {
 	return e
 }
 
-// origin wraps the error of the recorded call if it does not come from the driver: with outcome.Unchanged if the request was not
-// sent, else with outcome.WithoutAnswer.
-func (e *exchange) origin(err error) error {
+// origin classifies the error of the recorded call, which had the context ctx; see Driver.CreateVolume.
+func (e *exchange) origin(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case !e.sent.Load():
 		return outcome.With(outcome.Unchanged, err)
-	case e.trailers.Load() && !e.message.Load():
-		return err
-	default:
+	case e.unreadable(err):
+		return outcome.With(outcome.Background, err) // the driver has probably succeeded
+	case !e.trailers.Load():
 		return outcome.WithoutAnswer(err)
+	case expired(ctx):
+		// The server has our deadline too. Drivers report its expiry with any code, while their backend works on.
+		return outcome.WithoutAnswer(status.Error(codes.DeadlineExceeded, status.Convert(err).Message()))
+	case ctx.Err() != nil && status.Code(err) == codes.Canceled:
+		return outcome.WithoutAnswer(err) // the trailers came too late to be read
+	default:
+		return err
 	}
+}
+
+// unreadable reports whether err is gRPC's refusal of a response: it is garbled or too large, or the status OK came
+// with no message or with several. For the last three, only the text of the error tells.
+func (e *exchange) unreadable(err error) bool {
+	text := status.Convert(err).Message()
+	tooLarge := !e.trailers.Load() && strings.Contains(text, "larger than max") // see receiveWindow
+	return e.garbled.Load() || tooLarge || strings.HasPrefix(text, "cardinality violation")
+}
+
+// deadlineSlack is how much earlier than we a server may see our deadline expire: some count in whole milliseconds.
+const deadlineSlack = 5 * time.Millisecond
+
+// expired reports whether the deadline of ctx has come. The timer of ctx may not have fired yet.
+func expired(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ok && time.Until(deadline) <= deadlineSlack
 }
 
 // recorder is the stats.Handler that fills in the exchange of each call.
@@ -82,7 +107,7 @@ func (recorder) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Conte
 // HandleConn does nothing.
 func (recorder) HandleConn(context.Context, stats.ConnStats) {}
 
-// recordedReply is a response to decode. The codec records in the exchange that it arrived.
+// recordedReply is a response to decode. The codec records in the exchange if that fails.
 type recordedReply struct {
 	reply    any
 	exchange *exchange

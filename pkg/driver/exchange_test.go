@@ -1,10 +1,12 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -22,9 +24,10 @@ import (
 type origin string
 
 const (
-	notSent  origin = "not sent"
-	noAnswer origin = "no answer"
-	answered origin = "the driver's answer"
+	notSent    origin = "not sent"
+	noAnswer   origin = "no answer"
+	unreadable origin = "an unreadable response"
+	answered   origin = "the driver's answer"
 )
 
 func originOf(err error) origin {
@@ -36,6 +39,8 @@ func originOf(err error) origin {
 		return notSent
 	case e.CutOff:
 		return noAnswer
+	case e.Outcome == outcome.Background:
+		return unreadable
 	}
 	return "?"
 }
@@ -96,11 +101,11 @@ func TestErrorOrigin(t *testing.T) {
 			driver: func(context.Context) (*csi.CreateVolumeResponse, error) {
 				return &csi.CreateVolumeResponse{Volume: &csi.Volume{VolumeId: strings.Repeat("x", maxResponse)}}, nil
 			},
-			code: codes.ResourceExhausted, want: noAnswer,
+			code: codes.ResourceExhausted, want: unreadable,
 		},
 		"the response cannot be decoded": {
 			server: []grpc.ServerOption{grpc.ForceServerCodecV2(garbled{encoding.GetCodecV2("proto")})},
-			driver: ok, code: codes.Internal, want: noAnswer,
+			driver: ok, code: codes.Internal, want: unreadable,
 		},
 		"the request cannot be encoded": {
 			driver: ok, request: &csi.CreateVolumeRequest{Name: "v", Parameters: map[string]string{"a": "\xff"}},
@@ -161,7 +166,7 @@ func TestCallOnLostConnection(t *testing.T) {
 	if !l.lost(quiet(t)) {
 		t.Fatal("the connection is not lost")
 	}
-	if _, err := call(quiet(t), &exchange{}, time.Minute, l.controller.CreateVolume, &csi.CreateVolumeRequest{Name: "v"}); originOf(err) != notSent {
+	if _, err := call(quiet(t), &exchange{}, d.defaultTimeout(), l.controller.CreateVolume, &csi.CreateVolumeRequest{Name: "v"}); originOf(err) != notSent {
 		t.Errorf("%q: %v", originOf(err), err)
 	}
 	if _, err := d.CreateVolume(quiet(t), &csi.CreateVolumeRequest{Name: "v"}); originOf(err) != notSent {
@@ -169,5 +174,67 @@ func TestCallOnLostConnection(t *testing.T) {
 	}
 	if got := fake.count("CreateVolume"); got != 0 {
 		t.Errorf("%d calls", got)
+	}
+}
+
+// Servers that are not written in Go can combine messages and a status freely.
+func TestMessagesBeforeTheStatus(t *testing.T) {
+	t.Parallel()
+	const limit = 10 * time.Second
+	for name, tc := range map[string]struct {
+		messages   int
+		pause      time.Duration // between the messages and the status
+		sent, code codes.Code
+		want       origin
+	}{
+		"a message and a final error": {messages: 1, sent: codes.InvalidArgument, code: codes.InvalidArgument, want: answered},
+		"a message and Unavailable":   {messages: 1, sent: codes.Unavailable, code: codes.Unavailable, want: answered},
+		"a message and Canceled":      {messages: 1, sent: codes.Canceled, code: codes.Canceled, want: answered},
+		"a message and no status":     {messages: 1, pause: time.Hour, code: codes.DeadlineExceeded, want: noAnswer},
+		"OK without a message":        {code: codes.Internal, want: unreadable},
+		"OK with two messages":        {messages: 2, code: codes.Internal, want: unreadable},
+		"a deadline of the driver": {
+			pause: limit - time.Second, sent: codes.DeadlineExceeded, code: codes.DeadlineExceeded, want: answered,
+		},
+		"our deadline, echoed": {
+			pause: limit - time.Millisecond, sent: codes.DeadlineExceeded, code: codes.DeadlineExceeded, want: noAnswer,
+		},
+		"our deadline, echoed as a final error": {
+			pause: limit - time.Millisecond, sent: codes.Internal, code: codes.DeadlineExceeded, want: noAnswer,
+		},
+	} {
+		respond := func(_ any, stream grpc.ServerStream) error {
+			err := stream.RecvMsg(&csi.CreateVolumeRequest{})
+			for range tc.messages {
+				err = errors.Join(err, stream.SendMsg(&csi.CreateVolumeResponse{}))
+			}
+			select {
+			case <-time.After(tc.pause):
+				return cmp.Or(err, status.Error(tc.sent, "as told"))
+			case <-stream.Context().Done():
+				return stream.Context().Err()
+			}
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				var w wire
+				s := newFake("d").serve(t, w.listen(), grpc.UnknownServiceHandler(respond))
+				defer s.Stop()
+				d := connect(t, quiet(t), Config{Address: "/mem", Timeout: limit, dial: w.dial})
+				defer d.Close()
+				create := func(ctx context.Context, req *csi.CreateVolumeRequest, _ ...grpc.CallOption) (*csi.CreateVolumeResponse, error) {
+					resp := &csi.CreateVolumeResponse{}
+					return resp, d.link.conn.Invoke(ctx, "/other/CreateVolume", req, resp)
+				}
+				_, err := call(quiet(t), &exchange{}, d.defaultTimeout(), create, &csi.CreateVolumeRequest{})
+				if status.Code(err) != tc.code || originOf(err) != tc.want {
+					t.Fatalf("%v (%s), want %s (%s)", err, originOf(err), tc.code, tc.want)
+				}
+				if strings.Contains(err.Error(), "--timeout") != (tc.want == noAnswer) {
+					t.Errorf("%v: the flag belongs in the errors of our deadline, and only there", err)
+				}
+			})
+		})
 	}
 }
