@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"regexp"
 	"strings"
 )
 
@@ -43,6 +44,13 @@ func (h Holder) Identity() string {
 	}
 	return h.pod + "_" + h.lock + "-" + h.random
 }
+
+// ourIdentity matches the results of Identity. external-provisioner uses the hostname, and most other controllers add
+// "_" and a UUID to it.
+var ourIdentity = regexp.MustCompile(`^[^_]*_([0-9a-f]{16}-)?[0-9a-f]{16}$`)
+
+// isOurIdentity reports whether a holderIdentity is that of a process of this program, in any release.
+func isOurIdentity(identity string) bool { return ourIdentity.MatchString(identity) }
 
 // Pod returns the part of the identity before "_".
 func (h Holder) Pod() string { return h.pod }

@@ -34,6 +34,7 @@ type Leader struct {
 	lost    bool          // guarded by mu: see ErrLeaseLost
 	renewed time.Time     // guarded by mu: when the last successful renewal was sent
 	signal  chan struct{} // guarded by mu: closed by the next renewal
+	before  predecessors  // guarded by mu: set by each attempt to acquire the lease
 }
 
 // NewLeader returns an error if cfg is invalid. It sends no request.
@@ -75,10 +76,11 @@ func (l *Leader) Healthy() error {
 	return nil
 }
 
-// Ready returns an error if the API server has refused all requests for the lease with 401 or 403. It returns nil after one
-// request has succeeded, and while the API server is unavailable.
+// Ready returns an error if this process cannot lead because the API server refuses it: all requests for the lease so
+// far, or the last write while no other process holds the lease. An unavailable API server changes nothing.
 func (l *Leader) Ready() error {
-	if err := l.client.refusal(); err != nil {
+	needsWrite := !l.standby.observer.get().taken()
+	if err := l.client.refusal(needsWrite); err != nil {
 		return fmt.Errorf("leader lease %s/%s: %w", l.cfg.Namespace, l.name, err)
 	}
 	return nil

@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // tryAcquire acquires the lease and returns it, nil if another process holds it.
@@ -20,6 +22,10 @@ func (l *Leader) tryAcquire(ctx context.Context) (*coordinationv1.Lease, error) 
 	if err != nil || l.standby.observe(lease).taken() {
 		return nil, err
 	}
+	before := predecessorsOf(lease, l.standby.observer.get().lastHeld, time.Now())
+	l.mu.Lock()
+	l.before = before
+	l.mu.Unlock()
 	return l.hold(ctx, lease)
 }
 
@@ -44,6 +50,9 @@ func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordi
 		next.Labels = map[string]string{}
 	}
 	maps.Copy(next.Labels, l.cfg.Labels)
+	if until := l.predecessors().foreignUntil; !until.IsZero() {
+		annotateTime(next, wellknown.AnnForeignUntil, until)
+	}
 	written, err := l.client.write(ctx, next)
 	if err == nil {
 		l.noteRenewal(now)
@@ -104,6 +113,7 @@ func (l *Leader) release(ctx context.Context) {
 			now := metav1.NowMicro()
 			lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds = new(""), new(int32(1))
 			lease.Spec.RenewTime, lease.Spec.AcquireTime = &now, &now
+			annotateTime(lease, wellknown.AnnReleasedAt, now.Time)
 			_, err = l.client.write(ctx, lease)
 		}
 		switch {

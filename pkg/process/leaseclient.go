@@ -3,6 +3,9 @@ package process
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,9 +31,10 @@ type leaseClient struct {
 	// logForbidden and logFailed limit the rate of log lines.
 	logForbidden, logFailed rate.Sometimes
 
-	mu      sync.Mutex
-	allowed bool  // guarded by mu: a request has succeeded
-	refused error // guarded by mu: the last 401 or 403 if no request has succeeded
+	mu         sync.Mutex
+	allowed    bool  // guarded by mu: a request has succeeded
+	refused    error // guarded by mu: the last refusal if no request has succeeded
+	unwritable error // guarded by mu: the last refusal of a write if none has succeeded since
 }
 
 func newLeaseClient(cfg *LeaderConfig, name string, leading func() bool) *leaseClient {
@@ -53,11 +57,24 @@ func (c *leaseClient) request(ctx context.Context, verb string,
 	if err != nil {
 		lease = nil
 	}
-	if !apierrors.IsNotFound(err) {
-		c.noteAnswer(err)
-		c.reportFailure(klog.FromContext(ctx), verb, err)
+	if apierrors.IsNotFound(err) && verb != "create" {
+		return nil, err // the lease is created next, which may still be refused
 	}
+	err = c.withRemedy(err)
+	c.noteAnswer(verb, err)
+	c.reportFailure(klog.FromContext(ctx), verb, err)
 	return lease, err
+}
+
+// withRemedy adds the way out to the errors whose text does not suggest one.
+func (c *leaseClient) withRemedy(err error) error {
+	switch {
+	case apierrors.IsNotFound(err):
+		return fmt.Errorf("%w: create the namespace, or name another with --leader-election-namespace", err)
+	case apierrors.IsInvalid(err) && c.name != strings.ToLower(c.name):
+		return fmt.Errorf("%w: the lease is named after the driver, so leader election needs a driver name in lower case", err)
+	}
+	return err
 }
 
 // get reads the lease. It returns nil without an error if there is none.
@@ -83,22 +100,42 @@ func (c *leaseClient) write(ctx context.Context, lease *coordinationv1.Lease) (*
 	})
 }
 
-// noteAnswer stores the result of a request. It is not called for NotFound: creating the lease may still be forbidden.
-func (c *leaseClient) noteAnswer(err error) {
+// noteAnswer stores the result of a request.
+func (c *leaseClient) noteAnswer(verb string, err error) {
+	if err != nil && !isRefusal(err) {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case err == nil:
-		c.allowed, c.refused = true, nil
-	case !c.allowed && (apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err)):
-		c.refused = err
+	if !c.allowed {
+		c.allowed, c.refused = err == nil, err
+	}
+	if verb != "get" {
+		c.unwritable = err
 	}
 }
 
-// refusal returns the last 401 or 403 if no request has ever succeeded, nil otherwise.
-func (c *leaseClient) refusal() error {
+// isRefusal reports whether the API server has rejected a request for a reason that does not pass by itself.
+func isRefusal(err error) bool {
+	rejected, ok := errors.AsType[*apierrors.StatusError](err)
+	if !ok {
+		return false
+	}
+	switch code := rejected.Status().Code; code {
+	case http.StatusRequestTimeout, http.StatusConflict, http.StatusTooManyRequests:
+		return false
+	default:
+		return code >= http.StatusBadRequest && code < http.StatusInternalServerError
+	}
+}
+
+// refusal returns why the lease cannot be used, nil if it can.
+func (c *leaseClient) refusal(needsWrite bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.refused == nil && needsWrite {
+		return c.unwritable
+	}
 	return c.refused
 }
 

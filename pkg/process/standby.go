@@ -22,6 +22,8 @@ type observation struct {
 	expires time.Time     // by the local clock: the time of the observation plus the duration of the lease
 	watched bool          // a watch is established
 	changed chan struct{} // closed by the next change
+	// lastHeld is the last version of the lease that had a holder, nil for none.
+	lastHeld *coordinationv1.Lease
 }
 
 // taken reports whether another process holds the lease, and it has not expired.
@@ -82,6 +84,9 @@ func (s *standby) observe(lease *coordinationv1.Lease) observation {
 			duration = s.cfg.LeaseDuration
 		}
 		o.seen, o.version, o.holder, o.expires = true, version, holder, time.Now().Add(duration)
+		if holder != "" {
+			o.lastHeld = lease
+		}
 		o.other = holder != "" && holder != s.cfg.Identity && (s.cfg.Replaces == nil || !s.cfg.Replaces(holder))
 		return true
 	})

@@ -1,0 +1,82 @@
+package process
+
+import (
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// ForeignHolderSince reports whether another program, such as external-provisioner after a rollback, may have held the
+// lease between t and the term of this process. Call it while leading.
+func (l *Leader) ForeignHolderSince(t time.Time) bool {
+	before := l.predecessors()
+	return before.foreign || t.Before(before.foreignUntil)
+}
+
+func (l *Leader) predecessors() predecessors {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.before
+}
+
+// predecessors is what a leader knows about earlier holders of its lease.
+type predecessors struct {
+	// foreign is set if the last holder may have been another program. This depends on no clock.
+	foreign bool
+	// foreignUntil is the last takeover from another program, zero for none. It is kept in the lease, because the leader
+	// that took over may end before it has acted on it.
+	foreignUntil time.Time
+}
+
+// predecessorsOf examines a lease that is about to be acquired. lastHeld is its last version that this process has seen
+// with a holder. Either may be nil.
+func predecessorsOf(lease, lastHeld *coordinationv1.Lease, now time.Time) predecessors {
+	if lastHolderIsForeign(lease, lastHeld) {
+		return predecessors{foreign: true, foreignUntil: now}
+	}
+	return predecessors{foreignUntil: annotatedTime(lease, wellknown.AnnForeignUntil)}
+}
+
+func lastHolderIsForeign(lease, lastHeld *coordinationv1.Lease) bool {
+	switch {
+	case lease == nil:
+		return lastHeld != nil && !isOurIdentity(holderOf(lastHeld))
+	case holderOf(lease) != "":
+		return !isOurIdentity(holderOf(lease))
+	case releasedByUs(lease):
+		return false
+	case lastHeld != nil && sameTerm(lease, lastHeld):
+		return !isOurIdentity(holderOf(lastHeld))
+	default:
+		// Releases of ours without AnnReleasedAt leave the same lease as client-go. The doubt goes in favor of the data.
+		return true
+	}
+}
+
+// releasedByUs compares times, because other programs keep the annotation of an earlier release.
+func releasedByUs(lease *coordinationv1.Lease) bool {
+	renewed := lease.Spec.RenewTime
+	return renewed != nil && renewed.Truncate(time.Microsecond).Equal(annotatedTime(lease, wellknown.AnnReleasedAt))
+}
+
+// sameTerm reports whether nobody has acquired the lease between two of its versions.
+func sameTerm(a, b *coordinationv1.Lease) bool {
+	return a.UID == b.UID && ptr.Equal(a.Spec.LeaseTransitions, b.Spec.LeaseTransitions)
+}
+
+func annotateTime(lease *coordinationv1.Lease, key string, t time.Time) {
+	metav1.SetMetaDataAnnotation(&lease.ObjectMeta, key, t.UTC().Format(metav1.RFC3339Micro))
+}
+
+// annotatedTime returns the zero time if there is no lease, or no time in the annotation.
+func annotatedTime(lease *coordinationv1.Lease, key string) time.Time {
+	if lease == nil {
+		return time.Time{}
+	}
+	t, _ := time.Parse(metav1.RFC3339Micro, lease.Annotations[key])
+	return t
+}
