@@ -180,6 +180,8 @@ linters:
           allow:
             - $gostd
             - github.com/prometheus/client_golang/prometheus$
+            - google.golang.org/grpc/codes$
+            - google.golang.org/grpc/status$
             - k8s.io/client-go/util/workqueue$
             - k8s.io/klog/v2$
             - k8s.io/utils/clock$

@@ -3,31 +3,32 @@ package loop
 import (
 	"math/rand/v2"
 	"time"
-
-	"k8s.io/client-go/util/workqueue"
 )
 
-// backoff computes the delays of Requeue and RequeueBusy for each key. Safe for concurrent use.
-type backoff[K comparable] struct{ errors, busy workqueue.TypedRateLimiter[K] }
-
-func newBackoff[K comparable](start, limit, busyLimit time.Duration) backoff[K] {
-	return backoff[K]{
-		errors: workqueue.NewTypedItemExponentialFailureRateLimiter[K](start, limit),
-		busy:   workqueue.NewTypedItemExponentialFailureRateLimiter[K](start, busyLimit),
-	}
+// backoff is an exponential backoff with jitter. The rate limiters of workqueue do not serve here: they have one
+// factor, and the delay of a key must keep growing when Requeue and RequeueBusy alternate.
+type backoff struct {
+	start, limit time.Duration
+	factor       float64
 }
 
-// nextBusy returns the delay of RequeueBusy. Half of each delay is random, except of the first.
-func (b backoff[K]) nextBusy(key K) time.Duration {
-	first := b.busy.NumRequeues(key) == 0
-	delay := b.busy.When(key)
-	if first {
-		return delay
-	}
-	return delay/2 + rand.N(delay/2+1) //nolint:gosec // jitter needs no secure random numbers
+// grow returns the mean of the next delay after that of the last one, which is zero at first. Means are multiples of
+// start, and may become infinite.
+func (b backoff) grow(mean float64) float64 { return max(1, mean*b.factor) }
+
+// delay returns a random delay between start and limit. It deviates from the mean by up to half: with less, keys that
+// failed together would retry in waves, and none would notice a recovery between two waves.
+func (b backoff) delay(mean float64) time.Duration {
+	longest := b.scale(mean*1.5, b.limit)
+	shortest := b.scale(mean*0.5, b.limit/4*3)
+	shortest = min(max(shortest, b.start), longest)
+	return shortest + rand.N(longest-shortest+1) //nolint:gosec // jitter needs no secure random numbers
 }
 
-func (b backoff[K]) forget(key K) {
-	b.errors.Forget(key)
-	b.busy.Forget(key)
+// scale returns a multiple of start, at most limit.
+func (b backoff) scale(multiple float64, limit time.Duration) time.Duration {
+	if scaled := multiple * float64(b.start); scaled < float64(limit) {
+		return time.Duration(scaled)
+	}
+	return limit
 }

@@ -3,7 +3,6 @@ package loop
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -93,8 +92,8 @@ func TestPanicInProcess(t *testing.T) {
 		time.Sleep(time.Second)
 		cancel()
 		synctest.Wait()
-		if want := []time.Duration{0, time.Second, 3 * time.Second, 7 * time.Second}; !slices.Equal(at, want) {
-			t.Errorf("processed at %v, want %v", at, want)
+		if len(at) != 4 || at[1] < time.Second || at[3]-at[2] < 2*time.Second || at[3] > 11*time.Second {
+			t.Errorf("processed at %v, want delays of about 1, 2 and 4 seconds", at)
 		}
 		if others != 2 || count("panicking")-before != 3 {
 			t.Errorf("the other key was processed %d times, %v panics were counted; want 2 and 3", others, count("panicking")-before)

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/status"
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/klog/v2"
 )
@@ -24,17 +26,23 @@ type Config[K comparable] struct {
 	// Gate is called before each key is processed and may block to pause the loop. It gets the stop context of Run, and returns an
 	// error only if that has ended. Nil means no pause.
 	Gate func(ctx context.Context) error
-	// RetryStart and RetryMax bound the exponential backoff of Requeue. Required.
+	// RetryStart and RetryMax bound the delays of Requeue and RequeueBusy. Required.
 	RetryStart, RetryMax time.Duration
-	// BusyMax limits the backoff of RequeueBusy. Default: ten times RetryStart. It is at most RetryMax.
+	// BusyMax, optional, is the longest delay of RequeueBusy if that is to be less than RetryMax.
 	BusyMax time.Duration
+	// Flow returns the flow of a key whenever that is added. It must be quick, and must not take a lock that a caller
+	// of the Loop holds. Nil means that all keys have the same flow.
+	Flow func(key K) Flow
+	// Waited, optional, gets the time that a key waited for a worker and for Gate, if it then called the driver.
+	Waited func(class string, waited time.Duration)
 }
 
 // Loop is a workqueue with its workers. Its methods may be called concurrently, also before Run.
 type Loop[K comparable] struct {
 	cfg     Config[K]
 	queue   workqueue.TypedDelayingInterface[K]
-	backoff backoff[K]
+	fair    *fairQueue[K]
+	retries *retries[K]
 }
 
 // New returns a Loop. It processes no keys before Run.
@@ -50,14 +58,25 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 		return nil, fmt.Errorf("loop %q: %w", cfg.Name, err)
 	}
 	if cfg.BusyMax <= 0 {
-		cfg.BusyMax = 10 * cfg.RetryStart
+		cfg.BusyMax = cfg.RetryMax
 	}
 	cfg.BusyMax = min(cfg.BusyMax, cfg.RetryMax)
-	return &Loop[K]{
-		cfg:     cfg,
-		queue:   workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{Name: cfg.Name}),
-		backoff: newBackoff[K](cfg.RetryStart, cfg.RetryMax, cfg.BusyMax),
-	}, nil
+	l := &Loop[K]{cfg: cfg, retries: newRetries[K]()}
+	l.fair = newFairQueue(cfg.Workers, l.flowOf, l.retries)
+	// This queue has the only timers: one for each key, set to the earliest time that was asked for.
+	l.queue = workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{
+		Name:  cfg.Name,
+		Queue: workqueue.NewTypedWithConfig(workqueue.TypedQueueConfig[K]{Name: cfg.Name, Queue: l.fair}),
+	})
+	return l, nil
+}
+
+// flowOf calls Config.Flow. That runs inside the workqueue, where a panic would lose the key or end the process.
+func (l *Loop[K]) flowOf(key K) (flow Flow) {
+	if l.cfg.Flow != nil {
+		GuardFunc(context.Background(), l.cfg.Name, func() { flow = l.cfg.Flow(key) })
+	}
+	return flow
 }
 
 // Add queues the key without a delay, also if AddAfter or a backoff has delayed it. A key that is being processed is processed
@@ -68,7 +87,7 @@ func (l *Loop[K]) Add(key K) { l.queue.Add(key) }
 func (l *Loop[K]) AddAfter(key K, d time.Duration) { l.queue.AddAfter(key, d) }
 
 // Forget resets the backoff of the key.
-func (l *Loop[K]) Forget(key K) { l.backoff.forget(key) }
+func (l *Loop[K]) Forget(key K) { l.retries.forget(key) }
 
 // Len returns the number of queued keys, without delayed ones.
 func (l *Loop[K]) Len() int { return l.queue.Len() }
@@ -83,6 +102,7 @@ func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
 		workers.Go(func() { l.dispatch(stop, work, process, &workers) })
 	}
 	<-stop.Done()
+	l.fair.shutDown()
 	l.queue.ShutDown()
 	workers.Wait()
 }
@@ -90,22 +110,24 @@ func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
 // dispatch starts a goroutine for each key, until the queue is shut down. A fixed set of workers would keep the memory of their
 // grown stacks while they are idle.
 func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], workers *sync.WaitGroup) {
-	slots := make(chan struct{}, l.cfg.Workers)
 	for {
-		slots <- struct{}{}
-		key, shutdown := l.queue.Get()
-		if shutdown {
+		t, ok := l.fair.assign()
+		if !ok || stop.Err() != nil {
 			return
 		}
-		// After ShutDown the queue still returns the queued keys.
-		if stop.Err() != nil || !l.admit(stop, key) {
+		key, _ := l.queue.Get()
+		finish := func() {
 			l.queue.Done(key)
-			<-slots
+			l.fair.release(t)
+		}
+		wasWoken := l.retries.begin(key)
+		if !l.admit(stop, key) {
+			finish()
 			continue
 		}
 		workers.Go(func() {
-			defer func() { <-slots }()
-			l.step(work, process, key)
+			defer finish()
+			l.step(work, process, t, wasWoken)
 		})
 	}
 }
@@ -118,31 +140,76 @@ func (l *Loop[K]) admit(stop context.Context, key K) bool {
 	}
 	err := Guard(stop, l.cfg.Name, func() error { return l.cfg.Gate(stop) })
 	if _, panicked := errors.AsType[*PanicError](err); panicked {
-		l.queue.AddAfter(key, l.backoff.errors.When(key))
+		l.schedule(key, Requeue(), false)
 	}
 	return err == nil
 }
 
 // step processes one key. After a panic it is queued again with its backoff.
-func (l *Loop[K]) step(work context.Context, process Process[K], key K) {
-	defer l.queue.Done(key)
-	logger := klog.LoggerWithValues(klog.FromContext(work), "key", key)
-	result := Requeue()
-	_ = Guard(klog.NewContext(work, logger), l.cfg.Name, func() error {
-		result = process(klog.NewContext(work, logger), key)
-		return nil
+func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], wasWoken bool) {
+	logger := klog.LoggerWithValues(klog.FromContext(work), "key", t.key)
+	waited := time.Since(t.queued)
+	var called atomic.Bool
+	ctx := context.WithValue(klog.NewContext(work, logger), observerKey{}, func(err error) {
+		if !called.Swap(true) && l.cfg.Waited != nil {
+			l.cfg.Waited(t.flow.Class, waited)
+		}
+		if err != nil {
+			l.retries.callFailed(t.key, t.flow.Class, status.Code(err))
+			return
+		}
+		l.wake(l.retries.callSucceeded(t.key, t.flow.Class))
 	})
+
+	result := Requeue()
+	GuardFunc(ctx, l.cfg.Name, func() { result = process(ctx, t.key) })
 	logger.V(5).Info("Processed", "result", result.String())
+
+	if wasWoken && !called.Load() {
+		l.wake(l.retries.passOn(t.key))
+	}
+	l.schedule(t.key, result, wasWoken)
+}
+
+// schedule queues the key as the result says.
+func (l *Loop[K]) schedule(key K, result Result, wasWoken bool) {
 	switch result.kind {
 	case done:
-		l.backoff.forget(key)
+		l.retries.forget(key)
 	case requeue:
-		l.queue.AddAfter(key, l.backoff.errors.When(key))
+		doubling := backoff{start: l.cfg.RetryStart, limit: l.cfg.RetryMax, factor: 2}
+		l.queue.AddAfter(key, l.retries.backOff(key, doubling, wasWoken))
 	case requeueBusy:
-		l.queue.AddAfter(key, l.backoff.nextBusy(key))
+		slow := backoff{start: l.cfg.RetryStart, limit: l.cfg.BusyMax, factor: 1.5}
+		l.queue.AddAfter(key, l.retries.backOff(key, slow, wasWoken))
 	case requeueAfter:
 		l.queue.AddAfter(key, result.delay)
 	case wait:
+	}
+}
+
+// wakeDelay is the shortest delay of a wake-up. Without one, AddAfter would not move the timer of the key, which could
+// then queue it again during its pass.
+const wakeDelay = 10 * time.Millisecond
+
+func (l *Loop[K]) wake(wakeUps []wakeUp[K]) {
+	for _, w := range wakeUps {
+		l.queue.AddAfter(w.key, max(time.Until(w.at), wakeDelay))
+	}
+}
+
+// observerKey is the key of the function behind ObserveCall in the context of Process.
+type observerKey struct{}
+
+// ObserveCall tells the loop the result of a call that was sent to the driver: nil, or an error with a gRPC status. ctx
+// must be the context of Process or derived from it, else nothing happens.
+//
+// A class whose calls run into their deadline leaves a tenth of the workers to other classes until a call succeeds.
+// When a key succeeds after a failure, the keys of its class that failed with the same code and returned Requeue or
+// RequeueBusy are retried early: gradually, and each at most once in its current delay.
+func ObserveCall(ctx context.Context, err error) {
+	if observe, ok := ctx.Value(observerKey{}).(func(error)); ok {
+		observe(err)
 	}
 }
 

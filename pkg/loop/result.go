@@ -21,10 +21,10 @@ const (
 // Done resets the backoff of the key. The key is processed again after the next event.
 func Done() Result { return Result{} }
 
-// Requeue queues the key again after its exponential backoff.
+// Requeue queues the key again after its backoff, which doubles and has jitter.
 func Requeue() Result { return Result{kind: requeue} }
 
-// RequeueBusy queues the key again after a shorter exponential backoff with jitter, for temporary errors. See Config.BusyMax.
+// RequeueBusy is Requeue for work that may be in progress elsewhere: the same backoff grows only by half.
 func RequeueBusy() Result { return Result{kind: requeueBusy} }
 
 // RequeueAfter queues the key again after d, without a delay if d ≤ 0. It does not change the backoff of the key.

@@ -1,7 +1,9 @@
 package series
 
 import (
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/types"
@@ -75,6 +77,29 @@ func (b *Bounds) CountClass(class string, inc func(class string)) {
 		class = ""
 	}
 	inc(class)
+}
+
+// QueueTime registers the metric controller_queue_wait_seconds for the queue with that name, and returns the function
+// that observes it, for loop.Config.Waited. registerer may be nil.
+func (b *Bounds) QueueTime(registerer prometheus.Registerer, queue string) (func(string, time.Duration), error) {
+	histogram := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Subsystem:   "controller",
+		Name:        "queue_wait_seconds",
+		Help:        "Time that a call to the driver waited for a worker, without backoff, by queue and StorageClass.",
+		ConstLabels: prometheus.Labels{"name": queue},
+		Buckets:     []float64{0.01, 0.1, 0.5, 1, 2, 5, 10, 30, 60, 300, 1800},
+	}, []string{"class"})
+	if registerer != nil {
+		if err := registerer.Register(histogram); err != nil {
+			return nil, err
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.cfg.ByClass = append(slices.Clip(b.cfg.ByClass), histogram)
+	return func(class string, waited time.Duration) {
+		b.CountClass(class, func(class string) { histogram.WithLabelValues(class).Observe(waited.Seconds()) })
+	}, nil
 }
 
 // keep reports whether the pair has its own series, and stores the object with it. An object that does not exist any more is not

@@ -2,6 +2,7 @@ package series
 
 import (
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
@@ -39,5 +40,32 @@ func TestSeriesOfDeletedObjectsAreDropped(t *testing.T) {
 	b.Forget("a")
 	if len(b.unknown) != 0 || len(*gone) != 1 {
 		t.Errorf("%d pairs are kept and %d were dropped, want none and one", len(b.unknown), len(*gone))
+	}
+}
+
+func TestQueueTimeHasSeriesOfExistingClasses(t *testing.T) {
+	t.Parallel()
+	registry := prometheus.NewRegistry()
+	for _, queue := range []string{"claims", "volumes"} {
+		b := New(Config{ClassExists: func(class string) bool { return class != "mistyped" }})
+		waited, err := b.QueueTime(registry, queue)
+		if err != nil {
+			t.Fatal(err)
+		}
+		waited("fast", time.Second)
+		waited("mistyped", 2*time.Second)
+		waited("deleted", 3*time.Second)
+		b.ForgetClass("deleted")
+	}
+	families, err := registry.Gather()
+	if err != nil || len(families) != 1 {
+		t.Fatalf("gathered %v, %v", families, err)
+	}
+	got := map[string]float64{}
+	for _, m := range families[0].GetMetric() {
+		got[m.GetLabel()[1].GetValue()+"/"+m.GetLabel()[0].GetValue()] = m.GetHistogram().GetSampleSum()
+	}
+	if diff := cmp.Diff(map[string]float64{"claims/fast": 1, "claims/": 2, "volumes/fast": 1, "volumes/": 2}, got); diff != "" {
+		t.Errorf("seconds by queue and class (-want +got):\n%s", diff)
 	}
 }

@@ -1,0 +1,146 @@
+package loop
+
+import "container/list"
+
+// line is an order of waiting items. Lines nest. What decides the place of an item must not change while it waits.
+type line[T comparable] interface {
+	push(item T)
+	// remove removes an item that is in the line.
+	remove(item T)
+	// pop removes the next item. It returns false if none may leave now.
+	pop() (T, bool)
+	empty() bool
+}
+
+// fifo is a line in the order of arrival. The zero value is empty.
+type fifo[T comparable] struct {
+	items  list.List
+	places map[T]*list.Element
+}
+
+func (f *fifo[T]) push(item T) {
+	if f.places == nil {
+		f.places = map[T]*list.Element{}
+	}
+	f.places[item] = f.items.PushBack(item)
+}
+
+func (f *fifo[T]) remove(item T) {
+	f.items.Remove(f.places[item])
+	delete(f.places, item)
+}
+
+func (f *fifo[T]) pop() (T, bool) {
+	for item := range f.all {
+		f.remove(item)
+		return item, true
+	}
+	var none T
+	return none, false
+}
+
+func (f *fifo[T]) empty() bool { return f.items.Len() == 0 }
+
+// all yields the items in order. A caller that changes the line must stop.
+func (f *fifo[T]) all(yield func(T) bool) {
+	for place := f.items.Front(); place != nil; place = place.Next() {
+		if item, _ := place.Value.(T); !yield(item) {
+			return
+		}
+	}
+}
+
+// roundRobin is a line whose groups take turns.
+type roundRobin[G, T comparable] struct {
+	groupOf func(T) G
+	newLine func() line[T]
+	// paused, optional, reports whether a group must wait. It keeps its turn.
+	paused func(G) bool
+
+	groups map[G]line[T] // none is empty
+	turns  fifo[G]
+}
+
+func (r *roundRobin[G, T]) push(item T) {
+	if r.groups == nil {
+		r.groups = map[G]line[T]{}
+	}
+	group := r.groupOf(item)
+	if r.groups[group] == nil {
+		r.groups[group] = r.newLine()
+		r.turns.push(group)
+	}
+	r.groups[group].push(item)
+}
+
+func (r *roundRobin[G, T]) remove(item T) {
+	group := r.groupOf(item)
+	r.groups[group].remove(item)
+	r.dropIfEmpty(group)
+}
+
+func (r *roundRobin[G, T]) pop() (T, bool) {
+	for group := range r.turns.all {
+		if r.paused != nil && r.paused(group) {
+			continue
+		}
+		if item, ok := r.groups[group].pop(); ok {
+			r.turns.remove(group)
+			r.turns.push(group)
+			r.dropIfEmpty(group)
+			return item, true
+		}
+	}
+	var none T
+	return none, false
+}
+
+func (r *roundRobin[G, T]) empty() bool { return len(r.groups) == 0 }
+
+func (r *roundRobin[G, T]) dropIfEmpty(group G) {
+	if r.groups[group].empty() {
+		delete(r.groups, group)
+		r.turns.remove(group)
+	}
+}
+
+// maxOvertakes is how many items of high priority go before one of low priority, so that those do not starve.
+const maxOvertakes = 9
+
+// priority is a line in which some items overtake the others.
+type priority[T comparable] struct {
+	isLow     func(T) bool
+	high, low line[T]
+
+	overtakes int // since an item of low priority left
+}
+
+func (p *priority[T]) push(item T)   { p.lineOf(item).push(item) }
+func (p *priority[T]) remove(item T) { p.lineOf(item).remove(item) }
+func (p *priority[T]) empty() bool   { return p.high.empty() && p.low.empty() }
+
+func (p *priority[T]) pop() (T, bool) {
+	first, second := p.high, p.low
+	if p.overtakes >= maxOvertakes {
+		first, second = second, first
+	}
+	item, ok := first.pop()
+	if !ok {
+		item, ok = second.pop()
+	}
+	switch {
+	case !ok:
+	case p.isLow(item) || p.low.empty():
+		p.overtakes = 0
+	default:
+		p.overtakes++
+	}
+	return item, ok
+}
+
+func (p *priority[T]) lineOf(item T) line[T] {
+	if p.isLow(item) {
+		return p.low
+	}
+	return p.high
+}

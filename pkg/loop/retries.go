@@ -1,0 +1,205 @@
+package loop
+
+import (
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+)
+
+// wakesPerSuccess is how many keys a successful retry wakes. So the calls double while they succeed, and a backend that
+// throttles refuses at most that many additional calls for each one that it serves.
+const wakesPerSuccess = 2
+
+// retries remembers the keys that have failed, and decides when they are tried again: after their backoff, or earlier
+// when another key shows that the cause has gone. Its methods may be called concurrently.
+type retries[K comparable] struct {
+	mu       sync.Mutex
+	keys     map[K]*failure[K]
+	backends map[string]*backend[K] // by class, while the last call of one of its keys has failed
+}
+
+// failure is the state of a key from its first failure until it is done.
+type failure[K comparable] struct {
+	mean float64 // see backoff.grow
+	// The current delay ends at due. A wake-up does not end it before earliest.
+	earliest, due time.Time
+	phase         phase
+
+	// backend and code describe the last call. backend is nil unless that has failed.
+	backend *backend[K]
+	code    codes.Code
+}
+
+type phase int
+
+const (
+	active   phase = iota // the key cannot be woken
+	sleeping              // it is in backend.sleepers
+	woken                 // its next pass is an additional one within its delay
+)
+
+// backend is what the calls of a class have shown.
+type backend[K comparable] struct {
+	class    string
+	failures int // that refer to it
+	// stalled is true from a call that ran into its deadline until one succeeds. Other errors do not end it: many
+	// drivers answer Aborted at once while an earlier call hangs.
+	stalled  bool
+	sleepers map[codes.Code]*fifo[K]
+}
+
+// wakeUp is a key to queue, and when.
+type wakeUp[K comparable] struct {
+	key K
+	at  time.Time
+}
+
+func newRetries[K comparable]() *retries[K] {
+	return &retries[K]{keys: map[K]*failure[K]{}, backends: map[string]*backend[K]{}}
+}
+
+func (r *retries[K]) hasFailed(key K) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.keys[key] != nil
+}
+
+func (r *retries[K]) stalled(class string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	b := r.backends[class]
+	return b != nil && b.stalled
+}
+
+// begin notes that a pass of the key begins, and reports whether the key was woken for it.
+func (r *retries[K]) begin(key K) (wasWoken bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := r.keys[key]
+	if f == nil {
+		return false
+	}
+	wasWoken = f.phase == woken
+	f.activate(key)
+	return wasWoken
+}
+
+func (r *retries[K]) callFailed(key K, class string, code codes.Code) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	b := r.backends[class]
+	if b == nil {
+		b = &backend[K]{class: class, sleepers: map[codes.Code]*fifo[K]{}}
+		r.backends[class] = b
+	}
+	b.failures++ // before forgetCall, which drops a backend without failures
+	b.stalled = b.stalled || code == codes.DeadlineExceeded
+	f := r.failureOf(key)
+	r.forgetCall(key, f)
+	f.backend, f.code = b, code
+}
+
+// callSucceeded returns the keys to wake: some of those that have failed like this one.
+func (r *retries[K]) callSucceeded(key K, class string) []wakeUp[K] {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if b := r.backends[class]; b != nil {
+		b.stalled = false
+	}
+	f := r.keys[key]
+	if f == nil {
+		return nil
+	}
+	defer r.forgetCall(key, f)
+	return r.wakeLike(f, wakesPerSuccess)
+}
+
+// passOn returns a key to wake in place of one that was woken and made no call, for instance because it was deleted.
+func (r *retries[K]) passOn(key K) []wakeUp[K] {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if f := r.keys[key]; f != nil {
+		return r.wakeLike(f, 1)
+	}
+	return nil
+}
+
+// backOff returns the delay after a failed pass. A key that was woken in vain waits for the rest of its delay, and is
+// not woken again meanwhile.
+func (r *retries[K]) backOff(key K, b backoff, wasWoken bool) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := r.failureOf(key)
+	now := time.Now()
+	if wasWoken && f.due.After(now) {
+		return max(f.due.Sub(now), min(b.start, b.limit))
+	}
+	f.mean = b.grow(f.mean)
+	delay := b.delay(f.mean)
+	f.earliest = now.Add(min(b.start, delay))
+	f.due = now.Add(delay)
+	if f.backend != nil {
+		f.phase = sleeping
+		f.peers().push(key)
+	}
+	return delay
+}
+
+func (r *retries[K]) forget(key K) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if f := r.keys[key]; f != nil {
+		r.forgetCall(key, f)
+		delete(r.keys, key)
+	}
+}
+
+// The callers of the following methods hold mu.
+
+func (r *retries[K]) failureOf(key K) *failure[K] {
+	if r.keys[key] == nil {
+		r.keys[key] = &failure[K]{}
+	}
+	return r.keys[key]
+}
+
+func (r *retries[K]) forgetCall(key K, f *failure[K]) {
+	if f.backend == nil {
+		return
+	}
+	f.activate(key)
+	f.backend.failures--
+	if f.backend.failures == 0 {
+		delete(r.backends, f.backend.class)
+	}
+	f.backend = nil
+}
+
+func (r *retries[K]) wakeLike(f *failure[K], count int) (wakeUps []wakeUp[K]) {
+	if f.backend == nil {
+		return nil
+	}
+	for range count {
+		if key, ok := f.peers().pop(); ok {
+			r.keys[key].phase = woken
+			wakeUps = append(wakeUps, wakeUp[K]{key, r.keys[key].earliest})
+		}
+	}
+	return wakeUps
+}
+
+// peers returns the sleeping keys with the same class and code.
+func (f *failure[K]) peers() *fifo[K] {
+	if f.backend.sleepers[f.code] == nil {
+		f.backend.sleepers[f.code] = &fifo[K]{}
+	}
+	return f.backend.sleepers[f.code]
+}
+
+func (f *failure[K]) activate(key K) {
+	if f.phase == sleeping {
+		f.peers().remove(key)
+	}
+	f.phase = active
+}

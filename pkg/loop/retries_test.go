@@ -1,0 +1,163 @@
+package loop
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+)
+
+func TestOutage(t *testing.T) {
+	t.Parallel()
+	const keys, outage = 1000, 70 * time.Second
+	for result, maxCalls := range map[Result]int32{Requeue(): 8, RequeueBusy(): 10} {
+		t.Run(result.String(), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				l := newLoop(t, Config[string]{Workers: 100})
+				var failed, served atomic.Int32
+				began := time.Now()
+				run(t, l, func(ctx context.Context, _ string) Result {
+					if time.Since(began) >= outage {
+						served.Add(1)
+						return call(ctx, 100*time.Millisecond, codes.OK)
+					}
+					failed.Add(1)
+					call(ctx, 0, codes.Unavailable)
+					return result
+				})
+				addMany(l, "", keys)
+				time.Sleep(outage + 10*time.Second)
+				if failed.Load() > maxCalls*keys || served.Load() < keys || l.Len() > 0 {
+					t.Errorf("%d calls failed and %d succeeded, want at most %d and %d", failed.Load(), served.Load(), maxCalls*keys, keys)
+				}
+			})
+		})
+	}
+}
+
+// sleepers is a loop whose keys have failed so often that no delay ends during a test.
+type sleepers struct {
+	*Loop[string]
+	passes atomic.Int32 // since they fell asleep
+}
+
+// newSleepers lets 20 keys for each prefix fail, and then uses process. Keys in the namespace "aborted" fail with that
+// code, and those in "spaced" return RequeueAfter.
+func newSleepers(t *testing.T, process Process[string], prefixes ...string) *sleepers {
+	t.Helper()
+	s := &sleepers{Loop: newLoop(t, Config[string]{Workers: 100, Flow: flowByName, RetryStart: time.Second, RetryMax: time.Hour})}
+	began := time.Now()
+	run(t, s.Loop, func(ctx context.Context, key string) Result {
+		if time.Since(began) > 0 {
+			s.passes.Add(1)
+			return process(ctx, key)
+		}
+		for range 15 {
+			s.retries.backOff(key, backoff{start: time.Second, limit: time.Hour, factor: 2}, false)
+		}
+		switch flowByName(key).Namespace {
+		case "aborted":
+			return call(ctx, 0, codes.Aborted)
+		case "spaced":
+			call(ctx, 0, codes.Internal)
+			return RequeueAfter(time.Hour)
+		}
+		return call(ctx, 0, codes.Internal)
+	})
+	for _, prefix := range prefixes {
+		addMany(s.Loop, prefix, 20)
+		synctest.Wait()
+	}
+	time.Sleep(time.Minute)
+	return s
+}
+
+func (s *sleepers) wantPasses(t *testing.T, after time.Duration, want int32) {
+	t.Helper()
+	time.Sleep(after)
+	if got := s.passes.Load(); got != want {
+		t.Errorf("%d passes, want %d", got, want)
+	}
+}
+
+func succeed(ctx context.Context, _ string) Result { return call(ctx, time.Second, codes.OK) }
+
+func TestSuccessWakesSameClassAndCodeGradually(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSleepers(t, succeed, "b/x/", "a/aborted/", "a/spaced/", "a/x/")
+		s.Add("a/x/0")
+		s.wantPasses(t, time.Second/2, 1)
+		s.wantPasses(t, time.Second, 1+2)
+		s.wantPasses(t, time.Second, 1+2+4)
+		s.wantPasses(t, time.Minute, 20)
+	})
+}
+
+func TestFirstAttemptWakesNobody(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSleepers(t, succeed, "a/x/")
+		s.Add("a/x/new")
+		s.wantPasses(t, time.Minute, 1)
+	})
+}
+
+func TestKeyIsWokenOncePerDelay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSleepers(t, func(ctx context.Context, key string) Result {
+			if strings.Contains(key, "broken") {
+				return call(ctx, 0, codes.Internal)
+			}
+			return succeed(ctx, key)
+		}, "a/broken/", "a/x/")
+		s.Add("a/x/0")
+		s.wantPasses(t, time.Minute, 1+2) // failures end the wake-ups
+		for i := 1; i <= 10; i++ {
+			s.Add(fmt.Sprint("a/x/", i))
+			time.Sleep(10 * time.Second)
+		}
+		s.wantPasses(t, time.Minute, 40)
+	})
+}
+
+func TestKeyWithoutCallPassesWakeUpOn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSleepers(t, func(ctx context.Context, key string) Result {
+			if strings.Contains(key, "deleted") {
+				return Done()
+			}
+			return succeed(ctx, key)
+		}, "a/deleted/", "a/x/")
+		s.Add("a/x/0")
+		s.wantPasses(t, time.Minute, 40)
+	})
+}
+
+func TestEventsStartNoSecondChainOfRetries(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := newLoop(t, Config[string]{Workers: 2, RetryStart: time.Minute, RetryMax: time.Minute})
+		var passes atomic.Int32
+		run(t, l, func(ctx context.Context, _ string) Result {
+			passes.Add(1)
+			return call(ctx, 0, codes.Internal)
+		})
+		for range 5 {
+			l.Add("a")
+			time.Sleep(time.Second)
+		}
+		time.Sleep(time.Hour)
+		if got := passes.Load(); got != 5+60 {
+			t.Errorf("%d passes, want 5 for the events and one a minute", got)
+		}
+	})
+}
