@@ -185,6 +185,7 @@ linters:
             - k8s.io/client-go/util/workqueue$
             - k8s.io/klog/v2$
             - k8s.io/utils/clock$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/jitter$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
         engine-readbatch:
           list-mode: strict

@@ -1,8 +1,9 @@
 package loop
 
 import (
-	"math/rand/v2"
 	"time"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 )
 
 // backoff is an exponential backoff with jitter. The rate limiters of workqueue do not serve here: they have one
@@ -22,7 +23,7 @@ func (b backoff) delay(mean float64) time.Duration {
 	longest := b.scale(mean*1.5, b.limit)
 	shortest := b.scale(mean*0.5, b.limit/4*3)
 	shortest = min(max(shortest, b.start), longest)
-	return shortest + rand.N(longest-shortest+1) //nolint:gosec // jitter needs no secure random numbers
+	return jitter.Around(b.scale(mean, b.limit), shortest, longest)
 }
 
 // scale returns a multiple of start, at most limit.
