@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
@@ -45,14 +45,23 @@ type CacheConfig struct {
 // Cache is a shared informer that also records the last error of its watch. Its methods may be called concurrently.
 type Cache struct {
 	cache.SharedIndexInformer
-	name    string
-	list    func(context.Context, metav1.ListOptions) (runtime.Object, error)
-	catchUp catchUp
+	name  string
+	list  func(context.Context, metav1.ListOptions) (runtime.Object, error)
+	watch func(context.Context, metav1.ListOptions) (watch.Interface, error)
+	trim  cache.TransformFunc
+	// optional means that the right to read the resource may be missing; see forbidden.
+	optional bool
+	// onAhead is called when the cache is ahead of the API server. Nil means that this is not checked.
+	onAhead func(error)
 
-	mu      sync.Mutex
-	logger  klog.Logger
-	lastErr error     // nil if the watch has never failed
-	logged  time.Time // when a failure was last logged
+	catchUp    catchUp
+	justListed atomic.Bool // the next watch continues a list
+
+	mu             sync.Mutex
+	logger         klog.Logger
+	lastErr        error     // nil if the watch has never failed
+	logged         time.Time // when a failure was last logged
+	forbiddenSince time.Time // the first 403 since the last successful request; zero for none
 }
 
 // NewCache returns a cache; RunWithContext starts it.
@@ -60,16 +69,17 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 	if cfg.Name == "" || cfg.Example == nil || cfg.List == nil || cfg.Watch == nil {
 		return nil, errors.New("a cache needs Name, Example, List and Watch")
 	}
-	lw := &cache.ListWatch{ListWithContextFunc: cfg.List, WatchFuncWithContext: cfg.Watch}
-	c := &Cache{name: cfg.Name, list: cfg.List}
+	if cfg.Trim == nil {
+		cfg.Trim = dropManagedFields
+	}
+	c := &Cache{name: cfg.Name, list: cfg.List, watch: cfg.Watch}
+	c.trim = c.guardTrim(cfg.Trim)
+	lw := &cache.ListWatch{ListWithContextFunc: c.listInPages, WatchFuncWithContext: c.startWatch}
 	c.SharedIndexInformer = cache.NewSharedIndexInformerWithOptions(
 		cache.ToListWatcherWithWatchListSemantics(lw, cfg.Client), cfg.Example,
 		cache.SharedIndexInformerOptions{ResyncPeriod: cfg.Resync, Indexers: c.guardIndexers(cfg.Indexers), ObjectDescription: cfg.Name},
 	)
-	if cfg.Trim == nil {
-		cfg.Trim = dropManagedFields
-	}
-	if err := errors.Join(c.SetTransform(c.guardTrim(cfg.Trim)), c.SetWatchErrorHandlerWithContext(c.watchFailed)); err != nil {
+	if err := errors.Join(c.SetTransform(c.transform), c.SetWatchErrorHandlerWithContext(c.watchFailed)); err != nil {
 		return nil, fmt.Errorf("cache of %s: %w", cfg.Name, err)
 	}
 	return c, nil
@@ -108,21 +118,49 @@ func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) 
 	if errors.Is(err, io.EOF) || apierrors.IsResourceExpired(err) || apierrors.IsGone(err) {
 		return // a watch ends like this regularly
 	}
+	now, forbidden := time.Now(), apierrors.IsForbidden(err)
+	tolerated := forbidden && c.optional
 	c.mu.Lock()
 	c.lastErr = err
-	now := time.Now()
-	recent := now.Sub(c.logged) < watchErrorInterval
-	if !recent {
+	repeated := now.Sub(c.logged) < watchErrorInterval
+	if tolerated {
+		repeated = !c.forbiddenSince.IsZero()
+	}
+	if !repeated {
 		c.logged = now
 	}
-	c.mu.Unlock()
-	logger := klog.FromContext(ctx)
-	if recent {
-		logger.V(4).Info("Watch failed", "resource", c.name, "reason", err.Error())
-		return
+	if forbidden && c.forbiddenSince.IsZero() {
+		c.forbiddenSince = now
 	}
-	logger.Info("Watch failed, retrying", "resource", c.name, "reason", err.Error(), "advice", advice(c.name, err))
+	c.mu.Unlock()
+	switch logger := klog.FromContext(ctx); {
+	case repeated:
+		logger.V(4).Info("Watch failed", "resource", c.name, "reason", err.Error())
+	case tolerated:
+		logger.Info("Working without an optional resource", "resource", c.name, "advice", advice(c.name, err))
+	default:
+		logger.Info("Watch failed, retrying", "resource", c.name, "reason", err.Error(), "advice", advice(c.name, err))
+	}
 }
+
+// granted notes that the API server has accepted a request.
+func (c *Cache) granted() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.forbiddenSince = time.Time{}
+}
+
+// forbidden reports whether the cache is optional and must be ignored, because its resource may not be read. Content
+// that it has still counts for a minute: an API server that is starting answers 403 too.
+func (c *Cache) forbidden() bool {
+	c.mu.Lock()
+	since := c.forbiddenSince
+	c.mu.Unlock()
+	return c.optional && !since.IsZero() && (!c.HasSynced() || time.Since(since) > accessInterval)
+}
+
+// tried reports whether the cache is in sync or could not be read.
+func (c *Cache) tried() bool { return c.HasSynced() || c.LastError() != nil }
 
 // LastError returns the last error of the watch, nil if it has never failed. A later success does not reset it.
 func (c *Cache) LastError() error {
@@ -174,32 +212,4 @@ func (c *Cache) guardIndexers(indexers cache.Indexers) cache.Indexers {
 		}
 	}
 	return guarded
-}
-
-// catchUp compares the resource version of a cache with a target: the version that the API server had when this process
-// became the leader. Until the cache has reached it, its content may be arbitrarily old, because the watch of a standby may
-// have been interrupted. The zero value has not caught up. Its methods may be called concurrently.
-type catchUp struct {
-	mu      sync.Mutex
-	version string // the target; "" until it is read
-	done    bool
-}
-
-// setTarget sets the resource version to reach.
-func (u *catchUp) setTarget(version string) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.version, u.done = version, false
-}
-
-// reached reports whether the cache has reached the target. stored returns its resource version, "" if that is unknown.
-// Versions that cannot be compared are not reached.
-func (u *catchUp) reached(stored func() string) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if !u.done {
-		order, err := resourceversion.CompareResourceVersion(stored(), u.version)
-		u.done = err == nil && order >= 0
-	}
-	return u.done
 }

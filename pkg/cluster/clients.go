@@ -25,7 +25,7 @@ type ClientConfig struct {
 	// Version of this program, for the user agent. "" means unknown.
 	Version string
 	// Provisioning limits each of the clients Core, Metadata, Snapshot and Gateway (--kube-api-qps and --kube-api-burst).
-	// Default: that of FleetLimits.
+	// The limits of Deletion and Operations follow from it. Default: that of FleetLimits.
 	Provisioning Limits
 	// Capacity limits the client Capacity (--kube-api-capacity-qps and -burst). Default: that of FleetLimits.
 	Capacity Limits
@@ -35,12 +35,18 @@ type ClientConfig struct {
 
 // Clients are clients for the API server, by purpose. Each has its own rate limiter. They may be used concurrently.
 type Clients struct {
-	// Core is for built-in resources: reads, watches, and writes of claims and PersistentVolumes.
+	// Core is for built-in resources: reads, and writes of claims and PersistentVolumes.
 	Core kubernetes.Interface
 	// Events only writes events.
 	Events kubernetes.Interface
-	// Lease is for leader election, the Leases of operations, and their events. It has no rate limit.
+	// Lease is for leader election. It has no rate limit.
 	Lease kubernetes.Interface
+	// Operations is for the Leases of operations.
+	Operations kubernetes.Interface
+	// Deletion is for the reads that confirm a deletion.
+	Deletion kubernetes.Interface
+	// Caches lists and watches. It needs no rate limit: a cache sends one request at a time, and backs off after errors.
+	Caches kubernetes.Interface
 	// Background is for requests that must not delay provisioning: finalizers of existing PersistentVolumes, the clean-up
 	// after lost nodes, and access reviews. Its limits are backgroundLimits.
 	Background kubernetes.Interface
@@ -56,6 +62,23 @@ type Clients struct {
 
 // backgroundLimits has no flag.
 var backgroundLimits = Limits{QPS: 5, Burst: 10}
+
+// deletionLimits allow two reads, of PersistentVolume and claim, for each write of the core client.
+func deletionLimits(core Limits) Limits {
+	return Limits{QPS: 2 * core.QPS, Burst: 2 * core.Burst}
+}
+
+// operationLimits allow a record for each PersistentVolume that the core client can create, beside all renewals.
+func operationLimits(core Limits) Limits {
+	const (
+		writesPerRecord = 3   // to create, fill and clear a Lease
+		renewals        = 100 // per second, the most that the store of operations sends
+	)
+	if core.QPS < 0 {
+		return core
+	}
+	return Limits{QPS: writesPerRecord*core.QPS + renewals, Burst: writesPerRecord*core.Burst + renewals}
+}
 
 const contentTypeProtobuf = "application/vnd.kubernetes.protobuf"
 
@@ -77,8 +100,11 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	if err != nil {
 		return nil, fmt.Errorf("HTTP client: %w", err)
 	}
-	writeLimited := *shared
-	writeLimited.Transport = limitWrites(shared.Transport)
+	writeLimited := func() *http.Client {
+		client := *shared
+		client.Transport = limitWrites(shared.Transport)
+		return &client
+	}
 	unlimited := Limits{QPS: -1}
 	c := &Clients{}
 	for _, client := range []struct {
@@ -87,9 +113,12 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		limits Limits
 		http   *http.Client
 	}{
-		{"core", &c.Core, clients.Provisioning, &writeLimited},
+		{"core", &c.Core, clients.Provisioning, writeLimited()},
 		{"event", &c.Events, clients.Events, shared},
 		{"lease", &c.Lease, unlimited, shared},
+		{"operations", &c.Operations, operationLimits(clients.Provisioning), writeLimited()},
+		{"deletion", &c.Deletion, deletionLimits(clients.Provisioning), shared},
+		{"cache", &c.Caches, unlimited, shared},
 		{"background", &c.Background, backgroundLimits, shared},
 		{"capacity", &c.Capacity, clients.Capacity, shared},
 	} {
@@ -117,9 +146,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher) (*http.Client, error) {
 	c := rest.CopyConfig(cfg)
 	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s/%s)", cmp.Or(version, "unknown"), goruntime.GOOS, goruntime.GOARCH)
-	// Since Kubernetes 1.37 (feature gate WatchListCompression), the API server compresses each event of a watch that began with
-	// the initial list, separately for each client. That takes more CPU time on both sides than the event itself.
-	c.DisableCompression = true
+	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return plainWatches{next} })
 	if c.Dial == nil {
 		c.Dial = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}).DialContext // the default of client-go
 	}
@@ -127,6 +154,23 @@ func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher)
 	c.Wrap(batcher.Wrap)
 	return rest.HTTPClientFor(c)
 }
+
+// plainWatches turns compression off for watches; lists keep it. Since Kubernetes 1.37 (WatchListCompression), the API
+// server compresses each event of a watch that began with the initial list, separately for each client. That takes more
+// CPU time on both sides than the event itself.
+type plainWatches struct{ next http.RoundTripper }
+
+// RoundTrip implements http.RoundTripper.
+func (p plainWatches) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method == http.MethodGet && r.URL.Query().Get("watch") == "true" {
+		r = r.Clone(r.Context())
+		r.Header.Set("Accept-Encoding", "identity")
+	}
+	return p.next.RoundTrip(r)
+}
+
+// WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.
+func (p plainWatches) WrappedRoundTripper() http.RoundTripper { return p.next }
 
 func wrapLimits(name string, l Limits) error {
 	if err := l.Validate(); err != nil {

@@ -132,9 +132,6 @@ func TestContentTypes(t *testing.T) { //nolint:tparallel // the requests go to o
 			if got := head.Get("User-Agent"); !strings.HasPrefix(got, "csi-provisioner/v9 (") {
 				t.Errorf("user agent %q", got)
 			}
-			if got := head.Get("Accept-Encoding"); got != "" {
-				t.Errorf("accepts the compression %q", got)
-			}
 			if got, _, _ := strings.Cut(head.Get("Accept"), ","); !strings.HasSuffix(got, tc.accept) {
 				t.Errorf("accepts %q first, want %s", got, tc.accept)
 			}
@@ -166,6 +163,7 @@ func TestClientsHaveSeparateRateLimits(t *testing.T) {
 	requests := map[string]request{
 		"core": secret(clients.Core), "events": secret(clients.Events), "background": secret(clients.Background),
 		"capacity": secret(clients.Capacity), "lease": secret(clients.Lease),
+		"deletion": secret(clients.Deletion), "operations": secret(clients.Operations), "caches": secret(clients.Caches),
 		"snapshot": func(ctx context.Context) error {
 			_, err := clients.Snapshot.SnapshotV1().VolumeSnapshots("a").Get(ctx, "b", metav1.GetOptions{})
 			return err
@@ -182,9 +180,13 @@ func TestClientsHaveSeparateRateLimits(t *testing.T) {
 			t.Errorf("the first request of the %s client waits for another client", name)
 		}
 	}
+	if limited("deletion") {
+		t.Error("the second read of the first deletion waits")
+	}
+	faster := map[string]bool{"lease": true, "background": true, "operations": true, "caches": true}
 	for name := range requests {
-		if got, want := limited(name), name != "lease" && name != "background"; got != want {
-			t.Errorf("second request of the %s client: waits is %v, want %v", name, got, want)
+		if got, want := limited(name), !faster[name]; got != want {
+			t.Errorf("next request of the %s client: waits is %v, want %v", name, got, want)
 		}
 	}
 }
@@ -219,4 +221,36 @@ func TestWritesAreBounded(t *testing.T) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 	})
+}
+
+func TestListsAreCompressedAndWatchesAreNot(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, "accepts "+r.Header.Get("Accept-Encoding"), http.StatusInternalServerError)
+	}))
+	t.Cleanup(server.Close)
+	clients, err := NewClients(&rest.Config{Host: server.URL}, ClientConfig{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pvs := clients.Caches.CoreV1().PersistentVolumes()
+	if _, err := pvs.List(t.Context(), metav1.ListOptions{}); err == nil || !strings.Contains(err.Error(), "accepts gzip") {
+		t.Errorf("list: %v", err)
+	}
+	if _, err := pvs.Watch(t.Context(), metav1.ListOptions{}); err == nil || !strings.Contains(err.Error(), "accepts identity") {
+		t.Errorf("watch: %v", err)
+	}
+}
+
+// The limit of operation Leases lets three writes through for each request of the core client, beside 100 renewals a second.
+func TestOperationsKeepUpWithTheCoreClient(t *testing.T) {
+	t.Parallel()
+	for core, want := range map[Limits]Limits{
+		{QPS: 5, Burst: 10}: {QPS: 115, Burst: 130},
+		{QPS: -1}:           {QPS: -1},
+	} {
+		if got := operationLimits(core); got != want {
+			t.Errorf("operationLimits(%+v) = %+v, want %+v", core, got, want)
+		}
+	}
 }

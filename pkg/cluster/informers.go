@@ -35,6 +35,11 @@ type InformersConfig struct {
 	LastApplied bool
 	// Attachments also watches VolumeAttachments; for drivers with PUBLISH_UNPUBLISH_VOLUME.
 	Attachments bool
+	// OptionalAttachments watches them without Attachments too, as long as they may be read.
+	OptionalAttachments bool
+	// NoStandby says that the process works from its start, without waiting for a leader lease. Then the caches have
+	// caught up when they are in sync, because consistent reads fill them.
+	NoStandby bool
 	// Gateway also watches ReferenceGrants with this client; for the feature gate CrossNamespaceVolumeDataSource. Nil: no.
 	Gateway gatewayclient.GatewayV1beta1Interface
 	// Resync is the resync period of claims and PersistentVolumes. Default: 15 minutes.
@@ -49,6 +54,9 @@ type Informers struct {
 	claims, pvs, classes *Cache
 	attachments          *Cache // nil if they are not watched
 	grants               *Cache // nil if they are not watched
+
+	noStandby bool
+	ahead     chan error // for Supervise
 }
 
 const (
@@ -77,6 +85,8 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		return c
 	}
 	i := &Informers{
+		noStandby: cfg.NoStandby,
+		ahead:     make(chan error, 1),
 		claims: built(newTypedCache(core.PersistentVolumeClaims(metav1.NamespaceAll), CacheConfig{
 			Name: "persistentvolumeclaims", Example: &corev1.PersistentVolumeClaim{}, Client: cfg.Client, Resync: cfg.Resync,
 			Trim: trim.claim, Indexers: cache.Indexers{indexUID: claimUIDs, indexSource: claimSources},
@@ -89,7 +99,7 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 			Name: "storageclasses.storage.k8s.io", Example: &storagev1.StorageClass{}, Client: cfg.Client, Trim: trimClass,
 		})),
 	}
-	if cfg.Attachments {
+	if cfg.Attachments || cfg.OptionalAttachments {
 		i.attachments = built(newTypedCache(storage.VolumeAttachments(), CacheConfig{
 			Name: "volumeattachments.storage.k8s.io", Example: &storagev1.VolumeAttachment{}, Client: cfg.Client,
 			Trim: trim.attachment, Indexers: cache.Indexers{indexVolume: attachmentVolumes},
@@ -104,17 +114,25 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	for _, c := range i.required() {
-		i.Require(c.name, c.HasSynced, c.LastError)
+	if i.attachments != nil {
+		i.attachments.optional = !cfg.Attachments
 	}
-	if i.grants != nil {
-		i.Require(i.grants.name, i.grantsTried, i.grants.LastError)
+	for _, c := range i.builtIn() {
+		c.onAhead = i.reportAhead
+		ready := c.HasSynced
+		if c.optional {
+			ready = c.tried
+		}
+		i.Require(c.name, ready, c.LastError)
+	}
+	if i.grants != nil { // without them only claims with a source in another namespace fail
+		i.Require(i.grants.name, i.grants.tried, i.grants.LastError)
 	}
 	return i, nil
 }
 
-// required returns the caches without which nothing is provisioned: all but the ReferenceGrants.
-func (i *Informers) required() []*Cache {
+// builtIn returns the caches of built-in resources: all but the ReferenceGrants.
+func (i *Informers) builtIn() []*Cache {
 	caches := []*Cache{i.claims, i.pvs, i.classes}
 	if i.attachments != nil {
 		caches = append(caches, i.attachments)
@@ -157,7 +175,7 @@ func trimClass(obj any) (any, error) {
 // Run watches until ctx ends, and returns soon after, also while the API server does not answer.
 func (i *Informers) Run(ctx context.Context) {
 	var watches sync.WaitGroup
-	for _, c := range i.required() {
+	for _, c := range i.builtIn() {
 		watches.Go(func() { c.RunWithContext(ctx) })
 	}
 	if i.grants != nil {
@@ -166,10 +184,6 @@ func (i *Informers) Run(ctx context.Context) {
 	}
 	watches.Wait()
 }
-
-// grantsTried reports whether the ReferenceGrants are in sync or could not be read. Without them only claims with a source
-// in another namespace fail.
-func (i *Informers) grantsTried() bool { return i.grants.HasSynced() || i.grants.LastError() != nil }
 
 // grantsReportDelay is how long ReferenceGrants may take to sync before that is logged, grantsReportInterval how often it is
 // logged again.

@@ -94,7 +94,7 @@ func (i *Informers) Classes() []*storagev1.StorageClass {
 // AttachmentsOf returns the VolumeAttachments of a PersistentVolume, in no order, with name, UID, attacher, node and volume;
 // nil if they are not watched.
 func (i *Informers) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
-	if i.attachments == nil {
+	if i.attachments == nil || i.attachments.forbidden() {
 		return nil
 	}
 	var attachments []*storagev1.VolumeAttachment

@@ -28,7 +28,7 @@ func (t *trimmer) pv(obj any) (any, error) {
 	}
 	f := &foreignPV{
 		name: pv.Name, uid: string(pv.UID), resourceVersion: pv.ResourceVersion,
-		phase: t.shared(string(pv.Status.Phase)), handle: t.handle(pv),
+		phase: t.shared(string(pv.Status.Phase)),
 	}
 	if pv.Spec.CSI != nil {
 		f.driver = t.shared(pv.Spec.CSI.Driver)
@@ -95,31 +95,26 @@ func (t *trimmer) sharedMap(m map[string]string, keys ...string) map[string]stri
 }
 
 // ownPV reports whether this driver may have to delete a PersistentVolume or clone it. One that another provisioner created
-// for this driver is only cloned.
+// for this driver is only cloned. One that an administrator created for a volume of the in-tree plugin may prevent a deletion.
 func (t *trimmer) ownPV(pv *corev1.PersistentVolume) bool {
 	return (pv.Spec.CSI != nil && t.ours(pv.Spec.CSI.Driver)) ||
-		t.ours(pv.Annotations[wellknown.AnnProvisionedBy]) || t.ours(pv.Annotations[wellknown.AnnMigratedTo])
+		t.ours(pv.Annotations[wellknown.AnnProvisionedBy]) || t.ours(pv.Annotations[wellknown.AnnMigratedTo]) ||
+		t.handle(pv) != ""
 }
 
 // pvHandles is the index function for InformersConfig.Handle.
 func (t *trimmer) pvHandles(obj any) ([]string, error) {
-	var handle string
-	switch obj := obj.(type) {
-	case *corev1.PersistentVolume:
-		handle = t.handle(obj)
-	case *foreignPV:
-		handle = obj.handle
+	if pv, ok := obj.(*corev1.PersistentVolume); ok {
+		if handle := t.handle(pv); handle != "" {
+			return []string{handle}, nil
+		}
 	}
-	if handle == "" {
-		return nil, nil
-	}
-	return []string{handle}, nil
+	return nil, nil
 }
 
-// foreignPV has the stored fields of a PersistentVolume of another driver, which show that its name is in use. One that an
-// administrator created for a volume of the in-tree plugin also has a handle.
+// foreignPV has the stored fields of a PersistentVolume of another driver, which show that its name is in use.
 type foreignPV struct {
-	name, uid, resourceVersion, phase, driver, handle string
+	name, uid, resourceVersion, phase, driver string
 
 	claimNamespace, claimName, claimUID string
 }

@@ -1,0 +1,176 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/watch"
+)
+
+// oldServer serves PersistentVolumes without streaming lists. Its watches send nothing.
+type oldServer struct {
+	trimmed atomic.Int64
+
+	mu               sync.Mutex
+	version, volumes int
+	err              error // for every request
+	expirePage       bool  // the next continued list fails
+	sent             int64
+	mostUntrimmed    int64
+	watcher          *watch.FakeWatcher
+}
+
+func (*oldServer) IsWatchListSemanticsUnSupported() bool { return true }
+
+func (s *oldServer) List(_ context.Context, o metav1.ListOptions) (runtime.Object, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.expirePage && o.Continue != "" {
+		s.expirePage = false
+		return nil, apierrors.NewResourceExpired("compacted")
+	}
+	list := &corev1.PersistentVolumeList{ListMeta: metav1.ListMeta{ResourceVersion: strconv.Itoa(s.version)}}
+	from, _ := strconv.Atoi(o.Continue)
+	to := s.volumes
+	if next := from + int(o.Limit); o.Limit > 0 && o.ResourceVersion != "0" && next < to {
+		to, list.Continue = next, strconv.Itoa(next)
+	}
+	for i := from; i < to; i++ {
+		list.Items = append(list.Items, corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("pv-", i)}})
+	}
+	s.sent += int64(len(list.Items))
+	s.mostUntrimmed = max(s.mostUntrimmed, s.sent-s.trimmed.Load())
+	return list, s.err
+}
+
+func (s *oldServer) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.watcher = watch.NewFake()
+	return s.watcher, s.err
+}
+
+// change changes the server and lets the time pass.
+func (s *oldServer) change(pass time.Duration, change func()) {
+	s.mu.Lock()
+	change()
+	s.mu.Unlock()
+	time.Sleep(pass)
+}
+
+// informers returns Informers with a filled cache of PersistentVolumes.
+func (s *oldServer) informers(t *testing.T, optional bool) *Informers {
+	t.Helper()
+	trim := newTrimmer(testDriver, "")
+	c, err := newTypedCache(s, CacheConfig{
+		Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: s,
+		Trim: func(obj any) (any, error) {
+			s.trimmed.Add(1)
+			return trim.pv(obj)
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	i := &Informers{pvs: c, ahead: make(chan error, 1)}
+	c.onAhead, c.optional = i.reportAhead, optional
+	go c.RunWithContext(t.Context())
+	time.Sleep(time.Minute)
+	return i
+}
+
+func TestListIsTrimmedPageByPage(t *testing.T) {
+	t.Parallel()
+	for _, expires := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &oldServer{version: 10, volumes: 2*pageSize + 1, expirePage: expires}
+			i := s.informers(t, false)
+			if n := len(i.pvs.GetStore().ListKeys()); n != s.volumes || i.PV("pv-0") == nil {
+				t.Errorf("%d of %d objects are cached, the first as %v", n, s.volumes, i.PV("pv-0"))
+			}
+			if s.mostUntrimmed != pageSize {
+				t.Errorf("%d whole objects were in memory, want a page", s.mostUntrimmed)
+			}
+		})
+	}
+}
+
+func TestCacheAheadOfTheServer(t *testing.T) {
+	t.Parallel()
+	for name, happens := range map[string]func(context.Context, *oldServer, *Informers){
+		"takeover":       func(ctx context.Context, _ *oldServer, i *Informers) { go i.CatchUp(ctx) },
+		"the watch ends": func(_ context.Context, s *oldServer, _ *Informers) { s.watcher.Stop() },
+	} {
+		for version, ahead := range map[int]bool{9: true, 10: false, 11: false} {
+			synctest.Test(t, func(t *testing.T) {
+				s := &oldServer{version: 10}
+				i := s.informers(t, false)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				s.change(time.Second, func() {
+					s.version = version
+					happens(ctx, s, i)
+				})
+				err := i.Supervise(ctx)
+				if (err != nil) != ahead || ahead && (!strings.Contains(err.Error(), "etcd") || i.CaughtUp(PVs)) {
+					t.Errorf("%s, server at %d: error %v, caught up %v", name, version, err, i.CaughtUp(PVs))
+				}
+			})
+		}
+	}
+}
+
+// etcd is restored during an outage, and has passed the version of the cache when the watch connects again.
+func TestOutageCausesANewList(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := &oldServer{version: 10, volumes: 2}
+		i := s.informers(t, false)
+		s.change(time.Second, func() {
+			s.err = syscall.ECONNREFUSED
+			s.watcher.Stop()
+		})
+		s.change(time.Minute, func() { s.err, s.version, s.volumes = nil, 11, 1 })
+		if i.PV("pv-1") != nil {
+			t.Error("an object from before the restore is still cached")
+		}
+	})
+}
+
+func TestOptionalCacheLosesItsRight(t *testing.T) {
+	t.Parallel()
+	for _, optional := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &oldServer{version: 10}
+			c := s.informers(t, optional).pvs
+			s.change(10*time.Second, func() {
+				s.err = apierrors.NewForbidden(PVResource(), "", errors.New("no rule"))
+				s.watcher.Stop()
+			})
+			if c.forbidden() {
+				t.Error("the cache is ignored after a short refusal")
+			}
+			time.Sleep(time.Minute)
+			if c.forbidden() != optional {
+				t.Errorf("optional %v: ignored is %v", optional, c.forbidden())
+			}
+			s.change(2*time.Minute, func() { s.err = nil })
+			if c.forbidden() {
+				t.Error("the cache is ignored although the right is back")
+			}
+		})
+	}
+}
