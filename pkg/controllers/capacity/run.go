@@ -30,7 +30,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	// This comes last: with incomplete segments or classes an object would look obsolete.
 	watching, err := c.cfg.Objects.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    c.objectChanged,
-		UpdateFunc: func(_, obj any) { c.objectChanged(obj) },
+		UpdateFunc: c.objectUpdated,
 		DeleteFunc: c.objectDeleted,
 	})
 	if err != nil {
@@ -68,6 +68,13 @@ func (c *Controller) classChanged(was, class *storagev1.StorageClass) {
 func (c *Controller) objectChanged(obj any) {
 	if object, ok := obj.(*storagev1.CSIStorageCapacity); ok {
 		c.change(func(s *state) { s.observe(object, time.Time{}) })
+	}
+}
+
+func (c *Controller) objectUpdated(old, obj any) {
+	before, hadBefore := old.(*storagev1.CSIStorageCapacity)
+	if object, ok := obj.(*storagev1.CSIStorageCapacity); ok && hadBefore {
+		c.change(func(s *state) { s.observeUpdate(before, object) })
 	}
 }
 

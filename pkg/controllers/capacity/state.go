@@ -187,15 +187,32 @@ func (p *pair) indexOf(uid types.UID) int {
 
 // observe stores an object as the watch shows it (expires is zero) or as an own write returned it. A newer known version stays.
 func (s *state) observe(observed *storagev1.CSIStorageCapacity, expires time.Time) {
-	key := keyOf(observed)
 	if p := s.byUID[observed.UID]; p != nil {
-		known := p.indexOf(observed.UID)
-		order, err := resourceversion.CompareResourceVersion(observed.ResourceVersion, p.objects[known].ResourceVersion)
+		known := p.objects[p.indexOf(observed.UID)]
+		order, err := resourceversion.CompareResourceVersion(observed.ResourceVersion, known.ResourceVersion)
 		if err == nil && (order < 0 || order == 0 && !expires.IsZero()) {
 			return
 		}
+	}
+	s.replace(observed, expires)
+}
+
+// observeUpdate stores an object that has replaced before in the cache. A watch only shows growing versions, so any other
+// is from a new list. That one counts whatever is known: after a restore of etcd, the higher versions do not exist.
+func (s *state) observeUpdate(before, observed *storagev1.CSIStorageCapacity) {
+	if order, err := resourceversion.CompareResourceVersion(observed.ResourceVersion, before.ResourceVersion); err == nil && order > 0 {
+		s.observe(observed, time.Time{})
+		return
+	}
+	s.replace(observed, time.Time{})
+}
+
+// replace stores an object in place of the known version.
+func (s *state) replace(observed *storagev1.CSIStorageCapacity, expires time.Time) {
+	key := keyOf(observed)
+	if p := s.byUID[observed.UID]; p != nil {
 		if p.key == key {
-			p.objects[known] = object{observed, expires}
+			p.objects[p.indexOf(observed.UID)] = object{observed, expires}
 			s.changed(p, len(p.surplus()) > 0)
 			return
 		}

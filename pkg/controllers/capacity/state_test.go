@@ -184,3 +184,23 @@ func (w *world) turn(key Key) (failed bool) {
 	}
 	return false
 }
+
+// The cache has version 10 and an own write has returned version 20.
+func TestRelistedObjectReplacesAnyVersion(t *testing.T) {
+	t.Parallel()
+	at := func(version string) *storagev1.CSIStorageCapacity {
+		return &storagev1.CSIStorageCapacity{ObjectMeta: metav1.ObjectMeta{UID: "uid", ResourceVersion: version}}
+	}
+	for name, tc := range map[string]struct{ shown, want string }{
+		"the watch lags":                 {"15", "20"},
+		"a restore has undone the write": {"10", "10"},
+		"a restore has undone much more": {"5", "5"},
+	} {
+		s := newState(time.Minute)
+		s.observe(at("20"), time.Now().Add(ownWriteTTL))
+		s.observeUpdate(at("10"), at(tc.shown))
+		if got := s.byUID["uid"].objects[0].ResourceVersion; got != tc.want {
+			t.Errorf("%s: version %s, want %s", name, got, tc.want)
+		}
+	}
+}
