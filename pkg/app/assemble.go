@@ -55,8 +55,9 @@ func (r *components) sharedParts(ctx context.Context) *shared.Parts {
 	gates := r.options.gates()
 	reader := &lookup.Reader{
 		Client: r.api.clients.Core, Snapshots: r.api.clients.Snapshot, Cache: r.informers, Settings: r.settings, Topologies: r.topologies(),
-		VACEnabled: func() bool { return gates.VolumeAttributesClass },
-		Node:       r.options.nodeName(), NodeTopology: r.nodeTopology,
+		DeletionClient: r.api.clients.Deletion,
+		VACEnabled:     func() bool { return gates.VolumeAttributesClass },
+		Node:           r.options.nodeName(), NodeTopology: r.nodeTopology,
 	}
 	if r.inTree != "" {
 		reader.Translator = newTranslator(klog.FromContext(ctx))

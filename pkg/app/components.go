@@ -77,7 +77,12 @@ func newComponents(ctx context.Context, o *Options, api *api, identity driver.Id
 }
 
 func (r *components) informersConfig() cluster.InformersConfig {
-	c := cluster.InformersConfig{Client: r.api.clients.Core, Driver: r.name, InTree: r.inTree, Attachments: r.capabilities.PublishUnpublish}
+	c := cluster.InformersConfig{
+		Client: r.api.clients.Caches, Driver: r.name, InTree: r.inTree,
+		Attachments:         r.capabilities.PublishUnpublish,
+		OptionalAttachments: !r.options.Node.Enabled, // too expensive on every node
+		NoStandby:           !r.options.Election.Enabled,
+	}
 	if r.inTree != "" {
 		c.Handle = provisioning.HandleOf(r.name, newTranslator(klog.Background()))
 	}

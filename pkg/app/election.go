@@ -21,7 +21,7 @@ func (r *components) leaderConfig() process.LeaderConfig {
 func (r *components) operationsConfig() *operations.Config {
 	e, namespace := r.options.Election, r.options.leaseNamespace()
 	return &operations.Config{
-		Leases:    r.api.clients.Lease.CoordinationV1().Leases(namespace),
+		Leases:    r.api.clients.Operations.CoordinationV1().Leases(namespace),
 		Rights:    cluster.NewAccess(r.api.clients.Background, coordinationv1.Resource("leases"), namespace),
 		LeaseName: process.LeaseName(r.name), Driver: r.name, Node: r.options.nodeName(),
 		Identity: r.holder.Identity(), SamePod: r.holder.Replaces, Exclusive: e.Enabled,

@@ -103,6 +103,7 @@ func (s *startup) start(ctx context.Context) error {
 			return nil
 		})
 	}
+	s.group.Go(ctx, "cache check", r.informers.Supervise)
 	if err := r.informers.WaitForSync(ctx); err != nil {
 		return err
 	}

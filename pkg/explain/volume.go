@@ -2,6 +2,7 @@ package explain
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -46,6 +47,7 @@ func (x *Explainer) explainVolume(e *VolumeExplanation) {
 	for _, check := range checks {
 		e.addStage(stageEligibility, provisioning.Check{Type: check.Type, Statement: check.Name})
 	}
+	e.addStage(stageEligibility, provisioning.Check{Type: "ClaimDeleted", Statement: "its claim does not exist any more"})
 	e.addStage(stageRequest, append(provisioning.DeletionChecks(), provisioning.Check{Type: "VolumeDetached", Statement: "the volume is attached to no node"})...)
 	if !x.Reader.Settings.OursPV(pv) {
 		e.setResults(stageEligibility, 0, x.otherOwner(pv))
@@ -61,8 +63,27 @@ func (x *Explainer) explainVolume(e *VolumeExplanation) {
 			return
 		}
 	}
-	e.setResults(stageEligibility, 1+len(checks), "")
+	if err := x.checkUnclaimed(pv); err != nil {
+		e.setResults(stageEligibility, 1+len(checks), err.Error())
+		e.notef("The PersistentVolume is evaluated again when it changes, and with exponential backoff, at most %s.", x.RetryMax)
+		return
+	}
+	e.setResults(stageEligibility, 2+len(checks), "")
 	x.explainCall(e)
+}
+
+// checkUnclaimed returns an error if the claim of pv exists, or that of another released PersistentVolume with its volume.
+func (x *Explainer) checkUnclaimed(pv *corev1.PersistentVolume) error {
+	for _, same := range append(x.Reader.PVsByHandle(x.Reader.HandleOf(pv)), pv) {
+		if !volume.ShouldDelete(same) {
+			continue
+		}
+		claim := x.Reader.Cache.Claim(same.Spec.ClaimRef.Namespace, same.Spec.ClaimRef.Name)
+		if err := x.Reader.Settings.CheckUnclaimed(same, claim); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // explainCall explains the call of DeleteVolume.
@@ -70,7 +91,9 @@ func (x *Explainer) explainCall(e *VolumeExplanation) {
 	d, passed, err := provisioning.PlanDeletion(x.Reader.DeletionFacts(e.PV, ""), x.Reader.Settings, x.Reader.Translator)
 	if err != nil {
 		e.setResults(stageRequest, passed, err.Error())
-		if outcome.Of(err) != outcome.NotOurs {
+		if _, retained := errors.AsType[*provisioning.RetainedError](err); retained {
+			e.notef("The PersistentVolume is removed without a call of the driver, and gets an event. The volume is kept.")
+		} else if outcome.Of(err) != outcome.NotOurs {
 			e.Answer = AnswerRefuse
 			e.notef("The PersistentVolume gets an event with the cause. It is tried again after %s, then with exponential backoff, at most %s.", x.RetryStart, x.RetryMax)
 		}
@@ -82,8 +105,12 @@ func (x *Explainer) explainCall(e *VolumeExplanation) {
 	if d.Warning != nil {
 		e.notef("The PersistentVolume gets an event: %v.", d.Warning)
 	}
-	if !x.Reader.Settings.Capabilities.PublishUnpublish {
+	switch {
+	case x.Reader.Settings.Capabilities.PublishUnpublish:
+	case x.Reader.Node != "":
 		e.notef("VolumeAttachments are not checked: the driver lacks PUBLISH_UNPUBLISH_VOLUME.")
+	default:
+		e.notef("VolumeAttachments are checked only if they may be read: the driver lacks PUBLISH_UNPUBLISH_VOLUME.")
 	}
 	e.Request, e.Secret = d.Request(nil), d.Secret
 	if err := x.Reader.CheckDetached(e.PV); err != nil {

@@ -47,6 +47,8 @@ type Reader struct {
 	Snapshots snapshotclient.Interface
 	Cache     Cache
 	Settings  provisioning.Settings
+	// DeletionClient has its own rate limit, for the reads that confirm a deletion. Default: Client.
+	DeletionClient kubernetes.Interface
 	// Topologies is nil if the driver has no topology.
 	Topologies Topologies
 	// Translator is nil if the driver replaces no in-tree plugin.
@@ -56,11 +58,18 @@ type Reader struct {
 	// Node is the node of this process in node deployment, else empty. NodeTopology is its topology; nil if unknown.
 	Node         string
 	NodeTopology *csi.Topology
+
+	listedPVs         sharedList // by volume handle
+	listedAttachments sharedList // by the name of the PersistentVolume
 }
 
 // Claim reads a claim from the API server. It returns nil if no claim with this UID exists.
 func (r *Reader) Claim(ctx context.Context, namespace, name string, uid types.UID) (*corev1.PersistentVolumeClaim, error) {
-	live, err := found(r.Client.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, name, metav1.GetOptions{}))
+	return getClaim(ctx, r.Client, namespace, name, uid)
+}
+
+func getClaim(ctx context.Context, client kubernetes.Interface, namespace, name string, uid types.UID) (*corev1.PersistentVolumeClaim, error) {
+	live, err := found(client.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, name, metav1.GetOptions{}))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read claim %s/%s: %w", namespace, name, err)
@@ -72,11 +81,15 @@ func (r *Reader) Claim(ctx context.Context, namespace, name string, uid types.UI
 
 // PV reads a PersistentVolume from the API server; nil if it does not exist. Without permission for get it uses list, which the caches need too.
 func (r *Reader) PV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
-	pvs := r.Client.CoreV1().PersistentVolumes()
+	return getPV(ctx, r.Client, name)
+}
+
+func getPV(ctx context.Context, client kubernetes.Interface, name string) (*corev1.PersistentVolume, error) {
+	pvs := client.CoreV1().PersistentVolumes()
 	live, err := found(pvs.Get(ctx, name, metav1.GetOptions{}))
 	if apierrors.IsForbidden(err) {
 		var list *corev1.PersistentVolumeList
-		list, err = pvs.List(ctx, metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()})
+		list, err = pvs.List(ctx, named(name))
 		if err == nil && len(list.Items) > 0 {
 			live = &list.Items[0]
 		}
@@ -119,6 +132,11 @@ func (r *Reader) Current(ctx context.Context, claim *corev1.PersistentVolumeClai
 	}
 	pv, err := r.PV(ctx, name)
 	return claim, pv, err
+}
+
+// named returns the options to list the one object with that name.
+func named(name string) metav1.ListOptions {
+	return metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()}
 }
 
 // found returns nil without an error for an object that does not exist.

@@ -1,12 +1,13 @@
 package lookup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -34,13 +35,25 @@ func (r *Reader) CachedPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume 
 	return nil
 }
 
+func (r *Reader) deletionClient() kubernetes.Interface { return cmp.Or(r.DeletionClient, r.Client) }
+
 // LivePV returns the current version of pv from the API server; nil if no object with its UID exists.
 func (r *Reader) LivePV(ctx context.Context, pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error) {
-	live, err := r.PV(ctx, pv.Name)
+	live, err := getPV(ctx, r.deletionClient(), pv.Name)
 	if err != nil || live == nil || live.UID != pv.UID {
 		return nil, err
 	}
 	return live, nil
+}
+
+// CheckUnclaimed is Settings.CheckUnclaimed with the claim of the API server. pv must have a claimRef.
+func (r *Reader) CheckUnclaimed(ctx context.Context, pv *corev1.PersistentVolume) error {
+	ref := pv.Spec.ClaimRef
+	claim, err := getClaim(ctx, r.deletionClient(), ref.Namespace, ref.Name, ref.UID)
+	if err != nil {
+		return err
+	}
+	return r.Settings.CheckUnclaimed(pv, claim)
 }
 
 // PVsByHandle returns the cached PersistentVolumes with the volume handle. In node deployment it excludes volumes that this node cannot access:
@@ -49,19 +62,31 @@ func (r *Reader) PVsByHandle(handle string) []*corev1.PersistentVolume {
 	return slices.DeleteFunc(r.Cache.PVsByHandle(handle), r.OnOtherNode)
 }
 
-// LivePVsByHandle is PVsByHandle with the objects of the API server.
-func (r *Reader) LivePVsByHandle(ctx context.Context, handle string) ([]*corev1.PersistentVolume, error) {
-	handleOf := provisioning.HandleOf(r.Settings.Driver, r.Translator)
-	var same []*corev1.PersistentVolume
-	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.Client.CoreV1().PersistentVolumes().List) {
-		if err != nil {
-			return nil, fmt.Errorf("list PersistentVolumes with volume %q: %w", handle, err)
+// OtherPVs is PVsByHandle without the one named except, and with the current objects of the API server. It knows their
+// names from the cache and, until that has caught up, from a list that all callers share.
+func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1.PersistentVolume, error) {
+	names, err := r.listedPVs.names(ctx, handle, r.Cache.CaughtUp(cluster.PVs), r.listPVs)
+	if err != nil {
+		return nil, fmt.Errorf("list PersistentVolumes with volume %q: %w", handle, err)
+	}
+	for _, pv := range r.PVsByHandle(handle) {
+		names = append(names, pv.Name)
+	}
+	slices.Sort(names)
+	var others []*corev1.PersistentVolume
+	for _, name := range slices.Compact(names) {
+		if name == except {
+			continue
 		}
-		if handleOf(pv) == handle && !r.OnOtherNode(pv) {
-			same = append(same, pv.DeepCopy()) // so that the page can be freed
+		pv, err := getPV(ctx, r.deletionClient(), name)
+		if err != nil {
+			return nil, err
+		}
+		if pv != nil && r.HandleOf(pv) == handle && !r.OnOtherNode(pv) {
+			others = append(others, pv)
 		}
 	}
-	return same, nil
+	return others, nil
 }
 
 // OnOtherNode reports whether the volume belongs to another node in node deployment: this node is known not to have access.
@@ -73,13 +98,13 @@ func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
 	return err == nil && !accessible
 }
 
-// CheckUnused returns provisioning.ErrVolumeInUse if a PersistentVolume has the volume handle. Before it returns nil, it reads all
-// PersistentVolumes from the API server.
+// CheckUnused returns provisioning.ErrVolumeInUse if a PersistentVolume has the volume handle. Until the cache has
+// caught up, it also asks the API server; see OtherPVs.
 func (r *Reader) CheckUnused(ctx context.Context, handle string) error {
 	pvs := r.PVsByHandle(handle)
 	if len(pvs) == 0 { // the cache may be out of date
 		var err error
-		if pvs, err = r.LivePVsByHandle(ctx, handle); err != nil {
+		if pvs, err = r.OtherPVs(ctx, handle, ""); err != nil {
 			return err
 		}
 	}
@@ -104,18 +129,23 @@ func (r *Reader) CheckDetached(pv *corev1.PersistentVolume) error {
 	return nil
 }
 
-// CheckDetachedLive is CheckDetached with the objects of the API server, unless the cache has caught up. Drivers without
-// PUBLISH_UNPUBLISH_VOLUME have no VolumeAttachments.
+// CheckDetachedLive is CheckDetached, and until the cache has caught up it also looks at a list that all callers share.
 func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVolume) error {
-	if !r.Settings.Capabilities.PublishUnpublish || r.Cache.CaughtUp(cluster.Attachments) {
-		return r.CheckDetached(pv)
+	caughtUp := r.Cache.CaughtUp(cluster.Attachments) // first: the cache may catch up after it was read
+	if err := r.CheckDetached(pv); err != nil {
+		return err
 	}
-	for attachment, err := range cluster.Items[storagev1.VolumeAttachment](ctx, r.Client.StorageV1().VolumeAttachments().List) {
+	names, err := r.listedAttachments.names(ctx, pv.Name, caughtUp, r.listAttachments)
+	if err != nil {
+		return fmt.Errorf("list VolumeAttachments of PersistentVolume %s: %w", pv.Name, err)
+	}
+	for _, name := range names {
+		live, err := r.deletionClient().StorageV1().VolumeAttachments().List(ctx, named(name))
 		if err != nil {
-			return fmt.Errorf("list VolumeAttachments of PersistentVolume %s: %w", pv.Name, err)
+			return fmt.Errorf("read VolumeAttachment %s: %w", name, err)
 		}
-		if name := attachment.Spec.Source.PersistentVolumeName; name != nil && *name == pv.Name {
-			return &AttachedError{pv: pv.Name, node: attachment.Spec.NodeName}
+		if len(live.Items) > 0 {
+			return &AttachedError{pv: pv.Name, node: live.Items[0].Spec.NodeName}
 		}
 	}
 	return nil

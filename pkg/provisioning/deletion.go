@@ -145,12 +145,26 @@ func setDeletionSecret(f DeletionFacts, s Settings, t Translator, d *Deletion) e
 	return nil
 }
 
-// CheckUnshared returns an error if another PersistentVolume has the same volume and is not deleted too. pvs are all PersistentVolumes with the
-// volume, and unsavedPV is the name of one that is being created; empty for none.
+// RetainedError means that another PersistentVolume with the reclaim policy Retain has the volume. That policy decides
+// about the data, so the released PersistentVolume is removed without DeleteVolume. If it waited instead, it would
+// delete the volume as soon as the other one is removed.
+type RetainedError struct{ handle, pv string }
+
+func (e *RetainedError) Error() string {
+	return fmt.Sprintf("volume %q is also the volume of PersistentVolume %s, whose reclaim policy is Retain", e.handle, e.pv)
+}
+
+// CheckUnshared returns an error if another PersistentVolume has the same volume and is not deleted too; a *RetainedError
+// if one retains it. pvs are all PersistentVolumes with the volume, and unsavedPV is the name of one that is being
+// created; empty for none.
 func (d Deletion) CheckUnshared(pvs []*corev1.PersistentVolume, unsavedPV string) error {
 	other := unsavedPV
 	for _, pv := range pvs {
-		if pv.UID != d.PV.UID && !volume.ShouldDelete(pv) {
+		switch {
+		case pv.UID == d.PV.UID:
+		case pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
+			return &RetainedError{handle: d.Handle(), pv: pv.Name}
+		case !volume.ShouldDelete(pv):
 			other = pv.Name
 		}
 	}
@@ -158,4 +172,32 @@ func (d Deletion) CheckUnshared(pvs []*corev1.PersistentVolume, unsavedPV string
 		return nil
 	}
 	return fmt.Errorf("volume %q is also the volume of PersistentVolume %s and is not deleted before that one is", d.Handle(), other)
+}
+
+// ErrClaimExists means that a PersistentVolume is in the phase Released although its claim exists.
+var ErrClaimExists = errors.New("the volume is not deleted while its claim exists")
+
+// CheckUnclaimed returns ErrClaimExists if the claim may use the volume. claim is the one with the name in claimRef; nil
+// for none. The phase Released does not tell: it lags behind when claimRef is pointed to another claim.
+func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) error {
+	if claim == nil || pv.Spec.ClaimRef == nil || claim.UID != pv.Spec.ClaimRef.UID {
+		return nil
+	}
+	// A claim that got another volume while this one was created for it has never used it, and never can.
+	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
+	if name, err := s.VolumeName(claim.UID); err == nil && name == pv.Name && boundElsewhere {
+		return nil
+	}
+	return fmt.Errorf("%w: PersistentVolume %s refers to claim %s/%s", ErrClaimExists, pv.Name, claim.Namespace, claim.Name)
+}
+
+// EventDeletionWaits is for a deletion that waits for something that needs no repair.
+func EventDeletionWaits(cause error) Event {
+	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: cause.Error()}
+}
+
+// EventRetained is for a PersistentVolume that is removed without its volume.
+func EventRetained(cause *RetainedError) Event {
+	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeKept", Message: fmt.Sprintf(
+		"The PersistentVolume is removed and its volume is kept: %v", cause)}
 }

@@ -115,6 +115,16 @@ var deletionChecks = []DeletionCheck{
 			return "it is being deleted without the finalizer " + wellknown.FinalizerPV + ": its volume is deleted already, or is kept"
 		},
 	},
+	{
+		Type: "ClaimRefHasUID",
+		Name: "its claimRef has the UID of a claim",
+		Passes: func(pv *corev1.PersistentVolume) bool {
+			return pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID != ""
+		},
+		Cause: func(*corev1.PersistentVolume) string {
+			return "its claimRef has no UID: it is offered to another claim, and its phase does not show that yet"
+		},
+	},
 }
 
 // DeletionChecks returns the checks of ShouldDelete in their order. The slice must not be changed.

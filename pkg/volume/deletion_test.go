@@ -132,6 +132,10 @@ func TestNeededFinalizerChangeAndShouldDelete(t *testing.T) {
 				if got := NeededFinalizerChange(pv); got != want {
 					t.Errorf("NeededFinalizerChange(%+v) = %s, want %s", s, got, want)
 				}
+				if ShouldDelete(pv) {
+					t.Errorf("%+v: the volume is deleted without a claimRef", s)
+				}
+				pv.Spec.ClaimRef = &corev1.ObjectReference{UID: "claim"}
 				if got := ShouldDelete(pv); got != deleted[s] {
 					t.Errorf("ShouldDelete(%+v) = %v, want %v", s, got, deleted[s])
 				}

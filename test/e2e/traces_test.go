@@ -72,6 +72,8 @@ func TestClaimHasOneTrace(t *testing.T) {
 	want := []string{
 		"delete",
 		"delete > DELETE persistentvolumes",
+		"delete > GET persistentvolumeclaims",
+		"delete > GET persistentvolumes",
 		"delete > GET secrets",
 		"delete > PATCH persistentvolumes",
 		"delete > csi.v1.Controller/DeleteVolume",
@@ -85,10 +87,7 @@ func TestClaimHasOneTrace(t *testing.T) {
 		"provision > plan",
 		"provision > plan",
 	}
-	// The number of these reads depends on the state of the caches after the restart.
-	got := slices.DeleteFunc(spanPaths(spans), func(span string) bool {
-		return span == "delete > GET persistentvolumes" || span == "delete > GET volumeattachments"
-	})
+	got := spanPaths(spans)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("spans (-want +got):\n%s", diff)
 	}

@@ -8,7 +8,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -18,6 +17,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+const (
+	// quietWait is how long a deletion waits for a CreateVolume operation without an event. Short waits are normal.
+	quietWait = 5 * time.Second
+	// removalGrace is how long a stop waits for the removal of a PersistentVolume. The next process can do that as well.
+	removalGrace = 5 * time.Second
+)
+
+var (
+	errLocked   = errors.New("the deletion waits for another call of the driver for a volume of this name")
+	errRecorded = errors.New("the deletion waits until the CreateVolume operation of the volume has ended and its Lease " +
+		`is cleared: a call that was cut off could create the volume again; see "csi-provisioner operations"`)
 )
 
 // sync deletes the PersistentVolume with that name and its volume, if it is released and its reclaim policy is Delete.
@@ -33,7 +45,7 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	}
 	release, ok := c.cfg.Locks.Try(func() { c.queue.Add(name) }, c.lockNames(pv)...)
 	if !ok {
-		return loop.Wait()
+		return c.await(ctx, pv, errLocked)
 	}
 	defer release()
 	c.cfg.Creations.PVExists(ctx, pv)
@@ -54,30 +66,56 @@ func (c *Controller) lockNames(pv *corev1.PersistentVolume) []string {
 
 // delete deletes the volume, once, and then the PersistentVolume. The caller holds the lock of the volume.
 func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
-	s := c.states.get(pv.UID)
+	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
 	// The state is dropped after pv has left the cache. So s is complete if the cache still has pv after s was read.
 	if s.finalizerRemoved || c.cfg.Reader.CachedPV(pv) == nil {
 		return loop.Done()
 	}
 	if !s.volumeDeleted && !c.operationEnded(pv) {
-		return loop.Wait()
+		return c.await(ctx, pv, errRecorded)
 	}
 	ctx, span := c.startSpan(ctx, pv)
 	defer span.End()
+	if s.volumeKept {
+		return c.removeWithoutVolume(ctx, pv)
+	}
 	start := time.Now()
 	if !s.volumeDeleted {
-		if err := c.deleteVolume(ctx, pv); err != nil {
+		err := c.deleteVolume(ctx, pv)
+		if retained, ok := errors.AsType[*provisioning.RetainedError](err); ok {
+			c.states.update(pv.UID, pv.Name, func(s *state) { s.volumeKept = true })
+			c.cfg.Events.Record(pv, provisioning.EventRetained(retained))
+			klog.FromContext(ctx).Info("Removing the PersistentVolume without its volume", "reason", retained.Error())
+			return c.removeWithoutVolume(ctx, pv)
+		}
+		if err != nil {
 			return c.handleVolumeError(ctx, pv, err)
 		}
 		s = c.states.update(pv.UID, pv.Name, func(s *state) { s.volumeDeleted = true })
 		c.cfg.Observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
 	}
-	if err := c.removePV(ctx, pv, s); err != nil {
+	removing, cancel := loop.UntilStop(ctx, removalGrace)
+	defer cancel()
+	if err := c.removePV(removing, pv, s); err != nil {
 		return c.handlePVError(ctx, pv, err)
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerRemoved = true })
 	c.metrics.deleted(pv, time.Since(start))
 	klog.FromContext(ctx).V(2).Info("Deleted volume and PersistentVolume")
+	return loop.Done()
+}
+
+// removeWithoutVolume removes a PersistentVolume whose volume another one retains.
+func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
+	ctx, cancel := loop.UntilStop(ctx, removalGrace)
+	defer cancel()
+	if err := c.confirmReleased(ctx, pv); err != nil {
+		return c.handleVolumeError(ctx, pv, err)
+	}
+	if err := c.removePV(ctx, pv, c.states.get(pv.UID)); err != nil {
+		return c.handleVolumeError(ctx, pv, fmt.Errorf("the volume is kept, and the PersistentVolume cannot be removed yet: %w", err))
+	}
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerRemoved = true })
 	return loop.Done()
 }
 
@@ -97,9 +135,6 @@ func (c *Controller) startSpan(ctx context.Context, pv *corev1.PersistentVolume)
 // PersistentVolume again.
 func (c *Controller) operationEnded(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
-	if ref == nil {
-		return true
-	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedClaim = ref.UID }) // first: the operation may end during the call
 	if !c.cfg.Creations.OperationEnded(ref.UID) {
 		return false
@@ -108,111 +143,118 @@ func (c *Controller) operationEnded(pv *corev1.PersistentVolume) bool {
 	return true
 }
 
-// deleteVolume plans the deletion and calls the driver. It returns the driver's error unchanged.
+// deleteVolume calls the driver, if the API server confirms that the volume must be deleted.
 func (c *Controller) deleteVolume(ctx context.Context, pv *corev1.PersistentVolume) error {
-	d, _, err := provisioning.PlanDeletion(c.cfg.Reader.DeletionFacts(pv, c.unsavedPV(pv)), c.settings, c.cfg.Reader.Translator)
+	reading, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	call, err := c.prepare(reading, pv)
+	if err != nil && reading.Err() != nil {
+		return outcome.With(outcome.NotOurs, fmt.Errorf("left to the next process: %w", err))
+	}
 	if err != nil {
 		return err
 	}
-	secrets, err := c.readSecret(ctx, d)
+	err = c.cfg.Driver.DeleteVolume(c.cfg.WithMigrated(ctx, call.Migrated()), call.Request(call.secrets))
+	if err != nil && call.Note != "" {
+		return fmt.Errorf("%w (%s)", err, call.Note) // the missing secret is the likely cause
+	}
+	return err
+}
+
+// call is a deletion with the values of its secret.
+type call struct {
+	provisioning.Deletion
+	secrets map[string]string
+}
+
+// prepare plans the deletion, reads its secret and confirms it.
+func (c *Controller) prepare(ctx context.Context, pv *corev1.PersistentVolume) (*call, error) {
+	facts := c.cfg.Reader.DeletionFacts(pv, "")
+	facts.SameHandle = nil // confirm reads them from the API server
+	d, _, err := provisioning.PlanDeletion(facts, c.settings, c.cfg.Reader.Translator)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := c.confirm(ctx, d); err != nil {
-		return err
+	next := &call{Deletion: d}
+	if err := c.readSecret(ctx, next); err != nil {
+		return nil, err
 	}
-	return c.cfg.Driver.DeleteVolume(c.cfg.WithMigrated(ctx, d.Migrated()), d.Request(secrets))
+	return next, c.confirm(ctx, d)
 }
 
 // unsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume of pv; "" if there is none.
 func (c *Controller) unsavedPV(pv *corev1.PersistentVolume) string {
-	var claim types.UID
-	if ref := pv.Spec.ClaimRef; ref != nil {
-		claim = ref.UID
-	}
-	return c.cfg.Creations.UnsavedPV(c.cfg.Reader.HandleOf(pv), claim)
+	return c.cfg.Creations.UnsavedPV(c.cfg.Reader.HandleOf(pv), pv.Spec.ClaimRef.UID)
 }
 
-// readSecret returns the secret values for DeleteVolume. They are nil if there is no secret, and if the secret does not exist or access to it
-// is forbidden. It returns an error if reading the secret fails otherwise.
-func (c *Controller) readSecret(ctx context.Context, d provisioning.Deletion) (map[string]string, error) {
+// readSecret sets the secret values of the call. If the secret does not exist or access to it is forbidden, it sets the
+// note instead: many drivers delete without it.
+func (c *Controller) readSecret(ctx context.Context, call *call) error {
 	logger := klog.FromContext(ctx)
-	if d.Note != "" {
-		logger.Info("Deleting without a secret", "reason", d.Note)
+	if call.Note != "" {
+		logger.Info("Deleting without a secret", "reason", call.Note)
 	}
-	if d.Warning != nil {
-		c.cfg.Events.Record(d.PV, provisioning.EventNoSecret(d.Warning))
+	if call.Warning != nil {
+		c.cfg.Events.Record(call.PV, provisioning.EventNoSecret(call.Warning))
 	}
-	if d.Secret == nil {
-		return nil, nil //nolint:nilnil // the call is made without secrets
+	ref := call.Secret
+	if ref == nil {
+		return nil
 	}
-	secret, err := cluster.GetSecret(ctx, c.cfg.Reader.Client, d.Secret.Namespace, d.Secret.Name)
+	secret, err := cluster.GetSecret(ctx, c.cfg.Reader.Client, ref.Namespace, ref.Name)
 	switch {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
-		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(d.Secret.Namespace, d.Secret.Name), "err", err)
-		return nil, nil //nolint:nilnil // the call is made without secrets
+		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(ref.Namespace, ref.Name), "err", err)
+		call.Note = fmt.Sprintf("the call was made without secret %s/%s; restore it, or the access to it: %v", ref.Namespace, ref.Name, err)
 	case err != nil:
-		return nil, fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w", d.Secret.Name, d.Secret.Namespace, d.PV.Name, err)
+		return fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w", ref.Name, ref.Namespace, call.PV.Name, err)
+	default:
+		call.secrets = cluster.SecretValues(secret)
 	}
-	return cluster.SecretValues(secret), nil
+	return nil
 }
 
-// confirm checks immediately before DeleteVolume that the decision still holds. Caches that have caught up suffice if nothing was read since
-// the decision. Reading a secret may have waited for the client's rate limit, so the PersistentVolume is then read from the API server. The
-// slowest request comes first.
-func (c *Controller) confirm(ctx context.Context, d provisioning.Deletion) error {
-	reader, live := c.cfg.Reader, d.Secret != nil
-	if !reader.Cache.CaughtUp(cluster.PVs) {
-		live = true
-		same, err := reader.LivePVsByHandle(ctx, d.Handle())
-		if err == nil {
-			err = d.CheckUnshared(same, "")
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if err := reader.CheckDetachedLive(ctx, d.PV); err != nil {
-		return err
-	}
-	pv := reader.CachedPV(d.PV)
-	if live {
-		var err error
-		if pv, err = reader.LivePV(ctx, d.PV); err != nil {
-			return err
-		}
-	}
-	switch {
-	case pv == nil:
-		return outcome.With(outcome.NotOurs, errors.New("the PersistentVolume does not exist any more"))
-	case !c.settings.OursPV(pv), !volume.ShouldDelete(pv), reader.HandleOf(pv) != d.Handle():
-		return outcome.With(outcome.NotOurs, errors.New("the PersistentVolume has changed, and its volume must not be deleted any more"))
-	}
-	if err := reader.CheckDetached(d.PV); err != nil {
-		return err
-	}
-	return d.CheckUnshared(reader.PVsByHandle(d.Handle()), c.unsavedPV(d.PV))
-}
-
-// handleVolumeError reports an error of deleteVolume and returns when to try again.
+// handleVolumeError reports why the volume was not deleted and returns when to try again.
 func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	trace.Fail(ctx, err)
-	if _, attached := errors.AsType[*lookup.AttachedError](err); attached { // not counted as a failure
-		if !c.states.get(pv.UID).attachedReported {
-			c.states.update(pv.UID, pv.Name, func(s *state) { s.attachedReported = true })
-			c.cfg.Events.Record(pv, provisioning.EventAttached(err))
-		}
-		return loop.Requeue()
-	}
-	if outcome.Of(err) == outcome.NotOurs {
+	_, attached := errors.AsType[*lookup.AttachedError](err)
+	switch {
+	case outcome.Of(err) == outcome.NotOurs:
 		klog.FromContext(ctx).V(4).Info("Not deleting", "reason", err.Error())
 		return loop.Done()
+	case attached:
+		c.reportWait(ctx, pv, provisioning.EventAttached(err))
+	case errors.Is(err, provisioning.ErrClaimExists):
+		c.reportWait(ctx, pv, provisioning.EventDeletionWaits(err))
+	default:
+		klog.FromContext(ctx).Error(err, "Cannot delete the volume", "class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
+		c.metrics.failed(pv)
+		c.cfg.Events.Record(pv, provisioning.EventDeleteFailed(err))
 	}
-	klog.FromContext(ctx).Error(err, "Cannot delete the volume", "class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
-	c.metrics.failed(pv)
-	c.cfg.Events.Record(pv, provisioning.EventDeleteFailed(err))
-	if outcome.Busy(err) {
-		return loop.RequeueBusy()
-	}
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })
 	return loop.Requeue()
+}
+
+// await waits for something that queues the PersistentVolume when it ends, and reports it after quietWait.
+func (c *Controller) await(ctx context.Context, pv *corev1.PersistentVolume, cause error) loop.Result {
+	s := c.states.update(pv.UID, pv.Name, func(s *state) {
+		if s.waitingSince.IsZero() {
+			s.waitingSince = time.Now()
+		}
+	})
+	if left := quietWait - time.Since(s.waitingSince); left > 0 {
+		return loop.RequeueAfter(left)
+	}
+	c.reportWait(ctx, pv, provisioning.EventDeletionWaits(cause))
+	return loop.Wait()
+}
+
+// reportWait says what the deletion waits for, unless it said the same before. Waiting is not counted as a failure.
+func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume, event provisioning.Event) {
+	if c.states.get(pv.UID).reportedWait == event.Message {
+		return
+	}
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.reportedWait = event.Message })
+	c.cfg.Events.Record(pv, event)
+	klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 }

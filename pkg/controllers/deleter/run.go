@@ -14,8 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Run deletes volumes until stop ends. Then it takes no new keys, and returns when running calls and half-done deletions have finished, or
-// when work ends. It must be called once.
+// Run deletes volumes until stop ends. Then it takes no new keys, tries once more to remove the PersistentVolumes of
+// deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
 func (c *Controller) Run(stop, work context.Context) error {
 	_, errClass := c.cfg.Informers.OnClass(func(old, now *storagev1.StorageClass) {
 		if now == nil {
@@ -32,37 +32,55 @@ func (c *Controller) Run(stop, work context.Context) error {
 	workers.Go(func() { c.finalizers.Run(stop, stop, c.syncFinalizer) }) // its requests are canceled: the next process repeats them
 	workers.Go(func() { c.cfg.Finalizers.Run(stop, c.retryDenied) })
 	<-stop.Done()
-	stopped := make(chan struct{})
-	go func() { workers.Wait(); close(stopped) }()
-	loop.Finish(work, stopped, func() []loop.Task { return c.unfinished(work) })
-	<-stopped
+	lastTry, cancel := context.WithTimeout(work, removalGrace)
+	defer cancel()
+	for _, name := range c.states.where(func(s state) bool { return s.halfDone() && !s.removalDenied }) {
+		workers.Go(func() { loop.GuardFunc(lastTry, "drain", func() { c.finish(lastTry, name) }) })
+	}
+	workers.Wait()
 	for _, name := range c.states.where(state.halfDone) {
 		klog.FromContext(work).Info("The volume is deleted, its PersistentVolume is left to the next process", "PV", klog.KRef("", name))
 	}
 	return nil
 }
 
-// unfinished returns a task for each half-done deletion. One that lacks a permission is left to the next process.
-func (c *Controller) unfinished(work context.Context) []loop.Task {
-	var tasks []loop.Task
-	for _, name := range c.states.where(func(s state) bool { return s.halfDone() && !s.removalDenied }) {
-		tasks = append(tasks, loop.Task{Key: name, Do: func() { c.sync(work, name) }})
+// finish removes the PersistentVolume with that name if its volume is deleted.
+func (c *Controller) finish(ctx context.Context, name string) {
+	if pv := c.cfg.Reader.Cache.PV(name); pv != nil && c.states.get(pv.UID).halfDone() {
+		c.sync(ctx, name)
 	}
-	return tasks
 }
 
 // onPV queues a PersistentVolume of this driver that has to be deleted or whose finalizer has to be changed. In node deployment it skips
 // volumes of other nodes.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
-	switch {
-	case now == nil:
+	if now == nil {
 		c.forget(old)
-	case c.settings.OursPV(now):
-		if volume.ShouldDelete(now) && (now.Spec.CSI == nil || !c.cfg.Reader.OnOtherNode(now)) {
-			c.queue.Add(now.Name)
-		}
-		if volume.NeededFinalizerChange(now) != volume.KeepFinalizer {
-			c.finalizers.Add(now.Name)
+		c.queueSharing(old)
+		return
+	}
+	if now.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
+		c.queueSharing(now)
+	}
+	if !c.settings.OursPV(now) {
+		return
+	}
+	elsewhere := now.Spec.CSI != nil && c.cfg.Reader.OnOtherNode(now)
+	resync := old == now // must not shorten a delay
+	if volume.ShouldDelete(now) && !elsewhere && (!resync || !c.states.get(now.UID).backingOff) {
+		c.queue.Add(now.Name)
+	}
+	if volume.NeededFinalizerChange(now) != volume.KeepFinalizer {
+		c.finalizers.Add(now.Name)
+	}
+}
+
+// queueSharing queues the released PersistentVolumes that have the volume of pv, and so wait for it. After their backoff
+// a pv that retains the volume might be gone already.
+func (c *Controller) queueSharing(pv *corev1.PersistentVolume) {
+	for _, other := range c.cfg.Reader.PVsByHandle(c.cfg.Reader.HandleOf(pv)) {
+		if other.Name != pv.Name && volume.ShouldDelete(other) {
+			c.queue.Add(other.Name)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package deleter
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -13,10 +14,16 @@ type state struct {
 	volumeDeleted    bool // DeleteVolume succeeded
 	objectDeleted    bool // the API server accepted the DELETE request
 	finalizerRemoved bool // the last step is done
-	attachedReported bool // an event says that the volume is still attached
+	volumeKept       bool // another PersistentVolume has retained the volume: DeleteVolume is never called
 	removalDenied    bool // a missing permission prevents that the object is deleted or loses its finalizer
 	// awaitedClaim is the claim whose operation must end before the volume is deleted; empty if it has ended.
 	awaitedClaim types.UID
+	// waitingSince is when the deletion began to wait for a CreateVolume operation; zero if it never did.
+	waitingSince time.Time
+	// reportedWait is the message of the last event about what the deletion waits for.
+	reportedWait string
+	// backingOff is set while the next attempt waits for its delay after an error.
+	backingOff bool
 
 	// finalizerDenied is set while a missing permission prevents syncFinalizer from changing the finalizer. denialReported is set once an
 	// event says so.

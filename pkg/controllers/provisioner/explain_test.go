@@ -290,6 +290,18 @@ func TestExplainMatchesDeletion(t *testing.T) {
 		"going without the finalizer": {pv: fixture.PV("pv").Driver(driverName).Phase(corev1.VolumeReleased).Terminating().Finalizer("other"), want: explain.AnswerNothing, wantFailed: "FinalizerPresent", wantCause: wellknown.FinalizerPV},
 		"attached":                    {pv: released(), others: []metav1.Object{attachment}, want: explain.AnswerWait, wantFailed: "VolumeDetached", wantCause: `node n`},
 		"a driver that cannot":        {pv: released(), edit: func(c *setup) { c.Settings.Capabilities.CreateDeleteVolume = false }, want: explain.AnswerRefuse, wantFailed: "DriverCapable"},
+		"offered to another claim": {
+			pv: released().BoundTo(fixture.Claim("d").UID("").Obj()), want: explain.AnswerNothing, wantFailed: "ClaimRefHasUID",
+		},
+		"its claim exists": {
+			pv: released(), others: []metav1.Object{fixture.Claim("c").UID("claim-uid").Obj()},
+			want: explain.AnswerNothing, wantFailed: "ClaimDeleted", wantCause: "default/c",
+		},
+		"another one retains the volume": {
+			pv:     released(),
+			others: []metav1.Object{fixture.PV("twin").Driver(driverName).Handle("handle-pv").Policy(corev1.PersistentVolumeReclaimRetain).Obj()},
+			want:   explain.AnswerNothing, wantFailed: "VolumeUnshared", wantCause: "Retain",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, tc.edit, func(t *testing.T, w *world) {

@@ -62,13 +62,14 @@ func TestHandleOf(t *testing.T) {
 	}
 }
 
-// unseen stores an object that the cache does not have.
+// unseen stores an object that the cache does not have, because it has not caught up after a takeover.
 func (w *world) unseen(object *corev1.PersistentVolume) {
 	w.Helper()
 	w.put(object)
 	w.api.mu.Lock()
 	defer w.api.mu.Unlock()
 	delete(w.api.cached, keyOf(object))
+	w.api.old = true
 }
 
 // A volume that cannot be used is deleted only if no PersistentVolume has it according to the API server. If one has it, the operation
@@ -96,6 +97,7 @@ func TestCleanUpKeepsVolumesInUse(t *testing.T) {
 			w.c.states.put("d", unsaved(fixture.Claim("d").UID("d").Obj(), "pvc-d", handle))
 		}, true, 0},
 		"the look fails": {func(w *world) {
+			w.unseen(other)
 			w.api.failing(func(verb, resource, _ string) error {
 				if verb == "list" && resource == "persistentvolumes" {
 					return errors.New("no connection")
@@ -128,6 +130,7 @@ func TestCleanUpKeepsVolumesInUse(t *testing.T) {
 
 func TestCheckUnusedReadsAllPages(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.unseen(fixture.PV("static").Driver(driverName).Handle("h").Obj())
 		var asked []string
 		w.intercept("list", "persistentvolumes", func(action clienttesting.Action) (bool, runtime.Object, error) {
 			options := action.(clienttesting.ListActionImpl).GetListOptions() //nolint:errcheck,forcetypeassert // the fake makes no other
@@ -142,7 +145,6 @@ func TestCheckUnusedReadsAllPages(t *testing.T) {
 			return true, page, nil
 		})
 		for handle, inUse := range map[string]bool{"h": true, "another": false} {
-			asked = nil
 			if err := w.c.cfg.Reader.CheckUnused(t.Context(), handle); errors.Is(err, provisioning.ErrVolumeInUse) != inUse || (err != nil) != inUse {
 				t.Errorf("%s: %v", handle, err)
 			}
@@ -264,23 +266,6 @@ func TestHandleInCacheNeedsNoRequest(t *testing.T) {
 		w.api.failing(func(string, string, string) error { return errors.New("no connection") })
 		if err := w.c.cfg.Reader.CheckUnused(t.Context(), "h"); !errors.Is(err, provisioning.ErrVolumeInUse) {
 			t.Errorf("error %v", err)
-		}
-	})
-}
-
-// The cache suffices to confirm a deletion without a secret: the only requests are those that change the object.
-func TestDeletionWithoutSecretReadsNothing(t *testing.T) {
-	inWorld(t, nil, func(t *testing.T, w *world) {
-		read := 0
-		w.intercept("get", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
-			read++
-			return false, nil, nil
-		})
-		w.put(released().Obj())
-		w.pass(time.Second)
-		w.deletes(1, false)
-		if read != 0 {
-			t.Errorf("%d reads", read)
 		}
 	})
 }

@@ -133,6 +133,7 @@ func TestDeletionSecretsFromAnnotations(t *testing.T) {
 				w.put(fixture.Class("templated").Provisioner(driverName).Parameter(wellknown.ParamSecretName, tc.name).Parameter(wellknown.ParamSecretNamespace, tc.namespace).Obj())
 				if tc.claim != nil {
 					w.put(tc.claim)
+					w.vanishUnseen(tc.claim)
 				}
 				w.put(fixture.PV("pv").UID("pv-uid").Driver(driverName).Class("templated").Phase(corev1.VolumeReleased).BoundTo(claim("claim-uid").Obj()).Obj())
 				w.pass(500 * time.Millisecond)

@@ -8,6 +8,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -133,9 +134,9 @@ func otherPV(pv *corev1.PersistentVolume, phase corev1.PersistentVolumePhase) *c
 	return other
 }
 
-// vanishUnseen deletes the PersistentVolume from the API server, but not from the outdated caches.
-func (w *world) vanishUnseen(pv *corev1.PersistentVolume) {
+// vanishUnseen deletes the object from the API server, but not from the outdated caches.
+func (w *world) vanishUnseen(object metav1.Object) {
 	w.api.mu.Lock()
 	defer w.api.mu.Unlock()
-	delete(w.api.objects, keyOf(pv))
+	delete(w.api.objects, keyOf(object))
 }

@@ -120,8 +120,7 @@ func TestMissingPatchPermission(t *testing.T) {
 	})
 }
 
-// Only OK is a success. Other errors, also NotFound, cause an event and a retry with exponential back-off, or with a short one if the
-// driver is busy.
+// Only OK is a success. Other errors, also NotFound, cause an event and a retry with exponential back-off.
 func TestDeleteErrorsAreRetried(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.driver.deletes = []answer{{code: codes.NotFound}, {code: codes.Internal}, {code: codes.Aborted}}
@@ -129,7 +128,7 @@ func TestDeleteErrorsAreRetried(t *testing.T) {
 		w.pass(time.Minute)
 		w.deletes(4, false)
 		calls := w.driver.deleteCalls()
-		for i, want := range []time.Duration{0, time.Second, 3 * time.Second, 4 * time.Second} {
+		for i, want := range []time.Duration{0, time.Second, 3 * time.Second, 7 * time.Second} {
 			if calls[i].at != want {
 				t.Errorf("call %d at %s, want %s", i, calls[i].at, want)
 			}
@@ -235,6 +234,7 @@ func TestCreateAndDeleteDoNotOverlap(t *testing.T) {
 		w.driver.answers(answer{after: 2 * time.Second})
 		claim := w.claim("c")
 		w.pass(time.Second)
+		w.remove(claim)
 		w.put(fixture.PV("pv").UID("pv-uid").ProvisionedBy(driverName).Phase(corev1.VolumeReleased).BoundTo(claim).Obj())
 		w.pass(900 * time.Millisecond)
 		w.deletes(0, true)

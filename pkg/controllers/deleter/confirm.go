@@ -1,0 +1,85 @@
+package deleter
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// errChanged ends an attempt. The watch brings the change, and with it the next attempt if one is needed.
+var errChanged = outcome.With(outcome.NotOurs, errors.New("the PersistentVolume has changed or is gone"))
+
+// confirm checks immediately before DeleteVolume that nobody needs the volume. What may take long comes first, so that
+// the PersistentVolume is the last thing that is read from the API server.
+func (c *Controller) confirm(ctx context.Context, d provisioning.Deletion) error {
+	reader := c.cfg.Reader
+	if err := c.confirmUnshared(ctx, d); err != nil {
+		if _, retained := errors.AsType[*provisioning.RetainedError](err); retained {
+			return cmp.Or(c.confirmReleased(ctx, d.PV), err)
+		}
+		return err
+	}
+	if err := reader.CheckDetachedLive(ctx, d.PV); err != nil {
+		return err
+	}
+	if err := c.confirmReleased(ctx, d.PV); err != nil {
+		return err
+	}
+	// The reads may have waited for the rate limit, and the caches have moved on.
+	if err := d.CheckUnshared(reader.PVsByHandle(d.Handle()), c.unsavedPV(d.PV)); err != nil {
+		return errors.New(err.Error()) // no RetainedError: a cache may delay a deletion, but not decide to keep the volume
+	}
+	return reader.CheckDetached(d.PV)
+}
+
+// confirmUnshared returns an error if another PersistentVolume needs the volume.
+func (c *Controller) confirmUnshared(ctx context.Context, d provisioning.Deletion) error {
+	others, err := c.cfg.Reader.OtherPVs(ctx, d.Handle(), d.PV.Name)
+	if err != nil {
+		return err
+	}
+	if err := d.CheckUnshared(others, c.unsavedPV(d.PV)); err != nil {
+		return err
+	}
+	for _, other := range others { // all are released, if their phase is true
+		if err := c.cfg.Reader.CheckUnclaimed(ctx, other); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// confirmReleased asks the API server whether pv must still be deleted and whether its claim is gone, both at once.
+func (c *Controller) confirmReleased(ctx context.Context, pv *corev1.PersistentVolume) error {
+	reader := c.cfg.Reader
+	unclaimed := make(chan error, 1)
+	go func() {
+		unclaimed <- loop.Guard(ctx, "volumes", func() error { return reader.CheckUnclaimed(ctx, pv) })
+	}()
+	live, err := reader.LivePV(ctx, pv)
+	claimErr := <-unclaimed
+	switch {
+	case err != nil:
+		return err
+	case !c.sameDeletion(pv, live), !c.sameDeletion(pv, reader.CachedPV(pv)): // the claim may have taken longer
+		return errChanged
+	}
+	return claimErr
+}
+
+// sameDeletion reports whether now, which is nil if it is gone, asks for the deletion that was planned.
+func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
+	if now == nil || !c.settings.OursPV(now) || !volume.ShouldDelete(now) {
+		return false
+	}
+	was, is := planned.Spec.ClaimRef, now.Spec.ClaimRef
+	sameClaim := was.UID == is.UID && was.Namespace == is.Namespace && was.Name == is.Name
+	return sameClaim && c.cfg.Reader.HandleOf(now) == c.cfg.Reader.HandleOf(planned)
+}

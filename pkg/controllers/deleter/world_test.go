@@ -1,0 +1,215 @@
+package deleter
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
+	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2/ktesting"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/kit"
+)
+
+const driverName = "driver.example.com"
+
+var pvResource = corev1.SchemeGroupVersion.WithResource("persistentvolumes")
+
+// world has a Controller with real caches and a fake API server, which ignores finalizers. It is also the driver,
+// which lacks PUBLISH_UNPUBLISH_VOLUME, and the Creations.
+type world struct {
+	*testing.T
+	client *fake.Clientset
+	// takeover, if set before fill, means that the caches never catch up.
+	takeover bool
+	// answer is what the driver does for a volume. Default: succeed.
+	answer func(handle string) error
+	// recorded means that no operation has ended.
+	recorded atomic.Bool
+
+	informers        *cluster.Informers
+	operationChanged func(types.UID)
+	stop             func()
+	recorder         *record.FakeRecorder
+	events           []string
+
+	mu    sync.Mutex
+	calls []string // handles
+}
+
+func inWorld(t *testing.T, test func(w *world)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		test(&world{T: t, client: fake.NewSimpleClientset(), recorder: record.NewFakeRecorder(10000)})
+	})
+}
+
+// released returns a PersistentVolume whose claim of the same name is deleted.
+func released(name string) *fixture.PVBuilder {
+	return fixture.PV(name).UID("uid-" + name).ProvisionedBy(driverName).Phase(corev1.VolumeReleased).
+		BoundTo(fixture.Claim(name).UID("claim-" + name).Obj())
+}
+
+func (w *world) check(err error) {
+	w.Helper()
+	if err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *world) add(objects ...runtime.Object) {
+	w.Helper()
+	for _, object := range objects {
+		w.check(w.client.Tracker().Add(object))
+	}
+	synctest.Wait()
+}
+
+func (w *world) update(pv *corev1.PersistentVolume) {
+	w.Helper()
+	w.check(w.client.Tracker().Update(pvResource, pv, ""))
+	synctest.Wait()
+}
+
+func (w *world) remove(pvName string) {
+	w.Helper()
+	w.check(w.client.Tracker().Delete(pvResource, "", pvName))
+	synctest.Wait()
+}
+
+// refuse fails requests until the returned function is called. Call it before the caches are filled.
+func (w *world) refuse(verb, resource string, err error) (accept func()) {
+	var accepted atomic.Bool
+	w.client.PrependReactor(verb, resource, func(clienttesting.Action) (bool, runtime.Object, error) {
+		return !accepted.Load(), nil, err
+	})
+	return func() { accepted.Store(true) }
+}
+
+// fillAndFreeze fills the caches, which then get no changes.
+func (w *world) fillAndFreeze() {
+	w.client.PrependWatchReactor("*", func(clienttesting.Action) (bool, watch.Interface, error) {
+		return true, watch.NewFake(), nil
+	})
+	w.fill()
+}
+
+func (w *world) fill() {
+	var err error
+	w.informers, err = cluster.NewInformers(cluster.InformersConfig{
+		Client: w.client, Driver: driverName, OptionalAttachments: true, NoStandby: !w.takeover,
+	})
+	w.check(err)
+	go w.informers.Run(w.Context())
+	w.check(w.informers.WaitForSync(w.Context()))
+	w.client.ClearActions()
+}
+
+// start runs the Controller, and returns when it is idle.
+func (w *world) start() {
+	if w.informers == nil {
+		w.fill()
+	}
+	parts := kit.Setup{
+		Client: w.client, Cache: w.informers, Recorder: w.recorder, RetryStart: time.Second, RetryMax: time.Hour,
+		Settings: provisioning.Settings{
+			Driver: driverName, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1,
+			Capabilities: provisioning.Capabilities{ControllerService: true, CreateDeleteVolume: true},
+		},
+	}.Parts()
+	c, err := New(Config{Parts: parts, Informers: w.informers, Driver: w, Creations: w, Workers: 10})
+	w.check(err)
+	_, work := ktesting.NewTestContext(w)
+	stop, cancel := context.WithCancel(work)
+	ended := make(chan error)
+	go func() { ended <- c.Run(stop, work) }()
+	w.stop = sync.OnceFunc(func() {
+		cancel()
+		w.check(<-ended)
+	})
+	w.Cleanup(w.stop)
+	synctest.Wait()
+}
+
+func (w *world) pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func (w *world) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest) error {
+	w.mu.Lock()
+	w.calls = append(w.calls, request.GetVolumeId())
+	w.mu.Unlock()
+	if w.answer == nil {
+		return nil
+	}
+	return w.answer(request.GetVolumeId())
+}
+
+func (*world) PVExists(context.Context, *corev1.PersistentVolume) {}
+func (*world) UnsavedPV(string, types.UID) string                 { return "" }
+func (w *world) OperationEnded(types.UID) bool                    { return !w.recorded.Load() }
+func (w *world) OnOperationChange(f func(types.UID))              { w.operationChanged = f }
+
+// called returns the handles of all DeleteVolume calls.
+func (w *world) called() []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.calls)
+}
+
+func (w *world) wantCalls(want int) {
+	w.Helper()
+	if got := w.called(); len(got) != want {
+		w.Errorf("DeleteVolume calls %v, want %d", got, want)
+	}
+}
+
+func (w *world) wantPV(name string, exists bool) {
+	w.Helper()
+	if _, err := w.client.Tracker().Get(pvResource, "", name); (err == nil) != exists {
+		w.Errorf("PersistentVolume %s exists: %v, want %v", name, err == nil, exists)
+	}
+}
+
+// wantEvents compares the number of events that contain all words.
+func (w *world) wantEvents(want int, words ...string) {
+	w.Helper()
+	for len(w.recorder.Events) > 0 {
+		w.events = append(w.events, <-w.recorder.Events)
+	}
+	got := 0
+	for _, event := range w.events {
+		if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(event, word) }) {
+			got++
+		}
+	}
+	if got != want {
+		w.Errorf("%d events with %q, want %d: %q", got, words, want, w.events)
+	}
+}
+
+// wantRequests compares the number of requests since the caches were filled.
+func (w *world) wantRequests(want int, verb, resource string) {
+	w.Helper()
+	got := slices.DeleteFunc(w.client.Actions(), func(a clienttesting.Action) bool { return !a.Matches(verb, resource) })
+	if len(got) != want {
+		w.Errorf("%d requests to %s %s, want %d", len(got), verb, resource, want)
+	}
+}

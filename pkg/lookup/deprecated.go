@@ -1,0 +1,28 @@
+package lookup
+
+import (
+	"context"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// LivePVsByHandle is PVsByHandle with the objects of the API server.
+//
+// Deprecated: each call lists all PersistentVolumes. Use OtherPVs.
+func (r *Reader) LivePVsByHandle(ctx context.Context, handle string) ([]*corev1.PersistentVolume, error) {
+	handleOf := provisioning.HandleOf(r.Settings.Driver, r.Translator)
+	var same []*corev1.PersistentVolume
+	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.Client.CoreV1().PersistentVolumes().List) {
+		if err != nil {
+			return nil, fmt.Errorf("list PersistentVolumes with volume %q: %w", handle, err)
+		}
+		if handleOf(pv) == handle && !r.OnOtherNode(pv) {
+			same = append(same, pv.DeepCopy()) // so that the page can be freed
+		}
+	}
+	return same, nil
+}
