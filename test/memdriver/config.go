@@ -68,6 +68,8 @@ type Config struct {
 	MutableKeys []string
 	// NotReady makes Probe return ready=false.
 	NotReady bool
+	// Habits imitate what some real drivers do.
+	Habits Habits
 	// Observe, if not nil, is called after each call, in the order in which calls end, and never concurrently. It must
 	// not call methods of the Driver.
 	Observe func(Call)

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
@@ -88,6 +89,9 @@ func (s *store) create(cfg Config, r *csi.CreateVolumeRequest) (*Volume, error) 
 		return nil, err
 	}
 	s.volumes[volume.ID] = volume
+	if takes := cfg.Habits.LookUpThenCreate; takes > 0 {
+		s.hiddenUntil[volume.ID] = time.Now().Add(takes)
+	}
 	return volume, nil
 }
 
@@ -205,8 +209,12 @@ func (s *controller) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest)
 }
 
 func (s *controller) ListVolumes(_ context.Context, r *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
-	return locked(s.d, List, func(_ Config, s *store) (*csi.ListVolumesResponse, error) {
-		volumes, next, err := page(s.listVolumes(), r.GetStartingToken(), r.GetMaxEntries(), func(v Volume) string { return v.ID })
+	return locked(s.d, List, func(cfg Config, s *store) (*csi.ListVolumesResponse, error) {
+		listed, err := cfg.Habits.listed(s.listVolumes(), r.GetMaxEntries())
+		if err != nil {
+			return nil, err
+		}
+		volumes, next, err := page(listed, r.GetStartingToken(), r.GetMaxEntries(), func(v Volume) string { return v.ID })
 		answer := &csi.ListVolumesResponse{NextToken: next}
 		for _, volume := range volumes {
 			answer.Entries = append(answer.Entries, &csi.ListVolumesResponse_Entry{Volume: volume.toCSI()})

@@ -21,6 +21,7 @@ type Driver struct {
 	store   store
 	rules   []*active
 	calls   []Call
+	history history
 	seq     int              // of the last call
 	running map[string][]int // calls in flight by key
 	busy    map[string]int   // call that works on a name, even if its caller has given up
@@ -51,6 +52,7 @@ func New(cfg Config) (*Driver, error) {
 	return &Driver{
 		cfg:     cfg,
 		store:   store,
+		history: history{refused: map[string]int{}},
 		running: map[string][]int{},
 		busy:    map[string]int{},
 		changed: make(chan struct{}),
@@ -78,7 +80,7 @@ func (d *Driver) Start() error {
 	d.life, d.stopping = context.WithCancel(context.Background())
 	d.server = grpc.NewServer(grpc.UnaryInterceptor(d.intercept), grpc.WaitForHandlers(true))
 	csi.RegisterIdentityServer(d.server, &identity{d: d})
-	csi.RegisterControllerServer(d.server, &controller{d: d})
+	d.server.RegisterService(d.controllerService(), &controller{d: d})
 	csi.RegisterNodeServer(d.server, &node{d: d})
 	server := d.server
 	d.workers.Go(func() { _ = server.Serve(listener) })

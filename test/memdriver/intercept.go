@@ -96,7 +96,7 @@ func (d *Driver) begin(ctx context.Context, method string, request any) Call {
 	return call
 }
 
-// ruleFor returns the rule for the call and updates its count, or the zero Rule if there is none. The lock is held.
+// ruleFor returns the rule for the call and updates its count, or else that of the habits. The lock is held.
 func (d *Driver) ruleFor(call Call) Rule {
 	for _, rule := range d.rules {
 		if rule.Fresh && d.store.volumeNamed(call.Key) != nil {
@@ -107,7 +107,7 @@ func (d *Driver) ruleFor(call Call) Rule {
 			return rule.Rule
 		}
 	}
-	return Rule{}
+	return d.habitRule(call)
 }
 
 // occupy reserves the name that the request works on. It returns false if another call has reserved it. Read-only

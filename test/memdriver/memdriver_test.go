@@ -27,12 +27,18 @@ const (
 func serve(t *testing.T, cfg memdriver.Config) (*memdriver.Driver, csi.ControllerClient, *grpc.ClientConn) {
 	t.Helper()
 	driver := memdriver.Serve(t, cfg)
+	conn := dial(t, driver)
+	return driver, csi.NewControllerClient(conn), conn
+}
+
+func dial(t *testing.T, driver *memdriver.Driver) *grpc.ClientConn {
+	t.Helper()
 	conn, err := grpc.NewClient("unix:"+driver.Socket(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	return driver, csi.NewControllerClient(conn), conn
+	return conn
 }
 
 func request(name string) *csi.CreateVolumeRequest {

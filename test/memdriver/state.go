@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -13,9 +15,10 @@ import (
 
 // saved is the file format of the store.
 type saved struct {
-	Made      int
-	Volumes   []savedVolume
-	Snapshots []SnapshotOf
+	Made        int
+	Volumes     []savedVolume
+	Snapshots   []SnapshotOf
+	HiddenUntil map[string]time.Time `json:",omitempty"`
 }
 
 type savedVolume struct {
@@ -32,7 +35,7 @@ func (s *store) save(dir string) error {
 	if dir == "" {
 		return nil
 	}
-	state := saved{Made: s.made, Snapshots: s.listSnapshots()}
+	state := saved{Made: s.made, Snapshots: s.listSnapshots(), HiddenUntil: s.hiddenUntil}
 	for _, volume := range s.listVolumes() {
 		entry := savedVolume{Volume: volume}
 		var err error
@@ -80,6 +83,7 @@ func load(dir string) (store, error) {
 		return s, fmt.Errorf("read %s: %w", stateFile(dir), err)
 	}
 	s.made = state.Made
+	maps.Copy(s.hiddenUntil, state.HiddenUntil)
 	for _, snapshot := range state.Snapshots {
 		s.snapshots[snapshot.ID] = &snapshot
 	}

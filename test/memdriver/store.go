@@ -44,13 +44,17 @@ type SnapshotOf struct {
 
 // store contains the volumes and snapshots. The Driver's lock guards it.
 type store struct {
-	volumes   map[string]*Volume     // by ID
-	snapshots map[string]*SnapshotOf // by ID
-	made      int                    // number of IDs that were assigned, also before a reset
+	volumes     map[string]*Volume     // by ID
+	snapshots   map[string]*SnapshotOf // by ID
+	made        int                    // number of IDs that were assigned, also before a reset
+	hiddenUntil map[string]time.Time   // by ID; see Habits.LookUpThenCreate
 }
 
 func newStore(made int) store {
-	return store{volumes: map[string]*Volume{}, snapshots: map[string]*SnapshotOf{}, made: made}
+	return store{
+		volumes: map[string]*Volume{}, snapshots: map[string]*SnapshotOf{}, made: made,
+		hiddenUntil: map[string]time.Time{},
+	}
 }
 
 func (s *store) nextID(kind string) string {
@@ -89,7 +93,7 @@ func (s *store) volumeName(id string) string {
 
 func (s *store) volumeNamed(name string) *Volume {
 	for _, volume := range s.volumes {
-		if volume.Name == name {
+		if volume.Name == name && !time.Now().Before(s.hiddenUntil[volume.ID]) {
 			return volume
 		}
 	}

@@ -44,6 +44,7 @@ type options struct {
 	delay, notReadyFor           time.Duration
 	fail                         []string
 	quiet                        bool
+	habits                       memdriver.Habits
 }
 
 func (o *options) addFlags(flags *pflag.FlagSet) {
@@ -62,6 +63,25 @@ func (o *options) addFlags(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&o.fail, "fail", nil, "METHOD=CODE[:TIMES]: answer CODE to the first TIMES calls (default all); may be repeated")
 	flags.StringVar(&o.record, "record", "", "file for the record of all calls, one JSON object a line")
 	flags.BoolVar(&o.quiet, "quiet", false, "print no line per call")
+	addHabitFlags(flags, &o.habits)
+}
+
+func addHabitFlags(flags *pflag.FlagSet, h *memdriver.Habits) {
+	flags.BoolVar(&h.MessageBeforeError, "message-before-error", false, "send a response message before each error status")
+	flags.StringToStringVar(&h.WrongParameters, "wrong-parameters", nil, "key=value,… that CreateVolume answers with InvalidArgument")
+	flags.BoolVar(&h.AbortedByDefault, "aborted-by-default", false, "answer wrong parameters with Aborted")
+	flags.BoolVar(&h.AlternateAlreadyExists, "alternate-already-exists", false, "answer them with AlreadyExists every second time")
+	flags.StringToStringVar(&h.UnreachableParameters, "unreachable-parameters", nil, "key=value,… with which CreateVolume times out")
+	flags.StringToStringVar(&h.SoldOut, "sold-out", nil, "segment in which CreateVolume answers Unavailable")
+	flags.StringToStringVar(&h.Full, "full", nil, "segment in which CreateVolume times out, and then answers ResourceExhausted")
+	flags.DurationVar(&h.Throttle, "throttle", 0, "answer Aborted to a CreateVolume that follows another within this time")
+	flags.StringVar(&h.RequiredSecret, "required-secret", "", "key that the secrets of CreateVolume and DeleteVolume must have")
+	flags.DurationVar(&h.LookUpThenCreate, "look-up-then-create", 0, "how long a new volume is not found by its name")
+	flags.StringSliceVar(&h.ListExtra, "list-extra", nil, "IDs that ListVolumes adds")
+	flags.StringSliceVar(&h.ListOmit, "list-omit", nil, "IDs that ListVolumes omits")
+	flags.BoolVar(&h.ListAttachedOnly, "list-attached-only", false, "list only volumes that are published to a node")
+	flags.StringVar(&h.ListPrefix, "list-prefix", "", "text before each ID in ListVolumes")
+	flags.BoolVar(&h.ListWithoutPaging, "list-without-paging", false, "fail ListVolumes if there are more volumes than max_entries")
 }
 
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
@@ -123,7 +143,7 @@ func (o *options) observer(out, record io.Writer) func(memdriver.Call) {
 func (o *options) complete() (memdriver.Config, []memdriver.Rule, error) {
 	cfg := memdriver.Config{
 		Name: o.name, Socket: o.socket, NodeID: o.nodeID, Topology: o.topology, NotReady: o.notReadyFor > 0,
-		Dir: o.dir, Registration: o.registration,
+		Dir: o.dir, Registration: o.registration, Habits: o.habits,
 	}
 	var errs []error
 	for _, name := range o.capabilities {

@@ -1,0 +1,145 @@
+package memdriver
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+)
+
+// Habits imitate drivers that bend the CSI specification. The zero value has none. A Rule that matches a call replaces
+// the delays and refusals of habits.
+type Habits struct {
+	// MessageBeforeError sends an empty response message before each error status of the controller service.
+	MessageBeforeError bool
+	// WrongParameters make CreateVolume fail with InvalidArgument if the request has them.
+	WrongParameters map[string]string
+	// AbortedByDefault answers Aborted instead, as if the driver was busy.
+	AbortedByDefault bool
+	// AlternateAlreadyExists answers AlreadyExists instead to every second call for a name.
+	AlternateAlreadyExists bool
+	// UnreachableParameters make each CreateVolume that has them time out, like a wrong server address.
+	UnreachableParameters map[string]string
+	// SoldOut is a segment. CreateVolume fails with Unavailable if it is the most preferred one.
+	SoldOut map[string]string
+	// Full is a segment. If it is the most preferred one, the first CreateVolume for a name times out, and the others
+	// fail with ResourceExhausted.
+	Full map[string]string
+	// Throttle is the least time between calls of CreateVolume. An earlier call fails with Aborted and starts it anew.
+	Throttle time.Duration
+	// RequiredSecret is a key without which CreateVolume and DeleteVolume fail with InvalidArgument.
+	RequiredSecret string
+	// LookUpThenCreate is how long the backend takes to create a volume, which is not found by its name until then. The
+	// lock on the name ends with Stop, so a call after a restart creates a second volume.
+	LookUpThenCreate time.Duration
+
+	// ListExtra are the IDs of volumes that ListVolumes has although the driver did not create them, like boot disks.
+	ListExtra []string
+	// ListOmit are the IDs of volumes that ListVolumes lacks, like those without a PersistentVolume.
+	ListOmit []string
+	// ListAttachedOnly omits the volumes that are published to no node.
+	ListAttachedOnly bool
+	// ListPrefix precedes each ID in ListVolumes, so that it differs from the volume handle.
+	ListPrefix string
+	// ListWithoutPaging makes ListVolumes fail if there are more volumes than max_entries.
+	ListWithoutPaging bool
+}
+
+// history is what habits remember of earlier calls. The Driver's lock guards it.
+type history struct {
+	refused    map[string]int // calls by volume name
+	lastCreate time.Time
+}
+
+// habitRule returns the rule that the habits give for the call. The lock is held.
+func (d *Driver) habitRule(call Call) Rule {
+	h, request := d.cfg.Habits, call.Create()
+	needsSecret := h.RequiredSecret != "" && (request != nil || call.Delete() != nil)
+	if needsSecret && !slices.Contains(call.SecretKeys, h.RequiredSecret) {
+		return Rule{Code: codes.InvalidArgument, Message: "the secrets lack " + h.RequiredSecret}
+	}
+	if request == nil {
+		return Rule{}
+	}
+	idle := call.Begin.Sub(d.history.lastCreate)
+	d.history.lastCreate = call.Begin
+	if idle < h.Throttle {
+		return Rule{Code: codes.Aborted, Message: "too many requests"}
+	}
+	if rule, refused := h.refusal(request, d.history.refused[call.Key]); refused {
+		d.history.refused[call.Key]++
+		return rule
+	}
+	if h.LookUpThenCreate > 0 && d.store.volumeNamed(call.Key) == nil {
+		return Rule{Lag: h.LookUpThenCreate}
+	}
+	return Rule{}
+}
+
+// refusal returns how the request fails, if it does. before is the number of earlier refusals of its name.
+func (h Habits) refusal(request *csi.CreateVolumeRequest, before int) (Rule, bool) {
+	var segment map[string]string
+	if preferred := request.GetAccessibilityRequirements().GetPreferred(); len(preferred) > 0 {
+		segment = preferred[0].GetSegments()
+	}
+	wrong, full := agree(h.WrongParameters, request.GetParameters()), agree(h.Full, segment)
+	switch {
+	case wrong && h.AlternateAlreadyExists && before%2 == 1:
+		return Rule{Code: codes.AlreadyExists, Message: "the name was used before"}, true
+	case wrong && h.AbortedByDefault:
+		return Rule{Code: codes.Aborted, Message: "wrong parameters"}, true
+	case wrong:
+		return Rule{Code: codes.InvalidArgument, Message: "wrong parameters"}, true
+	case agree(h.UnreachableParameters, request.GetParameters()), full && before == 0:
+		return Rule{Hang: true}, true
+	case full:
+		return Rule{Code: codes.ResourceExhausted, Message: "the segment is full"}, true
+	case agree(h.SoldOut, segment):
+		return Rule{Code: codes.Unavailable, Message: "the segment is sold out"}, true
+	}
+	return Rule{}, false
+}
+
+// listed returns what ListVolumes shows of the volumes, sorted by ID. It changes the slice.
+func (h Habits) listed(volumes []Volume, maxEntries int32) ([]Volume, error) {
+	volumes = slices.DeleteFunc(volumes, func(v Volume) bool {
+		return slices.Contains(h.ListOmit, v.ID) || h.ListAttachedOnly && len(v.Published) == 0
+	})
+	for _, id := range h.ListExtra {
+		volumes = append(volumes, Volume{ID: id, Name: id})
+	}
+	if h.ListWithoutPaging && maxEntries > 0 && len(volumes) > int(maxEntries) {
+		return nil, status.Error(codes.Aborted, "more volumes than max_entries")
+	}
+	for i := range volumes {
+		volumes[i].ID = h.ListPrefix + volumes[i].ID
+	}
+	slices.SortFunc(volumes, func(a, b Volume) int { return strings.Compare(a.ID, b.ID) })
+	return volumes, nil
+}
+
+// controllerService describes the controller service with handlers for streams. On the wire they are the same as unary
+// handlers, which cannot send both a message and an error.
+func (d *Driver) controllerService() *grpc.ServiceDesc {
+	service := csi.Controller_ServiceDesc
+	service.Methods = nil
+	for _, method := range csi.Controller_ServiceDesc.Methods {
+		handle := func(server any, stream grpc.ServerStream) error {
+			answer, err := method.Handler(server, stream.Context(), stream.RecvMsg, d.intercept)
+			if err == nil {
+				return stream.SendMsg(answer)
+			}
+			if d.config().Habits.MessageBeforeError {
+				_ = stream.SendMsg(&emptypb.Empty{}) // fails only if the caller has gone
+			}
+			return err
+		}
+		service.Streams = append(service.Streams, grpc.StreamDesc{StreamName: method.MethodName, Handler: handle})
+	}
+	return &service
+}
