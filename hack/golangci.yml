@@ -146,6 +146,8 @@ linters:
             - github.com/container-storage-interface/spec/lib/go/csi$
             - github.com/kubernetes-csi/external-snapshotter/client/v8/apis/
             - google.golang.org/grpc/codes$
+            - google.golang.org/protobuf/proto$
+            - k8s.io/utils/ptr$
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/klog/v2$ # names of objects
@@ -241,7 +243,10 @@ linters:
             - k8s.io/apimachinery/pkg/
             - k8s.io/client-go/kubernetes/typed/coordination/v1$
             - k8s.io/client-go/metadata$
+            - k8s.io/client-go/util/flowcontrol$
+            - k8s.io/client-go/util/workqueue$
             - k8s.io/klog/v2$
+            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/source$
@@ -250,7 +255,7 @@ linters:
         # The deciding files of this package do no I/O.
         operations-pure-files:
           list-mode: lax
-          files: ["**/pkg/operations/classify.go", "**/pkg/operations/codec.go", "**/pkg/operations/names.go", "**/pkg/operations/operation.go", "**/pkg/operations/requestjson.go", "**/pkg/operations/response.go", "**/pkg/operations/slot.go", "**/pkg/operations/slots.go", "**/pkg/operations/status.go", "**/pkg/operations/tracker.go"]
+          files: ["**/pkg/operations/classify.go", "**/pkg/operations/codec.go", "**/pkg/operations/content.go", "**/pkg/operations/names.go", "**/pkg/operations/operation.go", "**/pkg/operations/slot.go"]
           deny:
             - {pkg: context, desc: this file decides; other files read and write}
             - {pkg: k8s.io/client-go, desc: this file decides; other files read and write}

@@ -43,7 +43,7 @@ roleRef:
 ---
 # For the Leases that record CreateVolume operations, in --leader-election-namespace or else the namespace of the pod. Without get,
 # create and update, a volume may be orphaned if the process is killed during CreateVolume. Without list, the Leases are read one
-# by one.
+# by one. Without delete, free Leases stay.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -52,7 +52,7 @@ metadata:
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  verbs: [get, list, create, update]
+  verbs: [get, list, create, update, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -129,7 +129,7 @@ groups:
     annotations:
       summary: The outcome of CreateVolume calls has been unknown for half an hour.
       description: '{{ $value }} volumes may exist without a PersistentVolume.'
-      runbook: 'The calls are repeated until the driver gives a final answer. The events of the claims show the cause. `csi-provisioner operations` lists the operations; see docs/crash-safety.md.'
+      runbook: 'The calls are repeated while the claims exist, and for at most 24 hours after that. The events of the claims show the cause. `csi-provisioner operations` lists the operations; see docs/crash-safety.md.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerunansweredcreates
   - alert: CSIProvisionerOperationsNotRecorded
     expr: min by (namespace, job) (controller_operation_leases_enabled) == 0
@@ -139,7 +139,7 @@ groups:
     annotations:
       summary: CreateVolume operations are not recorded in Leases. If csi-provisioner is killed during a call, the volume may be orphaned.
       description: 'Operations in {{ $labels.namespace }} are not recorded.'
-      runbook: 'Grant get, create and update on `leases.coordination.k8s.io` in the namespace of the sidecar; the log shows the missing rule. With `--operation-leases=false`, silence this alert.'
+      runbook: 'The log line `Operations cannot be recorded` has the cause: a quota, a policy, a missing namespace, or missing rights. The sidecar needs get, create and update on `leases.coordination.k8s.io` in its namespace. With `--operation-leases=false`, silence this alert.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotrecorded
   - alert: CSIProvisionerOperationsNotReplayed
     expr: max by (namespace, job) (controller_operations_reported) > 0
@@ -151,6 +151,16 @@ groups:
       description: '{{ $value }} Leases in {{ $labels.namespace }}.'
       runbook: 'List the operations with `csi-provisioner operations`. Look for each volume in the storage system, then delete the Lease.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotreplayed
+  - alert: CSIProvisionerVolumesReported
+    # The second term is for reports that a new process makes before it is first scraped.
+    expr: sum by (namespace, job, reason) (increase(controller_volumes_reported_total[1h]) > 0 or (controller_volumes_reported_total unless controller_volumes_reported_total offset 1h)) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: A volume may exist in the storage system without a PersistentVolume, or was kept because it may hold data.
+      description: 'Volumes were reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
+      runbook: 'The log lines `Look for a volume in the storage system` name driver, volume, class and node. Delete such a volume only if no PersistentVolume has its handle and nobody needs its data. docs/crash-safety.md explains each reason.'
+      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesreported
   - alert: CSIProvisionerVolumesAreNotSaved
     expr: sum by (namespace, job) (increase(controller_persistentvolume_save_failed_total[10m])) > 0
     for: 10m

@@ -24,7 +24,7 @@ func (r *components) manageVolumes(parts *shared.Parts, node *nodedeployment.Own
 	work := &r.options.Work
 	create := provisioner.Config{
 		Parts: parts, Informers: r.informers, Driver: r.driver, LeaseEvents: r.recorder(), Operations: r.operationsConfig(),
-		MayCall: r.driver.MayCall, CreateTimeout: r.driver.CreateTimeout, Workers: work.creating(), MaxPerSource: work.MaxCreatesPerSource,
+		MayCall: r.mayCall, CreateTimeout: r.driver.CreateTimeout, Workers: work.creating(), MaxPerSource: work.MaxCreatesPerSource,
 	}
 	remove := deleter.Config{Parts: parts, Informers: r.informers, Driver: r.driver, Workers: work.deleting()}
 	if node != nil {

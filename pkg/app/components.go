@@ -130,6 +130,14 @@ func (r *components) gate(ctx context.Context) error {
 	return r.driver.Gate(ctx)
 }
 
+// mayCall returns an error if a call of the driver would not be sent.
+func (r *components) mayCall() error {
+	if !r.driver.Ready() {
+		return errors.New("the driver is not connected")
+	}
+	return r.driver.MayCall()
+}
+
 // work runs the controllers until stop has ended and their work is done. With leader election it runs while the lease is held.
 func (r *components) work(stop, work context.Context) error {
 	var reading sync.WaitGroup

@@ -122,7 +122,7 @@ func forget(ctx context.Context, leases operations.Config, records []operations.
 		if op := records[i].Operation; op != nil {
 			volume = fmt.Sprintf("volume %q of claim %s/%s", op.VolumeName, op.Claim.Namespace, op.Claim.Name)
 		}
-		ended = append(ended, fmt.Sprintf("Lease %s: the sidecar ends the operation at its next attempt, within five minutes. If driver %s has created %s, delete it in the storage system: Kubernetes does not know of it.", name, leases.Driver, volume))
+		ended = append(ended, fmt.Sprintf("Lease %s: the sidecar ends the operation within 30 seconds. If driver %s has created %s, delete it in the storage system: Kubernetes does not know of it.", name, leases.Driver, volume))
 	}
 	return ended, nil
 }

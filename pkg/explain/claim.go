@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -58,7 +59,7 @@ func (x *Explainer) explainClaim(ctx context.Context, e *ClaimExplanation) error
 	case err != nil:
 		e.notef("Whether a CreateVolume operation for the claim is in flight is not known: %v.", err)
 	case op != nil:
-		x.explainResume(e, *op)
+		x.explainResume(ctx, e, *op)
 		return nil
 	}
 	return x.explainNew(ctx, e, x.Reader.Cache.Class(volume.ClassName(claim)))
@@ -160,18 +161,22 @@ func (x *Explainer) explainNode(ctx context.Context, e *ClaimExplanation, class 
 }
 
 // explainResume explains a claim with an operation in flight.
-func (x *Explainer) explainResume(e *ClaimExplanation, op operations.Operation) {
+func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op operations.Operation) {
 	e.addStage(stageOperation, provisioning.Check{Type: "OperationInFlight", Statement: "a CreateVolume operation is in flight"})
 	e.setResults(stageOperation, 1, "")
 	e.addStage(stageResume, provisioning.Check{Type: "NoPersistentVolume", Statement: "the volume has no PersistentVolume yet"},
 		provisioning.Check{Type: "SecretsUnchanged", Statement: "the StorageClass names the same secrets as when the operation started"})
-	e.notef("The operation is recorded in a Lease. It ends with the driver's answer, with the PersistentVolume, or with \"csi-provisioner operations forget\", but not when the claim changes.")
+	e.notef("The operation is recorded in a Lease. It ends with the driver's answer, with the PersistentVolume, or with \"csi-provisioner operations forget\".")
 	e.Answer = AnswerNothing
 	if pv := x.Reader.ProvisionedPV(e.Claim); pv != nil {
 		e.setResults(stageResume, 0, fmt.Sprintf("PersistentVolume %s exists; the operation ends", pv.Name))
 		return
 	}
-	plan := op.Plan()
+	plan := x.nextPlan(ctx, e, op)
+	if plan == nil {
+		e.setResults(stageResume, 2, "")
+		return
+	}
 	if cause := x.Reader.Settings.SecretsChanged(plan, x.Reader.Cache.Class(plan.Class.Name), e.Claim, x.Reader.Translator); cause != "" {
 		e.setResults(stageResume, 1, cause)
 		e.Answer = AnswerRefuse
@@ -181,6 +186,34 @@ func (x *Explainer) explainResume(e *ClaimExplanation, op operations.Operation) 
 	e.setResults(stageResume, 2, "")
 	e.Answer, e.Plan, e.SourceProtected = AnswerResume, plan, true
 	x.noteCall(e)
+}
+
+// nextPlan returns the plan for the next call of an open operation, nil if there is no call. The last answer of the driver is
+// not recorded, so that it is taken not to be final.
+func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operations.Operation) *provisioning.Plan {
+	recorded := provisioning.Operation{Plan: op.Plan(), Progress: op.Progress}
+	class := x.Reader.ServedClass(op.Class.Name)
+	switch standing := provisioning.StandingOf(recorded.Plan, e.Claim, class, x.Reader.Node); {
+	case standing == provisioning.WaitingForNode:
+		e.notef("The driver is not called until a node that this sidecar serves is selected for the claim.")
+		return nil
+	case standing == provisioning.Orphaned, class == nil:
+		return recorded.Plan
+	}
+	facts := x.Reader.Facts(ctx, e.Claim, class, provisioning.Placement{Node: volume.SelectedNode(e.Claim), Outstanding: true})
+	observed := provisioning.Replan(recorded.Plan, facts, x.Reader.Settings)
+	call := recorded.NextRequest(observed.Plan, time.Now())
+	switch {
+	case observed.Err != nil:
+		e.Answer = AnswerRefuse
+		e.notef("The StorageClass or the selected node has changed, and no new request can be made: %v", observed.Err)
+		return nil
+	case observed.NodeGone:
+		e.notef("The selected node does not exist. If it stays away, the claim is given back to the scheduler.")
+	case call.Replaces:
+		e.notef("This request differs from the recorded one and replaces it.")
+	}
+	return call.Plan
 }
 
 // explainPlan makes the plan for a node, "" for none. success is the answer if all checks pass.

@@ -29,6 +29,14 @@ func (r *Reader) Facts(ctx context.Context, claim *corev1.PersistentVolumeClaim,
 	return f
 }
 
+// ServedClass returns the cached StorageClass with that name; nil if it does not exist or names another driver.
+func (r *Reader) ServedClass(name string) *storagev1.StorageClass {
+	if class := r.Cache.Class(name); class != nil && r.Settings.Serves(class.Provisioner) {
+		return class
+	}
+	return nil
+}
+
 // CapacityFacts returns the Facts that provisioning.CapacityRequest needs, with fewer requests.
 func (r *Reader) CapacityFacts(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement) provisioning.Facts {
 	f := r.cachedFacts(claim, class, where)

@@ -46,8 +46,6 @@ type api struct {
 	uids     int
 	requests []string // "verb name"
 	latency  time.Duration
-	running  int
-	most     int // requests at once
 	// fail returns the fault of a request; nil means none.
 	fail func(verb, name string) fault
 }
@@ -57,15 +55,8 @@ func newAPI() *api { return &api{objects: map[string]*coordinationv1.Lease{}} }
 func (a *api) serve(ctx context.Context, verb, name string, do func() error) error {
 	a.mu.Lock()
 	a.requests = append(a.requests, strings.TrimSpace(verb+" "+name))
-	a.running++
-	a.most = max(a.most, a.running)
 	latency, fail := a.latency, a.fail
 	a.mu.Unlock()
-	defer func() {
-		a.mu.Lock()
-		a.running--
-		a.mu.Unlock()
-	}()
 	var f fault
 	if fail != nil {
 		f = fail(verb, name)
@@ -225,37 +216,38 @@ func (a *api) setFail(fail func(verb, name string) fault) {
 	a.fail = fail
 }
 
-// rights implements Rights.
-type rights struct {
-	mu     sync.Mutex
-	denied map[string]bool
-	asked  int
-	known  map[string]bool // verbs that reviews denied
+func (a *api) Delete(ctx context.Context, name string, opts metav1.DeleteOptions) error {
+	return a.serve(ctx, "delete", name, func() error {
+		switch live := a.objects[name]; {
+		case live == nil:
+			return apierrors.NewNotFound(leases, name)
+		case live.ResourceVersion != *opts.Preconditions.ResourceVersion:
+			return apierrors.NewConflict(leases, name, errors.New("the object has been modified"))
+		}
+		delete(a.objects, name)
+		return nil
+	})
 }
 
-func (r *rights) Observe(_ context.Context, verb string, err error) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.asked++
-	if r.known == nil {
-		r.known = map[string]bool{}
-	}
-	if r.known[verb] = r.denied[verb]; r.known[verb] {
-		return fmt.Errorf("add the verb %s: %w", verb, err)
-	}
-	return nil
+// failVerbs lets all requests with these verbs fail.
+func (a *api) failVerbs(err error, verbs ...string) {
+	a.setFail(func(verb, _ string) fault {
+		if slices.Contains(verbs, verb) {
+			return fault{err: err}
+		}
+		return fault{}
+	})
 }
 
-func (r *rights) Denied(verb string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.known[verb]
+func (a *api) setLatency(latency time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.latency = latency
 }
 
-func (r *rights) AskAgain(context.Context) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for verb := range r.known {
-		r.known[verb] = r.denied[verb]
-	}
+// lease returns a copy of a Lease, nil if it does not exist.
+func (a *api) lease(name string) *coordinationv1.Lease {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.objects[name].DeepCopy()
 }

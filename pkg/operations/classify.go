@@ -1,16 +1,22 @@
 package operations
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// clockMargin is the tolerated difference between the clocks of two processes.
-const clockMargin = 30 * time.Second
+const (
+	// clockMargin is the tolerated difference between the clocks of two processes.
+	clockMargin = 30 * time.Second
+	// unattendedAfter is the time without a write after which another provisioner may have served the claim of a record.
+	unattendedAfter = 15 * time.Minute
+)
 
 // leaseState is the state of a Lease that this process did not write.
 type leaseState int
@@ -24,24 +30,61 @@ const (
 	leaseUnreadable                   // the process that held its operation has ended, and the operation cannot be replayed
 )
 
-// classify returns the state of the Lease and, for leaseAbandoned, its operation. since is when this process first read this version of the
-// Lease. The error is set for leaseUnreadable.
-func (c *Config) classify(lease *coordinationv1.Lease, now, since time.Time) (leaseState, Operation, error) {
-	switch {
-	case !c.names().owns(lease):
-		return leaseForeign, Operation{}, nil
-	case !c.mayTakeOver(lease, now, since):
-		return leaseHeld, Operation{}, nil
-	case lease.Annotations[wellknown.AnnOperation] == "":
-		return leaseFree, Operation{}, nil
-	case lease.Annotations[wellknown.AnnForgetOperation] == "true":
-		return leaseForgotten, Operation{}, nil
+// classify returns the state of the Lease and, if it is held or abandoned, the operation that can be replayed. since is
+// when this process first read this version of the Lease. The error is set for leaseUnreadable.
+func (c *Config) classify(lease *coordinationv1.Lease, now, since time.Time) (leaseState, *Operation, error) {
+	if !c.names().owns(lease) {
+		return leaseForeign, nil, nil
 	}
+	forgotten := lease.Annotations[wellknown.AnnForgetOperation] == "true"
+	var replayable *Operation
 	op, err := c.names().decode(lease)
-	if err != nil {
-		return leaseUnreadable, Operation{}, err
+	if err == nil && !forgotten {
+		replayable = &op
 	}
-	return leaseAbandoned, op, nil
+	switch {
+	case !c.mayTakeOver(lease, now, since):
+		return leaseHeld, replayable, nil
+	case lease.Annotations[wellknown.AnnOperation] == "":
+		return leaseFree, nil, nil
+	case forgotten:
+		return leaseForgotten, nil, nil
+	case err != nil:
+		return leaseUnreadable, nil, err
+	}
+	return leaseAbandoned, replayable, nil
+}
+
+// isUntaken reports whether no other process has written the Lease since the known version, which may be nil. Renewals and
+// changes by users do not count.
+func (c *Config) isUntaken(known, live *coordinationv1.Lease) bool {
+	if known == nil || known.UID != live.UID {
+		return false
+	}
+	sameOperation := known.Annotations[wellknown.AnnOperation] == live.Annotations[wellknown.AnnOperation]
+	return holderOf(live) == c.Identity || holderOf(live) == holderOf(known) && sameOperation
+}
+
+// takeOver returns the operation in the Lease with what the Lease tells about its last holder.
+func (c *Config) takeOver(op Operation, lease *coordinationv1.Lease, now time.Time) Operation {
+	var written time.Time
+	if lease.Spec.RenewTime != nil {
+		written = lease.Spec.RenewTime.Time
+	}
+	if now.Sub(written) >= unattendedAfter || c.ForeignLeaderSince != nil && c.ForeignLeaderSince(written) {
+		op.Progress.Unattended = true
+	}
+	last, hasStatus := readStatus(lease, op.Claim.UID)
+	samePod := c.SamePod != nil && c.SamePod(cmp.Or(holderOf(lease), last.LeftBy))
+	op.Takeover = provisioning.Takeover{At: now, OtherPod: !samePod, CutOffAt: now}
+	switch {
+	case last.CutOff:
+	case holderOf(lease) == "" && last.LeftBy != "":
+		op.Takeover.CutOffAt = time.Time{}
+	case hasStatus && !last.Open && samePod: // the only call followed a write, whose time is by our own clock
+		op.Takeover.CutOffAt = written
+	}
+	return op
 }
 
 // decode returns the operation in the Lease, or an error if it cannot be replayed.
@@ -55,6 +98,8 @@ func (n names) decode(lease *coordinationv1.Lease) (Operation, error) {
 	case op.Node != n.node:
 		return Operation{}, fmt.Errorf("the operation belongs to node %q, not to %q", op.Node, n.node)
 	}
+	last, _ := readStatus(lease, op.Claim.UID)
+	op.ClassDigest, op.Progress = last.ClassDigest, last.Progress
 	return op, nil
 }
 

@@ -9,9 +9,11 @@ import (
 	"io"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/protobuf/encoding/protojson"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -69,7 +71,7 @@ func Encode(op Operation, lease types.UID) (string, error) {
 	if isLong(requirement) {
 		requirement, op.TopologyReduced = firstTerm(requirement), true
 	}
-	request, err := requestToJSON(op.Request, requirement).marshal()
+	request, err := marshalRequest(op.Request, requirement)
 	if err != nil {
 		return "", fmt.Errorf("encode the CreateVolume request: %w", err)
 	}
@@ -202,4 +204,37 @@ func decompress(data []byte) ([]byte, error) {
 		return nil, fmt.Errorf("longer than %d bytes", maxRequestBytes)
 	}
 	return text, nil
+}
+
+// MarshalRequest returns the request as JSON without its secrets. The same request always gives the same text. It returns
+// an error if a string is not valid UTF-8.
+func MarshalRequest(req *csi.CreateVolumeRequest) ([]byte, error) {
+	return marshalRequest(req, req.GetAccessibilityRequirements())
+}
+
+func marshalRequest(req *csi.CreateVolumeRequest, requirement *csi.TopologyRequirement) ([]byte, error) {
+	text, err := protojson.Marshal(provisioning.RequestWith(req, requirement, nil))
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(json.RawMessage(text)) // protojson varies its white space on purpose
+}
+
+// unmarshalRequest is the reverse of MarshalRequest. It returns an error for unknown fields.
+func unmarshalRequest(text []byte) (*csi.CreateVolumeRequest, error) {
+	req := &csi.CreateVolumeRequest{}
+	if err := protojson.Unmarshal(text, req); err != nil {
+		return nil, err
+	}
+	if len(req.GetSecrets()) > 0 {
+		return nil, errors.New(`unknown field "secrets"`)
+	}
+	return req, nil
+}
+
+// unmarshalStrict returns an error for unknown fields: without them the operation would be another one.
+func unmarshalStrict(text []byte, into *wire) error {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	return d.Decode(into)
 }

@@ -1,29 +1,18 @@
 package operations
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 )
 
-// Rights reports which verbs on Leases this service account may use in their namespace.
-type Rights interface {
-	// Observe takes the error of a request. After a 403 it asks whether the verb is granted. It returns nil if it is, else an
-	// error that names the missing rule.
-	Observe(ctx context.Context, verb string, err error) error
-	// Denied reports whether the API server has answered that the verb is not granted.
-	Denied(verb string) bool
-	// AskAgain asks again for the verbs that are denied.
-	AskAgain(ctx context.Context)
-}
-
 // Listener receives changes of operations. Its methods must not block; they may call the Store.
 type Listener interface {
-	// Changed is called when Begin or Ended may return another result for the claim.
+	// Changed is called when Stopped or Ended may return another result for the claim.
 	Changed(claim types.UID)
 	// Recovered is called for an operation that another process began and that this process must finish. Its state is Recovered
 	// until End is called.
@@ -36,6 +25,7 @@ type Listener interface {
 type Config struct {
 	// Leases is a client for the namespace of the driver. It should have a rate limiter of its own.
 	Leases coordinationclient.LeaseInterface
+	// Deprecated: Rights is not needed.
 	Rights Rights
 	// LeaseName is the name of the leader lease, also without leader election. The names of all Leases begin with it.
 	LeaseName string
@@ -44,8 +34,11 @@ type Config struct {
 	// Identity is the holderIdentity of this process. It must be unique.
 	Identity string
 	// Exclusive is set if no other process works for the driver while Run does, because of leader election. All operations of
-	// earlier processes are then taken over at once, and Leases are not renewed.
+	// earlier processes are then taken over at once.
 	Exclusive bool
+	// ForeignLeaderSince reports whether another program has held the leader lease since a record was written. It may have
+	// served the claim. Nil means no.
+	ForeignLeaderSince func(written time.Time) bool
 	// SamePod reports whether the holder is an earlier process of this pod, which has certainly ended. Nil means never.
 	SamePod func(holder string) bool
 	// ReadOnly disables recording (--operation-leases=false). Operations of earlier processes are still taken over.
@@ -63,7 +56,6 @@ func (c *Config) validate() error {
 		missing bool
 	}{
 		{"Leases", c.Leases == nil},
-		{"Rights", c.Rights == nil},
 		{"LeaseName", c.LeaseName == ""},
 		{"Driver", c.Driver == ""},
 		{"Identity", c.Identity == ""},

@@ -35,7 +35,7 @@ func crash(t *testing.T, random *rand.Rand) {
 		case 1:
 			return fault{err: errAway, done: true}
 		case 2:
-			return fault{err: apierrors.NewForbidden(leases, name, fmt.Errorf("webhook"))}
+			return fault{err: apierrors.NewTooManyRequests("later", 1)}
 		case 3:
 			return fault{before: func() {
 				if a.content()[name] != "" {

@@ -1,7 +1,11 @@
 package operations
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -11,93 +15,188 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// unreadableInterval is how often the Leases are searched while one of them has an operation that cannot be replayed.
-const unreadableInterval = 5 * time.Minute
-
-// discovery is the state of the searches for Leases of other processes. Store.mu guards it.
+// discovery is the state of the searches for the Leases of other processes.
 type discovery struct {
-	cfg     *Config
-	tracker *tracker // gets the slots and the recovered operations
-
-	running    bool                 // a search is in flight
-	done       bool                 // a search has succeeded
-	at         time.Time            // when the next search is due; zero means now before the first success, then never
-	failures   int                  // failed searches in a row
-	err        error                // of the last search
-	seen       map[string]seen      // by name, the Leases that this process does not hold
-	unreadable map[types.UID]string // the errors of the Leases in state leaseUnreadable
+	done    bool // a search has succeeded
+	byName  bool // Leases may not be listed
+	failure outage
+	// saved has the volumes that VolumeSaved was called for since the last search, with the time.
+	saved map[string]time.Time
 }
 
-// seen is a version of a Lease, and when this process first read it.
-type seen struct {
-	version string
-	since   time.Time
+// foreign is a Lease that another process has written.
+type foreign struct {
+	state leaseState
+	// op is its operation, nil if it has none that can be replayed.
+	op *Operation
+	// since is when this process first read this version.
+	since time.Time
+	// reported is the problem that the listener was told of, empty for none.
+	reported string
 }
 
-// next returns when the search after one that ended now is due; zero means never. denied is set if a right is missing.
-func (d *discovery) next(now time.Time, denied bool) time.Time {
-	switch {
-	case denied:
-		return now.Add(recheckInterval)
-	case d.err != nil:
-		return now.Add(retryDelay(d.failures - 1))
-	// A node has only one instance: if another one holds a Lease, it is stopping or was killed.
-	case !d.cfg.Exclusive && (d.cfg.Node == "" || d.tracker.slots.contain(func(s *slot) bool { return s.heldByOther })):
-		return now.Add(leaseDuration)
-	case len(d.unreadable) > 0:
-		return now.Add(unreadableInterval)
+// Ready waits until the listener knows the operations of earlier processes, until waiting for them is given up, or until
+// ctx ends.
+func (s *Store) Ready(ctx context.Context) {
+	select {
+	case <-s.ready:
+	case <-ctx.Done():
 	}
-	return time.Time{}
 }
 
-// update updates the slots from the Leases that a search found, except the slots that this process uses.
-func (d *discovery) update(ctx context.Context, leases map[int]*coordinationv1.Lease, now time.Time) {
-	for number, slot := range d.tracker.slots {
-		if slot.heldByOther && leases[number] == nil {
-			delete(d.tracker.slots, number)
+// IsReady reports whether Ready would return at once.
+func (s *Store) IsReady() bool {
+	select {
+	case <-s.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// discover searches for Leases at the start, and later while other processes may leave some.
+func (s *Store) discover(ctx context.Context) {
+	for {
+		s.mu.Lock()
+		needed := s.needsSearch()
+		// The PersistentVolume of a waiting deletion may have been removed by somebody else.
+		maps.DeleteFunc(s.awaited, func(_ types.UID, a *awaited) bool { return time.Since(a.since) > deleteAfter })
+		s.unlock()
+		wait := leaseDuration
+		if needed {
+			wait = s.search(ctx)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
 		}
 	}
-	lastSeen, lastUnreadable := d.seen, d.unreadable
-	d.seen, d.unreadable = map[string]seen{}, map[types.UID]string{}
+}
+
+// needsSearch reports whether other processes may have records. A leader and the instance of a node are alone once the
+// Leases of their predecessors are taken over. mu is held.
+func (s *Store) needsSearch() bool {
+	alone := s.cfg.Exclusive || s.cfg.Node != ""
+	return !alone || !s.discovery.done || s.slots.find(func(slot *slot) bool { return slot.foreign != nil }) != nil
+}
+
+// search reads the Leases and returns the delay until the next search.
+func (s *Store) search(ctx context.Context) time.Duration {
+	logger, start := klog.FromContext(ctx), time.Now()
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	defer cancel()
+	leases, byName, err := findLeases(ctx, s.cfg.Leases, s.cfg.names())
+	s.mu.Lock()
+	defer s.unlock()
+	d, wait := &s.discovery, leaseDuration
+	if err == nil {
+		s.update(logger, leases, start)
+		d.done, d.byName, d.failure = true, byName, outage{}
+	} else {
+		logger.V(2).Info("Cannot read the Leases of operations, trying again", "err", err)
+		d.failure.fail(withRule(err, "get, list, create, update"), start, time.Now())
+		if wait = time.Until(d.failure.retryAt); refused(err) {
+			wait = retryMax
+		}
+	}
+	s.logHealth(logger)
+	if d.done || d.failure.failsOpen(time.Now()) {
+		s.calls = append(s.calls, s.markReady)
+	}
+	for _, e := range s.entries {
+		signal(e.changed)
+	}
+	for claim := range s.awaited {
+		s.notify(claim)
+	}
+	return wait
+}
+
+// update updates the slots that this process does not use from a search that began at start. mu is held.
+func (s *Store) update(logger klog.Logger, leases map[int]*coordinationv1.Lease, start time.Time) {
+	maps.DeleteFunc(s.slots, func(number int, slot *slot) bool { return slot.foreign != nil && leases[number] == nil })
 	for number, lease := range leases {
-		if slot := d.tracker.slots[number]; slot != nil && !slot.heldByOther {
+		known := s.slots[number]
+		switch {
+		case known == nil:
+			known = &slot{number: number, answeredAt: start}
+			s.slots[number] = known
+		case known.inFlight, known.answeredAt.After(start), known.foreign == nil && !known.isFree():
 			continue
 		}
-		version := seen{version: lease.ResourceVersion, since: now}
-		if last := lastSeen[lease.Name]; last.version == version.version {
-			version = last
+		s.observe(logger, known, lease)
+		if f := known.foreign; f != nil && f.state == leaseAbandoned {
+			s.adopt(known)
 		}
-		d.seen[lease.Name] = version
-		d.addSlot(ctx, number, lease, version.since, lastUnreadable[lease.UID])
+		s.schedule(known)
 	}
-	d.done, d.err, d.failures = true, nil, 0
+	maps.DeleteFunc(s.discovery.saved, func(_ string, at time.Time) bool { return at.Before(start) })
 }
 
-// addSlot adds a slot for a Lease that was found. reported is the error that was reported for it, empty for none.
-func (d *discovery) addSlot(ctx context.Context, number int, lease *coordinationv1.Lease, since time.Time, reported string) {
-	logger := klog.FromContext(ctx)
-	added := &slot{number: number, lease: lease}
-	d.tracker.slots[number] = added
-	state, op, err := d.cfg.classify(lease, time.Now(), since)
-	switch state {
-	case leaseFree:
-	case leaseHeld, leaseForeign:
-		added.heldByOther = true
-	case leaseUnreadable:
-		added.heldByOther = true
-		d.unreadable[lease.UID] = err.Error()
-		if reported != err.Error() {
-			logger.Error(err, "Cannot replay the operation of an earlier process", "lease", klog.KObj(lease))
-			d.tracker.callbacks = append(d.tracker.callbacks, func() { d.cfg.Listener.Reported(lease, err) })
-		}
-	case leaseForgotten:
-		logger.Info("An administrator ended the operation", "lease", klog.KObj(lease), "operation", lease.Annotations[wellknown.AnnOperation])
-		added.clearNow = true
-	case leaseAbandoned:
-		logger.Info("Taking over an operation", "lease", klog.KObj(lease), "driver", op.Driver,
-			"PVC", klog.KRef(op.Claim.Namespace, op.Claim.Name), "volume", op.VolumeName, "holder", holderOf(lease))
-		added.begin(&op, lease.Annotations[wellknown.AnnOperation])
-		added.recovered = true
-		d.tracker.addRecovered(added)
+// observe sets the slot to a Lease that another process has written. mu is held.
+func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Lease) {
+	now := time.Now()
+	f := cmp.Or(slot.foreign, &foreign{})
+	if slot.foreign == nil || slot.lease.ResourceVersion != lease.ResourceVersion {
+		f.since = now
 	}
+	slot.lease, slot.foreign = lease, f
+	slot.subjects, slot.failure = nil, outage{}
+	var err error
+	switch f.state, f.op, err = s.cfg.classify(lease, now, f.since); f.state {
+	case leaseForeign:
+	case leaseFree:
+		slot.foreign = nil
+	case leaseForgotten:
+		logger.Info("An administrator ended the operation", "lease", klog.KObj(lease),
+			"operation", lease.Annotations[wellknown.AnnOperation])
+		slot.foreign, slot.subjects = nil, []subject{{}}
+	case leaseUnreadable:
+		if f.reported != err.Error() {
+			f.reported = err.Error()
+			logger.Error(err, "Cannot replay the operation of an earlier process", "lease", klog.KObj(lease))
+			s.calls = append(s.calls, func() { s.cfg.Listener.Reported(lease, err) })
+		}
+	case leaseHeld, leaseAbandoned:
+		// What a predecessor has left goes to the listener also then: it may have to hold back a deletion.
+		inherited := f.state == leaseAbandoned && !s.discovery.done
+		if f.op != nil && !inherited && !s.discovery.saved[f.op.VolumeName].IsZero() {
+			s.reclaim(slot)
+		}
+	}
+}
+
+// reclaim clears the record of another process. mu is held.
+func (s *Store) reclaim(slot *slot) {
+	slot.subjects, slot.foreign = []subject{subjectOf(slot.foreign.op)}, nil
+	s.schedule(slot)
+}
+
+// adoptFor adopts a record of the claim in one of these states, if there is one. mu is held.
+func (s *Store) adoptFor(claim types.UID, states ...leaseState) {
+	if slot := s.slots.find(func(slot *slot) bool {
+		f := slot.foreign
+		return f != nil && f.op != nil && f.op.Claim.UID == claim && slices.Contains(states, f.state)
+	}); slot != nil {
+		s.adopt(slot)
+	}
+}
+
+// adopt makes the record of another process the operation of its claim. If this process has called the driver for an
+// operation of its own, the record waits for the end of that one. mu is held.
+func (s *Store) adopt(slot *slot) {
+	op := s.cfg.takeOver(*slot.foreign.op, slot.lease, time.Now())
+	if e := s.entries[op.Claim.UID]; e != nil && (e.state != Waiting || e.slot != nil) {
+		return
+	}
+	e := s.entryOf(&op)
+	text := strings.Replace(slot.lease.Annotations[wellknown.AnnOperation], string(slot.lease.UID), string(placeholderUID), 1)
+	e.state, e.slot = Recovered, slot
+	e.content = content{operation: text, status: statusOf(&op)}
+	e.stored = content{operation: text}
+	slot.entry, slot.foreign = e, nil
+	slot.subjects = []subject{e.subject}
+	s.calls = append(s.calls, func() { s.cfg.Listener.Recovered(op) })
+	s.schedule(slot)
 }

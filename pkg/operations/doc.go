@@ -1,12 +1,9 @@
-// Package operations records each CreateVolume operation in flight in a Lease in the driver's namespace, so that a later process can finish
-// it. It does not call the driver.
+// Package operations records each CreateVolume operation in a Lease in the driver's namespace, so that a later process
+// can finish it. It does not call the driver, and it fails open: if Leases cannot be written, operations go on without.
 //
-// Callers use Store (store.go, end.go, run.go). It sends the requests (request.go, rights.go) and searches for the Leases of earlier
-// processes (find.go, discover.go). The other files are pure:
-//   - tracker keeps the operation of each claim (status.go, tracker.go, response.go),
-//   - slots and slot keep the state of the Leases (slots.go, slot.go),
-//   - classify.go decides whether the operation of another process may be taken over,
-//   - names.go, operation.go, plan.go, codec.go and requestjson.go define the content of the Leases.
+// A Store has an entry for the operation of each claim, and a slot for each Lease. Its callers say what the Leases should
+// contain (store.go). Each slot knows which request gets its Lease there (slot.go), and the Store sends it (request.go,
+// run.go). The records of other processes are found and adopted in discover.go.
 //
 // Sweeper deletes the Leases of nodes that no longer exist.
 package operations

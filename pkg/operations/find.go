@@ -17,19 +17,21 @@ const (
 	pageSize = 500
 	// maxMissing is the number of missing Leases in a row that ends a search by name.
 	maxMissing = 64
+	// maxRequests limits the concurrent requests of a search by name.
+	maxRequests = 8
 )
 
 // findLeases returns the Leases of the slots by number. Without the right to list Leases it reads them by name.
-func findLeases(ctx context.Context, client coordinationclient.LeaseInterface, n names) (map[int]*coordinationv1.Lease, error) {
+func findLeases(ctx context.Context, client coordinationclient.LeaseInterface, n names) (_ map[int]*coordinationv1.Lease, byName bool, _ error) {
 	leases, err := listLeases(ctx, client, n.selector())
 	if apierrors.IsForbidden(err) {
 		klog.FromContext(ctx).V(2).Info("Cannot list the Leases of operations, reading them by name", "err", err.Error())
 		if found, err := getLeases(ctx, client, n); !apierrors.IsForbidden(err) {
-			return found, err
+			return found, true, err
 		}
 	}
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	found := map[int]*coordinationv1.Lease{}
 	for i := range leases {
@@ -37,7 +39,7 @@ func findLeases(ctx context.Context, client coordinationclient.LeaseInterface, n
 			found[number] = &leases[i]
 		}
 	}
-	return found, nil
+	return found, false, nil
 }
 
 // listLeases returns the Leases that match the label selector.

@@ -32,7 +32,7 @@ func (r Record) Since() time.Time {
 // List returns the Leases that contain an operation, sorted by number. It only reads. Of cfg it needs Leases, LeaseName, Driver and Node.
 func List(ctx context.Context, cfg Config) ([]Record, error) {
 	n := cfg.names()
-	leases, err := findLeases(ctx, cfg.Leases, n)
+	leases, _, err := findLeases(ctx, cfg.Leases, n)
 	if err != nil {
 		return nil, err
 	}

@@ -1,35 +1,71 @@
 package operations
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"errors"
 
-// gauges returns the metrics that read the state of the Store.
-func gauges(s *Store) []prometheus.Collector {
-	gauge := func(name, help string, value func() int) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Subsystem: "controller", Name: name, Help: help}, func() float64 {
+	"github.com/prometheus/client_golang/prometheus"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+)
+
+// Register registers the metrics.
+func (s *Store) Register(to prometheus.Registerer) error {
+	gauge := func(name, help string, value func() int) error {
+		opts := prometheus.GaugeOpts{Subsystem: "controller", Name: name, Help: help}
+		return to.Register(prometheus.NewGaugeFunc(opts, func() float64 {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return float64(value())
-		})
+		}))
 	}
-	return []prometheus.Collector{
-		gauge("operation_leases_enabled", "1 if operations in flight are recorded in Leases, 0 if that is disabled or a right is missing.", func() int {
-			if s.denied != nil || s.cfg.ReadOnly {
+	return errors.Join(
+		to.Register(s.unprotected),
+		gauge("operation_leases_enabled", "1 if operations are recorded in Leases, 0 if that is disabled or fails.", func() int {
+			if s.cfg.ReadOnly || s.health() != nil {
 				return 0
 			}
 			return 1
 		}),
-		gauge("operations_in_flight", "CreateVolume operations with a Lease.", func() int { return s.tracker.inSlots }),
-		gauge("operations_waiting", "CreateVolume operations waiting for a Lease.", func() int { return len(s.tracker.queue) }),
-		gauge("operations_reported", "Leases with an operation that no process holds and that cannot be replayed.", func() int { return len(s.discovery.unreadable) }),
-	}
+		gauge("operations_in_flight", "CreateVolume operations with a Lease.", func() int {
+			return count(s.entries, (*entry).isInLease)
+		}),
+		gauge("operations_waiting", "CreateVolume operations waiting for a Lease.", func() int {
+			return count(s.entries, func(e *entry) bool { return e.state == Waiting })
+		}),
+		gauge("operations_reported", "Leases with an operation that no process holds and that cannot be replayed.", func() int {
+			return count(s.slots, func(slot *slot) bool { return slot.foreign != nil && slot.foreign.state == leaseUnreadable })
+		}),
+	)
 }
 
-// Register registers the metrics.
-func (s *Store) Register(to prometheus.Registerer) error {
-	for _, collector := range append(gauges(s), s.tracker.unprotected) {
-		if err := to.Register(collector); err != nil {
-			return err
+func count[K comparable, V any](all map[K]V, match func(V) bool) (n int) {
+	for _, value := range all {
+		if match(value) {
+			n++
 		}
 	}
-	return nil
+	return n
+}
+
+// newUnprotected returns the counter operations_unprotected_total.
+func newUnprotected() *prometheus.CounterVec {
+	unprotected := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Subsystem: "controller", Name: "operations_unprotected_total",
+		Help: "CreateVolume operations without a Lease, by reason.",
+	}, []string{"reason"})
+	for _, reason := range []string{"denied", "too_large", "limit", "unavailable"} {
+		unprotected.WithLabelValues(reason) // exported with value 0
+	}
+	return unprotected
+}
+
+func unprotectedReason(cause error) string {
+	switch {
+	case errors.Is(cause, errTooLarge), apierrors.IsRequestEntityTooLargeError(cause):
+		return "too_large"
+	case errors.Is(cause, errLimit):
+		return "limit"
+	case refused(cause):
+		return "denied"
+	}
+	return "unavailable"
 }

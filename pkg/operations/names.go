@@ -72,7 +72,7 @@ func (n names) owns(lease *coordinationv1.Lease) bool {
 
 // validate returns an error if the API server would refuse the names.
 func (n names) validate() error {
-	name := n.leaseName(maxOperations)
+	name := n.leaseName(maxLeases)
 	if msgs := validation.IsDNS1123Subdomain(name); len(msgs) > 0 {
 		return fmt.Errorf("%q is not a valid name of a Lease: %s", name, strings.Join(msgs, "; "))
 	}

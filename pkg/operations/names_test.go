@@ -43,7 +43,7 @@ func TestLabelsAreValid(t *testing.T) {
 
 func TestConfigValidation(t *testing.T) {
 	_, err := New(Config{LeaseName: "a_b"})
-	for _, want := range []string{"no Leases", "no Rights", "no Driver", "no Identity", "no Listener", "not a valid name of a Lease"} {
+	for _, want := range []string{"no Leases", "no Driver", "no Identity", "no Listener", "not a valid name of a Lease"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v does not contain %q", err, want)
 		}

@@ -5,6 +5,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -69,4 +70,10 @@ type Operation struct {
 	SelectedNode     string           `json:"selectedNode,omitempty"`
 	Reschedulable    bool             `json:"reschedulable,omitempty"`
 	PersistentVolume PersistentVolume `json:"persistentVolume"`
+
+	// ClassDigest and Progress are stored in an annotation of their own.
+	ClassDigest string                `json:"-"`
+	Progress    provisioning.Progress `json:"-"`
+	// Takeover is set for an operation that Listener.Recovered is called with.
+	Takeover provisioning.Takeover `json:"-"`
 }

@@ -12,13 +12,15 @@ import (
 // Of returns the operation of a plan, without Driver and Node. It shares memory with the plan, which is read-only.
 func Of(p *provisioning.Plan) Operation {
 	op := Operation{
-		Claim:         Object{Namespace: p.Claim.Namespace, Name: p.Claim.Name, UID: p.Claim.UID},
-		Class:         Object{Name: p.Class.Name, UID: p.Class.UID},
-		VolumeName:    p.VolumeName(),
-		Request:       p.Request,
-		Secrets:       p.Secrets,
-		SelectedNode:  p.SelectedNode,
-		Reschedulable: p.Reschedulable,
+		Claim:           Object{Namespace: p.Claim.Namespace, Name: p.Claim.Name, UID: p.Claim.UID},
+		Class:           Object{Name: p.Class.Name, UID: p.Class.UID},
+		VolumeName:      p.VolumeName(),
+		Request:         p.Request,
+		TopologyReduced: p.TopologyReduced,
+		ClassDigest:     p.ClassDigest,
+		Secrets:         p.Secrets,
+		SelectedNode:    p.SelectedNode,
+		Reschedulable:   p.Reschedulable,
 		PersistentVolume: PersistentVolume{
 			Provisioner: p.Class.Provisioner, Identity: p.Identity, Translated: p.Translated, PublishReadonly: p.PublishReadonly,
 			AccessModes: p.Claim.Spec.AccessModes, VolumeMode: p.Claim.Spec.VolumeMode, FSType: p.FSType,
@@ -50,7 +52,8 @@ func (op Operation) Plan() *provisioning.Plan {
 			ObjectMeta:  metav1.ObjectMeta{Name: op.Class.Name, UID: op.Class.UID},
 			Provisioner: pv.Provisioner, ReclaimPolicy: pv.ReclaimPolicy, MountOptions: pv.MountOptions,
 		},
-		Request: op.Request, TopologyReduced: op.TopologyReduced, Secrets: op.Secrets, SourceUID: op.Source.UID,
+		ClassDigest: op.ClassDigest,
+		Request:     op.Request, TopologyReduced: op.TopologyReduced, Secrets: op.Secrets, SourceUID: op.Source.UID,
 		SelectedNode: op.SelectedNode, Reschedulable: op.Reschedulable, FSType: pv.FSType, VACName: pv.VACName,
 		Labels: pv.Labels, Annotations: pv.Annotations, Translated: pv.Translated, Identity: pv.Identity, PublishReadonly: pv.PublishReadonly,
 	}

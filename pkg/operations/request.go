@@ -1,12 +1,15 @@
 package operations
 
 import (
+	"cmp"
 	"context"
-	"maps"
+	"slices"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -16,46 +19,51 @@ const requestTimeout = 10 * time.Second
 
 // request is a request for the Lease of a slot, with a copy of what it needs of the slot.
 type request struct {
-	action action
-	number int
-	lease  *coordinationv1.Lease
-	op     *Operation
-	text   string // of op, for this Lease; only for writeOperation
+	verb  verb
+	slot  *slot
+	lease *coordinationv1.Lease
+	// entry is the operation that an update writes, with its subject and content at that time; nil if it clears the Lease.
+	entry   *entry
+	subject subject
+	content content
+	// before has the subjects of the slot before the request.
+	before           []subject
+	acquired, sentAt time.Time
 }
 
-// send sends the request and returns the response. After a 403 it asks whether the verb is granted. mu is not held.
-func (s *Store) send(ctx context.Context, r request) response {
-	resp := response{action: r.action, op: r.op, sentAt: time.Now()}
-	limited, cancel := context.WithTimeout(ctx, requestTimeout)
-	resp.lease, resp.err = s.do(limited, r, resp.sentAt)
-	cancel()
-	if resp.err == nil {
-		resp.owned = s.cfg.names().owns(resp.lease)
-	} else {
-		s.observe(ctx, verbs[r.action], resp.err)
+// start sends a request for the slot. mu is held.
+func (s *Store) start(slot *slot, v verb) {
+	now := time.Now()
+	r := request{verb: v, slot: slot, lease: slot.lease, before: slot.subjects, acquired: now, sentAt: now}
+	if e := slot.entry; e != nil && v == updateLease {
+		r.entry, r.subject, r.content, r.acquired = e, e.subject, e.content, e.since
+		if !slices.Contains(slot.subjects, e.subject) {
+			slot.subjects = append(slot.subjects, e.subject)
+		}
 	}
-	resp.receivedAt = time.Now()
-	return resp
+	slot.inFlight = true
+	s.send(r)
 }
 
-func (s *Store) do(ctx context.Context, r request, now time.Time) (*coordinationv1.Lease, error) {
-	name := s.cfg.names().leaseName(r.number)
-	lease := r.lease.DeepCopy()
-	switch r.action {
+// do sends the request. The Lease is nil after a deletion.
+func (s *Store) do(ctx context.Context, r request) (*coordinationv1.Lease, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	name := s.cfg.names().leaseName(r.slot.number)
+	switch r.verb {
 	case getLease:
 		return s.cfg.Leases.Get(ctx, name, metav1.GetOptions{})
-	case createLease:
-		lease = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}}
-		s.cfg.fill(lease, "", now)
+	case deleteLease:
+		unchanged := &metav1.Preconditions{UID: &r.lease.UID, ResourceVersion: &r.lease.ResourceVersion}
+		return nil, s.cfg.Leases.Delete(ctx, name, metav1.DeleteOptions{Preconditions: unchanged})
+	case createLease, updateLease, noRequest:
+	}
+	lease := cmp.Or(r.lease.DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}})
+	if err := s.cfg.fill(lease, r.content, r.acquired, r.sentAt); err != nil {
+		return nil, err
+	}
+	if r.verb == createLease {
 		return s.cfg.Leases.Create(ctx, lease, metav1.CreateOptions{})
-	case writeOperation:
-		s.cfg.fill(lease, r.text, now)
-	case renewLease:
-		lease.Spec.RenewTime = &metav1.MicroTime{Time: now}
-	case clearOperation:
-		s.cfg.fill(lease, "", now)
-		lease.Spec.HolderIdentity = new("")
-	case noRequest:
 	}
 	// One empty entry clears the managed fields, so that the API server does not compute them for each write:
 	// https://kubernetes.io/docs/reference/using-api/server-side-apply/#clearing-managedfields
@@ -63,22 +71,122 @@ func (s *Store) do(ctx context.Context, r request, now time.Time) (*coordination
 	return s.cfg.Leases.Update(ctx, lease, metav1.UpdateOptions{})
 }
 
-// fill sets this process as the holder of the Lease, and its operation; an empty text means none.
-func (c *Config) fill(lease *coordinationv1.Lease, text string, now time.Time) {
-	if lease.Labels == nil {
-		lease.Labels = map[string]string{}
+// handle updates the slot from the result of its request, and wakes those who wait for it.
+func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Lease, err error) {
+	s.mu.Lock()
+	defer s.unlock()
+	slot := r.slot
+	slot.inFlight, slot.answeredAt = false, time.Now()
+	for _, about := range slot.subjects {
+		s.wakeDeletion(about.claim)
 	}
-	maps.Copy(lease.Labels, c.Labels)
-	maps.Copy(lease.Labels, c.names().labels())
-	delete(lease.Annotations, wellknown.AnnForgetOperation)
-	delete(lease.Annotations, wellknown.AnnOperation)
-	if text != "" {
-		if lease.Annotations == nil {
-			lease.Annotations = map[string]string{}
+	switch {
+	case r.verb == deleteLease && err == nil, r.verb != createLease && apierrors.IsNotFound(err):
+		s.handleGone(slot)
+	case err == nil && r.verb == getLease:
+		s.handleRead(logger, slot, lease)
+	case err == nil:
+		s.handleWritten(r, lease)
+	case r.verb == deleteLease && !apierrors.IsConflict(err):
+		logger.V(2).Info("Cannot delete a free Lease, keeping it", "lease", klog.KObj(r.lease), "err", err)
+		s.deleteFailedAt = slot.answeredAt
+	default:
+		s.handleFailure(r, withRule(err, string(r.verb)))
+	}
+	if slot.entry != nil {
+		signal(slot.entry.changed)
+	}
+	signal(s.answered)
+	s.logHealth(logger)
+	s.schedule(slot)
+}
+
+func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
+	slot := r.slot
+	slot.lease, slot.failure = lease, outage{}
+	if r.verb == createLease {
+		s.creates = outage{}
+		return
+	}
+	s.writes = outage{}
+	slot.subjects, slot.awaited = nil, false
+	if r.entry != nil {
+		slot.subjects = []subject{r.subject}
+		r.entry.stored, r.entry.storedAt = r.content, r.sentAt
+	}
+}
+
+func (s *Store) handleFailure(r request, err error) {
+	slot, now := r.slot, time.Now()
+	conflict := apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)
+	slot.stale = slot.stale || conflict
+	slot.failure.fail(err, r.sentAt, now)
+	if conflict && slot.failure.failures == 1 { // usually the write of somebody else
+		slot.failure.retryAt = now
+		return
+	}
+	slot.awaited = false // until somebody still waits
+	shared := &s.writes
+	if slot.lease == nil {
+		shared = &s.creates
+	}
+	shared.fail(err, r.sentAt, now)
+	slot.failure.retryAt = later(slot.failure.retryAt, shared.retryAt)
+	if refused(err) {
+		slot.subjects = r.before
+	}
+	if slot.lease == nil && shared.failsOpen(now) {
+		s.giveUpCreating(slot)
+	}
+	if exceedsQuota(err) {
+		s.quotaExceededAt = now
+		s.scheduleAll()
+	}
+}
+
+// giveUpCreating lets the operation look for a free Lease. One slot keeps trying, to notice the end of the outage.
+func (s *Store) giveUpCreating(failed *slot) {
+	detach(failed)
+	if s.slots.find(func(other *slot) bool { return other != failed && other.lease == nil && other.entry == nil }) != nil {
+		delete(s.slots, failed.number)
+	}
+}
+
+func (s *Store) handleGone(slot *slot) {
+	s.stop(slot, Forgotten)
+	slot.lease, slot.stale, slot.subjects = nil, false, nil
+	if slot.entry == nil {
+		delete(s.slots, slot.number)
+	}
+}
+
+// handleRead handles the Lease that was read after a conflict.
+func (s *Store) handleRead(logger klog.Logger, slot *slot, lease *coordinationv1.Lease) {
+	slot.stale = false
+	if s.cfg.isUntaken(slot.lease, lease) {
+		slot.lease = lease
+		if lease.Annotations[wellknown.AnnForgetOperation] == "true" {
+			s.stop(slot, Forgotten)
 		}
-		lease.Annotations[wellknown.AnnOperation] = text
+		return
 	}
-	stamp := &metav1.MicroTime{Time: now}
-	lease.Spec.HolderIdentity, lease.Spec.AcquireTime, lease.Spec.RenewTime = new(c.Identity), stamp, stamp
-	lease.Spec.LeaseDurationSeconds = new(int32(leaseDuration / time.Second))
+	s.stop(slot, Lost)
+	unwritten := slot.entry
+	detach(slot)
+	s.observe(logger, slot, lease)
+	if f := slot.foreign; f != nil && f.op != nil {
+		f.state = leaseHeld // its holder has just written it, and may be the next leader
+		if unwritten != nil && unwritten.state == Waiting && unwritten.claim == f.op.Claim.UID {
+			unwritten.state = Lost
+		}
+	}
+}
+
+// stop ends the operation in the slot if its record was removed by somebody else. mu is held.
+func (s *Store) stop(slot *slot, state State) {
+	if e := slot.entry; e != nil && e.isInLease() {
+		e.state = state
+		detach(slot)
+		s.notify(e.claim)
+	}
 }

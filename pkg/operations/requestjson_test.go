@@ -1,12 +1,10 @@
 package operations
 
 import (
-	"encoding/json"
 	"testing"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"github.com/google/go-cmp/cmp"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/testing/protocmp"
@@ -47,7 +45,7 @@ func fill(m protoreflect.Message, choose int) {
 	}
 }
 
-// The JSON is the same as that of protojson. The test fails if a later version of CSI adds a field.
+// No field is lost. The test fails if a later version of CSI adds one.
 func TestRequestJSON(t *testing.T) {
 	t.Parallel()
 	unnamed := &csi.CreateVolumeRequest{VolumeCapabilities: []*csi.VolumeCapability{{AccessMode: &csi.VolumeCapability_AccessMode{Mode: 99}}}}
@@ -72,32 +70,17 @@ func TestRequestJSON(t *testing.T) {
 		if diff := cmp.Diff(req, got, protocmp.Transform()); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", text, diff)
 		}
-		if req == unnamed {
-			continue // protojson writes a number
-		}
-		theirs, err := protojson.Marshal(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var want, is any
-		if json.Unmarshal(theirs, &want) != nil || json.Unmarshal(text, &is) != nil {
-			t.Fatalf("invalid JSON: %s, %s", theirs, text)
-		}
-		if diff := cmp.Diff(want, is); diff != "" {
-			t.Errorf("protojson (-want +got):\n%s", diff)
-		}
 	}
 }
 
 func TestRequestJSONErrors(t *testing.T) {
 	t.Parallel()
 	for name, text := range map[string]string{
-		"an unknown field":        `{"colour":"red"}`,
-		"secrets":                 `{"secrets":{"a":"b"}}`,
-		"an unknown mode":         `{"volumeCapabilities":[{"accessMode":{"mode":"SOMETIMES"}}]}`,
-		"two access types":        `{"volumeCapabilities":[{"mount":{},"block":{}}]}`,
-		"two sources":             `{"volumeContentSource":{"snapshot":{},"volume":{}}}`,
-		"a number without quotes": `{"capacityRange":{"requiredBytes":1}}`,
+		"an unknown field": `{"colour":"red"}`,
+		"secrets":          `{"secrets":{"a":"b"}}`,
+		"an unknown mode":  `{"volumeCapabilities":[{"accessMode":{"mode":"SOMETIMES"}}]}`,
+		"two access types": `{"volumeCapabilities":[{"mount":{},"block":{}}]}`,
+		"two sources":      `{"volumeContentSource":{"snapshot":{},"volume":{}}}`,
 	} {
 		if req, err := unmarshalRequest([]byte(text)); err == nil {
 			t.Errorf("%s: %v", name, req)

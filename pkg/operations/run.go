@@ -5,146 +5,176 @@ import (
 	"sync"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
+	"k8s.io/client-go/util/flowcontrol"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// Run takes over the operations of earlier processes and records new ones until ctx ends. It returns when the last request has ended. It
-// may be called once.
+// backgroundQPS limits the requests that nobody waits for, so that they do not delay first records. It is enough to renew
+// maxLeases.
+const backgroundQPS = 100
+
+// Run takes over the operations of earlier processes and writes the Leases until ctx ends. It returns when the last
+// request has ended. It may be called once.
 func (s *Store) Run(ctx context.Context) {
-	var requests sync.WaitGroup
-	defer requests.Wait()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		if next := s.startRequests(ctx, &requests); !next.IsZero() {
-			timer.Reset(time.Until(next))
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.wake:
-		case <-timer.C:
-		}
-	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	s.setSender(func(r request) {
+		running.Go(func() {
+			var lease *coordinationv1.Lease
+			err := loop.Guard(ctx, "operations", func() (err error) {
+				lease, err = s.do(ctx, r)
+				return err
+			})
+			s.handle(klog.FromContext(ctx), r, lease, err)
+		})
+	})
+	running.Go(func() { s.sendInBackground(ctx) })
+	loop.Restart(ctx, "operations", s.discover)
+	s.setSender(nil)
+	close(s.stopped)
+	s.background.ShutDown()
 }
 
-// startRequests starts the search and the requests that are due. It returns when the next one is due; zero means after the next change.
-func (s *Store) startRequests(ctx context.Context, requests *sync.WaitGroup) (next time.Time) {
-	now := time.Now()
-	s.mu.Lock()
-	defer s.release()
-	if ctx.Err() != nil {
-		return next
-	}
-	if d := s.discovery; !d.running && (!d.done || !d.at.IsZero()) {
-		if now.Before(d.at) {
-			next = d.at
-		} else {
-			d.running = true
-			requests.Go(func() { s.search(ctx) })
-		}
-	}
-	if s.discovery.done { // a recovered operation may be of the same claim as one in the queue
-		s.tracker.assign()
-	}
-	return earlier(next, s.updateLeases(ctx, requests, now))
-}
-
-// search reads the Leases and schedules the next search. mu is not held.
-func (s *Store) search(ctx context.Context) {
-	s.recheckRights(ctx)
-	leases, err := findLeases(ctx, s.cfg.Leases, s.cfg.names())
-	if err != nil {
-		s.observe(ctx, "get", err)
-	}
-	now := time.Now()
+func (s *Store) setSender(send func(request)) {
 	s.mu.Lock()
 	defer s.unlock()
-	s.discovery.running = false
-	if err != nil {
-		klog.FromContext(ctx).Info("Cannot read the Leases of operations, trying again", "err", err.Error())
-		s.discovery.err = err
-		s.discovery.failures++
-	} else {
-		s.discovery.update(ctx, leases, now)
-		s.updateReady()
-	}
-	s.discovery.at = s.discovery.next(now, s.denied != nil)
+	s.send = send
 }
 
-// updateLeases starts the requests for slots that are due, first those that operations wait for. It returns when the next one is due; zero
-// means after the next change. mu is held.
-func (s *Store) updateLeases(ctx context.Context, requests *sync.WaitGroup, now time.Time) (next time.Time) {
-	renewEvery := leaseDuration / 3
-	if s.cfg.Exclusive {
-		renewEvery = 0
-	}
-	for _, waiting := range []bool{true, false} {
-		for _, slot := range s.tracker.slots {
-			action, at := slot.next(now, renewEvery)
-			switch {
-			case action == noRequest:
-				next = earlier(next, at)
-			case (slot.op != nil && !slot.recorded) != waiting:
-			case s.inFlight == maxRequests:
-				return next // Run continues after the next response
-			default:
-				s.start(ctx, requests, slot, action)
-			}
+func (s *Store) sendInBackground(ctx context.Context) {
+	limiter := flowcontrol.NewTokenBucketRateLimiter(backgroundQPS, backgroundQPS)
+	for limiter.Wait(ctx) == nil {
+		slot, shutdown := s.background.Get()
+		if shutdown {
+			return
 		}
-	}
-	return next
-}
-
-// earlier returns the earlier time. Zero means never.
-func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
-		return b
-	}
-	return a
-}
-
-// start starts a request for the slot. mu is held.
-func (s *Store) start(ctx context.Context, requests *sync.WaitGroup, slot *slot, action action) {
-	slot.inFlight = true
-	s.inFlight++
-	r := request{action: action, number: slot.number, lease: slot.lease, op: slot.op}
-	if action == writeOperation {
-		r.text = slot.textFor(slot.lease.UID)
-	}
-	requests.Go(func() {
-		resp := s.send(ctx, r)
 		s.mu.Lock()
-		defer s.unlock()
-		s.inFlight--
-		s.handle(slot, resp)
-		s.updateReady()
-		if s.flushed != nil && !s.tracker.slots.clearAll() {
-			close(s.flushed)
-			s.flushed = nil
+		if v := s.due(slot); v != noRequest {
+			s.start(slot, v)
 		}
-	})
-}
-
-// handle updates the slot from a response. mu is held.
-func (s *Store) handle(slot *slot, r response) {
-	if s.tracker.handle(slot, r) {
-		s.discovery.at = time.Now().Add(retryStart)
+		s.unlock()
+		s.background.Done(slot)
 	}
 }
 
-// Flush waits until no Lease contains an ended operation, or until ctx ends. It needs Run and may be called once.
-func (s *Store) Flush(ctx context.Context) {
+// schedule must be called after each change of a slot. It sees to its next request. mu is held.
+func (s *Store) schedule(slot *slot) {
+	switch v := s.due(slot); {
+	case v == noRequest:
+	case !slot.awaited:
+		s.background.Add(slot)
+	default:
+		s.start(slot, v)
+	}
+}
+
+func (s *Store) scheduleAll() {
+	for _, slot := range s.slots {
+		s.schedule(slot)
+	}
+}
+
+// hurry is schedule for a slot whose next write somebody waits for. mu is held.
+func (s *Store) hurry(slot *slot) {
+	slot.awaited = true
+	s.schedule(slot)
+}
+
+// due returns the request that the slot needs now. For a later one it sets the slot's timer. mu is held.
+func (s *Store) due(slot *slot) verb {
+	keepFree := deleteAfter
+	if time.Since(s.quotaExceededAt) < deleteAfter {
+		keepFree = 0 // other programs in the namespace need Leases too
+	}
+	v, at := slot.next(keepFree)
+	if v == deleteLease {
+		at = later(at, s.deleteFailedAt.Add(deleteAfter))
+	}
+	switch wait := time.Until(at); {
+	case v == noRequest, s.send == nil, s.slots[slot.number] != slot:
+	case v == deleteLease && s.discovery.byName: // a search by name ends at a large gap
+	case wait <= 0:
+		return v
+	case slot.timer != nil:
+		slot.timer.Reset(wait)
+	default:
+		slot.timer = time.AfterFunc(wait, func() {
+			s.mu.Lock()
+			defer s.unlock()
+			s.schedule(slot)
+		})
+	}
+	return noRequest
+}
+
+// Release gives up the Leases of the open operations, when no call is running any more. The next process then adopts them
+// at once, and knows that the end of this one has cut off no call. Flush waits for the writes.
+func (s *Store) Release() {
 	s.mu.Lock()
-	flushed := make(chan struct{})
-	if s.tracker.slots.clearAll() {
-		s.flushed = flushed
-	} else {
-		close(flushed)
+	defer s.unlock()
+	for _, e := range s.entries {
+		e.content.status.LeftBy = s.cfg.Identity
 	}
-	s.unlock()
-	select {
-	case <-flushed:
-	case <-ctx.Done():
+	s.scheduleAll()
+}
+
+// Flush waits until the Leases contain what they should, or until ctx ends. It does not wait for writes that are refused.
+// It needs Run and may be called once.
+func (s *Store) Flush(ctx context.Context) {
+	for !s.flushed() {
+		select {
+		case <-s.answered:
+		case <-ctx.Done():
+			return
+		}
 	}
+}
+
+func (s *Store) flushed() bool {
+	s.mu.Lock()
+	defer s.unlock()
+	now, flushed := time.Now(), true
+	for _, slot := range s.slots {
+		switch {
+		case s.obstacleOf(slot).failsOpen(now):
+		case slot.entry != nil:
+			flushed = flushed && slot.entry.stored == slot.entry.content
+		case len(slot.subjects) > 0 && !now.Before(slot.holdUntil):
+			s.hurry(slot)
+			flushed = false
+		}
+	}
+	return flushed
+}
+
+// health returns why new operations are not recorded, nil if they are. mu is held.
+func (s *Store) health() error {
+	now := time.Now()
+	switch {
+	case !s.discovery.done && s.discovery.failure.failsOpen(now):
+		return s.discovery.failure.err
+	case s.writes.failsOpen(now):
+		return s.writes.err
+	case s.creates.failsOpen(now):
+		return s.creates.err
+	case len(s.slots) >= maxLeases && len(s.entries) >= maxLeases:
+		return errLimit
+	}
+	return nil
+}
+
+// logHealth logs a change of the health. mu is held.
+func (s *Store) logHealth(logger klog.Logger) {
+	err := s.health()
+	switch {
+	case s.cfg.ReadOnly:
+	case err != nil && !s.failureLogged:
+		logger.Error(err, "Operations cannot be recorded: a volume may be orphaned if this process is killed during its CreateVolume call")
+	case err == nil && s.failureLogged:
+		logger.Info("Operations can be recorded again")
+	}
+	s.failureLogged = err != nil
 }

@@ -1,24 +1,98 @@
 package operations
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/util/workqueue"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Store records operations. Its methods may be called concurrently. Only Run, Flush, Ready and Check block.
-type Store struct {
-	cfg  *Config
-	wake chan struct{} // wakes Run
+var (
+	// ErrForgotten means that an administrator ended the operation: the Lease was deleted or annotated.
+	ErrForgotten = errors.New("an administrator ended the operation")
+	// ErrLost means that another process has taken over the operation.
+	ErrLost = errors.New("another process has taken over the operation")
+)
 
-	mu          sync.Mutex // guards the fields below and all that tracker and discovery contain
-	tracker     *tracker
-	discovery   *discovery
-	inFlight    int           // requests for slots
-	denied      error         // the right that is missing, nil for none
-	ready       chan struct{} // see Ready
-	readyClosed bool          // ready is closed or about to be
-	flushed     chan struct{} // see Flush; nil unless it waits
+// State is the state of an operation.
+type State int
+
+const (
+	// Waiting means that the operation is not recorded yet: the driver must not be called.
+	Waiting State = iota
+	// Recorded means that the operation is in a Lease: a later process would find it.
+	Recorded
+	// Unprotected means that the operation cannot be recorded. The driver may be called.
+	Unprotected
+	// Recovered means that an earlier process began the operation and this one must finish it. The operation is the one
+	// that Listener.Recovered was called with.
+	Recovered
+	// Lost means that another process has taken over the operation: this one must not continue it.
+	Lost
+	// Forgotten means that an administrator ended the operation.
+	Forgotten
+)
+
+// Status is the state of an operation. Err says why it is Waiting or Unprotected. It is nil if the API server has not
+// answered yet, or if Config.ReadOnly is set.
+type Status struct {
+	State State
+	Err   error
+}
+
+// entry is the operation of a claim.
+type entry struct {
+	subject
+	// state is Waiting only until the first call may be made. Recovered, Lost and Forgotten are final.
+	state State
+	// content should be in the Lease. stored was written last, at storedAt.
+	content, stored content
+	storedAt        time.Time
+	// tooLarge is why the latest request cannot be recorded.
+	tooLarge error
+	since    time.Time
+	slot     *slot
+	changed  chan struct{} // wakes the caller that waits for the write
+}
+
+// isInLease reports whether a later process would find the operation.
+func (e *entry) isInLease() bool { return e.stored.operation != "" }
+
+// Store records operations. Its methods may be called concurrently, for different claims.
+type Store struct{ *store }
+
+// store has the fields of a Store, which must remain a comparable type.
+type store struct {
+	cfg         *Config
+	unprotected *prometheus.CounterVec
+	background  workqueue.TypedInterface[*slot] // slots with a due request that nobody waits for
+	ready       chan struct{}
+	markReady   func()
+	answered    chan struct{} // wakes Flush
+	stopped     chan struct{} // closed when Run ends
+
+	mu        sync.Mutex
+	entries   map[types.UID]*entry
+	slots     slots
+	discovery discovery
+	// creates and writes are apart because a quota refuses new Leases while the existing ones can be used.
+	creates, writes outage
+	failureLogged   bool
+	// quotaExceededAt and deleteFailedAt decide when free Leases are deleted.
+	quotaExceededAt, deleteFailedAt time.Time
+	// awaited has the claims for which Ended returned false.
+	awaited map[types.UID]*awaited
+	// send sends a request in a new goroutine. It is nil unless Run is running.
+	send  func(request)
+	calls []func() // of the listener, to be made when mu is unlocked
 }
 
 // New returns a Store. It sends no requests before Run.
@@ -26,98 +100,218 @@ func New(cfg Config) (*Store, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	tracker := newTracker(&cfg)
-	return &Store{
-		cfg: &cfg, wake: make(chan struct{}, 1), tracker: tracker, discovery: &discovery{cfg: &cfg, tracker: tracker}, ready: make(chan struct{}),
-	}, nil
+	ready := make(chan struct{})
+	return &Store{&store{
+		cfg:         &cfg,
+		unprotected: newUnprotected(),
+		background:  workqueue.NewTyped[*slot](),
+		ready:       ready,
+		markReady:   sync.OnceFunc(func() { close(ready) }),
+		answered:    make(chan struct{}, 1),
+		stopped:     make(chan struct{}),
+		entries:     map[types.UID]*entry{},
+		slots:       slots{},
+		discovery:   discovery{saved: map[string]time.Time{}},
+		awaited:     map[types.UID]*awaited{},
+	}}, nil
 }
 
-// Begin requests that the operation is recorded and returns its status. If that is Waiting, Listener.Changed is called when it changes. If
-// the claim already has an operation, Begin returns the status of that one. The caller must not change what op points to.
-func (s *Store) Begin(op Operation) Status {
+// Record writes a new operation to a Lease, before its first call. It returns when the Lease is written or when waiting
+// for that is given up; Waiting means that ctx has ended. If another process has a record for the claim, Record adopts
+// that one and returns Recovered. delayed is called with the errors that prolong the wait.
+func (s *Store) Record(ctx context.Context, op Operation, delayed func(error)) Status {
+	e, _ := s.put(op, true)
+	return s.await(ctx, e, true, delayed)
+}
+
+// Rewrite is Record before each further call, also of a recovered operation. It sends no request if the Lease has this
+// operation already.
+func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
+	e, _ := s.put(op, false)
+	return s.await(ctx, e, false, func(error) {})
+}
+
+// put sets the operation of a claim. The first request of an operation replaces no other.
+func (s *Store) put(op Operation, first bool) (e *entry, added bool) {
+	op.Driver, op.Node = s.cfg.Driver, s.cfg.Node
+	text, err := Encode(op, placeholderUID)
 	s.mu.Lock()
 	defer s.unlock()
-	if e, ok := s.tracker.entries[op.Claim.UID]; ok {
-		return s.statusOf(e)
+	if e := s.entries[op.Claim.UID]; e != nil && first {
+		return e, false
 	}
-	op.Driver, op.Node = s.cfg.Driver, s.cfg.Node
-	e := &entry{op: &op}
-	s.tracker.entries[op.Claim.UID] = e
-	var err error
-	switch e.text, err = Encode(op, placeholderUID); {
-	case err != nil:
-		s.tracker.unprotect(e, "too_large", err)
-	case s.denied != nil:
-		s.tracker.unprotect(e, "denied", s.denied)
-	case s.discovery.done && s.cfg.ReadOnly:
-		e.status = Status{State: Unprotected}
-	default:
-		s.tracker.queue = append(s.tracker.queue, e)
+	e = s.entryOf(&op)
+	if e.tooLarge = err; err == nil {
+		e.content = content{operation: text, status: statusOf(&op)}
 	}
-	return s.statusOf(e)
+	return e, first
 }
 
-// statusOf returns the status of an operation. mu is held.
-func (s *Store) statusOf(e *entry) Status {
-	status := e.status
+// entryOf returns the entry for the operation, and adds it if necessary. mu is held.
+func (s *Store) entryOf(op *Operation) *entry {
+	e := s.entries[op.Claim.UID]
+	if e == nil {
+		e = &entry{since: time.Now(), changed: make(chan struct{}, 1)}
+		s.entries[op.Claim.UID] = e
+	}
+	e.subject = subjectOf(op)
+	return e
+}
+
+func (s *Store) await(ctx context.Context, e *entry, first bool, delayed func(error)) Status {
+	for start := time.Now(); ; {
+		result, deadline := s.advance(e, first, start)
+		if result.State != Waiting {
+			return result
+		}
+		if result.Err != nil {
+			delayed(result.Err)
+		}
+		select {
+		case <-e.changed:
+		case <-time.After(time.Until(deadline)):
+		case <-ctx.Done():
+			return result
+		}
+	}
+}
+
+// advance starts the write of the operation and returns its status. A wait that began at start ends at the deadline.
+func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadline time.Time) {
+	s.mu.Lock()
+	defer s.unlock()
+	now := time.Now()
+	if s.entries[e.claim] != e {
+		return Status{State: Lost}, now
+	}
+	if e.state == Waiting && e.slot == nil {
+		s.adoptFor(e.claim, leaseAbandoned, leaseHeld)
+	}
 	switch {
-	case status.State != Waiting || status.Err != nil:
-	case !s.discovery.done && s.discovery.err != nil:
-		status.Err = fmt.Errorf("read the operations of earlier processes: %w", s.discovery.err)
-	case e.slot == nil && s.discovery.done && !s.tracker.fits(e):
-		status.Err = errLimit
+	case e.state == Lost, e.state == Forgotten, e.state == Recovered && first:
+		return Status{State: e.state}, now
+	case e.tooLarge != nil:
+		return s.proceed(e, e.tooLarge), now
+	// After a missed renewal another process may have finished the operation.
+	case s.cfg.ReadOnly, e.stored == e.content && now.Sub(e.storedAt) < leaseDuration:
+		return s.proceed(e, nil), now
 	}
-	return status
+	obstacle := s.place(e, now)
+	if obstacle == nil {
+		return s.proceed(e, errLimit), now
+	}
+	if deadline = obstacle.deadline(start, now); !now.Before(deadline) {
+		return s.proceed(e, cmp.Or(obstacle.cause(now), errNoAnswer)), now
+	}
+	if e.slot != nil {
+		s.hurry(e.slot)
+	}
+	return Status{State: Waiting, Err: obstacle.cause(now)}, deadline
 }
 
-// Ready waits until this process has taken over the operations of earlier processes, or cannot for lack of a right, or until ctx ends.
-func (s *Store) Ready(ctx context.Context) {
-	select {
-	case <-s.ready:
-	case <-ctx.Done():
+// place gives the operation a slot if it can. It returns the state of the requests that its record depends on now, nil if
+// all Leases are in use. mu is held.
+func (s *Store) place(e *entry, now time.Time) *outage {
+	switch {
+	case !s.discovery.done: // the claim may have a record
+		return &s.discovery.failure
+	case s.writes.failsOpen(now):
+		return &s.writes
+	}
+	if e.slot == nil {
+		switch e.slot = s.slots.choose(e.claim, now); {
+		case e.slot != nil:
+		case s.creates.failsOpen(now):
+			return &s.creates
+		case len(s.slots) >= maxLeases:
+			return nil
+		default:
+			e.slot = s.slots.add()
+		}
+		e.slot.entry = e
+	}
+	return s.obstacleOf(e.slot)
+}
+
+// obstacleOf returns the state of the requests that the slot depends on. mu is held.
+func (s *Store) obstacleOf(slot *slot) *outage {
+	switch {
+	case refused(slot.failure.err): // admission may refuse single Leases
+		return &slot.failure
+	case slot.lease == nil:
+		return &s.creates
+	}
+	return &s.writes
+}
+
+// proceed allows a call. cause is why the latest content is not written, if that is so. mu is held.
+func (s *Store) proceed(e *entry, cause error) Status {
+	result := Status{State: Unprotected, Err: cause}
+	if e.isInLease() {
+		result = Status{State: Recorded}
+	}
+	if e.state == Waiting {
+		e.state = result.State
+		if result.Err != nil {
+			s.unprotected.WithLabelValues(unprotectedReason(cause)).Inc()
+		}
+	}
+	return result
+}
+
+// SetProgress writes the progress of the claim's operation in the background, if it has changed.
+func (s *Store) SetProgress(claim types.UID, progress provisioning.Progress) {
+	s.mu.Lock()
+	defer s.unlock()
+	if e := s.entries[claim]; e != nil && e.slot != nil && e.content.status.Progress != progress {
+		e.content.status.Progress = progress
+		s.schedule(e.slot)
 	}
 }
 
-// IsReady reports whether Ready would return at once.
-func (s *Store) IsReady() bool {
-	select {
-	case <-s.ready:
-		return true
-	default:
-		return false
+// Stopped returns ErrForgotten or ErrLost if this process must not continue the operation of the claim, else nil. It
+// sends no request: the renewal of the Lease notices both, and Listener.Changed is called then.
+func (s *Store) Stopped(claim types.UID) error {
+	s.mu.Lock()
+	defer s.unlock()
+	switch e := s.entries[claim]; {
+	case e == nil:
+	case e.state == Lost:
+		return ErrLost
+	case e.state == Forgotten:
+		return ErrForgotten
 	}
+	return nil
 }
 
-// updateReady closes ready if its condition holds, after the listener was called for all recovered operations. It also notifies the
-// listener of the claims for which Ended returned false. mu is held.
-func (s *Store) updateReady() {
-	tookOver := s.discovery.done && !s.tracker.slots.contain(func(slot *slot) bool { return slot.recovered && !slot.recorded })
-	if s.readyClosed || (!tookOver && s.denied == nil) {
-		return
+// LeaseOf returns the Lease with the operation of the claim, nil if there is none. It is read-only.
+func (s *Store) LeaseOf(claim types.UID) *coordinationv1.Lease {
+	s.mu.Lock()
+	defer s.unlock()
+	if e := s.entries[claim]; e != nil && e.slot != nil {
+		return e.slot.lease
 	}
-	s.readyClosed = true
-	for claim := range s.tracker.awaited {
-		s.tracker.notify(claim)
-	}
-	clear(s.tracker.awaited)
-	s.tracker.callbacks = append(s.tracker.callbacks, func() { close(s.ready) })
+	return nil
 }
 
-// unlock unlocks mu, calls the listener, and wakes Run.
+// notify calls Listener.Changed when mu is unlocked.
+func (s *Store) notify(claim types.UID) {
+	s.calls = append(s.calls, func() { s.cfg.Listener.Changed(claim) })
+}
+
+// unlock unlocks mu and calls the listener, which may call the Store.
 func (s *Store) unlock() {
-	s.release()
-	select {
-	case s.wake <- struct{}{}:
-	default:
+	calls := s.calls
+	s.calls = nil
+	s.mu.Unlock()
+	for _, call := range calls {
+		call()
 	}
 }
 
-// release unlocks mu and calls the listener.
-func (s *Store) release() {
-	callbacks := s.tracker.callbacks
-	s.tracker.callbacks = nil
-	s.mu.Unlock()
-	for _, call := range callbacks {
-		call()
+func signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
 	}
 }

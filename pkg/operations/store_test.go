@@ -24,9 +24,6 @@ func TestOneOperation(t *testing.T) {
 		pass(time.Second)
 		a.counts()
 		p.want("a", Waiting)
-		if p.Ended("a") {
-			t.Error("Ended is true before the operation is recorded")
-		}
 		pass(10 * time.Millisecond)
 		p.want("a", Recorded)
 		if got := p.changed(); len(got) != 1 || got[0] != "a" {
@@ -87,9 +84,6 @@ func TestBurstCostsOneWrite(t *testing.T) {
 		if got := a.counts(); got["update"] != 200 || len(got) != 1 {
 			t.Errorf("200 operations took %v, want 200 updates", got)
 		}
-		if a.most > maxRequests {
-			t.Errorf("%d requests at once, want at most %d", a.most, maxRequests)
-		}
 		if len(a.objects) != 10 {
 			t.Errorf("%d Leases for 10 operations at once", len(a.objects))
 		}
@@ -107,14 +101,16 @@ func TestEndedIsClearedAfterASecond(t *testing.T) {
 		pass(200 * time.Millisecond)
 		a.wantContent(t, map[string]string{slot0: ""})
 		a.counts()
+		pass(deleteAfter - time.Second)
+		a.wantContent(t, map[string]string{slot0: ""})
 		pass(time.Hour)
-		if got := a.counts(); len(got) != 0 {
-			t.Errorf("requests while idle: %v", got)
+		if got := a.counts(); len(got) != 1 || got["delete"] != 1 {
+			t.Errorf("requests while idle: %v, want the deletion of the free Lease", got)
 		}
 	})
 }
 
-// After a write without a response the Lease is read before the next write.
+// After a write without a response the write is repeated, and conflicts if the first one has arrived.
 func TestLostResponse(t *testing.T) {
 	for _, verb := range []string{"create", "update"} {
 		for _, done := range []bool{true, false} {
@@ -137,15 +133,11 @@ func TestLostResponse(t *testing.T) {
 					if got := p.Begin(operation("a")); got.State != Waiting || !errors.Is(got.Err, errAway) {
 						t.Errorf("%+v, want Waiting with an error", got)
 					}
-					pass(time.Second)
+					pass(2 * time.Second)
 					p.want("a", Recorded)
 					a.wantContent(t, map[string]string{slot0: "a"})
-					want := map[string]int{"create": 1, "update": 1, "get": 1}
-					if !done {
-						want[verb]++
-					}
-					if got := a.counts(); fmt.Sprint(got) != fmt.Sprint(want) {
-						t.Errorf("requests %v, want %v", got, want)
+					if got := a.counts(); got["create"]+got["update"] > 4 || (got["get"] == 1) != done {
+						t.Errorf("requests: %v", got)
 					}
 				})
 			})
@@ -181,38 +173,11 @@ func TestEndAfterLostResponse(t *testing.T) {
 	})
 }
 
-// Ended is true at once for an operation for which no request was sent.
-func TestEndBeforeFirstRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
-		synctest.Wait()
-		a.mu.Lock()
-		a.latency = time.Second
-		a.mu.Unlock()
-		for i := range maxRequests + 1 {
-			p.Begin(operation(fmt.Sprint("a", i)))
-		}
-		synctest.Wait()
-		ended := 0
-		for i := range maxRequests + 1 {
-			uid := operation(fmt.Sprint("a", i)).Claim.UID
-			p.End(uid)
-			if p.Ended(uid) {
-				ended++
-			}
-		}
-		if ended != 1 {
-			t.Errorf("Ended is true for %d operations, want the one without a request", ended)
-		}
-	})
-}
-
 // If another process takes the Lease before the operation is written, the operation moves to another slot.
 func TestConflictOnBegin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI()
-		p := start(t, a, "me", nil)
+		p := start(t, a, "me", withoutElection)
 		synctest.Wait()
 		stolen := false
 		a.setFail(func(verb, name string) fault {
@@ -251,9 +216,10 @@ func TestPermanentConflict(t *testing.T) {
 		if n := a.counts()["create"]; n > 150 {
 			t.Errorf("%d requests in an hour, want one each 30 s", n)
 		}
+		p.want("a", Unprotected)
 		a.setFail(nil)
 		pass(time.Minute)
-		p.want("a", Recorded)
+		p.begin("b")
 	})
 }
 
@@ -354,86 +320,6 @@ func TestCheckWithoutAPIServer(t *testing.T) {
 	})
 }
 
-func TestBeginWithoutAPIServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		a.fail = func(string, string) fault { return fault{err: errAway} }
-		p := start(t, a, "me", nil)
-		synctest.Wait()
-		if got := p.Begin(operation("a")); got.State != Waiting || !errors.Is(got.Err, errAway) {
-			t.Errorf("%+v, want Waiting with an error", got)
-		}
-		pass(time.Hour)
-		if n := a.counts()["list"]; n < 100 || n > 140 {
-			t.Errorf("%d requests in an hour, want one each 30 s", n)
-		}
-		a.setFail(nil)
-		pass(31 * time.Second)
-		p.want("a", Recorded)
-	})
-}
-
-// After a 403 operations are unprotected only if an access review denies the verb.
-func TestForbiddenByQuota(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
-		synctest.Wait()
-		a.setFail(func(verb, name string) fault {
-			if verb == "create" {
-				return fault{err: apierrors.NewForbidden(leases, name, errors.New("exceeded quota"))}
-			}
-			return fault{}
-		})
-		p.want("a", Waiting)
-		pass(time.Minute)
-		if got := p.Begin(operation("a")); got.State != Waiting || got.Err == nil || !strings.Contains(got.Err.Error(), "exceeded quota") {
-			t.Errorf("%+v, want Waiting for the quota", got)
-		}
-		a.setFail(nil)
-		pass(time.Minute)
-		p.want("a", Recorded)
-	})
-}
-
-func TestMissingRight(t *testing.T) {
-	for _, verb := range []string{"get", "create", "update"} {
-		t.Run(verb, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				a := newAPI()
-				forbid := func(v, name string) fault {
-					if v == verb || (verb == "get" && v == "list") {
-						return fault{err: apierrors.NewForbidden(leases, name, errors.New("RBAC"))}
-					}
-					return fault{}
-				}
-				a.fail = forbid
-				p := start(t, a, "me", nil)
-				p.rights.mu.Lock()
-				p.rights.denied[verb] = true
-				p.rights.mu.Unlock()
-				p.Begin(operation("a"))
-				pass(time.Second)
-				got := p.Begin(operation("a"))
-				if got.State != Unprotected || got.Err == nil || !strings.Contains(got.Err.Error(), "add the verb "+verb) {
-					t.Fatalf("%+v, want Unprotected and the missing rule", got)
-				}
-				p.want("b", Unprotected)
-				p.End("a")
-				if !p.Ended("a") {
-					t.Error("Ended is false for an operation that was never written")
-				}
-				p.rights.mu.Lock()
-				p.rights.denied = nil
-				p.rights.mu.Unlock()
-				a.setFail(nil)
-				pass(2*recheckInterval + time.Second)
-				p.begin("c")
-			})
-		})
-	}
-}
-
 func TestTooLargeIsUnprotected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := start(t, newAPI(), "me", nil)
@@ -466,38 +352,71 @@ func TestReadOnly(t *testing.T) {
 	})
 }
 
-func TestLimits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
-		synctest.Wait()
-		for i := range maxOperations/2 + 1 {
-			p.Begin(operation(fmt.Sprint("a", i)))
-		}
-		pass(time.Minute)
-		last := fmt.Sprint("a", maxOperations/2)
-		if got := p.Begin(operation(last)); got.State != Waiting || !errors.Is(got.Err, errLimit) {
-			t.Errorf("%+v, want Waiting: the limit of the namespace is reached", got)
-		}
-		for i := range maxOperations/2 + 1 {
-			op := operation(fmt.Sprint("b", i))
-			op.Claim.Namespace = "other"
-			p.Begin(op)
-		}
-		pass(time.Minute)
-		if len(a.objects) != maxOperations {
-			t.Errorf("%d Leases, want %d", len(a.objects), maxOperations)
-		}
-		p.End("a0")
-		pass(time.Second / 2)
-		p.want(last, Recorded)
-	})
-}
-
 // leaseSeconds returns leaseDurationSeconds; zero for none.
 func leaseSeconds(lease *coordinationv1.Lease) int32 {
 	if lease.Spec.LeaseDurationSeconds == nil {
 		return 0
 	}
 	return *lease.Spec.LeaseDurationSeconds
+}
+
+// A waiting operation costs one request in 30 seconds, however often it is retried. That request notices its end by hand.
+func TestRenewal(t *testing.T) {
+	inBubble(t, "leader", func(t *testing.T, a *api) {
+		p := start(t, a, "me", nil)
+		p.begin("a")
+		a.counts()
+		for range 300 {
+			pass(time.Second)
+			if got := p.Rewrite(t.Context(), operation("a")); got.State != Recorded {
+				t.Fatalf("%+v, want Recorded", got)
+			}
+		}
+		if got := a.counts(); got["update"] != 10 || len(got) != 1 {
+			t.Errorf("requests in five minutes: %v, want 10 updates", got)
+		}
+		a.change(slot0, func(l *coordinationv1.Lease) { l.Annotations[wellknown.AnnForgetOperation] = "true" })
+		pass(renewEvery)
+		if err := p.Stopped("a"); !errors.Is(err, ErrForgotten) || len(p.changed()) != 1 {
+			t.Errorf("Stopped: %v, want ErrForgotten and a notification", err)
+		}
+	})
+}
+
+func TestRewriteReplacesTheRequest(t *testing.T) {
+	inBubble(t, "before it returns", func(t *testing.T, a *api) {
+		a.latency = time.Second
+		p := start(t, a, "me", nil)
+		p.begin("a")
+		op := operation("a")
+		op.Request.Parameters["tier"] = "silver"
+		op.ClassDigest, op.Progress.Replaced = "digest", true
+		p.Rewrite(t.Context(), op)
+		got, err := p.cfg.names().decode(a.lease(slot0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantOperation(t, got, op)
+	})
+}
+
+func TestHeldRecord(t *testing.T) {
+	inBubble(t, "is neither reused nor flushed", func(t *testing.T, a *api) {
+		p := start(t, a, "me", nil)
+		p.begin("a")
+		p.EndAt("a", time.Now().Add(3*time.Minute))
+		p.begin("b")
+		p.Flush(t.Context())
+		for range 179 {
+			pass(time.Second)
+			if p.Ended("a") {
+				t.Fatal("the deletion is not held back")
+			}
+		}
+		a.wantContent(t, map[string]string{slot0: "a", slot1: "b"})
+		pass(time.Second)
+		if len(p.changed()) == 0 || !p.Ended("a") {
+			t.Error("the deletion is still held back")
+		}
+	})
 }

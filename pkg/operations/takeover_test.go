@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -112,7 +113,7 @@ func TestListInPages(t *testing.T) {
 		a.put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: n.leaseName(i), Labels: n.labels()}})
 	}
 	a.put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "l-op-x", Labels: n.labels()}})
-	found, err := findLeases(t.Context(), a, n)
+	found, _, err := findLeases(t.Context(), a, n)
 	if err != nil || len(found) != 2*pageSize+1 {
 		t.Errorf("found %d, %v", len(found), err)
 	}
@@ -120,12 +121,11 @@ func TestListInPages(t *testing.T) {
 
 // Without leader election an operation is taken over only after its holder has stopped renewing the Lease.
 func TestTakeOverWithoutLeaderElection(t *testing.T) {
-	shared := func(c *Config) { c.Exclusive = false }
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI()
-		other := start(t, a, "other", shared)
+		other := start(t, a, "other", withoutElection)
 		other.begin("a")
-		p := start(t, a, "me", shared)
+		p := start(t, a, "me", withoutElection)
 		pass(10 * time.Minute)
 		if got := p.took(); len(got) != 0 {
 			t.Errorf("took over %v while the holder renews", got)
@@ -146,20 +146,23 @@ func TestTakeOverWithoutLeaderElection(t *testing.T) {
 
 // Only one of two replicas takes over an operation.
 func TestConcurrentTakeOver(t *testing.T) {
-	shared := func(c *Config) { c.Exclusive = false }
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI()
-		old := start(t, a, "old", shared)
+		old := start(t, a, "old", withoutElection)
 		for i := range 20 {
 			old.begin(fmt.Sprint("a", i))
 		}
 		old.stop()
 		a.latency = 3 * time.Millisecond
-		one, two := start(t, a, "one", shared), start(t, a, "two", shared)
+		one, two := start(t, a, "one", withoutElection), start(t, a, "two", withoutElection)
 		pass(10 * time.Minute)
 		took := map[types.UID]int{}
-		for _, uid := range append(one.took(), two.took()...) {
-			took[uid]++
+		for _, p := range []*process{one, two} {
+			for _, uid := range p.took() {
+				if p.Stopped(uid) == nil {
+					took[uid]++
+				}
+			}
 		}
 		for i := range 20 {
 			if n := took[types.UID(fmt.Sprint("a", i))]; n != 1 {
@@ -223,10 +226,7 @@ func TestReported(t *testing.T) {
 				p.mu.Unlock()
 				a.remove(slot0)
 				pass(time.Hour)
-				p.Store.mu.Lock()
-				left := len(p.discovery.unreadable)
-				p.Store.mu.Unlock()
-				if left != 0 {
+				if p.metric("operations_reported") != 0 {
 					t.Error("the deleted Lease is still reported")
 				}
 			})
@@ -293,12 +293,7 @@ func TestNodes(t *testing.T) {
 func TestTwoOperationsOfOneClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI()
-		for i, identity := range []string{"one", "two"} {
-			old := start(t, a, identity, func(c *Config) { c.Exclusive = i == 0 })
-			old.begin("a")
-			a.change(fmt.Sprint("csi-example-com-op-", i), func(l *coordinationv1.Lease) { l.Spec.RenewTime = &metav1.MicroTime{Time: time.Now()} })
-			old.stop()
-		}
+		recordTwice(t, a)
 		p := start(t, a, "me", nil)
 		synctest.Wait()
 		if got := p.took(); len(got) != 1 {
@@ -428,4 +423,108 @@ func TestWithdraw(t *testing.T) {
 		pass(2 * clearAfter)
 		a.wantContent(t, map[string]string{slot0: ""})
 	})
+}
+
+// recordTwice leaves two records of claim a, as concurrent processes may.
+func recordTwice(t *testing.T, a *api) {
+	t.Helper()
+	old := start(t, a, "old", nil)
+	old.begin("a")
+	old.begin("b")
+	old.stop()
+	a.change(slot1, func(l *coordinationv1.Lease) {
+		l.Annotations[wellknown.AnnOperation], _ = Encode(operation("a"), l.UID)
+	})
+}
+
+func TestOneRecordForAClaim(t *testing.T) {
+	inBubble(t, "the record of a replaced pod is adopted before it expires", func(t *testing.T, a *api) {
+		old := start(t, a, "old", withoutElection)
+		old.begin("a")
+		old.stop()
+		p := start(t, a, "me", withoutElection)
+		if got, _ := p.record("a"); got.State != Recovered || !p.adopted().Takeover.OtherPod || holderOf(a.lease(slot0)) != "me" {
+			t.Errorf("%+v, want Recovered from another pod", got)
+		}
+		a.wantContent(t, map[string]string{slot0: "a"})
+	})
+	inBubble(t, "the second of two replicas steps back", func(t *testing.T, a *api) {
+		one, two := start(t, a, "one", withoutElection), start(t, a, "two", withoutElection)
+		synctest.Wait()
+		one.begin("a")
+		if got, _ := two.record("a"); got.State != Lost {
+			t.Errorf("%+v, want Lost", got)
+		}
+		a.wantContent(t, map[string]string{slot0: "a"})
+	})
+}
+
+func TestVolumeSavedEndsAllRecords(t *testing.T) {
+	inBubble(t, "a second record", func(t *testing.T, a *api) {
+		recordTwice(t, a)
+		p := start(t, a, "me", nil)
+		synctest.Wait()
+		p.VolumeSaved("pvc-a")
+		p.End("a")
+		pass(2 * clearAfter)
+		p.adopted()
+		a.wantContent(t, map[string]string{slot0: "", slot1: ""})
+	})
+	inBubble(t, "a record that is found later", func(t *testing.T, a *api) {
+		p := start(t, a, "me", withoutElection)
+		pass(time.Second)
+		other := start(t, a, "other", withoutElection)
+		other.begin("a")
+		other.stop()
+		p.VolumeSaved("pvc-a")
+		pass(5 * time.Minute)
+		if got := p.took(); len(got) != 0 {
+			t.Errorf("took over %v", got)
+		}
+		a.wantContent(t, map[string]string{slot0: ""})
+	})
+}
+
+// Whether a record is unattended is decided before its adoption, and the next process inherits that.
+func TestUnattended(t *testing.T) {
+	for name, tc := range map[string]struct {
+		pause         time.Duration
+		foreign, want bool
+	}{
+		"a short pause":       {pause: unattendedAfter - time.Minute},
+		"a long pause":        {pause: unattendedAfter, want: true},
+		"another program led": {foreign: true, want: true},
+	} {
+		inBubble(t, name, func(t *testing.T, a *api) {
+			old := start(t, a, "old", nil)
+			old.begin("a")
+			pass(time.Hour)
+			old.stop()
+			pass(tc.pause)
+			for i, foreign := range []bool{tc.foreign, false} {
+				p := start(t, a, fmt.Sprint(i), func(c *Config) { c.ForeignLeaderSince = func(time.Time) bool { return foreign } })
+				if got := p.adopted().Progress.Unattended; got != tc.want {
+					t.Errorf("process %d: unattended %t, want %t", i, got, tc.want)
+				}
+				p.stop()
+			}
+		})
+	}
+}
+
+// After a graceful stop the records are adopted at once, and no call counts as cut off unless one was.
+func TestRelease(t *testing.T) {
+	for _, cutOff := range []bool{false, true} {
+		inBubble(t, fmt.Sprint("cut off ", cutOff), func(t *testing.T, a *api) {
+			old := start(t, a, "old", withoutElection)
+			old.begin("a")
+			old.SetProgress("a", provisioning.Progress{Open: true, CutOff: cutOff})
+			old.Release()
+			old.Flush(t.Context())
+			old.stop()
+			if got := start(t, a, "me", withoutElection).adopted().Takeover; !got.OtherPod || got.CutOffAt.IsZero() == cutOff {
+				t.Errorf("takeover %+v", got)
+			}
+		})
+	}
 }

@@ -2,6 +2,7 @@ package operations
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/prometheus/client_golang/prometheus"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -38,9 +40,8 @@ func operation(uid string) Operation {
 // process is a process with a Store. It records the calls of the listener.
 type process struct {
 	*Store
-	t      *testing.T
-	rights *rights
-	stop   func()
+	t    *testing.T
+	stop func()
 
 	mu        sync.Mutex
 	changes   []types.UID
@@ -91,9 +92,9 @@ func (p *process) took() []types.UID {
 // start starts a process that ends with the test. change may change its configuration; nil changes nothing.
 func start(t *testing.T, a *api, identity string, change func(*Config)) *process {
 	t.Helper()
-	p := &process{t: t, rights: &rights{denied: map[string]bool{}}}
+	p := &process{t: t}
 	cfg := Config{
-		Leases: a, Rights: p.rights, LeaseName: "csi-example-com", Driver: testDriver, Identity: identity, Exclusive: true, Listener: p,
+		Leases: a, LeaseName: "csi-example-com", Driver: testDriver, Identity: identity, Exclusive: true, Listener: p,
 	}
 	if change != nil {
 		change(&cfg)
@@ -125,9 +126,54 @@ func (p *process) want(uid string, want State) {
 // begin begins an operation and waits until it is recorded.
 func (p *process) begin(uid string) {
 	p.t.Helper()
-	p.Begin(operation(uid))
+	if got, _ := p.record(uid); got.State != Recorded {
+		p.t.Errorf("claim %s: %+v, want Recorded", uid, got)
+	}
+}
+
+// record calls Record, and returns how long it has waited.
+func (p *process) record(uid string) (Status, time.Duration) {
+	start := time.Now()
+	return p.Record(p.t.Context(), operation(uid), func(error) {}), time.Since(start)
+}
+
+// adopted returns the only recovered operation.
+func (p *process) adopted() Operation {
+	p.t.Helper()
 	synctest.Wait()
-	p.want(uid, Recorded)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.recovered) != 1 {
+		p.t.Fatalf("%d recovered operations, want one", len(p.recovered))
+	}
+	return p.recovered[0]
+}
+
+// metric returns the sum of the series of a gauge or counter.
+func (p *process) metric(name string) (sum float64) {
+	p.t.Helper()
+	registry := prometheus.NewRegistry()
+	registered := p.Register(registry)
+	families, err := registry.Gather()
+	if err := errors.Join(registered, err); err != nil {
+		p.t.Fatal(err)
+	}
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			if family.GetName() == "controller_"+name {
+				sum += m.GetGauge().GetValue() + m.GetCounter().GetValue()
+			}
+		}
+	}
+	return sum
+}
+
+func withoutElection(c *Config) { c.Exclusive = false }
+
+// inBubble runs a subtest with simulated time and an API server.
+func inBubble(t *testing.T, name string, test func(t *testing.T, a *api)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, newAPI()) }) })
 }
 
 func (a *api) wantContent(t *testing.T, want map[string]string) {

@@ -121,7 +121,8 @@ func deniedRights(ctx context.Context, client kubernetes.Interface, n need) ([]s
 				continue
 			}
 			right := authorizationv1.ResourceAttributes{Namespace: n.namespace, Group: rule.APIGroups[0], Resource: resource}
-			verbs, err := deniedVerbs(ctx, client, right, rule.Verbs)
+			needed := slices.DeleteFunc(slices.Clone(rule.Verbs), func(verb string) bool { return slices.Contains(n.except, verb) })
+			verbs, err := deniedVerbs(ctx, client, right, needed)
 			if err != nil {
 				return nil, err
 			}

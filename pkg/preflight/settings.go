@@ -34,7 +34,7 @@ type need struct {
 	without string
 	// optional means that other features work without the role.
 	optional bool
-	// except are resources of the role that are not needed.
+	// except are resources and verbs of the role that are not needed.
 	except []string
 }
 
@@ -51,7 +51,7 @@ func (s Settings) needs(secrets bool) []need {
 			all = append(all, n)
 		}
 	}
-	add(s.OperationLeases, need{"rbac-base.yaml", role, s.Namespace, "a process that dies may leave a volume behind", true, nil})
+	add(s.OperationLeases, need{"rbac-base.yaml", role, s.Namespace, "a process that dies may leave a volume behind", true, []string{"list", "delete"}})
 	add(s.LeaderElection || s.Node && s.NodeCleanup, need{"rbac-leader-election.yaml", role, s.Namespace, "no replica leads", false, nil})
 	add((s.Topology || s.Capacity) && !s.Node, need{"rbac-topology.yaml", clusterRole, "", "nothing is provisioned", false, nil})
 	add(s.Attachments, need{"rbac-attachments.yaml", clusterRole, "", "nothing is provisioned", false, nil})

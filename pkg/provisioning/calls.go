@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// finalsToEnd is the number of final answers that end an operation of which another call may be running.
-	finalsToEnd = 3
-	// maxSpacing bounds the time between the calls with these answers.
+	// maxSpacing bounds Machine.Spacing.
 	maxSpacing = time.Minute
+	// spacingsToSettle is the number of spacings after which a call is assumed to have ended in the driver.
+	spacingsToSettle = 3
 )
 
 // Call is a CreateVolume call that has ended.
@@ -23,40 +23,23 @@ type Call struct {
 	Code    codes.Code
 	// MayBeRunning reports that this call, or another one for the volume, may still be running in the driver or has created a volume.
 	MayBeRunning bool
+	// CutOff reports that the call ended by our deadline or a lost connection, and not by a status of the driver.
+	CutOff bool
 }
 
 // Calls summarizes the CreateVolume calls of an operation. It is zero before the first call has ended.
 //
-// The CSI specification requires that a call is repeated until its result is known. An operation is unanswered from the first call without a
-// final answer on. If the driver has answered all calls, none is running, and the next final answer ends the operation. If a call may still be
-// running, because it timed out, the driver reports so, or an earlier process made it, a final error of another call has no information about
-// it. The operation then ends with an OK, or with three final errors of calls that start with a minimum distance.
-//
-//	          ┌─────── OK, final error ──────────────────────────▶ ended
-//	no call ──┤
-//	          ├─ not final ───────────▶ unanswered ── OK, final ─▶ ended
-//	          │                             │
-//	          │                             │ a call may be running
-//	          │                             ▼
-//	          └─ a call may be running ─▶ unanswered, ── OK ─────▶ ended
-//	                                      may be running
-//	                                       ▲  │  │
-//	      not final: the count restarts ───┘  │  └ third final ──▶ ended
-//	                                          └ final: counted if the distance is sufficient
-//
-// AlreadyExists for an unanswered operation refers to the volume of an earlier call. It does not end the operation while the claim exists. After
-// the deletion of the claim it counts as a final error, and the volume may remain without a PersistentVolume.
+// The CSI specification requires that a call is repeated until its result is known. An operation is open from the first
+// call without a final answer on. While its claim lives, only OK ends it. For an orphaned operation a final error is
+// enough, once no other call can be running.
 type Calls struct {
-	// Unanswered reports that a call ended without a final answer.
+	// Unanswered reports that the operation is open.
 	Unanswered bool
 	// MayBeRunning reports that a call may still be running. It implies Unanswered.
 	MayBeRunning bool
 	// LastFinal reports that the last answer was a final error.
 	LastFinal bool
-	// finals and exists count the final errors since the last answer that was not final. exists counts those with the code AlreadyExists, finals the
-	// others. They are at most finalsToEnd.
-	finals, exists int
-	// since is the start of the last call that was counted or had no final answer; zero if not Unanswered.
+	// since is the end of the last call that may be running.
 	since time.Time
 }
 
@@ -65,60 +48,27 @@ func unknownCalls(now time.Time) Calls {
 	return Calls{Unanswered: true, MayBeRunning: true, since: now}
 }
 
-// ending reports whether an operation has ended.
-type ending int
-
-const (
-	notEnded ending = iota
-	ended
-	// leftBehind is ended, but a volume may remain: the driver has answered AlreadyExists.
-	leftBehind
-)
-
-// after returns the summary with one more call, and whether the operation has ended. spacing is that of Machine.Spacing. deleted reports that the
-// claim does not exist or is being deleted.
-func (p Calls) after(c Call, spacing time.Duration, deleted bool) (Calls, ending) {
-	switch c.Outcome {
-	case outcome.Done:
-		return Calls{}, ended
-	case outcome.Failed, outcome.Reschedule:
-		return p.afterFinal(c, spacing, deleted)
-	case outcome.Background, outcome.Unchanged, outcome.NotOurs:
+// after returns the summary with one more failed call.
+func (p Calls) after(c Call, now time.Time) Calls {
+	p.LastFinal = c.Outcome == outcome.Failed || c.Outcome == outcome.Reschedule
+	p.Unanswered = p.Unanswered || !p.LastFinal
+	if c.MayBeRunning {
+		p.MayBeRunning, p.since = true, now
 	}
-	return Calls{Unanswered: true, MayBeRunning: p.MayBeRunning || c.MayBeRunning, since: c.Start}, notEnded
+	return p
 }
 
-func (p Calls) afterFinal(c Call, spacing time.Duration, deleted bool) (Calls, ending) {
-	p.LastFinal = true
-	switch {
-	case !p.Unanswered:
-		return Calls{}, ended
-	case p.MayBeRunning && c.Start.Sub(p.since) < spacing:
-		return p, notEnded
-	}
-	p.since = c.Start
-	if c.Code == codes.AlreadyExists {
-		p.exists = min(p.exists+1, finalsToEnd)
-	} else {
-		p.finals++
-	}
-	needed := 1
-	if p.MayBeRunning {
-		needed = finalsToEnd
-	}
-	switch {
-	case deleted && p.exists > 0 && max(p.finals, p.exists) >= needed:
-		return Calls{}, leftBehind
-	case p.finals >= needed:
-		return Calls{}, ended
-	}
-	return p, notEnded
+// settledBy reports whether the last call ends an orphaned operation. A refusal of the credentials says nothing about the
+// volume.
+func (p Calls) settledBy(last Call, spacing time.Duration) bool {
+	aboutVolume := last.Code != codes.Unauthenticated && last.Code != codes.PermissionDenied
+	return p.LastFinal && aboutVolume && p.Wait(last.Start, spacing) == 0
 }
 
 // Wait returns the delay after which the final answer of a new call counts.
 func (p Calls) Wait(now time.Time, spacing time.Duration) time.Duration {
-	if !p.Unanswered {
+	if !p.MayBeRunning {
 		return 0
 	}
-	return max(0, spacing-now.Sub(p.since))
+	return max(0, p.since.Add(spacingsToSettle*spacing).Sub(now))
 }

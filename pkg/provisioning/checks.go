@@ -1,6 +1,7 @@
 package provisioning
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -85,7 +86,7 @@ func setName(f Facts, s Settings, p *Plan) error {
 	if pv := f.ExistingPV; pv != nil && !f.Outstanding && (pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != f.Claim.UID) {
 		return failed("the volume name %q is taken by a PersistentVolume of another claim: raise --volume-name-uuid-length", name)
 	}
-	p.Request.Name = name
+	p.Request.Name = cmp.Or(p.VolumeName(), name)
 	return nil
 }
 

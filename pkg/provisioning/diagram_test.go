@@ -3,7 +3,6 @@ package provisioning
 import (
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"reflect"
 	"slices"
@@ -23,21 +22,19 @@ func nameOf(value any) string {
 
 // diagram returns the transitions between different states as a Mermaid diagram.
 func diagram() string {
-	inputs := map[[2]string]map[string]bool{} // states → inputs of the transition
-	for _, w := range explore(false).order {
-		for _, mv := range w.moves() {
-			if from, to := nameOf(w.state), nameOf(mv.next.state); mv.input != nil && from != to {
-				key := [2]string{from, to}
-				if inputs[key] == nil {
-					inputs[key] = map[string]bool{}
+	inputs := map[[2]string][]string{} // states → inputs of the transition
+	for _, m := range models() {
+		for i, w := range m.worlds {
+			for _, e := range m.edges[i] {
+				if key := [2]string{nameOf(w.state), nameOf(m.worlds[e.world].state)}; e.input != nil && key[0] != key[1] {
+					inputs[key] = append(inputs[key], nameOf(e.input))
 				}
-				inputs[key][nameOf(mv.input)] = true
 			}
 		}
 	}
 	var lines []string
 	for states, names := range inputs {
-		lines = append(lines, fmt.Sprintf("    %s --> %s: %s\n", states[0], states[1], strings.Join(slices.Sorted(maps.Keys(names)), ", ")))
+		lines = append(lines, fmt.Sprintf("    %s --> %s: %s\n", states[0], states[1], strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ")))
 	}
 	slices.Sort(lines)
 	return "```mermaid\nstateDiagram-v2\n" + strings.Join(lines, "") + "```\n"

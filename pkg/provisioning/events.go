@@ -65,13 +65,6 @@ func EventStuck(driver, volumeName, cause string) Event {
 		volumeName, cause, driver)}
 }
 
-// eventLeftBehind is for a deleted claim if the driver answers AlreadyExists, so that a volume may remain.
-func eventLeftBehind(driver, volumeName string) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"Provisioning has ended because the claim is deleted, and driver %s may have a volume %q without a PersistentVolume: it answers that the volume exists with other properties. Look for it in the storage system and delete it there if it is not used",
-		driver, volumeName)}
-}
-
 // eventForgotten is for an operation that an administrator has ended. handle is the volume handle, empty if it is unknown.
 func eventForgotten(driver, volumeName, handle string) Event {
 	volume := fmt.Sprintf("a volume %q", volumeName)

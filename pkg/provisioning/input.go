@@ -22,11 +22,9 @@ type (
 	NotNeeded struct{}
 	// Recorded: a Lease has the operation. Unprotected reports that it cannot be recorded, and that the driver is called nevertheless.
 	Recorded struct{ Unprotected bool }
-	// Resumed: the recording of the operation may have ended.
-	Resumed struct{}
 	// RecordingDelayed: the operation cannot be recorded yet.
 	RecordingDelayed struct{ Err error }
-	// Withdrawn: the operation is cancelled before its first call. Changed reports that the claim or its class has changed and needs a new plan.
+	// Withdrawn: the call is cancelled before it is sent. Changed reports that the claim or its class has changed and needs a new plan.
 	Withdrawn struct{ Changed bool }
 	// Recovered: an earlier process has not finished the operation. PV is the name of its PersistentVolume; empty if it does not exist.
 	// Unprotected reports that the operation cannot be recorded.
@@ -34,13 +32,34 @@ type (
 		Plan        *Plan
 		PV          string
 		Unprotected bool
+		Progress    Progress
+		Takeover    Takeover
 	}
 )
 
 // Inputs about calls.
 type (
-	// Retried: the secret and the source are ready for the next call. Plan has the request to send.
-	Retried struct{ Plan *Plan }
+	// Observed: the claim of an open operation was read.
+	Observed struct {
+		Standing Standing
+		// Plan is what a living claim asks for now; nil if no plan can be made. Err is set if that is so although the
+		// recorded request is not wanted any more.
+		Plan *Plan
+		Err  error
+		// NodeGone reports that SelectedNode does not exist.
+		SelectedNode string
+		NodeGone     bool
+	}
+	// Retried: the secret and the source are ready for the call of PrepareCall.
+	Retried struct {
+		Plan     *Plan
+		Replaces bool
+	}
+	// Abandoned: the operation must end although its volume may exist.
+	Abandoned struct {
+		Reason ReportReason
+		Cause  string
+	}
 	// Created: the driver has created the volume.
 	Created struct {
 		PV     *corev1.PersistentVolume
@@ -51,7 +70,7 @@ type (
 		Claim *corev1.PersistentVolumeClaim
 		Err   error
 		Call  *Call
-		// Deleted reports that the claim does not exist or is being deleted.
+		// Deleted reports that the operation is orphaned; see IsOrphaned.
 		Deleted bool
 		// SecretVersion is the resource version of the provisioner secret; empty for none.
 		SecretVersion string
@@ -72,12 +91,16 @@ type (
 	PVExists struct {
 		Name  string
 		Claim *corev1.PersistentVolumeClaim
+		// Retained reports that it was saved with Retain because the operation is unattended.
+		Retained bool
 	}
 	// PVRefused: the API server has not accepted the PersistentVolume. Unwanted reports that the claim is deleted and the reclaim policy is Delete.
 	// Invalid reports that no retry can succeed.
 	PVRefused struct {
 		Err               error
 		Unwanted, Invalid bool
+		// Orphaned is the result of IsOrphaned.
+		Orphaned bool
 	}
 	// VolumeInUse: the volume belongs to another PersistentVolume.
 	VolumeInUse struct{ Err error }
@@ -94,7 +117,8 @@ func (Planned) input()          {}
 func (Ignored) input()          {}
 func (NotNeeded) input()        {}
 func (Recorded) input()         {}
-func (Resumed) input()          {}
+func (Observed) input()         {}
+func (Abandoned) input()        {}
 func (RecordingDelayed) input() {}
 func (Withdrawn) input()        {}
 func (Recovered) input()        {}
@@ -111,8 +135,8 @@ func (VolumeInUse) input()      {}
 func (VolumeExtra) input()      {}
 func (VolumeDeleted) input()    {}
 
-// Action is an action of the controller. The actions of a step are carried out in their order. The result of RecordOperation, CreateVolume,
-// SavePV, DeleteVolume and UnsetNode is the next Input; each of these is the last action of its step.
+// Action is an action of the controller. The actions of a step are carried out in their order. The result of RecordOperation, PrepareCall,
+// CreateVolume, SavePV, DeleteVolume and UnsetNode is the next Input; each of these is the last action of its step.
 //
 //sumtype:decl
 type Action interface{ action() }
@@ -122,8 +146,23 @@ type (
 	// RecordOperation writes the operation to a Lease. WithdrawOperation cancels that, and EndOperation removes the operation from its Lease.
 	RecordOperation   struct{}
 	WithdrawOperation struct{}
-	EndOperation      struct{}
-	// CreateVolume calls the driver.
+	EndOperation      struct {
+		// HoldUntil is until when the record stays and holds back the deletion of the volume; zero for not at all.
+		HoldUntil time.Time
+	}
+	// PrepareCall gets the secret and the source ready for a further call. Replaces reports that the request differs from the
+	// recorded one.
+	PrepareCall struct {
+		Plan     *Plan
+		Replaces bool
+	}
+	// Report tells the administrator to look for a volume: with the event, an error line and a counter.
+	Report struct {
+		Plan   *Plan
+		Reason ReportReason
+		Event  Event
+	}
+	// CreateVolume calls the driver, after the Lease has got the changes of the operation.
 	CreateVolume struct{}
 	// SavePV creates the PersistentVolume.
 	SavePV struct{}
@@ -149,7 +188,7 @@ type Delay int
 const (
 	// DelayBackoff is the exponential backoff of failures.
 	DelayBackoff Delay = iota
-	// DelayBusy is the shorter backoff for a busy driver.
+	// DelayBusy is the backoff for a busy driver, which grows more slowly.
 	DelayBusy
 	// DelayExactly is a fixed delay.
 	DelayExactly
@@ -159,6 +198,8 @@ func (RecordOperation) action()   {}
 func (WithdrawOperation) action() {}
 func (EndOperation) action()      {}
 func (CreateVolume) action()      {}
+func (PrepareCall) action()       {}
+func (Report) action()            {}
 func (SavePV) action()            {}
 func (DeleteVolume) action()      {}
 func (UnsetNode) action()         {}

@@ -36,7 +36,13 @@ func PlanChecks() []Check { return checksOf(planChecks, func(c planCheck) Check 
 // The plan is nil after an error. The outcome of the error is Failed if an object or a setting must change, Reschedule if the selected node does
 // not exist, NotOurs if a populator creates the volume, and Unchanged if a later attempt may succeed.
 func MakePlan(f Facts, s Settings) (plan *Plan, passed int, err error) {
+	return makePlan(f, s, "")
+}
+
+// makePlan is MakePlan for a volume that has a name already, unless that is empty.
+func makePlan(f Facts, s Settings, name string) (plan *Plan, passed int, err error) {
 	p := newPlan(f, s)
+	p.Request.Name = name
 	for i := range planChecks {
 		if err := planChecks[i].apply(f, s, p); err != nil {
 			return nil, i, WithReason(planChecks[i].reason, err)
@@ -48,7 +54,7 @@ func MakePlan(f Facts, s Settings) (plan *Plan, passed int, err error) {
 func newPlan(f Facts, s Settings) *Plan {
 	return &Plan{
 		Claim: f.Claim, Class: f.Class, Source: f.Source, SelectedNode: f.SelectedNode, Request: &csi.CreateVolumeRequest{},
-		Identity: s.Identity, PublishReadonly: s.PublishReadonly,
+		Identity: s.Identity, PublishReadonly: s.PublishReadonly, ClassDigest: classDigest(f.Class),
 	}
 }
 

@@ -1,10 +1,16 @@
 package provisioning
 
 import (
+	"errors"
+	"time"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // move is a possible next event.
@@ -15,179 +21,227 @@ type move struct {
 	input Input
 }
 
+type option func(name string, possible bool, change func(n *world) Input)
+
 // moves returns all possible next events.
 func (w world) moves() []move {
 	var list []move
 	can := func(name string, possible bool, change func(n *world) Input) {
 		if possible {
 			n := w
-			in := change(&n)
-			list = append(list, move{name, n, in})
+			if in := change(&n); n != w {
+				list = append(list, move{name, n, in})
+			}
 		}
 	}
-	w.externalMoves(can)
-	if w.dead {
-		return list
-	}
-	if w.todo[0] != nil {
+	w.userMoves(can)
+	w.otherMoves(can)
+	switch {
+	case w.dead:
+	case w.todo[0] != nil:
 		can("the next action", true, func(n *world) Input { n.act(); return nil })
-		return list
+	case w.running == Action(CreateVolume{}):
+		w.answers(can)
+	case w.running == Action(SavePV{}):
+		w.saves(can)
+	case w.running != nil:
+		w.results(can)
+	default:
+		w.idleMoves(can)
 	}
-	w.claimMoves(can)
-	w.answers(can)
-	w.results(can)
 	return list
 }
 
-type option func(name string, possible bool, change func(n *world) Input)
+// input returns the change that calls Step.
+func input(in Input) func(*world) Input { return func(n *world) Input { return n.step(in) } }
 
-// externalMoves are events outside of the process, its start and its end.
-func (w world) externalMoves(can option) {
-	can("the claim is deleted", !w.gone, func(n *world) Input { n.gone = true; return nil })
-	can("an administrator deletes the volume", w.reported && !Outstanding(w.state), func(n *world) Input { n.backend, n.reported = nothing, false; return nil })
+// userMoves change the objects of the cluster.
+func (w world) userMoves(can option) {
+	repair := func(n *world) Input { n.wanted, n.nodeGone, n.queued = modelPlan, false, !n.dead; return nil }
+	can("the claim is deleted", !w.gone, func(n *world) Input { n.gone = true; return repair(n) })
+	can("the class is corrected", w.wanted == wrongClassPlan, repair)
+	can("the node is deleted", w.wanted == lostNodePlan, func(n *world) Input { n.nodeGone = true; return nil })
+	can("the scheduler selects a node", w.wanted == nil, repair)
+	can("another provisioner serves the claim, whose user retains the data", w.trouble == rollback && w.dead && w.recorded() && !w.gone,
+		func(n *world) Input {
+			n.backend, n.data = exists, true
+			n.gone, n.pv, n.lease.unattended = true, false, true
+			return nil
+		})
+}
+
+// otherMoves are events in the storage system, and the start and end of processes.
+func (w world) otherMoves(can option) {
 	can("the storage system creates the volume", w.backend == creating, func(n *world) Input { n.backend = exists; return nil })
-	can("the storage system does not create the volume", w.backend == creating && w.running != Action(CreateVolume{}), func(n *world) Input { n.backend = nothing; return nil })
-	can("another process saves the PersistentVolume", !w.gone && !w.pv && w.backend == exists && Outstanding(w.state), func(n *world) Input {
-		n.pv = true
+	can("the storage system gives up", w.backend == creating && w.running != Action(CreateVolume{}), func(n *world) Input {
+		n.backend = nothing
 		return nil
 	})
+	can("another process saves the PersistentVolume", w.trouble == interference && !w.gone && w.backend == exists && Outstanding(w.state),
+		func(n *world) Input { n.pv = true; return nil })
 	can("the process is killed", !w.dead, func(n *world) Input { n.kill(); return nil })
 	can("a process starts", w.dead, func(n *world) Input {
-		n.dead = false
-		if !n.lease {
+		n.dead, n.queued = false, true
+		if !n.recorded() {
 			return nil
 		}
-		return n.step(Recovered{Plan: modelPlan, PV: map[bool]string{true: "v"}[n.pv]})
+		in := Recovered{
+			Plan: n.lease.plan, PV: map[bool]string{true: "v"}[n.pv], Takeover: Takeover{At: epoch, OtherPod: true, CutOffAt: epoch},
+			Progress: Progress{Unattended: n.lease.unattended, CutOff: n.lease.cutOff},
+		}
+		if n.lease.expired {
+			in.Progress.OrphanedSince = epoch.Add(-maxIdle)
+		}
+		return n.step(in)
 	})
 }
 
-// claimMoves are the results of a sync of the claim while no action is running.
-func (w world) claimMoves(can option) {
-	idle := w.running == nil
-	_, beginning := w.state.(Beginning)
-	_, uncertain := w.state.(Uncertain)
-	_, unsaved := w.state.(Unsaved)
-	without := idle && !beginning && !Outstanding(w.state)
-	can("the claim needs a volume", without && !w.gone && !w.pv, func(n *world) Input { return n.step(Planned{modelPlan}) })
-	can("the claim needs no volume", without && w.state != nil && (w.gone || w.pv), func(n *world) Input { return n.step(NotNeeded{}) })
-	can("the claim has no StorageClass", without && !w.gone && !w.pv, func(n *world) Input { return n.step(Ignored{Claim: modelClaim}) })
-	can("a populator provisions the claim", without && !w.gone && !w.pv, func(n *world) Input {
-		return n.step(Ignored{Claim: modelClaim, Source: &PopulatorSource{"k", "n"}})
-	})
-	can("there is no plan", without && !w.gone && !w.pv, func(n *world) Input { return n.step(Failed{Claim: modelClaim, Err: errSome}) })
-	can("the PersistentVolume is found", idle && w.pv && uncertain, func(n *world) Input { return n.step(PVExists{Name: "v"}) })
-	can("the request is sent again", idle && !w.pv && uncertain, func(n *world) Input { return n.step(Retried{modelPlan}) })
-	can("the secret cannot be read", idle && uncertain, func(n *world) Input { return n.step(Failed{Claim: modelClaim, Err: errSome}) })
-	can("the class names other secrets", idle && uncertain, func(n *world) Input { return n.step(Stuck{"c"}) })
-	can("an administrator ends the operation", idle && w.lease && (uncertain || unsaved), func(n *world) Input {
-		n.lease, n.reported = false, true
-		return n.step(OperationEnded{ByAdministrator: true})
-	})
-	can("the operation is removed from its Lease", w.lease && w.ended, func(n *world) Input { n.lease, n.ended = false, false; return nil })
+// idleMoves are possible while no action is running.
+func (w world) idleMoves(can option) {
+	can("minutes pass", true, func(n *world) Input { n.pass(false); return nil })
+	can("a day passes", true, func(n *world) Input { n.pass(true); return nil })
+	can("the record is cleared", w.ended, func(n *world) Input { n.lease, n.ended = record{}, false; return nil })
 	// Another controller deletes volumes, if the operation has ended.
-	can("the volume is deleted", idle && w.pv && w.gone && !w.deleting && !Outstanding(w.state) && !w.lease, func(n *world) Input {
+	can("the volume is deleted", w.pv && !w.retained && w.gone && !Outstanding(w.state) && !w.recorded(), func(n *world) Input {
 		n.backend, n.deleting = nothing, true
 		return nil
 	})
 	can("the PersistentVolume is removed", w.deleting, func(n *world) Input { n.pv, n.deleting = false, false; return nil })
+	can("the claim is synced", w.queued, (*world).sync)
+	if w.trouble != interference {
+		return
+	}
+	needed := !Outstanding(w.state) && !w.gone && !w.pv
+	can("the claim has no StorageClass", needed, input(Ignored{Claim: modelClaim}))
+	can("there is no plan", needed, input(Failed{Claim: modelClaim, Err: errSome}))
+	can("too many operations are orphaned", Outstanding(w.state) && w.gone, input(Abandoned{Reason: ReportExpired}))
+	can("an administrator ends the operation", Outstanding(w.state), func(n *world) Input {
+		n.lease, n.reported = record{}, true
+		return n.step(OperationEnded{ByAdministrator: true})
+	})
 }
+
+// sync does what the controller does with a key of its queue.
+func (w *world) sync() Input {
+	w.queued = false
+	_, open := w.state.(Uncertain)
+	switch _, unsaved := w.state.(Unsaved); {
+	case unsaved:
+		w.running = SavePV{}
+		return nil
+	case open && w.pv:
+		return w.step(PVExists{Name: "v"})
+	case open && w.gone:
+		return w.step(Observed{Standing: Orphaned})
+	case open && w.wanted == nil:
+		return w.step(Observed{Standing: WaitingForNode})
+	case open && w.nodeGone:
+		return w.step(Observed{SelectedNode: "lost", NodeGone: true})
+	case open:
+		return w.step(Observed{Plan: w.wanted})
+	case w.gone, w.pv, w.wanted == nil:
+		return w.step(NotNeeded{})
+	case w.nodeGone:
+		return w.step(Failed{Claim: claimOnLostNode, Err: outcome.With(outcome.Reschedule, errSome)})
+	}
+	return w.step(Planned{w.wanted})
+}
+
+var claimOnLostNode = &corev1.PersistentVolumeClaim{
+	ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnSelectedNode: "lost"}},
+}
+
+// failedCall returns the input for a call at that time that ended with err.
+func failedCall(err error, at time.Time, orphaned bool) Failed {
+	known, classified := errors.AsType[*outcome.Error](err)
+	call := &Call{
+		Start: at, Outcome: outcome.OfCreate(err, true), Code: outcome.Code(err),
+		MayBeRunning: outcome.MayBeRunning(err), CutOff: classified && known.CutOff,
+	}
+	return Failed{Claim: modelClaim, Err: outcome.With(call.Outcome, err), Call: call, Deleted: orphaned}
+}
+
+var errTimeout = outcome.WithoutAnswer(status.Error(codes.DeadlineExceeded, "deadline"))
 
 // answers are the results of a CreateVolume call.
 func (w world) answers(can option) {
-	calling := w.running == Action(CreateVolume{})
 	op, _ := OperationOf(w.state)
-	end := func(c Call, err error) func(n *world) Input {
+	answer := func(code codes.Code) func(*world) Input {
 		return func(n *world) Input {
-			c.Start = epoch
-			return n.step(Failed{Claim: modelClaim, Err: err, Call: &c, Deleted: n.gone})
+			in := failedCall(status.Error(code, "answer"), epoch, n.gone)
+			if !op.Calls.Unanswered && in.Call.Outcome != outcome.Background {
+				n.backend = nothing
+			}
+			return n.step(in)
 		}
 	}
-	can("the driver answers OK", calling, func(n *world) Input {
-		n.backend, n.wrong = exists, 0
+	can("the driver answers OK", op.Plan == modelPlan, func(n *world) Input {
+		n.backend = exists
 		return n.step(Created{PV: modelPV, Handle: "h"})
 	})
-	can("the call is not sent", calling && (op.Calls.Unanswered || w.backend == creating), func(n *world) Input {
-		if !op.Calls.Unanswered {
-			n.backend = nothing
-		}
-		return n.step(Failed{Claim: modelClaim, Err: errSome})
-	})
-	can("the call panics", calling, func(n *world) Input { return n.step(Interrupted{}) })
-	can("the call times out", calling, end(Call{Outcome: outcome.Background, Code: codes.DeadlineExceeded, MayBeRunning: true}, errSome))
-	// The call has ended, with or without a volume. Other calls may still be running.
-	notFinal := Call{Outcome: outcome.Background, Code: codes.Unavailable}
-	can("an answer that is not final", calling, func(n *world) Input {
-		if !op.Calls.MayBeRunning && n.backend == creating {
-			n.backend = nothing
-		}
-		return end(notFinal, errSome)(n)
-	})
-	can("an answer that is not final, with a volume", calling, func(n *world) Input { n.backend = exists; return end(notFinal, errSome)(n) })
-	w.finalAnswers(can, calling, op.Calls)
+	can("the call times out", true, func(n *world) Input { return n.step(failedCall(errTimeout, epoch, n.gone)) })
+	can("the backend is unavailable", true, answer(codes.Unavailable))
+	// The final error of a first call is true. That of a later one may hide the volume of an earlier call.
+	mayFail := op.Calls.Unanswered || w.backend == creating
+	can("a final error", mayFail, answer(codes.Internal))
+	can("the request is invalid", mayFail && op.Plan == wrongClassPlan, answer(codes.InvalidArgument))
+	can("the node is full", mayFail && op.Plan == lostNodePlan, answer(codes.ResourceExhausted))
+	can("the call panics", w.trouble == interference, input(Interrupted{}))
+	can("the call is not sent", op.Calls.Unanswered, input(Failed{Claim: modelClaim, Err: errSome, Deleted: w.gone}))
+	can("the call is withdrawn", op.Calls.Unanswered, input(Withdrawn{}))
 }
 
-func (w world) finalAnswers(can option, calling bool, calls Calls) {
-	// If no other call can be running, a final error means that there is no volume.
-	correct := w.backend == nothing || (w.backend == creating && !calls.MayBeRunning)
-	for _, spaced := range []bool{false, true} {
-		end := func(code codes.Code, err error) func(n *world) Input {
-			return func(n *world) Input {
-				c := Call{Start: epoch, Outcome: outcome.Failed, Code: code}
-				if spaced {
-					c.Start = epoch.Add(modelTimeout)
-				}
-				return n.step(Failed{Claim: modelClaim, Err: err, Call: &c, Deleted: n.gone})
-			}
-		}
-		can("a final error", calling && correct, func(n *world) Input { n.backend = nothing; return end(codes.Internal, errInternal)(n) })
-		// The volume exists or is being created, and the driver returns a final error. This must be tolerated twice in a row.
-		can("a misleading final error", calling && calls.MayBeRunning && w.backend != nothing && (w.wrong < 2 || !spaced), func(n *world) Input {
-			in := end(codes.Internal, errInternal)(n)
-			if after, _ := OperationOf(n.state); after.Calls.finals > calls.finals {
-				n.wrong++
-			}
-			return in
-		})
-		can("AlreadyExists", calling && calls.Unanswered, end(codes.AlreadyExists, errExists))
-		can("the node has no capacity", calling && correct, func(n *world) Input {
-			n.backend = nothing
-			c := Call{Start: epoch.Add(modelTimeout), Outcome: outcome.Reschedule, Code: codes.ResourceExhausted}
-			return n.step(Failed{Claim: modelClaim, Err: outcome.With(outcome.Reschedule, errSome), Call: &c, Deleted: n.gone})
-		})
-		can("the request is invalid", calling && correct, func(n *world) Input {
-			n.backend = nothing
-			return end(codes.InvalidArgument, status.Error(codes.InvalidArgument, "invalid"))(n)
-		})
+// saves are the results of SavePV.
+func (w world) saves(can option) {
+	s, _ := w.state.(Unsaved)
+	retains := s.Retains(w.gone)
+	can("the PersistentVolume is saved", true, func(n *world) Input {
+		n.pv, n.retained = true, retains
+		return n.step(PVExists{Name: "v", Claim: modelClaim, Retained: retains})
+	})
+	if w.pv || w.trouble == wrongClass || w.trouble == lostNode {
+		return
 	}
+	can("the PersistentVolume is saved, and the response is lost", true, func(n *world) Input {
+		n.pv, n.retained = true, retains
+		return n.step(PVRefused{Err: errSome, Orphaned: n.gone})
+	})
+	can("the volume belongs to another claim", !w.data, func(n *world) Input { n.backend = nothing; return n.step(VolumeInUse{errSome}) })
+	can("the API server fails", true, input(PVRefused{Err: errSome, Orphaned: w.gone}))
+	can("the PersistentVolume is refused", true, input(PVRefused{Err: errSome, Unwanted: w.gone, Orphaned: w.gone}))
+	can("the PersistentVolume is invalid", true, input(PVRefused{Err: errSome, Unwanted: w.gone, Orphaned: w.gone, Invalid: true}))
+	can("the claim has a volume on another node", w.gone, input(VolumeExtra{errSome}))
 }
 
 // results are the results of the other actions.
 func (w world) results(can option) {
+	op, _ := OperationOf(w.state)
 	recording := w.running == Action(RecordOperation{})
-	can("the operation is recorded", recording && !w.unprotected && !w.gone, func(n *world) Input { n.lease, n.ended = true, false; return n.step(Recorded{}) })
-	can("the operation cannot be recorded", recording && w.unprotected && !w.gone, func(n *world) Input { return n.step(Recorded{Unprotected: true}) })
-	can("the Lease cannot be written yet", recording, func(n *world) Input { return n.inform(RecordingDelayed{errSome}) })
-	can("the claim has changed", recording, func(n *world) Input { return n.step(Withdrawn{Changed: true}) })
-	can("the operation is recorded and the claim has changed", recording && !w.unprotected, func(n *world) Input {
-		n.lease = true
+	can("the wait for the record ends", recording && !w.gone, func(n *world) Input {
+		if w.trouble != refusedLeases {
+			n.lease, n.ended = record{plan: op.Plan}, false
+		}
+		return n.step(Recorded{Unprotected: w.trouble == refusedLeases})
+	})
+	can("the operation is withdrawn", recording, input(Withdrawn{Changed: true}))
+	can("the operation is recorded and withdrawn", recording && w.trouble == interference, func(n *world) Input {
+		n.lease = record{plan: op.Plan}
 		return n.step(Withdrawn{Changed: true})
 	})
-	can("the PersistentVolume is saved", w.running == Action(SavePV{}) && !w.pv, func(n *world) Input { n.pv = true; return n.step(PVExists{Name: "v", Claim: modelClaim}) })
-	can("the volume belongs to another claim", w.running == Action(SavePV{}) && !w.pv, func(n *world) Input {
-		n.backend = nothing
-		return n.step(VolumeInUse{errSome})
+
+	call, preparing := w.running.(PrepareCall)
+	can("the call is prepared", preparing, input(Retried(call)))
+	can("the secret cannot be read", preparing, input(Failed{Claim: modelClaim, Err: errSome}))
+	can("the class names another secret", preparing, input(Stuck{"c"}))
+
+	_, deleting := w.running.(DeleteVolume)
+	can("DeleteVolume succeeds", deleting, func(n *world) Input { n.backend = nothing; return n.step(VolumeDeleted{}) })
+	can("DeleteVolume fails", deleting, input(VolumeDeleted{errSome}))
+
+	_, unsetting := w.running.(UnsetNode)
+	can("the node is unset", unsetting && w.wanted == lostNodePlan, func(n *world) Input {
+		n.wanted, n.nodeGone, n.queued = nil, false, true
+		return n.step(NodeUnset{Removed: true})
 	})
-	can("the PersistentVolume exists already", w.running == Action(SavePV{}) && w.pv && !w.deleting, func(n *world) Input { return n.step(PVExists{Name: "v"}) })
-	can("the PersistentVolume is saved, and the response is lost", w.running == Action(SavePV{}) && !w.pv, func(n *world) Input { n.pv = true; return n.step(PVRefused{Err: errSome}) })
-	can("the PersistentVolume is refused", w.running == Action(SavePV{}) && !w.pv, func(n *world) Input { return n.step(PVRefused{Err: errSome, Unwanted: n.gone}) })
-	can("the PersistentVolume is invalid", w.running == Action(SavePV{}) && !w.pv, func(n *world) Input {
-		return n.step(PVRefused{Err: errSome, Unwanted: n.gone, Invalid: true})
-	})
-	can("the volume without PersistentVolume is deleted", w.running == Action(DeleteVolume{}), func(n *world) Input { n.backend = nothing; return n.step(VolumeDeleted{}) })
-	can("the volume without PersistentVolume is not deleted", w.running == Action(DeleteVolume{}), func(n *world) Input { return n.step(VolumeDeleted{errSome}) })
-	_, unsaved := w.state.(Unsaved)
-	can("the PersistentVolume is saved again", unsaved && w.running == nil, func(n *world) Input { n.running = SavePV{}; return nil })
-	unsetting := w.running != nil && w.running == Action(UnsetNode{"n"})
-	can("the node is unset", unsetting, func(n *world) Input { return n.step(NodeUnset{Removed: true}) })
-	can("another node was selected", unsetting, func(n *world) Input { return n.step(NodeUnset{}) })
+	can("the node is not unset", unsetting, input(NodeUnset{}))
 }

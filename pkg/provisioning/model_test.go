@@ -1,139 +1,156 @@
 package provisioning
 
 import (
-	"maps"
+	"fmt"
 	"slices"
+	"sync"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
 )
 
-// model has all reachable states.
+// model has all reachable states of the world, by their number.
 type model struct {
-	from  map[world]move    // state → the first move to it, with the previous state
-	next  map[world][]world // state → the possible next states
-	order []world
+	worlds []world
+	from   []edge // the first move to a state, with the previous state
+	edges  [][]edge
 }
 
-func explore(unprotected bool) *model {
-	begin := world{unprotected: unprotected}
-	m := &model{from: map[world]move{begin: {}}, next: map[world][]world{}, order: []world{begin}}
-	for i := 0; i < len(m.order); i++ {
-		w := m.order[i]
-		for _, mv := range w.moves() {
-			m.next[w] = append(m.next[w], mv.next)
-			if _, known := m.from[mv.next]; !known {
-				m.from[mv.next] = move{name: mv.name, next: w}
-				m.order = append(m.order, mv.next)
+type edge struct {
+	name  string
+	world int
+	input Input
+}
+
+// models has the model for each trouble.
+var models = sync.OnceValue(func() map[trouble]*model {
+	all := map[trouble]*model{}
+	for _, t := range troubles {
+		all[t] = explore(newWorld(t))
+	}
+	return all
+})
+
+func explore(begin world) *model {
+	m := &model{worlds: []world{begin}, from: []edge{{}}}
+	numbers := map[world]int{begin: 0}
+	for i := 0; i < len(m.worlds); i++ {
+		var edges []edge
+		for _, mv := range m.worlds[i].moves() {
+			number, known := numbers[mv.next]
+			if !known {
+				number = len(m.worlds)
+				numbers[mv.next] = number
+				m.worlds, m.from = append(m.worlds, mv.next), append(m.from, edge{name: mv.name, world: i})
 			}
+			edges = append(edges, edge{mv.name, number, mv.input})
 		}
+		m.edges = append(m.edges, edges)
 	}
 	return m
 }
 
-// path returns the moves from the first state to w.
-func (m *model) path(w world) []string {
-	var moves []string
-	for m.from[w].name != "" {
-		moves = append(moves, m.from[w].name)
-		w = m.from[w].next
+// path returns the moves from the first state to a state.
+func (m *model) path(i int) (moves []string) {
+	for ; i != 0; i = m.from[i].world {
+		moves = append(moves, m.from[i].name)
 	}
 	slices.Reverse(moves)
 	return moves
 }
 
-// losses returns the states in which a kill loses a volume, with the shortest path.
-func (m *model) losses() map[string][]string {
-	found := map[string][]string{}
-	for _, before := range m.order {
-		for _, after := range m.next[before] {
-			if after.dead && before.tracked() && !after.tracked() {
-				if name := nameOf(before.state); found[name] == nil {
-					found[name] = append(m.path(before), "the process is killed")
-				}
+// inAllStates calls check for each state of each model. It returns what is wrong, empty for nothing.
+func inAllStates(t *testing.T, check func(m *model, i int) string) {
+	t.Helper()
+	t.Parallel()
+	for name, m := range models() {
+		if len(m.worlds) < 200 {
+			t.Errorf("%s: only %d states", name, len(m.worlds))
+		}
+		for i := range m.worlds {
+			if wrong := check(m, i); wrong != "" {
+				t.Errorf("%s: after %q:\n%s", name, m.path(i), wrong)
+				break
 			}
 		}
 	}
-	return found
 }
 
-// A volume that exists, or may come to exist, has a PersistentVolume, a Lease with its operation, an event for the administrator, or an operation
-// in the running process.
+// A volume that exists, or may come to exist, has a PersistentVolume, a record or a report. Without Leases, only a crash
+// loses one.
 func TestModelLosesNoVolume(t *testing.T) {
-	t.Parallel()
-	for name, tc := range map[string]struct {
-		unprotected bool
-		want        []string // the states in which a kill loses a volume
-	}{
-		"with Leases": {false, nil},
-		// [*] is before the event about a remaining volume.
-		"without Leases": {true, []string{"Creating", "Uncertain", "Unsaved", "[*]"}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			m := explore(tc.unprotected)
-			if len(m.order) < 500 {
-				t.Fatalf("only %d states", len(m.order))
+	inAllStates(t, func(m *model, i int) string {
+		for _, e := range m.edges[i] {
+			before, after := m.worlds[i], m.worlds[e.world]
+			if before.tracked() && !after.tracked() && (!after.dead || after.trouble != refusedLeases) {
+				return "a volume is lost when " + e.name
 			}
-			losses := m.losses()
-			if diff := cmp.Diff(tc.want, slices.Sorted(maps.Keys(losses))); diff != "" {
-				t.Errorf("states in which a kill loses a volume (-want +got):\n%s", diff)
-				for state, path := range losses {
-					t.Logf("%s: %q", state, path)
-				}
-			}
-			for _, w := range m.order {
-				for _, after := range m.next[w] {
-					if w.tracked() && !after.tracked() && !after.dead {
-						t.Fatalf("a running process loses a volume: %q, then %+v", m.path(w), after)
-					}
-				}
-				if !tc.unprotected && w.backend != nothing && !w.pv && !w.lease && !w.reported && !w.inProcess() {
-					t.Fatalf("a volume without PersistentVolume, Lease and event: %q", m.path(w))
-				}
-				// A later process would create the volume again.
-				if w.deleting && w.lease {
-					t.Fatalf("a volume was deleted while a Lease has its operation: %q", m.path(w))
-				}
-			}
-		})
-	}
+		}
+		return ""
+	})
 }
 
-// The state without claim, volume, PersistentVolume and operation can be reached from every state, unless the volume is lost.
-func TestModelCanEnd(t *testing.T) {
-	t.Parallel()
-	for _, unprotected := range []bool{false, true} {
-		m := explore(unprotected)
-		before := map[world][]world{}
-		for w, after := range m.next {
-			for _, n := range after {
-				before[n] = append(before[n], w)
-			}
+func TestModelDeletesNoData(t *testing.T) {
+	inAllStates(t, func(m *model, i int) string {
+		switch w := m.worlds[i]; {
+		case w.data && w.backend != exists:
+			return "retained data is deleted"
+		case w.deleting && w.recorded():
+			return "a volume is deleted while a Lease has its operation, so that a later process would create it again"
 		}
-		ends := map[world]bool{}
-		var queue []world
-		for _, w := range m.order {
-			if w.gone && w.backend == nothing && !w.pv && !w.lease && !w.dead && w.state == nil && w.todo[0] == nil {
-				ends[w] = true
-				queue = append(queue, w)
-			}
+		return ""
+	})
+}
+
+// follow takes the first of the named moves that is possible, again and again. It returns what is wrong if that does not
+// reach the goal within a bounded number of steps.
+func (m *model) follow(i int, names []string, goal func(world) bool) string {
+	const bound = 40
+	var taken []string
+	for !goal(m.worlds[i]) {
+		next := -1
+		for n := 0; n < len(names) && next < 0; n++ {
+			next = slices.IndexFunc(m.edges[i], func(e edge) bool { return e.name == names[n] })
 		}
-		for len(queue) > 0 {
-			w := queue[0]
-			queue = queue[1:]
-			for _, b := range before[w] {
-				if !ends[b] {
-					ends[b] = true
-					queue = append(queue, b)
-				}
-			}
+		if next < 0 || len(taken) == bound {
+			return fmt.Sprintf("no end after %q", taken)
 		}
-		for _, w := range m.order {
-			lost := w.gone && w.backend == exists && !w.tracked()
-			if ends[w] == lost {
-				t.Fatalf("unprotected %v: can end %v, lost %v: %q", unprotected, ends[w], lost, m.path(w))
-			}
-		}
+		taken, i = append(taken, m.edges[i][next].name), m.edges[i][next].world
 	}
+	return ""
+}
+
+// routine are the moves of a process whose requests to the API server succeed. There is no crash and no administrator.
+var routine = []string{
+	"a process starts", "the next action", "the record is cleared", "minutes pass", "the claim is synced",
+	"the wait for the record ends", "the operation is withdrawn", "the call is prepared", "the node is unset", "the node is not unset",
+	"the driver answers OK", "the call times out", "the PersistentVolume is saved", "DeleteVolume succeeds",
+}
+
+// Once the cause is repaired, a living claim gets its PersistentVolume, without a restart and without a day's wait. Refused
+// Leases need no repair.
+func TestModelBindsLivingClaims(t *testing.T) {
+	repaired := slices.Concat([]string{"the class is corrected", "the node is deleted", "the scheduler selects a node"}, routine)
+	inAllStates(t, func(m *model, i int) string {
+		return m.follow(i, repaired, func(w world) bool { return w.pv || w.gone })
+	})
+}
+
+// An orphaned operation ends, whatever keeps failing.
+func TestModelEndsOrphanedOperations(t *testing.T) {
+	var courses [][]string
+	for _, failing := range [][]string{
+		{"a final error"},
+		{"a day passes", "the call times out"},
+		{"a day passes", "the secret cannot be read"},
+		{"a day passes", "the class names another secret"},
+		{"a day passes", "the API server fails"},
+		{"a day passes", "the PersistentVolume is refused", "DeleteVolume fails"},
+	} {
+		courses = append(courses, slices.Concat(failing, routine))
+	}
+	inAllStates(t, func(m *model, i int) (wrong string) {
+		for _, course := range courses {
+			wrong += m.follow(i, course, func(w world) bool { return !w.gone || !w.recorded() && !Outstanding(w.state) })
+		}
+		return wrong
+	})
 }

@@ -1,21 +1,21 @@
 package provisioning
 
 import (
+	"cmp"
 	"errors"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 )
 
-// The model has one claim, one driver, and one process at a time. It has all events that can happen to them, in every order. The transitions are
-// those of Machine.Step. The process can be killed before each action.
+// The model has one claim, one driver, and one process at a time. It has all events that can happen to them, in every
+// order. The transitions are those of Machine.Step. The process can be killed before each action. It is always the time
+// epoch: when time passes, the times in the state move back.
 
 // backend is the state of the volume in the storage system.
-type backend int
+type backend uint8
 
 const (
 	nothing  backend = iota
@@ -23,129 +23,174 @@ const (
 	exists
 )
 
+// trouble is what can go wrong beside errors of the driver, crashes and the deletion of the claim. One at a time keeps
+// the model small.
+type trouble string
+
+const (
+	wrongClass    trouble = "a wrong class"
+	lostNode      trouble = "a full or lost node"
+	refusedPV     trouble = "a refused PersistentVolume"
+	refusedLeases trouble = "refused Leases"
+	rollback      trouble = "a rollback"
+	interference  trouble = "administrators, other processes and bugs"
+)
+
 const modelTimeout = 10 * time.Second
 
 var (
-	epoch       = time.Unix(1000, 0)
-	machine     = Machine{Driver: "d", RetryMax: time.Minute, CreateTimeout: func(*csi.CreateVolumeRequest) time.Duration { return modelTimeout }}
-	modelClaim  = &corev1.PersistentVolumeClaim{}
-	modelPlan   = &Plan{Claim: modelClaim, Request: &csi.CreateVolumeRequest{Name: "v"}, SelectedNode: "n"}
-	modelPV     = &corev1.PersistentVolume{}
-	errSome     = errors.New("some")
-	errInternal = status.Error(codes.Internal, "internal")
-	errExists   = status.Error(codes.AlreadyExists, "exists")
+	troubles   = []trouble{wrongClass, lostNode, refusedPV, refusedLeases, rollback, interference}
+	epoch      = time.Unix(1e6, 0)
+	machine    = Machine{Driver: "d", RetryMax: time.Minute, CreateTimeout: func(*csi.CreateVolumeRequest) time.Duration { return modelTimeout }}
+	modelClaim = &corev1.PersistentVolumeClaim{}
+	modelPV    = &corev1.PersistentVolume{}
+	errSome    = errors.New("some")
+
+	// A healthy driver serves only modelPlan.
+	modelPlan, wrongClassPlan, lostNodePlan = planFor("right", "n"), planFor("wrong", "n"), planFor("right", "lost")
 )
 
-// world is a state of the model. It is comparable. The first one is zero, except for unprotected.
+func planFor(class, node string) *Plan {
+	request := &csi.CreateVolumeRequest{Name: "v", Parameters: map[string]string{"class": class, "node": node}}
+	return &Plan{Claim: modelClaim, ClassDigest: class, SelectedNode: node, Request: request}
+}
+
+// record is the content of the Lease; zero for none.
+type record struct {
+	plan                        *Plan
+	unattended, cutOff, expired bool
+}
+
+// world is a state of the model. It is comparable.
 type world struct {
-	unprotected bool // operations are not recorded: --operation-leases=false, or missing permissions
-	gone        bool // the claim was deleted
-	lease       bool // a Lease has the operation
-	ended       bool // the operation has ended, and is about to be removed from its Lease
-	backend     backend
-	pv          bool // the PersistentVolume exists
-	deleting    bool // the PersistentVolume exists, and its volume was deleted
-	reported    bool // an event asks the administrator to check the volume
+	trouble  trouble
+	wanted   *Plan // what the claim asks for; nil while it waits for a node
+	gone     bool  // the claim was deleted
+	nodeGone bool
+	lease    record
+	ended    bool // the operation has ended, and is about to be removed from its Lease
+	backend  backend
+	pv       bool // the PersistentVolume exists
+	retained bool // its reclaim policy is Retain
+	deleting bool // the PersistentVolume exists, and its volume was deleted
+	data     bool // a user has written to the volume and retained it
+	reported bool // the administrator was told to look for the volume
 
 	dead    bool
 	state   State
-	todo    [6]Action // the next actions
+	todo    [5]Action // the next actions
 	running Action    // the action without a result yet
-	wrong   int       // consecutive counted final errors although the volume existed or was being created
+	queued  bool      // the claim is in the queue, with or without a delay
 }
+
+func newWorld(t trouble) world {
+	wanted := map[trouble]*Plan{wrongClass: wrongClassPlan, lostNode: lostNodePlan}[t]
+	return world{trouble: t, wanted: cmp.Or(wanted, modelPlan), queued: true}
+}
+
+func (w world) recorded() bool { return w.lease.plan != nil }
 
 // act carries out the next action.
 func (w *world) act() {
 	next := w.todo[0]
 	copy(w.todo[:], w.todo[1:])
 	w.todo[len(w.todo)-1] = nil
-	switch next := next.(type) {
-	case RecordOperation, SavePV, DeleteVolume, UnsetNode:
+	switch next.(type) {
+	case RecordOperation, PrepareCall, SavePV, DeleteVolume, UnsetNode:
 		w.running = next
 	case CreateVolume:
-		w.running = next
-		if w.backend == nothing {
-			w.backend = creating
+		w.running, w.backend = next, max(w.backend, creating)
+		if op, _ := OperationOf(w.state); w.recorded() {
+			w.lease.plan = op.Plan
 		}
 	case WithdrawOperation, EndOperation:
-		w.ended = w.lease
-	case RecordEvent:
-		w.reported = w.reported || strings.Contains(next.Event.Message, "without a PersistentVolume")
-	case ReleaseSource, Requeue:
+		w.ended = w.recorded()
+	case Report:
+		w.reported = true
+	case RecordEvent, ReleaseSource, Requeue:
 	}
 }
 
-// step calls Step with the result of the running action.
+// step calls Step with the result of the running action, or at the start of a sync.
 func (w *world) step(in Input) Input {
-	w.running = nil
-	return w.inform(in)
-}
-
-// inform calls Step while the action is still running.
-func (w *world) inform(in Input) Input {
-	now := epoch
-	if refused, ok := in.(PVRefused); ok && refused.Unwanted {
-		now = epoch.Add(refusedFor)
+	next, actions := machine.Step(w.state, in, epoch)
+	w.state = changeOperation(next, func(op *Operation) {
+		op.BusySince, op.ReportedAt, op.Blocked = time.Time{}, time.Time{}, Blocked{} // they only space calls and events
+		op.Progress.RequestedAt = epoch
+		w.lease.cutOff = w.recorded() && op.Progress.CutOff && w.trouble == refusedPV
+	})
+	var todo []Action
+	for _, action := range actions {
+		switch action := action.(type) {
+		case RecordEvent, ReleaseSource:
+		case Requeue:
+			w.queued = true
+		case Report:
+			if action.Reason != ReportReplaced { // that one does not excuse the loss of the record
+				todo = append(todo, Report{})
+			}
+		case EndOperation:
+			todo = append(todo, EndOperation{})
+		case PrepareCall:
+			plans := []*Plan{modelPlan, wrongClassPlan, lostNodePlan}
+			action.Plan = plans[slices.IndexFunc(plans, func(p *Plan) bool { return p.Request == action.Plan.Request })]
+			todo = append(todo, action)
+		case RecordOperation, WithdrawOperation, CreateVolume, SavePV, DeleteVolume, UnsetNode:
+			todo = append(todo, action)
+		}
 	}
-	next, actions := machine.Step(w.state, in, now)
-	w.state = timeless(next)
-	w.todo = [6]Action{}
-	copy(w.todo[:], actions)
-	if op, ok := OperationOf(next); !ok || op.Calls.finals == 0 {
-		w.wrong = 0
-	}
+	w.running, w.todo = nil, [5]Action{}
+	copy(w.todo[:], todo)
 	return in
 }
 
-// timeless returns the state with constant times, so that the model is finite.
-func timeless(s State) State {
-	at := func(t *time.Time) {
-		if !t.IsZero() {
-			*t = epoch
-		}
-	}
-	op, _ := OperationOf(s)
-	at(&op.Calls.since)
-	at(&op.BusySince)
-	op.ReportedAt = time.Time{}
+func changeOperation(s State, change func(*Operation)) State {
 	switch s := s.(type) {
-	case Blocked:
-		at(&s.Until)
-		return s
-	case Beginning:
-		s.Operation = op
-		return s
 	case Creating:
-		return Creating{op}
-	case Uncertain:
-		return Uncertain{op}
-	case Unsaved:
-		s.Operation = op
-		at(&s.RefusedSince)
+		change(&s.Operation)
 		return s
-	case nil, Skipped, AwaitingNode, Saved:
+	case Uncertain:
+		change(&s.Operation)
+		return s
+	case Unsaved:
+		change(&s.Operation)
+		s.deleteDelay = 0
+		return s
+	case nil, Skipped, Blocked, Beginning, AwaitingNode, Saved:
 	}
 	return s
 }
 
-func (w *world) kill() {
-	w.dead, w.ended, w.state, w.todo, w.running, w.wrong = true, false, nil, [6]Action{}, nil, 0
-}
-
-// tracked reports whether a volume that may exist has a PersistentVolume, a Lease, an event, or an operation in the process.
-func (w world) tracked() bool {
-	return w.backend == nothing || w.pv || w.lease || w.reported || w.inProcess()
-}
-
-// inProcess reports whether the process has an operation for the volume.
-func (w world) inProcess() bool {
-	if w.dead {
-		return false
-	}
-	for _, action := range w.todo {
-		if event, ok := action.(RecordEvent); ok && strings.Contains(event.Event.Message, "without a PersistentVolume") {
-			return true // the event is about to be recorded
+// pass lets a few minutes or a day pass.
+func (w *world) pass(day bool) {
+	age := func(times ...*time.Time) {
+		for _, t := range times {
+			if !t.IsZero() {
+				*t = epoch.Add(-maxIdle)
+			}
 		}
 	}
-	return Outstanding(w.state)
+	w.state = changeOperation(w.state, func(op *Operation) {
+		age(&op.Calls.since, &op.cutOffAt, &op.nodeGoneSince)
+		op.notBefore = time.Time{}
+		if day {
+			age(&op.Progress.OrphanedSince, &op.Progress.WaitingSince)
+			w.lease.expired = w.recorded() && !op.Progress.OrphanedSince.IsZero()
+		}
+	})
+	if s, ok := w.state.(Unsaved); ok {
+		age(&s.RefusedSince)
+		w.state = s
+	}
+}
+
+func (w *world) kill() {
+	w.dead, w.ended, w.queued = true, false, false
+	w.state, w.todo, w.running = nil, [5]Action{}, nil
+}
+
+// tracked reports whether a volume that may exist has a PersistentVolume, a record, a report, or an operation in the process.
+func (w world) tracked() bool {
+	inProcess := Outstanding(w.state) || slices.Contains(w.todo[:], Action(Report{}))
+	return w.backend == nothing || w.pv || w.recorded() || w.reported || inProcess
 }

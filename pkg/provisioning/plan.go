@@ -16,6 +16,8 @@ type Plan struct {
 	Claim *corev1.PersistentVolumeClaim
 	// Class is the StorageClass of the claim, not translated. Read-only.
 	Class *storagev1.StorageClass
+	// ClassDigest is a hash of the content of Class; empty in the record of an earlier release.
+	ClassDigest string
 	// Request is the CreateVolume request without secrets. Its name is also that of the PersistentVolume.
 	Request *csi.CreateVolumeRequest
 	// Secrets are references. The provisioner secret is read before each call.
@@ -46,6 +48,32 @@ type Plan struct {
 
 // VolumeName returns the name of the volume and of the PersistentVolume.
 func (p *Plan) VolumeName() string { return p.Request.GetName() }
+
+// FirstTopology returns the most preferred topology of the request, which is that of the selected node if there is one; nil
+// for none.
+func (p *Plan) FirstTopology() map[string]string {
+	requirement := p.Request.GetAccessibilityRequirements()
+	for _, terms := range [][]*csi.Topology{requirement.GetPreferred(), requirement.GetRequisite()} {
+		if len(terms) > 0 {
+			return terms[0].GetSegments()
+		}
+	}
+	return nil
+}
+
+// RequestWith returns a shallow copy of the request with this topology requirement and these secret values.
+func RequestWith(req *csi.CreateVolumeRequest, requirement *csi.TopologyRequirement, secrets map[string]string) *csi.CreateVolumeRequest {
+	return &csi.CreateVolumeRequest{
+		Name:                      req.GetName(),
+		CapacityRange:             req.GetCapacityRange(),
+		VolumeCapabilities:        req.GetVolumeCapabilities(),
+		Parameters:                req.GetParameters(),
+		Secrets:                   secrets,
+		VolumeContentSource:       req.GetVolumeContentSource(),
+		AccessibilityRequirements: requirement,
+		MutableParameters:         req.GetMutableParameters(),
+	}
+}
 
 // Check is a condition for the creation or deletion of a volume.
 type Check struct {

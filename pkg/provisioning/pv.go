@@ -143,6 +143,8 @@ func AfterCleanup(volumeName string, unusable, err error) error {
 	switch {
 	case err == nil:
 		return unusable
+	case errors.Is(err, ErrUnattended):
+		return failed("%w; delete the volume in the storage system if it is not used: %w", unusable, err)
 	case errors.Is(err, ErrVolumeInUse):
 		return outcome.With(outcome.Failed, fmt.Errorf("%w; the volume is not deleted: %w", unusable, err))
 	}

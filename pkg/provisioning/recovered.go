@@ -2,27 +2,22 @@ package provisioning
 
 import (
 	"fmt"
-	"reflect"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// SecretsChanged returns why the secrets of a recovered plan must not be used, empty if they may. The StorageClass must still name the same
-// secrets. Otherwise a user with permission to write Leases could select the secrets that the driver gets. class and claim are the current
-// versions of the objects in the plan; nil if they do not exist.
+// SecretsChanged returns why the provisioner secret of a recovered plan must not be used, empty if it may. The StorageClass
+// of that name must still name it. Otherwise a user with permission to write Leases could select the secret that the driver
+// gets. class and claim are the current versions of the objects in the plan; nil if they do not exist.
 func (s Settings) SecretsChanged(plan *Plan, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim, translator Translator) string {
-	if plan.Secrets == (volume.SecretRefs{}) {
-		return ""
-	}
 	switch {
+	case plan.Secrets.Provisioner == nil:
+		return ""
 	case class == nil:
 		return fmt.Sprintf("StorageClass %q, which names its secrets, does not exist", plan.Class.Name)
-	case class.UID != plan.Class.UID:
-		return fmt.Sprintf("StorageClass %q, which names its secrets, was created again since", plan.Class.Name)
 	}
 	translated, err := s.TranslateClass(class, translator)
 	if err != nil {
@@ -32,11 +27,11 @@ func (s Settings) SecretsChanged(plan *Plan, class *storagev1.StorageClass, clai
 	if claim != nil {
 		names.ClaimAnnotations = claim.Annotations
 	}
-	refs, err := volume.ResolveSecrets(translated.Parameters, names)
+	ref, err := secret.Resolve(secret.Provisioner, translated.Parameters, names)
 	switch {
 	case err != nil:
 		return fmt.Sprintf("the secrets of StorageClass %q cannot be resolved: %v", plan.Class.Name, err)
-	case !reflect.DeepEqual(refs, plan.Secrets):
+	case ref == nil || *ref != *plan.Secrets.Provisioner:
 		return fmt.Sprintf("StorageClass %q names other secrets than those that the operation was begun with", plan.Class.Name)
 	}
 	return ""

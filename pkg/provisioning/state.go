@@ -38,7 +38,7 @@ type Beginning struct {
 // Creating is an operation with a running CreateVolume call.
 type Creating struct{ Operation }
 
-// Uncertain is an operation whose last call ended without a final answer, so that a volume may exist. The same request is sent again.
+// Uncertain is an open operation between two calls: one has ended without a final answer, so that a volume may exist.
 type Uncertain struct{ Operation }
 
 // Unsaved is an operation whose volume exists, while the API server has not accepted its PersistentVolume yet.
@@ -49,7 +49,13 @@ type Unsaved struct {
 	Handle string
 	// RefusedSince is when the API server first refused PV after the claim was deleted; zero for never.
 	RefusedSince time.Time
+
+	// deleteDelay is the delay after the last failed DeleteVolume.
+	deleteDelay time.Duration
 }
+
+// Retains reports whether the PersistentVolume is saved with Retain, whatever its class says.
+func (s Unsaved) Retains(orphaned bool) bool { return orphaned && s.Progress.Unattended }
 
 // AwaitingNode is a claim whose selected node has no capacity or does not exist. The node is removed from the claim, so that the scheduler
 // selects another one.
@@ -85,6 +91,15 @@ type Operation struct {
 	BusySince time.Time
 	// ReportedAt is the time of the last event that the operation cannot be continued; zero for never.
 	ReportedAt time.Time
+	// Progress is stored in the Lease.
+	Progress Progress
+	// Blocked is set if the driver has refused the last request as infeasible.
+	Blocked Blocked
+
+	// These times are zero for never.
+	cutOffAt      time.Time // the last call was cut off
+	notBefore     time.Time // of the first call after a takeover
+	nodeGoneSince time.Time
 }
 
 // OperationOf returns the operation of a state, and whether it has one.

@@ -1,9 +1,11 @@
 package provisioning
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -39,10 +41,8 @@ func (m Machine) Step(s State, in Input, now time.Time) (State, []Action) {
 	case Unsaved:
 		return m.stepUnsaved(s, in, now)
 	case AwaitingNode:
-		if in, ok := in.(NodeUnset); ok && in.Removed {
-			return nil, nil // an update of the claim follows when the scheduler selects a node
-		} else if ok {
-			return nil, []Action{Requeue{}}
+		if in, ok := in.(NodeUnset); ok {
+			return nil, afterNodeUnset(in)
 		}
 	case nil, Skipped, Blocked, Saved:
 	}
@@ -52,7 +52,7 @@ func (m Machine) Step(s State, in Input, now time.Time) (State, []Action) {
 func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case Planned:
-		return Beginning{Operation: Operation{Plan: in.Plan}}, []Action{RecordOperation{}}
+		return Beginning{Operation: Operation{Plan: in.Plan, Progress: Progress{RequestedAt: now}}}, []Action{RecordOperation{}}
 	case Ignored:
 		if in.Source == nil {
 			return Skipped{Claim: in.Claim}, []Action{Requeue{}}
@@ -84,10 +84,7 @@ func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []A
 		}
 		s.Cause = in.Err.Error()
 		return s, []Action{RecordEvent{eventNotRecorded(in.Err)}}
-	case Withdrawn:
-		if in.Changed {
-			return nil, []Action{WithdrawOperation{}, Requeue{Delay: DelayExactly}}
-		}
+	case Withdrawn, Interrupted:
 		return nil, []Action{WithdrawOperation{}, Requeue{}}
 	case Recovered: // that operation may have created a volume, and this one has not
 		return m.recovered(in, now)
@@ -97,52 +94,107 @@ func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []A
 
 // recovered continues the operation of an earlier process.
 func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
+	op := Operation{Plan: in.Plan, Recorded: !in.Unprotected, Recovered: true, Progress: in.Progress}
+	if in.PV == "" || in.Progress.CutOff { // a process that has saved the PersistentVolume had no call running
+		op = op.cutOff(in.Takeover.CutOffAt)
+	}
 	if in.PV != "" {
-		return Saved{Claim: in.Plan.Claim, PV: in.PV}, []Action{EndOperation{}, ReleaseSource{in.Plan}}
+		return Saved{Claim: in.Plan.Claim, PV: in.PV}, []Action{EndOperation{m.holdUntil(op)}, ReleaseSource{in.Plan}}
 	}
 	// Until the driver answers, it is assumed to be busy with an earlier call.
-	return Uncertain{Operation{Plan: in.Plan, Calls: unknownCalls(now), Recorded: !in.Unprotected, Recovered: true, BusySince: now}}, nil
+	op.Calls, op.BusySince = unknownCalls(now), now
+	op.Progress.Open = true
+	if in.Takeover.OtherPod {
+		op.notBefore = in.Takeover.At.Add(min(m.CreateTimeout(in.Plan.Request), maxTakeoverDelay))
+	}
+	// The source keeps its finalizer for now, but is watched from here on.
+	return Uncertain{op}, []Action{ReleaseSource{in.Plan}}
+}
+
+// cutOff returns the operation after a call that was cut off at that time; zero for none.
+func (op Operation) cutOff(at time.Time) Operation {
+	if !at.IsZero() {
+		op.cutOffAt, op.Progress.CutOff = at, true
+	}
+	return op
+}
+
+// holdUntil returns from when on the volume may be deleted. Until then a driver without a lock for each name may finish a
+// call that was cut off, and so create the volume again.
+func (m Machine) holdUntil(op Operation) time.Time {
+	if op.cutOffAt.IsZero() {
+		return time.Time{}
+	}
+	return op.cutOffAt.Add(spacingsToSettle * m.Spacing(op.Plan))
 }
 
 func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Action) {
 	op := s.Operation
 	switch in := in.(type) {
+	case Recorded:
+		s.Recorded = !in.Unprotected
+	case Withdrawn:
+		return Uncertain(s), []Action{Requeue{}}
 	case Created:
 		op.Calls, op.BusySince = Calls{}, time.Time{}
 		return Unsaved{Operation: op, PV: in.PV, Handle: in.Handle}, []Action{SavePV{}}
 	case Failed:
 		return m.callFailed(op, in, now)
 	case Interrupted:
-		op.Calls = unknownCalls(now)
-		return Uncertain{op}, []Action{Requeue{}}
+		op.Calls, op.Progress.Open = unknownCalls(now), true
+		return Uncertain{op.cutOff(now)}, []Action{Requeue{}}
 	}
 	return s, nil
 }
 
 // callFailed handles a CreateVolume call that failed or was not sent.
 func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Action) {
-	if in.Call == nil { // not sent, so that the result of earlier calls is still unknown
-		if op.Calls.Unanswered {
-			return Uncertain{op}, []Action{RecordEvent{EventFailed(in.Err)}, Requeue{}}
+	if in.Call != nil {
+		op.Calls = op.Calls.after(*in.Call, now)
+		op.BusySince = since(op.BusySince, outcome.Busy(in.Err), now)
+		if in.Call.CutOff {
+			op = op.cutOff(now)
 		}
+	}
+	if !op.Calls.Unanswered {
 		return m.failed(in, op.Plan, now)
 	}
-	switch busy := outcome.Busy(in.Err); {
-	case !busy:
-		op.BusySince = time.Time{}
-	case op.BusySince.IsZero():
-		op.BusySince = now
+	op.Progress.Open = true
+	op.Progress.OrphanedSince = since(op.Progress.OrphanedSince, in.Deleted, now)
+	event, next := EventFailed(in.Err), Action(Requeue{})
+	switch {
+	case in.Call == nil:
+	case in.Deleted && op.Calls.settledBy(*in.Call, m.Spacing(op.Plan)):
+		return m.abandon(op, ReportFailed, fmt.Sprintf("the claim does not need it any more, and the last call failed: %v", in.Err))
+	case in.Deleted:
+	case in.Call.Outcome == outcome.Reschedule:
+		next = UnsetNode{op.Plan.SelectedNode}
+	case !op.nodeGoneSince.IsZero(): // the claim is rescheduled then, however long its backoff is
+		next = Requeue{Delay: DelayExactly, After: m.Spacing(op.Plan)}
+	case op.Calls.LastFinal && outcome.Slow(in.Err):
+		op.Blocked, event = m.blocked(op.Plan, in, now), eventInfeasible(in.Err)
+	case in.Call.Code == codes.AlreadyExists && op.Progress.Replaced:
+		event = eventEarlierVolume(in.Err)
+	default:
+		next = Requeue{Delay: delayAfter(in.Err)}
 	}
-	var end ending
-	op.Calls, end = op.Calls.after(*in.Call, m.Spacing(op.Plan), in.Deleted)
-	if end == notEnded {
-		return Uncertain{op}, []Action{RecordEvent{EventFailed(in.Err)}, Requeue{Delay: delayAfter(in.Err)}}
+	return Uncertain{op}, []Action{RecordEvent{event}, next}
+}
+
+func (m Machine) blocked(plan *Plan, in Failed, now time.Time) Blocked {
+	return Blocked{Plan: plan, Until: now.Add(m.RetryMax), SecretVersion: in.SecretVersion}
+}
+
+// abandon ends an operation whose volume may exist. The report comes first, so that a crash cannot lose both.
+func (m Machine) abandon(op Operation, reason ReportReason, cause string) (State, []Action) {
+	return nil, []Action{m.LookFor(op.Plan, reason, cause), EndOperation{}, ReleaseSource{op.Plan}}
+}
+
+func afterNodeUnset(in NodeUnset) []Action {
+	if in.Removed {
+		return nil // the update queues the claim
 	}
-	next, actions := m.failed(in, op.Plan, now)
-	if end == leftBehind {
-		actions = append([]Action{RecordEvent{eventLeftBehind(m.Driver, op.Plan.VolumeName())}}, actions...)
-	}
-	return next, actions
+	return []Action{Requeue{}}
 }
 
 // failed handles a failure after which no call is running and no volume exists. plan is that of the operation; nil for none.
@@ -154,8 +206,7 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 	}
 	switch {
 	case outcome.Slow(in.Err) && plan != nil:
-		blocked := Blocked{Plan: plan, Until: now.Add(m.RetryMax), SecretVersion: in.SecretVersion}
-		return blocked, append(actions, RecordEvent{eventInfeasible(in.Err)}, Requeue{})
+		return m.blocked(plan, in, now), append(actions, RecordEvent{eventInfeasible(in.Err)}, Requeue{})
 	case outcome.Of(in.Err) == outcome.Reschedule && node != "":
 		return AwaitingNode{Claim: in.Claim, Node: node}, append(actions, RecordEvent{EventFailed(in.Err)}, UnsetNode{node})
 	}
@@ -171,13 +222,25 @@ func delayAfter(err error) Delay {
 
 func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
+	case Observed:
+		return m.observed(s, in, now)
 	case Retried:
-		s.Plan = in.Plan
-		return Creating(s), []Action{CreateVolume{}}
+		var actions []Action
+		if in.Replaces {
+			actions = append(actions, m.reportReplaced(s.Plan))
+			s.Progress.Replaced, s.Progress.RequestedAt = true, now
+		}
+		s.Plan, s.Blocked = in.Plan, Blocked{}
+		return Creating(s), append(actions, CreateVolume{})
+	case NodeUnset:
+		return s, afterNodeUnset(in)
+	case Abandoned:
+		return m.abandon(s.Operation, in.Reason, in.Cause)
 	case Failed:
 		return s, []Action{RecordEvent{EventFailed(in.Err)}, Requeue{}}
 	case PVExists:
-		return Saved{Claim: s.Plan.Claim, PV: in.Name}, []Action{EndOperation{}, ReleaseSource{s.Plan}, Requeue{Delay: DelayExactly}}
+		actions := []Action{EndOperation{m.holdUntil(s.Operation)}, ReleaseSource{s.Plan}, Requeue{Delay: DelayExactly}}
+		return Saved{Claim: s.Plan.Claim, PV: in.Name}, actions
 	case OperationEnded:
 		return nil, m.operationEnded(in, s.Operation, "")
 	case Stuck:
@@ -194,25 +257,23 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case PVExists:
-		actions := []Action{EndOperation{}}
-		if in.Claim != nil {
-			actions = append(actions, RecordEvent{eventSucceeded(in.Name)})
-		}
-		if in.Claim == nil || in.Claim.Spec.VolumeName != "" { // this may have been the last update of the claim
-			actions = append(actions, Requeue{Delay: DelayExactly})
-		}
-		return Saved{Claim: s.Plan.Claim, PV: in.Name}, append(actions, ReleaseSource{s.Plan})
+		return Saved{Claim: s.Plan.Claim, PV: in.Name}, m.saved(s, in)
 	case PVRefused:
 		return m.refused(s, in, now)
 	case VolumeInUse:
-		return m.failed(Failed{Claim: s.Plan.Claim, Err: outcome.With(outcome.Failed, in.Err)}, s.Plan, now)
+		next, actions := m.failed(Failed{Claim: s.Plan.Claim, Err: outcome.With(outcome.Failed, in.Err)}, s.Plan, now)
+		return next, append(actions, ReleaseSource{s.Plan})
 	case VolumeExtra:
-		return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, in.Err)}, DeleteVolume{Extra: true}}
+		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)
+		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)
 	case VolumeDeleted:
 		if in.Err != nil {
-			return s, []Action{Requeue{}}
+			s.deleteDelay = min(max(2*s.deleteDelay, time.Second), m.RetryMax)
+			return s, []Action{Requeue{Delay: DelayExactly, After: s.deleteDelay}}
 		}
 		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
+	case Abandoned:
+		return m.abandon(s.Operation, in.Reason, in.Cause)
 	case OperationEnded:
 		return nil, m.operationEnded(in, s.Operation, s.Handle)
 	case Interrupted:
@@ -221,20 +282,46 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 	return s, nil
 }
 
-// refused handles a PersistentVolume that the API server does not accept. It is retried without a limit, unless the claim is deleted and the
-// reclaim policy is Delete. Then the volume is deleted.
+func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
+	if in.Retained {
+		actions = append(actions, m.reportRetained(s.Plan))
+	}
+	actions = append(actions, EndOperation{m.holdUntil(s.Operation)})
+	if in.Claim != nil {
+		actions = append(actions, RecordEvent{eventSucceeded(in.Name)})
+	}
+	if in.Claim == nil || in.Claim.Spec.VolumeName != "" { // this may have been the last update of the claim
+		actions = append(actions, Requeue{Delay: DelayExactly})
+	}
+	return append(actions, ReleaseSource{s.Plan})
+}
+
+// refused handles a PersistentVolume that the API server does not accept. It is retried while the claim lives. If the claim
+// is deleted and the reclaim policy is Delete, the volume is deleted.
 func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Action) {
-	actions := []Action{RecordEvent{eventNotSaved(s.PV.Name, in.Err)}}
+	s.RefusedSince = since(s.RefusedSince, in.Unwanted, now)
+	s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, in.Orphaned, now)
 	switch {
-	case !in.Unwanted:
-		s.RefusedSince = time.Time{}
-	case s.RefusedSince.IsZero():
-		s.RefusedSince = now
+	case in.Unwanted && in.Invalid, hasLasted(s.RefusedSince, refusedFor, now):
+		return m.discard(s, DeleteVolume{}, in.Err, now)
+	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
+		return m.abandon(s.Operation, ReportExpired, fmt.Sprintf("the PersistentVolume could not be saved for 24 hours: %v", in.Err))
 	}
-	if in.Unwanted && (in.Invalid || now.Sub(s.RefusedSince) >= refusedFor) {
-		return s, append(actions, DeleteVolume{})
+	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, in.Err)}, Requeue{}}
+}
+
+// discard deletes a volume that gets no PersistentVolume because of cause.
+func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time.Time) (State, []Action) {
+	next := Action(deletion)
+	switch until := m.holdUntil(s.Operation); {
+	case s.Progress.Unattended:
+		return m.abandon(s.Operation, ReportUnattended, fmt.Sprintf("%v; and %v", ErrUnattended, cause))
+	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
+		return m.abandon(s.Operation, ReportExpired, fmt.Sprintf("the volume could not be deleted for 24 hours; and %v", cause))
+	case now.Before(until):
+		next = Requeue{Delay: DelayExactly, After: until.Sub(now)}
 	}
-	return s, append(actions, Requeue{})
+	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, cause)}, next}
 }
 
 // operationEnded returns the actions for an operation that an administrator has ended, or that another process continues. handle is the volume
@@ -242,12 +329,12 @@ func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Actio
 func (m Machine) operationEnded(in OperationEnded, op Operation, handle string) []Action {
 	actions := []Action{EndOperation{}}
 	if in.ByAdministrator {
-		actions = append(actions, RecordEvent{eventForgotten(m.Driver, op.Plan.VolumeName(), handle)})
+		actions = append(actions, RecordEvent{eventForgotten(m.Driver, op.Plan.VolumeName(), handle)}, ReleaseSource{op.Plan})
 	}
-	return append(actions, Requeue{Delay: DelayExactly})
+	return append(actions, Requeue{})
 }
 
-// Spacing returns the minimum time between the starts of two calls whose final answers both count; see Calls.
+// Spacing returns the unit of the waits for a call that may still be running: its deadline, at most a minute.
 func (m Machine) Spacing(plan *Plan) time.Duration {
 	return min(m.CreateTimeout(plan.Request), maxSpacing)
 }

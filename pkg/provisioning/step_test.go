@@ -27,6 +27,8 @@ func TestStep(t *testing.T) {
 	now := time.Unix(5000, 0)
 	op := Operation{Plan: modelPlan, Recorded: true}
 	bound := &corev1.PersistentVolumeClaim{Spec: corev1.PersistentVolumeClaimSpec{VolumeName: "pv"}}
+	orphaned := op
+	orphaned.Progress.OrphanedSince = now
 	unanswered := op
 	unanswered.Calls = Calls{Unanswered: true, since: now}
 	busy := status.Error(codes.Aborted, "busy")
@@ -38,9 +40,10 @@ func TestStep(t *testing.T) {
 	}{
 		"an operation of an earlier process replaces one without a call": {
 			Beginning{Operation: Operation{Plan: modelPlan}}, Recovered{Plan: modelPlan},
-			Uncertain{Operation{Plan: modelPlan, Calls: unknownCalls(now), Recorded: true, Recovered: true, BusySince: now}}, nil,
+			Uncertain{Operation{Plan: modelPlan, Calls: unknownCalls(now), Recorded: true, Recovered: true, BusySince: now, Progress: Progress{Open: true}}},
+			[]string{"ReleaseSource"},
 		},
-		"a second volume of the claim is deleted": {Unsaved{Operation: op, PV: modelPV}, VolumeExtra{errSome}, Unsaved{Operation: op, PV: modelPV}, []string{"RecordEvent", "DeleteVolume"}},
+		"a second volume of the claim is deleted": {Unsaved{Operation: op, PV: modelPV}, VolumeExtra{errSome}, Unsaved{Operation: orphaned, PV: modelPV}, []string{"RecordEvent", "DeleteVolume"}},
 		"the operation ends before the event is recorded": {
 			Unsaved{Operation: op, PV: modelPV}, PVExists{Name: "pv", Claim: modelClaim}, Saved{Claim: modelClaim, PV: "pv"}, []string{"EndOperation", "RecordEvent", "ReleaseSource"},
 		},
@@ -60,7 +63,7 @@ func TestStep(t *testing.T) {
 		},
 		"the driver is busy": {
 			Creating{unanswered}, Failed{Claim: modelClaim, Err: busy, Call: &Call{Start: now, Outcome: outcome.Background, Code: codes.Aborted}},
-			Uncertain{Operation{Plan: modelPlan, Recorded: true, Calls: Calls{Unanswered: true, since: now}, BusySince: now}}, []string{"RecordEvent", "Requeue"},
+			Uncertain{Operation{Plan: modelPlan, Recorded: true, Calls: Calls{Unanswered: true, since: now}, BusySince: now, Progress: Progress{Open: true}}}, []string{"RecordEvent", "Requeue"},
 		},
 		"a stuck operation was reported less than five minutes ago": {
 			Uncertain{Operation{Plan: modelPlan, ReportedAt: now.Add(time.Second - reportStuckEvery)}}, Stuck{"c"},

@@ -4,6 +4,8 @@ package wellknown
 const (
 	// AnnOperation is the operation in flight, as JSON. A Lease without it is free.
 	AnnOperation = "provisioner.storage.kubernetes.io/operation"
+	// AnnOperationStatus has what is known about the course of the operation, as JSON.
+	AnnOperationStatus = "provisioner.storage.kubernetes.io/operation-status"
 	// AnnForgetOperation, set to "true" by hand, ends the operation. A volume that it may have created must be deleted by hand.
 	AnnForgetOperation = "provisioner.storage.kubernetes.io/forget"
 	// LabelOperationsOf is the driver whose operations the Lease is for: its name or, if that is no label value, a hash.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
@@ -68,7 +69,7 @@ func startRecorder(t *testing.T, ns, identity string) *operationRecorder {
 	}
 	r := &operationRecorder{}
 	r.Store, err = operations.New(operations.Config{
-		Leases: client.CoordinationV1().Leases(ns), Rights: cluster.NewAccess(client, coordinationv1.Resource("leases"), ns),
+		Leases:    client.CoordinationV1().Leases(ns),
 		LeaseName: "csi-example-com", Driver: "csi.example.com", Identity: identity, Exclusive: true, Listener: r,
 	})
 	if err != nil {
@@ -103,7 +104,9 @@ func TestOperationLeases(t *testing.T) {
 	grantRole(t, admin, ns, rbacv1.Subject{Kind: rbacv1.UserKind, Name: operationsUser + "-" + ns}, leaseRule("get", "create", "update"))
 	first := startRecorder(t, ns, "first")
 	for _, claim := range []types.UID{"a", "b"} {
-		eventually(t, "the operation is recorded", func() bool { return first.Begin(operationOf(claim)).State == operations.Recorded })
+		eventually(t, "the operation is recorded", func() bool {
+			return first.Record(t.Context(), operationOf(claim), func(error) {}).State == operations.Recorded
+		})
 	}
 	first.End("b")
 	first.Flush(t.Context())
@@ -118,7 +121,9 @@ func TestOperationLeases(t *testing.T) {
 	}
 
 	second := startRecorder(t, ns, "second")
-	eventually(t, "the operation is taken over", func() bool { return second.Begin(operationOf("a")).State == operations.Recovered })
+	eventually(t, "the operation is taken over", func() bool {
+		return second.Record(t.Context(), operationOf("a"), func(error) {}).State == operations.Recovered
+	})
 	if got := second.recoveredClaims(); len(got) != 1 || got[0] != "a" {
 		t.Errorf("took over %v, want a", got)
 	}
@@ -138,7 +143,9 @@ func TestOperationLeases(t *testing.T) {
 	restored.UID, restored.ResourceVersion = "", ""
 	restored = controlplane.Create(t, leases.Create, restored)
 	third := startRecorder(t, ns, "third")
-	eventually(t, "the operation is recorded in another Lease", func() bool { return third.Begin(operationOf("a")).State == operations.Recorded })
+	eventually(t, "the operation is recorded in another Lease", func() bool {
+		return third.Record(t.Context(), operationOf("a"), func(error) {}).State == operations.Recorded
+	})
 	third.mu.Lock()
 	reported := errors.Join(third.reported...)
 	third.mu.Unlock()
@@ -152,9 +159,8 @@ func TestOperationLeases(t *testing.T) {
 	if err := leases.Delete(t.Context(), "csi-example-com-op-1", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := third.Check(t.Context(), "a"); !errors.Is(err, operations.ErrForgotten) {
-		t.Errorf("Check after the Lease was deleted: %v, want ErrForgotten", err)
-	}
+	third.SetProgress("a", provisioning.Progress{Open: true})
+	eventually(t, "a write notices the deletion", func() bool { return errors.Is(third.Stopped("a"), operations.ErrForgotten) })
 }
 
 // Without rights operations are unprotected, and the error names the missing rule.
@@ -162,9 +168,11 @@ func TestOperationLeasesWithoutRights(t *testing.T) {
 	admin := newClients(t).Core
 	ns := newNamespace(t, admin)
 	r := startRecorder(t, ns, "me")
-	eventually(t, "the operation is unprotected", func() bool { return r.Begin(operationOf("a")).State == operations.Unprotected })
-	want := `{apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [get]} to a Role in namespace ` + ns
-	if err := r.Begin(operationOf("a")).Err; !errors.Is(err, cluster.ErrNotGranted) || !strings.Contains(err.Error(), want) {
+	eventually(t, "the operation is unprotected", func() bool {
+		return r.Record(t.Context(), operationOf("a"), func(error) {}).State == operations.Unprotected
+	})
+	want := `{apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [get, list, create, update]}`
+	if err := r.Record(t.Context(), operationOf("a"), func(error) {}).Err; !errors.Is(err, cluster.ErrNotGranted) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), ns) {
 		t.Errorf("%v does not name the rule %s", err, want)
 	}
 }

@@ -284,8 +284,9 @@ var processes atomic.Int64
 // set in node deployment.
 func operationsConfig(ns, node string, c *cluster.Clients) *operations.Config {
 	return &operations.Config{
-		Leases: c.Lease.CoordinationV1().Leases(ns), Rights: cluster.NewAccess(c.Background, coordinationv1.Resource("leases"), ns),
+		Leases:    c.Lease.CoordinationV1().Leases(ns),
 		LeaseName: process.LeaseName(ns), Driver: ns, Node: node, Identity: fmt.Sprint("process-", processes.Add(1)), Exclusive: true,
+		SamePod: func(string) bool { return true },
 	}
 }
 

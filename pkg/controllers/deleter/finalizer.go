@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -93,6 +94,9 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 	}
 	defer c.forgetDeleted(pv)
 	logger := klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv), "change", change.String())
+	if !c.recordCleared(logger, pv) {
+		return loop.Requeue()
+	}
 	err := c.cfg.Finalizers.Write(ctx, c.cfg.Background, cluster.FinalizerPatch{
 		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, Finalizer: wellknown.FinalizerPV, Remove: change == volume.RemoveFinalizer,
 	})
@@ -123,6 +127,31 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 		c.cfg.Events.Record(pv, provisioning.EventVolumeKept())
 	}
 	return loop.Done()
+}
+
+// retainer is implemented by Creations that record operations.
+type retainer interface {
+	// Retain returns an error while a Lease may have an operation that would delete the volume of pv.
+	Retain(pv *corev1.PersistentVolume) error
+}
+
+// recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that was
+// changed to Retain must outlive the record of its creation, from which a later process would save it again, with Delete.
+func (c *Controller) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
+	creations, records := c.cfg.Creations.(retainer)
+	if !records || pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+		return true
+	}
+	err := creations.Retain(pv)
+	if err == nil {
+		return true
+	}
+	logger.V(2).Info("The finalizer stays for now", "err", err)
+	const usualWait = 5 * time.Second
+	if pv.DeletionTimestamp != nil && time.Since(pv.DeletionTimestamp.Time) > usualWait {
+		c.cfg.Events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
+	}
+	return false
 }
 
 // retryDenied queues the PersistentVolumes that waited for a permission which is not denied any more.

@@ -58,7 +58,8 @@ type Config struct {
 	Operations *operations.Config
 	// Ownership is nil unless the driver is deployed on each node.
 	Ownership Ownership
-	// MayCall, optional, returns an error if Driver rejects all calls because this process may have lost the leader lease.
+	// MayCall, optional, returns an error if Driver rejects all calls because it is not connected or this process may have lost the
+	// leader lease.
 	MayCall func() error
 	// CreateTimeout returns the deadline of the CreateVolume call with that request (--timeout, --create-timeout,
 	// --restore-timeout, --clone-timeout).

@@ -1,8 +1,7 @@
 package provisioner
 
 import (
-	"context"
-	"errors"
+	"cmp"
 	"fmt"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 const (
@@ -22,85 +22,90 @@ const (
 	saveWorkers    = 4
 	saveRetryStart = 5 * time.Millisecond
 	saveRetryMax   = 30 * time.Second
-	// readyTimeout limits the wait for the operations of earlier processes to be read. After that, an event on the claim says why its
-	// operation cannot be recorded.
-	readyTimeout = 5 * time.Second
 )
 
-// Controller creates volumes. Create it with New. It has the queues; worker processes the claims.
+// Controller creates volumes. Create it with New. Its unexported methods may be called concurrently for different claims,
+// with the lock of the claim's volume.
 type Controller struct {
-	*worker
+	cfg      Config
+	settings provisioning.Settings
+	machine  provisioning.Machine
+	encoder  topology.Encoder
+	metrics  *metrics
 
 	claims  *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
 	unsaved *loop.Loop[types.UID] // claims whose PersistentVolume is not saved; this queue has no Gate
 	slots   slots                 // one for each of Workers
 
+	states        *states
+	sources       *sources
+	sourceLimiter *limiter // limits the calls for volumes from one source; nil for no limit
+
+	operations       operationStore
+	recovered        recoveredOperations
 	operationChanged []func(claim types.UID)
-}
-
-// worker processes claims. Its methods may be called concurrently for different claims. The caller holds the lock of the claim's volume.
-type worker struct {
-	*volumes
-
-	machine    provisioning.Machine
-	metrics    *metrics
-	operations operationStore
-	recovered  recoveredOperations // operations of earlier processes that are not resumed yet
-
-	sourceLimiter   *limiter // limits the calls for volumes from one source; nil for no limit
-	recoveryLimiter *limiter // limits the calls for operations of earlier processes
-}
-
-// volumes reads and writes the objects of a claim's volume: secrets, sources, the volume and its PersistentVolume.
-type volumes struct {
-	cfg      Config
-	settings provisioning.Settings
-	states   *states
-	sources  *sources
-	encoder  topology.Encoder
 }
 
 // New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run does.
 func New(cfg Config) (*Controller, error) {
-	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("provisioner: %w", err)
-	}
-	settings := cfg.Reader.Settings
-	c := &Controller{slots: newSlots(cfg.Workers), worker: &worker{
-		volumes: &volumes{cfg: cfg, settings: settings, states: newStates()},
-		machine: provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},
-	}}
-	var errs [6]error
-	c.claims, errs[0] = loop.New(loop.Config[types.UID]{
-		Name: "claims", Workers: cfg.Workers, Gate: c.gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
-	})
-	c.unsaved, errs[1] = loop.New(loop.Config[types.UID]{
-		Name: "unsavedpvs", Workers: saveWorkers, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
-	})
-	c.sources, errs[2] = newSources(cfg, c.states, c.ForSource)
-	c.operations, errs[3] = newOperationStore(cfg, operationListener{c})
-	c.metrics, errs[4] = newMetrics(cfg, c.states)
-	// Operations of earlier processes occupy at most half of the workers, so that new claims are not delayed.
-	c.recoveryLimiter = newLimiter(max(1, cfg.Workers/2), c.claims.Add)
-	c.sourceLimiter = newLimiter(cfg.MaxPerSource, c.claims.Add)
-	errs[5] = c.sourceLimiter.register(cfg.Registerer)
-	if err := errors.Join(errs[:]...); err != nil {
+	c, err := newController(cfg)
+	if err != nil {
 		return nil, fmt.Errorf("provisioner: %w", err)
 	}
 	return c, nil
 }
 
-// gate blocks until the driver is connected and, for at most readyTimeout, until the operations of earlier processes are read.
-func (c *Controller) gate(ctx context.Context) error {
-	if c.cfg.Gate != nil {
-		if err := c.cfg.Gate(ctx); err != nil {
-			return err
-		}
+func newController(cfg Config) (c *Controller, err error) {
+	if err := cfg.validate(); err != nil {
+		return nil, err
 	}
-	waiting, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
-	c.operations.Ready(waiting) // so that they are resumed before new ones from the same source begin
-	return ctx.Err()
+	settings := cfg.Reader.Settings
+	c = &Controller{
+		cfg:      cfg,
+		settings: settings,
+		machine:  provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},
+		slots:    newSlots(cfg.Workers),
+		states:   newStates(),
+	}
+	if c.metrics, err = newMetrics(cfg, c.states); err != nil {
+		return nil, err
+	}
+	waited, err := c.metrics.labels.QueueTime(cfg.Registerer, "claims")
+	if err != nil {
+		return nil, err
+	}
+	if c.claims, err = loop.New(loop.Config[types.UID]{
+		Name: "claims", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Flow: c.flowOf, Waited: waited,
+	}); err != nil {
+		return nil, err
+	}
+	if c.unsaved, err = loop.New(loop.Config[types.UID]{
+		Name: "unsavedpvs", Workers: saveWorkers, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
+	}); err != nil {
+		return nil, err
+	}
+	if c.sources, err = newSources(cfg, c.states, c.ForSource); err != nil {
+		return nil, err
+	}
+	if c.operations, err = newOperationStore(cfg, operationListener{c}); err != nil {
+		return nil, err
+	}
+	c.sourceLimiter = newLimiter(cfg.MaxPerSource, c.claims.Add)
+	return c, c.sourceLimiter.register(cfg.Registerer)
+}
+
+// flowOf returns the place of a claim in the fair queue. Orphaned operations are background work.
+func (c *Controller) flowOf(uid types.UID) loop.Flow {
+	claim := c.cfg.Informers.ClaimByUID(uid)
+	background := provisioning.IsOrphaned(claim)
+	if op, found := c.recovered.get(uid); found {
+		return loop.Flow{Class: op.Class.Name, Namespace: op.Claim.Namespace, Background: background}
+	}
+	if claim = cmp.Or(claim, provisioning.ClaimOf(c.states.get(uid))); claim == nil {
+		return loop.Flow{Background: true}
+	}
+	return loop.Flow{Class: volume.ClassName(claim), Namespace: claim.Namespace, Background: background}
 }
 
 // ForSource reports whether this process has an outstanding operation that creates a volume from the source with that source.Key, even if its
@@ -110,9 +115,17 @@ func (c *Controller) ForSource(key string) bool {
 }
 
 // OperationEnded reports whether no Lease records the operation that created the volume of the claim. Until then the volume must not be deleted,
-// since a later process would create it again. If it returns false, the functions of OnOperationChange are called when that may have changed.
+// since a later process would create it again. It also returns true when waiting for the API server is given up.
+// If it returns false, the functions of OnOperationChange are called when that may have changed.
 // Safe for concurrent use.
 func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
+
+// Retain must return nil before a PersistentVolume that was changed to Retain loses its finalizer; see
+// operations.Store.Retain. Safe for concurrent use.
+func (c *Controller) Retain(pv *corev1.PersistentVolume) error {
+	c.endForeignRecords(pv)
+	return c.operations.Retain(pv.Name)
+}
 
 // OnOperationChange registers a function that is called when the operation of a claim may have ended. It must be called before Run.
 func (c *Controller) OnOperationChange(changed func(claim types.UID)) {

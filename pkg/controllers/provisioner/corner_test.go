@@ -3,7 +3,6 @@ package provisioner
 import (
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -181,19 +180,18 @@ func TestReducedTopologyKeepsAllowedTopologies(t *testing.T) {
 }
 
 // If the driver has no capacity on the selected node, the node is removed from the claim, and the claim is not retried. While an earlier
-// call is unanswered, the claim keeps its node.
+// call is unanswered, its record stays.
 func TestNoCapacityOnNode(t *testing.T) {
 	t.Parallel()
 	full := answer{code: codes.ResourceExhausted}
 	for name, tc := range map[string]struct {
 		script   []answer
 		want     []int
-		selected bool // at 5 s
+		recorded bool
 	}{
-		"at the first call":                            {[]answer{full}, []int{0}, false},
-		"after an answer that was not final":           {[]answer{away, full}, []int{0, 1}, false},
-		"after none":                                   {[]answer{noAnswer, full}, []int{0, 1, 2}, true},
-		"until the third time, ten seconds in between": {append([]answer{noAnswer}, slices.Repeat([]answer{full}, 9)...), []int{0, 1, 2, 4, 8, 16, 32, 64}, true},
+		"at the first call":                  {[]answer{full}, []int{0}, false},
+		"after an answer that was not final": {[]answer{away, full}, []int{0, 1}, true},
+		"after none":                         {[]answer{noAnswer, full}, []int{0, 1}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(cfg *setup) { cfg.Settings.Capabilities.Topology = true }, func(t *testing.T, w *world) {
@@ -201,12 +199,12 @@ func TestNoCapacityOnNode(t *testing.T) {
 				w.put(fixture.Class("late").UID("class-2").Provisioner(driverName).WaitForFirstConsumer().Obj())
 				w.put(fixture.Claim("c").UID("uid-of-c").Class("late").For(driverName).SelectedNode("n").Obj())
 				w.pass(5 * time.Second)
-				if _, selected := w.live("c").Annotations[wellknown.AnnSelectedNode]; selected != tc.selected {
-					t.Errorf("node selected: %v, want %v", selected, tc.selected)
+				if _, selected := w.live("c").Annotations[wellknown.AnnSelectedNode]; selected {
+					t.Error("the node is still selected")
 				}
 				w.pass(10 * time.Minute)
 				w.calls(tc.want...)
-				if _, selected := w.live("c").Annotations[wellknown.AnnSelectedNode]; selected != (w.pv("pvc-uid-of-c") != nil) || w.recorded("c") {
+				if _, selected := w.live("c").Annotations[wellknown.AnnSelectedNode]; selected || w.pv("pvc-uid-of-c") != nil || w.recorded("c") != tc.recorded {
 					t.Errorf("at the end: node selected %v, PersistentVolume %v, recorded %v", selected, w.pv("pvc-uid-of-c"), w.recorded("c"))
 				}
 			})
@@ -243,7 +241,7 @@ func TestNewlySelectedNodeIsKept(t *testing.T) {
 	}{
 		"the cache shows the other node":                             {late().SelectedNode("n1").Obj(), []answer{full}, true, false},
 		"the cache shows the failed node":                            {late().SelectedNode("n1").Obj(), []answer{full}, false, false},
-		"an earlier process began the operation for the failed node": {late().SelectedNode("n1").Obj(), slices.Repeat([]answer{full}, 4), true, true},
+		"an earlier process began the operation for the failed node": {late().SelectedNode("n1").Obj(), []answer{full, full}, true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(cfg *setup) { cfg.Settings.Capabilities.Topology, cfg.Timeout = true, time.Second }, func(t *testing.T, w *world) {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -75,8 +76,8 @@ func TestRetryDependsOnError(t *testing.T) {
 	}{
 		"real errors double their distance":               {repeat(final, 4), []int{0, 1, 3, 7, 15}, true, true, 4},
 		"AlreadyExists to a first call is final":          {repeat(exists, 1), []int{0, 1}, true, true, 1},
-		"so they do while an earlier call may be at work": {append([]answer{noAnswer}, repeat(final, 4)...), []int{0, 1, 2, 4, 8, 16}, true, true, 5},
-		"AlreadyExists is an error like any other":        {append([]answer{noAnswer}, repeat(exists, 6)...), []int{0, 1, 2, 4, 8, 16, 32, 64}, true, true, 7},
+		"so they do while an earlier call may be at work": {append([]answer{noAnswer}, repeat(final, 4)...), []int{0, 1, 3, 7, 15, 31}, true, true, 5},
+		"AlreadyExists is an error like any other":        {append([]answer{noAnswer}, repeat(exists, 6)...), []int{0, 1, 3, 7, 15, 31, 63, 127}, true, true, 7},
 		"an error without a gRPC status is no answer":     {[]answer{noStatus, final}, []int{0, 1, 3}, true, true, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -99,7 +100,7 @@ func TestRetryDependsOnError(t *testing.T) {
 	}
 }
 
-// The number of final errors that end the operation of a deleted claim depends on the results of its calls. The operation is recorded until
+// Which final error ends the operation of a deleted claim depends on the results of its calls. The operation is recorded until
 // it ends, and then the driver is not called any more.
 func TestFinalErrorsEndUnansweredOperation(t *testing.T) {
 	t.Parallel()
@@ -108,10 +109,10 @@ func TestFinalErrorsEndUnansweredOperation(t *testing.T) {
 		timeout time.Duration
 		want    []int // calls
 	}{
-		"all calls were answered, so the next final error does":  {away, 10 * time.Minute, []int{0, 1}},
-		"a call without an answer needs three":                   {noAnswer, 10 * time.Second, []int{0, 1, 2, 4, 8, 16, 32, 64}},
-		"so does one that another call kept out":                 {aborted, 10 * time.Second, []int{0, 1, 2, 4, 8, 16, 32, 64}},
-		"these are a minute apart, however long the deadline is": {noAnswer, 10 * time.Hour, []int{0, 1, 2, 4, 8, 16, 32, 64, 128, 256}},
+		"all calls were answered, so the next final error does": {away, 10 * time.Minute, []int{0, 1}},
+		"a call without an answer needs three spacings":         {noAnswer, 10 * time.Second, []int{0, 1, 2, 4, 8, 16, 32}},
+		"so does one that another call kept out":                {aborted, 10 * time.Second, []int{0, 1, 2, 4, 8, 16, 32}},
+		"these are a minute each, however long the deadline is": {noAnswer, 10 * time.Hour, []int{0, 1, 2, 4, 8, 16, 32, 64, 128, 256}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(cfg *setup) { cfg.Timeout = tc.timeout }, func(t *testing.T, w *world) {
@@ -132,6 +133,7 @@ func TestFinalErrorsEndUnansweredOperation(t *testing.T) {
 				if w.recorded("c") {
 					t.Error("the operation has not ended")
 				}
+				w.reports(provisioning.ReportFailed, 1)
 			})
 		})
 	}
@@ -200,25 +202,13 @@ func TestAlreadyExistsEndsOperationOfDeletedClaim(t *testing.T) {
 	})
 }
 
-// Errors that mean that the driver is busy have a short, limited back-off with jitter.
-func TestBusyDriverIsRetriedSoon(t *testing.T) {
-	inWorld(t, nil, func(t *testing.T, w *world) {
-		script := make([]answer, 30)
-		for i := range script {
-			script[i] = answer{code: codes.Aborted}
-		}
-		w.driver.answers(script...)
+// The backoff for a busy driver grows more slowly, but to the same limit.
+func TestBusyDriverBacksOff(t *testing.T) {
+	inWorld(t, nil, func(_ *testing.T, w *world) {
+		w.driver.answers(always(aborted)...)
 		w.claim("c")
-		w.pass(10 * time.Minute)
-		at := w.driver.createCalls()
-		if len(at) != 31 || w.pv("pvc-uid-of-c") == nil {
-			t.Fatalf("%d calls, want 31 and a PersistentVolume", len(at))
-		}
-		for i := 1; i < len(at); i++ {
-			if wait := at[i].at - at[i-1].at; wait > 10*time.Second {
-				t.Errorf("call %d came %s after the one before, want at most 10s", i, wait)
-			}
-		}
+		w.pass(20 * time.Minute)
+		w.calls(0, 1, 3, 5, 8, 13, 21, 32, 49, 75, 113, 171, 257, 387, 582, 874, 1174)
 	})
 }
 
@@ -228,12 +218,11 @@ func withMetadata(cfg *setup) {
 	cfg.Settings.CreateMetadata, cfg.Settings.CopyToPV = keys, keys
 }
 
-// While an operation is unanswered, its request is repeated unchanged, even if the objects that it was made from change or are deleted.
+// While an operation is unanswered, its request is repeated unchanged, if the objects that it was made from drift or are deleted.
 func TestUnansweredRequestIsRepeatedUnchanged(t *testing.T) {
 	t.Parallel()
 	for name, meanwhile := range map[string]func(w *world){
 		"the class is gone":       func(w *world) { w.remove(w.api.Class("fast")) },
-		"the class has changed":   func(w *world) { w.put(fixture.Class("fast").Provisioner(driverName).Parameter("a", "b").Obj()) },
 		"the class names another": func(w *world) { w.put(fixture.Class("fast").Provisioner("other").Obj()) },
 		"the annotation is gone": func(w *world) {
 			w.change("c", func(claim *corev1.PersistentVolumeClaim) {
@@ -246,9 +235,6 @@ func TestUnansweredRequestIsRepeatedUnchanged(t *testing.T) {
 				claim.Annotations["team"] = "red"
 			})
 		},
-		"another node is selected": func(w *world) {
-			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Annotations[wellknown.AnnSelectedNode] = "n2" })
-		},
 		"a pre-check fails": func(w *world) { w.remove(w.api.Claim("default", "c")) },
 		"another PersistentVolume is bound": func(w *world) {
 			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Spec.VolumeName = "another" })
@@ -256,7 +242,7 @@ func TestUnansweredRequestIsRepeatedUnchanged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, withMetadata, func(t *testing.T, w *world) {
-				w.driver.answers(madeInBad, final)
+				w.driver.answers(madeInBad, aborted)
 				w.claim("c")
 				w.pass(500 * time.Millisecond)
 				meanwhile(w)

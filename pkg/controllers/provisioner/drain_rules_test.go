@@ -17,7 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
-// A stop does not wait for PersistentVolumes that the service account may not create, if their operations are recorded. If they are not, it
+// A stop does not wait for PersistentVolumes that are refused, if their operations are recorded. If they are not, it
 // retries until the end.
 func TestStopWithoutPermissionToSave(t *testing.T) {
 	t.Parallel()
@@ -28,13 +28,13 @@ func TestStopWithoutPermissionToSave(t *testing.T) {
 		logged string
 	}{
 		"recorded":     {[]string{"create"}, nil, 0, "Left to the next process"},
-		"not recorded": {[]string{"create"}, forbidLeases, drainTime, "A volume may be lost"},
+		"not recorded": {[]string{"create"}, forbidLeases, drainTime, "Look for a volume"},
 		"refused by a webhook": {nil, func(verb, resource, _ string) error {
 			if verb == "create" && resource == "persistentvolumes" {
 				return apierrors.NewForbidden(corev1.Resource(resource), "", errors.New("denied by a webhook"))
 			}
 			return nil
-		}, drainTime, "Left to the next process"},
+		}, 0, "Left to the next process"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, denying(tc.denied...), func(t *testing.T, w *world) {
@@ -211,7 +211,7 @@ func TestStopLogsOperationsWithoutSlot(t *testing.T) {
 			t.Errorf("%d CreateVolume calls", n)
 		}
 		for _, volume := range []string{"pvc-uid-of-c", "pvc-uid-of-d"} {
-			if !w.inLog("A volume may be lost", volume) {
+			if !w.inLog("Look for a volume", volume) {
 				t.Errorf("the log does not name the volume %s", volume)
 			}
 		}
@@ -317,7 +317,7 @@ func TestLostLeaderLease(t *testing.T) {
 		if w.pv("pvc-uid-of-answered") == nil {
 			t.Error("the PersistentVolume of the answered call was not saved")
 		}
-		if !w.inLog("A volume may be lost", `volume="pvc-uid-of-open"`) {
+		if !w.inLog("Look for a volume", `volume="pvc-uid-of-open"`) {
 			t.Error("the log does not name the volume that is left open")
 		}
 	})

@@ -12,6 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 const drainTime = 20 * time.Second
@@ -22,7 +24,7 @@ var endless = answer{after: time.Hour}
 // forbidLeases denies the permission to record operations.
 func forbidLeases(_, resource, name string) error {
 	if resource == "leases" {
-		return apierrors.NewForbidden(schema.GroupResource{Resource: resource}, name, nil)
+		return apierrors.NewForbidden(schema.GroupResource{Resource: resource}, name, errors.New(`cannot use resource "leases" in API group "coordination.k8s.io"`))
 	}
 	return nil
 }
@@ -58,7 +60,7 @@ func TestStopLeavesRecordedOperation(t *testing.T) {
 		if !w.recorded("c") {
 			t.Error("not recorded")
 		}
-		if !w.inLog("Left to the next process", `PVC="default/c"`, `volume="pvc-uid-of-c"`) || w.inLog("may be lost") {
+		if !w.inLog("Left to the next process", `PVC="default/c"`, `volume="pvc-uid-of-c"`) || w.inLog("Look for a volume") {
 			t.Error("the log does not say that the create is left to the next process")
 		}
 	})
@@ -141,7 +143,7 @@ func TestLongCallDoesNotDelayStopTasks(t *testing.T) {
 				if w.pv("pvc-uid-of-c") == nil {
 					t.Error("the volume has no PersistentVolume")
 				}
-				if inTime := w.pv("pvc-uid-of-long") != nil; inTime != (took < drainTime) || inTime == w.inLog("A volume may be lost", `volume="pvc-uid-of-long"`) {
+				if inTime := w.pv("pvc-uid-of-long") != nil; inTime != (took < drainTime) || inTime == w.inLog("Look for a volume", `volume="pvc-uid-of-long"`) {
 					t.Errorf("the stop took %s, the other volume was saved: %v", took, inTime)
 				}
 			})
@@ -159,15 +161,15 @@ func TestStopLogsUnfinishedOperations(t *testing.T) {
 		if took := w.term(drainTime); took != drainTime {
 			t.Errorf("the stop took %s, want %s", took, drainTime)
 		}
-		if !w.inLog("ERROR", "A volume may be lost", `PVC="default/c"`, `volume="pvc-uid-of-c"`) {
+		if !w.inLog("ERROR", "Look for a volume", `PVC="default/c"`, `volume="pvc-uid-of-c"`) {
 			t.Error("the log does not name the volume")
 		}
 	})
 }
 
-// A PersistentVolume that is not saved is retried until the stop ends.
+// Without a record, a PersistentVolume that is not saved is retried until the stop ends.
 func TestStopRetriesSaving(t *testing.T) {
-	inWorld(t, nil, func(t *testing.T, w *world) {
+	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
 		begin := time.Now()
 		w.api.failing(func(verb, resource, _ string) error {
 			if verb == "create" && resource == "persistentvolumes" && time.Since(begin) < 10*time.Second {
@@ -325,13 +327,16 @@ func TestStopSavesWithoutSlot(t *testing.T) {
 	})
 }
 
-// After a final error, a stop repeats a call only when its final error would count.
-func TestStopSkipsCallsThatDoNotCount(t *testing.T) {
+// After a final error, a stop does not repeat the call, and reports the volume.
+func TestStopAfterFinalError(t *testing.T) {
 	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
 		w.driver.answers(append([]answer{noAnswer}, slices.Repeat([]answer{final}, 100)...)...)
 		w.claim("c")
 		w.pass(1600 * time.Millisecond)
-		w.term(drainTime)
-		w.calls(0, 1, 10, 20)
+		if took := w.term(drainTime); took != 0 {
+			t.Errorf("the stop took %s", took)
+		}
+		w.calls(0, 1)
+		w.reports(provisioning.ReportUnrecorded, 1)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -30,32 +31,32 @@ type formerMarker struct {
 }
 
 // formerMarkerOf returns the marker of the claim, and whether this instance must remove it.
-func (v *volumes) formerMarkerOf(claim *corev1.PersistentVolumeClaim) (formerMarker, bool) {
+func (c *Controller) formerMarkerOf(claim *corev1.PersistentVolumeClaim) (formerMarker, bool) {
 	text, annotated := claim.Annotations[wellknown.AnnProvisioningInProgress]
 	if !annotated && !slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress) {
 		return formerMarker{}, false
 	}
 	var m formerMarker
 	if err := json.Unmarshal([]byte(text), &m); err != nil || m.Driver == "" {
-		return formerMarker{}, v.settings.Ours(claim)
+		return formerMarker{}, c.settings.Ours(claim)
 	}
 	// Each instance resumes the operations of its node. If the claim is being deleted, any instance removes the marker.
-	node := v.cfg.Reader.Node
-	return m, m.Driver == v.settings.Driver && (node == "" || m.Node == "" || m.Node == node || claim.DeletionTimestamp != nil)
+	node := c.cfg.Reader.Node
+	return m, m.Driver == c.settings.Driver && (node == "" || m.Node == "" || m.Node == node || claim.DeletionTimestamp != nil)
 }
 
 // syncFormerMarker removes the marker from the claim. If its volume may exist, it first records the operation in a Lease, and the operation
 // continues like any other of an earlier process.
-func (w *worker) syncFormerMarker(ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker) loop.Result {
-	node := w.cfg.Reader.Node
-	if m.UID == claim.UID && w.settings.Ours(claim) && claim.Spec.VolumeName == "" && w.cfg.Reader.ProvisionedPV(claim) == nil && (node == "" || m.Node == node) {
-		if next, ok := w.recordMarked(ctx, claim, m); !ok {
+func (c *Controller) syncFormerMarker(ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker) loop.Result {
+	node := c.cfg.Reader.Node
+	if m.UID == claim.UID && c.settings.Ours(claim) && claim.Spec.VolumeName == "" && c.cfg.Reader.ProvisionedPV(claim) == nil && (node == "" || m.Node == node) {
+		if next, ok := c.recordMarked(ctx, claim, m); !ok {
 			return next
 		}
 	}
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-	_, err := cluster.UpdateClaim(ctx, w.cfg.Reader.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
-		if _, marked := w.formerMarkerOf(live); !marked {
+	_, err := cluster.UpdateClaim(ctx, c.cfg.Reader.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
+		if _, marked := c.formerMarkerOf(live); !marked {
 			return false
 		}
 		delete(live.Annotations, wellknown.AnnProvisioningInProgress)
@@ -71,30 +72,33 @@ func (w *worker) syncFormerMarker(ctx context.Context, claim *corev1.PersistentV
 
 // recordMarked records the operation of a marked claim. Its request is planned again from the claim and its class. If the operation cannot be
 // recorded yet, it returns false and the result for the key.
-func (w *worker) recordMarked(ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker) (loop.Result, bool) {
-	volumeName, _ := w.settings.VolumeName(claim.UID)
-	class := w.cfg.Reader.Cache.Class(volume.ClassName(claim))
+func (c *Controller) recordMarked(ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker) (loop.Result, bool) {
+	volumeName, _ := c.settings.VolumeName(claim.UID)
+	class := c.cfg.Reader.Cache.Class(volume.ClassName(claim))
 	if class == nil {
-		w.cfg.Events.Record(claim, provisioning.EventStuck(w.settings.Driver, volumeName, fmt.Sprintf("StorageClass %q does not exist", volume.ClassName(claim))))
+		c.cfg.Events.Record(claim, provisioning.EventStuck(c.settings.Driver, volumeName, fmt.Sprintf("StorageClass %q does not exist", volume.ClassName(claim))))
 		return loop.Done(), true
 	}
-	facts := w.cfg.Reader.Facts(ctx, claim, class, provisioning.Placement{Node: m.Node, Outstanding: true})
-	plan, _, err := provisioning.MakePlan(facts, w.settings)
+	facts := c.cfg.Reader.Facts(ctx, claim, class, provisioning.Placement{Node: m.Node, Outstanding: true})
+	plan, _, err := provisioning.MakePlan(facts, c.settings)
 	switch {
 	case err != nil && facts.Unread():
 		klog.FromContext(ctx).Info("Cannot resume the operation of a pre-release, trying again", "volume", volumeName, "err", err.Error())
 		return loop.Requeue(), false
 	case err != nil:
-		w.cfg.Events.Record(claim, provisioning.EventStuck(w.settings.Driver, volumeName, err.Error()))
+		c.cfg.Events.Record(claim, provisioning.EventStuck(c.settings.Driver, volumeName, err.Error()))
 		return loop.Done(), true
 	}
-	switch status := w.operations.Begin(operations.Of(plan)); status.State {
-	case operations.Waiting, operations.Recovered:
-		return loop.Wait(), false
+	waiting, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	switch status := c.operations.Record(waiting, operations.Of(plan), func(error) {}); status.State {
 	case operations.Recorded, operations.Unprotected:
-		w.step(ctx, claim, provisioning.Recovered{Plan: plan, Unprotected: status.State == operations.Unprotected})
-	case operations.Lost, operations.Forgotten:
-		w.operations.End(claim.UID)
+		c.step(ctx, claim, provisioning.Recovered{
+			Plan: plan, Unprotected: status.State == operations.Unprotected, Progress: provisioning.Progress{RequestedAt: time.Now()},
+		})
+	case operations.Waiting, operations.Recovered, operations.Lost, operations.Forgotten:
+		c.operations.Withdraw(claim.UID)
+		return loop.Requeue(), false
 	}
 	return loop.Done(), true
 }

@@ -107,7 +107,7 @@ func TestDeletionOfOtherPVKeepsOperation(t *testing.T) {
 }
 
 // A PersistentVolume with the same name is being deleted without its volume, which is also that of the claim. The volume gets a new
-// PersistentVolume when the name is free.
+// PersistentVolume when the name is free, unless it was retained or the claim is gone.
 func TestVolumeOfTerminatingPV(t *testing.T) {
 	former := func() *fixture.PVBuilder {
 		return fixture.PV("pvc-uid-of-c").UID("former").Driver(driverName).Handle("id-of-pvc-uid-of-c").Phase(corev1.VolumeReleased).
@@ -118,12 +118,14 @@ func TestVolumeOfTerminatingPV(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pv    *corev1.PersistentVolume
 		seen  bool // the cache has it while the operation is unanswered
-		inUse bool // its volume is deleted with it
+		inUse bool // that PersistentVolume decides about the volume
+		gone  bool // the claim
 	}{
-		"without the finalizer":           {pv: former().Obj()},
-		"with the finalizer, to be kept":  {pv: former().Finalizer(wellknown.FinalizerPV).Policy(kept).Obj()},
-		"without the finalizer, and seen": {pv: former().Obj(), seen: true},
-		"with the finalizer":              {pv: former().Finalizer(wellknown.FinalizerPV).Obj(), inUse: true},
+		"without the finalizer":               {pv: former().Obj()},
+		"with the finalizer, to be kept":      {pv: former().Finalizer(wellknown.FinalizerPV).Policy(kept).Obj(), inUse: true},
+		"without the finalizer and the claim": {pv: former().Obj(), gone: true, inUse: true},
+		"without the finalizer, and seen":     {pv: former().Obj(), seen: true},
+		"with the finalizer":                  {pv: former().Finalizer(wellknown.FinalizerPV).Obj(), inUse: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
@@ -137,7 +139,9 @@ func TestVolumeOfTerminatingPV(t *testing.T) {
 					delete(w.api.cached, key) // the cache lacks the PersistentVolume
 					w.api.mu.Unlock()
 				}
-				w.remove(claim)
+				if tc.gone {
+					w.remove(claim)
+				}
 				w.pass(20 * time.Second)
 				if inUse := len(w.events.having("Warning ProvisioningFailed", "in use")) != 0; inUse != tc.inUse {
 					t.Fatalf("in use: %v, events %v", inUse, w.events.having())

@@ -5,13 +5,21 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// limiter limits the number of concurrent CreateVolume calls with the same key: calls for volumes from one source (--max-creates-per-source), or
-// calls for operations of earlier processes. A claim over the limit waits in a queue and occupies no worker. When a place becomes free, it is
+// limiter limits the number of concurrent CreateVolume calls with the same key: calls for volumes from one source (--max-creates-per-source).
+// A claim over the limit waits in a queue and occupies no worker. When a place becomes free, it is
 // reserved for the first claim in the queue, and wake is called for that claim.
 //
 //	tryAcquire ──▶ has a place ── release ──▶ removed, or busy
@@ -218,5 +226,31 @@ func (s slots) acquire(ctx context.Context) (release func(), ok bool) {
 		return func() { <-s }, true
 	case <-ctx.Done():
 		return nil, false
+	}
+}
+
+// acquireLimits reports whether the limits allow the next call of the operation now. If not, the claim is queued when they do.
+func (c *Controller) acquireLimits(ctx context.Context, claim *corev1.PersistentVolumeClaim, op provisioning.Operation) bool {
+	key := source.Key(claim)
+	if c.sourceLimiter.tryAcquire(claim.UID, key, op.Calls.Unanswered) {
+		return true
+	}
+	trace.RecordRequeue(ctx)
+	klog.FromContext(ctx).V(4).Info("The limit of concurrent creates for this source is reached, waiting", "source", key)
+	return false
+}
+
+// releaseLimits releases what acquireLimits has acquired, unless the claim waits for a limit. next is the
+// result of processing the claim.
+func (c *Controller) releaseLimits(uid types.UID, next loop.Result) {
+	if next == loop.Wait() {
+		return
+	}
+	op, _ := provisioning.OperationOf(c.states.get(uid))
+	// An operation counts as busy for at most RetryMax, so that a driver which never finishes it does not block other claims.
+	busyFor := time.Until(op.BusySince.Add(c.cfg.RetryMax))
+	c.sourceLimiter.release(uid, busyFor > 0)
+	if busyFor > 0 && c.sourceLimiter != nil && op.Plan.Source.Kind != source.None {
+		c.claims.AddAfter(uid, busyFor) // its backoff may be longer
 	}
 }

@@ -185,14 +185,14 @@ func TestBusyForever(t *testing.T) {
 // first calls.
 func TestRetriesPrecedeFirstCalls(t *testing.T) {
 	inWorld(t, atMost(1), func(t *testing.T, w *world) {
-		w.driver.answers(append([]answer{noAnswer, final}, slices.Repeat([]answer{{after: 4 * time.Second}}, 9)...)...)
+		w.driver.answers(append([]answer{aborted, final}, slices.Repeat([]answer{{after: 4 * time.Second}}, 9)...)...)
 		w.origin("src")
 		for _, name := range []string{"a", "b", "c", "d", "e"} {
 			w.clone(name, "src")
 			w.pass(time.Millisecond)
 		}
 		w.pass(time.Hour)
-		// The second call of a would be repeated at 2 s, while b holds the place until 5 s.
+		// The second call of a would be repeated at 3 s, while b holds the place until 5 s.
 		w.logged("0 a", "1 a", "1 b", "5 a", "9 c", "13 d", "17 e")
 		w.noPlacesLeft()
 	})

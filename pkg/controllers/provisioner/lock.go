@@ -30,8 +30,8 @@ func (c *Controller) withVolumeLock(ctx context.Context, uid types.UID, retry fu
 }
 
 // lockName returns the name of the claim's volume, or the UID if no name can be made from it.
-func (v *volumes) lockName(uid types.UID) string {
-	name, err := v.settings.VolumeName(uid)
+func (c *Controller) lockName(uid types.UID) string {
+	name, err := c.settings.VolumeName(uid)
 	if err != nil {
 		return string(uid)
 	}
@@ -51,7 +51,7 @@ func (c *Controller) forgetEvents(uid types.UID) {
 // forgetDeleted drops the state of a deleted claim without an operation: its delete event may have come while a worker was processing it.
 func (c *Controller) forgetDeleted(ctx context.Context, uid types.UID) {
 	state := c.states.get(uid)
-	if _, beginning := state.(provisioning.Beginning); !beginning && !provisioning.Outstanding(state) && c.cfg.Informers.ClaimByUID(uid) == nil {
+	if !provisioning.Outstanding(state) && c.cfg.Informers.ClaimByUID(uid) == nil {
 		c.notNeeded(ctx, state)
 	}
 	c.forgetEvents(uid)

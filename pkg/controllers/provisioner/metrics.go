@@ -24,6 +24,7 @@ type metrics struct {
 
 	saveFailed     prometheus.Counter
 	extraVolumes   prometheus.Counter
+	reported       *prometheus.CounterVec
 	endToEnd       *prometheus.HistogramVec
 	attemptsFailed *prometheus.CounterVec
 	claimsIgnored  *prometheus.CounterVec
@@ -43,6 +44,7 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 			Subsystem: "controller", Name: "extra_volumes_deleted_total",
 			Help: "Volumes that were deleted because another process had created one for the claim meanwhile.",
 		}),
+		reported: newReported(),
 		endToEnd: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Subsystem: "controller", Name: "persistentvolumeclaim_end_to_end_seconds", Buckets: endToEndBuckets,
 			Help: "Time from the creation of a claim, or from the selection of its node when its class waits for that, until its PersistentVolume was saved, all attempts and waits together. " +
@@ -80,13 +82,27 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 	})
 	for _, collector := range []prometheus.Collector{
 		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal, m.PersistentVolumeClaimProvisionDurationSeconds,
-		m.saveFailed, m.extraVolumes, outstanding, m.endToEnd, m.attemptsFailed, m.claimsIgnored,
+		m.saveFailed, m.extraVolumes, m.reported, outstanding, m.endToEnd, m.attemptsFailed, m.claimsIgnored,
 	} {
 		if err := cfg.Registerer.Register(collector); err != nil {
 			return nil, err
 		}
 	}
 	return m, nil
+}
+
+func newReported() *prometheus.CounterVec {
+	reported := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Subsystem: "controller", Name: "volumes_reported_total",
+		Help: "Volumes that an administrator should look for in the storage system, by reason.",
+	}, []string{"reason"})
+	for _, reason := range []provisioning.ReportReason{
+		provisioning.ReportReplaced, provisioning.ReportFailed, provisioning.ReportExpired,
+		provisioning.ReportUnattended, provisioning.ReportUnrecorded,
+	} {
+		reported.WithLabelValues(string(reason)) // exported with value 0
+	}
+	return reported
 }
 
 // labelsOf returns the labels of the library's metrics. Like the library, it ignores annotations and dataSourceRef.

@@ -4,65 +4,91 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
-	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// recordOperation records the operation of the claim in a Lease. It does not wait for the request: while in is nil, operationListener queues the
-// claim when the result is known.
-func (w *worker) recordOperation(ctx context.Context, claim *corev1.PersistentVolumeClaim) (in provisioning.Input, next loop.Result) {
-	s, ok := w.states.get(claim.UID).(provisioning.Beginning)
-	if !ok {
-		return nil, loop.Requeue()
+// recordOperation records the new operation of the claim in a Lease, and waits for the write.
+func (c *Controller) recordOperation(ctx context.Context, claim *corev1.PersistentVolumeClaim) provisioning.Input {
+	op, _ := provisioning.OperationOf(c.states.get(claim.UID))
+	before := c.cfg.Informers.ClaimByUID(claim.UID) // the claim of the plan may be newer than the cache
+	waiting, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	var count sync.Once
+	result := c.operations.Record(waiting, recordOf(op), func(err error) {
+		count.Do(func() { c.metrics.attemptFailed(claim, provisioning.ReasonNotRecorded) })
+		c.step(ctx, claim, provisioning.RecordingDelayed{Err: err})
+	})
+	switch {
+	case result.State != operations.Recorded && result.State != operations.Unprotected:
+		return provisioning.Withdrawn{}
+	case !c.isStillWanted(before, op.Plan.Class):
+		return provisioning.Withdrawn{Changed: true}
+	// Some drivers ship without the rights. The log says so once, and their claims get no warning each.
+	case result.Err != nil && !errors.Is(result.Err, cluster.ErrNotGranted):
+		c.cfg.Events.Record(claim, provisioning.EventUnprotected(result.Err))
 	}
-	switch status := w.operations.Begin(operations.Of(s.Plan)); status.State {
-	case operations.Recorded:
-		return provisioning.Recorded{}, loop.Done()
-	case operations.Unprotected:
-		if status.Err != nil && !errors.Is(status.Err, cluster.ErrNotGranted) { // the store reports a missing permission
-			w.cfg.Events.Record(claim, provisioning.EventUnprotected(status.Err))
-		}
-		return provisioning.Recorded{Unprotected: true}, loop.Done()
-	case operations.Lost, operations.Forgotten:
-		return provisioning.Withdrawn{}, loop.Done()
-	case operations.Waiting, operations.Recovered:
-		w.states.spanOf(claim.UID).KeepOpen()
-		if status.Err != nil && status.Err.Error() != s.Cause {
-			klog.FromContext(ctx).V(2).Info("The operation is not recorded yet, the driver is not called", "err", status.Err)
-			w.metrics.attemptFailed(claim, provisioning.ReasonNotRecorded)
-			return provisioning.RecordingDelayed{Err: status.Err}, loop.Wait()
-		}
-	}
-	return nil, loop.Wait()
+	return provisioning.Recorded{Unprotected: result.State == operations.Unprotected}
 }
 
-// isPlanCurrent reports whether the plan still fits the claim and its class.
-func (v *volumes) isPlanCurrent(p *provisioning.Plan, claim *corev1.PersistentVolumeClaim) bool {
-	if claim == nil || claim.DeletionTimestamp != nil || claim.Spec.VolumeName != "" || !sameRequest(claim, p.Claim) {
+// recordChanges brings the record of an open operation up to date before a call. It returns an input if the call must not
+// be made.
+func (c *Controller) recordChanges(ctx context.Context, op provisioning.Operation) provisioning.Input {
+	waiting, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	switch state := c.operations.Rewrite(waiting, recordOf(op)).State; state {
+	case operations.Recorded, operations.Unprotected:
+		c.step(ctx, op.Plan.Claim, provisioning.Recorded{Unprotected: state == operations.Unprotected})
+		return nil
+	case operations.Waiting, operations.Recovered, operations.Lost, operations.Forgotten:
+	}
+	return provisioning.Withdrawn{}
+}
+
+func recordOf(op provisioning.Operation) operations.Operation {
+	record := operations.Of(op.Plan)
+	record.Progress = op.Progress
+	return record
+}
+
+// isStillWanted reports whether these cached objects are still current, and the claim still needs a volume.
+func (c *Controller) isStillWanted(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
+	if claim == nil {
 		return false
 	}
-	class := v.cfg.Reader.Cache.Class(volume.ClassName(claim))
-	return class != nil && class.UID == p.Class.UID
+	claimNow, classNow := c.cfg.Informers.ClaimByUID(claim.UID), c.cfg.Reader.Cache.Class(class.Name)
+	return !provisioning.IsOrphaned(claimNow) && sameRequest(claim, claimNow) && classNow != nil && classNow.UID == class.UID
 }
 
-// sameRequest reports whether two versions of a claim request the same volume.
+// sameRequest reports whether two versions of a claim request the same volume. Either may be from the cache, which drops the
+// annotation of kubectl apply.
 func sameRequest(a, b *corev1.PersistentVolumeClaim) bool {
-	return a == b || equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(a.Labels, b.Labels) && maps.Equal(a.Annotations, b.Annotations)
+	annotations := func(claim *corev1.PersistentVolumeClaim) map[string]string {
+		kept := maps.Clone(claim.Annotations)
+		delete(kept, wellknown.AnnLastApplied)
+		return kept
+	}
+	return a == b ||
+		equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(a.Labels, b.Labels) && maps.Equal(annotations(a), annotations(b))
 }
 
-// withdrawAll withdraws the operations for which the driver was not called. It must be called after the workers have stopped. The next process
-// plans these claims again.
-func (w *worker) withdrawAll() {
-	for _, uid := range w.states.where(func(s provisioning.State) bool { _, ok := s.(provisioning.Beginning); return ok }) {
-		w.states.takeAttempt(uid).span.End()
-		w.operations.Withdraw(uid)
+// endForeignRecords ends the records that other processes have of the volume of a PersistentVolume.
+func (c *Controller) endForeignRecords(pv *corev1.PersistentVolume) {
+	if c.isOwnPV(pv) {
+		c.operations.VolumeSaved(pv.Name)
 	}
+}
+
+// isOwnPV reports whether pv, which may be nil, has a volume of this driver that this node can access.
+func (c *Controller) isOwnPV(pv *corev1.PersistentVolume) bool {
+	return pv != nil && c.cfg.Reader.HandleOf(pv) != "" && !c.cfg.Reader.OnOtherNode(pv)
 }

@@ -69,7 +69,7 @@ func TestOperationSurvivesRestart(t *testing.T) {
 			t.Errorf("the request that was sent again differs (-first +again):\n%s", diff)
 		}
 		w.phase("pvc-uid-of-c", corev1.VolumeReleased)
-		w.pass(2 * time.Second)
+		w.pass(3 * w.cfg.Timeout) // the crash may have cut off a call
 		if w.driver.volumeCount() != 0 || w.pv("pvc-uid-of-c") != nil || w.recorded("c") {
 			t.Errorf("left: volumes %d, PersistentVolume %v, operation %v", w.driver.volumeCount(), w.pv("pvc-uid-of-c"), w.recorded("c"))
 		}
@@ -100,7 +100,7 @@ func TestRecordedRequestIsSentUnchanged(t *testing.T) {
 	})
 }
 
-// A call of an earlier process may still be running, so three final errors are needed to end a recovered operation.
+// A call of an earlier process may still be running, so a final error ends a recovered orphan only after three spacings.
 func TestFinalErrorsOfRecoveredOperation(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.driver.answers(append([]answer{madeInBad}, slices.Repeat([]answer{final}, 7)...)...)
@@ -109,14 +109,14 @@ func TestFinalErrorsOfRecoveredOperation(t *testing.T) {
 		w.die()
 		w.remove(claim)
 		w.start()
-		w.pass(time.Minute)
+		w.pass(30 * time.Second)
 		if !w.recorded("c") {
-			t.Error("ended before the third final error that counts")
+			t.Error("ended before the final error that counts")
 		}
 		w.pass(5 * time.Second)
-		w.calls(0, 0, 1, 3, 7, 15, 31, 63)
+		w.calls(0, 0, 1, 3, 7, 15, 31)
 		if w.recorded("c") {
-			t.Error("not ended by the third final error that counts")
+			t.Error("not ended by the final error that counts")
 		}
 	})
 }
@@ -132,7 +132,7 @@ func TestExistingPVEndsRecoveredOperation(t *testing.T) {
 				w.claim("c")
 				w.pass(999 * time.Millisecond)
 				if lagging {
-					w.api.lag(true)
+					w.api.fallBehind()
 				}
 				w.api.failing(func(verb, resource, _ string) error {
 					if verb == "update" && resource == "leases" {
@@ -157,8 +157,9 @@ func TestExistingPVEndsRecoveredOperation(t *testing.T) {
 	}
 }
 
-// A PersistentVolume with the same name that belongs to another claim or driver does not end the operation.
-func TestForeignPVKeepsOperation(t *testing.T) {
+// A PersistentVolume with the same name that belongs to another driver does not end the operation. One of this driver does, and
+// the claim is told that the name is taken.
+func TestPVWithTheNameOfARecoveredOperation(t *testing.T) {
 	t.Parallel()
 	for name, existing := range map[string]*corev1.PersistentVolume{
 		"another driver's": fixture.PV("pvc-uid-of-c").Driver("other").BoundTo(fixture.Claim("c").UID("uid-of-c").Obj()).Obj(),
@@ -174,6 +175,12 @@ func TestForeignPVKeepsOperation(t *testing.T) {
 				w.put(existing)
 				w.start()
 				w.pass(time.Minute)
+				if existing.Spec.CSI.Driver == driverName {
+					if w.calls(0); w.recorded("c") || len(w.events.having("Warning ProvisioningFailed", "is taken")) == 0 {
+						t.Errorf("recorded %v, events %v", w.recorded("c"), w.events.having())
+					}
+					return
+				}
 				w.calls(0, 0)
 				if !w.recorded("c") {
 					t.Error("the operation has ended although the volume has no PersistentVolume")
@@ -200,12 +207,12 @@ func TestChangedSecretsStopOperation(t *testing.T) {
 			func(w *world) { w.remove(w.api.Class("fast")) }, `StorageClass "fast", which names its secrets, does not exist`,
 			func(w *world) { w.withSecret() }, []int{0, 660},
 		},
-		"the class was created again, and the Lease is deleted": {
+		"the class was created again without secrets, and the Lease is deleted": {
 			func(w *world) {
 				w.remove(w.api.Class("fast"))
 				w.put(fixture.Class("fast").UID("class-2").Provisioner(driverName).Obj())
 			},
-			"was created again since",
+			"names other secrets",
 			func(w *world) { w.remove(w.leaseOf("c")) }, []int{0},
 		},
 		"the class gives another secret, and the Lease is annotated": {
@@ -262,14 +269,13 @@ func (w *world) forget(name string) {
 // An operation that an administrator has ended is not resumed, and its claim gets a new one.
 func TestOperationEndedByAdministrator(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
-		w.driver.answers(noAnswer, noAnswer, answer{})
+		w.driver.answers(always(noAnswer)...)
 		w.claim("c")
 		w.pass(1500 * time.Millisecond)
 		w.forget("c")
-		w.pass(10 * time.Second)
-		if calls := w.driver.createCalls(); len(calls) != 3 {
-			t.Errorf("calls at %v, want a third one, of a new operation", w.driver.at())
-		}
+		w.pass(29 * time.Second) // until the Lease is renewed
+		w.driver.answers()
+		w.pass(time.Minute)
 		if len(w.events.having("Warning OperationForgotten", driverName, `"pvc-uid-of-c"`)) != 1 || !w.inLog("An administrator has ended the operation", `volume="pvc-uid-of-c"`) {
 			t.Errorf("events: %v", w.events.having())
 		}
@@ -299,7 +305,7 @@ func TestUnsavedVolumeEndedByAdministrator(t *testing.T) {
 	})
 }
 
-// After a restart the secret was deleted together with the namespace of the claim. The call is made without a secret.
+// After a restart the secret was deleted together with the namespace of the claim. No call is made until it is back.
 func TestMissingSecretOfDeletedClaim(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.withSecret()
@@ -313,9 +319,12 @@ func TestMissingSecretOfDeletedClaim(t *testing.T) {
 		w.calls(0) // the claim lives: its secret is waited for
 		w.remove(claim)
 		w.pass(5 * time.Minute)
+		w.calls(0)
+		w.withSecret()
+		w.pass(5 * time.Minute)
 		calls := w.driver.createCalls()
-		if len(calls) != 2 || len(calls[0].keys) != 1 || len(calls[1].keys) != 0 {
-			t.Errorf("calls %v, want a second one without secrets", calls)
+		if len(calls) != 2 || len(calls[1].keys) != 1 {
+			t.Errorf("calls %v, want a second one with the secret", calls)
 		}
 	})
 }
@@ -330,6 +339,7 @@ func TestFailedReadDelaysRecoveredOperation(t *testing.T) {
 				w.claim("c")
 				w.pass(100 * time.Millisecond)
 				w.die()
+				w.api.fallBehind()
 				w.api.failing(func(verb, r, _ string) error {
 					if verb == "get" && r == resource {
 						return apierrors.NewInternalError(errors.New("etcd"))
@@ -349,8 +359,8 @@ func TestFailedReadDelaysRecoveredOperation(t *testing.T) {
 	}
 }
 
-// Recovered operations occupy at most half of the workers, so that new claims are provisioned.
-func TestRecoveredOperationsLeaveWorkers(t *testing.T) {
+// Orphaned operations occupy at most half of the workers, so that new claims are provisioned.
+func TestOrphanedOperationsLeaveWorkers(t *testing.T) {
 	inWorld(t, func(cfg *setup) { cfg.CreateWorkers = 4 }, func(t *testing.T, w *world) {
 		w.driver.answers(slices.Repeat([]answer{madeInBad}, 6)...)
 		for i := range 6 {
@@ -358,6 +368,9 @@ func TestRecoveredOperationsLeaveWorkers(t *testing.T) {
 		}
 		w.pass(100 * time.Millisecond)
 		w.die()
+		for i := range 6 {
+			w.remove(w.live(fmt.Sprint("old", i)))
+		}
 		w.driver.answers(slices.Repeat([]answer{{after: 5 * time.Second}}, 8)...)
 		w.start()
 		w.claim("new")
@@ -402,7 +415,7 @@ func TestLeaseFromBackupIsReported(t *testing.T) {
 	})
 }
 
-// The driver is not called before the operation is recorded. An event on the claim says why it waits.
+// The call waits for the record, for at most 30 seconds. An event on the claim says why it waits.
 func TestNoCallBeforeOperationIsRecorded(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.pass(time.Second)
@@ -413,7 +426,7 @@ func TestNoCallBeforeOperationIsRecorded(t *testing.T) {
 			return nil
 		})
 		w.claim("c")
-		w.pass(time.Minute)
+		w.pass(29 * time.Second)
 		w.calls([]int(nil)...)
 		if got := w.events.having("Warning ProvisioningFailed", "record the operation", "etcd is slow"); len(got) != 1 {
 			t.Errorf("events: %v", w.events.having())

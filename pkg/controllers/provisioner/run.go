@@ -1,6 +1,7 @@
 package provisioner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,9 @@ import (
 // remain, and finds their PersistentVolumes.
 const flushTimeout = 2 * time.Second
 
+// readyTimeout limits the wait for the operations of earlier processes before the first claim is processed.
+const readyTimeout = 5 * time.Second
+
 // Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is recorded for the next
 // process, or when work ends. It must be called once.
 func (c *Controller) Run(stop, work context.Context) error {
@@ -32,20 +36,22 @@ func (c *Controller) Run(stop, work context.Context) error {
 
 	storing, stopStore := context.WithCancel(work)
 	var store sync.WaitGroup
-	store.Go(func() { loop.Restart(storing, "operations", c.operations.Run) })
+	store.Go(func() { c.operations.Run(storing) })
 	var workers sync.WaitGroup
-	workers.Go(func() { c.claims.Run(stop, work, c.syncClaim) })
+	workers.Go(func() {
+		c.awaitRecovered(stop)
+		c.claims.Run(stop, work, c.syncClaim)
+	})
 	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
 	workers.Go(func() { c.sources.queue.Run(stop, work, c.sources.sync) })
 	<-stop.Done()
 	c.sourceLimiter.drain()
-	c.recoveryLimiter.drain()
 	stopped := make(chan struct{})
 	go func() { workers.Wait(); close(stopped) }()
-	loop.Finish(work, stopped, func() []loop.Task { return c.unfinished(work) })
+	loop.Finish(work, stopped, c.unfinished(work))
 	<-stopped
 	c.cfg.Events.Stop()
-	c.withdrawAll()
+	c.operations.Release()
 	flushing, cancel := context.WithTimeout(work, flushTimeout)
 	defer cancel()
 	c.operations.Flush(flushing)
@@ -53,6 +59,16 @@ func (c *Controller) Run(stop, work context.Context) error {
 	store.Wait()
 	c.reportUnfinished(work)
 	return nil
+}
+
+// awaitRecovered waits for the operations of earlier processes, so that they are resumed before new ones from the same
+// source begin.
+func (c *Controller) awaitRecovered(ctx context.Context) {
+	if c.cfg.Operations != nil && !c.cfg.Operations.ReadOnly {
+		ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+		defer cancel()
+		c.operations.Ready(ctx)
+	}
 }
 
 // listen registers the event handlers. They fill the queues.
@@ -72,7 +88,9 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		if c.cfg.Ownership != nil {
 			c.cfg.Ownership.Forget(old.UID)
 		}
-		if state := c.states.get(old.UID); state != nil && !provisioning.Outstanding(state) {
+		// An open operation learns of the deletion at its next attempt, unless it waits for a node.
+		state := c.states.get(old.UID)
+		if op, open := provisioning.OperationOf(state); state != nil && !open || !op.Progress.WaitingSince.IsZero() {
 			c.claims.Add(old.UID)
 		}
 		c.forgetEvents(old.UID)
@@ -99,13 +117,24 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 	return true
 }
 
-// onPV queues the claim of a deleted PersistentVolume. If the claim was not bound to it yet, there may be no other event for it.
+// onPV ends the operations of a new PersistentVolume's volume, which another process may have saved. It queues the claim of a
+// deleted one: if that was not bound yet, there may be no other event for it.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
-	if now != nil || old.Spec.ClaimRef == nil {
+	if old != nil && now != nil {
 		return
 	}
-	if claim := c.cfg.Informers.ClaimByUID(old.Spec.ClaimRef.UID); claim != nil && claim.Spec.VolumeName == "" && c.settings.Ours(claim) {
-		c.claims.Add(claim.UID)
+	pv := cmp.Or(now, old)
+	c.endForeignRecords(pv)
+	if pv.Spec.ClaimRef == nil {
+		return
+	}
+	uid := pv.Spec.ClaimRef.UID
+	if now != nil {
+		if _, open := c.states.get(uid).(provisioning.Uncertain); open {
+			c.claims.Add(uid)
+		}
+	} else if claim := c.cfg.Informers.ClaimByUID(uid); claim != nil && claim.Spec.VolumeName == "" && c.settings.Ours(claim) {
+		c.claims.Add(uid)
 	}
 }
 
@@ -117,6 +146,9 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 	}
 	if now.Provisioner == c.settings.Driver && volume.HasDeprecatedFSType(now.Parameters) {
 		klog.FromContext(ctx).Info("StorageClass has a deprecated parameter", "class", now.Name, "parameter", wellknown.DeprecatedParamFSType, "use", wellknown.ParamFSType)
+	}
+	if old != nil && old.ResourceVersion == now.ResourceVersion {
+		return
 	}
 	for _, uid := range c.states.where(func(s provisioning.State) bool { return waitsForClass(s, now.Name) }) {
 		c.claims.Add(uid)
@@ -131,7 +163,9 @@ func waitsForClass(s provisioning.State, class string) bool {
 			return false
 		}
 	default:
-		if op, _ := provisioning.OperationOf(s); !op.Recovered {
+		// An orphaned operation needs its class only to name the secret.
+		op, open := provisioning.OperationOf(s)
+		if !open || !op.Progress.OrphanedSince.IsZero() && op.ReportedAt.IsZero() {
 			return false
 		}
 	}

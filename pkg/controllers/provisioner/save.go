@@ -18,85 +18,150 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// errNameTaken means that the volume of an orphaned operation can get no PersistentVolume.
+var errNameTaken = errors.New("a PersistentVolume with its name has another volume")
+
 // savePV creates the PersistentVolume of the claim's operation.
-func (w *worker) savePV(ctx context.Context, claim *corev1.PersistentVolumeClaim) provisioning.Input {
-	s, ok := w.states.get(claim.UID).(provisioning.Unsaved)
+func (c *Controller) savePV(ctx context.Context, claim *corev1.PersistentVolumeClaim) provisioning.Input {
+	s, ok := c.states.get(claim.UID).(provisioning.Unsaved)
 	if !ok {
 		return nil
 	}
-	err := w.createPV(ctx, s.PV)
-	if err == nil {
-		klog.FromContext(ctx).V(2).Info("Saved PersistentVolume", "PV", klog.KObj(s.PV))
-		return w.saved(s)
+	orphaned, err := c.isOrphaned(ctx, s)
+	if err == nil && orphaned {
+		err = c.checkHandleFree(ctx, s)
 	}
+	pv := s.PV
+	if s.Retains(orphaned) {
+		pv = pv.DeepCopy()
+		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	}
+	if err == nil {
+		err = c.createPV(ctx, pv, orphaned)
+	}
+	if err != nil {
+		return c.saveFailed(ctx, s, orphaned, err)
+	}
+	klog.FromContext(ctx).V(2).Info("Saved PersistentVolume", "PV", klog.KObj(pv))
+	in := c.saved(s)
+	in.Retained = pv != s.PV
+	return in
+}
+
+// isOrphaned reports whether the claim has no use for the PersistentVolume. If that decides about data, it asks the API server.
+func (c *Controller) isOrphaned(ctx context.Context, s provisioning.Unsaved) (_ bool, err error) {
+	known := s.Plan.Claim
+	claim := c.cfg.Informers.ClaimByUID(known.UID)
+	if s.Progress.Unattended {
+		claim, err = c.cfg.Reader.Claim(ctx, known.Namespace, known.Name, known.UID)
+		return err == nil && provisioning.IsOrphaned(claim), err
+	}
+	boundToIt := claim != nil && claim.DeletionTimestamp == nil && claim.Spec.VolumeName == s.PV.Name
+	return provisioning.IsOrphaned(claim) && !boundToIt, nil
+}
+
+// checkHandleFree returns provisioning.ErrVolumeInUse if a PersistentVolume with another name has the volume.
+func (c *Controller) checkHandleFree(ctx context.Context, s provisioning.Unsaved) error {
+	others, err := c.cfg.Reader.OtherPVs(ctx, s.Handle, s.PV.Name)
+	if len(others) > 0 {
+		return provisioning.InUseBy(others[0].Name, s.Handle)
+	}
+	return err
+}
+
+// saveFailed counts a PersistentVolume that is not saved, and returns the input for the error.
+func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, orphaned bool, err error) provisioning.Input {
 	trace.Fail(ctx, err)
-	w.metrics.saveFailed.Inc()
-	if errors.Is(err, provisioning.ErrVolumeInUse) {
-		w.metrics.attemptFailed(claim, provisioning.ReasonBadVolume)
+	c.metrics.saveFailed.Inc()
+	switch {
+	case errors.Is(err, provisioning.ErrVolumeInUse):
+		c.metrics.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
 		return provisioning.VolumeInUse{Err: err}
+	case errors.Is(err, errNameTaken):
+		return provisioning.Abandoned{Reason: provisioning.ReportFailed, Cause: fmt.Sprintf("its handle is %q, and %v", s.Handle, err)}
 	}
 	klog.FromContext(ctx).Error(err, "Cannot save PersistentVolume, trying again", "PV", klog.KObj(s.PV))
 	if errors.Is(err, provisioning.ErrExtraVolume) {
 		return provisioning.VolumeExtra{Err: err}
 	}
-	_ = w.cfg.PVAccess.Observe(ctx, "create", err) // mustFinish depends on it
-	return provisioning.PVRefused{Err: err, Unwanted: w.isUnwanted(ctx, s, err), Invalid: apierrors.IsInvalid(err)}
+	return provisioning.PVRefused{Err: err, Unwanted: c.isUnwanted(ctx, s, err), Invalid: apierrors.IsInvalid(err), Orphaned: orphaned}
 }
 
 // saved counts a saved PersistentVolume and returns the input for it.
-func (w *worker) saved(s provisioning.Unsaved) provisioning.Input {
-	w.metrics.saved(s.Plan)
-	return provisioning.PVExists{Name: s.PV.Name, Claim: w.cfg.Informers.ClaimByUID(s.Plan.Claim.UID)}
+func (c *Controller) saved(s provisioning.Unsaved) provisioning.PVExists {
+	c.operations.VolumeSaved(s.PV.Name)
+	c.metrics.saved(s.Plan)
+	return provisioning.PVExists{Name: s.PV.Name, Claim: c.cfg.Informers.ClaimByUID(s.Plan.Claim.UID)}
 }
 
 // isUnwanted reports whether a PersistentVolume that the API server has rejected with err would be deleted at once with its volume: the claim is
 // deleted according to the API server, and the reclaim policy is Delete. It returns false if err is temporary or the PersistentVolume exists.
-func (v *volumes) isUnwanted(ctx context.Context, s provisioning.Unsaved, err error) bool {
+func (c *Controller) isUnwanted(ctx context.Context, s provisioning.Unsaved, err error) bool {
 	if !apierrors.IsInvalid(err) && !apierrors.IsForbidden(err) && !apierrors.IsBadRequest(err) ||
 		s.PV.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
 		return false
 	}
-	claim, err := v.cfg.Reader.Claim(ctx, s.Plan.Claim.Namespace, s.Plan.Claim.Name, s.Plan.Claim.UID)
+	claim, err := c.cfg.Reader.Claim(ctx, s.Plan.Claim.Namespace, s.Plan.Claim.Name, s.Plan.Claim.UID)
 	if err != nil || (claim != nil && claim.DeletionTimestamp == nil) {
 		return false
 	}
 	// An earlier request may have succeeded although its response was lost.
-	pv, err := v.cfg.Reader.PV(ctx, s.PV.Name)
+	pv, err := c.cfg.Reader.PV(ctx, s.PV.Name)
 	return err == nil && pv == nil
 }
 
 // createPV creates the PersistentVolume. It also returns nil if the PersistentVolume exists already, for the same claim and volume.
-func (v *volumes) createPV(ctx context.Context, pv *corev1.PersistentVolume) error {
-	_, err := v.cfg.Reader.Client.CoreV1().PersistentVolumes().Create(ctx, v.withGrantedFinalizers(pv), metav1.CreateOptions{})
+func (c *Controller) createPV(ctx context.Context, pv *corev1.PersistentVolume, orphaned bool) error {
+	_, err := c.cfg.Reader.Client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
 	if !apierrors.IsAlreadyExists(err) {
 		return err
 	}
-	live, readErr := v.cfg.Reader.PV(ctx, pv.Name)
+	live, readErr := c.cfg.Reader.PV(ctx, pv.Name)
 	switch {
 	case readErr != nil:
 		return fmt.Errorf("%w; and %w", err, readErr)
 	case live == nil:
 		return err
 	}
-	claim, handle, deleted := pv.Spec.ClaimRef.UID, provisioning.CSIHandle(pv), live.DeletionTimestamp != nil
-	isOurs := func(handle string) bool { return v.settings.IsVolumeOf(live, claim, handle, v.cfg.Reader.Translator) }
+	return c.compareExisting(pv, live, orphaned)
+}
+
+// compareExisting returns nil if live, which has the name of pv, stands for it. Otherwise the error says what becomes of the
+// volume of pv.
+func (c *Controller) compareExisting(pv, live *corev1.PersistentVolume, orphaned bool) error {
+	reader := c.cfg.Reader
+	handle, liveHandle := reader.HandleOf(pv), reader.HandleOf(live)
+	sameClaim := c.settings.IsVolumeOf(live, pv.Spec.ClaimRef.UID, "", reader.Translator)
+	deleted := live.DeletionTimestamp != nil
+	// An in-tree source may not keep the handle as the driver has returned it.
+	sameVolume := liveHandle == handle || sameClaim && (live.Spec.CSI == nil || pv.Spec.CSI == nil)
 	switch {
-	case isOurs(handle) && !deleted:
+	case liveHandle == "" && !sameClaim: // of another driver
+	case reader.OnOtherNode(live) && !reader.OnOtherNode(pv):
+		return fmt.Errorf("%w: PersistentVolume %s is on another node", provisioning.ErrExtraVolume, pv.Name)
+	case sameVolume && sameClaim && !deleted:
 		return nil
-	case isOurs(handle) && volume.DeletedWithoutVolume(live): // the volume remains and needs a new PersistentVolume
-		return fmt.Errorf("PersistentVolume %s is being deleted and its volume is not: %w", pv.Name, err)
-	case isOurs("") && !deleted:
-		return fmt.Errorf("%w: PersistentVolume %s has the handle %q, not %q", provisioning.ErrExtraVolume, pv.Name, v.cfg.Reader.HandleOf(live), handle)
-	case live.Spec.CSI != nil && live.Spec.CSI.Driver == v.settings.Driver && live.Spec.CSI.VolumeHandle == handle:
-		return fmt.Errorf("%w: PersistentVolume %s is being deleted or for another claim, and its volume with it", provisioning.ErrVolumeInUse, pv.Name)
+	case sameVolume && sameClaim && !orphaned && isStranded(live):
+		return fmt.Errorf("PersistentVolume %s is being deleted and its volume is not", pv.Name)
+	case sameVolume:
+		return fmt.Errorf("%w: PersistentVolume %s is being deleted or for another claim", provisioning.ErrVolumeInUse, pv.Name)
+	case orphaned:
+		return errNameTaken
+	case sameClaim && !deleted:
+		return fmt.Errorf("%w: PersistentVolume %s has the handle %q, not %q", provisioning.ErrExtraVolume, pv.Name, liveHandle, handle)
 	}
-	return fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted: %w", pv.Name, err)
+	return fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted", pv.Name)
+}
+
+// isStranded reports whether a volume loses its PersistentVolume although nobody has retained it. Its claim needs another one.
+func isStranded(pv *corev1.PersistentVolume) bool {
+	return volume.DeletedWithoutVolume(pv) && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 }
 
 // withGrantedFinalizers returns a copy of the PersistentVolume without the protection finalizer if this service account has no permission to
 // remove the finalizer later. external-provisioner before v5.0 added no finalizer either.
-func (v *volumes) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
-	if !v.cfg.Finalizers.Denied() {
+func (c *Controller) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
+	if !c.cfg.Finalizers.Denied() {
 		return pv
 	}
 	bare := pv.DeepCopy()
@@ -105,17 +170,17 @@ func (v *volumes) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.Per
 }
 
 // deleteUnsaved deletes a volume that gets no PersistentVolume. extra is true if another process has created a volume for the claim.
-func (w *worker) deleteUnsaved(ctx context.Context, claim *corev1.PersistentVolumeClaim, extra bool) provisioning.Input {
-	s, ok := w.states.get(claim.UID).(provisioning.Unsaved)
+func (c *Controller) deleteUnsaved(ctx context.Context, claim *corev1.PersistentVolumeClaim, extra bool) provisioning.Input {
+	s, ok := c.states.get(claim.UID).(provisioning.Unsaved)
 	if !ok {
 		return nil
 	}
-	secret, err := w.readSecret(ctx, s.Plan, true)
+	secret, err := c.readSecret(ctx, s.Plan)
 	if err == nil {
-		err = w.checkUnused(ctx, s.Handle, claim)
+		err = c.checkUnused(ctx, s.Handle, s.Plan)
 	}
 	if err == nil {
-		err = w.cfg.Driver.DeleteVolume(w.cfg.WithMigrated(ctx, s.Plan.Translated), &csi.DeleteVolumeRequest{VolumeId: s.Handle, Secrets: cluster.SecretValues(secret)})
+		err = c.cfg.Driver.DeleteVolume(c.cfg.WithMigrated(ctx, s.Plan.Translated), &csi.DeleteVolumeRequest{VolumeId: s.Handle, Secrets: cluster.SecretValues(secret)})
 	}
 	switch {
 	case errors.Is(err, provisioning.ErrVolumeInUse):
@@ -125,7 +190,7 @@ func (w *worker) deleteUnsaved(ctx context.Context, claim *corev1.PersistentVolu
 	default:
 		klog.FromContext(ctx).Info("Deleted a volume that gets no PersistentVolume", "PV", klog.KObj(s.PV))
 		if extra {
-			w.metrics.extraVolumes.Inc()
+			c.metrics.extraVolumes.Inc()
 		}
 	}
 	return provisioning.VolumeDeleted{Err: err}

@@ -22,7 +22,7 @@ func newSetup(api *apiServer) setup {
 		Cache: api, Snapshots: &snapfake.Clientset{},
 		Settings:      provisioning.Settings{Driver: driverName, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1, Capabilities: allCapabilities()},
 		CreateWorkers: 2, DeleteWorkers: 2, RetryStart: time.Second, RetryMax: 5 * time.Minute, Timeout: 10 * time.Second,
-		Operations: &operations.Config{LeaseName: "driver-example-com", Driver: driverName, Exclusive: true},
+		Operations: &operations.Config{LeaseName: "driver-example-com", Driver: driverName, Exclusive: true, SamePod: func(string) bool { return true }},
 	}
 }
 

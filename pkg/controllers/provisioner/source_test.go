@@ -25,7 +25,7 @@ func (w *world) clone(name, of string) {
 	w.put(fixture.Claim(name).UID("uid-of-" + name).Class("fast").For(driverName).FromClaim(of).Obj())
 }
 
-// The time between the final errors that end an unanswered operation is the deadline for its kind of source.
+// A final error ends an orphaned operation after three deadlines for its kind of source.
 func TestSpacingOfFinalErrors(t *testing.T) {
 	t.Parallel()
 	deadlines := func(cfg *setup) {
@@ -39,15 +39,17 @@ func TestSpacingOfFinalErrors(t *testing.T) {
 	script := append([]answer{noAnswer}, slices.Repeat([]answer{final}, 20)...)
 	for name, tc := range map[string]struct {
 		begin func(w *world)
-		end   time.Duration // when the third call begins whose answer counts
+		end   time.Duration // when the first call begins whose answer counts
 	}{
-		"a create of an empty volume": {func(w *world) { w.claim("c") }, 128 * time.Second},
+		"a create of an empty volume": {func(w *world) { w.put(fixture.Claim("c").UID("uid-of-c").Class("fast").For(driverName).Obj()) }, 64 * time.Second},
 		"a clone":                     {func(w *world) { w.origin("src"); w.clone("c", "src") }, 256 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, deadlines, func(t *testing.T, w *world) {
 				w.driver.answers(script...)
 				tc.begin(w)
+				w.pass(0)
+				w.remove(w.live("c"))
 				w.pass(tc.end - time.Second)
 				if !w.recorded("c") {
 					t.Error("ended too soon")

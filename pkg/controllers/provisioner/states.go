@@ -5,32 +5,32 @@ import (
 	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// attempt has the data of the next CreateVolume call that is not part of the state. It is kept while the operation is being recorded, and
-// dropped when the call is made.
-type attempt struct {
-	secret *corev1.Secret // nil for none
-	start  time.Time
-	span   *trace.Span // nil without tracing
-}
+// maxOrphans limits the orphaned operations. Beyond it the oldest ends.
+const maxOrphans = 1000
 
 // states has the state of each claim. Only a worker that holds the lock of the claim's volume changes it. Safe for concurrent use.
 type states struct {
 	mu       sync.Mutex
 	byUID    map[types.UID]provisioning.State
-	attempts map[types.UID]*attempt
 	bySource map[string]map[types.UID]bool // source.Key → claims with an outstanding volume from that source
+	// orphans has the orphaned operations with the time when they became so, except those in surplus, which must end.
+	orphans map[types.UID]time.Time
+	surplus map[types.UID]bool
 }
 
 func newStates() *states {
-	return &states{byUID: map[types.UID]provisioning.State{}, attempts: map[types.UID]*attempt{}, bySource: map[string]map[types.UID]bool{}}
+	return &states{
+		byUID:    map[types.UID]provisioning.State{},
+		bySource: map[string]map[types.UID]bool{},
+		orphans:  map[types.UID]time.Time{},
+		surplus:  map[types.UID]bool{},
+	}
 }
 
 func (s *states) get(claim types.UID) provisioning.State {
@@ -47,6 +47,12 @@ func (s *states) put(claim types.UID, state provisioning.State) {
 			delete(s.bySource, key)
 		}
 	}
+	if op, _ := provisioning.OperationOf(state); op.Progress.OrphanedSince.IsZero() {
+		delete(s.orphans, claim)
+		delete(s.surplus, claim)
+	} else if !s.surplus[claim] {
+		s.orphans[claim] = op.Progress.OrphanedSince
+	}
 	if state == nil {
 		delete(s.byUID, claim)
 		return
@@ -60,40 +66,35 @@ func (s *states) put(claim types.UID, state provisioning.State) {
 	}
 }
 
+// evictOrphan marks the oldest orphaned operation as surplus if there are too many, and returns its claim.
+func (s *states) evictOrphan() (oldest types.UID, evicted bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.orphans) <= maxOrphans {
+		return "", false
+	}
+	for claim, since := range s.orphans {
+		if oldest == "" || since.Before(s.orphans[oldest]) {
+			oldest = claim
+		}
+	}
+	delete(s.orphans, oldest)
+	s.surplus[oldest] = true
+	return oldest, true
+}
+
+func (s *states) isSurplus(claim types.UID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.surplus[claim]
+}
+
 // outstandingFrom returns the source.Key of an outstanding volume, "" for none.
 func outstandingFrom(state provisioning.State) string {
 	if !provisioning.Outstanding(state) {
 		return ""
 	}
 	return source.Key(provisioning.ClaimOf(state))
-}
-
-func (s *states) putAttempt(claim types.UID, a *attempt) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.attempts[claim] = a
-}
-
-// takeAttempt removes the attempt and returns it, or a new one if there is none.
-func (s *states) takeAttempt(claim types.UID) *attempt {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	a, ok := s.attempts[claim]
-	if !ok {
-		return &attempt{start: time.Now()}
-	}
-	delete(s.attempts, claim)
-	return a
-}
-
-// spanOf returns the span of the attempt, nil if there is none.
-func (s *states) spanOf(claim types.UID) *trace.Span {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if a, ok := s.attempts[claim]; ok {
-		return a.span
-	}
-	return nil
 }
 
 // hasSource reports whether a volume from the source with that source.Key is outstanding.

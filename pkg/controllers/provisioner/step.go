@@ -1,6 +1,7 @@
 package provisioner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,48 +10,91 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// step changes the state of the claim according to the input, executes the resulting actions, and returns the result for the claim's key. The
-// result of an action is the next input. A nil input changes nothing.
-func (w *worker) step(ctx context.Context, claim *corev1.PersistentVolumeClaim, in provisioning.Input) loop.Result {
-	next := loop.Done()
+// attempt has the data of one pass through the state machine that is not part of the state.
+type attempt struct {
+	claim  *corev1.PersistentVolumeClaim
+	start  time.Time
+	secret *corev1.Secret // nil for none
+	next   loop.Result    // for the claim's key
+}
+
+// step changes the state of the claim according to the input, executes the resulting actions, and returns the result for
+// the claim's key. A nil input changes nothing.
+func (c *Controller) step(ctx context.Context, claim *corev1.PersistentVolumeClaim, in provisioning.Input) loop.Result {
+	return c.stepAttempt(ctx, &attempt{claim: claim, start: time.Now()}, in)
+}
+
+func (c *Controller) stepAttempt(ctx context.Context, a *attempt, in provisioning.Input) loop.Result {
+	uid := a.claim.UID
 	for in != nil {
-		state, actions := w.machine.Step(w.states.get(claim.UID), in, time.Now())
-		w.states.put(claim.UID, state)
+		state, actions := c.machine.Step(c.states.get(uid), in, time.Now())
+		c.states.put(uid, state)
 		in = nil
 		for _, action := range actions {
-			switch action := action.(type) {
-			case provisioning.RecordOperation:
-				in, next = w.recordOperation(ctx, claim)
-			case provisioning.WithdrawOperation:
-				w.states.takeAttempt(claim.UID)
-				w.operations.Withdraw(claim.UID)
-			case provisioning.EndOperation:
-				w.operations.End(claim.UID)
-			case provisioning.CreateVolume:
-				in = w.createVolume(ctx, claim)
-			case provisioning.SavePV:
-				in = w.savePV(ctx, claim)
-				if _, refused := in.(provisioning.PVRefused); refused {
-					w.metrics.attemptFailed(claim, provisioning.ReasonNotSaved)
-				}
-			case provisioning.DeleteVolume:
-				in = w.deleteUnsaved(ctx, claim, action.Extra)
-			case provisioning.UnsetNode:
-				in = w.unsetNode(ctx, claim, action.Node)
-			case provisioning.ReleaseSource:
-				w.sources.release(ctx, action.Plan)
-			case provisioning.RecordEvent:
-				w.cfg.Events.Record(claim, action.Event)
-			case provisioning.Requeue:
-				next = requeue(action)
-			}
+			in = c.execute(ctx, a, action)
 		}
 	}
-	return next
+	if op, open := provisioning.OperationOf(c.states.get(uid)); open {
+		c.operations.SetProgress(uid, op.Progress)
+	}
+	if oldest, evicted := c.states.evictOrphan(); evicted {
+		c.claims.Add(oldest)
+	}
+	return a.next
+}
+
+// execute executes an action and returns its result, which is the next input; nil for none.
+func (c *Controller) execute(ctx context.Context, a *attempt, action provisioning.Action) provisioning.Input {
+	switch action := action.(type) {
+	case provisioning.RecordOperation:
+		return c.recordOperation(ctx, a.claim)
+	case provisioning.WithdrawOperation:
+		c.operations.Withdraw(a.claim.UID)
+	case provisioning.EndOperation:
+		c.operations.EndAt(a.claim.UID, action.HoldUntil)
+	case provisioning.PrepareCall:
+		return c.prepareRetry(ctx, a, action)
+	case provisioning.CreateVolume:
+		return c.createVolume(ctx, a)
+	case provisioning.SavePV:
+		in := c.savePV(ctx, a.claim)
+		if _, refused := in.(provisioning.PVRefused); refused {
+			c.metrics.attemptFailed(a.claim, provisioning.ReasonNotSaved)
+		}
+		return in
+	case provisioning.DeleteVolume:
+		return c.deleteUnsaved(ctx, a.claim, action.Extra)
+	case provisioning.UnsetNode:
+		return c.unsetNode(ctx, a.claim, action.Node)
+	case provisioning.ReleaseSource:
+		c.sources.release(ctx, action.Plan)
+	case provisioning.RecordEvent:
+		c.cfg.Events.Record(a.claim, action.Event)
+	case provisioning.Report:
+		c.report(ctx, action)
+	case provisioning.Requeue:
+		a.next = requeue(action)
+	}
+	return nil
+}
+
+// report tells the administrator to look for a volume. The event is on the Lease if the claim is gone, whose namespace may
+// be gone too.
+func (c *Controller) report(ctx context.Context, r provisioning.Report) {
+	claim := r.Plan.Claim
+	klog.FromContext(ctx).Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
+		"driver", c.settings.Driver, "volume", r.Plan.VolumeName(), "class", r.Plan.Class.Name,
+		"node", cmp.Or(c.cfg.Reader.Node, r.Plan.SelectedNode), "reason", r.Reason)
+	c.metrics.reported.WithLabelValues(string(r.Reason)).Inc()
+	if lease := c.operations.LeaseOf(claim.UID); lease != nil && c.cfg.Informers.ClaimByUID(claim.UID) == nil {
+		c.cfg.LeaseEvents.Event(lease, r.Event.Type, r.Event.Reason, text.Cut(r.Event.Message, text.MaxEventBytes))
+		return
+	}
+	c.cfg.Events.Record(claim, r.Event)
 }
 
 func requeue(r provisioning.Requeue) loop.Result {
@@ -65,33 +109,18 @@ func requeue(r provisioning.Requeue) loop.Result {
 }
 
 // notNeeded drops the state of a claim that needs no volume.
-func (w *worker) notNeeded(ctx context.Context, state provisioning.State) loop.Result {
+func (c *Controller) notNeeded(ctx context.Context, state provisioning.State) loop.Result {
 	if state == nil {
 		return loop.Done()
 	}
 	claim := provisioning.ClaimOf(state)
-	if w.cfg.Ownership != nil {
-		w.cfg.Ownership.Forget(claim.UID)
+	if c.cfg.Ownership != nil {
+		c.cfg.Ownership.Forget(claim.UID)
 	}
-	return w.step(ctx, claim, provisioning.NotNeeded{})
+	return c.step(ctx, claim, provisioning.NotNeeded{})
 }
 
 // fail reports an attempt that failed before the driver was called, and calls step.
-func (w *worker) fail(ctx context.Context, claim *corev1.PersistentVolumeClaim, err error) loop.Result {
-	return w.step(ctx, claim, w.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: err}))
-}
-
-// checkFailed handles an error of operationStore.Check: the operation must not be continued now.
-func (w *worker) checkFailed(ctx context.Context, plan *provisioning.Plan, err error) loop.Result {
-	logger := klog.FromContext(ctx)
-	switch {
-	case errors.Is(err, operations.ErrForgotten):
-		logger.Info("An administrator has ended the operation, its volume is not managed any more", "driver", w.settings.Driver, "volume", plan.VolumeName())
-		return w.step(ctx, plan.Claim, provisioning.OperationEnded{ByAdministrator: true})
-	case errors.Is(err, operations.ErrLost):
-		logger.Info("Another process has taken over the operation", "volume", plan.VolumeName())
-		return w.step(ctx, plan.Claim, provisioning.OperationEnded{})
-	}
-	logger.Info("Cannot read the Lease of the operation, trying again", "volume", plan.VolumeName(), "err", err.Error())
-	return loop.Requeue()
+func (c *Controller) fail(ctx context.Context, claim *corev1.PersistentVolumeClaim, err error) loop.Result {
+	return c.step(ctx, claim, c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: err}))
 }

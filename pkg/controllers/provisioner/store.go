@@ -4,38 +4,59 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
 // operationStore records operations. It is implemented by operations.Store, which describes the methods.
 type operationStore interface {
 	Run(ctx context.Context)
-	Begin(op operations.Operation) operations.Status
-	End(claim types.UID)
-	Withdraw(claim types.UID)
-	Ended(claim types.UID) bool
-	Check(ctx context.Context, claim types.UID) error
-	Flush(ctx context.Context)
 	Ready(ctx context.Context)
 	IsReady() bool
+	Release()
+	Flush(ctx context.Context)
+
+	Record(ctx context.Context, op operations.Operation, delayed func(error)) operations.Status
+	Rewrite(ctx context.Context, op operations.Operation) operations.Status
+	SetProgress(claim types.UID, progress provisioning.Progress)
+	Stopped(claim types.UID) error
+	LeaseOf(claim types.UID) *coordinationv1.Lease
+
+	EndAt(claim types.UID, holdUntil time.Time)
+	Withdraw(claim types.UID)
+	VolumeSaved(name string)
+	Ended(claim types.UID) bool
+	Retain(name string) error
 }
 
 // noOperationStore is the operationStore if operations are not recorded.
 type noOperationStore struct{}
 
-func (noOperationStore) Run(ctx context.Context)                { <-ctx.Done() }
-func (noOperationStore) End(types.UID)                          {}
-func (noOperationStore) Withdraw(types.UID)                     {}
-func (noOperationStore) Ended(types.UID) bool                   { return true }
-func (noOperationStore) Check(context.Context, types.UID) error { return nil }
-func (noOperationStore) Flush(context.Context)                  {}
-func (noOperationStore) Ready(context.Context)                  {}
-func (noOperationStore) IsReady() bool                          { return true }
-func (noOperationStore) Begin(operations.Operation) operations.Status {
+func (noOperationStore) Run(ctx context.Context)                      { <-ctx.Done() }
+func (noOperationStore) Ready(context.Context)                        {}
+func (noOperationStore) IsReady() bool                                { return true }
+func (noOperationStore) Release()                                     {}
+func (noOperationStore) Flush(context.Context)                        {}
+func (noOperationStore) SetProgress(types.UID, provisioning.Progress) {}
+func (noOperationStore) Stopped(types.UID) error                      { return nil }
+func (noOperationStore) LeaseOf(types.UID) *coordinationv1.Lease      { return nil }
+func (noOperationStore) EndAt(types.UID, time.Time)                   {}
+func (noOperationStore) Withdraw(types.UID)                           {}
+func (noOperationStore) VolumeSaved(string)                           {}
+func (noOperationStore) Ended(types.UID) bool                         { return true }
+func (noOperationStore) Retain(string) error                          { return nil }
+
+func (noOperationStore) Record(context.Context, operations.Operation, func(error)) operations.Status {
+	return operations.Status{State: operations.Unprotected}
+}
+
+func (noOperationStore) Rewrite(context.Context, operations.Operation) operations.Status {
 	return operations.Status{State: operations.Unprotected}
 }
 

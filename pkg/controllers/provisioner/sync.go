@@ -7,9 +7,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -37,15 +39,17 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 }
 
 // syncLocked continues the operation of the claim, or starts one if the claim needs a volume.
-func (w *worker) syncLocked(ctx context.Context, uid types.UID) loop.Result {
-	if op, found := w.recovered.get(uid); found && !provisioning.Outstanding(w.states.get(uid)) {
+func (c *Controller) syncLocked(ctx context.Context, uid types.UID) loop.Result {
+	if op, found := c.recovered.get(uid); found && !provisioning.Outstanding(c.states.get(uid)) {
 		ctx := withClaim(ctx, klog.KRef(op.Claim.Namespace, op.Claim.Name))
-		if err := w.resumeRecovered(ctx, op); err != nil {
+		pv, err := c.currentPV(ctx, op.VolumeName)
+		if err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot resume the operation of an earlier process, trying again", "volume", op.VolumeName)
 			return loop.Requeue()
 		}
+		c.resumeRecovered(ctx, op, pv)
 	}
-	state, claim := w.states.get(uid), w.cfg.Informers.ClaimByUID(uid)
+	state, claim := c.states.get(uid), c.cfg.Informers.ClaimByUID(uid)
 	if known := provisioning.ClaimOf(state); known != nil {
 		ctx = withClaim(ctx, klog.KObj(known))
 	} else if claim != nil {
@@ -54,136 +58,176 @@ func (w *worker) syncLocked(ctx context.Context, uid types.UID) loop.Result {
 	switch s := state.(type) {
 	case provisioning.Unsaved:
 		return loop.Done() // syncUnsaved processes it
-	case provisioning.Beginning:
-		return w.resumeRecording(ctx, s, claim)
 	case provisioning.Uncertain:
-		return w.retry(ctx, s, claim)
-	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.Creating, provisioning.AwaitingNode, provisioning.Saved:
+		return c.syncOpen(ctx, s)
+	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.Beginning, provisioning.Creating, provisioning.AwaitingNode, provisioning.Saved:
 	}
 	if claim == nil {
-		return w.notNeeded(ctx, state)
+		return c.notNeeded(ctx, state)
 	}
-	if m, marked := w.formerMarkerOf(claim); marked && state == nil {
-		return w.syncFormerMarker(ctx, claim, m)
+	if m, marked := c.formerMarkerOf(claim); marked && state == nil {
+		return c.syncFormerMarker(ctx, claim, m)
 	}
-	return w.syncWithoutOperation(ctx, state, claim)
+	return c.syncWithoutOperation(ctx, state, claim)
 }
 
 func withClaim(ctx context.Context, claim klog.ObjectRef) context.Context {
 	return klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PVC", claim))
 }
 
-// resumeRecording continues an operation that was being recorded, or withdraws it if its plan is outdated. claim is nil if it does not exist.
-func (w *worker) resumeRecording(ctx context.Context, s provisioning.Beginning, claim *corev1.PersistentVolumeClaim) loop.Result {
-	span := w.states.spanOf(s.Plan.Claim.UID)
-	defer span.End()
-	ctx = span.Within(ctx)
-	if !w.isPlanCurrent(s.Plan, claim) {
-		return w.step(ctx, s.Plan.Claim, provisioning.Withdrawn{Changed: true})
-	}
-	return w.step(ctx, s.Plan.Claim, provisioning.Resumed{})
-}
-
 // syncWithoutOperation starts an attempt if the claim, which has no operation, needs a volume now.
-func (w *worker) syncWithoutOperation(ctx context.Context, state provisioning.State, claim *corev1.PersistentVolumeClaim) loop.Result {
-	class := w.cfg.Reader.Cache.Class(volume.ClassName(claim))
+func (c *Controller) syncWithoutOperation(ctx context.Context, state provisioning.State, claim *corev1.PersistentVolumeClaim) loop.Result {
+	class := c.cfg.Reader.Cache.Class(volume.ClassName(claim))
 	switch s := state.(type) {
 	case provisioning.Saved:
 		if claim.Spec.VolumeName != "" {
-			return w.notNeeded(ctx, state)
+			return c.notNeeded(ctx, state)
 		}
-		if needed, next := w.needsNewVolume(ctx, s, claim); !needed {
+		if needed, next := c.needsNewVolume(ctx, s, claim); !needed {
 			return next
 		}
 	case provisioning.Blocked:
-		if w.stillBlocked(ctx, s, claim, class) {
+		if c.stillBlocked(ctx, s, claim, class) {
 			return loop.Requeue()
 		}
 	case nil, provisioning.Skipped, provisioning.Beginning, provisioning.Creating, provisioning.Uncertain, provisioning.Unsaved, provisioning.AwaitingNode:
 	}
-	claim, existingPV, err := w.cfg.Reader.Current(ctx, claim)
+	claim, existingPV, err := c.cfg.Reader.Current(ctx, claim)
 	switch {
 	case err != nil:
 		klog.FromContext(ctx).Error(err, "Cannot read whether the claim still needs a volume, trying again")
 		return loop.Requeue()
 	case claim == nil:
-		return w.notNeeded(ctx, state)
+		return c.notNeeded(ctx, state)
 	}
-	result := w.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
+	result := c.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
 	switch result.Need {
 	case provisioning.MissingClass:
-		return w.missingClass(ctx, state, claim)
+		return c.missingClass(ctx, state, claim)
 	case provisioning.NoVolumeFailed:
-		w.metrics.provisionFailed(claim)
-		w.metrics.ignored(claim, result.Ignored)
+		c.metrics.provisionFailed(claim)
+		c.metrics.ignored(claim, result.Ignored)
 		fallthrough
 	case provisioning.NoVolume:
 		klog.FromContext(ctx).V(4).Info("Not provisioning", "reason", result.Cause)
-		return w.notNeeded(ctx, state)
+		return c.notNeeded(ctx, state)
 	case provisioning.NewVolume:
 	}
-	if w.cfg.Ownership != nil {
-		own, other, next := w.cfg.Ownership.Own(ctx, claim, class)
+	if c.cfg.Ownership != nil {
+		own, other, next := c.cfg.Ownership.Own(ctx, claim, class)
 		if other {
-			w.metrics.ignored(claim, provisioning.IgnoredNode)
+			c.metrics.ignored(claim, provisioning.IgnoredNode)
 		}
 		if !own {
 			return next
 		}
 	}
-	return w.attempt(ctx, claim, class)
+	return c.attempt(ctx, claim, class)
 }
 
-func (w *worker) missingClass(ctx context.Context, state provisioning.State, claim *corev1.PersistentVolumeClaim) loop.Result {
+func (c *Controller) missingClass(ctx context.Context, state provisioning.State, claim *corev1.PersistentVolumeClaim) loop.Result {
 	if s, ok := state.(provisioning.Skipped); !ok || s.Populator {
 		klog.FromContext(ctx).Error(nil, "Cannot provision the claim, its StorageClass does not exist", "class", volume.ClassName(claim), "reason", provisioning.ReasonClassMissing)
 	}
-	w.metrics.provisionFailed(claim)
-	w.metrics.attemptFailed(claim, provisioning.ReasonClassMissing)
-	return w.step(ctx, claim, provisioning.Ignored{Claim: claim})
+	c.metrics.provisionFailed(claim)
+	c.metrics.attemptFailed(claim, provisioning.ReasonClassMissing)
+	return c.step(ctx, claim, provisioning.Ignored{Claim: claim})
 }
 
 // attempt plans the request for a new volume and begins the operation.
-func (w *worker) attempt(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) loop.Result {
+func (c *Controller) attempt(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) loop.Result {
 	start := time.Now()
-	ctx, span := w.claimSpan(ctx, spanProvision, claim)
+	ctx, span := c.claimSpan(ctx, spanProvision, claim)
 	defer span.End()
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	facts, plan, err := w.plan(reading, claim, class)
+	facts, plan, err := c.plan(reading, claim, class)
 	if reading.Err() != nil {
 		return loop.Requeue() // the stop has canceled the requests; the next process repeats them
 	}
 	if outcome.Of(err) == outcome.NotOurs {
 		span.Fail(err)
-		w.metrics.provisionFailed(claim)
-		w.metrics.ignored(claim, provisioning.IgnoredPopulator)
-		return w.step(ctx, claim, provisioning.Ignored{Claim: claim, Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name}})
+		c.metrics.provisionFailed(claim)
+		c.metrics.ignored(claim, provisioning.IgnoredPopulator)
+		return c.step(ctx, claim, provisioning.Ignored{Claim: claim, Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name}})
 	}
-	if err == nil && !w.acquireLimits(ctx, claim, provisioning.Operation{}) {
+	if err == nil && !c.acquireLimits(ctx, claim, provisioning.Operation{}) {
 		return loop.Wait()
 	}
-	w.cfg.Events.Record(claim, provisioning.EventProvisioning(claim))
+	c.cfg.Events.Record(claim, provisioning.EventProvisioning(claim))
 	if err != nil {
-		return w.fail(ctx, claim, err)
+		return c.fail(ctx, claim, err)
 	}
-	secret, err := w.prepare(ctx, plan, facts.Snapshot, false)
+	secret, err := c.prepare(ctx, plan, facts.Snapshot, false)
 	switch {
 	case errors.Is(err, errStopped):
 		return loop.Requeue()
 	case err != nil:
-		return w.fail(ctx, claim, err)
+		return c.fail(ctx, claim, err)
 	}
-	w.states.putAttempt(claim.UID, &attempt{secret: secret, start: start, span: span})
-	return w.step(ctx, claim, provisioning.Planned{Plan: plan})
+	return c.stepAttempt(ctx, &attempt{claim: claim, start: start, secret: secret}, provisioning.Planned{Plan: plan})
 }
 
 // plan reads the facts and makes the plan. It has no side effects.
-func (v *volumes) plan(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (provisioning.Facts, *provisioning.Plan, error) {
+func (c *Controller) plan(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (provisioning.Facts, *provisioning.Plan, error) {
 	ctx, span := trace.Child(ctx, spanPlan)
 	defer span.End()
-	facts := v.cfg.Reader.Facts(ctx, claim, class, provisioning.Placement{Node: volume.SelectedNode(claim)})
-	plan, _, err := provisioning.MakePlan(facts, v.settings)
+	facts := c.cfg.Reader.Facts(ctx, claim, class, provisioning.Placement{Node: volume.SelectedNode(claim)})
+	plan, _, err := provisioning.MakePlan(facts, c.settings)
 	span.Fail(err)
 	return facts, plan, err
+}
+
+// recheckAfter is the delay before a check is repeated because the cache lags behind the API server.
+const recheckAfter = time.Second
+
+// needsNewVolume reports whether the claim needs another volume: its PersistentVolume was saved but does not exist any more, and the claim is
+// neither bound nor being deleted. If not, next is the result for the key. It asks the API server before it returns true, since the caches may
+// lag behind.
+func (c *Controller) needsNewVolume(ctx context.Context, s provisioning.Saved, claim *corev1.PersistentVolumeClaim) (needed bool, next loop.Result) {
+	// The claim is queued when its PersistentVolume is deleted or bound. One of another claim is of no use to it.
+	if pv := c.cfg.Reader.Cache.PV(s.PV); pv != nil {
+		return pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != claim.UID, loop.Done()
+	}
+	pv, err := c.cfg.Reader.PV(ctx, s.PV)
+	switch {
+	case err != nil:
+		return false, loop.Requeue()
+	case pv != nil:
+		return false, loop.RequeueAfter(recheckAfter)
+	}
+	live, err := c.cfg.Reader.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
+	switch {
+	case err != nil:
+		return false, loop.Requeue()
+	case live == nil || live.Spec.VolumeName != "" || live.DeletionTimestamp != nil:
+		// The state is kept, because the cache may still have an older version of the claim. The event for the newer one queues the claim.
+		return false, loop.Done()
+	}
+	return true, loop.Done()
+}
+
+// stillBlocked reports whether the claim must wait after a request that cannot succeed without a change: the wait is not over, and neither the
+// claim nor its class, VolumeAttributesClass or secret has changed. The latter two are not watched but read at each retry; an error counts as
+// unchanged.
+func (c *Controller) stillBlocked(ctx context.Context, s provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
+	if class == nil || !time.Now().Before(s.Until) {
+		return false
+	}
+	if class.UID != s.Plan.Class.UID || class.ResourceVersion != s.Plan.Class.ResourceVersion || !sameRequest(claim, s.Plan.Claim) {
+		return false
+	}
+	if vac := s.Plan.VAC; vac != nil {
+		now, err := c.cfg.Reader.Client.StorageV1().VolumeAttributesClasses().Get(ctx, vac.Name, metav1.GetOptions{})
+		if err == nil && now.ResourceVersion != vac.ResourceVersion {
+			return false
+		}
+	}
+	if ref := s.Plan.Secrets.Provisioner; ref != nil {
+		now, err := cluster.GetSecret(ctx, c.cfg.Reader.Client, ref.Namespace, ref.Name)
+		if err == nil && now.ResourceVersion != s.SecretVersion {
+			return false
+		}
+	}
+	return true
 }

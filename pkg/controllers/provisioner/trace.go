@@ -17,13 +17,13 @@ const (
 )
 
 // claimSpan starts a span in the trace of the claim. The span is nil without tracing.
-func (v *volumes) claimSpan(ctx context.Context, name string, claim *corev1.PersistentVolumeClaim) (context.Context, *trace.Span) {
-	if v.cfg.Tracer == nil {
+func (c *Controller) claimSpan(ctx context.Context, name string, claim *corev1.PersistentVolumeClaim) (context.Context, *trace.Span) {
+	if c.cfg.Tracer == nil {
 		return ctx, nil
 	}
-	pvName, _ := v.settings.VolumeName(claim.UID)
-	return v.cfg.Tracer.Start(ctx, name, trace.Subject{
+	pvName, _ := c.settings.VolumeName(claim.UID)
+	return c.cfg.Tracer.Start(ctx, name, trace.Subject{
 		UID: string(claim.UID), Namespace: claim.Namespace, Claim: claim.Name, PV: pvName, Class: volume.ClassName(claim),
-		Driver: v.settings.Driver,
+		Driver: c.settings.Driver,
 	})
 }

@@ -2,13 +2,11 @@ package provisioner
 
 import (
 	"context"
-	"errors"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -27,33 +25,42 @@ func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result
 }
 
 // saveAgain tries again to save the PersistentVolume of the claim, if it is unsaved.
-func (w *worker) saveAgain(ctx context.Context, uid types.UID) loop.Result {
-	s, ok := w.states.get(uid).(provisioning.Unsaved)
+func (c *Controller) saveAgain(ctx context.Context, uid types.UID) loop.Result {
+	s, ok := c.states.get(uid).(provisioning.Unsaved)
 	if !ok {
 		return loop.Done()
 	}
 	claim := s.Plan.Claim
-	ctx, span := w.claimSpan(ctx, spanSave, claim)
+	ctx, span := c.claimSpan(ctx, spanSave, claim)
 	defer span.End()
-	// Other errors, such as a failed read of the Lease, do not prevent the retry.
-	if err := w.operations.Check(ctx, claim.UID); errors.Is(err, operations.ErrForgotten) || errors.Is(err, operations.ErrLost) {
-		return w.checkFailed(ctx, s.Plan, err)
+	if in := c.mustEnd(ctx, s.Plan); in != nil {
+		return c.step(ctx, claim, in)
 	}
-	return w.step(ctx, claim, w.savePV(ctx, claim))
+	return c.step(ctx, claim, c.savePV(ctx, claim))
 }
 
-// PVExists must be called before a PersistentVolume is deleted. If this process does not know yet that the API server has accepted it, because
-// the response was lost, it would create it again after its volume is deleted. The caller holds the lock of the volume.
+// PVExists must be called before a PersistentVolume is deleted. It ends the operation of its volume, which would create the
+// volume or the PersistentVolume again afterwards. The caller holds the lock of the volume.
 func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) {
-	if pv.Spec.ClaimRef == nil {
+	if pv.Spec.ClaimRef == nil || !c.isOwnPV(pv) {
 		return
 	}
-	s, ok := c.states.get(pv.Spec.ClaimRef.UID).(provisioning.Unsaved)
-	if ok && s.PV.Name == pv.Name && c.settings.IsVolumeOf(pv, pv.Spec.ClaimRef.UID, provisioning.CSIHandle(s.PV), c.cfg.Reader.Translator) {
-		if next := c.step(ctx, s.Plan.Claim, c.saved(s)); next != loop.Done() {
-			c.claims.Add(pv.Spec.ClaimRef.UID)
-		}
+	c.operations.VolumeSaved(pv.Name)
+	uid := pv.Spec.ClaimRef.UID
+	state := c.states.get(uid)
+	open, isOpen := state.(provisioning.Uncertain)
+	unsaved, isUnsaved := state.(provisioning.Unsaved)
+	switch op, recovered := c.recovered.get(uid); {
+	case isOpen && open.Plan.VolumeName() == pv.Name:
+		c.step(ctx, open.Plan.Claim, provisioning.PVExists{Name: pv.Name})
+	case isUnsaved && unsaved.PV.Name == pv.Name && c.settings.IsVolumeOf(pv, uid, provisioning.CSIHandle(unsaved.PV), c.cfg.Reader.Translator):
+		c.step(ctx, unsaved.Plan.Claim, c.saved(unsaved))
+	case recovered && op.VolumeName == pv.Name && !provisioning.Outstanding(state):
+		c.resumeRecovered(ctx, op, pv)
+	default:
+		return
 	}
+	c.claims.Add(uid)
 }
 
 // UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with the handle; "" if there

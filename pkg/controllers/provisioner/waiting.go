@@ -21,9 +21,9 @@ func (c *Controller) Waiting() []*corev1.PersistentVolumeClaim {
 	return waiting
 }
 
-func (v *volumes) needsVolume(claim *corev1.PersistentVolumeClaim) bool {
-	return v.settings.Need(provisioning.Candidate{
-		Claim: claim, Class: v.cfg.Reader.Cache.Class(volume.ClassName(claim)), ExistingPV: v.cfg.Reader.ExistingPV(claim),
+func (c *Controller) needsVolume(claim *corev1.PersistentVolumeClaim) bool {
+	return c.settings.Need(provisioning.Candidate{
+		Claim: claim, Class: c.cfg.Reader.Cache.Class(volume.ClassName(claim)), ExistingPV: c.cfg.Reader.ExistingPV(claim),
 	}).Need == provisioning.NewVolume
 }
 

@@ -22,7 +22,6 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/ktesting"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -124,7 +123,6 @@ func (w *world) start() {
 		w.started++
 		ops := *cfg.Operations
 		ops.Leases = cfg.Client.CoordinationV1().Leases(leaseNamespace)
-		ops.Rights = cluster.NewAccess(cfg.Client, coordinationv1.Resource("leases"), leaseNamespace)
 		ops.Identity = fmt.Sprintf("process-%d", w.started)
 		cfg.Operations = &ops
 	}

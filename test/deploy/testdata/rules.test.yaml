@@ -21,6 +21,7 @@ tests:
   - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n"}', values: '0 1 1 0+0x60'}
   - {series: 'controller_persistentvolume_save_failed_total{job="csi-provisioner", namespace="n"}', values: '0+0x60'}
   - {series: 'controller_operation_leases_enabled{job="csi-provisioner", namespace="n"}', values: '1+0x60'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", reason="failed"}', values: '0+0x60'}
   - {series: 'controller_operations_reported{job="csi-provisioner", namespace="n"}', values: '0+0x60'}
   - {series: 'leader_election_master_status{job="csi-provisioner", instance="a", namespace="n", name="d"}', values: '1+0x30 0+0x30'}
   - {series: 'leader_election_master_status{job="csi-provisioner", instance="b", namespace="n", name="d"}', values: '0+0x30 1+0x30'}
@@ -51,6 +52,8 @@ tests:
   - {series: 'controller_panics_recovered_total{job="csi-provisioner", instance="a", namespace="n", pod="p", component="first"}', values: '_x50 1+0x10'}
   - {series: 'controller_panics_recovered_total{job="csi-provisioner", instance="a", namespace="n", pod="p", component="again"}', values: '1+1x60'}
   - {series: 'controller_operation_leases_enabled{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '0+0x60'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", instance="a", namespace="n", reason="failed"}', values: '0+0x30 1+0x30'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", instance="b", namespace="n", reason="unattended"}', values: '_x30 1+0x30'}
   - {series: 'controller_operations_reported{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '1+0x60'}
   - {series: 'controller_persistentvolume_save_failed_total{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '0+1x60'}
   - {series: 'csistoragecapacities_desired_goal{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '3+0x60'}
@@ -89,4 +92,5 @@ tests:
     - {labels: '{alertname="CSIProvisionerVolumesAreLate"}', value: 1}
     - {labels: '{alertname="CSIProvisionerVolumesAreNotDeleted"}', value: 1}
     - {labels: '{alertname="CSIProvisionerVolumesAreNotSaved"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerVolumesReported"}', value: 2}
     - {labels: '{alertname="CSIProvisionerWorkerStuck"}', value: 1}

@@ -1,0 +1,195 @@
+package provisioner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// resumeRecovered makes the operation of an earlier process the state of its claim. pv has the name of its volume; nil for none.
+func (c *Controller) resumeRecovered(ctx context.Context, op operations.Operation, pv *corev1.PersistentVolume) {
+	in := provisioning.Recovered{Plan: op.Plan(), Progress: op.Progress, Takeover: op.Takeover}
+	claim := c.cfg.Informers.ClaimByUID(op.Claim.UID)
+	if claim != nil {
+		in.Plan.Claim.ResourceVersion, in.Plan.Claim.CreationTimestamp = claim.ResourceVersion, claim.CreationTimestamp
+	}
+	logger := klog.FromContext(ctx)
+	if c.endsOperation(pv, claim) {
+		logger.V(2).Info("The operation of an earlier process has ended, its PersistentVolume exists", "PV", klog.KObj(pv))
+		in.PV = pv.Name
+		c.endForeignRecords(pv)
+		c.recovered.drop(op.Claim.UID) // before the step, which releases the source if no operation needs it
+	} else {
+		logger.Info("Taking over an operation", "driver", op.Driver, "volume", op.VolumeName, "unattended", op.Progress.Unattended)
+		defer c.recovered.drop(op.Claim.UID)
+	}
+	c.step(ctx, in.Plan.Claim, in)
+}
+
+// endsOperation reports whether pv, which has the name of an operation's volume, ends it. Its claimRef does not matter: tools
+// move volumes between claims. pv and claim are nil if they do not exist.
+func (c *Controller) endsOperation(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
+	return c.isOwnPV(pv) && (provisioning.IsOrphaned(claim) || !isStranded(pv))
+}
+
+// mustEnd returns the input for an operation that must not be continued, else nil.
+func (c *Controller) mustEnd(ctx context.Context, plan *provisioning.Plan) provisioning.Input {
+	logger := klog.FromContext(ctx)
+	switch err := c.operations.Stopped(plan.Claim.UID); {
+	case errors.Is(err, operations.ErrForgotten):
+		logger.Info("An administrator has ended the operation, its volume is not managed any more",
+			"driver", c.settings.Driver, "volume", plan.VolumeName())
+		return provisioning.OperationEnded{ByAdministrator: true}
+	case err != nil:
+		logger.Info("Another process has taken over the operation", "volume", plan.VolumeName())
+		return provisioning.OperationEnded{}
+	case c.states.isSurplus(plan.Claim.UID):
+		cause := fmt.Sprintf("it is the oldest of more than %d operations without a claim", maxOrphans)
+		return provisioning.Abandoned{Reason: provisioning.ReportExpired, Cause: cause}
+	}
+	return nil
+}
+
+// syncOpen continues an open operation as its claim wants it now.
+func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loop.Result {
+	recorded := s.Plan
+	if in := c.mustEnd(ctx, recorded); in != nil {
+		return c.step(ctx, recorded.Claim, in)
+	}
+	claim, claimErr := c.currentClaim(ctx, recorded.Claim)
+	pv, pvErr := c.currentPV(ctx, recorded.VolumeName())
+	if err := errors.Join(claimErr, pvErr); err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot continue the operation, trying again", "volume", recorded.VolumeName())
+		return loop.Requeue()
+	}
+	if c.endsOperation(pv, claim) {
+		c.endForeignRecords(pv)
+		return c.step(ctx, recorded.Claim, provisioning.PVExists{Name: pv.Name})
+	}
+	class := c.cfg.Reader.ServedClass(recorded.Class.Name)
+	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.cfg.Reader.Node)}
+	switch {
+	case in.Standing == provisioning.WaitingForNode:
+		return c.awaitNode(ctx, claim, class)
+	case in.Standing == provisioning.Living && c.stillBlocked(ctx, s.Blocked, claim, class):
+		return loop.Requeue()
+	}
+
+	a := &attempt{claim: recorded.Claim, start: time.Now()}
+	ctx, span := c.claimSpan(ctx, spanProvision, a.claim)
+	defer span.End()
+	if in.Standing == provisioning.Living && class != nil {
+		reading, cancel := loop.UntilStop(ctx, 0)
+		defer cancel()
+		where := provisioning.Placement{Node: volume.SelectedNode(claim), Outstanding: true}
+		in = provisioning.Replan(recorded, c.cfg.Reader.Facts(reading, claim, class, where), c.settings)
+		if reading.Err() != nil {
+			return loop.Requeue()
+		}
+	}
+	if in.Err != nil {
+		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
+	}
+	return c.stepAttempt(ctx, a, in)
+}
+
+// awaitNode keeps the open operation of a claim that waits for a node. In node deployment this node contends for it again.
+func (c *Controller) awaitNode(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) loop.Result {
+	next := c.step(ctx, claim, provisioning.Observed{Standing: provisioning.WaitingForNode})
+	if c.cfg.Ownership != nil && class != nil {
+		if _, _, contend := c.cfg.Ownership.Own(ctx, claim, class); contend != loop.Done() {
+			return contend
+		}
+	}
+	return next
+}
+
+// currentClaim returns the claim from the cache or, until that has caught up, from the API server; nil if it is gone.
+func (c *Controller) currentClaim(ctx context.Context, known *corev1.PersistentVolumeClaim) (*corev1.PersistentVolumeClaim, error) {
+	if c.cfg.Reader.Cache.CaughtUp(cluster.Claims) {
+		return c.cfg.Informers.ClaimByUID(known.UID), nil
+	}
+	return c.cfg.Reader.Claim(ctx, known.Namespace, known.Name, known.UID)
+}
+
+// currentPV is currentClaim for a PersistentVolume.
+func (c *Controller) currentPV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
+	if c.cfg.Reader.Cache.CaughtUp(cluster.PVs) {
+		return c.cfg.Reader.Cache.PV(name), nil
+	}
+	return c.cfg.Reader.PV(ctx, name)
+}
+
+// prepareRetry gets everything ready for a further call of an open operation.
+func (c *Controller) prepareRetry(ctx context.Context, a *attempt, call provisioning.PrepareCall) provisioning.Input {
+	op, _ := provisioning.OperationOf(c.states.get(a.claim.UID))
+	if op.Recovered {
+		class, claim := c.cfg.Reader.Cache.Class(call.Plan.Class.Name), c.cfg.Informers.ClaimByUID(a.claim.UID)
+		if cause := c.settings.SecretsChanged(call.Plan, class, claim, c.cfg.Reader.Translator); cause != "" {
+			trace.Fail(ctx, errors.New(cause))
+			klog.FromContext(ctx).Info("Cannot resume the operation of an earlier process", "volume", call.Plan.VolumeName(), "reason", cause)
+			c.metrics.attemptFailed(a.claim, provisioning.ReasonClassMissing)
+			return provisioning.Stuck{Cause: cause}
+		}
+	}
+	plan, err := c.withFullTopology(ctx, call.Plan)
+	if err == nil {
+		if !c.acquireLimits(ctx, a.claim, op) {
+			a.next = loop.Wait()
+			return nil
+		}
+		c.cfg.Events.Record(a.claim, provisioning.EventProvisioning(a.claim))
+		a.secret, err = c.prepare(ctx, plan, nil, true)
+	}
+	switch {
+	case errors.Is(err, errStopped):
+		a.next = loop.Requeue()
+		return nil
+	case err != nil:
+		return c.reportFailure(ctx, provisioning.Failed{Claim: a.claim, Err: err})
+	}
+	return provisioning.Retried{Plan: plan, Replaces: call.Replaces}
+}
+
+// withFullTopology returns the plan with its full topology requirement, if an earlier process has recorded a reduced one because of its size.
+// After an error it returns the plan unchanged.
+func (c *Controller) withFullTopology(ctx context.Context, plan *provisioning.Plan) (*provisioning.Plan, error) {
+	if !plan.TopologyReduced || c.cfg.Reader.Topologies == nil {
+		return plan, nil
+	}
+	requirement, err := c.requireTopology(ctx, plan, provisioning.Placement{Node: plan.SelectedNode, Hint: plan.FirstTopology(), Outstanding: true})
+	if err != nil {
+		err = outcome.With(outcome.Unchanged, fmt.Errorf("generate accessibility requirements: %w", err))
+		return plan, provisioning.WithReason(provisioning.ReasonTopology, err)
+	}
+	full := *plan
+	full.Request, full.TopologyReduced = provisioning.RequestWith(plan.Request, requirement, nil), false
+	return &full, nil
+}
+
+// requireTopology computes the topology requirement of a recovered plan. A Lease does not record allowedTopologies, so they are taken from the
+// StorageClass if it still exists.
+func (c *Controller) requireTopology(ctx context.Context, plan *provisioning.Plan, where provisioning.Placement) (*csi.TopologyRequirement, error) {
+	class := plan.Class
+	if current := c.cfg.Reader.ServedClass(class.Name); current != nil {
+		var err error
+		if class, err = c.settings.TranslateClass(current, c.cfg.Reader.Translator); err != nil {
+			return nil, err
+		}
+	}
+	return c.cfg.Reader.Topologies.Require(ctx, c.settings.TopologyRequest(plan.Claim, class, where))
+}

@@ -1,0 +1,47 @@
+package operations
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// The golden file is the stored format of the status. A Lease of an earlier release has no status, or that of another claim.
+func TestStatusFormat(t *testing.T) {
+	t.Parallel()
+	golden, err := os.ReadFile("testdata/v1-status.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	whole := operationStatus{Claim: "claim-uid", ClassDigest: "0123456789abcdef", LeftBy: "pod_1", Progress: provisioning.Progress{
+		RequestedAt: at, Open: true, CutOff: true, Replaced: true, WaitingSince: at, OrphanedSince: at, Unattended: true,
+	}}
+	if text, err := json.Marshal(whole); err != nil || !bytes.Equal(text, bytes.TrimSpace(golden)) {
+		t.Errorf("encoded %s, %v", text, err)
+	}
+	bare := operationStatus{Claim: "claim-uid", Progress: provisioning.Progress{RequestedAt: at}}
+	damaged := bare
+	damaged.Unattended = true
+	for text, want := range map[string]operationStatus{
+		string(golden): whole, "": bare, `{"claimUID":"other","replaced":true}`: bare, "{": damaged,
+	} {
+		lease := &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{AcquireTime: &metav1.MicroTime{Time: at}}}
+		if text != "" {
+			lease.Annotations = map[string]string{wellknown.AnnOperationStatus: text}
+		}
+		got, _ := readStatus(lease, "claim-uid")
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("%q (-want +got):\n%s", text, diff)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/klog/v2"
+)
+
+// Rights reports which verbs on Leases this service account may use in their namespace.
+//
+// Deprecated: The Store fails open after any refusal, and does not ask for its cause.
+type Rights interface {
+	// Observe takes the error of a request, and returns an error if the verb is not granted.
+	Observe(ctx context.Context, verb string, err error) error
+	// Denied reports whether the API server has answered that the verb is not granted.
+	Denied(verb string) bool
+	// AskAgain asks again for the verbs that are denied.
+	AskAgain(ctx context.Context)
+}
+
+// Begin requests that the operation is recorded and returns its status. If that is Waiting, Listener.Changed is called
+// when it changes. If the claim already has an operation, Begin returns the status of that one.
+//
+// Deprecated: Use Record, which waits.
+func (s *Store) Begin(op Operation) Status {
+	e, added := s.put(op, true)
+	result, _ := s.advance(e, true, e.since)
+	if added && result.State == Waiting {
+		go func() {
+			changed := func(error) { s.cfg.Listener.Changed(op.Claim.UID) }
+			changed(s.await(wait.ContextForChannel(s.stopped), e, true, changed).Err)
+		}()
+	}
+	return result
+}
+
+// Check reads the Lease of an operation. The error is ErrForgotten, ErrLost, or says why the Lease cannot be read. It
+// returns nil for an operation without a Lease.
+//
+// Deprecated: Use Stopped, which sends no request.
+func (s *Store) Check(ctx context.Context, claim types.UID) error {
+	s.mu.Lock()
+	e := s.entries[claim]
+	if e == nil || e.slot == nil || !e.isInLease() || e.slot.inFlight {
+		s.unlock()
+		return s.Stopped(claim)
+	}
+	r := request{verb: getLease, slot: e.slot, before: e.slot.subjects, sentAt: time.Now()}
+	r.slot.inFlight = true
+	s.unlock()
+	lease, err := s.do(ctx, r)
+	s.handle(klog.FromContext(ctx), r, lease, err)
+	return cmp.Or(s.Stopped(claim), err)
+}

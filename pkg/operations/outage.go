@@ -1,0 +1,103 @@
+package operations
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+)
+
+const (
+	// maxWait is how long a call or a deletion waits for an API server that gives no definite answer about a Lease.
+	maxWait = 30 * time.Second
+	// retryStart and retryMax bound the exponential backoff after failed requests.
+	retryStart, retryMax = 250 * time.Millisecond, 30 * time.Second
+	// outageExpiry ends an outage that no failure confirms any more. It is longer than a retry with its delay.
+	outageExpiry = 2 * retryMax
+)
+
+var (
+	errLimit    = fmt.Errorf("all %d Leases for operations are in use", maxLeases)
+	errNoAnswer = fmt.Errorf("the Lease was not written within %s", maxWait)
+)
+
+// outage is a series of failed requests of one kind. All claims share it, so that they wait for it once and not each.
+// The zero value means that the last request has succeeded.
+type outage struct {
+	err         error
+	since, last time.Time // start of the first failed request, end of the last
+	failures    int
+	retryAt     time.Time
+}
+
+func (o *outage) fail(err error, sent, now time.Time) {
+	if o.cause(sent) == nil {
+		*o = outage{since: sent}
+	}
+	o.err, o.last = err, now
+	if !now.Before(o.retryAt) { // concurrent requests count as one
+		o.retryAt = now.Add(min(retryStart<<min(o.failures, 10), retryMax))
+		o.failures++
+	}
+}
+
+// cause returns the last error, nil if there is no outage.
+func (o *outage) cause(now time.Time) error {
+	if now.Sub(o.last) > outageExpiry {
+		return nil
+	}
+	return o.err
+}
+
+// deadline returns when a wait that began at start must end.
+func (o *outage) deadline(start, now time.Time) time.Time {
+	switch err := o.cause(now); {
+	case refused(err):
+		return now
+	case err != nil && o.since.Before(start):
+		start = o.since
+	}
+	return start.Add(maxWait)
+}
+
+// failsOpen reports whether nobody waits for these requests any more.
+func (o *outage) failsOpen(now time.Time) bool { return !now.Before(o.deadline(now, now)) }
+
+// refused reports whether the API server has definitely refused a request: for rights, a quota, admission, its size or
+// a missing namespace.
+func refused(err error) bool {
+	var answer apierrors.APIStatus
+	if !errors.As(err, &answer) {
+		return false
+	}
+	switch code := answer.Status().Code; code {
+	case http.StatusUnauthorized, http.StatusRequestTimeout, http.StatusConflict, http.StatusTooManyRequests:
+		return false
+	default:
+		return code >= http.StatusBadRequest && code < http.StatusInternalServerError
+	}
+}
+
+// Only the message tells the causes of a 403 apart. All of them fail open, whatever it says.
+
+func lacksRight(err error) bool {
+	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), ` resource "leases" in API group `)
+}
+
+func exceedsQuota(err error) bool {
+	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")
+}
+
+// withRule adds the missing RBAC rule to the error of a request with that verb.
+func withRule(err error, verb string) error {
+	if !lacksRight(err) {
+		return err
+	}
+	const rule = `{apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [%s]}`
+	return fmt.Errorf("%w, add the rule "+rule+": %w", cluster.ErrNotGranted, verb, err)
+}
