@@ -2,6 +2,7 @@
 # Measures what a volume costs on a real control plane: LOAD=no leaves that out, else LOAD has arguments for it, and
 # AGAINST is another binary to compare with. Then runs all micro benchmarks ten times (COUNT changes that). With BASE
 # set to a git revision, runs these there too, in a worktree of its own, and compares. All results stay in bin/bench.
+# With -waits in LOAD, it measures only how long claims wait.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
@@ -15,6 +16,9 @@ if [[ ${LOAD:-} != no ]]; then
   go build -tags=grpcnotrace -o bin/load ./test/bench
   # shellcheck disable=SC2086 # several arguments
   bin/load ${AGAINST:+-against "$AGAINST"} ${LOAD:-}
+fi
+if [[ ${LOAD:-} == *-waits* && -z ${BASE:-} ]]; then
+  exit # the table stays on the screen
 fi
 run . "$root/bin/bench/new.txt"
 if [[ -n ${BASE:-} ]]; then

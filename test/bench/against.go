@@ -56,13 +56,17 @@ func compare(rounds []pair) comparison {
 		}
 		r := ratio{Of: figure.of}
 		if len(ratios) > 0 {
-			slices.Sort(ratios)
-			r.Median = (ratios[(len(ratios)-1)/2] + ratios[len(ratios)/2]) / 2
-			r.Min, r.Max = ratios[0], ratios[len(ratios)-1]
+			r.Median, r.Min, r.Max = median(ratios), slices.Min(ratios), slices.Max(ratios)
 		}
 		c.Ratios = append(c.Ratios, r)
 	}
 	return c
+}
+
+// median needs at least one value.
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 func printComparisons(out io.Writer, other string, all []comparison) {

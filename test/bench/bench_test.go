@@ -58,7 +58,7 @@ func TestProxyCounts(t *testing.T) {
 	}))
 	t.Cleanup(upstream.Close)
 	file := t.TempDir() + "/kubeconfig"
-	p, err := startProxy(t.Context(), &rest.Config{Host: upstream.URL, BearerToken: "secret"}, file)
+	p, err := startProxy(t.Context(), &rest.Config{Host: upstream.URL, BearerToken: "secret"}, file, time.Millisecond)
 	if err != nil {
 		t.Fatal(err)
 	}

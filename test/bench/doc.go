@@ -3,4 +3,6 @@
 //
 // It reports volumes per second, the time until a claim has its PersistentVolume, CPU time, memory, and API requests by
 // verb and resource, as a table, a JSON file and an SVG plot. It has no pass or fail criteria.
+//
+// With -waits it measures how long claims wait in a burst, beside other tenants, and when a backend fails.
 package main

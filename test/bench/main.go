@@ -19,7 +19,7 @@ func main() {
 	flag.StringVar(&b.binary, "binary", "bin/csi-provisioner", "the `program` to measure")
 	flag.StringVar(&b.against, "against", "", "another `program` to compare with")
 	flag.IntVar(&b.rounds, "rounds", 3, "number of measurements of each program, with -against")
-	flag.StringVar(&b.out, "out", "bin/bench", "`directory` for load.json and load.svg")
+	flag.StringVar(&b.out, "out", "bin/bench", "`directory` for load.json, load.svg and waits.json")
 	flag.StringVar(&b.args, "args", "", "additional arguments for the program, separated by spaces")
 	flag.Var(&b.claims, "claims", "numbers of claims in an otherwise empty cluster; empty to skip this sweep")
 	flag.Var(&b.nodes, "nodes", "numbers of nodes with one topology segment each; empty to skip this sweep")
@@ -30,6 +30,9 @@ func main() {
 	flag.BoolVar(&b.defaultLimits, "default-limits", false, "keep the program's default rate limits instead of 1,000 requests per second")
 	flag.DurationVar(&b.idle, "idle", 0, "how long to measure the idle program in each case")
 	flag.IntVar(&b.each, "n", 200, "number of claims to create in the other sweeps")
+	flag.Var(&b.waits, "waits", "`scenarios` to play instead of the sweeps: all, or some of "+scenarios.String())
+	flag.Float64Var(&b.scale, "scale", 1, "with -waits, a factor for the numbers of claims and volumes")
+	flag.DurationVar(&b.rtt, "rtt", 0, "round-trip time to add between the program and the API server")
 	b.claims, b.nodes, b.foreign = sizes{100, 300, 1000}, sizes{1, 500, 1000, 2000}, sizes{0, 5000, 10_000, 20_000}
 	flag.Parse()
 	b.log = os.Stderr
@@ -99,7 +102,10 @@ func (b *bench) run(ctx context.Context) error {
 	if err := os.MkdirAll(b.out, 0o750); err != nil {
 		return err
 	}
-	report := report{Machine: thisMachine(), Arguments: strings.Fields(b.args)}
+	report := report{Machine: thisMachine(), Arguments: strings.Fields(b.args), RTT: milliseconds(b.rtt)}
+	if len(b.waits) > 0 {
+		return b.runWaits(ctx, report)
+	}
 	for _, s := range []sweep{
 		{Over: overClaims, sizes: b.claims},
 		{Over: overNodes, sizes: b.nodes},

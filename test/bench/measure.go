@@ -102,10 +102,8 @@ func (s subject) measure(ctx context.Context, w *world, n int, idle time.Duratio
 
 // rest measures the idle program and returns its resource usage at the end.
 func (r *result) rest(ctx context.Context, s subject, w *world, begin moment, idle time.Duration) (moment, error) {
-	select {
-	case <-time.After(idle):
-	case <-ctx.Done():
-		return moment{}, context.Cause(ctx)
+	if err := sleep(ctx, idle); err != nil {
+		return moment{}, err
 	}
 	cpu, err := s.cpu()
 	if err != nil {

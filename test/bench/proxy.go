@@ -43,7 +43,7 @@ type traffic struct{ requests, sent, received atomic.Int64 }
 const streams = 100
 
 // startProxy starts the proxy on a loopback port and writes a kubeconfig for it. Requests have the rights of upstream.
-func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string) (*proxy, error) {
+func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string, rtt time.Duration) (*proxy, error) {
 	certificate, ca, err := selfSigned()
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string) (
 	if err != nil {
 		return nil, err
 	}
-	go func() { _ = p.server.ServeTLS(listener, "", "") }()
+	go func() { _ = p.server.ServeTLS(distantListener{listener, rtt}, "", "") }()
 	if err := writeKubeconfig(kubeconfig, "https://"+listener.Addr().String(), ca, upstream.BearerToken); err != nil {
 		p.stop()
 		return nil, err

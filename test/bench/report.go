@@ -19,6 +19,10 @@ type report struct {
 	Results   []result `json:"results"`
 	// Against contains the ratios to the other program, with -against.
 	Against []comparison `json:"against,omitempty"`
+	// RTT is the value of -rtt.
+	RTT float64 `json:"rttMilliseconds,omitempty"`
+	// Waits contains the results of -waits.
+	Waits []waitRow `json:"waits,omitempty"`
 }
 
 // machine describes the machine. Figures are comparable only on the same machine.

@@ -24,7 +24,10 @@ type bench struct {
 	defaultLimits          bool // pass no rate limits to the program
 	each                   int
 	idle                   time.Duration // how long to measure the idle program
-	log                    io.Writer     // progress messages
+	rtt                    time.Duration // added between the program and the API server
+	waits                  selection
+	scale                  float64   // for the sizes of waits
+	log                    io.Writer // progress messages
 }
 
 // dimension is the property of the cluster that a sweep changes.
@@ -44,25 +47,22 @@ type sweep struct {
 	sizes sizes
 }
 
+// highLimits are rate limits that delay nothing.
+var highLimits = []string{"--kube-api-qps=1000", "--kube-api-burst=2000"}
+
 // caseLimit is the timeout of one measurement, without its idle time.
 const caseLimit = 15 * time.Minute
 
 // sweep measures all sizes on a new control plane. With two programs, the results are those of the last round.
 func (b *bench) sweep(ctx context.Context, s sweep) ([]result, []comparison, error) {
-	c, err := cluster.Start(ctx, cluster.Options{})
+	w, err := startWorld(ctx, b.rtt)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer c.Stop()
-	counter, err := startProxy(ctx, c.Config(), filepath.Join(c.Dir(), "bench.kubeconfig"))
-	if err != nil {
-		return nil, nil, err
-	}
-	defer counter.stop()
-	w := &world{cluster: c, proxy: counter, topology: s.Over == overNodes || s.Over == overFleet, fleet: s.Over == overFleet, immediate: b.immediate}
-	if err := w.createClasses(ctx); err != nil {
-		return nil, nil, err
-	}
+	defer w.stop()
+	w.fleet = s.Over == overFleet
+	w.topology = w.fleet || s.Over == overNodes
+	w.immediate = b.immediate
 	var results []result
 	var comparisons []comparison
 	for _, size := range s.sizes {
@@ -129,13 +129,17 @@ func (b *bench) measure(ctx context.Context, binary string, w *world, n int) (re
 	if w.fleet {
 		s = make(subject, w.nodes)
 	}
+	var limits []string
+	if !b.defaultLimits {
+		limits = highLimits
+	}
 	for i := range s {
 		driver, err := startDriver(w, dir, nodeName(i))
 		if err != nil {
 			return result{}, err
 		}
 		defer driver.Stop()
-		if s[i], err = b.startInstance(binary, w, driver.Socket(), nodeName(i)); err != nil {
+		if s[i], err = b.startInstance(binary, w, driver.Socket(), nodeName(i), limits...); err != nil {
 			return result{}, err
 		}
 		defer s[i].process.Stop(30 * time.Second)
@@ -157,16 +161,14 @@ func startDriver(w *world, dir, node string) (*memdriver.Driver, error) {
 }
 
 // startInstance starts the program that is measured, with its log beside the socket.
-func (b *bench) startInstance(binary string, w *world, socket, node string) (*instance, error) {
+func (b *bench) startInstance(binary string, w *world, socket, node string, extra ...string) (*instance, error) {
 	port, err := cluster.FreePort()
 	if err != nil {
 		return nil, err
 	}
 	address := fmt.Sprintf("127.0.0.1:%d", port)
 	args := []string{"--csi-address=" + socket, "--kubeconfig=" + w.proxy.kubeconfig, "--http-endpoint=" + address, "--v=2"}
-	if !b.defaultLimits {
-		args = append(args, "--kube-api-qps=1000", "--kube-api-burst=2000")
-	}
+	args = append(args, extra...)
 	if w.fleet {
 		args = append(args, "--node-deployment")
 	}

@@ -17,8 +17,17 @@ import (
 
 // volumes is the state of the PersistentVolumes.
 type volumes struct {
-	saved map[string]time.Time // when the PersistentVolume was first seen, by name of the claim
-	bound int
+	saved           map[string]time.Time // when the PersistentVolume was first seen, by name of the claim
+	bound, released int
+}
+
+func (v *volumes) count(phase corev1.PersistentVolumePhase, delta int) {
+	if phase == corev1.VolumeBound {
+		v.bound += delta
+	}
+	if phase == corev1.VolumeReleased {
+		v.released += delta
+	}
 }
 
 // watcher watches the PersistentVolumes. At the start there must be none except those of growOwn.
@@ -82,9 +91,7 @@ func (w *watcher) see(obj any, deleted bool, at time.Time) {
 	}
 	w.mu.Lock()
 	name := pv.Spec.ClaimRef.Name
-	if w.phase[name] == corev1.VolumeBound {
-		w.state.bound--
-	}
+	w.state.count(w.phase[name], -1)
 	if deleted {
 		delete(w.state.saved, name)
 		delete(w.phase, name)
@@ -93,9 +100,7 @@ func (w *watcher) see(obj any, deleted bool, at time.Time) {
 			w.state.saved[name] = at
 		}
 		w.phase[name] = pv.Status.Phase
-		if pv.Status.Phase == corev1.VolumeBound {
-			w.state.bound++
-		}
+		w.state.count(pv.Status.Phase, 1)
 	}
 	w.mu.Unlock()
 	w.notify()
@@ -105,7 +110,7 @@ func (w *watcher) see(obj any, deleted bool, at time.Time) {
 func (w *watcher) now() volumes {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return volumes{saved: maps.Clone(w.state.saved), bound: w.state.bound}
+	return volumes{saved: maps.Clone(w.state.saved), bound: w.state.bound, released: w.state.released}
 }
 
 // wait waits until reached returns true. It must not be called concurrently.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,6 +40,30 @@ type world struct {
 	immediate      bool // in a fleet, claims have no selected node
 	nodes, foreign int  // number of objects
 	own            int  // volumes of the driver, bound to their claims
+}
+
+// startWorld starts a control plane with the StorageClasses, and a proxy with that round-trip time.
+func startWorld(ctx context.Context, rtt time.Duration) (*world, error) {
+	c, err := cluster.Start(ctx, cluster.Options{})
+	if err != nil {
+		return nil, err
+	}
+	counter, err := startProxy(ctx, c.Config(), filepath.Join(c.Dir(), "bench.kubeconfig"), rtt)
+	if err != nil {
+		c.Stop()
+		return nil, err
+	}
+	w := &world{cluster: c, proxy: counter}
+	if err := w.createClasses(ctx); err != nil {
+		w.stop()
+		return nil, err
+	}
+	return w, nil
+}
+
+func (w *world) stop() {
+	w.proxy.stop()
+	w.cluster.Stop()
 }
 
 func (w *world) createClasses(ctx context.Context) error {

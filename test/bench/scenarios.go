@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+)
+
+// scenario is a situation in which users wait for their volumes.
+type scenario struct {
+	name string
+	size int // claims or volumes, before -scale
+	play func(ctx context.Context, s *stage, size int) error
+}
+
+var scenarios = selection{
+	{"single", 20, playSingle},
+	{"burst", 300, playBurst},
+	{"hung", 300, playHung},
+	{"neighbor", 600, playNeighbor},
+	{"outage", 100, playOutage(codes.Internal)},
+	{"unavailable", 100, playOutage(codes.Unavailable)},
+	{"backlog", 200, playBacklog},
+	{"attached", 10_000, playAttached},
+}
+
+const createVolume = "CreateVolume"
+
+// playSingle creates claims far enough apart not to meet.
+func playSingle(ctx context.Context, s *stage, size int) error {
+	if err := s.warmUp(ctx); err != nil {
+		return err
+	}
+	return s.measure(ctx, &tenant{namespace: namespace, class: className, claims: size, interval: time.Second / 2})
+}
+
+// playBurst creates all claims at once. The rate limit is raised, or it would be all that is measured.
+func playBurst(ctx context.Context, s *stage, size int) error {
+	if err := s.warmUp(ctx, highLimits...); err != nil {
+		return err
+	}
+	return s.measure(ctx, crowdOf(size))
+}
+
+// playHung measures a healthy class after the first calls for another one have run into their deadline.
+func playHung(ctx context.Context, s *stage, size int) error {
+	hang := memdriver.Hang(createVolume, 0)
+	hang.When = func(c memdriver.Call) bool { return len(c.Create().GetParameters()) == 0 }
+	if err := s.confront(ctx, hang, crowdOf(size)); err != nil {
+		return err
+	}
+	if err := sleep(ctx, 15*time.Second); err != nil {
+		return err
+	}
+	return s.measure(ctx, bystander(secondClass))
+}
+
+// playNeighbor measures a namespace while another one keeps all workers busy.
+func playNeighbor(ctx context.Context, s *stage, size int) error {
+	crowd := crowdOf(size)
+	if err := s.confront(ctx, memdriver.Slow(createVolume, 5*time.Second), crowd); err != nil {
+		return err
+	}
+	if err := s.measure(ctx, bystander(className)); err != nil {
+		return err
+	}
+	waits, err := s.waitsOf(ctx, crowd)
+	if err != nil {
+		return err
+	}
+	s.note("longest wait of the crowd, s", slices.Max(waits).Seconds())
+	return nil
+}
+
+// playOutage lets all calls fail with the code for 70 s.
+func playOutage(code codes.Code) func(context.Context, *stage, int) error {
+	return func(ctx context.Context, s *stage, size int) error {
+		crowd := crowdOf(size)
+		if err := s.confront(ctx, memdriver.Fail(createVolume, code, 0), crowd); err != nil {
+			return err
+		}
+		if err := sleep(ctx, time.Until(crowd.sent[0].Add(70*time.Second))); err != nil {
+			return err
+		}
+		s.note("failed calls per claim", float64(len(s.driver.Calls(createVolume)))/float64(size))
+		s.driver.ClearRules()
+		repaired := time.Now()
+		_, err := s.waitsOf(ctx, crowd)
+		s.note("all served after, s", time.Since(repaired).Seconds())
+		return err
+	}
+}
+
+// playBacklog starts the program with deletions due, among 25 times as many other volumes.
+func playBacklog(ctx context.Context, s *stage, size int) error {
+	if err := parallel(25*size, func(i int) error { return s.createAvailable(ctx, i) }); err != nil {
+		return err
+	}
+	if err := parallel(size, func(i int) error { return s.createReleased(ctx, i) }); err != nil {
+		return err
+	}
+	if err := s.watcher.wait(ctx, func(v volumes) bool { return v.released == size }); err != nil {
+		return fmt.Errorf("wait until %d PersistentVolumes are released: %w", size, err)
+	}
+	go s.heartbeat(ctx)
+	started := time.Now()
+	if err := s.start(ctx); err != nil {
+		return err
+	}
+	if err := s.watcher.wait(ctx, func(v volumes) bool { return len(v.saved) == 0 }); err != nil {
+		return fmt.Errorf("wait until %d PersistentVolumes are gone: %w", size, err)
+	}
+	s.note("all deleted after, s", time.Since(started).Seconds())
+	return nil
+}
+
+// playAttached starts the program among volumes that are in use.
+func playAttached(ctx context.Context, s *stage, size int) error {
+	if err := s.growOwn(ctx, size); err != nil {
+		return err
+	}
+	if err := parallel(size, func(i int) error { return s.attach(ctx, i) }); err != nil {
+		return err
+	}
+	started := time.Now()
+	err := s.warmUp(ctx)
+	s.note("first volume after, s", time.Since(started).Seconds())
+	return err
+}
+
+func crowdOf(claims int) *tenant {
+	return &tenant{namespace: namespace, class: className, claims: claims}
+}
+
+func bystander(class string) *tenant {
+	return &tenant{namespace: "bystander", class: class, claims: 10, interval: time.Second}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,244 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+)
+
+// secondClass is another class of the driver. Only its requests have parameters.
+const secondClass = "second"
+
+// stage is one run of a scenario with one program, on a new control plane.
+type stage struct {
+	*world
+	driver  *memdriver.Driver
+	watcher *watcher
+	launch  func(args ...string) (*instance, error)
+
+	program subject // empty before start
+	figures []figure
+}
+
+// figure is one measured value. Its name includes the unit.
+type figure struct {
+	name  string
+	value float64
+}
+
+// play runs the scenario with the program, and returns its figures.
+func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure, error) {
+	w, err := startWorld(ctx, b.rtt)
+	if err != nil {
+		return nil, err
+	}
+	defer w.stop()
+	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit, fmt.Errorf("not done after %s", caseLimit))
+	defer cancel()
+
+	class := fixture.Class(secondClass).Provisioner(driverName).Obj()
+	class.Parameters = map[string]string{"backend": secondClass}
+	if _, err := w.cluster.Client().StorageV1().StorageClasses().Create(ctx, class, metav1.CreateOptions{}); err != nil {
+		return nil, err
+	}
+	watcher, err := watchVolumes(ctx, w.cluster.Client())
+	if err != nil {
+		return nil, err
+	}
+	driver, err := memdriver.New(memdriver.Config{
+		Name:         driverName,
+		Socket:       filepath.Join(w.cluster.Dir(), "csi.sock"),
+		Capabilities: []memdriver.Capability{memdriver.CreateDelete, memdriver.Publish},
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := driver.Start(); err != nil {
+		return nil, err
+	}
+	defer driver.Stop()
+
+	s := &stage{world: w, driver: driver, watcher: watcher, launch: func(args ...string) (*instance, error) {
+		return b.startInstance(binary, w, driver.Socket(), nodeName(0), args...)
+	}}
+	defer s.stopProgram()
+	if err := sc.play(ctx, s, sc.size); err != nil {
+		return nil, err
+	}
+	err = s.noteCost()
+	return s.figures, err
+}
+
+func (s *stage) note(name string, value float64) { s.figures = append(s.figures, figure{name, value}) }
+
+// noteCost notes what the program has used since its start.
+func (s *stage) noteCost() error {
+	cpu, cpuErr := s.program.cpu()
+	peak, memoryErr := s.program.memory("VmHWM")
+	var received int64
+	for _, a := range s.proxy.snapshot() {
+		received += a.Received
+	}
+	s.note("CPU, s", cpu.Seconds())
+	s.note("peak memory, MiB", mebibytes(peak))
+	s.note("received, MB", float64(received)/1e6)
+	return errors.Join(cpuErr, memoryErr)
+}
+
+// start starts the program with leader election and its default rate limits.
+func (s *stage) start(ctx context.Context, args ...string) error {
+	i, err := s.launch(append(args, "--leader-election", "--leader-election-namespace="+namespace)...)
+	if err != nil {
+		return err
+	}
+	s.program = subject{i}
+	return i.ready(ctx)
+}
+
+func (s *stage) stopProgram() {
+	for _, i := range s.program {
+		i.process.Stop(time.Second)
+	}
+}
+
+// warmUp starts the program, and returns when a first volume shows that it leads.
+func (s *stage) warmUp(ctx context.Context, args ...string) error {
+	if err := s.start(ctx, args...); err != nil {
+		return err
+	}
+	first := &tenant{namespace: "first", class: className, claims: 1}
+	if err := s.submit(ctx, first); err != nil {
+		return err
+	}
+	_, err := s.waitsOf(ctx, first)
+	s.driver.ForgetCalls()
+	return err
+}
+
+// confront starts the program, lets the driver follow the rule, and submits the claims of the crowd.
+func (s *stage) confront(ctx context.Context, rule memdriver.Rule, crowd *tenant) error {
+	if err := s.warmUp(ctx); err != nil {
+		return err
+	}
+	s.driver.Add(rule)
+	return s.submit(ctx, crowd)
+}
+
+// tenant is the claims of one namespace.
+type tenant struct {
+	namespace, class string
+	claims           int
+	interval         time.Duration // between two claims
+
+	sent []time.Time // set by submit
+}
+
+func (t *tenant) claimName(i int) string { return t.namespace + "-" + strconv.Itoa(i) }
+
+// submit creates the namespace and the claims.
+func (s *stage) submit(ctx context.Context, t *tenant) error {
+	client := s.cluster.Client().CoreV1()
+	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: t.namespace}}
+	if _, err := client.Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
+		return err
+	}
+	t.sent = make([]time.Time, t.claims)
+	began := time.Now()
+	return parallel(t.claims, func(i int) error {
+		if err := sleep(ctx, time.Until(began.Add(time.Duration(i)*t.interval))); err != nil {
+			return err
+		}
+		c := claim(t.claimName(i), t.class)
+		c.Namespace = t.namespace
+		c.Annotations[wellknown.AnnStorageProvisioner] = driverName // or the wait for kube-controller-manager counts too
+		t.sent[i] = time.Now()
+		_, err := client.PersistentVolumeClaims(t.namespace).Create(ctx, c, metav1.CreateOptions{})
+		return err
+	})
+}
+
+// waitsOf waits for the PersistentVolumes of submitted claims, and returns how long each took.
+func (s *stage) waitsOf(ctx context.Context, t *tenant) ([]time.Duration, error) {
+	waits := make([]time.Duration, t.claims)
+	for i := range waits {
+		err := s.watcher.wait(ctx, func(v volumes) bool {
+			saved, ok := v.saved[t.claimName(i)]
+			waits[i] = saved.Sub(t.sent[i])
+			return ok
+		})
+		if err != nil {
+			return nil, fmt.Errorf("wait for the PersistentVolume of %s: %w", t.claimName(i), err)
+		}
+	}
+	return waits, nil
+}
+
+// measure submits the claims and notes their waits.
+func (s *stage) measure(ctx context.Context, t *tenant) error {
+	if err := s.submit(ctx, t); err != nil {
+		return err
+	}
+	waits, err := s.waitsOf(ctx, t)
+	if err != nil {
+		return err
+	}
+	s.note("median wait, s", quantile(waits, 0.5).Seconds())
+	s.note("longest wait, s", slices.Max(waits).Seconds())
+	return nil
+}
+
+func (s *stage) createAvailable(ctx context.Context, i int) error {
+	return s.createPV(ctx, fixture.PV("available-"+strconv.Itoa(i)))
+}
+
+// createReleased creates a PersistentVolume whose claim does not exist.
+func (s *stage) createReleased(ctx context.Context, i int) error {
+	gone := claim(claimName(i), className)
+	gone.Namespace, gone.UID = namespace, types.UID(gone.Name)
+	return s.createPV(ctx, fixture.PV("pvc-"+gone.Name).BoundTo(gone))
+}
+
+func (s *stage) createPV(ctx context.Context, b *fixture.PVBuilder) error {
+	pv := b.Class(className).Driver(driverName).ProvisionedBy(driverName).Finalizer(wellknown.FinalizerPV).Obj()
+	_, err := s.cluster.Client().CoreV1().PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{})
+	return err
+}
+
+// attach creates a VolumeAttachment for a volume of growOwn.
+func (s *stage) attach(ctx context.Context, i int) error {
+	const volumesPerNode = 20
+	pvName := "pvc-" + ownPrefix + strconv.Itoa(i)
+	_, err := s.cluster.Client().StorageV1().VolumeAttachments().Create(ctx, &storagev1.VolumeAttachment{
+		ObjectMeta: metav1.ObjectMeta{Name: pvName},
+		Spec: storagev1.VolumeAttachmentSpec{
+			Attacher: driverName,
+			NodeName: nodeName(i / volumesPerNode),
+			Source:   storagev1.VolumeAttachmentSource{PersistentVolumeName: &pvName},
+		},
+	}, metav1.CreateOptions{})
+	return err
+}
+
+// heartbeat changes an unrelated object until ctx ends. In a silent cluster, caches would catch up unusually soon.
+func (s *stage) heartbeat(ctx context.Context) {
+	namespaces := s.cluster.Client().CoreV1().Namespaces()
+	wait.UntilWithContext(ctx, func(ctx context.Context) {
+		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{"example.com/heartbeat":%q}}}`, time.Now())
+		_, _ = namespaces.Patch(ctx, namespace, types.MergePatchType, patch, metav1.PatchOptions{}) // the next one will do
+	}, 100*time.Millisecond)
+}
