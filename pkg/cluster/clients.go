@@ -39,7 +39,7 @@ type Clients struct {
 	Core kubernetes.Interface
 	// Events only writes events.
 	Events kubernetes.Interface
-	// Lease is for leader election. It has no rate limit.
+	// Lease is for leader election. It has no rate limit, and the other clients pause while its updates are held up.
 	Lease kubernetes.Interface
 	// Operations is for the Leases of operations.
 	Operations kubernetes.Interface
@@ -96,10 +96,12 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	}
 	batcher := readbatch.New()
 	serializer := newCodecs(batcher.Observe)
-	shared, err := newHTTPClient(cfg, clients.Version, batcher)
+	direct, err := newHTTPClient(cfg, clients.Version, batcher)
 	if err != nil {
 		return nil, fmt.Errorf("HTTP client: %w", err)
 	}
+	var renewals renewalPriority
+	shared := intercept(direct, renewals.yield)
 	writeLimited := func() *http.Client {
 		client := *shared
 		client.Transport = limitWrites(shared.Transport)
@@ -115,7 +117,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	}{
 		{"core", &c.Core, clients.Provisioning, writeLimited()},
 		{"event", &c.Events, clients.Events, shared},
-		{"lease", &c.Lease, unlimited, shared},
+		{"lease", &c.Lease, unlimited, intercept(direct, renewals.renew)},
 		{"operations", &c.Operations, operationLimits(clients.Provisioning), writeLimited()},
 		{"deletion", &c.Deletion, deletionLimits(clients.Provisioning), shared},
 		{"cache", &c.Caches, unlimited, shared},
@@ -154,6 +156,24 @@ func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher)
 	c.Wrap(batcher.Wrap)
 	return rest.HTTPClientFor(c)
 }
+
+// intercept returns a copy of the client whose requests pass through send.
+func intercept(client *http.Client, send func(http.RoundTripper, *http.Request) (*http.Response, error)) *http.Client {
+	intercepted := *client
+	intercepted.Transport = &interceptor{next: client.Transport, send: send}
+	return &intercepted
+}
+
+type interceptor struct {
+	next http.RoundTripper
+	send func(next http.RoundTripper, r *http.Request) (*http.Response, error)
+}
+
+// RoundTrip implements http.RoundTripper.
+func (i *interceptor) RoundTrip(r *http.Request) (*http.Response, error) { return i.send(i.next, r) }
+
+// WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.
+func (i *interceptor) WrappedRoundTripper() http.RoundTripper { return i.next }
 
 // plainWatches turns compression off for watches; lists keep it. Since Kubernetes 1.37 (WatchListCompression), the API
 // server compresses each event of a watch that began with the initial list, separately for each client. That takes more
