@@ -148,7 +148,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher) (*http.Client, error) {
 	c := rest.CopyConfig(cfg)
 	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s/%s)", cmp.Or(version, "unknown"), goruntime.GOOS, goruntime.GOARCH)
-	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return plainWatches{next} })
+	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return &interceptor{next: next, send: plainWatches} })
 	if c.Dial == nil {
 		c.Dial = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}).DialContext // the default of client-go
 	}
@@ -178,19 +178,13 @@ func (i *interceptor) WrappedRoundTripper() http.RoundTripper { return i.next }
 // plainWatches turns compression off for watches; lists keep it. Since Kubernetes 1.37 (WatchListCompression), the API
 // server compresses each event of a watch that began with the initial list, separately for each client. That takes more
 // CPU time on both sides than the event itself.
-type plainWatches struct{ next http.RoundTripper }
-
-// RoundTrip implements http.RoundTripper.
-func (p plainWatches) RoundTrip(r *http.Request) (*http.Response, error) {
+func plainWatches(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if r.Method == http.MethodGet && r.URL.Query().Get("watch") == "true" {
 		r = r.Clone(r.Context())
 		r.Header.Set("Accept-Encoding", "identity")
 	}
-	return p.next.RoundTrip(r)
+	return next.RoundTrip(r)
 }
-
-// WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.
-func (p plainWatches) WrappedRoundTripper() http.RoundTripper { return p.next }
 
 func wrapLimits(name string, l Limits) error {
 	if err := l.Validate(); err != nil {

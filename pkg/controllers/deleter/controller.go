@@ -74,15 +74,20 @@ func New(cfg Config) (*Controller, error) {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 	c := &Controller{cfg: cfg, settings: cfg.Reader.Settings}
-	var errs [3]error
-	c.metrics, errs[0] = newMetrics(cfg.Registerer, cfg.Reader.Cache.Class)
-	c.queue, errs[1] = loop.New(loop.Config[string]{
+	var err error
+	if c.metrics, err = newMetrics(cfg.Registerer, cfg.Reader.Cache.Class); err != nil {
+		return nil, fmt.Errorf("deleter: %w", err)
+	}
+	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
+	var errQueue, errFinalizers error
+	c.queue, errQueue = loop.New(loop.Config[string]{
 		Name: "volumes", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Flow: c.flowOf, Waited: waited,
 	})
-	c.finalizers, errs[2] = loop.New(loop.Config[string]{
+	c.finalizers, errFinalizers = loop.New(loop.Config[string]{
 		Name: "pvfinalizers", Workers: finalizerWorkers, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 	})
-	if err := errors.Join(errs[:]...); err != nil {
+	if err := errors.Join(errWaited, errQueue, errFinalizers); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 	cfg.Creations.OnOperationChange(func(claim types.UID) {
@@ -91,6 +96,15 @@ func New(cfg Config) (*Controller, error) {
 		}
 	})
 	return c, nil
+}
+
+// flowOf returns the place of a PersistentVolume in the fair queue.
+func (c *Controller) flowOf(name string) loop.Flow {
+	pv := c.cfg.Reader.Cache.PV(name)
+	if pv == nil || pv.Spec.ClaimRef == nil {
+		return loop.Flow{}
+	}
+	return loop.Flow{Class: pv.Spec.StorageClassName, Namespace: pv.Spec.ClaimRef.Namespace}
 }
 
 // forget drops all state of a deleted PersistentVolume.

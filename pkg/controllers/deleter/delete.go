@@ -155,6 +155,10 @@ func (c *Controller) deleteVolume(ctx context.Context, pv *corev1.PersistentVolu
 		return err
 	}
 	err = c.cfg.Driver.DeleteVolume(c.cfg.WithMigrated(ctx, call.Migrated()), call.Request(call.secrets))
+	if known, ok := errors.AsType[*outcome.Error](err); ok && known.Outcome == outcome.Unchanged {
+		return err // the call was not sent
+	}
+	loop.ObserveCall(ctx, err)
 	if err != nil && call.Note != "" {
 		return fmt.Errorf("%w (%s)", err, call.Note) // the missing secret is the likely cause
 	}

@@ -2,12 +2,17 @@ package deleter
 
 import (
 	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
 func TestFailureNamesTheMissingSecret(t *testing.T) {
@@ -29,9 +34,7 @@ func TestEveryErrorBacksOff(t *testing.T) {
 				w.add(released("pv").Obj())
 				w.start()
 				w.pass(5 * time.Hour)
-				if calls := len(w.called()); calls < 14 || calls > 22 {
-					w.Errorf("%d calls in five hours, want about 16", calls)
-				}
+				w.wantCalls(16)
 			})
 		})
 	}
@@ -77,4 +80,65 @@ func TestStopDoesNotWaitForAdmission(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDeletionsTakeTurns(t *testing.T) {
+	t.Parallel()
+	for name, quiet := range map[string]*fixture.PVBuilder{
+		"another class":     released("quiet").Class("other"),
+		"another namespace": released("quiet").BoundTo(fixture.Claim("c").Namespace("other").UID("c").Obj()),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.answer = func(string) error {
+					time.Sleep(time.Second)
+					return nil
+				}
+				for i := range 50 {
+					w.add(released(fmt.Sprint("crowd-", i)).Obj())
+				}
+				w.start()
+				w.add(quiet.Obj())
+				w.pass(2 * time.Second)
+				w.wantPV("quiet", false)
+			})
+		})
+	}
+}
+
+func TestRecoveryWakesDeletions(t *testing.T) {
+	inWorld(t, func(w *world) {
+		var repaired atomic.Bool
+		w.answer = func(string) error {
+			if repaired.Load() {
+				return nil
+			}
+			return status.Error(codes.Internal, "the backend is down")
+		}
+		w.add(released("old").Obj())
+		w.start()
+		w.pass(10 * time.Minute) // its next attempt is minutes away
+		w.add(released("new").Obj())
+		repaired.Store(true)
+		w.pass(10 * time.Second)
+		w.wantPV("old", false)
+	})
+}
+
+func TestQueueTimeIsObserved(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.add(released("pv").Obj())
+		w.start()
+		families, err := w.metrics.Gather()
+		w.check(err)
+		var observed uint64
+		for _, family := range families {
+			if strings.Contains(family.GetName(), "queue") {
+				observed += family.GetMetric()[0].GetHistogram().GetSampleCount()
+			}
+		}
+		if observed != 1 {
+			w.Errorf("%d waits were observed, want 1", observed)
+		}
+	})
 }

@@ -85,9 +85,11 @@ func (c *Controller) queueSharing(pv *corev1.PersistentVolume) {
 	}
 }
 
-// onAttachment queues the PersistentVolume of a deleted VolumeAttachment.
+// onAttachment queues the PersistentVolume of a deleted VolumeAttachment, if it is released.
 func (c *Controller) onAttachment(old, now *storagev1.VolumeAttachment) {
 	if now == nil && old.Spec.Source.PersistentVolumeName != nil {
-		c.queue.Add(*old.Spec.Source.PersistentVolumeName)
+		if pv := c.cfg.Reader.Cache.PV(*old.Spec.Source.PersistentVolumeName); pv != nil && volume.ShouldDelete(pv) {
+			c.queue.Add(pv.Name)
+		}
 	}
 }

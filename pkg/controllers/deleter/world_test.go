@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -21,6 +22,7 @@ import (
 	"k8s.io/klog/v2/ktesting"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -44,12 +46,19 @@ type world struct {
 
 	informers        *cluster.Informers
 	operationChanged func(types.UID)
+	metrics          *prometheus.Registry
 	stop             func()
 	recorder         *record.FakeRecorder
 	events           []string
 
 	mu    sync.Mutex
 	calls []string // handles
+}
+
+// TestMain makes the times of retries exact.
+func TestMain(m *testing.M) {
+	jitter.Disable()
+	m.Run()
 }
 
 func inWorld(t *testing.T, test func(w *world)) {
@@ -126,8 +135,10 @@ func (w *world) start() {
 	if w.informers == nil {
 		w.fill()
 	}
+	w.metrics = prometheus.NewRegistry()
 	parts := kit.Setup{
-		Client: w.client, Cache: w.informers, Recorder: w.recorder, RetryStart: time.Second, RetryMax: time.Hour,
+		Registerer: w.metrics,
+		Client:     w.client, Cache: w.informers, Recorder: w.recorder, RetryStart: time.Second, RetryMax: time.Hour,
 		Settings: provisioning.Settings{
 			Driver: driverName, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1,
 			Capabilities: provisioning.Capabilities{ControllerService: true, CreateDeleteVolume: true},
