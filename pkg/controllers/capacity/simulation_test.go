@@ -141,6 +141,7 @@ func TestPollIsSpread(t *testing.T) {
 		s.cfg.Segments = s.segments
 		asked := map[string][]time.Time{}
 		perSecond := map[int]int{}
+		moments := map[time.Duration]bool{}
 		var mu sync.Mutex
 		begin := time.Now()
 		s.driver.set(func(_ context.Context, req *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
@@ -149,6 +150,7 @@ func TestPollIsSpread(t *testing.T) {
 			name := req.GetAccessibleTopology().GetSegments()["zone"]
 			asked[name] = append(asked[name], time.Now())
 			perSecond[int(time.Since(begin)/time.Second)]++
+			moments[time.Since(begin)] = true
 			return &csi.GetCapacityResponse{AvailableCapacity: 1}, nil
 		})
 		s.run()
@@ -157,6 +159,9 @@ func TestPollIsSpread(t *testing.T) {
 		s.stop()
 		if perSecond[0] != 1200 {
 			t.Errorf("%d calls in the first second, want all 1200 pairs", perSecond[0])
+		}
+		if len(moments) > 601 {
+			t.Errorf("calls at %d moments, want at most one wake-up a second", len(moments))
 		}
 		for second := 120; second < 600; second++ {
 			if got := perSecond[second]; got > 60 {

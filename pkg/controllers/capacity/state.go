@@ -17,12 +17,18 @@ import (
 // a watch: an object that does not appear within it was deleted.
 const ownWriteTTL = 3 * time.Minute
 
+// ticksPerInterval is the number of moments in a poll interval at which pairs become due. Waking an idle process costs
+// more CPU than a call of GetCapacity, so the polls of one tick share a wake-up.
+const ticksPerInterval = 60
+
 // state holds the desired pairs (segments × eligible classes), the published objects, and when each pair is due. It does no I/O
 // and is not safe for concurrent use.
 type state struct {
 	// interval is the poll interval.
 	interval time.Duration
-	segments map[topology.Segment]struct{}
+	// firstTick is when the first pair was polled. The ticks of the instances on different nodes thus differ.
+	firstTick time.Time
+	segments  map[topology.Segment]struct{}
 	// classes maps the names of eligible classes to their allowedTopologies; nil allows all segments.
 	classes map[string][]corev1.TopologySelectorTerm
 	// pairs has every pair that is desired or has an object, byUID the pair of each known object.
@@ -276,4 +282,8 @@ func (s *state) end(key Key, begun time.Time) {
 		p.polled = true
 		p.next = begun.Add(s.interval/10 + rand.N(s.interval-s.interval/10)) //nolint:gosec // spreading calls needs no secrecy
 	}
+	if s.firstTick.IsZero() {
+		s.firstTick = begun
+	}
+	p.next = s.firstTick.Add(p.next.Sub(s.firstTick).Truncate(s.interval / ticksPerInterval))
 }
