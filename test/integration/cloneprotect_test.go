@@ -47,7 +47,7 @@ func protectClones(t *testing.T, c *cluster.Clients, driver string) *cluster.Inf
 	t.Helper()
 	caches := startInformers(t, c, driver)
 	controller, err := cloneprotect.New(cloneprotect.Config{
-		Claims: caches, Client: c.Core, Grants: caches.Grants, Threads: 1,
+		Claims: caches, Client: c.Core, Grants: caches.Grants, Threads: 1, Driver: driver, PV: caches.PV,
 		RetryStart: time.Hour, RetryMax: time.Hour,
 	})
 	if err != nil {

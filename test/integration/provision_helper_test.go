@@ -139,7 +139,8 @@ func (l *provisionerProcess) runSourceProtection(stop, work context.Context, c *
 	l.Helper()
 	clones, errClones := cloneprotect.New(cloneprotect.Config{
 		Claims: l.caches, Client: c.Core, Outstanding: creates, Grants: l.caches.Grants, Threads: 1,
-		RetryStart: 20 * time.Millisecond, RetryMax: 200 * time.Millisecond,
+		Driver: l.ns, PV: l.caches.PV,
+		RetryStart: 20 * time.Millisecond, RetryMax: time.Hour, // orphaned operations hold their source throughout a test
 	})
 	snapshots, errSnapshots := snapshotprotect.New(snapshotprotect.Config{
 		Claims: l.caches, Client: c.Core, Snapshots: c.Snapshot, Discovery: c.Core.Discovery(), Driver: l.ns, Grants: l.caches.Grants,
