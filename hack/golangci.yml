@@ -342,7 +342,7 @@ linters:
         # What is read and written on behalf of the controllers of volumes, and what explains them.
         edge-volumes:
           list-mode: strict
-          files: ["**/pkg/events/*.go", "**/pkg/lookup/*.go", "**/pkg/nodedeployment/*.go", "**/pkg/explain/*.go", "!$test"]
+          files: ["**/pkg/events/*.go", "**/pkg/lookup/*.go", "**/pkg/internal/causes/*.go", "**/pkg/nodedeployment/*.go", "**/pkg/explain/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/cespare/xxhash/v2$
@@ -352,6 +352,7 @@ linters:
             - k8s.io/apimachinery/pkg/
             - k8s.io/client-go/
             - k8s.io/klog/v2$
+            - k8s.io/utils/ptr$
             - sigs.k8s.io/gateway-api/
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/events$
@@ -391,6 +392,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$
             - github.com/csi-sidecars/external-provisioner/pkg/events$
             - github.com/csi-sidecars/external-provisioner/pkg/features$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/causes$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/protection$
             - github.com/csi-sidecars/external-provisioner/pkg/lookup$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$

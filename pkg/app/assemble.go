@@ -25,6 +25,7 @@ func (r *components) manageVolumes(parts *shared.Parts, node *nodedeployment.Own
 	create := provisioner.Config{
 		Parts: parts, Informers: r.informers, Driver: r.driver, LeaseEvents: r.recorder(), Operations: r.operationsConfig(),
 		MayCall: r.mayCall, CreateTimeout: r.driver.CreateTimeout, Workers: work.creating(), MaxPerSource: work.MaxCreatesPerSource,
+		SnapshotPolls: r.api.clients.SnapshotPolls,
 	}
 	remove := deleter.Config{Parts: parts, Informers: r.informers, Driver: r.driver, Workers: work.deleting()}
 	if node != nil {

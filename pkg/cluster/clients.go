@@ -56,12 +56,17 @@ type Clients struct {
 	Metadata metadata.Interface
 	// Snapshot is for VolumeSnapshots and VolumeSnapshotContents.
 	Snapshot snapclientset.Interface
+	// SnapshotPolls reads the snapshots that claims wait for. Its limits are snapshotPollLimits.
+	SnapshotPolls snapclientset.Interface
 	// Gateway is for ReferenceGrants.
 	Gateway gatewayclient.GatewayV1beta1Interface
 }
 
 // backgroundLimits has no flag.
 var backgroundLimits = Limits{QPS: 5, Burst: 10}
+
+// snapshotPollLimits has no flag.
+var snapshotPollLimits = Limits{QPS: 10, Burst: 10}
 
 // deletionLimits allow two reads, of PersistentVolume and claim, for each write of the core client.
 func deletionLimits(core Limits) Limits {
@@ -137,6 +142,10 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	}
 	if c.Snapshot, err = snapclientset.NewForConfigAndClient(json(), shared); err != nil {
 		return nil, fmt.Errorf("snapshot client: %w", err)
+	}
+	polls := limited(cfg, snapshotPollLimits, runtime.ContentTypeJSON)
+	if c.SnapshotPolls, err = snapclientset.NewForConfigAndClient(polls, shared); err != nil {
+		return nil, fmt.Errorf("snapshot poll client: %w", err)
 	}
 	if c.Gateway, err = gatewayclient.NewForConfigAndClient(json(), shared); err != nil {
 		return nil, fmt.Errorf("gateway client: %w", err)

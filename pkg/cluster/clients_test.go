@@ -164,6 +164,10 @@ func TestClientsHaveSeparateRateLimits(t *testing.T) {
 		"core": secret(clients.Core), "events": secret(clients.Events), "background": secret(clients.Background),
 		"capacity": secret(clients.Capacity), "lease": secret(clients.Lease),
 		"deletion": secret(clients.Deletion), "operations": secret(clients.Operations), "caches": secret(clients.Caches),
+		"polls": func(ctx context.Context) error {
+			_, err := clients.SnapshotPolls.SnapshotV1().VolumeSnapshots("a").Get(ctx, "b", metav1.GetOptions{})
+			return err
+		},
 		"snapshot": func(ctx context.Context) error {
 			_, err := clients.Snapshot.SnapshotV1().VolumeSnapshots("a").Get(ctx, "b", metav1.GetOptions{})
 			return err
@@ -183,7 +187,7 @@ func TestClientsHaveSeparateRateLimits(t *testing.T) {
 	if limited("deletion") {
 		t.Error("the second read of the first deletion waits")
 	}
-	faster := map[string]bool{"lease": true, "background": true, "operations": true, "caches": true}
+	faster := map[string]bool{"lease": true, "background": true, "operations": true, "caches": true, "polls": true}
 	for name := range requests {
 		if got, want := limited(name), !faster[name]; got != want {
 			t.Errorf("next request of the %s client: waits is %v, want %v", name, got, want)

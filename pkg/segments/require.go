@@ -20,7 +20,27 @@ var errNotSynced = errors.New("the caches of Nodes and CSINodes have not synced 
 // If the caches do not have the selected node, it is read from the API server. An error with topology.ErrNodeGone in its chain means
 // that the node does not exist; after any other error a later call may succeed. If ctx ends, the error is its cause.
 func (x *Index) Require(ctx context.Context, r topology.Request) (*csi.TopologyRequirement, error) {
-	facts, err := x.facts(ctx, r)
+	var selected topology.Member
+	if r.SelectedNode != "" {
+		var err error
+		if selected, err = x.member(ctx, r.SelectedNode); err != nil {
+			return nil, err
+		}
+	}
+	return x.require(r, selected)
+}
+
+// CanRequire reports whether Require succeeds with what the caches have. It sends no request.
+func (x *Index) CanRequire(r topology.Request) bool {
+	x.mu.Lock()
+	selected := x.table.nodes[r.SelectedNode].member()
+	x.mu.Unlock()
+	_, err := x.require(r, selected)
+	return err == nil
+}
+
+func (x *Index) require(r topology.Request, selected topology.Member) (*csi.TopologyRequirement, error) {
+	facts, err := x.facts(r, selected)
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +48,7 @@ func (x *Index) Require(ctx context.Context, r topology.Request) (*csi.TopologyR
 	return topology.Require(r, facts)
 }
 
-func (x *Index) facts(ctx context.Context, r topology.Request) (topology.Facts, error) {
+func (x *Index) facts(r topology.Request, m topology.Member) (topology.Facts, error) {
 	if r.SelectedNode == "" {
 		if !r.NeedsTerms() {
 			return topology.Facts{}, nil
@@ -37,10 +57,7 @@ func (x *Index) facts(ctx context.Context, r topology.Request) (topology.Facts, 
 		defer x.mu.Unlock()
 		return x.withTerms(topology.Facts{Keys: x.table.registeredKeys()}, x.table.allTerms)
 	}
-	m, err := x.member(ctx, r.SelectedNode)
-	if err != nil {
-		return topology.Facts{}, err
-	}
+	var err error
 	facts := topology.Facts{Keys: m.Keys}
 	if facts.Node, err = m.Select(r.SelectedNode); err != nil {
 		hinted, ok := x.hinted(m, r.Hint)

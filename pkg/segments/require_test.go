@@ -185,3 +185,21 @@ func TestRunEndsWhileTheServerIsAway(t *testing.T) {
 		time.Sleep(time.Hour) // until what was left behind has noticed
 	})
 }
+
+func TestCanRequireFollowsTheCaches(t *testing.T) {
+	t.Parallel()
+	w := start(t, []*metav1.PartialObjectMetadata{node("n1", "zone=a"), node("n2", "rack=r")}, []*storagev1.CSINode{csiNode("n2", "zone")})
+	canRequire := func(node string) bool { return w.CanRequire(topology.Request{SelectedNode: node, Immediate: true}) }
+	for _, selected := range []string{"", "n1", "n2", "unknown"} {
+		if canRequire(selected) {
+			t.Errorf("selected node %q: a requirement although no node has a topology", selected)
+		}
+	}
+	w.addCSINode(t, csiNode("n1", "zone"))
+	eventually(t, "the registration counts", func() bool { return canRequire("n1") && canRequire("") })
+	w.updateNode(t, node("n2", "zone=b"))
+	eventually(t, "the label counts", func() bool { return canRequire("n2") })
+	if requests := gets(&w.client.Fake) + gets(&w.meta.Fake); requests != 0 {
+		t.Errorf("%d requests, want none", requests)
+	}
+}

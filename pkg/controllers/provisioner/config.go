@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -56,6 +57,8 @@ type Config struct {
 	// Operations configures how operations are recorded; New sets its Listener. If it is nil, operations are not recorded, and a process that
 	// is killed during a call may leave a volume without a PersistentVolume.
 	Operations *operations.Config
+	// SnapshotPolls is a client with its own rate limit, for snapshots that claims wait for. Default: that of Reader.
+	SnapshotPolls snapclientset.Interface
 	// Ownership is nil unless the driver is deployed on each node.
 	Ownership Ownership
 	// MayCall, optional, returns an error if Driver rejects all calls because it is not connected or this process may have lost the

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -39,6 +40,7 @@ type Controller struct {
 
 	states        *states
 	sources       *sources
+	causes        *causes.Waker
 	sourceLimiter *limiter // limits the calls for volumes from one source; nil for no limit
 
 	operations       operationStore
@@ -91,6 +93,12 @@ func newController(cfg Config) (c *Controller, err error) {
 	if c.operations, err = newOperationStore(cfg, operationListener{c}); err != nil {
 		return nil, err
 	}
+	c.causes = causes.New(causes.Config{
+		Reader:    cfg.Reader,
+		Snapshots: cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
+		Waits:     func(claim types.UID) bool { return !provisioning.IsOrphaned(cfg.Informers.ClaimByUID(claim)) },
+		Wake:      c.claims.Add,
+	})
 	c.sourceLimiter = newLimiter(cfg.MaxPerSource, c.claims.Add)
 	return c, c.sourceLimiter.register(cfg.Registerer)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -87,6 +88,41 @@ func TestOrderOfNodes(t *testing.T) {
 				if node := w.live("c").Annotations[wellknown.AnnSelectedNode]; node != "here" {
 					t.Errorf("not taken within %s", tc.within)
 				}
+			})
+		})
+	}
+}
+
+// The first node refuses a claim. It then leaves the base delay to the others, also after one of them has refused, too.
+func TestFullNodeLeavesClaimToOthers(t *testing.T) {
+	t.Parallel()
+	nodes := []string{"here", "there", "yonder"}
+	exhausted := answer{code: codes.ResourceExhausted}
+	for name, script := range map[string][]answer{
+		"at the first call":      {exhausted},
+		"with an open operation": {noAnswer, exhausted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			edit := func(cfg *setup) {
+				withPeers(&peers{nodes: nodes})(cfg)
+				cfg.Settings.Capabilities.Topology = true
+			}
+			inWorld(t, edit, func(t *testing.T, w *world) {
+				selectedAfter := func(d time.Duration, want string) {
+					t.Helper()
+					w.pass(d)
+					if got := w.live("c").Annotations[wellknown.AnnSelectedNode]; got != want {
+						t.Fatalf("selected node %q after calls at %v, want %q", got, w.driver.at(), want)
+					}
+				}
+				w.driver.answers(script...)
+				w.put(fixture.Claim("c").UID(uidAt(t, 0, nodes)).Class("fast").For(driverName).Obj())
+				selectedAfter(20*time.Second, "")
+				w.change("c", func(c *corev1.PersistentVolumeClaim) { c.Annotations[wellknown.AnnSelectedNode] = "there" })
+				selectedAfter(time.Minute, "there")
+				w.change("c", func(c *corev1.PersistentVolumeClaim) { delete(c.Annotations, wellknown.AnnSelectedNode) })
+				selectedAfter(20*time.Second, "")
+				selectedAfter(2*time.Second, "here")
 			})
 		})
 	}

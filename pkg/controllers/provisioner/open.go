@@ -96,7 +96,9 @@ func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loo
 		reading, cancel := loop.UntilStop(ctx, 0)
 		defer cancel()
 		where := provisioning.Placement{Node: volume.SelectedNode(claim), Outstanding: true}
-		in = provisioning.Replan(recorded, c.cfg.Reader.Facts(reading, claim, class, where), c.settings)
+		facts := c.cfg.Reader.Facts(reading, claim, class, where)
+		in = provisioning.Replan(recorded, facts, c.settings)
+		c.causes.Observe(facts, in.Err)
 		if reading.Err() != nil {
 			return loop.Requeue()
 		}

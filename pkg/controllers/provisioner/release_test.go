@@ -66,6 +66,17 @@ func abroad() *fixture.ClaimBuilder {
 		FromAbroad(wellknown.GroupSnapshot, wellknown.KindSnapshot, "default", "snap")
 }
 
+// grantAbroad allows that claim to use the snapshot.
+func grantAbroad(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
+	return []*gatewayv1beta1.ReferenceGrant{{
+		ObjectMeta: metav1.ObjectMeta{Namespace: namespace},
+		Spec: gatewayv1beta1.ReferenceGrantSpec{
+			From: []gatewayv1beta1.ReferenceGrantFrom{{Kind: wellknown.KindClaim, Namespace: "elsewhere"}},
+			To:   []gatewayv1beta1.ReferenceGrantTo{{Group: wellknown.GroupSnapshot, Kind: wellknown.KindSnapshot}},
+		},
+	}}, nil
+}
+
 // cacheWithGrants replaces the ReferenceGrants of the cache.
 type cacheWithGrants struct {
 	lookup.Cache
@@ -138,15 +149,7 @@ func TestSnapshotIsReleased(t *testing.T) {
 			play: func(w *world) { w.put(abroad().Obj()); w.put(restore("a").Obj()) },
 		},
 		"not while a claim of another namespace with a grant waits": {
-			cross: true, grants: func(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
-				return []*gatewayv1beta1.ReferenceGrant{{
-					ObjectMeta: metav1.ObjectMeta{Namespace: namespace},
-					Spec: gatewayv1beta1.ReferenceGrantSpec{
-						From: []gatewayv1beta1.ReferenceGrantFrom{{Kind: wellknown.KindClaim, Namespace: "elsewhere"}},
-						To:   []gatewayv1beta1.ReferenceGrantTo{{Group: wellknown.GroupSnapshot, Kind: wellknown.KindSnapshot}},
-					},
-				}}, nil
-			},
+			cross: true, grants: grantAbroad,
 			play: func(w *world) { w.put(abroad().For("other").Obj()); w.put(restore("a").Obj()) },
 			kept: true, end: func(w *world) { w.remove(abroad().Obj()) },
 		},

@@ -44,6 +44,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	})
 	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
 	workers.Go(func() { c.sources.queue.Run(stop, work, c.sources.sync) })
+	workers.Go(func() { c.causes.Run(stop) })
 	<-stop.Done()
 	c.sourceLimiter.drain()
 	stopped := make(chan struct{})

@@ -194,7 +194,7 @@ func (s *sources) releaseSnapshot(ctx context.Context, name types.NamespacedName
 
 // onClaim queues the source snapshot of a claim that is now bound, being deleted or gone.
 func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
-	if old == nil || old.Spec.VolumeName != "" || awaitsVolume(now) {
+	if old == nil || old.Spec.VolumeName != "" || !provisioning.IsOrphaned(now) {
 		return
 	}
 	ref, err := source.Of(old, true)
@@ -218,9 +218,4 @@ func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
 func (s *sources) restores(claim *corev1.PersistentVolumeClaim) bool {
 	r := s.reader
 	return r.Settings.Capabilities.Snapshot && r.Settings.Ours(claim) && (r.Node == "" || r.Node == volume.SelectedNode(claim))
-}
-
-// awaitsVolume reports whether the claim exists, and is neither bound nor being deleted.
-func awaitsVolume(claim *corev1.PersistentVolumeClaim) bool {
-	return claim != nil && claim.Spec.VolumeName == "" && claim.DeletionTimestamp == nil
 }

@@ -145,6 +145,7 @@ func (c *Controller) attempt(ctx context.Context, claim *corev1.PersistentVolume
 	if reading.Err() != nil {
 		return loop.Requeue() // the stop has canceled the requests; the next process repeats them
 	}
+	c.causes.Observe(facts, err)
 	if outcome.Of(err) == outcome.NotOurs {
 		span.Fail(err)
 		c.metrics.provisionFailed(claim)
