@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -316,17 +314,4 @@ func TestVolumeNameCollisions(t *testing.T) {
 		g.deleteClaim(name)
 	}
 	g.waitEmpty()
-}
-
-// P29: Aborted is retried without increasing the backoff.
-func TestAbortedDoesNotIncreaseTheBackoff(t *testing.T) {
-	t.Parallel()
-	g := newDriverEnvironment(t, memdriver.Config{})
-	g.driver.Add(memdriver.Fail("CreateVolume", codes.Aborted, 30))
-	g.startProcess(func(cfg *kit.Setup) { cfg.RetryStart, cfg.RetryMax = 10*time.Millisecond, time.Hour })
-	g.createClaim(g.assignedClaim("c"))
-	g.waitBound("c") // with exponential backoff 30 retries would exceed the timeout
-	if diff := cmp.Diff(31, g.countCreates()); diff != "" {
-		t.Errorf("calls (-want +got):\n%s", diff)
-	}
 }

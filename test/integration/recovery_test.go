@@ -158,9 +158,9 @@ func TestWithoutTheRightToCreateLeases(t *testing.T) {
 	g.waitEmpty()
 }
 
-// If the API server rejects the Lease for another reason than RBAC, such as a quota or a webhook, the driver is not called until the
-// Lease is accepted.
-func TestRejectedLeaseIsRetried(t *testing.T) {
+// If the API server rejects the Lease for another reason than RBAC, such as a quota or a webhook, the claim is served all the same,
+// and gets an event. Recording resumes by itself.
+func TestRejectedLeaseFailsOpen(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})
 	l := g.startProcess()
@@ -168,12 +168,10 @@ func TestRejectedLeaseIsRetried(t *testing.T) {
 		return r.Method != http.MethodGet && strings.Contains(r.URL.Path, "/leases")
 	})
 	claim := g.createClaim(g.assignedClaim("c"))
-	g.waitForEvent(g.ns, claim.UID, "ProvisioningFailed", "record the operation", "injected Forbidden")
-	if got := g.countCreates(); got != 0 {
-		t.Errorf("%d CreateVolume calls, want none", got)
-	}
-	l.setFault(0, "", nil)
+	g.waitForEvent(g.ns, claim.UID, "OperationNotRecorded", "injected Forbidden")
 	g.waitBound("c")
+	l.setFault(0, "", nil)
+	eventually(t, "operations are recorded again", func() bool { return l.metric("controller_operation_leases_enabled") == 1 })
 }
 
 // The claim is bound to another PersistentVolume during CreateVolume. The operation is finished, its PersistentVolume is saved,
@@ -222,7 +220,7 @@ func TestMarkersOfPreReleasesAreRemoved(t *testing.T) {
 	g.waitEmpty()
 }
 
-// The class that names the secret is replaced before the restart. The operation is not resumed, and the claim gets an event. An
+// The class that names the secret is deleted before the restart. The operation is not resumed, and the claim gets an event. An
 // administrator can end the operation with an annotation on its Lease.
 func TestForgetAStuckOperation(t *testing.T) {
 	t.Parallel()
@@ -237,33 +235,29 @@ func TestForgetAStuckOperation(t *testing.T) {
 	if err := classes.Delete(t.Context(), g.ns, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	again := fixture.Class(g.ns).Provisioner(g.ns)
-	withSecret("s")(again)
-	controlplane.Create(t, classes.Create, again.Obj())
 	g.startProcess()
-	g.waitForEvent(g.ns, claim.UID, "ProvisioningFailed", g.ns, "pvc-"+string(claim.UID), "was created again", "operations forget")
+	g.waitForEvent(g.ns, claim.UID, "ProvisioningFailed", g.ns, "pvc-"+string(claim.UID), "does not exist", "operations forget")
 	if got := g.countCreates(); got != 1 {
 		t.Errorf("%d CreateVolume calls, want the one from before", got)
 	}
 	// As the event suggests, the volume is removed manually, then the operation is forgotten. The claim gets a new volume.
 	g.driver.Forget()
 	g.driver.ClearRules()
-	lease := g.operationLease("c")
-	lease.Annotations[wellknown.AnnForgetOperation] = "true"
-	if _, err := g.clients.Lease.CoordinationV1().Leases(g.ns).Update(t.Context(), lease, metav1.UpdateOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	g.updateClaim("c", func(live *corev1.PersistentVolumeClaim) bool { // triggers a sync
-		live.Labels = map[string]string{"changed": "yes"}
-		return true
+	eventually(t, "the Lease is annotated", func() bool {
+		lease := g.operationLease("c")
+		lease.Annotations[wellknown.AnnForgetOperation] = "true"
+		_, err := g.clients.Lease.CoordinationV1().Leases(g.ns).Update(t.Context(), lease, metav1.UpdateOptions{})
+		return err == nil
 	})
+	// The new request is written before its call, and that write finds the annotation.
+	controlplane.Create(t, classes.Create, fixture.Class(g.ns).Provisioner(g.ns).Obj())
 	g.waitForEvent(g.ns, claim.UID, "OperationForgotten", "pvc-"+string(claim.UID))
 	g.waitBound("c")
 	g.deleteClaim("c")
 	g.waitEmpty()
 }
 
-// If the secret was deleted with the namespace, the operation of a deleted claim is finished without it.
+// If the secret was deleted with the namespace, the claim goes, and its operation waits for the secret.
 func TestMissingSecretBlocksNoDeletion(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{}, withSecret("s"))
@@ -278,12 +272,16 @@ func TestMissingSecretBlocksNoDeletion(t *testing.T) {
 	if err := secrets.Delete(t.Context(), "s", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	g.startProcess()
+	uid := g.getClaim("c").UID
 	g.deleteClaim("c")
+	eventually(t, "the claim is gone", func() bool { return g.getClaim("c") == nil })
+	g.startProcess()
+	g.waitForEvent(g.ns, uid, "ProvisioningFailed", "read provisioner secret s")
+	controlplane.Create(t, secrets.Create, fixture.Secret(g.ns, "s", map[string]string{"key": "value"}))
 	g.waitEmpty()
 	calls := g.driver.Calls("CreateVolume")
-	if len(calls) != 2 || len(calls[0].SecretKeys) != 1 || len(calls[1].SecretKeys) != 0 {
-		t.Errorf("calls %v, want the second one without secrets", calls)
+	if len(calls) != 2 || len(calls[1].SecretKeys) != 1 {
+		t.Errorf("calls %v, want a second one with the secret", calls)
 	}
 }
 
