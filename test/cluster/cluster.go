@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 )
@@ -44,6 +45,7 @@ type Cluster struct {
 	ports     ports
 	admin     *rest.Config
 	clientset *kubernetes.Clientset
+	version   *version.Version
 
 	mu        sync.Mutex
 	processes map[string]*Process // by name of the binary; guarded by mu
@@ -94,6 +96,10 @@ func start(ctx context.Context, opts Options) (*Cluster, error) {
 		if opts.Logf != nil {
 			opts.Logf("%s is ready (%.1fs)", name, time.Since(begin).Seconds())
 		}
+	}
+	if c.version, err = c.readVersion(); err != nil {
+		c.Stop()
+		return nil, fmt.Errorf("start a control plane: %w", err)
 	}
 	return c, nil
 }
