@@ -107,10 +107,11 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	}
 	var renewals renewalPriority
 	shared := intercept(direct, renewals.yield)
+	var claims claimPriority
 	writeLimited := func() *http.Client {
 		client := *shared
 		client.Transport = limitWrites(shared.Transport)
-		return &client
+		return intercept(&client, claims.count)
 	}
 	unlimited := Limits{QPS: -1}
 	c := &Clients{}
@@ -121,7 +122,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		http   *http.Client
 	}{
 		{"core", &c.Core, clients.Provisioning, writeLimited()},
-		{"event", &c.Events, clients.Events, shared},
+		{"event", &c.Events, clients.Events, intercept(shared, claims.yield)},
 		{"lease", &c.Lease, unlimited, intercept(direct, renewals.renew)},
 		{"operations", &c.Operations, operationLimits(clients.Provisioning), writeLimited()},
 		{"deletion", &c.Deletion, deletionLimits(clients.Provisioning), shared},
