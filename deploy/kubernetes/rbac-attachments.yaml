@@ -1,4 +1,4 @@
-# For drivers with the capability PUBLISH_UNPUBLISH_VOLUME: prevents the deletion of attached volumes.
+# Prevents the deletion of attached volumes. Required for drivers with the capability PUBLISH_UNPUBLISH_VOLUME.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
