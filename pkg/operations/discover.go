@@ -96,9 +96,7 @@ func (s *Store) search(ctx context.Context) time.Duration {
 	} else {
 		logger.V(2).Info("Cannot read the Leases of operations, trying again", "err", err)
 		d.failure.fail(withRule(err, "get, list, create, update"), start, time.Now())
-		if wait = time.Until(d.failure.retryAt); refused(err) {
-			wait = retryMax
-		}
+		wait = time.Until(d.failure.retryAt)
 	}
 	s.logHealth(logger)
 	if d.done || d.failure.failsOpen(time.Now()) {

@@ -39,6 +39,9 @@ func (o *outage) fail(err error, sent, now time.Time) {
 	if o.cause(sent) == nil {
 		*o = outage{since: sent}
 	}
+	if refused(err) && !refused(o.err) { // an API server that starts refuses everything for a moment
+		o.failures, o.retryAt = 0, time.Time{}
+	}
 	o.err, o.last = err, now
 	if !now.Before(o.retryAt) { // concurrent requests count as one
 		o.retryAt = now.Add(min(retryStart<<min(o.failures, 10), retryMax))

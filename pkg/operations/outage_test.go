@@ -67,6 +67,21 @@ func TestFailOpen(t *testing.T) {
 	}
 }
 
+func TestShortRefusalAfterOutage(t *testing.T) {
+	inBubble(t, "ends soon", func(t *testing.T, a *api) {
+		a.failVerbs(errAway, "list")
+		p := start(t, a, "me", nil)
+		pass(time.Minute)
+		a.failVerbs(errRights, "list", "get")
+		for a.counts(); a.counts()["list"] == 0; {
+			pass(retryStart)
+		}
+		a.setFail(nil)
+		pass(retryStart)
+		p.begin("a")
+	})
+}
+
 func TestRequestsThatHang(t *testing.T) {
 	inBubble(t, "are waited for once", func(t *testing.T, a *api) {
 		p := start(t, a, "me", nil)

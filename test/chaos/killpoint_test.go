@@ -73,7 +73,7 @@ func TestKillAtAnyPointLeaksNothing(t *testing.T) {
 	for name, deletedMeanwhile := range map[string]bool{"the claim stays": false, "the claim is deleted meanwhile": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newEnvironment(t, cluster.Shared(t), memdriver.Config{})
+			s := newEnvironment(t, cluster.Shared(t), memdriver.Config{}, "--timeout=1s") // after each kill a deletion waits three times as long
 			class := s.Class(t, fixture.Class("c"))
 			target := s.start(t)
 			for index := 0; ; index++ {

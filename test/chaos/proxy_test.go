@@ -3,6 +3,7 @@ package chaos
 import (
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -59,6 +60,14 @@ func newProxy(tb testing.TB, config *rest.Config) *proxy {
 		Transport:     transport,
 		FlushInterval: -1,
 		ErrorLog:      quiet,
+		// An API server that starts refuses all requests until it has read the roles. A load balancer sends it none, and
+		// after a refusal a sidecar would rightly go on without crash safety.
+		ModifyResponse: func(response *http.Response) error {
+			if response.StatusCode == http.StatusForbidden && resourceOf(response.Request) == "leases" {
+				return errors.New("not ready")
+			}
+			return nil
+		},
 		// When the API server is down, the client's connection breaks as well.
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}}
