@@ -82,6 +82,9 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 		}
 	}
 	w, err := c.watch(ctx, options)
+	if options.SendInitialEvents != nil && utilnet.IsConnectionRefused(err) {
+		c.watchFailed(ctx, nil, err) // the reflector retries a streaming list without telling
+	}
 	if err != nil {
 		return nil, relistAfterOutage(options, err)
 	}

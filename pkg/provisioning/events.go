@@ -11,7 +11,8 @@ import (
 // Event is an event on a claim or a PersistentVolume. Type and Reason are API, and so are the messages that external-provisioner has too.
 type Event struct {
 	Type, Reason, Message string
-	// FromProvisioner reports that the source component is external-provisioner instead of the driver.
+	// FromProvisioner reports that the source component is external-provisioner instead of the driver. The spam filter of
+	// client-go counts by source, so that such an event is not dropped after many failures of its claim.
 	FromProvisioner bool
 	// BeginsAttempt reports that an attempt starts.
 	BeginsAttempt bool
@@ -71,7 +72,7 @@ func eventForgotten(driver, volumeName, handle string) Event {
 	if handle != "" {
 		volume += fmt.Sprintf(" with the handle %q", handle)
 	}
-	return Event{Type: corev1.EventTypeWarning, Reason: "OperationForgotten", Message: fmt.Sprintf(
+	return Event{Type: corev1.EventTypeWarning, Reason: "OperationForgotten", FromProvisioner: true, Message: fmt.Sprintf(
 		"The CreateVolume operation for this claim was ended by an administrator. Driver %s may have %s without a PersistentVolume", driver, volume)}
 }
 

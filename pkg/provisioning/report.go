@@ -29,21 +29,30 @@ var ErrUnattended = errors.New("another provisioner may have served the claim me
 
 // LookFor returns the report for an operation that ends although its volume may exist.
 func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
-	return Report{Plan: plan, Reason: reason, Event: Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"Driver %s may have a volume %q without a PersistentVolume. Look for it in the storage system and delete it there if it is not used. Its operation has ended: %s",
-		m.Driver, plan.VolumeName(), cause)}}
+	return Report{Plan: plan, Reason: reason, Event: Event{
+		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
+		Message: fmt.Sprintf(
+			"Driver %s may have a volume %q without a PersistentVolume. Look for it in the storage system and delete it there if it is not used. Its operation has ended: %s",
+			m.Driver, plan.VolumeName(), cause),
+	}}
 }
 
 func (m Machine) reportReplaced(plan *Plan) Report {
-	return Report{Plan: plan, Reason: ReportReplaced, Event: Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, Message: fmt.Sprintf(
-		"The request for volume %q has changed after a call without a final answer. The volume may have the earlier parameters, or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
-		plan.VolumeName(), m.Driver)}}
+	return Report{Plan: plan, Reason: ReportReplaced, Event: Event{
+		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
+		Message: fmt.Sprintf(
+			"The request for volume %q has changed after a call without a final answer. The volume may have the earlier parameters, or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
+			plan.VolumeName(), m.Driver),
+	}}
 }
 
 func (m Machine) reportRetained(plan *Plan) Report {
-	return Report{Plan: plan, Reason: ReportUnattended, Event: Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its claim meanwhile, so the volume may hold data. To delete the volume, set spec.persistentVolumeReclaimPolicy to Delete",
-		plan.VolumeName(), m.Driver)}}
+	return Report{Plan: plan, Reason: ReportUnattended, Event: Event{
+		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
+		Message: fmt.Sprintf(
+			"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its claim meanwhile, so the volume may hold data. To delete the volume, set spec.persistentVolumeReclaimPolicy to Delete",
+			plan.VolumeName(), m.Driver),
+	}}
 }
 
 // eventEarlierVolume is for AlreadyExists after a replaced request.

@@ -20,7 +20,7 @@ func TestClaimMetadataReachesDriverAndVolume(t *testing.T) {
 		"--create-metadata-annotations=cost.example.com/*,"+wellknown.AnnLastApplied, "--create-metadata-labels=team",
 		"--pv-copy-annotations=cost.example.com/*,volume.kubernetes.io/*,pv.kubernetes.io/*", "--pv-copy-labels=team,app.kubernetes.io/*,topology.kubernetes.io/*",
 	))
-	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c").Parameter("type", "ssd"))).
+	w.Claim(t, fixture.BareClaim("data").Class(w.Class(t, fixture.Class("c").Parameter("type", "ssd"))).
 		Annotation("cost.example.com/center", "4711").Annotation("note", "private").Annotation(wellknown.AnnLastApplied, "{}").
 		Annotation(wellknown.AnnDeletionSecretName, "stolen").Annotation(wellknown.AnnDeletionSecretNamespace, "kube-system").
 		Label("team", "blue").Label("app.kubernetes.io/name", "db").Label("topology.kubernetes.io/zone", "far"))

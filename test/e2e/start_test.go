@@ -124,7 +124,7 @@ func TestWaitForAPIServer(t *testing.T) {
 	w.Claim(t, fixture.Claim("data").Class(class))
 	c.StopAPIServer()
 	process := sidecar.Start(t, w.Options())
-	notReadyBeforeLog(t, process, "Cannot check whether the API server")
+	notReadyBeforeLog(t, process, "check that the API server can be reached")
 	wantStatus(t, process, "/readyz", http.StatusServiceUnavailable)
 	if err := c.StartAPIServer(t.Context()); err != nil {
 		t.Fatal(err)
