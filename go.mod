@@ -37,7 +37,12 @@ require (
 	sigs.k8s.io/yaml v1.6.0
 )
 
-require k8s.io/kubelet v0.37.2
+require (
+	github.com/KimMachineGun/automemlimit v1.0.2
+	k8s.io/kubelet v0.37.2
+)
+
+require github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
 
 require (
 	github.com/Masterminds/semver/v3 v3.4.0 // indirect

@@ -35,7 +35,7 @@ func (r *components) capacityController(ctx context.Context) (*capacity.Controll
 	if err != nil {
 		return nil, fmt.Errorf("storage capacity: %w", err)
 	}
-	r.informers.Require(capacity.ResourceName, objects.HasSynced, objects.LastError)
+	// Only the capacity controller waits for this cache: claims are served even if the objects cannot be read.
 	r.background = append(r.background, task{"capacity objects", objects.RunWithContext})
 	metrics, err := capacity.NewMetrics(r.metrics.Register)
 	if err != nil {

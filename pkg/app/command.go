@@ -20,6 +20,7 @@ import (
 // other errors. version is that of the program.
 func Main(version string) int {
 	recoverClientGoPanics()
+	silenceGRPC()
 	p := program{
 		args: os.Args, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv,
 		accountDir: process.ServiceAccountDir, terminationLog: process.TerminationLog,

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"k8s.io/client-go/rest"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
@@ -42,7 +43,7 @@ func (o *Options) newAPI(ctx context.Context) (*api, error) {
 	}
 	tracer, err := o.tracer(ctx)
 	if err != nil {
-		return nil, err
+		klog.FromContext(ctx).Error(err, "Continuing without traces; check the OTEL_* environment variables")
 	}
 	if tracer != nil {
 		config.Wrap(tracer.Transport)

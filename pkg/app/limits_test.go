@@ -45,3 +45,16 @@ func TestDefaultRateLimits(t *testing.T) {
 		})
 	}
 }
+
+func TestRateLimitsOfAnEmbeddingProgram(t *testing.T) {
+	t.Parallel()
+	for _, node := range []bool{false, true} {
+		o := NewOptions(Environment{})
+		o.Node.Enabled = node
+		o.Connection.Limits.QPS = 70
+		o.Capacity.Limits.Burst = 9
+		if o.provisioningLimits() != o.Connection.Limits || o.capacityLimits() != o.Capacity.Limits {
+			t.Errorf("node deployment %v: limits %v and %v, want those that were set", node, o.provisioningLimits(), o.capacityLimits())
+		}
+	}
+}

@@ -97,17 +97,20 @@ func (o *Options) isSet(name string) bool {
 }
 
 func (o *Options) provisioningLimits() cluster.Limits {
-	return o.limitsOf("kube-api", o.Connection.Limits, cluster.FleetLimits.Provisioning)
+	return o.limitsOf("kube-api", o.Connection.Limits, cluster.CentralLimits.Provisioning, cluster.FleetLimits.Provisioning)
 }
 
 func (o *Options) capacityLimits() cluster.Limits {
-	return o.limitsOf("kube-api-capacity", o.Capacity.Limits, cluster.FleetLimits.Capacity)
+	return o.limitsOf("kube-api-capacity", o.Capacity.Limits, cluster.CentralLimits.Capacity, cluster.FleetLimits.Capacity)
 }
 
 // limitsOf returns the rate limits of the flags with this prefix. The flags have the defaults of central mode. Instead, a limit that is not set
 // is that of fleet in node deployment, because each node sends requests, and also if only the other limit is set, as in external-provisioner.
-func (o *Options) limitsOf(prefix string, l, fleet cluster.Limits) cluster.Limits {
+func (o *Options) limitsOf(prefix string, l, central, fleet cluster.Limits) cluster.Limits {
 	rate, burst := o.isSet(prefix+"-qps"), o.isSet(prefix+"-burst")
+	if !rate && l.QPS != central.QPS || !burst && l.Burst != central.Burst {
+		return l // an embedding program has set them
+	}
 	if !rate && (o.Node.Enabled || burst) {
 		l.QPS = fleet.QPS
 	}

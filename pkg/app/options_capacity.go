@@ -21,7 +21,7 @@ type CapacityOptions struct {
 	ImmediateBinding bool
 	// RespectAllowedTopologies omits segments that are not in the allowedTopologies of the StorageClass.
 	RespectAllowedTopologies bool
-	// Limits are the rate limits of the client for these objects.
+	// Limits are the rate limits of the client for these objects; see ConnectionOptions.Limits.
 	Limits cluster.Limits
 }
 

@@ -19,7 +19,8 @@ type ConnectionOptions struct {
 	CSIAddress string
 	// Kubeconfig is a file, Master the URL of the API server. Both may be empty, as inside of a cluster.
 	Kubeconfig, Master string
-	// Limits are those of each client for provisioning.
+	// Limits are those of each client for provisioning. If both keep their defaults, node deployment uses lower ones; to
+	// have exactly the defaults there, set the flags.
 	Limits cluster.Limits
 	// FeatureGates are the values of feature gates that are not the default, by name.
 	FeatureGates map[string]bool

@@ -59,9 +59,17 @@ func (t *TracesOptions) addFlags(fs *pflag.FlagSet) {
 }
 
 func (t *TracesOptions) validate(env Environment, f *findings) {
-	if t.Endpoint != "" {
-		_, err := t.config(env)
-		f.errs = append(f.errs, err...)
+	if t.Endpoint == "" {
+		return
+	}
+	if _, err := trace.ParseEndpoint(t.Endpoint); err != nil {
+		f.errorf("--otlp-endpoint %w", err)
+		return
+	}
+	// Variables are often injected into all containers, and may be meant for another SDK.
+	_, errs := t.config(env)
+	for _, err := range errs {
+		f.warnf(true, "no traces are exported: %v", err)
 	}
 }
 

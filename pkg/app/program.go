@@ -77,8 +77,7 @@ func setUp(o *Options) (klog.Logger, error) {
 		logger.Info("Warning about the configuration", "warning", warning)
 	}
 	if problem == nil {
-		setUpMemory(logger, o.Environment)
-		setUpProcs(logger, o.Environment, o.Connection.setMaxProcs)
+		setUpRuntime(logger, o)
 	}
 	return logger, problem
 }

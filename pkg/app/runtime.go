@@ -1,9 +1,13 @@
 package app
 
 import (
+	"errors"
+	"io"
 	"runtime"
 	"runtime/debug"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
+	"google.golang.org/grpc/grpclog"
 	"k8s.io/klog/v2"
 )
 
@@ -18,17 +22,36 @@ const (
 	procs = 1
 )
 
+// silenceGRPC discards the log of gRPC, which has a format of its own; package driver logs failed connections. The logger
+// is global and not guarded, so only Main may replace it, before gRPC is used.
+func silenceGRPC() {
+	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
+}
+
+// setUpRuntime configures the Go runtime.
+func setUpRuntime(logger klog.Logger, o *Options) {
+	// A privileged container sees the cgroups of the whole node. FromCgroup finds its own among them.
+	setUpMemory(logger, o.Environment, memlimit.FromCgroup)
+	setUpProcs(logger, o.Environment, o.Connection.setMaxProcs)
+}
+
 // setUpMemory sets GOGC and GOMEMLIMIT unless the environment does.
-func setUpMemory(logger klog.Logger, env Environment) {
+func setUpMemory(logger klog.Logger, env Environment, containerLimit memlimit.Provider) {
 	if env.gc == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	if env.memLimit != "" || env.containerMemory == 0 {
+	if env.memLimit != "" {
 		return
 	}
-	limit := int64(limitShare * float64(env.containerMemory))
-	debug.SetMemoryLimit(limit)
-	logger.V(2).Info("The heap stays within the memory limit of the container", "containerBytes", env.containerMemory, "GOMEMLIMIT", limit)
+	switch bytes, err := containerLimit(); {
+	case err == nil:
+		limit := int64(limitShare * float64(bytes))
+		debug.SetMemoryLimit(limit)
+		logger.V(2).Info("The heap stays within the memory limit of the container", "containerBytes", bytes, "GOMEMLIMIT", limit)
+	case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported):
+	default:
+		logger.Info("Cannot read the memory limit of the container; if it has one, set GOMEMLIMIT", "reason", err.Error())
+	}
 }
 
 // setUpProcs sets GOMAXPROCS unless the environment does. follow is --automaxprocs: use the CPU limit of the container, which is the

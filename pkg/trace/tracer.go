@@ -53,9 +53,25 @@ func New(ctx context.Context, cfg Config) (*Tracer, error) {
 		sdktrace.WithResource(service),
 		sdktrace.WithIDGenerator(ids{}),
 		sdktrace.WithSampler(uuidSampler{sdktrace.TraceIDRatioBased(cfg.Ratio)}),
-		sdktrace.WithBatcher(e),
+		sdktrace.WithBatcher(e, usableBatches(logger)),
 	)
 	return &Tracer{sender: s, exporter: e, provider: provider, tracer: provider.Tracer("github.com/csi-sidecars/external-provisioner")}, nil
+}
+
+// maxQueueSize bounds OTEL_BSP_MAX_QUEUE_SIZE, because the whole queue is allocated at the start.
+const maxQueueSize = 1 << 20
+
+// usableBatches restores the defaults if OTEL_BSP_* has values with which the SDK would panic or spin.
+func usableBatches(logger klog.Logger) sdktrace.BatchSpanProcessorOption {
+	return func(o *sdktrace.BatchSpanProcessorOptions) {
+		if o.BatchTimeout > 0 && o.MaxExportBatchSize > 0 && o.MaxQueueSize > 0 && o.MaxQueueSize <= maxQueueSize {
+			return
+		}
+		logger.Error(nil, "Ignoring the delay and sizes of OTEL_BSP_*: one is out of range", "maxSize", maxQueueSize)
+		o.BatchTimeout = sdktrace.DefaultScheduleDelay * time.Millisecond
+		o.MaxExportBatchSize = sdktrace.DefaultMaxExportBatchSize
+		o.MaxQueueSize = sdktrace.DefaultMaxQueueSize
+	}
 }
 
 // Run waits for the end of ctx and then exports the remaining spans, for at most two seconds. Spans that end later are lost.

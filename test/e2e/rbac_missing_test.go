@@ -183,8 +183,8 @@ var missingRights = map[string]missingRight{
 		},
 		wantLog: "The leader lease may not be watched",
 	},
-	"without csistoragecapacities nothing works with capacity": {
-		feature: "capacity", resource: "csistoragecapacities", check: staysUnready,
+	"without csistoragecapacities claims are still served": {
+		feature: "capacity", resource: "csistoragecapacities", check: func(s *environment) { s.mustProvision("data") },
 		wantLog: "grant the service account the verbs list and watch on csistoragecapacities.storage.k8s.io",
 	},
 	"without create on csistoragecapacities none are created": {
