@@ -13,6 +13,9 @@ check() { # check NAME COMMAND...
   echo "=== $name"
   if "$@"; then
     echo "--- ok: $name ($((SECONDS - started)) s)"
+  elif [[ $? -eq 77 ]]; then # the command has said why it cannot check
+    echo "--- SKIPPED: $name"
+    skipped+=("$name (see above)")
   else
     echo "--- FAILED: $name ($((SECONDS - started)) s)"
     failed+=("$name")
@@ -76,6 +79,7 @@ check "code is formatted" formatted
 check "go vet" vet
 check "lint" hack/lint.sh
 check "derived files are up to date" generated
+check "the Go API is compatible" hack/apidiff.sh
 check "no unwanted module is linked" unwanted
 if ! compgen -G 'deploy/monitoring/*.rules.yaml' >/dev/null; then
   skip "alert rules" "there are none"

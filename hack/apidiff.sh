@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# Fails if an exported name under pkg/ has changed incompatibly since the baseline. pkg/internal is exempt.
+# Exit code 77: the history lacks the baseline, so that nothing was compared.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+baseline=12a6b095761a3eeba3b6cdfdf12898c00da28de3
+
+if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
+  echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"
+  exit 77
+fi
+
+apidiff=$(go tool -modfile=hack/tools/go.mod -n apidiff)
+packages=$(go list -m)/pkg
+old=$(mktemp -d)
+trap 'rm -rf "$old"' EXIT
+GOFLAGS="$(go env GOFLAGS) -tags=grpcnotrace"
+export GOFLAGS
+
+git archive "$baseline" go.mod go.sum pkg deploy | tar -x -C "$old"
+(cd "$old" && "$apidiff" -m -w api "$packages")
+changes=$("$apidiff" -m -incompatible "$old/api" "$packages")
+if [[ -n $changes ]]; then
+  echo "$changes"
+  echo "incompatible with ${baseline:0:7}: keep the old form in the package's deprecated.go, see CONTRIBUTING.md"
+  exit 1
+fi
