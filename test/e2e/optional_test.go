@@ -4,8 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/collector"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
@@ -26,6 +28,21 @@ func TestOddTraceVariablesDoNotStopProvisioning(t *testing.T) {
 			w.Bound(t, "data")
 		})
 	}
+}
+
+func TestCapacityAPIIsNotServed(t *testing.T) {
+	t.Parallel()
+	c := cluster.StartForTest(t, cluster.Options{
+		APIServerArgs: []string{"--runtime-config=storage.k8s.io/v1/csistoragecapacities=false"},
+	})
+	w := sidecar.NewWorld(t, c, memdriver.Config{})
+	o := w.Options("--enable-capacity", "--capacity-ownerref-level=-1")
+	o.Env = []string{"NAMESPACE=" + w.Namespace}
+	process := sidecar.Start(t, o)
+	process.Says(t, "does not serve csistoragecapacities", sidecar.Patience)
+	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
+	w.Bound(t, "data")
+	stopCleanly(t, process)
 }
 
 func TestGRPCLogsNothing(t *testing.T) {

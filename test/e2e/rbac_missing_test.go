@@ -184,7 +184,11 @@ var missingRights = map[string]missingRight{
 		wantLog: "The leader lease may not be watched",
 	},
 	"without csistoragecapacities claims are still served": {
-		feature: "capacity", resource: "csistoragecapacities", check: func(s *environment) { s.mustProvision("data") },
+		feature: "capacity", resource: "csistoragecapacities",
+		check: func(s *environment) {
+			s.createNode(s.Namespace, map[string]string{zoneKey: "a"})
+			s.mustProvision("data")
+		},
 		wantLog: "grant the service account the verbs list and watch on csistoragecapacities.storage.k8s.io",
 	},
 	"without create on csistoragecapacities none are created": {
