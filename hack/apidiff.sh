@@ -13,14 +13,20 @@ fi
 
 apidiff=$(go tool -modfile=hack/tools/go.mod -n apidiff)
 packages=$(go list -m)/pkg
-old=$(mktemp -d)
-trap 'rm -rf "$old"' EXIT
 GOFLAGS="$(go env GOFLAGS) -tags=grpcnotrace"
 export GOFLAGS
 
-git archive "$baseline" go.mod go.sum pkg deploy | tar -x -C "$old"
-(cd "$old" && "$apidiff" -m -w api "$packages")
-changes=$("$apidiff" -m -incompatible "$old/api" "$packages")
+# Reading an API takes most of the time. That of the baseline is kept, for each build of the tool.
+api=bin/api-${baseline:0:7}-$(git hash-object "$apidiff")
+if [[ ! -f $api ]]; then
+  old=$(mktemp -d)
+  trap 'rm -rf "$old"' EXIT
+  git archive "$baseline" | tar -x -C "$old"
+  (cd "$old" && "$apidiff" -m -w api "$packages")
+  mkdir -p bin
+  mv "$old/api" "$api"
+fi
+changes=$("$apidiff" -m -incompatible "$api" "$packages")
 if [[ -n $changes ]]; then
   echo "$changes"
   echo "incompatible with ${baseline:0:7}: keep the old form in the package's deprecated.go, see CONTRIBUTING.md"
