@@ -107,11 +107,11 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	}
 	var renewals renewalPriority
 	shared := intercept(direct, renewals.yield)
-	var claims claimPriority
+	claims := claimPriority{batcher: batcher}
 	writeLimited := func() *http.Client {
 		client := *shared
 		client.Transport = limitWrites(shared.Transport)
-		return intercept(&client, claims.count)
+		return intercept(&client, claims.send)
 	}
 	unlimited := Limits{QPS: -1}
 	c := &Clients{}

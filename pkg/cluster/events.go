@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// eventQueues is the number of queues, each with one writer. During a burst, a writer may get only one response for each pause of
-	// package readbatch.
+	// eventQueues is the number of queues, each with one writer. During a burst, a writer sends only a few events per
+	// second; see claimPriority.
 	eventQueues = 16
 	// eventCacheSize is the size of the caches of the correlator, as in client-go.
 	eventCacheSize = 4096

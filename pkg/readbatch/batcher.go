@@ -16,6 +16,8 @@ const (
 type Batcher struct {
 	mu       sync.Mutex
 	burst    burst
+	urgent   int           // calls of Suspend that have not resumed
+	resumed  time.Time     // when the last one did
 	inFlight int           // requests that wait for their response
 	waiting  chan struct{} // closed while inFlight is above zero
 	latency  time.Duration // moving average of requests
@@ -31,10 +33,25 @@ func (b *Batcher) Observe(uid string) {
 	b.burst.observe(uid, time.Now())
 }
 
-func (b *Batcher) inBurst() bool {
+// Suspend stops the pauses until shortly after resume is called, which must happen once. It is for requests that a user
+// waits for. Watches do not pause either, because the cause of the next such request may be on its way.
+func (b *Batcher) Suspend() (resume func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.burst.active(time.Now())
+	b.urgent++
+	return func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.urgent--
+		b.resumed = time.Now()
+	}
+}
+
+func (b *Batcher) batching() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	return b.burst.active(now) && b.urgent == 0 && now.Sub(b.resumed) >= maxPause
 }
 
 // beginRequest counts a request as in flight until end is called. Further calls of end do nothing.

@@ -86,6 +86,25 @@ func TestPauseFollowsRequests(t *testing.T) {
 	})
 }
 
+func TestSuspend(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := New()
+		read := func() {
+			startBurst(b)
+			_, _ = io.ReadAll(b.inBatches(strings.NewReader("event"), b.pause))
+		}
+		first, second := b.Suspend(), b.Suspend()
+		first()
+		time.Sleep(time.Second)
+		wantDuration(t, "a read during an urgent request", 0, read)
+		second()
+		wantDuration(t, "a read just after it", 0, read)
+		time.Sleep(maxPause)
+		wantDuration(t, "a later read", maxPause, read)
+	})
+}
+
 type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }

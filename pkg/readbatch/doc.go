@@ -3,4 +3,5 @@
 // The API server sends each watch event and each response separately. Waking the process for one of them takes more CPU time than processing
 // it. So during a burst of changes, connections and watches pause between their reads, and buffers hold what arrives meanwhile. That delays a
 // response by at most 50 ms, and a watch event by at most 100 ms. Outside of a burst nothing is delayed.
+// Waiting time is worth more than that CPU time, so the writes for new volumes suspend the pauses.
 package readbatch

@@ -22,7 +22,7 @@ type pausingReader struct {
 
 // Read implements io.Reader.
 func (r *pausingReader) Read(p []byte) (int, error) {
-	if r.drained && r.batcher.inBurst() {
+	if r.drained && r.batcher.batching() {
 		r.pause()
 	}
 	n, err := r.source.Read(p)

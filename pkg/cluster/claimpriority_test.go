@@ -14,12 +14,13 @@ import (
 func TestEventsYieldToBursts(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		writes     int
-		take, want time.Duration
+		writes                 int
+		take, eventAfter, want time.Duration
 	}{
-		"no burst":    {burstRequests - 1, time.Minute, 0},
-		"short burst": {burstRequests, maxEventYield / 2, maxEventYield / 2},
-		"long burst":  {burstRequests, time.Minute, maxEventYield},
+		"no burst":        {writes: burstRequests - 1, take: time.Minute},
+		"short burst":     {writes: burstRequests, take: time.Second, want: time.Second},
+		"long burst":      {writes: burstRequests, take: time.Minute, want: claimsHeadStart},
+		"late in a burst": {writes: burstRequests, take: time.Minute, eventAfter: 10 * time.Second, want: maxEventYield},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -35,6 +36,7 @@ func TestEventsYieldToBursts(t *testing.T) {
 				for range tc.writes {
 					writers.Go(func() { _ = updateLease(t.Context(), clients.Operations, "operation", time.Hour) })
 				}
+				time.Sleep(tc.eventAfter)
 				synctest.Wait()
 				sent := time.Now()
 				_, err := clients.Events.CoreV1().Events("default").Create(t.Context(), &corev1.Event{}, metav1.CreateOptions{})
