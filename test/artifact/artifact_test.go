@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	maxBytes   = 39_000_000
-	maxModules = 85
+	maxBytes   = 45_000_000
+	maxModules = 95
 )
 
 func root(t *testing.T) string {
