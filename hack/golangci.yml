@@ -348,6 +348,7 @@ linters:
             - github.com/cespare/xxhash/v2$
             - github.com/container-storage-interface/spec/lib/go/csi$
             - github.com/kubernetes-csi/external-snapshotter/client/v8/
+            - golang.org/x/sync/singleflight$
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/client-go/

@@ -93,10 +93,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		return nil, errors.New("no rest.Config")
 	}
 	clients = clients.withDefaults()
-	if err := errors.Join(
-		wrapLimits("provisioning client", clients.Provisioning), wrapLimits("capacity client", clients.Capacity),
-		wrapLimits("event client", clients.Events),
-	); err != nil {
+	if err := clients.validate(); err != nil {
 		return nil, err
 	}
 	batcher := readbatch.New()
@@ -194,6 +191,14 @@ func plainWatches(next http.RoundTripper, r *http.Request) (*http.Response, erro
 		r.Header.Set("Accept-Encoding", "identity")
 	}
 	return next.RoundTrip(r)
+}
+
+func (c ClientConfig) validate() error {
+	return errors.Join(
+		wrapLimits("provisioning client", c.Provisioning),
+		wrapLimits("capacity client", c.Capacity),
+		wrapLimits("event client", c.Events),
+	)
 }
 
 func wrapLimits(name string, l Limits) error {

@@ -71,7 +71,7 @@ func (p *renewalPriority) pause() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.resumed == nil {
-		pause, cancel := context.WithTimeout(context.Background(), maxRenewalPause)
+		pause, cancel := context.WithTimeout(context.Background(), maxRenewalPause) //nolint:forbidigo // the pause outlasts the request that starts it
 		p.resumed, p.resume = pause.Done(), cancel
 	}
 }

@@ -74,7 +74,7 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 // flowOf calls Config.Flow. That runs inside the workqueue, where a panic would lose the key or end the process.
 func (l *Loop[K]) flowOf(key K) (flow Flow) {
 	if l.cfg.Flow != nil {
-		GuardFunc(context.Background(), l.cfg.Name, func() { flow = l.cfg.Flow(key) })
+		GuardFunc(context.Background(), l.cfg.Name, func() { flow = l.cfg.Flow(key) }) //nolint:forbidigo // a workqueue passes no context
 	}
 	return flow
 }

@@ -16,7 +16,7 @@ import (
 
 var (
 	errQuota  = apierrors.NewForbidden(leases, slot0, errors.New("exceeded quota: q"))
-	errRights = apierrors.NewForbidden(leases, slot0, errors.New(`User "u" cannot create resource "leases" in API group "coordination.k8s.io"`))
+	errRights = apierrors.NewForbidden(leases, slot0, errors.New(`user "u" cannot create resource "leases" in API group "coordination.k8s.io"`))
 	errPolicy = apierrors.NewInvalid(coordinationv1.SchemeGroupVersion.WithKind("Lease").GroupKind(), slot0, nil)
 )
 

@@ -38,7 +38,7 @@ func TestRefusedWriteIsLoggedAndNotReady(t *testing.T) {
 				logger := ktesting.NewLogger(t, ktesting.NewConfig(ktesting.BufferLogs(true)))
 				ctx, cancel := context.WithCancel(klog.NewContext(t.Context(), logger))
 				go func() { a.done <- a.Run(ctx, a.work) }()
-				defer func() { cancel(); <-a.done }()
+				defer func() { cancel(); <-a.done }() //nolint:errcheck // only waits for the end
 				time.Sleep(time.Minute)
 				if err := a.Ready(); err == nil || !strings.Contains(err.Error(), tc.want) {
 					t.Errorf("Ready = %v, want %q", err, tc.want)

@@ -85,19 +85,8 @@ func (s *sizes) Set(text string) error {
 
 // run runs all sweeps and writes the results.
 func (b *bench) run(ctx context.Context) error {
-	if _, err := os.Stat(b.binary); err != nil {
-		return fmt.Errorf("the program to measure: %w", err)
-	}
-	if b.against != "" {
-		if _, err := os.Stat(b.against); err != nil {
-			return fmt.Errorf("-against, the program to compare with: %w", err)
-		}
-		if b.rounds < 1 {
-			return fmt.Errorf("-rounds must be above zero, is %d", b.rounds)
-		}
-	}
-	if slices.Contains(b.fleet, 0) {
-		return errors.New("-fleet needs at least one instance")
+	if err := b.checkFlags(); err != nil {
+		return err
 	}
 	if err := os.MkdirAll(b.out, 0o750); err != nil {
 		return err
@@ -133,5 +122,23 @@ func (b *bench) run(ctx context.Context) error {
 		return err
 	}
 	fmt.Printf("\n%s.json and %s.svg have the same figures.\n", file, file)
+	return nil
+}
+
+func (b *bench) checkFlags() error {
+	if _, err := os.Stat(b.binary); err != nil {
+		return fmt.Errorf("the program to measure: %w", err)
+	}
+	if b.against != "" {
+		if _, err := os.Stat(b.against); err != nil {
+			return fmt.Errorf("-against, the program to compare with: %w", err)
+		}
+		if b.rounds < 1 {
+			return fmt.Errorf("-rounds must be above zero, is %d", b.rounds)
+		}
+	}
+	if slices.Contains(b.fleet, 0) {
+		return errors.New("-fleet needs at least one instance")
+	}
 	return nil
 }

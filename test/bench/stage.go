@@ -68,7 +68,7 @@ func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure,
 	if err != nil {
 		return nil, err
 	}
-	if err := driver.Start(); err != nil {
+	if err := driver.Start(); err != nil { //nolint:contextcheck // each call has the context of its stream
 		return nil, err
 	}
 	defer driver.Stop()

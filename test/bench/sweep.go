@@ -134,7 +134,7 @@ func (b *bench) measure(ctx context.Context, binary string, w *world, n int) (re
 		limits = highLimits
 	}
 	for i := range s {
-		driver, err := startDriver(w, dir, nodeName(i))
+		driver, err := startDriver(w, dir, nodeName(i)) //nolint:contextcheck // each call has the context of its stream
 		if err != nil {
 			return result{}, err
 		}

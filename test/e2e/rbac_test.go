@@ -44,6 +44,15 @@ var notLogged = map[string]string{
 // forbiddenError matches log lines with a Forbidden error of the API server.
 var forbiddenError = regexp.MustCompile(`[^\n]* is forbidden: [^\n]*`)
 
+// reportForbidden fails the test, unless the line is about VolumeAttachments that the feature may not read: the sidecar
+// tries them for every driver.
+func (p feature) reportForbidden(t *testing.T, line string) {
+	t.Helper()
+	if !strings.Contains(line, "volumeattachments") || slices.Contains(p.manifests, "rbac-attachments.yaml") {
+		t.Errorf("forbidden: %s", line)
+	}
+}
+
 // Each feature works with exactly the rights that are shipped for it, without Forbidden errors, and all features together use each
 // shipped right.
 func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparallel // the used rights are checked after all subtests
@@ -62,8 +71,8 @@ func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparall
 					process.Terminate() // So that the log is complete.
 					process.Exits(t, shortTimeout)
 					requests = append(requests, requestsOf(t, process.Log())...)
-					if line := forbiddenError.FindString(process.Log()); line != "" {
-						t.Errorf("forbidden: %s", line)
+					for _, line := range forbiddenError.FindAllString(process.Log(), -1) {
+						p.reportForbidden(t, line)
 					}
 				}
 				if len(requests) == 0 {
@@ -76,7 +85,7 @@ func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparall
 						used[right.String()] = true
 					}
 					if request.status == 403 {
-						t.Errorf("forbidden: %s", request.line)
+						p.reportForbidden(t, request.line)
 					}
 				}
 			})

@@ -127,8 +127,8 @@ func TestOperationLeases(t *testing.T) {
 	if got := second.recoveredClaims(); len(got) != 1 || got[0] != "a" {
 		t.Errorf("took over %v, want a", got)
 	}
-	if err := second.Check(t.Context(), "a"); err != nil {
-		t.Errorf("Check: %v", err)
+	if got := second.Rewrite(t.Context(), operationOf("a")); got.State != operations.Recorded {
+		t.Errorf("Rewrite: %+v, want Recorded", got)
 	}
 	second.stop()
 

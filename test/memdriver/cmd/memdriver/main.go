@@ -111,7 +111,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	driver.Add(rules...)
-	if err := driver.Start(); err != nil {
+	if err := driver.Start(); err != nil { //nolint:contextcheck // each call has the context of its stream
 		return err
 	}
 	defer driver.Stop()
