@@ -81,13 +81,18 @@ func TestDocumentsReferToExistingNames(t *testing.T) {
 		targets[match[1]] = true
 	}
 	metrics, _ := deploy.DocumentedMetrics(t)
+	driverMain, err := os.ReadFile(filepath.Join(root, "test", "memdriver", "cmd", "memdriver", "main.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	found := map[string]int{}
 	for _, page := range slices.Sorted(maps.Keys(all)) {
 		text := all[page]
 		for _, match := range flagSpan.FindAllStringSubmatch(text, -1) {
 			found["flags"]++
-			if !flags[match[1]] && !slices.Contains(undocumentedFlags, match[1]) {
+			ofDriver := page == "test/README.md" && strings.Contains(string(driverMain), `"`+match[1]+`"`)
+			if !flags[match[1]] && !ofDriver && !slices.Contains(undocumentedFlags, match[1]) {
 				t.Errorf("%s names the flag --%s, which does not exist", page, match[1])
 			}
 		}
