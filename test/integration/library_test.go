@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
@@ -186,6 +187,7 @@ func TestSameBehaviourAsLibrary(t *testing.T) { //nolint:tparallel // the librar
 			theirs.runLibrary()
 			ours.startProcess(func(cfg *kit.Setup) {
 				cfg.Settings.Capabilities.Topology = b.topology
+				cfg.RetryMax = 5 * time.Minute // how long the library puts off an infeasible request
 			})
 			b.start(theirs)
 			b.start(ours)
