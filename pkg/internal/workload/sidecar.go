@@ -1,0 +1,96 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
+)
+
+// ErrNoSidecar means that no container of a pod looks like a provisioner.
+var ErrNoSidecar = errors.New("no container looks like csi-provisioner")
+
+// Sidecar is the provisioner of a pod.
+type Sidecar struct {
+	Pod       *corev1.Pod
+	Container *corev1.Container
+	// Namespace and ServiceAccount are those of the pod.
+	Namespace, ServiceAccount string
+	// Args are the arguments without the name of the program, with $(VARIABLES) expanded. References that cannot be
+	// resolved stay as they are written, see Environment.Unresolved.
+	Args []string
+	Env  *Environment
+}
+
+// Find returns the provisioner of a pod. container is its name, or empty to recognize it. The client reads the
+// ConfigMaps that its environment refers to.
+func Find(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, container string) (*Sidecar, error) {
+	c, err := Container(&pod.Spec, container)
+	if err != nil {
+		return nil, err
+	}
+	args := c.Args
+	if len(c.Command) > 0 {
+		if !strings.Contains(path.Base(c.Command[0]), "provisioner") {
+			return nil, fmt.Errorf("container %s starts %s, which hides the arguments of the provisioner", c.Name, c.Command[0])
+		}
+		args = slices.Concat(c.Command[1:], c.Args)
+	}
+	s := &Sidecar{
+		Pod: pod, Container: c, Namespace: pod.Namespace, ServiceAccount: serviceAccount(pod),
+		Env: readEnvironment(ctx, client, pod, c),
+	}
+	for _, arg := range args {
+		s.Args = append(s.Args, s.Env.expand(arg))
+	}
+	return s, nil
+}
+
+func serviceAccount(pod *corev1.Pod) string { return cmp.Or(pod.Spec.ServiceAccountName, "default") }
+
+// Container returns the container with that name or, without a name, the one that looks most like a provisioner.
+func Container(spec *corev1.PodSpec, name string) (*corev1.Container, error) {
+	all := slices.Clone(spec.Containers)
+	for _, c := range spec.InitContainers {
+		if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
+			all = append(all, c)
+		}
+	}
+	if name != "" {
+		i := slices.IndexFunc(all, func(c corev1.Container) bool { return c.Name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no container %s", name)
+		}
+		return &all[i], nil
+	}
+	slices.SortStableFunc(all, func(a, b corev1.Container) int { return likeness(&b) - likeness(&a) })
+	switch {
+	case len(all) == 0 || likeness(&all[0]) == 0:
+		return nil, ErrNoSidecar
+	case len(all) > 1 && likeness(&all[0]) == likeness(&all[1]):
+		return nil, fmt.Errorf("the containers %s and %s both look like csi-provisioner", all[0].Name, all[1].Name)
+	}
+	return &all[0], nil
+}
+
+// likeness ranks containers; 0 is no provisioner. The word "provisioner" alone is not enough, because drivers and
+// proxies for metrics have it in their names too.
+func likeness(c *corev1.Container) int {
+	image := path.Base(c.Image)
+	callsDriver := strings.Contains(strings.Join(slices.Concat(c.Command, c.Args), " "), "csi-address")
+	switch {
+	case strings.Contains(image, "csi-provisioner") || strings.Contains(image, "external-provisioner"):
+		return 3
+	case slices.Contains([]string{"csi-provisioner", "external-provisioner"}, c.Name):
+		return 2
+	case callsDriver && strings.Contains(c.Name+" "+image, "provisioner"):
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,99 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+)
+
+// Kind is a kind of objects that have a pod spec.
+type Kind string
+
+// The kinds that Get reads.
+const (
+	Deployment  Kind = "Deployment"
+	StatefulSet Kind = "StatefulSet"
+	DaemonSet   Kind = "DaemonSet"
+	Pod         Kind = "Pod"
+)
+
+// kinds are the names that kubectl accepts.
+var kinds = map[string]Kind{
+	"deploy": Deployment, "deployment": Deployment, "deployments": Deployment,
+	"sts": StatefulSet, "statefulset": StatefulSet, "statefulsets": StatefulSet,
+	"ds": DaemonSet, "daemonset": DaemonSet, "daemonsets": DaemonSet,
+	"po": Pod, "pod": Pod, "pods": Pod,
+}
+
+// Ref names a workload in a namespace.
+type Ref struct {
+	Kind Kind
+	Name string
+}
+
+// ParseRef reads KIND/NAME as kubectl does.
+func ParseRef(text string) (Ref, error) {
+	prefix, name, _ := strings.Cut(text, "/")
+	kind, known := kinds[strings.TrimSuffix(strings.ToLower(prefix), ".apps")]
+	if !known || name == "" || strings.Contains(name, "/") {
+		return Ref{}, fmt.Errorf("%q names no workload: write deploy/NAME, sts/NAME, ds/NAME or pod/NAME", text)
+	}
+	return Ref{Kind: kind, Name: name}, nil
+}
+
+// Workload is a Deployment, StatefulSet, DaemonSet or Pod.
+type Workload struct {
+	Ref
+	// Pod is the pod itself, or one that is made from the template and has no name.
+	Pod *corev1.Pod
+	// Selector selects its pods; nil for a Pod.
+	Selector *metav1.LabelSelector
+	// Replicas is nil for a DaemonSet and a Pod.
+	Replicas *int32
+}
+
+func (w *Workload) String() string { return fmt.Sprintf("%s %s/%s", w.Kind, w.Pod.Namespace, w.Name) }
+
+// Get reads a workload.
+func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref Ref) (*Workload, error) {
+	w := &Workload{Ref: ref}
+	if err := w.read(ctx, client, namespace); err != nil {
+		return nil, fmt.Errorf("read %s %s in namespace %s: %w", ref.Kind, ref.Name, namespace, err)
+	}
+	w.Pod.Namespace = namespace
+	return w, nil
+}
+
+func (w *Workload) read(ctx context.Context, client kubernetes.Interface, namespace string) (err error) {
+	var template corev1.PodTemplateSpec
+	switch w.Kind {
+	case Pod:
+		w.Pod, err = client.CoreV1().Pods(namespace).Get(ctx, w.Name, metav1.GetOptions{})
+		return err
+	case Deployment:
+		object, err := client.AppsV1().Deployments(namespace).Get(ctx, w.Name, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		template, w.Selector, w.Replicas = object.Spec.Template, object.Spec.Selector, object.Spec.Replicas
+	case StatefulSet:
+		object, err := client.AppsV1().StatefulSets(namespace).Get(ctx, w.Name, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		template, w.Selector, w.Replicas = object.Spec.Template, object.Spec.Selector, object.Spec.Replicas
+	case DaemonSet:
+		object, err := client.AppsV1().DaemonSets(namespace).Get(ctx, w.Name, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		template, w.Selector = object.Spec.Template, object.Spec.Selector
+	}
+	w.Pod = &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	w.Pod.Name = "" // controllers ignore the name in a template
+	return nil
+}
