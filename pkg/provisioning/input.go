@@ -13,21 +13,26 @@ type Input interface{ input() }
 type (
 	// Planned: the claim needs a volume, and the plan, the secret and the source are ready.
 	Planned struct{ Plan *Plan }
-	// Ignored: this driver cannot provision the claim. Source is the data source of a populator; nil if the StorageClass does not exist.
+	// Ignored: this driver cannot provision the claim. Source is the data source of a populator; nil if the StorageClass
+	// does not exist.
 	Ignored struct {
 		Claim  *corev1.PersistentVolumeClaim
 		Source *PopulatorSource
 	}
 	// NotNeeded: the claim is bound, deleted, or needs no volume of this driver.
 	NotNeeded struct{}
-	// Recorded: a Lease has the operation. Unprotected reports that it cannot be recorded, and that the driver is called nevertheless.
+	// Recorded: a Lease has the operation. Unprotected reports that it cannot be recorded, and that the driver is called
+	// nevertheless.
 	Recorded struct{ Unprotected bool }
 	// RecordingDelayed: the operation cannot be recorded yet.
 	RecordingDelayed struct{ Err error }
-	// Withdrawn: the call is cancelled before it is sent. Changed reports that the claim or its class has changed and needs a new plan.
-	Withdrawn struct{ Changed bool }
-	// Recovered: an earlier process has not finished the operation. PV is the name of its PersistentVolume; empty if it does not exist.
-	// Unprotected reports that the operation cannot be recorded.
+	// Withdrawn: the call is cancelled before it is sent.
+	Withdrawn struct {
+		// Deprecated: Changed has no effect; the next attempt makes a new plan in any case.
+		Changed bool
+	}
+	// Recovered: an earlier process has not finished the operation. PV is the name of its PersistentVolume; empty if it
+	// does not exist. Unprotected reports that the operation cannot be recorded.
 	Recovered struct {
 		Plan        *Plan
 		PV          string
@@ -87,15 +92,16 @@ type (
 
 // Inputs about the PersistentVolume.
 type (
-	// PVExists: the PersistentVolume of the operation exists. Claim is the current version of the claim; nil if it does not exist.
+	// PVExists: the PersistentVolume of the operation exists. Claim is the current version of the claim; nil if it does
+	// not exist.
 	PVExists struct {
 		Name  string
 		Claim *corev1.PersistentVolumeClaim
 		// Retained reports that it was saved with Retain because the operation is unattended.
 		Retained bool
 	}
-	// PVRefused: the API server has not accepted the PersistentVolume. Unwanted reports that the claim is deleted and the reclaim policy is Delete.
-	// Invalid reports that no retry can succeed.
+	// PVRefused: the API server has not accepted the PersistentVolume. Unwanted reports that the claim is deleted and the
+	// reclaim policy is Delete. Invalid reports that no retry can succeed.
 	PVRefused struct {
 		Err               error
 		Unwanted, Invalid bool
@@ -106,7 +112,8 @@ type (
 	VolumeInUse struct{ Err error }
 	// VolumeExtra: another process has created a volume for the claim, and its PersistentVolume exists.
 	VolumeExtra struct{ Err error }
-	// VolumeDeleted: DeleteVolume was called for the volume of the operation. A non-nil Err means that the volume still exists.
+	// VolumeDeleted: DeleteVolume was called for the volume of the operation. A non-nil Err means that the volume still
+	// exists.
 	VolumeDeleted struct{ Err error }
 )
 
@@ -135,23 +142,25 @@ func (VolumeInUse) input()      {}
 func (VolumeExtra) input()      {}
 func (VolumeDeleted) input()    {}
 
-// Action is an action of the controller. The actions of a step are carried out in their order. The result of RecordOperation, PrepareCall,
-// CreateVolume, SavePV, DeleteVolume and UnsetNode is the next Input; each of these is the last action of its step.
+// Action is an action of the controller. The actions of a step are carried out in their order. The result of
+// RecordOperation, PrepareCall, CreateVolume, SavePV, DeleteVolume and UnsetNode is the next Input; each of these is
+// the last action of its step.
 //
 //sumtype:decl
 type Action interface{ action() }
 
 // The actions.
 type (
-	// RecordOperation writes the operation to a Lease. WithdrawOperation cancels that, and EndOperation removes the operation from its Lease.
+	// RecordOperation writes the operation to a Lease. WithdrawOperation cancels that, and EndOperation removes the
+	// operation from its Lease.
 	RecordOperation   struct{}
 	WithdrawOperation struct{}
 	EndOperation      struct {
 		// HoldUntil is until when the record stays and holds back the deletion of the volume; zero for not at all.
 		HoldUntil time.Time
 	}
-	// PrepareCall gets the secret and the source ready for a further call. Replaces reports that the request differs from the
-	// recorded one.
+	// PrepareCall gets the secret and the source ready for a further call. Replaces reports that the request differs from
+	// the recorded one.
 	PrepareCall struct {
 		Plan     *Plan
 		Replaces bool

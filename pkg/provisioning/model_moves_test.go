@@ -223,10 +223,10 @@ func (w world) results(can option) {
 		}
 		return n.step(Recorded{Unprotected: w.trouble == refusedLeases})
 	})
-	can("the operation is withdrawn", recording, input(Withdrawn{Changed: true}))
+	can("the operation is withdrawn", recording, input(Withdrawn{}))
 	can("the operation is recorded and withdrawn", recording && w.trouble == interference, func(n *world) Input {
 		n.lease = record{plan: op.Plan}
-		return n.step(Withdrawn{Changed: true})
+		return n.step(Withdrawn{})
 	})
 
 	call, preparing := w.running.(PrepareCall)

@@ -16,6 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -31,8 +32,8 @@ const (
 	maxTakeoverDelay = 15 * time.Second
 )
 
-// Progress is what a later process must know about the course of an operation. It changes a few times, and not with each
-// call. Its JSON is stored in Leases.
+// Progress is what a later process must know about the course of an operation. It changes a few times, and not with
+// each call. Its JSON is stored in Leases.
 type Progress struct {
 	// RequestedAt is when the current request was first sent.
 	RequestedAt time.Time `json:"requestedAt,omitzero"`
@@ -44,8 +45,8 @@ type Progress struct {
 	// WaitingSince and OrphanedSince are when the claim got that Standing; zero if it has another one.
 	WaitingSince  time.Time `json:"waitingSince,omitzero"`
 	OrphanedSince time.Time `json:"orphanedSince,omitzero"`
-	// Unattended reports that another provisioner may have served the claim, so that the volume may hold data that its user
-	// has retained. Such an operation never deletes a volume.
+	// Unattended reports that another provisioner may have served the claim, so that the volume may hold data that its
+	// user has retained. Such an operation never deletes a volume.
 	Unattended bool `json:"unattended,omitempty"`
 }
 
@@ -70,14 +71,17 @@ const (
 	Orphaned
 )
 
-// IsOrphaned reports whether an operation without a PersistentVolume is of no use for its claim, which is nil if it is gone.
+// IsOrphaned reports whether an operation without a PersistentVolume is of no use for its claim, which is nil if it is
+// gone.
 func IsOrphaned(claim *corev1.PersistentVolumeClaim) bool {
 	return claim == nil || claim.DeletionTimestamp != nil || claim.Spec.VolumeName != ""
 }
 
-// StandingOf returns the standing of the claim of an open operation. claim and class are nil if they are gone. node is that
-// of this process in node deployment.
-func StandingOf(recorded *Plan, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) Standing {
+// StandingOf returns the standing of the claim of an open operation. claim and class are nil if they are gone. node is
+// that of this process in node deployment.
+func StandingOf(
+	recorded *Plan, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string,
+) Standing {
 	if IsOrphaned(claim) {
 		return Orphaned
 	}
@@ -179,8 +183,8 @@ func requestsDiffer(recorded, current *Plan) bool {
 	return !proto.Equal(recorded.Request, request) || !ptr.Equal(recorded.Secrets.Provisioner, current.Secrets.Provisioner)
 }
 
-// CheckReachable returns an error if the topology of the volume excludes the selected node. After a replaced request, the
-// driver may return the volume that it has made for another node.
+// CheckReachable returns an error if the topology of the volume excludes the selected node. After a replaced request,
+// the driver may return the volume that it has made for another node.
 func CheckReachable(plan *Plan, vol *csi.Volume) error {
 	node := plan.FirstTopology()
 	includesNode := func(accessible *csi.Topology) bool {
@@ -195,7 +199,8 @@ func CheckReachable(plan *Plan, vol *csi.Volume) error {
 	if plan.SelectedNode == "" || len(accessible) == 0 || slices.ContainsFunc(accessible, includesNode) {
 		return nil
 	}
-	return failed("volume %q of an earlier request is not accessible from the selected node %q", vol.GetVolumeId(), plan.SelectedNode)
+	return failed("volume %q of an earlier request is not accessible from the selected node %q", vol.GetVolumeId(),
+		plan.SelectedNode)
 }
 
 // since returns from when on a condition has held, zero if it does not hold now.
@@ -211,4 +216,36 @@ func since(start time.Time, holds bool, now time.Time) time.Time {
 
 func hasLasted(start time.Time, d time.Duration, now time.Time) bool {
 	return !start.IsZero() && now.Sub(start) >= d
+}
+
+// SecretsChanged returns why the provisioner secret of a recovered plan must not be used, empty if it may. The
+// StorageClass of that name must still name it. Otherwise a user with permission to write Leases could select the
+// secret that the driver gets. class and claim are the current versions of the objects in the plan; nil if they do not
+// exist.
+func (s Settings) SecretsChanged(
+	plan *Plan, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim, translator Translator,
+) string {
+	switch {
+	case plan.Secrets.Provisioner == nil:
+		return ""
+	case class == nil:
+		return fmt.Sprintf("StorageClass %q, which names its secrets, does not exist", plan.Class.Name)
+	}
+	translated, err := s.TranslateClass(class, translator)
+	if err != nil {
+		return fmt.Sprintf("StorageClass %q cannot be translated: %v", plan.Class.Name, err)
+	}
+	names := secret.Names{PVName: plan.VolumeName(), ClaimName: plan.Claim.Name, ClaimNamespace: plan.Claim.Namespace}
+	if claim != nil {
+		names.ClaimAnnotations = claim.Annotations
+	}
+	ref, err := secret.Resolve(secret.Provisioner, translated.Parameters, names)
+	switch {
+	case err != nil:
+		return fmt.Sprintf("the secrets of StorageClass %q cannot be resolved: %v", plan.Class.Name, err)
+	case ref == nil || *ref != *plan.Secrets.Provisioner:
+		return fmt.Sprintf("StorageClass %q names other secrets than those that the operation was begun with",
+			plan.Class.Name)
+	}
+	return ""
 }

@@ -23,8 +23,8 @@ type VolumeDriver interface {
 	DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error
 }
 
-// Informers read the caches and register event handlers. Returned objects belong to the caches and must not be changed. A handler is also
-// called for each object that exists when it is registered.
+// Informers read the caches and register event handlers. Returned objects belong to the caches and must not be changed.
+// A handler is also called for each object that exists when it is registered.
 type Informers interface {
 	// ClaimByUID returns nil if there is no such claim.
 	ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim
@@ -40,9 +40,11 @@ type Informers interface {
 
 // Ownership decides in node deployment which instance provisions a claim.
 type Ownership interface {
-	// Own reports whether this instance provisions the claim. If not, next is the result for the claim's key, and other reports whether the
-	// claim belongs to another node for certain.
-	Own(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (own, other bool, next loop.Result)
+	// Own reports whether this instance provisions the claim. If not, next is the result for the claim's key, and other
+	// reports whether the claim belongs to another node for certain.
+	Own(
+		ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+	) (own, other bool, next loop.Result)
 	// Forget drops the state of a claim.
 	Forget(claim types.UID)
 }
@@ -54,23 +56,23 @@ type Config struct {
 	Driver    VolumeDriver
 	// LeaseEvents records events on the Leases of operations.
 	LeaseEvents record.EventRecorder
-	// Operations configures how operations are recorded; New sets its Listener. If it is nil, operations are not recorded, and a process that
-	// is killed during a call may leave a volume without a PersistentVolume.
+	// Operations configures how operations are recorded; New sets its Listener. If it is nil, operations are not recorded,
+	// and a process that is killed during a call may leave a volume without a PersistentVolume.
 	Operations *operations.Config
 	// SnapshotPolls is a client with its own rate limit, for snapshots that claims wait for. Default: that of Reader.
 	SnapshotPolls snapclientset.Interface
 	// Ownership is nil unless the driver is deployed on each node.
 	Ownership Ownership
-	// MayCall, optional, returns an error if Driver rejects all calls because it is not connected or this process may have lost the
-	// leader lease.
+	// MayCall, optional, returns an error if Driver rejects all calls because it is not connected or this process may have
+	// lost the leader lease.
 	MayCall func() error
 	// CreateTimeout returns the deadline of the CreateVolume call with that request (--timeout, --create-timeout,
 	// --restore-timeout, --clone-timeout).
 	CreateTimeout func(req *csi.CreateVolumeRequest) time.Duration
 	// Workers is the number of claims that are processed concurrently (--create-threads). Zero disables provisioning.
 	Workers int
-	// MaxPerSource is the number of concurrent CreateVolume calls for one source snapshot or claim (--max-creates-per-source). Zero means
-	// no limit.
+	// MaxPerSource is the number of concurrent CreateVolume calls for one source snapshot or claim
+	// (--max-creates-per-source). Zero means no limit.
 	MaxPerSource int
 }
 
@@ -79,7 +81,10 @@ func (c *Config) validate() error {
 		c.MayCall = func() error { return nil }
 	}
 	return shared.CheckRequired(map[string]bool{
-		"Parts": c.Parts == nil, "Informers": c.Informers == nil, "Driver": c.Driver == nil, "LeaseEvents": c.LeaseEvents == nil,
+		"Parts":         c.Parts == nil,
+		"Informers":     c.Informers == nil,
+		"Driver":        c.Driver == nil,
+		"LeaseEvents":   c.LeaseEvents == nil,
 		"CreateTimeout": c.CreateTimeout == nil,
 	})
 }

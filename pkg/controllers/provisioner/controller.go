@@ -2,20 +2,29 @@ package provisioner
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/record"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 const (
@@ -25,18 +34,40 @@ const (
 	saveRetryMax   = 30 * time.Second
 )
 
-// Controller creates volumes. Create it with New. Its unexported methods may be called concurrently for different claims,
-// with the lock of the claim's volume.
+// Controller creates volumes. Create it with New. Its unexported methods may be called concurrently for different
+// claims, with the lock of the claim's volume.
 type Controller struct {
-	cfg      Config
+	client     kubernetes.Interface
+	reader     *lookup.Reader
+	cache      lookup.Cache
+	informers  Informers
+	finalizers *cluster.PVFinalizers
+
+	driver       VolumeDriver
+	mayCall      func() error
+	withMigrated func(ctx context.Context, migrated bool) context.Context
+	translator   provisioning.Translator // nil if the driver replaces no in-tree plugin
+
+	events      *events.Recorder
+	leaseEvents record.EventRecorder
+	observer    shared.Observer
+	tracer      *trace.Tracer // nil without traces
+
+	node      string    // empty in central mode
+	ownership Ownership // nil in central mode
+
 	settings provisioning.Settings
 	machine  provisioning.Machine
 	encoder  topology.Encoder
 	metrics  *metrics
 
-	claims  *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
-	unsaved *loop.Loop[types.UID] // claims whose PersistentVolume is not saved; this queue has no Gate
-	slots   slots                 // one for each of Workers
+	workers    int
+	retryStart time.Duration
+	retryMax   time.Duration
+	locks      *loop.Locks
+	claims     *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
+	unsaved    *loop.Loop[types.UID] // claims whose PersistentVolume is not saved; this queue has no Gate
+	slots      slots                 // one for each of Workers
 
 	states        *states
 	sources       *sources
@@ -44,11 +75,13 @@ type Controller struct {
 	sourceLimiter *limiter // limits the calls for volumes from one source; nil for no limit
 
 	operations       operationStore
+	recording        bool // new operations get a Lease
 	recovered        recoveredOperations
 	operationChanged []func(claim types.UID)
 }
 
-// New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run does.
+// New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run
+// does.
 func New(cfg Config) (*Controller, error) {
 	c, err := newController(cfg)
 	if err != nil {
@@ -63,28 +96,35 @@ func newController(cfg Config) (c *Controller, err error) {
 	}
 	settings := cfg.Reader.Settings
 	c = &Controller{
-		cfg:      cfg,
-		settings: settings,
-		machine:  provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},
-		slots:    newSlots(cfg.Workers),
-		states:   newStates(),
+		client:       cfg.Reader.Client,
+		reader:       cfg.Reader,
+		cache:        cfg.Reader.Cache,
+		informers:    cfg.Informers,
+		finalizers:   cfg.Finalizers,
+		driver:       cfg.Driver,
+		mayCall:      cfg.MayCall,
+		withMigrated: cfg.WithMigrated,
+		translator:   cfg.Reader.Translator,
+		events:       cfg.Events,
+		leaseEvents:  cfg.LeaseEvents,
+		observer:     cfg.Observer,
+		tracer:       cfg.Tracer,
+		node:         cfg.Reader.Node,
+		ownership:    cfg.Ownership,
+		workers:      cfg.Workers,
+		retryStart:   cfg.RetryStart,
+		retryMax:     cfg.RetryMax,
+		locks:        cfg.Locks,
+		recording:    cfg.Operations != nil && !cfg.Operations.ReadOnly,
+		settings:     settings,
+		machine:      provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},
+		slots:        newSlots(cfg.Workers),
+		states:       newStates(),
 	}
 	if c.metrics, err = newMetrics(cfg, c.states); err != nil {
 		return nil, err
 	}
-	waited, err := c.metrics.labels.QueueTime(cfg.Registerer, "claims")
-	if err != nil {
-		return nil, err
-	}
-	if c.claims, err = loop.New(loop.Config[types.UID]{
-		Name: "claims", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
-		Flow: c.flowOf, Waited: waited,
-	}); err != nil {
-		return nil, err
-	}
-	if c.unsaved, err = loop.New(loop.Config[types.UID]{
-		Name: "unsavedpvs", Workers: saveWorkers, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
-	}); err != nil {
+	if err := c.newQueues(cfg); err != nil {
 		return nil, err
 	}
 	if c.sources, err = newSources(cfg, c.states, c.ForSource); err != nil {
@@ -103,9 +143,27 @@ func newController(cfg Config) (c *Controller, err error) {
 	return c, c.sourceLimiter.register(cfg.Registerer)
 }
 
+func (c *Controller) newQueues(cfg Config) error {
+	waited, err := c.metrics.labels.QueueTime(cfg.Registerer, "claims")
+	if err != nil {
+		return err
+	}
+	c.claims, err = loop.New(loop.Config[types.UID]{
+		Name: "claims", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Flow: c.flowOf, Waited: waited,
+	})
+	if err != nil {
+		return err
+	}
+	c.unsaved, err = loop.New(loop.Config[types.UID]{
+		Name: "unsavedpvs", Workers: saveWorkers, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
+	})
+	return err
+}
+
 // flowOf returns the place of a claim in the fair queue. Orphaned operations are background work.
 func (c *Controller) flowOf(uid types.UID) loop.Flow {
-	claim := c.cfg.Informers.ClaimByUID(uid)
+	claim := c.informers.ClaimByUID(uid)
 	background := provisioning.IsOrphaned(claim)
 	if op, found := c.recovered.get(uid); found {
 		return loop.Flow{Class: op.Class.Name, Namespace: op.Claim.Namespace, Background: background}
@@ -116,16 +174,17 @@ func (c *Controller) flowOf(uid types.UID) loop.Flow {
 	return loop.Flow{Class: volume.ClassName(claim), Namespace: claim.Namespace, Background: background}
 }
 
-// ForSource reports whether this process has an outstanding operation that creates a volume from the source with that source.Key, even if its
-// claim is deleted. It returns true until the operations of earlier processes are read. Safe for concurrent use.
+// ForSource reports whether this process has an outstanding operation that creates a volume from the source with that
+// source.Key, even if its claim is deleted. It returns true until the operations of earlier processes are read. Safe
+// for concurrent use.
 func (c *Controller) ForSource(key string) bool {
 	return !c.operations.IsReady() || c.recovered.fromSource(key) || c.states.hasSource(key)
 }
 
-// OperationEnded reports whether no Lease records the operation that created the volume of the claim. Until then the volume must not be deleted,
-// since a later process would create it again. It also returns true when waiting for the API server is given up.
-// If it returns false, the functions of OnOperationChange are called when that may have changed.
-// Safe for concurrent use.
+// OperationEnded reports whether no Lease records the operation that created the volume of the claim. Until then the
+// volume must not be deleted, since a later process would create it again. It also returns true when waiting for the
+// API server is given up. If it returns false, the functions of OnOperationChange are called when that may have
+// changed. Safe for concurrent use.
 func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
 
 // Retain must return nil before a PersistentVolume that was changed to Retain loses its finalizer; see
@@ -135,7 +194,8 @@ func (c *Controller) Retain(pv *corev1.PersistentVolume) error {
 	return c.operations.Retain(pv.Name)
 }
 
-// OnOperationChange registers a function that is called when the operation of a claim may have ended. It must be called before Run.
+// OnOperationChange registers a function that is called when the operation of a claim may have ended. It must be called
+// before Run.
 func (c *Controller) OnOperationChange(changed func(claim types.UID)) {
 	c.operationChanged = append(c.operationChanged, changed)
 }
@@ -160,6 +220,36 @@ func (l operationListener) Recovered(op operations.Operation) {
 
 // Reported implements operations.Listener.
 func (l operationListener) Reported(lease *coordinationv1.Lease, reason error) {
-	l.c.cfg.LeaseEvents.Eventf(lease, corev1.EventTypeWarning, "OperationNotReplayed",
+	l.c.leaseEvents.Eventf(lease, corev1.EventTypeWarning, "OperationNotReplayed",
 		"The CreateVolume operation in this Lease is not continued by driver %s: %v. Look for its volume in the storage system, then delete the Lease", l.c.settings.Driver, reason)
+}
+
+// Waiting returns the claims that need a volume now, the oldest first. In node deployment it returns only those for
+// which this node is selected. Safe for concurrent use.
+func (c *Controller) Waiting() []*corev1.PersistentVolumeClaim {
+	var waiting []*corev1.PersistentVolumeClaim
+	for _, claim := range c.informers.UnboundClaims() {
+		if c.needsVolume(claim) && (c.node == "" || claim.Annotations[wellknown.AnnSelectedNode] == c.node) {
+			waiting = append(waiting, claim)
+		}
+	}
+	return waiting
+}
+
+func (c *Controller) needsVolume(claim *corev1.PersistentVolumeClaim) bool {
+	return c.settings.Need(provisioning.Candidate{
+		Claim: claim, Class: c.cache.Class(volume.ClassName(claim)), ExistingPV: c.reader.ExistingPV(claim),
+	}).Need == provisioning.NewVolume
+}
+
+// Progress returns the claim with that UID if it still needs a volume or has an outstanding one, otherwise nil. calling
+// reports whether a CreateVolume call is running. Safe for concurrent use.
+func (c *Controller) Progress(uid types.UID) (claim *corev1.PersistentVolumeClaim, calling bool) {
+	claim = c.informers.ClaimByUID(uid)
+	state := c.states.get(uid)
+	if claim == nil || (!provisioning.Outstanding(state) && !c.needsVolume(claim)) {
+		return nil, false
+	}
+	_, calling = state.(provisioning.Creating)
+	return claim, calling
 }

@@ -27,16 +27,20 @@ const cleanupTries = 5
 // errStopped means that a stop has canceled the attempt before the driver was called.
 var errStopped = errors.New("the process stops")
 
-// prepare reads the secret and adds the finalizer to the source, before the operation is recorded and the driver is called. asRead is the
-// source snapshot if this attempt has read it, otherwise nil. outstanding is true if the volume may exist already. The error is errStopped if a
-// stop cancels the requests of a worker. The requests of the tasks of a stop are not canceled.
-func (c *Controller) prepare(ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool) (*corev1.Secret, error) {
+// prepare reads the secret and adds the finalizer to the source, before the operation is recorded and the driver is
+// called. asRead is the source snapshot if this attempt has read it, otherwise nil. outstanding is true if the volume
+// may exist already. The error is errStopped if a stop cancels the requests of a worker. The requests of the tasks of a
+// stop are not canceled.
+func (c *Controller) prepare(
+	ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool,
+) (*corev1.Secret, error) {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 	secret, err := c.readSecret(ctx, plan)
+	// The secret comes first, so that a claim without one does not hold its source.
 	if err != nil {
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
-	} else if err = c.sources.protect(ctx, plan, asRead, outstanding); err != nil { // last, so that a claim without its secret does not protect the source
+	} else if err = c.sources.protect(ctx, plan, asRead, outstanding); err != nil {
 		err = provisioning.WithReason(provisioning.ReasonSource, err)
 	}
 	if err != nil && ctx.Err() != nil {
@@ -51,7 +55,7 @@ func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*
 	if ref == nil {
 		return nil, nil //nolint:nilnil // there is none
 	}
-	secret, err := cluster.GetSecret(ctx, c.cfg.Reader.Client, ref.Namespace, ref.Name)
+	secret, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
 	if err != nil {
 		return nil, fmt.Errorf("read provisioner secret %s in namespace %s: %w", ref.Name, ref.Namespace, err)
 	}
@@ -67,7 +71,7 @@ func (c *Controller) createVolume(ctx context.Context, a *attempt) provisioning.
 			return in
 		}
 	}
-	created, failed := c.callCreate(c.cfg.WithMigrated(ctx, op.Plan.Translated), op, cluster.SecretValues(a.secret))
+	created, failed := c.callCreate(c.withMigrated(ctx, op.Plan.Translated), op, cluster.SecretValues(a.secret))
 	if failed.Err != nil {
 		failed.Claim = claim
 		if a.secret != nil {
@@ -76,26 +80,29 @@ func (c *Controller) createVolume(ctx context.Context, a *attempt) provisioning.
 		return c.reportFailure(ctx, failed)
 	}
 	c.metrics.provisioned(claim, time.Since(a.start))
-	c.cfg.Observer.VolumeCreated(created.PV.Spec.StorageClassName, created.PV.Spec.NodeAffinity)
+	c.observer.VolumeCreated(created.PV.Spec.StorageClassName, created.PV.Spec.NodeAffinity)
 	return created
 }
 
 // reportFailure logs and counts a failed attempt. It returns the input with Deleted set.
 func (c *Controller) reportFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
 	class, reason, result := volume.ClassName(in.Claim), provisioning.ReasonOf(in.Err), outcome.Of(in.Err)
-	klog.FromContext(ctx).Error(in.Err, "Cannot provision the claim", "class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())
+	klog.FromContext(ctx).Error(in.Err, "Cannot provision the claim",
+		"class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())
 	trace.Fail(ctx, in.Err)
 	c.metrics.provisionFailed(in.Claim)
 	c.metrics.attemptFailed(in.Claim, reason)
 	if in.Call != nil || result == outcome.Failed || result == outcome.Reschedule {
-		c.cfg.Observer.CreateFailed(class)
+		c.observer.CreateFailed(class)
 	}
-	in.Deleted = provisioning.IsOrphaned(c.cfg.Informers.ClaimByUID(in.Claim.UID))
+	in.Deleted = provisioning.IsOrphaned(c.informers.ClaimByUID(in.Claim.UID))
 	return in
 }
 
 // callCreate calls CreateVolume with the request of the plan. It returns either created, or failed with an error.
-func (c *Controller) callCreate(ctx context.Context, op provisioning.Operation, secrets map[string]string) (created provisioning.Created, failed provisioning.Failed) {
+func (c *Controller) callCreate(
+	ctx context.Context, op provisioning.Operation, secrets map[string]string,
+) (created provisioning.Created, failed provisioning.Failed) {
 	plan := op.Plan
 	requirement, err := c.encoder.Compact(plan.Request.GetAccessibilityRequirements())
 	if err != nil {
@@ -103,7 +110,7 @@ func (c *Controller) callCreate(ctx context.Context, op provisioning.Operation, 
 		return created, failed
 	}
 	start := time.Now()
-	resp, err := c.cfg.Driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, secrets))
+	resp, err := c.driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, secrets))
 	known, classified := errors.AsType[*outcome.Error](err)
 	if classified && known.Outcome == outcome.Unchanged { // not sent
 		failed.Err = err
@@ -118,7 +125,7 @@ func (c *Controller) callCreate(ctx context.Context, op provisioning.Operation, 
 		failed.Err = outcome.With(failed.Call.Outcome, err)
 		return created, failed
 	}
-	pv, unusable, err := c.settings.NewPV(plan, resp, c.cfg.Reader.Translator)
+	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)
 	if err == nil && op.Progress.Replaced && op.Progress.OrphanedSince.IsZero() {
 		unusable, err = resp.GetVolume().GetVolumeId(), provisioning.CheckReachable(plan, resp.GetVolume())
 	}
@@ -135,7 +142,9 @@ func (c *Controller) callCreate(ctx context.Context, op provisioning.Operation, 
 }
 
 // cleanUp deletes a volume that cannot be used, in at most cleanupTries calls.
-func (c *Controller) cleanUp(ctx context.Context, op provisioning.Operation, handle string, secrets map[string]string) error {
+func (c *Controller) cleanUp(
+	ctx context.Context, op provisioning.Operation, handle string, secrets map[string]string,
+) error {
 	if op.Progress.Unattended {
 		return provisioning.ErrUnattended
 	}
@@ -144,7 +153,7 @@ func (c *Controller) cleanUp(ctx context.Context, op provisioning.Operation, han
 		if err := c.checkUnused(ctx, handle, op.Plan); err != nil {
 			return err
 		}
-		err = c.cfg.Driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: handle, Secrets: secrets})
+		err = c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: handle, Secrets: secrets})
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
@@ -152,31 +161,33 @@ func (c *Controller) cleanUp(ctx context.Context, op provisioning.Operation, han
 	return err
 }
 
-// checkUnused returns an error if the volume that was created for the claim has a PersistentVolume, or another claim is about to get one for it,
-// or if that is unknown.
+// checkUnused returns an error if the volume that was created for the claim has a PersistentVolume, or another claim is
+// about to get one for it, or if that is unknown.
 func (c *Controller) checkUnused(ctx context.Context, handle string, plan *provisioning.Plan) error {
 	if name := c.states.unsavedPV(handle, plan.Claim.UID); name != "" {
 		return provisioning.InUseBy(name, handle)
 	}
-	pv, err := c.cfg.Reader.PV(ctx, plan.VolumeName()) // another process may just have saved it
+	pv, err := c.reader.PV(ctx, plan.VolumeName()) // another process may just have saved it
 	if err != nil {
 		return err
 	}
-	if c.isOwnPV(pv) && c.cfg.Reader.HandleOf(pv) == handle {
+	if c.isOwnPV(pv) && c.reader.HandleOf(pv) == handle {
 		return provisioning.InUseBy(pv.Name, handle)
 	}
-	return c.cfg.Reader.CheckUnused(ctx, handle)
+	return c.reader.CheckUnused(ctx, handle)
 }
 
-// unsetNode removes the annotation for the selected node from the claim, so that the scheduler selects a node again. It does nothing if another
-// node is selected already.
-func (c *Controller) unsetNode(ctx context.Context, claim *corev1.PersistentVolumeClaim, node string) provisioning.Input {
-	if owner, ok := c.cfg.Ownership.(interface{ GaveBack(claim types.UID) }); ok {
+// unsetNode removes the annotation for the selected node from the claim, so that the scheduler selects a node again. It
+// does nothing if another node is selected already.
+func (c *Controller) unsetNode(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, node string,
+) provisioning.Input {
+	if owner, ok := c.ownership.(interface{ GaveBack(claim types.UID) }); ok {
 		owner.GaveBack(claim.UID)
 	}
 	var removed bool
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-	_, err := cluster.UpdateClaim(ctx, c.cfg.Reader.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
+	_, err := cluster.UpdateClaim(ctx, c.client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
 		removed = live.Annotations[wellknown.AnnSelectedNode] == node
 		if removed {
 			delete(live.Annotations, wellknown.AnnSelectedNode)
@@ -184,7 +195,8 @@ func (c *Controller) unsetNode(ctx context.Context, claim *corev1.PersistentVolu
 		return removed
 	})
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the claim, trying again with the same node", "node", node)
+		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the claim, trying again with the same node",
+			"node", node)
 		removed = false
 	} else {
 		klog.FromContext(ctx).V(2).Info("Requested another node from the scheduler", "node", node, "removed", removed)

@@ -10,8 +10,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// unfinished returns the function that lists the tasks of a stop: one for each claim for which mustFinish returns true. The
-// next process resumes the other operations. A task does nothing while a worker holds the lock of the volume.
+// unfinished returns the function that lists the tasks of a stop: one for each claim for which mustFinish returns true.
+// The next process resumes the other operations. A task does nothing while a worker holds the lock of the volume.
 func (c *Controller) unfinished(work context.Context) func() []loop.Task {
 	tried := map[types.UID]bool{}
 	return func() (tasks []loop.Task) {
@@ -26,8 +26,8 @@ func (c *Controller) unfinished(work context.Context) func() []loop.Task {
 	}
 }
 
-// mustFinish reports whether the operation should finish before the process ends: only its PersistentVolume has to be saved,
-// or it is not recorded and another call may get its volume.
+// mustFinish reports whether the operation should finish before the process ends: only its PersistentVolume has to be
+// saved, or it is not recorded and another call may get its volume.
 func (c *Controller) mustFinish(state provisioning.State) bool {
 	if _, unsaved := state.(provisioning.Unsaved); unsaved {
 		return true
@@ -35,7 +35,7 @@ func (c *Controller) mustFinish(state provisioning.State) bool {
 	op, _ := provisioning.OperationOf(state)
 	pending := op.Calls.Unanswered && !op.Calls.LastFinal && op.Progress.WaitingSince.IsZero()
 	// After the loss of the leader lease or of the driver, PersistentVolumes are saved, but the driver is not called.
-	return pending && !op.Recorded && c.cfg.MayCall() == nil
+	return pending && !op.Recorded && c.mayCall() == nil
 }
 
 // finish tries once to finish the operation of the claim, without back-off. Saving a PersistentVolume needs no slot.
@@ -63,8 +63,8 @@ func (c *Controller) finish(work context.Context, uid types.UID) {
 	})
 }
 
-// reportUnfinished logs the outstanding operations when the process ends. The next process resumes those that are recorded. The volumes of
-// the others are reported.
+// reportUnfinished logs the outstanding operations when the process ends. The next process resumes those that are
+// recorded. The volumes of the others are reported.
 func (c *Controller) reportUnfinished(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	for _, uid := range c.states.where(provisioning.Outstanding) {

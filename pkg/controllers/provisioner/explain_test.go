@@ -29,8 +29,8 @@ import (
 func (w *world) explainer() *explain.Explainer {
 	w.Helper()
 	w.end()
-	cfg := w.c.cfg
-	ownership, _ := cfg.Ownership.(*nodedeployment.Ownership)
+	c := w.c
+	ownership, _ := c.ownership.(*nodedeployment.Ownership)
 	return &explain.Explainer{
 		ClaimsBySource: w.api.ClaimsBySource, Segments: func() ([]map[string]string, bool) { return nil, false },
 		SecretExists: func(_ context.Context, namespace, name string) error {
@@ -39,7 +39,7 @@ func (w *world) explainer() *explain.Explainer {
 			}
 			return nil
 		},
-		Reader: cfg.Reader, Ownership: ownership, Operations: cfg.Operations, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax}
+		Reader: c.reader, Ownership: ownership, Operations: w.cfg.Operations, RetryStart: c.retryStart, RetryMax: c.retryMax}
 }
 
 // stopped returns the name of the failed check and its cause, "" for none. All checks before it must have passed, and none after it may

@@ -20,8 +20,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Pre-releases marked a claim with a finalizer and an annotation while they created its volume. This file resumes such an operation and removes
-// both.
+// Pre-releases marked a claim with a finalizer and an annotation while they created its volume. This file resumes such
+// an operation and removes both.
 
 // formerMarker is the content of the annotation. Node is the node of the instance that has written it, if any.
 type formerMarker struct {
@@ -41,21 +41,25 @@ func (c *Controller) formerMarkerOf(claim *corev1.PersistentVolumeClaim) (former
 		return formerMarker{}, c.settings.Ours(claim)
 	}
 	// Each instance resumes the operations of its node. If the claim is being deleted, any instance removes the marker.
-	node := c.cfg.Reader.Node
-	return m, m.Driver == c.settings.Driver && (node == "" || m.Node == "" || m.Node == node || claim.DeletionTimestamp != nil)
+	node := c.node
+	return m, m.Driver == c.settings.Driver &&
+		(node == "" || m.Node == "" || m.Node == node || claim.DeletionTimestamp != nil)
 }
 
-// syncFormerMarker removes the marker from the claim. If its volume may exist, it first records the operation in a Lease, and the operation
-// continues like any other of an earlier process.
-func (c *Controller) syncFormerMarker(ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker) loop.Result {
-	node := c.cfg.Reader.Node
-	if m.UID == claim.UID && c.settings.Ours(claim) && claim.Spec.VolumeName == "" && c.cfg.Reader.ProvisionedPV(claim) == nil && (node == "" || m.Node == node) {
+// syncFormerMarker removes the marker from the claim. If its volume may exist, it first records the operation in a
+// Lease, and the operation continues like any other of an earlier process.
+func (c *Controller) syncFormerMarker(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker,
+) loop.Result {
+	node := c.node
+	ours := m.UID == claim.UID && c.settings.Ours(claim) && (node == "" || m.Node == node)
+	if ours && claim.Spec.VolumeName == "" && c.reader.ProvisionedPV(claim) == nil {
 		if next, ok := c.recordMarked(ctx, claim, m); !ok {
 			return next
 		}
 	}
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-	_, err := cluster.UpdateClaim(ctx, c.cfg.Reader.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
+	_, err := cluster.UpdateClaim(ctx, c.client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
 		if _, marked := c.formerMarkerOf(live); !marked {
 			return false
 		}
@@ -64,29 +68,34 @@ func (c *Controller) syncFormerMarker(ctx context.Context, claim *corev1.Persist
 		return true
 	})
 	if err != nil && !errors.Is(err, cluster.ErrGone) {
-		klog.FromContext(ctx).Error(err, "Cannot remove the finalizer of a pre-release from the claim, trying again", "finalizer", wellknown.FinalizerProvisioningInProgress)
+		klog.FromContext(ctx).Error(err, "Cannot remove the finalizer of a pre-release from the claim, trying again",
+			"finalizer", wellknown.FinalizerProvisioningInProgress)
 		return loop.Requeue()
 	}
 	return loop.RequeueAfter(0)
 }
 
-// recordMarked records the operation of a marked claim. Its request is planned again from the claim and its class. If the operation cannot be
-// recorded yet, it returns false and the result for the key.
-func (c *Controller) recordMarked(ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker) (loop.Result, bool) {
+// recordMarked records the operation of a marked claim. Its request is planned again from the claim and its class. If
+// the operation cannot be recorded yet, it returns false and the result for the key.
+func (c *Controller) recordMarked(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker,
+) (loop.Result, bool) {
 	volumeName, _ := c.settings.VolumeName(claim.UID)
-	class := c.cfg.Reader.Cache.Class(volume.ClassName(claim))
+	class := c.cache.Class(volume.ClassName(claim))
 	if class == nil {
-		c.cfg.Events.Record(claim, provisioning.EventStuck(c.settings.Driver, volumeName, fmt.Sprintf("StorageClass %q does not exist", volume.ClassName(claim))))
+		cause := fmt.Sprintf("StorageClass %q does not exist", volume.ClassName(claim))
+		c.events.Record(claim, provisioning.EventStuck(c.settings.Driver, volumeName, cause))
 		return loop.Done(), true
 	}
-	facts := c.cfg.Reader.Facts(ctx, claim, class, provisioning.Placement{Node: m.Node, Outstanding: true})
+	facts := c.reader.Facts(ctx, claim, class, provisioning.Placement{Node: m.Node, Outstanding: true})
 	plan, _, err := provisioning.MakePlan(facts, c.settings)
 	switch {
 	case err != nil && facts.Unread():
-		klog.FromContext(ctx).Info("Cannot resume the operation of a pre-release, trying again", "volume", volumeName, "err", err.Error())
+		klog.FromContext(ctx).Info("Cannot resume the operation of a pre-release, trying again",
+			"volume", volumeName, "err", err.Error())
 		return loop.Requeue(), false
 	case err != nil:
-		c.cfg.Events.Record(claim, provisioning.EventStuck(c.settings.Driver, volumeName, err.Error()))
+		c.events.Record(claim, provisioning.EventStuck(c.settings.Driver, volumeName, err.Error()))
 		return loop.Done(), true
 	}
 	waiting, cancel := loop.UntilStop(ctx, 0)
@@ -94,7 +103,8 @@ func (c *Controller) recordMarked(ctx context.Context, claim *corev1.PersistentV
 	switch status := c.operations.Record(waiting, operations.Of(plan), func(error) {}); status.State {
 	case operations.Recorded, operations.Unprotected:
 		c.step(ctx, claim, provisioning.Recovered{
-			Plan: plan, Unprotected: status.State == operations.Unprotected, Progress: provisioning.Progress{RequestedAt: time.Now()},
+			Plan: plan, Unprotected: status.State == operations.Unprotected,
+			Progress: provisioning.Progress{RequestedAt: time.Now()},
 		})
 	case operations.Waiting, operations.Recovered, operations.Lost, operations.Forgotten:
 		c.operations.Withdraw(claim.UID)

@@ -22,9 +22,9 @@ import (
 // intercept adds a reactor to the client of the running instance.
 func (w *world) intercept(verb, resource string, react func(action clienttesting.Action) (handled bool, object runtime.Object, err error)) {
 	w.Helper()
-	client, ok := w.c.cfg.Reader.Client.(*fake.Clientset)
+	client, ok := w.c.reader.Client.(*fake.Clientset)
 	if !ok {
-		w.Fatalf("the client is a %T", w.c.cfg.Reader.Client)
+		w.Fatalf("the client is a %T", w.c.reader.Client)
 	}
 	client.PrependReactor(verb, resource, react)
 }

@@ -18,17 +18,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// limiter limits the number of concurrent CreateVolume calls with the same key: calls for volumes from one source (--max-creates-per-source).
-// A claim over the limit waits in a queue and occupies no worker. When a place becomes free, it is
-// reserved for the first claim in the queue, and wake is called for that claim.
+// limiter limits the number of concurrent CreateVolume calls with the same key: calls for volumes from one source
+// (--max-creates-per-source). A claim over the limit waits in a queue and occupies no worker. When a place becomes
+// free, it is reserved for the first claim in the queue, and wake is called for that claim.
 //
 //	tryAcquire ──▶ has a place ── release ──▶ removed, or busy
 //	  │                 ▲
 //	  └── waits ────────┘  retries before first calls
 //
-// A driver may continue to copy data between two calls of one operation. Such an operation is busy, and counts against the limit for first
-// calls as if its call were running. It does not count for retries: they wait only for running calls, which have a deadline, so no retry
-// waits forever.
+// A driver may continue to copy data between two calls of one operation. Such an operation is busy, and counts against
+// the limit for first calls as if its call were running. It does not count for retries: they wait only for running
+// calls, which have a deadline, so no retry waits forever.
 //
 // A nil *limiter has no limit. Safe for concurrent use.
 type limiter struct {
@@ -77,8 +77,9 @@ func (l *limiter) at(key string) *keyState {
 	return s
 }
 
-// tryAcquire reports whether the claim may make a call now. Then release must be called after it. Otherwise the claim is queued, and wake is
-// called when it has a place. The key "" has no limit. retry is true if an earlier call of the operation may be running.
+// tryAcquire reports whether the claim may make a call now. Then release must be called after it. Otherwise the claim
+// is queued, and wake is called when it has a place. The key "" has no limit. retry is true if an earlier call of the
+// operation may be running.
 func (l *limiter) tryAcquire(uid types.UID, key string, retry bool) bool {
 	if l == nil || key == "" {
 		return true
@@ -105,7 +106,8 @@ func (l *limiter) tryAcquire(uid types.UID, key string, retry bool) bool {
 	return false
 }
 
-// release removes the claim from its place or queue. If busy is true, the driver continues the operation, and the claim counts as busy.
+// release removes the claim from its place or queue. If busy is true, the driver continues the operation, and the claim
+// counts as busy.
 func (l *limiter) release(uid types.UID, busy bool) {
 	if l == nil {
 		return
@@ -137,8 +139,8 @@ func (l *limiter) releaseLocked(uid types.UID, busy bool) []types.UID {
 	return woken
 }
 
-// drain must be called when the queue of claims stops, since that does not process woken claims any more. Running calls keep their places.
-// Claims that wait or have a reserved place are removed, and must call tryAcquire again.
+// drain must be called when the queue of claims stops, since that does not process woken claims any more. Running calls
+// keep their places. Claims that wait or have a reserved place are removed, and must call tryAcquire again.
 func (l *limiter) drain() {
 	if l == nil {
 		return
@@ -229,8 +231,11 @@ func (s slots) acquire(ctx context.Context) (release func(), ok bool) {
 	}
 }
 
-// acquireLimits reports whether the limits allow the next call of the operation now. If not, the claim is queued when they do.
-func (c *Controller) acquireLimits(ctx context.Context, claim *corev1.PersistentVolumeClaim, op provisioning.Operation) bool {
+// acquireLimits reports whether the limits allow the next call of the operation now. If not, the claim is queued when
+// they do.
+func (c *Controller) acquireLimits(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, op provisioning.Operation,
+) bool {
 	key := source.Key(claim)
 	if c.sourceLimiter.tryAcquire(claim.UID, key, op.Calls.Unanswered) {
 		return true
@@ -247,8 +252,9 @@ func (c *Controller) releaseLimits(uid types.UID, next loop.Result) {
 		return
 	}
 	op, _ := provisioning.OperationOf(c.states.get(uid))
-	// An operation counts as busy for at most RetryMax, so that a driver which never finishes it does not block other claims.
-	busyFor := time.Until(op.BusySince.Add(c.cfg.RetryMax))
+	// An operation counts as busy for at most RetryMax, so that a driver which never finishes it does not block other
+	// claims.
+	busyFor := time.Until(op.BusySince.Add(c.retryMax))
 	c.sourceLimiter.release(uid, busyFor > 0)
 	if busyFor > 0 && c.sourceLimiter != nil && op.Plan.Source.Kind != source.None {
 		c.claims.AddAfter(uid, busyFor) // its backoff may be longer

@@ -30,7 +30,8 @@ type metrics struct {
 	claimsIgnored  *prometheus.CounterVec
 }
 
-// endToEndBuckets range from one second, the resolution of the timestamps, to the hours that some drivers need to copy data.
+// endToEndBuckets range from one second, the resolution of the timestamps, to the hours that some drivers need to copy
+// data.
 var endToEndBuckets = []float64{1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14400}
 
 func newMetrics(cfg Config, states *states) (*metrics, error) {
@@ -64,7 +65,8 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 		ClassExists:  func(name string) bool { return cfg.Reader.Cache.Class(name) != nil },
 		ObjectExists: func(uid types.UID) bool { return cfg.Informers.ClaimByUID(uid) != nil },
 		BySource: []series.Metric{
-			m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal, m.PersistentVolumeClaimProvisionDurationSeconds,
+			m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal,
+			m.PersistentVolumeClaimProvisionDurationSeconds,
 		},
 		ByClass: []series.Metric{m.endToEnd, m.attemptsFailed, m.claimsIgnored},
 	})
@@ -81,7 +83,8 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 		})))
 	})
 	for _, collector := range []prometheus.Collector{
-		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal, m.PersistentVolumeClaimProvisionDurationSeconds,
+		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal,
+		m.PersistentVolumeClaimProvisionDurationSeconds,
 		m.saveFailed, m.extraVolumes, m.reported, outstanding, m.endToEnd, m.attemptsFailed, m.claimsIgnored,
 	} {
 		if err := cfg.Registerer.Register(collector); err != nil {
@@ -130,14 +133,19 @@ func (m *metrics) provisionFailed(claim *corev1.PersistentVolumeClaim) {
 	})
 }
 
-// attemptFailed counts a failed attempt by reason. provisionFailed counts by the rules of external-provisioner, which differ.
+// attemptFailed counts a failed attempt by reason. provisionFailed counts by the rules of external-provisioner, which
+// differ.
 func (m *metrics) attemptFailed(claim *corev1.PersistentVolumeClaim, reason provisioning.FailureReason) {
-	m.labels.CountClass(volume.ClassName(claim), func(class string) { m.attemptsFailed.WithLabelValues(class, string(reason)).Inc() })
+	m.labels.CountClass(volume.ClassName(claim), func(class string) {
+		m.attemptsFailed.WithLabelValues(class, string(reason)).Inc()
+	})
 }
 
 // ignored counts a claim that was processed without an attempt.
 func (m *metrics) ignored(claim *corev1.PersistentVolumeClaim, reason provisioning.IgnoreReason) {
-	m.labels.CountClass(volume.ClassName(claim), func(class string) { m.claimsIgnored.WithLabelValues(class, string(reason)).Inc() })
+	m.labels.CountClass(volume.ClassName(claim), func(class string) {
+		m.claimsIgnored.WithLabelValues(class, string(reason)).Inc()
+	})
 }
 
 // saved observes the time until the PersistentVolume of the claim was saved.
@@ -155,8 +163,8 @@ func (m *metrics) saved(plan *provisioning.Plan) {
 
 var sourceLabels = map[source.Kind]string{source.None: "none", source.Snapshot: "snapshot", source.Claim: "clone"}
 
-// waitingSince returns when the claim could first be provisioned: when its node was selected if the class waits for the first consumer,
-// otherwise when it was created.
+// waitingSince returns when the claim could first be provisioned: when its node was selected if the class waits for the
+// first consumer, otherwise when it was created.
 func waitingSince(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) time.Time {
 	if provisioning.WaitsForConsumer(class) {
 		if selected := cluster.NodeSelected(claim); !selected.IsZero() {

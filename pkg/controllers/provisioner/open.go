@@ -20,10 +20,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// resumeRecovered makes the operation of an earlier process the state of its claim. pv has the name of its volume; nil for none.
+// resumeRecovered makes the operation of an earlier process the state of its claim. pv has the name of its volume; nil
+// for none.
 func (c *Controller) resumeRecovered(ctx context.Context, op operations.Operation, pv *corev1.PersistentVolume) {
 	in := provisioning.Recovered{Plan: op.Plan(), Progress: op.Progress, Takeover: op.Takeover}
-	claim := c.cfg.Informers.ClaimByUID(op.Claim.UID)
+	claim := c.informers.ClaimByUID(op.Claim.UID)
 	if claim != nil {
 		in.Plan.Claim.ResourceVersion, in.Plan.Claim.CreationTimestamp = claim.ResourceVersion, claim.CreationTimestamp
 	}
@@ -34,14 +35,15 @@ func (c *Controller) resumeRecovered(ctx context.Context, op operations.Operatio
 		c.endForeignRecords(pv)
 		c.recovered.drop(op.Claim.UID) // before the step, which releases the source if no operation needs it
 	} else {
-		logger.Info("Taking over an operation", "driver", op.Driver, "volume", op.VolumeName, "unattended", op.Progress.Unattended)
+		logger.Info("Taking over an operation",
+			"driver", op.Driver, "volume", op.VolumeName, "unattended", op.Progress.Unattended)
 		defer c.recovered.drop(op.Claim.UID)
 	}
 	c.step(ctx, in.Plan.Claim, in)
 }
 
-// endsOperation reports whether pv, which has the name of an operation's volume, ends it. Its claimRef does not matter: tools
-// move volumes between claims. pv and claim are nil if they do not exist.
+// endsOperation reports whether pv, which has the name of an operation's volume, ends it. Its claimRef does not matter:
+// tools move volumes between claims. pv and claim are nil if they do not exist.
 func (c *Controller) endsOperation(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
 	return c.isOwnPV(pv) && (provisioning.IsOrphaned(claim) || !isStranded(pv))
 }
@@ -80,8 +82,8 @@ func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loo
 		c.endForeignRecords(pv)
 		return c.step(ctx, recorded.Claim, provisioning.PVExists{Name: pv.Name})
 	}
-	class := c.cfg.Reader.ServedClass(recorded.Class.Name)
-	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.cfg.Reader.Node)}
+	class := c.reader.ServedClass(recorded.Class.Name)
+	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.node)}
 	switch {
 	case in.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, claim, class)
@@ -96,7 +98,7 @@ func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loo
 		reading, cancel := loop.UntilStop(ctx, 0)
 		defer cancel()
 		where := provisioning.Placement{Node: volume.SelectedNode(claim), Outstanding: true}
-		facts := c.cfg.Reader.Facts(reading, claim, class, where)
+		facts := c.reader.Facts(reading, claim, class, where)
 		in = provisioning.Replan(recorded, facts, c.settings)
 		c.causes.Observe(facts, in.Err)
 		if reading.Err() != nil {
@@ -109,11 +111,14 @@ func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loo
 	return c.stepAttempt(ctx, a, in)
 }
 
-// awaitNode keeps the open operation of a claim that waits for a node. In node deployment this node contends for it again.
-func (c *Controller) awaitNode(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) loop.Result {
+// awaitNode keeps the open operation of a claim that waits for a node. In node deployment this node contends for it
+// again.
+func (c *Controller) awaitNode(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) loop.Result {
 	next := c.step(ctx, claim, provisioning.Observed{Standing: provisioning.WaitingForNode})
-	if c.cfg.Ownership != nil && class != nil {
-		if _, _, contend := c.cfg.Ownership.Own(ctx, claim, class); contend != loop.Done() {
+	if c.ownership != nil && class != nil {
+		if _, _, contend := c.ownership.Own(ctx, claim, class); contend != loop.Done() {
 			return contend
 		}
 	}
@@ -121,29 +126,32 @@ func (c *Controller) awaitNode(ctx context.Context, claim *corev1.PersistentVolu
 }
 
 // currentClaim returns the claim from the cache or, until that has caught up, from the API server; nil if it is gone.
-func (c *Controller) currentClaim(ctx context.Context, known *corev1.PersistentVolumeClaim) (*corev1.PersistentVolumeClaim, error) {
-	if c.cfg.Reader.Cache.CaughtUp(cluster.Claims) {
-		return c.cfg.Informers.ClaimByUID(known.UID), nil
+func (c *Controller) currentClaim(
+	ctx context.Context, known *corev1.PersistentVolumeClaim,
+) (*corev1.PersistentVolumeClaim, error) {
+	if c.cache.CaughtUp(cluster.Claims) {
+		return c.informers.ClaimByUID(known.UID), nil
 	}
-	return c.cfg.Reader.Claim(ctx, known.Namespace, known.Name, known.UID)
+	return c.reader.Claim(ctx, known.Namespace, known.Name, known.UID)
 }
 
 // currentPV is currentClaim for a PersistentVolume.
 func (c *Controller) currentPV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
-	if c.cfg.Reader.Cache.CaughtUp(cluster.PVs) {
-		return c.cfg.Reader.Cache.PV(name), nil
+	if c.cache.CaughtUp(cluster.PVs) {
+		return c.cache.PV(name), nil
 	}
-	return c.cfg.Reader.PV(ctx, name)
+	return c.reader.PV(ctx, name)
 }
 
 // prepareRetry gets everything ready for a further call of an open operation.
 func (c *Controller) prepareRetry(ctx context.Context, a *attempt, call provisioning.PrepareCall) provisioning.Input {
 	op, _ := provisioning.OperationOf(c.states.get(a.claim.UID))
 	if op.Recovered {
-		class, claim := c.cfg.Reader.Cache.Class(call.Plan.Class.Name), c.cfg.Informers.ClaimByUID(a.claim.UID)
-		if cause := c.settings.SecretsChanged(call.Plan, class, claim, c.cfg.Reader.Translator); cause != "" {
+		class, claim := c.cache.Class(call.Plan.Class.Name), c.informers.ClaimByUID(a.claim.UID)
+		if cause := c.settings.SecretsChanged(call.Plan, class, claim, c.translator); cause != "" {
 			trace.Fail(ctx, errors.New(cause))
-			klog.FromContext(ctx).Info("Cannot resume the operation of an earlier process", "volume", call.Plan.VolumeName(), "reason", cause)
+			klog.FromContext(ctx).Info("Cannot resume the operation of an earlier process",
+				"volume", call.Plan.VolumeName(), "reason", cause)
 			c.metrics.attemptFailed(a.claim, provisioning.ReasonClassMissing)
 			return provisioning.Stuck{Cause: cause}
 		}
@@ -154,7 +162,7 @@ func (c *Controller) prepareRetry(ctx context.Context, a *attempt, call provisio
 			a.next = loop.Wait()
 			return nil
 		}
-		c.cfg.Events.Record(a.claim, provisioning.EventProvisioning(a.claim))
+		c.events.Record(a.claim, provisioning.EventProvisioning(a.claim))
 		a.secret, err = c.prepare(ctx, plan, nil, true)
 	}
 	switch {
@@ -167,13 +175,15 @@ func (c *Controller) prepareRetry(ctx context.Context, a *attempt, call provisio
 	return provisioning.Retried{Plan: plan, Replaces: call.Replaces}
 }
 
-// withFullTopology returns the plan with its full topology requirement, if an earlier process has recorded a reduced one because of its size.
-// After an error it returns the plan unchanged.
+// withFullTopology returns the plan with its full topology requirement, if an earlier process has recorded a reduced
+// one because of its size. After an error it returns the plan unchanged.
 func (c *Controller) withFullTopology(ctx context.Context, plan *provisioning.Plan) (*provisioning.Plan, error) {
-	if !plan.TopologyReduced || c.cfg.Reader.Topologies == nil {
+	if !plan.TopologyReduced || c.reader.Topologies == nil {
 		return plan, nil
 	}
-	requirement, err := c.requireTopology(ctx, plan, provisioning.Placement{Node: plan.SelectedNode, Hint: plan.FirstTopology(), Outstanding: true})
+	requirement, err := c.requireTopology(ctx, plan, provisioning.Placement{
+		Node: plan.SelectedNode, Hint: plan.FirstTopology(), Outstanding: true,
+	})
 	if err != nil {
 		err = outcome.With(outcome.Unchanged, fmt.Errorf("generate accessibility requirements: %w", err))
 		return plan, provisioning.WithReason(provisioning.ReasonTopology, err)
@@ -183,15 +193,17 @@ func (c *Controller) withFullTopology(ctx context.Context, plan *provisioning.Pl
 	return &full, nil
 }
 
-// requireTopology computes the topology requirement of a recovered plan. A Lease does not record allowedTopologies, so they are taken from the
-// StorageClass if it still exists.
-func (c *Controller) requireTopology(ctx context.Context, plan *provisioning.Plan, where provisioning.Placement) (*csi.TopologyRequirement, error) {
+// requireTopology computes the topology requirement of a recovered plan. A Lease does not record allowedTopologies, so
+// they are taken from the StorageClass if it still exists.
+func (c *Controller) requireTopology(
+	ctx context.Context, plan *provisioning.Plan, where provisioning.Placement,
+) (*csi.TopologyRequirement, error) {
 	class := plan.Class
-	if current := c.cfg.Reader.ServedClass(class.Name); current != nil {
+	if current := c.reader.ServedClass(class.Name); current != nil {
 		var err error
-		if class, err = c.settings.TranslateClass(current, c.cfg.Reader.Translator); err != nil {
+		if class, err = c.settings.TranslateClass(current, c.translator); err != nil {
 			return nil, err
 		}
 	}
-	return c.cfg.Reader.Topologies.Require(ctx, c.settings.TopologyRequest(plan.Claim, class, where))
+	return c.reader.Topologies.Require(ctx, c.settings.TopologyRequest(plan.Claim, class, where))
 }

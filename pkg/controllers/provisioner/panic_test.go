@@ -44,7 +44,7 @@ func (w *world) unlocked() {
 		if _, calling := state.(provisioning.Creating); calling {
 			w.Errorf("a call is running for %q", uid)
 		}
-		release, ok := w.c.cfg.Locks.Try(func() {}, w.c.lockName(uid))
+		release, ok := w.c.locks.Try(func() {}, w.c.lockName(uid))
 		if !ok {
 			w.Errorf("the lock for the volume of %q is held", uid)
 			continue

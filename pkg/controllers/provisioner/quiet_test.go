@@ -30,7 +30,7 @@ func quietly(cfg *setup) { cfg.QuietEvents = true }
 
 // remembered returns the number of objects with recorded events, and of running timers.
 func (w *world) remembered() (objects, timers int) {
-	return w.c.cfg.Events.Len(), 0
+	return w.c.events.Len(), 0
 }
 
 // The events of one claim in all situations. Afterwards no state is left.

@@ -20,7 +20,7 @@ import (
 // recordOperation records the new operation of the claim in a Lease, and waits for the write.
 func (c *Controller) recordOperation(ctx context.Context, claim *corev1.PersistentVolumeClaim) provisioning.Input {
 	op, _ := provisioning.OperationOf(c.states.get(claim.UID))
-	before := c.cfg.Informers.ClaimByUID(claim.UID) // the claim of the plan may be newer than the cache
+	before := c.informers.ClaimByUID(claim.UID) // the claim of the plan may be newer than the cache
 	waiting, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 	var count sync.Once
@@ -29,19 +29,18 @@ func (c *Controller) recordOperation(ctx context.Context, claim *corev1.Persiste
 		c.step(ctx, claim, provisioning.RecordingDelayed{Err: err})
 	})
 	switch {
-	case result.State != operations.Recorded && result.State != operations.Unprotected:
+	case result.State != operations.Recorded && result.State != operations.Unprotected,
+		!c.isStillWanted(before, op.Plan.Class):
 		return provisioning.Withdrawn{}
-	case !c.isStillWanted(before, op.Plan.Class):
-		return provisioning.Withdrawn{Changed: true}
 	// Some drivers ship without the rights. The log says so once, and their claims get no warning each.
 	case result.Err != nil && !errors.Is(result.Err, cluster.ErrNotGranted):
-		c.cfg.Events.Record(claim, provisioning.EventUnprotected(result.Err))
+		c.events.Record(claim, provisioning.EventUnprotected(result.Err))
 	}
 	return provisioning.Recorded{Unprotected: result.State == operations.Unprotected}
 }
 
-// recordChanges brings the record of an open operation up to date before a call. It returns an input if the call must not
-// be made.
+// recordChanges brings the record of an open operation up to date before a call. It returns an input if the call must
+// not be made.
 func (c *Controller) recordChanges(ctx context.Context, op provisioning.Operation) provisioning.Input {
 	waiting, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
@@ -65,12 +64,13 @@ func (c *Controller) isStillWanted(claim *corev1.PersistentVolumeClaim, class *s
 	if claim == nil {
 		return false
 	}
-	claimNow, classNow := c.cfg.Informers.ClaimByUID(claim.UID), c.cfg.Reader.Cache.Class(class.Name)
-	return !provisioning.IsOrphaned(claimNow) && sameRequest(claim, claimNow) && classNow != nil && classNow.UID == class.UID
+	claimNow, classNow := c.informers.ClaimByUID(claim.UID), c.cache.Class(class.Name)
+	return !provisioning.IsOrphaned(claimNow) && sameRequest(claim, claimNow) &&
+		classNow != nil && classNow.UID == class.UID
 }
 
-// sameRequest reports whether two versions of a claim request the same volume. Either may be from the cache, which drops the
-// annotation of kubectl apply.
+// sameRequest reports whether two versions of a claim request the same volume. Either may be from the cache, which
+// drops the annotation of kubectl apply.
 func sameRequest(a, b *corev1.PersistentVolumeClaim) bool {
 	annotations := func(claim *corev1.PersistentVolumeClaim) map[string]string {
 		kept := maps.Clone(claim.Annotations)
@@ -78,7 +78,8 @@ func sameRequest(a, b *corev1.PersistentVolumeClaim) bool {
 		return kept
 	}
 	return a == b ||
-		equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(a.Labels, b.Labels) && maps.Equal(annotations(a), annotations(b))
+		equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(a.Labels, b.Labels) &&
+			maps.Equal(annotations(a), annotations(b))
 }
 
 // endForeignRecords ends the records that other processes have of the volume of a PersistentVolume.
@@ -90,5 +91,5 @@ func (c *Controller) endForeignRecords(pv *corev1.PersistentVolume) {
 
 // isOwnPV reports whether pv, which may be nil, has a volume of this driver that this node can access.
 func (c *Controller) isOwnPV(pv *corev1.PersistentVolume) bool {
-	return pv != nil && c.cfg.Reader.HandleOf(pv) != "" && !c.cfg.Reader.OnOtherNode(pv)
+	return pv != nil && c.reader.HandleOf(pv) != "" && !c.reader.OnOtherNode(pv)
 }

@@ -18,21 +18,21 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// flushTimeout limits the time for removing ended operations from their Leases during a stop. The next process resumes those that
-// remain, and finds their PersistentVolumes.
+// flushTimeout limits the time for removing ended operations from their Leases during a stop. The next process resumes
+// those that remain, and finds their PersistentVolumes.
 const flushTimeout = 2 * time.Second
 
 // readyTimeout limits the wait for the operations of earlier processes before the first claim is processed.
 const readyTimeout = 5 * time.Second
 
-// Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is recorded for the next
-// process, or when work ends. It must be called once.
+// Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is
+// recorded for the next process, or when work ends. It must be called once.
 func (c *Controller) Run(stop, work context.Context) error {
 	if err := c.listen(stop); err != nil {
 		return fmt.Errorf("provisioner: %w", err)
 	}
-	c.cfg.Finalizers.Ask(stop) // before the first PersistentVolume is created
-	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.cfg.Workers)
+	c.finalizers.Ask(stop) // before the first PersistentVolume is created
+	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers)
 
 	storing, stopStore := context.WithCancel(work)
 	var store sync.WaitGroup
@@ -51,7 +51,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	go func() { workers.Wait(); close(stopped) }()
 	loop.Finish(work, stopped, c.unfinished(work))
 	<-stopped
-	c.cfg.Events.Stop()
+	c.events.Stop()
 	c.operations.Release()
 	flushing, cancel := context.WithTimeout(work, flushTimeout)
 	defer cancel()
@@ -65,7 +65,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 // awaitRecovered waits for the operations of earlier processes, so that they are resumed before new ones from the same
 // source begin.
 func (c *Controller) awaitRecovered(ctx context.Context) {
-	if c.cfg.Operations != nil && !c.cfg.Operations.ReadOnly {
+	if c.recording {
 		ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 		defer cancel()
 		c.operations.Ready(ctx)
@@ -74,9 +74,9 @@ func (c *Controller) awaitRecovered(ctx context.Context) {
 
 // listen registers the event handlers. They fill the queues.
 func (c *Controller) listen(ctx context.Context) error {
-	_, errClass := c.cfg.Informers.OnClass(func(old, now *storagev1.StorageClass) { c.onClass(ctx, old, now) })
-	_, errPV := c.cfg.Informers.OnPV(c.onPV)
-	_, errClaim := c.cfg.Informers.OnClaim(c.onClaim)
+	_, errClass := c.informers.OnClass(func(old, now *storagev1.StorageClass) { c.onClass(ctx, old, now) })
+	_, errPV := c.informers.OnPV(c.onPV)
+	_, errClaim := c.informers.OnClaim(c.onClaim)
 	return errors.Join(errClass, errPV, errClaim)
 }
 
@@ -86,8 +86,8 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	if now == nil {
 		c.claims.Forget(old.UID)
 		c.metrics.labels.Forget(old.UID)
-		if c.cfg.Ownership != nil {
-			c.cfg.Ownership.Forget(old.UID)
+		if c.ownership != nil {
+			c.ownership.Forget(old.UID)
 		}
 		// An open operation learns of the deletion at its next attempt, unless it waits for a node.
 		state := c.states.get(old.UID)
@@ -101,25 +101,26 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		c.forgetEvents(now.UID)
 	}
 	_, marked := c.formerMarkerOf(now)
-	if marked || c.states.get(now.UID) != nil || (now.Spec.VolumeName == "" && c.settings.Ours(now) && !c.isOfOtherNode(now)) {
+	if marked || c.states.get(now.UID) != nil ||
+		(now.Spec.VolumeName == "" && c.settings.Ours(now) && !c.isOfOtherNode(now)) {
 		c.claims.Add(now.UID)
 	}
 }
 
-// isOfOtherNode reports in node deployment whether another node is selected for the claim, and counts the claim as ignored. Queueing it would
-// waste a worker, since each instance gets the events of all claims.
+// isOfOtherNode reports in node deployment whether another node is selected for the claim, and counts the claim as
+// ignored. Queueing it would waste a worker, since each instance gets the events of all claims.
 func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 	selected := claim.Annotations[wellknown.AnnSelectedNode]
-	if c.cfg.Reader.Node == "" || selected == "" || selected == c.cfg.Reader.Node {
+	if c.node == "" || selected == "" || selected == c.node {
 		return false
 	}
-	c.cfg.Ownership.Forget(claim.UID)
+	c.ownership.Forget(claim.UID)
 	c.metrics.ignored(claim, provisioning.IgnoredNode)
 	return true
 }
 
-// onPV ends the operations of a new PersistentVolume's volume, which another process may have saved. It queues the claim of a
-// deleted one: if that was not bound yet, there may be no other event for it.
+// onPV ends the operations of a new PersistentVolume's volume, which another process may have saved. It queues the
+// claim of a deleted one: if that was not bound yet, there may be no other event for it.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	if old != nil && now != nil {
 		return
@@ -134,7 +135,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 		if _, open := c.states.get(uid).(provisioning.Uncertain); open {
 			c.claims.Add(uid)
 		}
-	} else if claim := c.cfg.Informers.ClaimByUID(uid); claim != nil && claim.Spec.VolumeName == "" && c.settings.Ours(claim) {
+	} else if claim := c.informers.ClaimByUID(uid); claim != nil && claim.Spec.VolumeName == "" && c.settings.Ours(claim) {
 		c.claims.Add(uid)
 	}
 }
@@ -146,7 +147,8 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 		return
 	}
 	if now.Provisioner == c.settings.Driver && volume.HasDeprecatedFSType(now.Parameters) {
-		klog.FromContext(ctx).Info("StorageClass has a deprecated parameter", "class", now.Name, "parameter", wellknown.DeprecatedParamFSType, "use", wellknown.ParamFSType)
+		klog.FromContext(ctx).Info("StorageClass has a deprecated parameter",
+			"class", now.Name, "parameter", wellknown.DeprecatedParamFSType, "use", wellknown.ParamFSType)
 	}
 	if old != nil && old.ResourceVersion == now.ResourceVersion {
 		return

@@ -9,9 +9,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -48,12 +50,13 @@ func (c *Controller) savePV(ctx context.Context, claim *corev1.PersistentVolumeC
 	return in
 }
 
-// isOrphaned reports whether the claim has no use for the PersistentVolume. If that decides about data, it asks the API server.
+// isOrphaned reports whether the claim has no use for the PersistentVolume. If that decides about data, it asks the API
+// server.
 func (c *Controller) isOrphaned(ctx context.Context, s provisioning.Unsaved) (_ bool, err error) {
 	known := s.Plan.Claim
-	claim := c.cfg.Informers.ClaimByUID(known.UID)
+	claim := c.informers.ClaimByUID(known.UID)
 	if s.Progress.Unattended {
-		claim, err = c.cfg.Reader.Claim(ctx, known.Namespace, known.Name, known.UID)
+		claim, err = c.reader.Claim(ctx, known.Namespace, known.Name, known.UID)
 		return err == nil && provisioning.IsOrphaned(claim), err
 	}
 	boundToIt := claim != nil && claim.DeletionTimestamp == nil && claim.Spec.VolumeName == s.PV.Name
@@ -62,7 +65,7 @@ func (c *Controller) isOrphaned(ctx context.Context, s provisioning.Unsaved) (_ 
 
 // checkHandleFree returns provisioning.ErrVolumeInUse if a PersistentVolume with another name has the volume.
 func (c *Controller) checkHandleFree(ctx context.Context, s provisioning.Unsaved) error {
-	others, err := c.cfg.Reader.OtherPVs(ctx, s.Handle, s.PV.Name)
+	others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
 	if len(others) > 0 {
 		return provisioning.InUseBy(others[0].Name, s.Handle)
 	}
@@ -70,7 +73,9 @@ func (c *Controller) checkHandleFree(ctx context.Context, s provisioning.Unsaved
 }
 
 // saveFailed counts a PersistentVolume that is not saved, and returns the input for the error.
-func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, orphaned bool, err error) provisioning.Input {
+func (c *Controller) saveFailed(
+	ctx context.Context, s provisioning.Unsaved, orphaned bool, err error,
+) provisioning.Input {
 	trace.Fail(ctx, err)
 	c.metrics.saveFailed.Inc()
 	switch {
@@ -78,45 +83,51 @@ func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, orp
 		c.metrics.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
 		return provisioning.VolumeInUse{Err: err}
 	case errors.Is(err, errNameTaken):
-		return provisioning.Abandoned{Reason: provisioning.ReportFailed, Cause: fmt.Sprintf("its handle is %q, and %v", s.Handle, err)}
+		return provisioning.Abandoned{
+			Reason: provisioning.ReportFailed, Cause: fmt.Sprintf("its handle is %q, and %v", s.Handle, err),
+		}
 	}
 	klog.FromContext(ctx).Error(err, "Cannot save PersistentVolume, trying again", "PV", klog.KObj(s.PV))
 	if errors.Is(err, provisioning.ErrExtraVolume) {
 		return provisioning.VolumeExtra{Err: err}
 	}
-	return provisioning.PVRefused{Err: err, Unwanted: c.isUnwanted(ctx, s, err), Invalid: apierrors.IsInvalid(err), Orphaned: orphaned}
+	return provisioning.PVRefused{
+		Err: err, Unwanted: c.isUnwanted(ctx, s, err), Invalid: apierrors.IsInvalid(err), Orphaned: orphaned,
+	}
 }
 
 // saved counts a saved PersistentVolume and returns the input for it.
 func (c *Controller) saved(s provisioning.Unsaved) provisioning.PVExists {
 	c.operations.VolumeSaved(s.PV.Name)
 	c.metrics.saved(s.Plan)
-	return provisioning.PVExists{Name: s.PV.Name, Claim: c.cfg.Informers.ClaimByUID(s.Plan.Claim.UID)}
+	return provisioning.PVExists{Name: s.PV.Name, Claim: c.informers.ClaimByUID(s.Plan.Claim.UID)}
 }
 
-// isUnwanted reports whether a PersistentVolume that the API server has rejected with err would be deleted at once with its volume: the claim is
-// deleted according to the API server, and the reclaim policy is Delete. It returns false if err is temporary or the PersistentVolume exists.
+// isUnwanted reports whether a PersistentVolume that the API server has rejected with err would be deleted at once with
+// its volume: the claim is deleted according to the API server, and the reclaim policy is Delete. It returns false if
+// err is temporary or the PersistentVolume exists.
 func (c *Controller) isUnwanted(ctx context.Context, s provisioning.Unsaved, err error) bool {
 	if !apierrors.IsInvalid(err) && !apierrors.IsForbidden(err) && !apierrors.IsBadRequest(err) ||
 		s.PV.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
 		return false
 	}
-	claim, err := c.cfg.Reader.Claim(ctx, s.Plan.Claim.Namespace, s.Plan.Claim.Name, s.Plan.Claim.UID)
+	claim, err := c.reader.Claim(ctx, s.Plan.Claim.Namespace, s.Plan.Claim.Name, s.Plan.Claim.UID)
 	if err != nil || (claim != nil && claim.DeletionTimestamp == nil) {
 		return false
 	}
 	// An earlier request may have succeeded although its response was lost.
-	pv, err := c.cfg.Reader.PV(ctx, s.PV.Name)
+	pv, err := c.reader.PV(ctx, s.PV.Name)
 	return err == nil && pv == nil
 }
 
-// createPV creates the PersistentVolume. It also returns nil if the PersistentVolume exists already, for the same claim and volume.
+// createPV creates the PersistentVolume. It also returns nil if the PersistentVolume exists already, for the same claim
+// and volume.
 func (c *Controller) createPV(ctx context.Context, pv *corev1.PersistentVolume, orphaned bool) error {
-	_, err := c.cfg.Reader.Client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
+	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
 	if !apierrors.IsAlreadyExists(err) {
 		return err
 	}
-	live, readErr := c.cfg.Reader.PV(ctx, pv.Name)
+	live, readErr := c.reader.PV(ctx, pv.Name)
 	switch {
 	case readErr != nil:
 		return fmt.Errorf("%w; and %w", err, readErr)
@@ -126,10 +137,10 @@ func (c *Controller) createPV(ctx context.Context, pv *corev1.PersistentVolume, 
 	return c.compareExisting(pv, live, orphaned)
 }
 
-// compareExisting returns nil if live, which has the name of pv, stands for it. Otherwise the error says what becomes of the
-// volume of pv.
+// compareExisting returns nil if live, which has the name of pv, stands for it. Otherwise the error says what becomes
+// of the volume of pv.
 func (c *Controller) compareExisting(pv, live *corev1.PersistentVolume, orphaned bool) error {
-	reader := c.cfg.Reader
+	reader := c.reader
 	handle, liveHandle := reader.HandleOf(pv), reader.HandleOf(live)
 	sameClaim := c.settings.IsVolumeOf(live, pv.Spec.ClaimRef.UID, "", reader.Translator)
 	deleted := live.DeletionTimestamp != nil
@@ -144,24 +155,27 @@ func (c *Controller) compareExisting(pv, live *corev1.PersistentVolume, orphaned
 	case sameVolume && sameClaim && !orphaned && isStranded(live):
 		return fmt.Errorf("PersistentVolume %s is being deleted and its volume is not", pv.Name)
 	case sameVolume:
-		return fmt.Errorf("%w: PersistentVolume %s is being deleted or for another claim", provisioning.ErrVolumeInUse, pv.Name)
+		return fmt.Errorf("%w: PersistentVolume %s is being deleted or for another claim",
+			provisioning.ErrVolumeInUse, pv.Name)
 	case orphaned:
 		return errNameTaken
 	case sameClaim && !deleted:
-		return fmt.Errorf("%w: PersistentVolume %s has the handle %q, not %q", provisioning.ErrExtraVolume, pv.Name, liveHandle, handle)
+		return fmt.Errorf("%w: PersistentVolume %s has the handle %q, not %q",
+			provisioning.ErrExtraVolume, pv.Name, liveHandle, handle)
 	}
 	return fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted", pv.Name)
 }
 
-// isStranded reports whether a volume loses its PersistentVolume although nobody has retained it. Its claim needs another one.
+// isStranded reports whether a volume loses its PersistentVolume although nobody has retained it. Its claim needs
+// another one.
 func isStranded(pv *corev1.PersistentVolume) bool {
 	return volume.DeletedWithoutVolume(pv) && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 }
 
-// withGrantedFinalizers returns a copy of the PersistentVolume without the protection finalizer if this service account has no permission to
-// remove the finalizer later. external-provisioner before v5.0 added no finalizer either.
+// withGrantedFinalizers returns a copy of the PersistentVolume without the protection finalizer if this service account
+// has no permission to remove the finalizer later. external-provisioner before v5.0 added no finalizer either.
 func (c *Controller) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
-	if !c.cfg.Finalizers.Denied() {
+	if !c.finalizers.Denied() {
 		return pv
 	}
 	bare := pv.DeepCopy()
@@ -169,8 +183,11 @@ func (c *Controller) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.
 	return bare
 }
 
-// deleteUnsaved deletes a volume that gets no PersistentVolume. extra is true if another process has created a volume for the claim.
-func (c *Controller) deleteUnsaved(ctx context.Context, claim *corev1.PersistentVolumeClaim, extra bool) provisioning.Input {
+// deleteUnsaved deletes a volume that gets no PersistentVolume. extra is true if another process has created a volume
+// for the claim.
+func (c *Controller) deleteUnsaved(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, extra bool,
+) provisioning.Input {
 	s, ok := c.states.get(claim.UID).(provisioning.Unsaved)
 	if !ok {
 		return nil
@@ -180,13 +197,16 @@ func (c *Controller) deleteUnsaved(ctx context.Context, claim *corev1.Persistent
 		err = c.checkUnused(ctx, s.Handle, s.Plan)
 	}
 	if err == nil {
-		err = c.cfg.Driver.DeleteVolume(c.cfg.WithMigrated(ctx, s.Plan.Translated), &csi.DeleteVolumeRequest{VolumeId: s.Handle, Secrets: cluster.SecretValues(secret)})
+		err = c.driver.DeleteVolume(c.withMigrated(ctx, s.Plan.Translated), &csi.DeleteVolumeRequest{
+			VolumeId: s.Handle, Secrets: cluster.SecretValues(secret),
+		})
 	}
 	switch {
 	case errors.Is(err, provisioning.ErrVolumeInUse):
 		return provisioning.VolumeInUse{Err: err}
 	case err != nil:
-		klog.FromContext(ctx).Error(err, "Cannot delete a volume that gets no PersistentVolume, trying again", "PV", klog.KObj(s.PV))
+		klog.FromContext(ctx).Error(err, "Cannot delete a volume that gets no PersistentVolume, trying again",
+			"PV", klog.KObj(s.PV))
 	default:
 		klog.FromContext(ctx).Info("Deleted a volume that gets no PersistentVolume", "PV", klog.KObj(s.PV))
 		if extra {
@@ -194,4 +214,64 @@ func (c *Controller) deleteUnsaved(ctx context.Context, claim *corev1.Persistent
 		}
 	}
 	return provisioning.VolumeDeleted{Err: err}
+}
+
+// syncUnsaved processes a key of the queue of unsaved PersistentVolumes. The key is the UID of the claim.
+func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result {
+	return c.withVolumeLock(ctx, uid, c.unsaved.Add, func() loop.Result {
+		next := c.saveAgain(ctx, uid)
+		if _, unsaved := c.states.get(uid).(provisioning.Unsaved); unsaved {
+			return next
+		}
+		if next != loop.Done() { // the queue of claims continues
+			c.claims.AddAfter(uid, max(next.Delay(), c.retryStart))
+		}
+		return loop.Done()
+	})
+}
+
+// saveAgain tries again to save the PersistentVolume of the claim, if it is unsaved.
+func (c *Controller) saveAgain(ctx context.Context, uid types.UID) loop.Result {
+	s, ok := c.states.get(uid).(provisioning.Unsaved)
+	if !ok {
+		return loop.Done()
+	}
+	claim := s.Plan.Claim
+	ctx, span := c.claimSpan(ctx, spanSave, claim)
+	defer span.End()
+	if in := c.mustEnd(ctx, s.Plan); in != nil {
+		return c.step(ctx, claim, in)
+	}
+	return c.step(ctx, claim, c.savePV(ctx, claim))
+}
+
+// PVExists must be called before a PersistentVolume is deleted. It ends the operation of its volume, which would create
+// the volume or the PersistentVolume again afterwards. The caller holds the lock of the volume.
+func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) {
+	if pv.Spec.ClaimRef == nil || !c.isOwnPV(pv) {
+		return
+	}
+	c.operations.VolumeSaved(pv.Name)
+	uid := pv.Spec.ClaimRef.UID
+	state := c.states.get(uid)
+	open, isOpen := state.(provisioning.Uncertain)
+	unsaved, isUnsaved := state.(provisioning.Unsaved)
+	switch op, recovered := c.recovered.get(uid); {
+	case isOpen && open.Plan.VolumeName() == pv.Name:
+		c.step(ctx, open.Plan.Claim, provisioning.PVExists{Name: pv.Name})
+	case isUnsaved && unsaved.PV.Name == pv.Name &&
+		c.settings.IsVolumeOf(pv, uid, provisioning.CSIHandle(unsaved.PV), c.translator):
+		c.step(ctx, unsaved.Plan.Claim, c.saved(unsaved))
+	case recovered && op.VolumeName == pv.Name && !provisioning.Outstanding(state):
+		c.resumeRecovered(ctx, op, pv)
+	default:
+		return
+	}
+	c.claims.Add(uid)
+}
+
+// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with the
+// handle; "" if there is none. Safe for concurrent use.
+func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
+	return c.states.unsavedPV(handle, claim)
 }

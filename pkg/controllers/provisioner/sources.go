@@ -9,10 +9,12 @@ import (
 	"time"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -29,12 +31,18 @@ import (
 // been deleted before, and then no event follows.
 const recheckProtected = 5 * time.Second
 
-// sources adds a finalizer to the sources of clones and restores, and removes it from snapshots that no claim needs any more. The controllers
-// cloneprotect and snapshotprotect remove it from claims, and from snapshots that this process does not know of. Safe for concurrent use.
+// sources adds a finalizer to the sources of clones and restores, and removes it from snapshots that no claim needs any
+// more. The controllers cloneprotect and snapshotprotect remove it from claims, and from snapshots that this process
+// does not know of. Safe for concurrent use.
 type sources struct {
-	reader *lookup.Reader
-	users  protection.Users
-	queue  *loop.Loop[types.NamespacedName] // snapshots that lose their finalizer
+	client    kubernetes.Interface
+	snapshots snapclientset.Interface
+	cache     lookup.Cache
+	settings  provisioning.Settings
+	node      string // empty in central mode
+
+	users protection.Users
+	queue *loop.Loop[types.NamespacedName] // snapshots that lose their finalizer
 	// hasVolume reports whether the claim has a PersistentVolume.
 	hasVolume func(claim *corev1.PersistentVolumeClaim) bool
 
@@ -45,7 +53,14 @@ type sources struct {
 }
 
 func newSources(cfg Config, states *states, outstanding func(key string) bool) (*sources, error) {
-	s := &sources{reader: cfg.Reader, due: map[types.NamespacedName]types.UID{}}
+	s := &sources{
+		client:    cfg.Reader.Client,
+		snapshots: cfg.Reader.Snapshots,
+		cache:     cfg.Reader.Cache,
+		settings:  cfg.Reader.Settings,
+		node:      cfg.Reader.Node,
+		due:       map[types.NamespacedName]types.UID{},
+	}
 	s.hasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
 		_, saved := states.get(claim.UID).(provisioning.Saved) // not bound yet
 		return claim.Spec.VolumeName != "" || saved || cfg.Reader.ProvisionedPV(claim) != nil
@@ -67,9 +82,11 @@ func newSources(cfg Config, states *states, outstanding func(key string) bool) (
 	return s, err
 }
 
-// protect adds the finalizer to the source of the plan. asRead is the source snapshot if it was just read, otherwise nil. For an outstanding
-// operation it returns no error: the operation must continue even if its source is deleted.
-func (s *sources) protect(ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool) error {
+// protect adds the finalizer to the source of the plan. asRead is the source snapshot if it was just read, otherwise
+// nil. For an outstanding operation it returns no error: the operation must continue even if its source is deleted.
+func (s *sources) protect(
+	ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool,
+) error {
 	ref := plan.Source
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
 	var err error
@@ -97,12 +114,12 @@ func (s *sources) protect(ctx context.Context, plan *provisioning.Plan, asRead *
 
 func (s *sources) protectClaim(ctx context.Context, name types.NamespacedName, uid types.UID) error {
 	// The cache does not count for a source that is being deleted: that may just have lost the finalizer.
-	cached := s.reader.Cache.Claim(name.Namespace, name.Name)
+	cached := s.cache.Claim(name.Namespace, name.Name)
 	if cached != nil && cached.UID == uid && cached.DeletionTimestamp == nil &&
 		slices.Contains(cached.Finalizers, wellknown.FinalizerCloneSource) {
 		return nil
 	}
-	_, err := cluster.UpdateClaim(ctx, s.reader.Client, name, uid, func(live *corev1.PersistentVolumeClaim) (changed bool) {
+	_, err := cluster.UpdateClaim(ctx, s.client, name, uid, func(live *corev1.PersistentVolumeClaim) (changed bool) {
 		live.Finalizers, changed = cluster.AddFinalizer(live.Finalizers, wellknown.FinalizerCloneSource)
 		return changed
 	})
@@ -110,7 +127,9 @@ func (s *sources) protectClaim(ctx context.Context, name types.NamespacedName, u
 }
 
 // protectSnapshot updates asRead. It reads the snapshot again only if asRead is nil or the update conflicts.
-func (s *sources) protectSnapshot(ctx context.Context, name types.NamespacedName, uid types.UID, asRead *snapv1.VolumeSnapshot) error {
+func (s *sources) protectSnapshot(
+	ctx context.Context, name types.NamespacedName, uid types.UID, asRead *snapv1.VolumeSnapshot,
+) error {
 	if asRead != nil {
 		finalizers, changed := cluster.AddFinalizer(asRead.Finalizers, wellknown.FinalizerSnapshotSource)
 		if !changed {
@@ -118,12 +137,12 @@ func (s *sources) protectSnapshot(ctx context.Context, name types.NamespacedName
 		}
 		protected := asRead.DeepCopy()
 		protected.Finalizers = finalizers
-		_, err := s.reader.Snapshots.SnapshotV1().VolumeSnapshots(name.Namespace).Update(ctx, protected, metav1.UpdateOptions{})
+		_, err := s.snapshots.SnapshotV1().VolumeSnapshots(name.Namespace).Update(ctx, protected, metav1.UpdateOptions{})
 		if !apierrors.IsConflict(err) {
 			return err
 		}
 	}
-	_, err := cluster.UpdateSnapshot(ctx, s.reader.Snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (changed bool) {
+	_, err := cluster.UpdateSnapshot(ctx, s.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (changed bool) {
 		live.Finalizers, changed = cluster.AddFinalizer(live.Finalizers, wellknown.FinalizerSnapshotSource)
 		return changed
 	})
@@ -180,15 +199,17 @@ func (s *sources) sync(ctx context.Context, name types.NamespacedName) loop.Resu
 }
 
 // releaseSnapshot removes the finalizer, or returns what holds the snapshot. It sends no request while a claim does.
-func (s *sources) releaseSnapshot(ctx context.Context, name types.NamespacedName, uid types.UID) (protection.Hold, error) {
+func (s *sources) releaseSnapshot(
+	ctx context.Context, name types.NamespacedName, uid types.UID,
+) (protection.Hold, error) {
 	if hold, err := s.users.Hold(source.SnapshotKey(name.Namespace, name.Name), nil); err != nil || hold.Claim != nil {
 		return hold, err
 	}
-	return s.users.ReleaseSnapshot(ctx, s.reader.Snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (bool, error) {
+	return s.users.ReleaseSnapshot(ctx, s.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (bool, error) {
 		if uid != "" {
 			return true, nil // the plan has checked the driver
 		}
-		return protection.OwnsContent(ctx, s.reader.Snapshots, s.reader.Settings.Driver, protection.ContentName(live))
+		return protection.OwnsContent(ctx, s.snapshots, s.settings.Driver, protection.ContentName(live))
 	})
 }
 
@@ -216,6 +237,6 @@ func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
 
 // restores reports whether this instance is the one that restores the snapshot of the claim.
 func (s *sources) restores(claim *corev1.PersistentVolumeClaim) bool {
-	r := s.reader
-	return r.Settings.Capabilities.Snapshot && r.Settings.Ours(claim) && (r.Node == "" || r.Node == volume.SelectedNode(claim))
+	onThisNode := s.node == "" || s.node == volume.SelectedNode(claim)
+	return s.settings.Capabilities.Snapshot && s.settings.Ours(claim) && onThisNode
 }

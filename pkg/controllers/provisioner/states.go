@@ -14,7 +14,8 @@ import (
 // maxOrphans limits the orphaned operations. Beyond it the oldest ends.
 const maxOrphans = 1000
 
-// states has the state of each claim. Only a worker that holds the lock of the claim's volume changes it. Safe for concurrent use.
+// states has the state of each claim. Only a worker that holds the lock of the claim's volume changes it. Safe for
+// concurrent use.
 type states struct {
 	mu       sync.Mutex
 	byUID    map[types.UID]provisioning.State

@@ -12,6 +12,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // attempt has the data of one pass through the state machine that is not part of the state.
@@ -22,8 +24,8 @@ type attempt struct {
 	next   loop.Result    // for the claim's key
 }
 
-// step changes the state of the claim according to the input, executes the resulting actions, and returns the result for
-// the claim's key. A nil input changes nothing.
+// step changes the state of the claim according to the input, executes the resulting actions, and returns the result
+// for the claim's key. A nil input changes nothing.
 func (c *Controller) step(ctx context.Context, claim *corev1.PersistentVolumeClaim, in provisioning.Input) loop.Result {
 	return c.stepAttempt(ctx, &attempt{claim: claim, start: time.Now()}, in)
 }
@@ -73,7 +75,7 @@ func (c *Controller) execute(ctx context.Context, a *attempt, action provisionin
 	case provisioning.ReleaseSource:
 		c.sources.release(ctx, action.Plan)
 	case provisioning.RecordEvent:
-		c.cfg.Events.Record(a.claim, action.Event)
+		c.events.Record(a.claim, action.Event)
 	case provisioning.Report:
 		c.report(ctx, action)
 	case provisioning.Requeue:
@@ -82,19 +84,19 @@ func (c *Controller) execute(ctx context.Context, a *attempt, action provisionin
 	return nil
 }
 
-// report tells the administrator to look for a volume. The event is on the Lease if the claim is gone, whose namespace may
-// be gone too.
+// report tells the administrator to look for a volume. The event is on the Lease if the claim is gone, whose namespace
+// may be gone too.
 func (c *Controller) report(ctx context.Context, r provisioning.Report) {
 	claim := r.Plan.Claim
 	klog.FromContext(ctx).Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
 		"driver", c.settings.Driver, "volume", r.Plan.VolumeName(), "class", r.Plan.Class.Name,
-		"node", cmp.Or(c.cfg.Reader.Node, r.Plan.SelectedNode), "reason", r.Reason)
+		"node", cmp.Or(c.node, r.Plan.SelectedNode), "reason", r.Reason)
 	c.metrics.reported.WithLabelValues(string(r.Reason)).Inc()
-	if lease := c.operations.LeaseOf(claim.UID); lease != nil && c.cfg.Informers.ClaimByUID(claim.UID) == nil {
-		c.cfg.LeaseEvents.Event(lease, r.Event.Type, r.Event.Reason, text.Cut(r.Event.Message, text.MaxEventBytes))
+	if lease := c.operations.LeaseOf(claim.UID); lease != nil && c.informers.ClaimByUID(claim.UID) == nil {
+		c.leaseEvents.Event(lease, r.Event.Type, r.Event.Reason, text.Cut(r.Event.Message, text.MaxEventBytes))
 		return
 	}
-	c.cfg.Events.Record(claim, r.Event)
+	c.events.Record(claim, r.Event)
 }
 
 func requeue(r provisioning.Requeue) loop.Result {
@@ -114,8 +116,8 @@ func (c *Controller) notNeeded(ctx context.Context, state provisioning.State) lo
 		return loop.Done()
 	}
 	claim := provisioning.ClaimOf(state)
-	if c.cfg.Ownership != nil {
-		c.cfg.Ownership.Forget(claim.UID)
+	if c.ownership != nil {
+		c.ownership.Forget(claim.UID)
 	}
 	return c.step(ctx, claim, provisioning.NotNeeded{})
 }
@@ -123,4 +125,25 @@ func (c *Controller) notNeeded(ctx context.Context, state provisioning.State) lo
 // fail reports an attempt that failed before the driver was called, and calls step.
 func (c *Controller) fail(ctx context.Context, claim *corev1.PersistentVolumeClaim, err error) loop.Result {
 	return c.step(ctx, claim, c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: err}))
+}
+
+// The names of spans.
+const (
+	spanProvision = "provision" // an attempt to create the volume
+	spanPlan      = "plan"      // the reads and decisions of an attempt
+	spanSave      = "save"      // a retry to save the PersistentVolume
+)
+
+// claimSpan starts a span in the trace of the claim. The span is nil without tracing.
+func (c *Controller) claimSpan(
+	ctx context.Context, name string, claim *corev1.PersistentVolumeClaim,
+) (context.Context, *trace.Span) {
+	if c.tracer == nil {
+		return ctx, nil
+	}
+	pvName, _ := c.settings.VolumeName(claim.UID)
+	return c.tracer.Start(ctx, name, trace.Subject{
+		UID: string(claim.UID), Namespace: claim.Namespace, Claim: claim.Name, PV: pvName, Class: volume.ClassName(claim),
+		Driver: c.settings.Driver,
+	})
 }

@@ -47,10 +47,10 @@ func (s *silent) Require(ctx context.Context, _ topology.Request) (*csi.Topology
 func TestStopCancelsReads(t *testing.T) {
 	t.Parallel()
 	for name, setUp := range map[string]func(w *world, s *silent){
-		"of the topology": func(w *world, s *silent) { w.c.cfg.Reader.Topologies = s },
+		"of the topology": func(w *world, s *silent) { w.c.reader.Topologies = s },
 		"of a secret": func(w *world, s *silent) {
-			s.Interface, s.CoreV1Interface = w.c.cfg.Reader.Client, w.c.cfg.Reader.Client.CoreV1()
-			w.c.cfg.Reader.Client = s
+			s.Interface, s.CoreV1Interface = w.c.reader.Client, w.c.reader.Client.CoreV1()
+			w.c.client = s
 			withSecret(w)
 		},
 	} {

@@ -60,7 +60,8 @@ func (noOperationStore) Rewrite(context.Context, operations.Operation) operation
 	return operations.Status{State: operations.Unprotected}
 }
 
-// newOperationStore returns a store that notifies the listener of changes. If cfg.Operations is nil, it returns a noOperationStore.
+// newOperationStore returns a store that notifies the listener of changes. If cfg.Operations is nil, it returns a
+// noOperationStore.
 func newOperationStore(cfg Config, listener operations.Listener) (operationStore, error) {
 	if cfg.Operations == nil {
 		return noOperationStore{}, nil
@@ -79,7 +80,8 @@ func newOperationStore(cfg Config, listener operations.Listener) (operationStore
 	return store, nil
 }
 
-// recoveredOperations has the operations of earlier processes that are not resumed yet. The zero value is empty. Safe for concurrent use.
+// recoveredOperations has the operations of earlier processes that are not resumed yet. The zero value is empty. Safe
+// for concurrent use.
 type recoveredOperations struct {
 	mu    sync.Mutex
 	byUID map[types.UID]operations.Operation

@@ -124,7 +124,7 @@ func (w *world) start() {
 		ops := *cfg.Operations
 		ops.Leases = cfg.Client.CoordinationV1().Leases(leaseNamespace)
 		ops.Identity = fmt.Sprintf("process-%d", w.started)
-		cfg.Operations = &ops
+		cfg.Operations, w.cfg.Operations = &ops, &ops
 	}
 	var err error
 	if w.c, w.deleter, err = build(cfg, w.api); err != nil {
