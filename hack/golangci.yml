@@ -295,6 +295,17 @@ linters:
             - k8s.io/klog/v2$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
+        locate:
+          list-mode: strict
+          files: ["**/pkg/internal/locate/*.go", "!$test"]
+          allow:
+            - $gostd
+            - k8s.io/
+            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
+            - github.com/csi-sidecars/external-provisioner/pkg/operations$
+            - github.com/csi-sidecars/external-provisioner/pkg/process$
+            - github.com/csi-sidecars/external-provisioner/pkg/volume$
+            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         edge-audit:
           list-mode: strict
           files: ["**/pkg/audit/*.go", "!$test"]
@@ -352,6 +363,7 @@ linters:
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/client-go/
+            - k8s.io/component-helpers/storage/ephemeral$
             - k8s.io/klog/v2$
             - k8s.io/utils/ptr$
             - sigs.k8s.io/gateway-api/

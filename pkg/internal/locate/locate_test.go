@@ -1,0 +1,102 @@
+package locate
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+var now = time.Unix(1_000_000, 0)
+
+func lease(namespace, holder string, age time.Duration) *coordinationv1.Lease {
+	return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "d"}, Spec: coordinationv1.LeaseSpec{
+		HolderIdentity: &holder, LeaseDurationSeconds: new(int32(15)), RenewTime: &metav1.MicroTime{Time: now.Add(-age)},
+	}}
+}
+
+func TestSidecar(t *testing.T) {
+	t.Parallel()
+	leader := func(holder string, age time.Duration) []runtime.Object {
+		return []runtime.Object{lease("ns", holder, age)}
+	}
+	record := func(node string, age time.Duration) []operations.Record {
+		return []operations.Record{{Lease: lease("ns", "pod_1", age), Operation: &operations.Operation{Node: node}}}
+	}
+	for name, tc := range map[string]struct {
+		leases  []runtime.Object
+		records []operations.Record
+		want    string
+	}{
+		"no Lease":                   {want: "unknown"},
+		"a leader":                   {leases: leader("pod_1", 0), want: "ns/pod"},
+		"a leader that has moved":    {leases: append(leader("pod_1", 0), lease("a", "old", time.Hour)), want: "ns/pod"},
+		"a stopped leader":           {leases: leader("", 0), want: "inactive"},
+		"a leader with a late clock": {leases: leader("pod_1", 20*time.Second), want: "unknown"},
+		"a killed leader":            {leases: leader("pod_1", time.Minute), records: record("", time.Minute), want: "inactive"},
+		"an operation":               {records: record("", 0), want: "ns/pod"},
+		"an election that is over":   {leases: leader("old", time.Hour), records: record("", 0), want: "ns/pod"},
+		"an expired operation":       {records: record("", time.Hour), want: "unknown"},
+		"the operation of some node": {records: record("n", 0), want: "unknown"},
+	} {
+		sidecar, err := Search{Client: fake.NewClientset(tc.leases...), Driver: "d"}.Sidecar(t.Context(), tc.records, now)
+		got := sidecar.LeaseNamespace + "/" + sidecar.PodName
+		if errors.Is(err, ErrInactive) {
+			got = "inactive"
+		} else if err != nil {
+			got = "unknown"
+		}
+		if got != tc.want {
+			t.Errorf("%s: %s (%v), want %s", name, got, err, tc.want)
+		}
+	}
+}
+
+// Without the right to list Leases they are read by name, and the result says so.
+func TestOperationsByName(t *testing.T) {
+	t.Parallel()
+	client := fake.NewClientset(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
+		Namespace: "ns", Name: "d-op-0",
+		Labels: map[string]string{wellknown.LabelOperationsOf: "d"}, Annotations: map[string]string{wellknown.AnnOperation: "{"},
+	}})
+	client.PrependReactor("list", "leases", func(clienttesting.Action) (bool, runtime.Object, error) {
+		return true, nil, apierrors.NewForbidden(coordinationv1.Resource("leases"), "", errors.New("no"))
+	})
+	found, err := Search{Client: client, Driver: "d", Namespace: "ns"}.Operations(t.Context())
+	if err != nil || len(found.Records) != 1 || found.Scope != Instance || found.Scope.Unseen() == nil {
+		t.Errorf("found %+v, %v", found, err)
+	}
+}
+
+func TestProcessesOfThisContainer(t *testing.T) {
+	t.Parallel()
+	proc := t.TempDir()
+	for pid, p := range map[string]struct{ exe, mounts, line string }{
+		"self": {"/p", "ours", ""},
+		"1":    {"/p", "ours", "/p\x00--a=b c\x00\x00"},
+		"2":    {"/p", "another container", "/p\x00--other\x00"},
+		"3":    {"/sh", "ours", "/sh\x00"},
+		"4":    {"/p", "ours", ""}, // has ended
+	} {
+		dir := filepath.Join(proc, pid)
+		if err := errors.Join(os.MkdirAll(dir+"/ns", 0o700), os.Symlink(p.exe, dir+"/exe"), os.Symlink(p.mounts, dir+"/ns/mnt"),
+			os.WriteFile(dir+"/cmdline", []byte(p.line), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if diff := cmp.Diff([][]string{{"--a=b c", ""}}, Processes(proc)); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
