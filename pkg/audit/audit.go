@@ -3,8 +3,8 @@ package audit
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -44,8 +44,10 @@ type Report struct {
 	PersistentVolumes int `json:"persistentVolumes"`
 	// UnboundClaims is how many claims of the driver are not bound: the volume of each may exist already.
 	UnboundClaims int `json:"unboundClaims"`
-	// Unaccounted are volumes whose handle no PersistentVolume has.
+	// Unaccounted are volumes whose handle no PersistentVolume has. That does not prove them unused.
 	Unaccounted []Volume `json:"unaccountedVolumes"`
+	// InUse are those of Unaccounted that have a sign of use, with these signs.
+	InUse []UsedVolume `json:"volumesInUse,omitempty"`
 	// Missing are PersistentVolumes whose volume the driver does not list.
 	Missing []PersistentVolume `json:"missingVolumes"`
 }
@@ -58,6 +60,17 @@ type Volume struct {
 	// Claim is the unbound claim whose volume name the ID contains, as namespace/name: the volume is being provisioned for it.
 	// Empty means that there is none.
 	Claim string `json:"claim,omitempty"`
+	// InUse says that the volume is also in Report.InUse, and must be kept.
+	InUse bool `json:"inUse,omitempty"`
+}
+
+// UsedVolume is a volume with its signs of use.
+type UsedVolume struct {
+	Volume
+	// PublishedNodes are the IDs of the nodes to which the driver has published it.
+	PublishedNodes []string `json:"publishedNodeIDs,omitempty"`
+	// Resembles names one of Report.Missing whose handle looks like another spelling of the ID; empty for none.
+	Resembles string `json:"resembles,omitempty"`
 }
 
 // PersistentVolume is one whose volume the driver does not list.
@@ -79,7 +92,10 @@ type PersistentVolume struct {
 // A PersistentVolume of any phase and any driver accounts for the volume with its handle, because several drivers may serve
 // one backend.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
-	a := &auditor{cfg: cfg, handles: map[string]handle{}, report: &Report{Driver: cfg.Driver, Unaccounted: []Volume{}, Missing: []PersistentVolume{}}}
+	a := &auditor{
+		cfg: cfg, handles: map[string]handle{}, partial: partialHandles{},
+		report: &Report{Driver: cfg.Driver, Unaccounted: []Volume{}, Missing: []PersistentVolume{}},
+	}
 	if err := a.readHandles(ctx); err != nil {
 		return nil, err
 	}
@@ -90,6 +106,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if err := a.compareHandles(ctx, candidates); err != nil {
 		return nil, err
 	}
+	a.reportVolumes(candidates)
 	if err := a.readClaims(ctx); err != nil {
 		return nil, err
 	}
@@ -105,6 +122,7 @@ type handle struct {
 type auditor struct {
 	cfg     Config
 	handles map[string]handle // of the PersistentVolumes that existed at first
+	partial partialHandles    // of all PersistentVolumes read so far
 	report  *Report
 }
 
@@ -129,6 +147,7 @@ func (a *auditor) eachHandle(ctx context.Context, f func(pv *corev1.PersistentVo
 			return err
 		}
 		if id != "" {
+			a.partial.add(id)
 			f(pv, id, own)
 		}
 	}
@@ -159,45 +178,64 @@ func (a *auditor) handleOf(pv *corev1.PersistentVolume) (id string, own bool, er
 	return source.VolumeHandle, own, nil
 }
 
-// readVolumes reads the driver's volumes and returns those whose handle no PersistentVolume had before.
-func (a *auditor) readVolumes(ctx context.Context) (map[string]int64, error) {
-	for range maxRestarts {
-		a.report.Volumes = 0
-		candidates := map[string]int64{}
-		err := eachVolume(ctx, a.cfg.Volumes, func(v *csi.Volume) {
+// readVolumes reads the driver's volumes and returns those whose ID no PersistentVolume had before.
+func (a *auditor) readVolumes(ctx context.Context) (map[string]UsedVolume, error) {
+	candidates := map[string]UsedVolume{}
+	err := eachVolume(ctx, a.cfg.Volumes, func(entry *csi.ListVolumesResponse_Entry) {
+		id := entry.GetVolume().GetVolumeId()
+		h, known := a.handles[id]
+		earlier, repeated := candidates[id]
+		if !h.listed && !repeated {
 			a.report.Volumes++
-			id := v.GetVolumeId()
-			if h, known := a.handles[id]; known {
-				h.listed = true
-				a.handles[id] = h
-			} else {
-				candidates[id] = v.GetCapacityBytes()
-			}
-		})
-		if !errors.Is(err, errTokenExpired) {
-			return candidates, err
 		}
-	}
-	return nil, fmt.Errorf("%w, after %d attempts", errTokenExpired, maxRestarts)
+		for _, partial := range a.partial.matching(id) {
+			a.markListed(partial)
+		}
+		if known {
+			a.markListed(id)
+			return
+		}
+		nodes := slices.Concat(earlier.PublishedNodes, entry.GetStatus().GetPublishedNodeIds())
+		slices.Sort(nodes)
+		candidates[id] = UsedVolume{
+			Volume:         Volume{ID: id, CapacityBytes: entry.GetVolume().GetCapacityBytes()},
+			PublishedNodes: slices.Compact(nodes),
+		}
+	})
+	return candidates, err
 }
 
-// compareHandles reads the PersistentVolumes again, and reports the differences that both readings have.
-func (a *auditor) compareHandles(ctx context.Context, candidates map[string]int64) error {
+func (a *auditor) markListed(id string) { a.handles[id] = handle{own: a.handles[id].own, listed: true} }
+
+// compareHandles reads the PersistentVolumes again. It reports those that both readings have and the driver does not
+// list, and removes the candidates that have one.
+func (a *auditor) compareHandles(ctx context.Context, candidates map[string]UsedVolume) error {
 	err := a.eachHandle(ctx, func(pv *corev1.PersistentVolume, id string, own bool) {
 		delete(candidates, id) // created meanwhile
 		if before := a.handles[id]; own && before.own && !before.listed {
 			a.report.Missing = append(a.report.Missing, missing(pv, id))
 		}
 	})
-	if err != nil {
-		return err
-	}
-	for id, size := range candidates {
-		a.report.Unaccounted = append(a.report.Unaccounted, Volume{ID: id, CapacityBytes: size})
-	}
-	slices.SortFunc(a.report.Unaccounted, func(a, b Volume) int { return cmp.Compare(a.ID, b.ID) })
+	maps.DeleteFunc(candidates, func(id string, _ UsedVolume) bool { return len(a.partial.matching(id)) > 0 })
 	slices.SortFunc(a.report.Missing, func(a, b PersistentVolume) int { return cmp.Compare(a.Name, b.Name) })
-	return nil
+	return err
+}
+
+// reportVolumes reports the volumes without a PersistentVolume, and their signs of use.
+func (a *auditor) reportVolumes(volumes map[string]UsedVolume) {
+	unlisted := map[string]string{}
+	for _, pv := range a.report.Missing {
+		unlisted[baseName(pv.VolumeID)] = pv.Name
+	}
+	for _, id := range slices.Sorted(maps.Keys(volumes)) {
+		v := volumes[id]
+		v.Resembles = unlisted[baseName(id)]
+		v.InUse = len(v.PublishedNodes) > 0 || v.Resembles != ""
+		a.report.Unaccounted = append(a.report.Unaccounted, v.Volume)
+		if v.InUse {
+			a.report.InUse = append(a.report.InUse, v)
+		}
+	}
 }
 
 func missing(pv *corev1.PersistentVolume, id string) PersistentVolume {

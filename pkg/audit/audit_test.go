@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -76,7 +78,7 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 }
 
 func (w *world) ListVolumes(_ context.Context, r *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
-	if r.GetMaxEntries() != pageSize {
+	if r.GetMaxEntries() != pageSize && r.GetMaxEntries() != 0 {
 		return nil, status.Errorf(codes.InvalidArgument, "max_entries %d", r.GetMaxEntries())
 	}
 	if w.fails == "volumes" {
@@ -186,6 +188,24 @@ func TestRun(t *testing.T) {
 			},
 			want: Report{},
 		},
+		"migrated handles without project or zone": {
+			world: world{
+				volumes: []string{"projects/p/zones/a/disks/1", "projects/p/zones/b/disks/1", "projects/p/zones/b/disks/2"},
+				pvs: []corev1.PersistentVolume{
+					pv("1", driverName, "projects/UNSPECIFIED/zones/a/disks/1", corev1.VolumeBound),
+					pv("2", driverName, "projects/UNSPECIFIED/zones/UNSPECIFIED/disks/2", corev1.VolumeBound),
+				},
+			},
+			want: Report{Volumes: 3, PersistentVolumes: 2, Unaccounted: []Volume{{ID: "projects/p/zones/b/disks/1", CapacityBytes: 1 << 30}}},
+		},
+		"another spelling of a handle": {
+			world: world{volumes: []string{"/GROUP/Disk"}, pvs: []corev1.PersistentVolume{pv("1", driverName, "/group/disk", "")}},
+			want: Report{
+				Volumes: 1, PersistentVolumes: 1, Missing: []PersistentVolume{{Name: "1", VolumeID: "/group/disk"}},
+				Unaccounted: []Volume{{ID: "/GROUP/Disk", CapacityBytes: 1 << 30, InUse: true}},
+				InUse:       []UsedVolume{{Volume: Volume{ID: "/GROUP/Disk", CapacityBytes: 1 << 30, InUse: true}, Resembles: "1"}},
+			},
+		},
 		"a node lists its own volumes": {
 			world: world{volumes: []string{"here"}, pvs: []corev1.PersistentVolume{
 				pv("1", driverName, "here", corev1.VolumeBound), pv("2", driverName, "there", corev1.VolumeBound), pv("3", driverName, "here too", corev1.VolumeBound),
@@ -260,7 +280,7 @@ func TestRunReportsWhatItCannotRead(t *testing.T) {
 		"PersistentVolumes, the second time": {
 			world: world{listed: func(w *world) { w.fails = "persistentvolumes" }}, want: "list PersistentVolumes: ",
 		},
-		"a driver that forgets each token":          {world: world{volumes: []string{"a", "b", "c"}, aborts: maxRestarts}, want: "refuses the token"},
+		"a driver that forgets each token":          {world: world{volumes: []string{"a", "b", "c"}, aborts: maxRestarts + 1}, want: "refuses the token"},
 		"a driver that sends one page for ever":     {world: world{volumeOf: func(string) string { return "0" }}, want: `the token "0" twice`},
 		"a topology that cannot be read":            {world: world{pvs: []corev1.PersistentVolume{pv("1", driverName, "a", "")}}, change: unreadable, want: "PersistentVolume 1: "},
 		"a name that no volume of a claim can have": {world: world{claims: []corev1.PersistentVolumeClaim{claim("c", "", driverName, "")}}, want: "claim ns/c: "},
@@ -304,7 +324,7 @@ func BenchmarkRun(b *testing.B) {
 	lister := manyVolumes(volumes)
 	b.ReportAllocs()
 	for b.Loop() {
-		a := &auditor{cfg: Config{Volumes: lister}, handles: handles, report: &Report{}}
+		a := &auditor{cfg: Config{Volumes: lister}, handles: maps.Clone(handles), report: &Report{}}
 		if candidates, err := a.readVolumes(b.Context()); err != nil || len(candidates) != 0 || a.report.Volumes != volumes {
 			b.Fatal(err, len(candidates), a.report.Volumes)
 		}
@@ -324,4 +344,44 @@ func (n manyVolumes) ListVolumes(_ context.Context, r *csi.ListVolumesRequest) (
 		answer.NextToken = strconv.Itoa(next)
 	}
 	return answer, nil
+}
+
+// brokenPaging lists all volumes without max_entries. With it, next replaces the token of each page.
+type brokenPaging struct {
+	all  manyVolumes
+	next func(sent int) (string, error)
+}
+
+func (b brokenPaging) ListVolumes(ctx context.Context, r *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
+	if r.GetMaxEntries() == 0 {
+		return b.all.ListVolumes(ctx, &csi.ListVolumesRequest{MaxEntries: math.MaxInt32})
+	}
+	page, err := b.all.ListVolumes(ctx, r)
+	if err == nil {
+		sent, _ := strconv.Atoi(r.GetStartingToken())
+		page.NextToken, err = b.next(sent)
+	}
+	return page, err
+}
+
+func TestRunSurvivesBrokenPaging(t *testing.T) {
+	t.Parallel()
+	const volumes = 2*pageSize + 1
+	for name, next := range map[string]func(int) (string, error){
+		"an error":           func(int) (string, error) { return "", status.Error(codes.Internal, "too many") },
+		"no token":           func(int) (string, error) { return "", nil },
+		"tokens in a circle": func(sent int) (string, error) { return strconv.Itoa(1 - sent), nil },
+		"tokens without end": func(sent int) (string, error) { return strconv.Itoa(sent + pageSize), nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			got, err := new(world).audit(t, func(c *Config) { c.Volumes = brokenPaging{volumes, next} })
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got.Volumes != volumes || len(got.Unaccounted) != volumes {
+				t.Errorf("%d volumes, %d unaccounted, want %d", got.Volumes, len(got.Unaccounted), volumes)
+			}
+		})
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
@@ -21,53 +20,55 @@ const (
 	pageSize = 500
 	// maxRestarts is how many times the list of volumes is read from its beginning, if the driver refuses tokens.
 	maxRestarts = 3
+	// maxEmptyPages in a row mean that the driver makes up tokens beyond the end of its list.
+	maxEmptyPages = 1000
 )
 
 // errTokenExpired: the driver has answered ABORTED to a token. The CSI specification asks for reading the list from its beginning then.
 var errTokenExpired = errors.New("the driver refuses the token of its ListVolumes response")
 
-// eachVolume calls f with every volume that the driver lists.
-func eachVolume(ctx context.Context, lister VolumeLister, f func(*csi.Volume)) error {
-	token := ""
-	for {
-		page, err := lister.ListVolumes(ctx, &csi.ListVolumesRequest{MaxEntries: pageSize, StartingToken: token})
-		switch {
-		case err != nil && token != "" && status.Code(err) == codes.Aborted:
-			return fmt.Errorf("%w: %w", errTokenExpired, err)
-		case err != nil:
-			return fmt.Errorf("list the driver's volumes: %w", err)
-		}
-		for _, entry := range page.GetEntries() {
-			f(entry.GetVolume())
-		}
-		next := page.GetNextToken()
-		switch next {
-		case "":
-			return nil
-		case token:
-			return fmt.Errorf("list the driver's volumes: the driver returns the token %q twice in a row", token)
-		}
-		token = next
-	}
-}
-
-// claimIn returns the claim whose volume name the ID contains, "" for none. All names begin with the prefix and have one
-// length.
-func claimIn(id, prefix string, claims map[string]string) string {
-	length := 0
-	for name := range claims {
-		length = len(name)
-		break
-	}
-	for at := 0; length > 0; at++ {
-		next := strings.Index(id[at:], prefix+"-")
-		if next < 0 || at+next+length > len(id) {
+// eachVolume calls f at least once with every volume that the driver lists. If paging fails, it asks for the whole list.
+func eachVolume(ctx context.Context, lister VolumeLister, f func(*csi.ListVolumesResponse_Entry)) error {
+	var paged error
+	for range maxRestarts {
+		if paged = eachPage(ctx, lister, pageSize, f); !errors.Is(paged, errTokenExpired) {
 			break
 		}
-		at += next
-		if claim, ok := claims[id[at:at+length]]; ok {
-			return claim
+	}
+	if paged == nil {
+		return nil
+	}
+	if err := eachPage(ctx, lister, 0, f); err != nil {
+		return fmt.Errorf("list the driver's volumes: %w; without max_entries: %w", paged, err)
+	}
+	return nil
+}
+
+// eachPage reads the list once from its beginning. A size of 0 leaves the size of pages to the driver.
+func eachPage(ctx context.Context, lister VolumeLister, size int32, f func(*csi.ListVolumesResponse_Entry)) error {
+	sent := map[string]bool{}
+	for token, empty := "", 0; empty < maxEmptyPages; empty++ {
+		sent[token] = true
+		page, err := lister.ListVolumes(ctx, &csi.ListVolumesRequest{MaxEntries: size, StartingToken: token})
+		switch {
+		case token != "" && status.Code(err) == codes.Aborted:
+			return fmt.Errorf("%w: %w", errTokenExpired, err)
+		case err != nil:
+			return err
+		}
+		for _, entry := range page.GetEntries() {
+			empty = 0
+			f(entry)
+		}
+		firstIsFull := token == "" && size > 0 && len(page.GetEntries()) == int(size)
+		switch token = page.GetNextToken(); {
+		case token == "" && firstIsFull:
+			return errors.New("the driver may have cut off its list at max_entries")
+		case token == "":
+			return nil
+		case sent[token]:
+			return fmt.Errorf("the driver returns the token %q twice", token)
 		}
 	}
-	return ""
+	return errors.New("the driver keeps returning empty pages")
 }

@@ -217,7 +217,11 @@ func (s *controller) ListVolumes(_ context.Context, r *csi.ListVolumesRequest) (
 		volumes, next, err := page(listed, r.GetStartingToken(), r.GetMaxEntries(), func(v Volume) string { return v.ID })
 		answer := &csi.ListVolumesResponse{NextToken: next}
 		for _, volume := range volumes {
-			answer.Entries = append(answer.Entries, &csi.ListVolumesResponse_Entry{Volume: volume.toCSI()})
+			entry := &csi.ListVolumesResponse_Entry{Volume: volume.toCSI()}
+			if slices.Contains(cfg.Capabilities, csi.ControllerServiceCapability_RPC_LIST_VOLUMES_PUBLISHED_NODES) {
+				entry.Status = &csi.ListVolumesResponse_VolumeStatus{PublishedNodeIds: slices.Sorted(maps.Keys(volume.Published))}
+			}
+			answer.Entries = append(answer.Entries, entry)
 		}
 		return answer, err
 	})
