@@ -8,7 +8,7 @@ rules:
 - apiGroups: [""]
   resources: [persistentvolumeclaims, persistentvolumes]
   verbs: [get, list, watch]
-# To show the last failure of an object, why no node is selected, and which quota prevents a claim.
+# To show the last failure of an object, the pods that use a claim, and which quota prevents a claim; to read the sidecar's arguments.
 - apiGroups: [""]
   resources: [events, pods, resourcequotas]
   verbs: [list]
@@ -22,7 +22,7 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [csinodes]
   verbs: [get, list, watch]
-# Drivers with PUBLISH_UNPUBLISH_VOLUME.
+# PersistentVolumes, and drivers with PUBLISH_UNPUBLISH_VOLUME.
 - apiGroups: [storage.k8s.io]
   resources: [volumeattachments]
   verbs: [list, watch]
@@ -38,7 +38,7 @@ rules:
 - apiGroups: [gateway.networking.k8s.io]
   resources: [referencegrants]
   verbs: [list, watch]
-# Operations in flight, also for `csi-provisioner operations`.
+# To find the sidecar and operations in flight, also for `csi-provisioner operations`.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [list]

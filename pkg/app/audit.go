@@ -19,7 +19,7 @@ list. It deletes and writes nothing. The driver needs the capability LIST_VOLUME
 
 Usage: csi-provisioner audit [flags]
 
-All flags of csi-provisioner are accepted: paste the arguments of the sidecar. With --node-deployment the driver lists the
+In the sidecar's container it takes the arguments of the running sidecar. With --node-deployment the driver lists the
 volumes of its node, and only PersistentVolumes of that node are expected. Exit code: 0 if the comparison
 was possible, whatever it found, 1 if not, 2 for a wrong command line.`
 
@@ -41,6 +41,7 @@ func (o *auditOptions) validate(f *findings) {
 
 // answer implements query.
 func (o *auditOptions) answer(ctx context.Context) (answer, error) {
+	o.adoptProcess()
 	o.Connection.Limits.QPS = -1 // one page after the other
 	clients, err := o.readOnlyClients(ctx)
 	if err != nil {
@@ -74,5 +75,6 @@ func (o *auditOptions) answer(ctx context.Context) (answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return auditAnswer{Version: reportVersion, Report: report, Notes: auditNotes}, nil
+	listsPublished := identity.Controller.Has(csi.ControllerServiceCapability_RPC_LIST_VOLUMES_PUBLISHED_NODES)
+	return auditAnswer{Version: reportVersion, Report: report, Notes: auditNotes(report, listsPublished)}, nil
 }

@@ -3,17 +3,36 @@ package app
 import (
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/audit"
 )
 
-// auditNotes are the limits of a report.
-var auditNotes = []string{
-	"A backend may serve several clusters: a volume without a PersistentVolume may belong to another one.",
-	"A volume that is being provisioned is listed before its PersistentVolume exists: run the audit again before you delete anything.",
-	"Nothing was changed.",
+// auditNotes returns what the report does not prove.
+func auditNotes(r *audit.Report, listsPublished bool) []string {
+	var notes []string
+	if len(r.Unaccounted) > 0 {
+		notes = append(notes,
+			"No PersistentVolume does not mean unused: a backend may serve several clusters, and a driver may list boot "+
+				"disks and inline volumes of pods. Find the owner of a volume in the storage system before you delete it.",
+			"A volume that is being provisioned is listed before its PersistentVolume exists: run the audit again.")
+		if !listsPublished {
+			notes = append(notes, "Whether these volumes are attached is unknown: the driver lacks LIST_VOLUMES_PUBLISHED_NODES.")
+		}
+	}
+	if len(r.Missing) > 0 {
+		notes = append(notes, "Not listed does not mean lost: some drivers list only attached volumes. "+
+			"Deleting such a PersistentVolume or its claim may delete its data.")
+	}
+	if len(r.Missing) > 0 && len(r.Unaccounted) > 0 {
+		notes = append(notes, "Both lists may show the same volumes under different IDs, as after a migration from an in-tree plugin.")
+	}
+	return append(notes,
+		"The audit cannot prove that no volume is leaked: some drivers list only volumes that are attached or have a PersistentVolume.",
+		"Nothing was changed.")
 }
 
 // auditAnswer is the JSON output. Its names are API.
@@ -26,11 +45,20 @@ type auditAnswer struct {
 // writeTable implements answer.
 func (a auditAnswer) writeTable(w io.Writer, _ bool) {
 	fmt.Fprintf(w, "driver %s: %d volumes, %d PersistentVolumes, %d unbound claims\n", a.Driver, a.Volumes, a.PersistentVolumes, a.UnboundClaims)
-	fmt.Fprintf(w, "\nVolumes without a PersistentVolume: %d\n", len(a.Unaccounted))
-	if len(a.Unaccounted) > 0 {
+	if len(a.InUse) > 0 {
+		fmt.Fprintf(w, "\nVolumes in use, although no PersistentVolume has their ID: %d\n", len(a.InUse))
+		fmt.Fprintln(w, "  VOLUME ID\tCAPACITY\tPUBLISHED TO\tPROBABLE PERSISTENTVOLUME")
+	}
+	for _, v := range a.InUse {
+		nodes := strings.Join(v.PublishedNodes, ",")
+		fmt.Fprintf(w, "  %s\t%s\t%s\t%s\n", v.ID, size(v.CapacityBytes), orNone(nodes), orNone(v.Resembles))
+	}
+	others := slices.DeleteFunc(slices.Clone(a.Unaccounted), func(v audit.Volume) bool { return v.InUse })
+	fmt.Fprintf(w, "\nVolumes without a PersistentVolume: %d\n", len(others))
+	if len(others) > 0 {
 		fmt.Fprintln(w, "  VOLUME ID\tCAPACITY\tUNBOUND CLAIM")
 	}
-	for _, v := range a.Unaccounted {
+	for _, v := range others {
 		fmt.Fprintf(w, "  %s\t%s\t%s\n", v.ID, size(v.CapacityBytes), orNone(v.Claim))
 	}
 	fmt.Fprintf(w, "\nPersistentVolumes whose volume the driver does not list: %d\n", len(a.Missing))

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-
-	corev1 "k8s.io/api/core/v1"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
@@ -19,48 +21,76 @@ const maxExplained = 100
 type reportsJSON struct {
 	Version int          `json:"version"`
 	Items   []reportJSON `json:"items"`
+	// Driver is empty if the claims are those of all drivers.
+	Driver string `json:"driver,omitempty"`
 	// Remaining is how many younger claims are not explained.
 	Remaining int `json:"remaining"`
 }
 
-// explainAll explains the oldest claims; claims is sorted by age. report has the fields that their reports share.
-func explainAll(ctx context.Context, explainer *explain.Explainer, report explainReport, claims []*corev1.PersistentVolumeClaim) (answer, error) {
+// explainAll explains the oldest claims that are not bound, one driver after the other.
+func (q *inquiry) explainAll(ctx context.Context) (answer, error) {
+	claims, err := locate.UnboundClaims(ctx, q.api.Core, q.driver)
+	if err != nil {
+		return nil, err
+	}
 	shown := min(len(claims), maxExplained)
-	all := reportsJSON{Version: reportVersion, Items: []reportJSON{}, Remaining: len(claims) - shown}
+	byDriver := map[string][]locate.Claim{}
 	for _, claim := range claims[:shown] {
-		var err error
-		report.Claim, err = explainer.Claim(ctx, claim.Namespace, claim.Name)
+		byDriver[claim.Driver] = append(byDriver[claim.Driver], claim)
+	}
+	all := reportsJSON{Version: reportVersion, Driver: q.driver, Items: []reportJSON{}, Remaining: len(claims) - shown}
+	for _, name := range slices.Sorted(maps.Keys(byDriver)) {
+		items, err := q.explainClaims(ctx, name, byDriver[name])
+		if err != nil {
+			return nil, err
+		}
+		all.Items = append(all.Items, items...)
+	}
+	return all, nil
+}
+
+// explainClaims explains claims of one driver.
+func (q *inquiry) explainClaims(ctx context.Context, driverName string, claims []locate.Claim) ([]reportJSON, error) {
+	view, err := q.open(ctx, driverName)
+	if err != nil {
+		return nil, err
+	}
+	defer view.close()
+	var items []reportJSON
+	for _, claim := range claims {
+		view.report.Claim, err = view.explainer.Claim(ctx, claim.Namespace, claim.Name)
 		if errors.Is(err, explain.ErrNoObject) {
 			continue // deleted meanwhile
 		}
 		if err != nil {
 			return nil, err
 		}
-		item, err := report.json()
+		item, err := view.report.json()
 		if err != nil {
 			return nil, err
 		}
-		all.Items = append(all.Items, item)
+		items = append(items, item)
 	}
-	return all, nil
+	return items, nil
 }
 
 // writeTable implements answer. Unless wide, a cause is cut to one line.
 func (j reportsJSON) writeTable(w io.Writer, wide bool) {
-	if len(j.Items) == 0 {
+	switch {
+	case len(j.Items) == 0 && j.Driver == "":
+		fmt.Fprintln(w, "No claim waits for a volume.")
+		return
+	case len(j.Items) == 0:
 		fmt.Fprintln(w, "No claim of the driver waits for a volume.")
 		return
 	}
-	fmt.Fprintln(w, "NAMESPACE\tNAME\tANSWER\tCAUSE")
+	fmt.Fprintln(w, "NAMESPACE\tNAME\tSTATUS\tCAUSE")
 	for _, item := range j.Items {
-		cause := item.Cause
-		if cause == "" && item.LastFailure != nil {
-			cause = item.LastFailure.Message
-		}
+		cause := strings.Join(strings.Fields(item.StatusCause), " ")
 		if !wide {
 			cause = text.Cut(cause, tableWidth)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", item.Object.Namespace, item.Object.Name, item.Answer, cause)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", item.Object.Namespace, item.Object.Name, item.Status, cause)
 	}
 	if j.Remaining > 0 {
 		fmt.Fprintf(w, "\n%d younger claims are not shown.\n", j.Remaining)

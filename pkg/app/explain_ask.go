@@ -13,72 +13,138 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // cachePoll is the interval at which the caches are checked for being synced.
 const cachePoll = 20 * time.Millisecond
 
+// inquiry is one run of the command explain.
+type inquiry struct {
+	*explainOptions
+	api *cluster.Clients
+	// identity is from the driver's socket or from --capabilities; nil without both.
+	identity *driver.Identity
+	// connection is nil without a socket. driverErr is why a socket does not answer.
+	connection *driver.Driver
+	driverErr  error
+}
+
 // answer implements query.
-func (o *explainOptions) answer(ctx context.Context) (answer, error) {
-	namespace, err := o.namespace, error(nil)
-	if namespace == "" && o.claim != "" {
-		if namespace, err = cluster.Namespace(ctx, o.address()); err != nil {
+func (o *explainOptions) answer(ctx context.Context) (_ answer, err error) {
+	caller := o.Options // its rate limits apply, not those of the sidecar
+	o.adoptProcess()
+	if o.namespace == "" && o.claim != "" {
+		if o.namespace, err = cluster.Namespace(ctx, o.address()); err != nil {
 			return nil, err
 		}
 	}
-	clients, err := o.readOnlyClients(ctx)
+	q := &inquiry{explainOptions: o}
+	if q.api, err = caller.readOnlyClients(ctx); err != nil {
+		return nil, err
+	}
+	if err := q.askDriver(ctx); err != nil {
+		return nil, err
+	}
+	if q.connection != nil {
+		defer q.connection.Close()
+	}
+	if o.all {
+		return q.explainAll(ctx)
+	}
+	return q.explainOne(ctx)
+}
+
+// askDriver gets the identity of the driver where that is possible.
+func (q *inquiry) askDriver(ctx context.Context) error {
+	if !q.own.Changed("capabilities") && (q.driver != "" || !q.hasSocket()) {
+		return nil
+	}
+	identity, connection, err := q.connectDriver(ctx)
+	switch {
+	case err == nil:
+		q.driver, q.identity, q.connection = identity.Name, &identity, connection
+	case q.all, ctx.Err() != nil: // nothing tells which claims are those of this driver
+		return err
+	default:
+		q.driverErr = err
+		q.Node.Enabled = false // only the driver knows the topology of its node
+	}
+	return nil
+}
+
+// explainOne explains the named claim or PersistentVolume.
+func (q *inquiry) explainOne(ctx context.Context) (answer, error) {
+	name, err := q.driverOfObject(ctx)
 	if err != nil {
 		return nil, err
 	}
-	identity, d, err := o.connectDriver(ctx)
-	if err != nil && o.claim != "" && ctx.Err() == nil {
-		return withoutDriver(ctx, clients, o, namespace, err)
+	s, err := q.open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	if q.pv != "" {
+		s.report.Volume, err = s.explainer.PersistentVolume(ctx, q.pv)
+	} else {
+		s.report.Claim, err = s.explainer.Claim(ctx, q.namespace, q.claim)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if d != nil {
-		defer d.Close()
+	return s.report.json()
+}
+
+// driverView explains the objects of one driver until it is closed.
+type driverView struct {
+	explainer *explain.Explainer
+	report    explainReport // with the fields that all objects share
+	close     func()
+}
+
+// open finds the sidecar of a driver and fills the caches as the sidecar does.
+func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
+	surroundings, options := q.findSidecar(ctx, name)
+	options.Capacity.Enabled = false // it does not affect the answer, and needs further caches
+	view := &driverView{report: explainReport{Driver: driver.Identity{Name: name}, Node: options.nodeName()}}
+	identity := q.identity
+	if identity != nil {
+		view.report.Driver = *identity
+	} else {
+		assumed, err := q.assumeIdentity(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		identity = &assumed
+		surroundings.Assumed = append(surroundings.Assumed, "a driver with the necessary capabilities")
 	}
-	r, err := newComponents(ctx, o.Options, &api{clients: clients}, identity)
+	r, err := newComponents(ctx, options, &api{clients: q.api}, *identity)
 	if err != nil {
 		return nil, err
 	}
-	explainer, err := r.explainer(ctx, d)
-	if err != nil {
+	if view.explainer, err = r.explainer(ctx, q.connection); err != nil {
 		return nil, err
 	}
+	view.explainer.Surroundings = surroundings
 	running, stop := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
-	defer tasks.Wait()
-	defer stop()
 	for _, task := range r.background {
 		tasks.Go(func() { task.run(running) })
 	}
+	view.close = func() {
+		stop()
+		tasks.Wait()
+	}
 	if err := r.awaitCaches(ctx); err != nil {
+		view.close()
 		return nil, err
 	}
-	report := &explainReport{Driver: identity, Node: o.nodeName()}
-	switch {
-	case o.all:
-		return explainAll(ctx, explainer, *report, r.informers.UnboundClaims())
-	case o.pv != "":
-		report.Volume, err = explainer.PersistentVolume(ctx, o.pv)
-	default:
-		report.Claim, err = explainer.Claim(ctx, namespace, o.claim)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return report.json()
+	return view, nil
 }
 
-// explainer returns an Explainer with the configuration of the controllers. d is nil with --driver.
+// explainer returns an Explainer with the configuration of the controllers. d is nil without a socket.
 func (r *components) explainer(ctx context.Context, d *driver.Driver) (*explain.Explainer, error) {
 	// The caches would wait for an API server that cannot be reached, without naming the cause.
 	if err := r.api.clients.Core.Discovery().RESTClient().Get().AbsPath("/api").Do(ctx).Error(); err != nil {
@@ -103,17 +169,6 @@ func (r *components) explainer(ctx context.Context, d *driver.Driver) (*explain.
 		},
 		Reader: parts.Reader, Ownership: node, Operations: r.operationsConfig(), RetryStart: parts.RetryStart, RetryMax: parts.RetryMax,
 	}, nil
-}
-
-// withoutDriver explains a claim whose driver is not connected because of cause.
-func withoutDriver(ctx context.Context, clients *cluster.Clients, o *explainOptions, namespace string, cause error) (answer, error) {
-	explainer := explain.Explainer{Reader: &lookup.Reader{Client: clients.Core}, RetryMax: o.Work.RetryMax}
-	claim, err := explainer.WithoutDriver(ctx, namespace, o.claim, cause)
-	if err != nil {
-		return nil, err
-	}
-	report := explainReport{Driver: driver.Identity{Name: volume.Provisioner(claim.Claim)}, Node: o.nodeName(), Claim: claim}
-	return report.json()
 }
 
 // knownSegments returns the topology segments of the driver's nodes, false in node deployment and without topology.

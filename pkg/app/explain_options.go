@@ -18,10 +18,13 @@ Usage: csi-provisioner explain [flags] NAME | pvc/NAME | NAMESPACE/NAME    a Per
 
 As kubectl-csi_provisioner in the PATH it is a kubectl plugin: kubectl csi_provisioner explain NAME.
 
-All flags of csi-provisioner are accepted: paste the arguments of the sidecar, because the request depends
-on them. As in kubectl, --kubeconfig has precedence over KUBECONFIG. Without these and --master it uses the
-service account in a cluster, and ~/.kube/config elsewhere. Exit code: 0 if the object could be explained,
-1 if not, 2 for a wrong command line.
+It finds the sidecar and its arguments: in the sidecar's container by the running process, elsewhere by the
+driver's Leases. What it cannot see is unknown. All flags of csi-provisioner are accepted, and win over those
+that it finds.
+
+As in kubectl, --kubeconfig has precedence over KUBECONFIG. Without these and --master it uses the service
+account in a cluster, and ~/.kube/config elsewhere. Exit code: 0 if the object could be explained, 1 if not,
+2 for a wrong command line.
 
 The state in the memory of a running sidecar, such as its backoff after a failure, is not considered.`
 
@@ -37,7 +40,7 @@ type explainOptions struct {
 func newExplainOptions(o *Options) *explainOptions {
 	e := &explainOptions{queryOptions: newQueryOptions(o, 30*time.Second, "explain", "Show why a claim is pending or a PersistentVolume is not deleted", explainHelp)}
 	e.own.StringVarP(&e.namespace, "namespace", "n", "", "The claim's `namespace`. Empty means that of the kubeconfig's context.")
-	e.own.BoolVarP(&e.all, "all-namespaces", "A", false, "Explain all unbound claims of the driver, one line each.")
+	e.own.BoolVarP(&e.all, "all-namespaces", "A", false, "Explain all unbound claims, one line each. With a socket or --driver, only those of that driver.")
 	e.own.StringVar(&e.pv, "pv", "", "Explain the deletion of this PersistentVolume instead of a claim.")
 	e.addDriver()
 	e.addCapabilities()

@@ -38,6 +38,8 @@ type (
 		Driver           reportDriver      `json:"driver"`
 		Node             string            `json:"node,omitempty"`
 		Answer           explain.Answer    `json:"answer"`
+		Status           explain.Status    `json:"status"`
+		StatusCause      string            `json:"statusCause,omitempty"`
 		Summary          string            `json:"summary"`
 		Cause            string            `json:"cause,omitempty"`
 		Checks           []reportCheck     `json:"checks"`
@@ -134,7 +136,8 @@ func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
 // setExplanation sets the fields that all explanations have. Object must be set.
 func (j *reportJSON) setExplanation(e explain.Explanation) {
 	j.Answer, j.Notes = e.Answer, e.Notes
-	j.Summary = fmt.Sprintf(summaries[e.Answer], j.Object, j.Driver.Name)
+	j.Status, j.StatusCause = e.Status, e.Cause
+	j.Summary = j.summary()
 	j.Checks = make([]reportCheck, 0, len(e.Checks))
 	for _, check := range e.Checks {
 		j.Checks = append(j.Checks, reportCheck(check))
@@ -147,16 +150,18 @@ func (j *reportJSON) setExplanation(e explain.Explanation) {
 	}
 }
 
-// summaries are the sentences for the answers, with the object and the driver.
-var summaries = map[explain.Answer]string{
-	explain.AnswerCreate:   "%s would be provisioned now: driver %s gets a CreateVolume call.",
-	explain.AnswerResume:   "%s is being provisioned: driver %s gets this CreateVolume call until it answers.",
-	explain.AnswerContend:  "%s would be provisioned by one of the contending nodes: driver %s gets this CreateVolume call if it is this node.",
-	explain.AnswerRefuse:   "%s cannot be handled: the attempt fails before driver %s is called.",
-	explain.AnswerNothing:  "%s needs no action by driver %s now.",
-	explain.AnswerDelete:   "%s would be deleted now: driver %s gets a DeleteVolume call.",
-	explain.AnswerNoDriver: "%s waits: driver %s is not connected.",
-	explain.AnswerWait:     "%s waits for its detachment: driver %s gets this DeleteVolume call afterwards.",
+// summary returns the status and its cause as a sentence.
+func (j *reportJSON) summary() string {
+	switch j.Status {
+	case explain.StatusIdle:
+		return fmt.Sprintf("%s waits for nothing: %s", j.Object, j.StatusCause)
+	case explain.StatusBlocked, explain.StatusFailing:
+		return fmt.Sprintf("%s is %s: %s", j.Object, j.Status, j.StatusCause)
+	case explain.StatusInProgress:
+		return fmt.Sprintf("%s is in progress: the sidecar of driver %s is active, and no failure is recorded.", j.Object, j.Driver.Name)
+	case explain.StatusUnknown:
+	}
+	return fmt.Sprintf("%s waits, and the cause is unknown: %s", j.Object, j.StatusCause)
 }
 
 // String returns kind and name of the object.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/duration"
@@ -25,13 +26,17 @@ const tableWidth = 110
 // writeTable implements answer.
 func (j reportJSON) writeTable(w io.Writer, wide bool) {
 	writeWrapped(w, "", j.Summary)
-	if j.Cause != "" {
-		writeWrapped(w, "", "Cause: "+j.Cause)
+	if f := j.LastFailure; f != nil && (wide || j.Status != explain.StatusIdle) {
+		line := fmt.Sprintf("Last failure (%d times, last %s ago): %s", f.Count, duration.HumanDuration(time.Since(f.Last)), f.Reason)
+		if f.Message != j.StatusCause {
+			line += ": " + f.Message
+		}
+		writeWrapped(w, "", line)
 	}
-	if f := j.LastFailure; f != nil {
-		writeWrapped(w, "", fmt.Sprintf("Last failure (%d times, last %s ago): %s: %s", f.Count, duration.HumanDuration(time.Since(f.Last)), f.Reason, f.Message))
+	if j.Status == explain.StatusIdle && !wide {
+		return
 	}
-	writeChecks(w, j.Checks, wide)
+	j.writeChecks(w, wide)
 	if wide {
 		j.writeDetails(w)
 	}
@@ -58,9 +63,9 @@ func (j reportJSON) writeDetails(w io.Writer) {
 }
 
 // writeChecks prints the checks as conditions; unless wide only those that are not met.
-func writeChecks(w io.Writer, checks []reportCheck, wide bool) {
+func (j reportJSON) writeChecks(w io.Writer, wide bool) {
 	met, header := 0, "\nCONDITION\tSTATUS\tMEANING\n"
-	for _, check := range checks {
+	for _, check := range j.Checks {
 		if check.Result == explain.CheckPassed {
 			met++
 		}
@@ -68,7 +73,7 @@ func writeChecks(w io.Writer, checks []reportCheck, wide bool) {
 			continue
 		}
 		meaning := check.Name
-		if check.Result == explain.CheckUnknown {
+		if check.Cause != "" && !strings.Contains(j.StatusCause, check.Cause) {
 			meaning += " (" + check.Cause + ")"
 		}
 		fmt.Fprintf(w, "%s%s\t%s\t%s\n", header, check.Type, statuses[check.Result], meaning)

@@ -74,8 +74,8 @@ func TestExplainValidates(t *testing.T) {
 		"two claims":                    {args: []string{"c", "d"}, want: []string{"one claim at a time"}},
 		"both":                          {args: []string{"--pv=p", "c"}, want: []string{"not both"}},
 		"no namespace":                  {args: []string{"-n", "A", "c"}, want: []string{"--namespace"}},
-		"a driver without capabilities": {args: []string{"--driver=d", "c"}, want: []string{"--capabilities go together"}},
-		"capabilities without a driver": {args: []string{"--capabilities=CLONE_VOLUME", "c"}, want: []string{"--capabilities go together"}},
+		"a driver without capabilities": {args: []string{"--driver=d", "c"}},
+		"capabilities without a driver": {args: []string{"--capabilities=CLONE_VOLUME", "c"}, want: []string{"needs --driver"}},
 		"an unknown capability":         {args: []string{"--driver=d", "--capabilities=CLONE", "c"}, want: []string{"unknown CLONE; known are CLONE_VOLUME, "}},
 		"a form that is none":           {args: []string{"-o", "xml", "c"}, want: []string{"table, wide, json, yaml"}},
 		"YAML":                          {args: []string{"-o", "yaml", "c"}},
@@ -250,7 +250,7 @@ func cloneReport() *explainReport {
 		Claim: &explain.ClaimExplanation{
 			Claim: fixture.Claim("copy").Namespace("ns").UID("1234").Obj(),
 			Explanation: explain.Explanation{
-				Answer: explain.AnswerCreate,
+				Answer: explain.AnswerCreate, Status: explain.StatusInProgress,
 				Checks: []explain.Check{{Stage: "eligibility", Type: "ClaimUnbound", Name: "the claim is not bound", Result: explain.CheckPassed}},
 				Notes:  []string{"A note that is long enough to be broken into two lines, because nobody reads lines that end far out on the right of the screen."},
 			},
@@ -273,7 +273,7 @@ func heldReport() *explainReport {
 		Volume: &explain.VolumeExplanation{
 			PV:        fixture.PV("pv-1").UID("5678").Obj(),
 			Finalizer: volume.AddFinalizer,
-			Explanation: explain.Explanation{Answer: explain.AnswerNothing, Checks: []explain.Check{
+			Explanation: explain.Explanation{Answer: explain.AnswerNothing, Status: explain.StatusIdle, Cause: `its phase is "Bound"`, Checks: []explain.Check{
 				{Stage: "eligibility", Type: "DriverMatches", Name: "it belongs to this driver", Result: explain.CheckPassed},
 				{Stage: "eligibility", Type: "PhaseReleased", Name: "its phase is Released", Result: explain.CheckFailed, Cause: `its phase is "Bound"`},
 				{Stage: "request", Type: "DriverCapable", Name: "the driver has the required capabilities", Result: explain.CheckNotReached},
@@ -338,15 +338,12 @@ func TestExplainJSONIsStable(t *testing.T) {
 	}
 }
 
-// Each answer has a sentence, and it names object and driver.
-func TestEveryAnswerHasASummary(t *testing.T) {
+func TestSummaryHasTheCause(t *testing.T) {
 	t.Parallel()
-	for _, answer := range []explain.Answer{
-		explain.AnswerCreate, explain.AnswerResume, explain.AnswerContend, explain.AnswerRefuse, explain.AnswerNothing,
-		explain.AnswerDelete, explain.AnswerWait,
-	} {
-		if strings.Count(summaries[answer], "%s") != 2 {
-			t.Errorf("%s: %q", answer, summaries[answer])
+	for _, status := range []explain.Status{explain.StatusIdle, explain.StatusFailing, explain.StatusBlocked, explain.StatusUnknown} {
+		j := reportJSON{Object: reportObject{Namespace: "ns", Name: "c"}, Status: status, StatusCause: "why"}
+		if got := j.summary(); !strings.HasPrefix(got, "Claim ns/c ") || !strings.HasSuffix(got, ": why") {
+			t.Errorf("%s: %q", status, got)
 		}
 	}
 }

@@ -13,33 +13,35 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // forgetWord is the word after "operations" that ends operations.
 const forgetWord = "forget"
 
-const operationsHelp = `csi-provisioner operations lists the CreateVolume operations that are in flight or were left unfinished, as the
-Leases in the sidecar's namespace record them. "operations forget LEASE" ends one by hand: look for its volume in the
-storage system first, and remove it there.
+const operationsHelp = `csi-provisioner operations lists the CreateVolume operations that are in flight or were left unfinished, as
+Leases record them, on all nodes. "operations forget LEASE" ends one by hand: look for its volume in the storage
+system first, and remove it there.
 
 Usage: csi-provisioner operations [flags]
        csi-provisioner operations forget [flags] LEASE...
 
-All flags of csi-provisioner are accepted: paste the arguments of the sidecar. With --node-deployment the operations are
-those of its node. Exit code: 0 for success, 1 for an error, 2 for a wrong command line.`
+Without --driver and without a driver's socket it lists the operations of all drivers. In the sidecar's container it
+takes the arguments of the running sidecar. Exit code: 0 for success, 1 for an error, 2 for a wrong command line.`
 
 // operationsOptions are the flags of the command operations.
 type operationsOptions struct {
 	queryOptions
 	namespace string
+	all       bool
 }
 
 func newOperationsOptions(o *Options) *operationsOptions {
 	c := &operationsOptions{queryOptions: newQueryOptions(o, 30*time.Second, "operations", "List the operations in flight, or end one by hand", operationsHelp)}
-	c.own.StringVarP(&c.namespace, "namespace", "n", "", "The `namespace` of the Leases. Empty means that of the leader lease, see --leader-election-namespace.")
+	c.own.StringVarP(&c.namespace, "namespace", "n", "", "The `namespace` of the Leases. Empty means all namespaces if they may be read, else that of the leader lease.")
+	c.own.BoolVarP(&c.all, "all-namespaces", "A", false, "Fail unless the Leases of all namespaces can be read.")
 	c.addDriver()
 	c.addShared()
 	return c
@@ -49,6 +51,8 @@ func (o *operationsOptions) validate(f *findings) {
 	switch {
 	case len(o.args) > 0 && o.args[0] != forgetWord:
 		f.errorf("operations takes no argument %q: write nothing to list operations, or %s LEASE to end one", o.args[0], forgetWord)
+	case o.all && o.namespace != "":
+		f.errorf("give either --all-namespaces or --namespace")
 	case len(o.args) == 1:
 		f.errorf("name the Leases whose operations to forget, as \"csi-provisioner operations\" lists them")
 	}
@@ -58,7 +62,7 @@ func (o *operationsOptions) validate(f *findings) {
 
 // answer implements query: it lists operations, or ends the named ones.
 func (o *operationsOptions) answer(ctx context.Context) (answer, error) {
-	namespace := cmp.Or(o.namespace, o.leaseNamespace())
+	o.adoptProcess()
 	config, err := cluster.RESTConfig(ctx, o.address())
 	if err != nil {
 		return nil, err
@@ -67,36 +71,73 @@ func (o *operationsOptions) answer(ctx context.Context) (answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	identity, d, err := o.connectDriver(ctx)
+	name, err := o.driverName(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if d != nil {
-		defer d.Close()
+	search := locate.Search{Client: clients.Lease, Driver: name, Node: o.nodeName()}
+	if !o.all {
+		search.Namespace = cmp.Or(o.namespace, o.leaseNamespace())
 	}
-	leases := operations.Config{
-		Leases:    clients.Lease.CoordinationV1().Leases(namespace),
-		LeaseName: process.LeaseName(identity.Name), Driver: identity.Name, Node: o.nodeName(),
-	}
-	records, err := operations.List(ctx, leases)
+	found, err := search.Operations(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("read the operations in namespace %s: %w", namespace, err)
+		return nil, err
 	}
+	records, notes := o.narrow(found)
 	if len(o.args) > 0 {
-		return forget(ctx, leases, records, o.args[1:])
+		return forget(ctx, search, records, o.args[1:])
 	}
-	report := operationsReport{Version: reportVersion, Driver: leases.Driver, Namespace: namespace, Operations: []operationReport{}}
+	report := operationsReport{
+		Version: reportVersion, Driver: name, Namespace: search.Namespace, Operations: []operationReport{},
+		AllNamespaces: found.Scope == locate.Cluster && o.namespace == "", Notes: notes,
+	}
 	for _, record := range records {
 		r := operationReportOf(record, time.Now())
-		if record.Operation != nil {
-			claim := record.Operation.Claim
-			if failure, err := explain.LastFailure(ctx, clients.Core, claim.Namespace, claim.UID); err == nil && failure != nil { // events may not be readable
+		if op := record.Operation; op != nil {
+			failure, err := explain.LastFailure(ctx, clients.Core, op.Claim.Namespace, op.Claim.UID)
+			r.LastAnswerUnknown = err != nil
+			if failure != nil {
 				r.LastAnswer = failure.Message
 			}
 		}
 		report.Operations = append(report.Operations, r)
 	}
 	return report, nil
+}
+
+// driverName returns the driver whose operations are meant, "" for all.
+func (o *operationsOptions) driverName(ctx context.Context) (string, error) {
+	if o.driver != "" || !o.isSet("csi-address") && !o.hasSocket() {
+		return o.driver, nil
+	}
+	identity, d, err := o.connectDriver(ctx)
+	if err != nil && o.besideSidecar {
+		return "", nil //nolint:nilerr // operations matter most while the driver is down
+	}
+	if err != nil {
+		return "", err
+	}
+	defer d.Close()
+	return identity.Name, nil
+}
+
+// narrow returns the operations that --namespace selects, and notes about those that are left out or cannot be seen.
+func (o *operationsOptions) narrow(found locate.Operations) (records []operations.Record, notes []string) {
+	var elsewhere []string
+	for _, record := range found.Records {
+		if o.namespace == "" || o.namespace == record.Lease.Namespace {
+			records = append(records, record)
+		} else {
+			elsewhere = append(elsewhere, record.Lease.Namespace)
+		}
+	}
+	if len(elsewhere) > 0 {
+		notes = append(notes, "Other namespaces have operations, which -A lists: "+strings.Join(slices.Compact(elsewhere), ", ")+".")
+	}
+	if err := found.Scope.Unseen(); err != nil {
+		notes = append(notes, fmt.Sprintf("Further operations are unknown: %v.", err))
+	}
+	return records, notes
 }
 
 // forgotten has a line for each operation that was ended by hand.
@@ -106,23 +147,38 @@ type forgotten []string
 func (f forgotten) writeTable(w io.Writer, _ bool) { fmt.Fprintln(w, strings.Join(f, "\n")) }
 
 // forget ends the operations in the named Leases. It stops at the first error.
-func forget(ctx context.Context, leases operations.Config, records []operations.Record, names []string) (answer, error) {
+func forget(ctx context.Context, search locate.Search, records []operations.Record, names []string) (answer, error) {
 	var ended forgotten
 	for _, name := range names {
-		i := slices.IndexFunc(records, func(r operations.Record) bool { return r.Lease.Name == name })
-		if i < 0 {
-			return ended, fmt.Errorf("no Lease %s has an operation of driver %s: see \"csi-provisioner operations\"", name, leases.Driver)
+		record, err := recordNamed(records, name, search.Namespace)
+		if err != nil {
+			return ended, err
 		}
-		lease := records[i].Lease.DeepCopy()
+		lease := record.Lease.DeepCopy()
 		lease.Annotations[wellknown.AnnForgetOperation] = "true"
-		if _, err := leases.Leases.Update(ctx, lease, metav1.UpdateOptions{}); err != nil {
+		if _, err := search.Client.CoordinationV1().Leases(lease.Namespace).Update(ctx, lease, metav1.UpdateOptions{}); err != nil {
 			return ended, fmt.Errorf("annotate Lease %s: %w", name, err)
 		}
 		volume := "the volume that it names"
-		if op := records[i].Operation; op != nil {
+		if op := record.Operation; op != nil {
 			volume = fmt.Sprintf("volume %q of claim %s/%s", op.VolumeName, op.Claim.Namespace, op.Claim.Name)
 		}
-		ended = append(ended, fmt.Sprintf("Lease %s: the sidecar ends the operation within 30 seconds. If driver %s has created %s, delete it in the storage system: Kubernetes does not know of it.", name, leases.Driver, volume))
+		ended = append(ended, fmt.Sprintf("Lease %s: the sidecar ends the operation within 30 seconds. "+
+			"If the driver has created %s, delete it in the storage system: Kubernetes does not know of it.", name, volume))
 	}
 	return ended, nil
+}
+
+// recordNamed returns the operation in the Lease of that name: the one in the namespace, else the only one.
+func recordNamed(records []operations.Record, name, namespace string) (operations.Record, error) {
+	named := slices.DeleteFunc(slices.Clone(records), func(r operations.Record) bool { return r.Lease.Name != name })
+	switch i := slices.IndexFunc(named, func(r operations.Record) bool { return r.Lease.Namespace == namespace }); {
+	case i >= 0:
+		return named[i], nil
+	case len(named) == 1:
+		return named[0], nil
+	case len(named) > 1:
+		return operations.Record{}, fmt.Errorf("several namespaces have an operation in a Lease %s: give --namespace", name)
+	}
+	return operations.Record{}, fmt.Errorf("no Lease %s has an operation: see \"csi-provisioner operations\"", name)
 }

@@ -15,7 +15,7 @@ import (
 // The states of an operation. The values are API.
 const (
 	operationHeld      = "InFlight"    // a process holds the Lease
-	operationLeft      = "Left"        // no process holds the Lease
+	operationLeft      = "Left"        // no process holds and renews the Lease
 	operationForgotten = "Forgotten"   // ended by hand, not yet processed by the sidecar
 	operationBroken    = "NotReplayed" // it cannot be parsed, or belongs into another Lease
 )
@@ -26,12 +26,18 @@ type operationsReport struct {
 	Driver     string            `json:"driver"`
 	Namespace  string            `json:"namespace"`
 	Operations []operationReport `json:"operations"`
+	// AllNamespaces is set if the operations are not only those of Namespace.
+	AllNamespaces bool `json:"allNamespaces"`
+	// Notes say which operations the list may lack.
+	Notes []string `json:"notes,omitempty"`
 }
 
 type operationReport struct {
-	Lease  string `json:"lease"`
-	State  string `json:"state"`
-	Holder string `json:"holder,omitempty"`
+	Lease     string `json:"lease"`
+	Namespace string `json:"namespace"`
+	Driver    string `json:"driver,omitempty"`
+	State     string `json:"state"`
+	Holder    string `json:"holder,omitempty"`
 	// AgeSeconds is the time since the operation was recorded or taken over.
 	AgeSeconds int64  `json:"ageSeconds"`
 	Claim      string `json:"claim,omitempty"` // namespace/name
@@ -40,12 +46,14 @@ type operationReport struct {
 	Node       string `json:"node,omitempty"`
 	// LastAnswer is the message of the newest Warning event of the claim.
 	LastAnswer string `json:"lastAnswer,omitempty"`
+	// LastAnswerUnknown is set if the events cannot be read.
+	LastAnswerUnknown bool `json:"lastAnswerUnknown,omitempty"`
 	// Problem is why the operation is not continued.
 	Problem string `json:"problem,omitempty"`
 }
 
 func operationReportOf(record operations.Record, now time.Time) operationReport {
-	r := operationReport{Lease: record.Lease.Name, State: operationLeft}
+	r := operationReport{Lease: record.Lease.Name, Namespace: record.Lease.Namespace, State: operationLeft}
 	if record.Lease.Spec.HolderIdentity != nil {
 		r.Holder = *record.Lease.Spec.HolderIdentity
 	}
@@ -54,14 +62,14 @@ func operationReportOf(record operations.Record, now time.Time) operationReport 
 	}
 	if op := record.Operation; op != nil {
 		r.Claim, r.ClaimUID = op.Claim.Namespace+"/"+op.Claim.Name, string(op.Claim.UID)
-		r.Volume, r.Node = op.VolumeName, op.Node
+		r.Driver, r.Volume, r.Node = op.Driver, op.VolumeName, op.Node
 	}
 	switch {
 	case record.Err != nil:
 		r.State, r.Problem = operationBroken, record.Err.Error()
 	case record.Forgotten:
 		r.State = operationForgotten
-	case r.Holder != "":
+	case record.Held(now):
 		r.State = operationHeld
 	}
 	return r
@@ -73,12 +81,32 @@ const maxAnswerBytes = 80
 // writeTable implements answer.
 func (r operationsReport) writeTable(w io.Writer, _ bool) {
 	if len(r.Operations) == 0 {
-		fmt.Fprintf(w, "No operation of driver %s is recorded in namespace %s.\n", r.Driver, r.Namespace)
-		return
+		fmt.Fprintln(w, r.noOperation())
+	} else {
+		fmt.Fprintln(w, "LEASE\tSTATE\tAGE\tCLAIM\tVOLUME\tNAMESPACE\tNODE\tLAST ANSWER")
 	}
-	fmt.Fprintln(w, "LEASE\tSTATE\tAGE\tCLAIM\tVOLUME\tLAST ANSWER")
 	for _, op := range r.Operations {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", op.Lease, op.State, duration.HumanDuration(time.Duration(op.AgeSeconds)*time.Second),
-			orNone(op.Claim), orNone(op.Volume), orNone(text.Cut(cmp.Or(op.Problem, op.LastAnswer), maxAnswerBytes)))
+		age := duration.HumanDuration(time.Duration(op.AgeSeconds) * time.Second)
+		last := orNone(text.Cut(cmp.Or(op.Problem, op.LastAnswer), maxAnswerBytes))
+		if op.LastAnswerUnknown {
+			last = "<unknown>"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			op.Lease, op.State, age, orNone(op.Claim), orNone(op.Volume), op.Namespace, orNone(op.Node), last)
 	}
+	for _, note := range r.Notes {
+		writeWrapped(w, "", note)
+	}
+}
+
+// noOperation says where no operation was found.
+func (r operationsReport) noOperation() string {
+	whose, where := "any driver", "any namespace"
+	if r.Driver != "" {
+		whose = "driver " + r.Driver
+	}
+	if !r.AllNamespaces {
+		where = "namespace " + r.Namespace
+	}
+	return fmt.Sprintf("No operation of %s is recorded in %s.", whose, where)
 }

@@ -9,7 +9,9 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -24,6 +26,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 )
 
 // The values of --output.
@@ -45,6 +48,8 @@ type queryOptions struct {
 	// driver and capabilities describe a driver whose socket cannot be reached.
 	driver       string
 	capabilities []string
+	// besideSidecar is set if the options are those of a sidecar that runs in this container.
+	besideSidecar bool
 }
 
 // newQueryOptions returns the options of a command without its flags. wait is the default of --wait.
@@ -78,8 +83,8 @@ func (o *queryOptions) validateShared(f *findings) {
 		f.errorf("--output must be one of %s, is %q", strings.Join(forms, ", "), o.output)
 	}
 	f.positive("wait", o.wait)
-	if o.own.Lookup("capabilities") != nil && o.own.Changed("capabilities") != (o.driver != "") {
-		f.errorf("--driver and --capabilities go together: give both, or neither to ask the driver at --csi-address")
+	if o.own.Changed("capabilities") && o.driver == "" {
+		f.errorf("--capabilities needs --driver")
 	}
 	if _, err := identityOf(o.driver, o.capabilities); err != nil {
 		f.errorf("--capabilities: %w", err)
@@ -97,6 +102,48 @@ func (o *queryOptions) validateSidecar(f *findings) {
 	}
 }
 
+// adoptProcess takes the options of the sidecar that runs in this container, if there is one. Given flags win. The
+// environment is the same already.
+func (o *queryOptions) adoptProcess() {
+	if !o.Environment.inCluster || o.driver != "" {
+		return
+	}
+	for _, args := range locate.Processes("/proc") {
+		sidecar, err := o.ofArguments(args, o.Environment, func(string) error { return nil })
+		if err != nil {
+			continue // a command like this one
+		}
+		o.adoptCluster(args)
+		sidecar.connectAs(o.Options)
+		o.Options, o.besideSidecar = sidecar.Options, true
+		return
+	}
+}
+
+// adoptCluster selects the cluster that a sidecar with these arguments serves, unless the caller has selected one.
+func (o *Options) adoptCluster(args []string) {
+	if o.isSet("kubeconfig") || o.isSet("master") {
+		return
+	}
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	flags.StringVar(&o.Connection.Kubeconfig, "kubeconfig", "", "")
+	flags.StringVar(&o.Connection.Master, "master", "", "")
+	_ = flags.Parse(args) // the sidecar has accepted them
+	o.Connection.asKubectl = false
+}
+
+// hasSocket reports whether the driver's socket is expected here. On a workstation it is not, even if the sidecar's
+// --csi-address was pasted.
+func (o *queryOptions) hasSocket() bool {
+	sign := strings.TrimPrefix(o.Connection.CSIAddress, "unix://")
+	if o.isSet("csi-address") {
+		sign = filepath.Dir(sign) // a driver that has ended may have removed its socket
+	}
+	_, err := os.Stat(sign)
+	return o.besideSidecar || err == nil
+}
+
 // driverWait is how long a command waits for the driver.
 const driverWait = 5 * time.Second
 
@@ -112,6 +159,8 @@ func (o *queryOptions) connectDriver(ctx context.Context) (driver.Identity, *dri
 	switch {
 	case err == nil:
 		return d.Identity(), d, nil
+	case o.besideSidecar:
+		err = fmt.Errorf("%w; read the log of the driver's container", err)
 	case o.own.Lookup("capabilities") != nil:
 		err = fmt.Errorf("%w; where the driver's socket cannot be reached, give --driver and --capabilities", err)
 	case o.own.Lookup("driver") != nil:
@@ -132,13 +181,14 @@ func (o *Options) readOnlyClients(ctx context.Context) (*cluster.Clients, error)
 	return o.clients(config)
 }
 
-// readOnly refuses all requests to the API server but reads, SelfSubjectReviews and SelfSubjectAccessReviews.
+// readOnly refuses all requests to the API server but reads, dry runs and reviews of the own user and rights.
 type readOnly struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
 func (r readOnly) RoundTrip(request *http.Request) (*http.Response, error) {
 	reviews := []string{"selfsubjectreviews", "selfsubjectaccessreviews"}
-	if request.Method != http.MethodGet && !slices.Contains(reviews, path.Base(request.URL.Path)) {
+	dryRun := request.URL.Query().Get("dryRun") == "All"
+	if request.Method != http.MethodGet && !dryRun && !slices.Contains(reviews, path.Base(request.URL.Path)) {
 		return nil, fmt.Errorf("%s %s: this command only reads", request.Method, request.URL.Path)
 	}
 	return r.next.RoundTrip(request)

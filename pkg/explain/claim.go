@@ -13,7 +13,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -36,33 +36,39 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 		return nil, err
 	}
 	x.observeClaim(ctx, e)
-	return e, nil
-}
-
-// WithoutDriver is Claim while the driver is not connected, because of cause.
-func (x *Explainer) WithoutDriver(ctx context.Context, namespace, name string, cause error) (*ClaimExplanation, error) {
-	claim, err := x.readClaim(ctx, namespace, name)
-	if err != nil {
-		return nil, err
-	}
-	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{Answer: AnswerNoDriver}}
-	e.addObserved("DriverConnected", "the driver is connected", CheckFailed, cause.Error())
-	x.observeFailure(ctx, &e.Explanation, claim)
+	x.observeSidecar(&e.Explanation, e.record)
+	x.conclude(&e.Explanation)
 	return e, nil
 }
 
 // explainClaim runs the checks of the controllers.
 func (x *Explainer) explainClaim(ctx context.Context, e *ClaimExplanation) error {
-	claim := e.Claim
-	op, err := x.operationInFlight(ctx, claim)
-	switch {
-	case err != nil:
-		e.notef("Whether a CreateVolume operation for the claim is in flight is not known: %v.", err)
-	case op != nil:
-		x.explainResume(ctx, e, *op)
+	records, unseen := x.records(ctx)
+	var strays []string
+	for _, record := range records {
+		switch op := record.Operation; {
+		case op == nil, op.Claim.UID != e.Claim.UID:
+		case x.isCurrent(record, e.Claim) && (e.record == nil || op.Node == volume.SelectedNode(e.Claim)):
+			e.record = &record
+		default:
+			strays = append(strays, describe(record))
+			e.notef("An earlier operation may have left a volume: see %s.", describe(record))
+		}
+	}
+	if e.record != nil {
+		x.explainResume(ctx, e, *e.record.Operation)
 		return nil
 	}
-	return x.explainNew(ctx, e, x.Reader.Cache.Class(volume.ClassName(claim)))
+	err := x.explainNew(ctx, e, x.Reader.Cache.Class(volume.ClassName(e.Claim)))
+	switch {
+	case len(strays) > 0:
+		e.doubt("NoOperation", "an earlier operation is recorded in "+strings.Join(strays, " and "))
+	case unseen != nil:
+		e.doubt("NoOperation", unseen.Error())
+	case x.Operations != nil && x.Operations.ReadOnly:
+		e.doubt("NoOperation", "operations are not recorded (--operation-leases=false)")
+	}
+	return err
 }
 
 // readClaim reads the claim from the API server: the cache keeps only some fields of claims without a provisioner.
@@ -81,24 +87,34 @@ func (x *Explainer) readClaim(ctx context.Context, namespace, name string) (*cor
 	return claim, nil
 }
 
-// operationInFlight returns the recorded operation of the claim, nil if there is none.
-func (x *Explainer) operationInFlight(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*operations.Operation, error) {
-	if x.Operations == nil {
-		return nil, nil //nolint:nilnil // nothing is recorded
+// records returns the recorded operations, with an error if some may be missing.
+func (x *Explainer) records(ctx context.Context) ([]operations.Record, error) {
+	switch {
+	case x.Surroundings != nil:
+		return x.Surroundings.Records, x.Surroundings.RecordsErr
+	case x.Operations != nil:
+		return operations.List(ctx, *x.Operations)
 	}
-	if x.inFlight == nil {
-		records, err := operations.List(ctx, *x.Operations)
-		if err != nil {
-			return nil, err
-		}
-		x.inFlight = map[types.UID]*operations.Operation{}
-		for _, record := range records {
-			if op := record.Operation; op != nil && x.inFlight[op.Claim.UID] == nil {
-				x.inFlight[op.Claim.UID] = op
-			}
-		}
+	return nil, nil
+}
+
+// isCurrent reports whether the claim waits for the operation. It does not if the claim has moved to another node, or
+// the sidecar to another namespace.
+func (x *Explainer) isCurrent(record operations.Record, claim *corev1.PersistentVolumeClaim) bool {
+	s, node := x.Surroundings, record.Operation.Node
+	if s != nil && s.LeaseNamespace != "" && s.LeaseNamespace != record.Lease.Namespace && !record.Held(time.Now()) {
+		return false
 	}
-	return x.inFlight[claim.UID], nil
+	return !record.Forgotten && (node == x.Reader.Node || node == volume.SelectedNode(claim))
+}
+
+// describe says where an operation is recorded.
+func describe(record operations.Record) string {
+	lease := "Lease " + record.Lease.Namespace + "/" + record.Lease.Name
+	if node := record.Operation.Node; node != "" {
+		return lease + " of node " + node
+	}
+	return lease
 }
 
 // explainNew explains a claim without an operation in flight.
@@ -148,6 +164,7 @@ func (x *Explainer) explainNode(ctx context.Context, e *ClaimExplanation, class 
 	e.Answer = AnswerNothing
 	switch selected := e.Claim.Annotations[wellknown.AnnSelectedNode]; {
 	case selected != "":
+		e.Status = StatusUnknown
 		e.setResults(stageNode, 0, fmt.Sprintf("the selected node is %q, and this is node %q", selected, here))
 	case unreachable != nil:
 		if unread(unreachable) {
@@ -166,7 +183,8 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 	e.setResults(stageOperation, 1, "")
 	e.addStage(stageResume, provisioning.Check{Type: "NoPersistentVolume", Statement: "the volume has no PersistentVolume yet"},
 		provisioning.Check{Type: "SecretsUnchanged", Statement: "the StorageClass names the same secrets as when the operation started"})
-	e.notef("The operation is recorded in a Lease. It ends with the driver's answer, with the PersistentVolume, or with \"csi-provisioner operations forget\".")
+	e.notef("The operation is recorded in %s. It ends with the driver's answer, with the PersistentVolume, or with %q.",
+		describe(*e.record), "csi-provisioner operations forget")
 	e.Answer = AnswerNothing
 	if pv := x.Reader.ProvisionedPV(e.Claim); pv != nil {
 		e.setResults(stageResume, 0, fmt.Sprintf("PersistentVolume %s exists; the operation ends", pv.Name))
@@ -193,11 +211,11 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operations.Operation) *provisioning.Plan {
 	recorded := provisioning.Operation{Plan: op.Plan(), Progress: op.Progress}
 	class := x.Reader.ServedClass(op.Class.Name)
-	switch standing := provisioning.StandingOf(recorded.Plan, e.Claim, class, x.Reader.Node); {
+	switch standing := provisioning.StandingOf(recorded.Plan, e.Claim, class, op.Node); {
 	case standing == provisioning.WaitingForNode:
-		e.notef("The driver is not called until a node that this sidecar serves is selected for the claim.")
+		e.Cause = "the driver is not called until a node that this sidecar serves is selected for the claim"
 		return nil
-	case standing == provisioning.Orphaned, class == nil:
+	case standing == provisioning.Orphaned, class == nil, op.Node != x.Reader.Node:
 		return recorded.Plan
 	}
 	facts := x.Reader.Facts(ctx, e.Claim, class, provisioning.Placement{Node: volume.SelectedNode(e.Claim), Outstanding: true})
@@ -206,7 +224,7 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 	switch {
 	case observed.Err != nil:
 		e.Answer = AnswerRefuse
-		e.notef("The StorageClass or the selected node has changed, and no new request can be made: %v", observed.Err)
+		e.Cause = fmt.Sprintf("the StorageClass or the selected node has changed, and no new request can be made: %v", observed.Err)
 		return nil
 	case observed.NodeGone:
 		e.notef("The selected node does not exist. If it stays away, the claim is given back to the scheduler.")
@@ -229,6 +247,9 @@ func (x *Explainer) explainPlan(ctx context.Context, e *ClaimExplanation, class 
 		if outcome.Of(err) == outcome.NotOurs {
 			e.Answer = AnswerNothing
 		}
+		if message := snapshotError(f); message != "" && e.failed("DataSourceReady") {
+			e.Cause = fmt.Sprintf("%v: %s", err, message)
+		}
 		x.noteFailed(e, err)
 		return nil
 	}
@@ -243,6 +264,17 @@ func (x *Explainer) explainPlan(ctx context.Context, e *ClaimExplanation, class 
 	}
 	x.noteCall(e)
 	return nil
+}
+
+// snapshotError returns why the snapshot could not be taken, "" if there is no such error.
+func snapshotError(f provisioning.Facts) string {
+	if s := f.Snapshot; s != nil && s.Status != nil && s.Status.Error != nil {
+		return ptr.Deref(s.Status.Error.Message, "")
+	}
+	if c := f.Content; c != nil && c.Status != nil && c.Status.Error != nil {
+		return ptr.Deref(c.Status.Error.Message, "")
+	}
+	return ""
 }
 
 // unread reports whether err means that an object could not be read. A missing object is not such an error.

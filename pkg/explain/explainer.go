@@ -5,7 +5,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
@@ -29,5 +28,26 @@ type Explainer struct {
 	// RetryStart and RetryMax bound the back-off of the controllers.
 	RetryStart, RetryMax time.Duration
 
-	inFlight map[types.UID]*operations.Operation // by claim; read once, nil before
+	// Surroundings is nil if a sidecar with this configuration is taken to run.
+	Surroundings *Surroundings
+
+	// pods are those of the namespace that was read last.
+	pods          *corev1.PodList
+	podsNamespace string
+}
+
+// Surroundings is what the caller has found out about the sidecar.
+type Surroundings struct {
+	// Running is whether a sidecar is active, and Cause why not or why that is unknown.
+	Running Result
+	Cause   string
+	// Pod is that of the active sidecar, LeaseNamespace the namespace of its Leases; empty if unknown.
+	Pod, LeaseNamespace string
+	// DriverErr is why the sidecar's driver is not connected; nil if it is, or was not asked.
+	DriverErr error
+	// Assumed says which parts of the configuration could not be read; empty for none.
+	Assumed []string
+	// Records are the driver's operations on all nodes and in all namespaces, RecordsErr why some may be missing.
+	Records    []operations.Record
+	RecordsErr error
 }

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -70,6 +71,9 @@ type Check struct {
 // Explanation is what the controller would do now for an object, and why.
 type Explanation struct {
 	Answer Answer
+	// Status is how the object fares, and Cause the most specific reason for it; empty for none.
+	Status Status
+	Cause  string
 	// Checks are in the order in which the controller runs them.
 	Checks []Check
 	// LastFailure is the newest warning about the object, nil if there is none.
@@ -96,6 +100,8 @@ type ClaimExplanation struct {
 	// SourceFinalizer is added to Plan.Source before the call; empty for none. SourceProtected reports that it is there already.
 	SourceFinalizer string
 	SourceProtected bool
+
+	record *operations.Record // of the operation that is explained; nil for none
 }
 
 // addStage adds the checks of a stage with the result CheckNotReached.
@@ -123,6 +129,23 @@ func (e *Explanation) setResults(stage string, passed int, cause string) {
 // addObserved adds a check of the cluster's state. cause is empty if it passed.
 func (e *Explanation) addObserved(checkType, name string, result Result, cause string) {
 	e.Checks = append(e.Checks, Check{Stage: stageCluster, Type: checkType, Name: name, Result: result, Cause: cause})
+}
+
+// doubt makes the result of a check unknown if it has passed.
+func (e *Explanation) doubt(checkType, cause string) {
+	for i, check := range e.Checks {
+		if check.Type == checkType && check.Result == CheckPassed {
+			e.Checks[i].Result, e.Checks[i].Cause = CheckUnknown, cause
+		}
+	}
+}
+
+// firstCause returns the cause of the first check with that result, "" for none.
+func (e *Explanation) firstCause(result Result) string {
+	if i := slices.IndexFunc(e.Checks, func(c Check) bool { return c.Result == result }); i >= 0 {
+		return e.Checks[i].Cause
+	}
+	return ""
 }
 
 // failed reports whether the check of that type failed.

@@ -16,23 +16,51 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // observeClaim adds what the controllers do not check: the last failure, whether the secret exists, and why no node is selected.
 // The result is CheckUnknown for what cannot be read.
 func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
 	x.observeFailure(ctx, &e.Explanation, e.Claim)
+	class := x.Reader.Cache.Class(volume.ClassName(e.Claim))
 	switch {
 	case e.Claim.DeletionTimestamp != nil:
-		x.observeFinalizers(e)
-	case e.failed("NodeSelected"), e.failed("ProvisionerMatches"):
-		x.observePods(ctx, e)
+		x.observeFinalizers(ctx, e)
+	case e.Claim.Spec.VolumeName != "":
+		x.observeBinding(e)
+	case class != nil && provisioning.WaitsForConsumer(class) && volume.SelectedNode(e.Claim) == "":
+		x.observeScheduling(ctx, e)
+	case e.failed("ProvisionerMatches") && volume.Provisioner(e.Claim) != "":
+		e.Status = StatusUnknown // another driver's
 	case e.Plan != nil:
 		x.observeTopology(e)
 		x.observeSecret(ctx, e)
 	}
+}
+
+// observeBinding adds why a claim that names its PersistentVolume is not bound to it.
+func (x *Explainer) observeBinding(e *ClaimExplanation) {
+	name := e.Claim.Spec.VolumeName
+	switch pv := x.Reader.Cache.PV(name); {
+	case e.Claim.Status.Phase == corev1.ClaimBound:
+		e.Status, e.Cause = StatusIdle, "it is bound to PersistentVolume "+name
+	case pv == nil:
+		e.Cause = fmt.Sprintf("PersistentVolume %s, which spec.volumeName names, does not exist, and no volume is "+
+			"provisioned for such a claim: create the PersistentVolume, or the claim again without volumeName", name)
+	case isReserved(pv, e.Claim):
+		e.Cause = fmt.Sprintf("PersistentVolume %s, which spec.volumeName names, is reserved for another or an earlier claim %s/%s",
+			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
+	default:
+		e.Cause = fmt.Sprintf("kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names", name)
+	}
+}
+
+// isReserved reports whether the claimRef of pv excludes the claim.
+func isReserved(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
+	ref := pv.Spec.ClaimRef
+	return ref != nil && (ref.Namespace != claim.Namespace || ref.Name != claim.Name || ref.UID != "" && ref.UID != claim.UID)
 }
 
 // observeTopology checks whether a node with the driver is in the requested topology. A driver may create a volume where no such node
@@ -61,13 +89,13 @@ func (x *Explainer) observeFailure(ctx context.Context, e *Explanation, object m
 		e.addObserved("NoFailure", "the last attempt has not failed", CheckUnknown, unreadable("list events", err))
 		return
 	}
-	if e.LastFailure = failure; failure != nil {
+	if e.LastFailure = failure; failure != nil && e.Answer != AnswerNothing {
 		e.notef("The last failure is from %s. Failures are retried with exponential backoff: the next attempt comes at most %s after the last.", failure.Last.UTC().Format(time.RFC3339), x.RetryMax)
 	}
 }
 
-// LastFailure returns the newest Warning event of the object with that UID, nil if there is none. The API server keeps events for a limited
-// time.
+// LastFailure returns the newest Warning event of the object with that UID, nil if there is none. Failed attempts come first. The API
+// server keeps events for a limited time.
 func LastFailure(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) (*Failure, error) {
 	// The events of objects without a namespace are in the default one.
 	list, err := client.CoreV1().Events(cmp.Or(namespace, metav1.NamespaceDefault)).List(ctx, metav1.ListOptions{
@@ -86,11 +114,23 @@ func LastFailure(ctx context.Context, client kubernetes.Interface, namespace str
 		if last.IsZero() {
 			last = event.EventTime.Time
 		}
-		if newest == nil || last.After(newest.Last) {
-			newest = &Failure{Reason: event.Reason, Message: event.Message, Count: max(1, count), Last: last}
+		failure := &Failure{Reason: event.Reason, Message: event.Message, Count: max(1, count), Last: last}
+		if newest == nil || failure.outranks(newest) {
+			newest = failure
 		}
 	}
 	return newest, nil
+}
+
+// ofAttempt reports whether the warning is about a failed attempt. Those about the record of an operation are not.
+func (f *Failure) ofAttempt() bool { return f != nil && !strings.HasPrefix(f.Reason, "Operation") }
+
+// outranks prefers failed attempts, then the newer warning.
+func (f *Failure) outranks(other *Failure) bool {
+	if f.ofAttempt() != other.ofAttempt() {
+		return f.ofAttempt()
+	}
+	return f.Last.After(other.Last)
 }
 
 // observeSecret checks whether the provisioner secret exists. It does not read its contents.
@@ -104,60 +144,13 @@ func (x *Explainer) observeSecret(ctx context.Context, e *ClaimExplanation) {
 	case err == nil:
 		e.addObserved(check, statement, CheckPassed, "")
 	case apierrors.IsNotFound(err):
-		e.addObserved(check, statement, CheckFailed, fmt.Sprintf("secret %s/%s does not exist", ref.Namespace, ref.Name))
+		e.Cause = fmt.Sprintf("secret %s/%s does not exist", ref.Namespace, ref.Name)
+		e.addObserved(check, statement, CheckFailed, e.Cause)
 		if e.Answer == AnswerCreate {
 			e.Answer = AnswerRefuse
 		}
 	default:
-		e.addObserved(check, statement, CheckUnknown, unreadable("get secrets in namespace "+ref.Namespace, err))
-	}
-}
-
-// observePods adds why no node is selected: the PodScheduled conditions of the pods that use the claim.
-func (x *Explainer) observePods(ctx context.Context, e *ClaimExplanation) {
-	pods, err := x.Reader.Client.CoreV1().Pods(e.Claim.Namespace).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		e.addObserved("PodScheduled", "a pod that uses the claim can be scheduled", CheckUnknown, unreadable("list pods", err))
-		return
-	}
-	users := 0
-	for i := range pods.Items {
-		pod := &pods.Items[i]
-		if !slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
-			return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == e.Claim.Name
-		}) {
-			continue
-		}
-		users++
-		for _, condition := range pod.Status.Conditions {
-			if condition.Type == corev1.PodScheduled && condition.Status == corev1.ConditionFalse {
-				e.notef("Pod %s cannot be scheduled: %s", pod.Name, condition.Message)
-			}
-		}
-	}
-	if users == 0 {
-		e.notef("No pod uses the claim.")
-	}
-}
-
-// observeFinalizers adds what the finalizers of a claim that is being deleted wait for.
-func (x *Explainer) observeFinalizers(e *ClaimExplanation) {
-	for _, finalizer := range e.Claim.Finalizers {
-		switch finalizer {
-		case wellknown.FinalizerCloneSource:
-			key, users := source.ClaimKey(e.Claim.Namespace, e.Claim.Name), []string{}
-			for _, claim := range x.ClaimsBySource(key) {
-				if source.Pending(claim) {
-					users = append(users, claim.Namespace+"/"+claim.Name)
-				}
-			}
-			e.notef("The finalizer %s stays while clones of the claim are pending: %s.", finalizer, cmp.Or(strings.Join(users, ", "),
-				"none. The sidecar of its driver removes it within --retry-interval-max of the deletion"))
-		case "kubernetes.io/pvc-protection":
-			e.notef("The finalizer %s stays while a pod uses the claim.", finalizer)
-		default:
-			e.notef("The finalizer %s belongs to another controller.", finalizer)
-		}
+		e.addObserved(check, statement, CheckUnknown, fmt.Sprintf("secret %s/%s cannot be checked: %v", ref.Namespace, ref.Name, err))
 	}
 }
 
@@ -185,7 +178,7 @@ func (x *Explainer) exhaustedQuotas(ctx context.Context, namespace string) []str
 // unreadable returns the cause of an object that cannot be read: which right is missing, or err.
 func unreadable(verb string, err error) string {
 	if apierrors.IsForbidden(err) {
-		return "insufficient permissions to " + verb + ": bind the ClusterRole of explain-rights.yaml to this user"
+		return "insufficient permissions to " + verb + ": run explain as a user with the ClusterRole of explain-rights.yaml"
 	}
 	return err.Error()
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -36,7 +37,35 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	e := &VolumeExplanation{PV: pv, Explanation: Explanation{Answer: AnswerNothing}}
 	x.explainVolume(e)
 	x.observeFailure(ctx, &e.Explanation, pv)
+	switch {
+	case e.Answer == AnswerWait:
+		x.observeDetach(ctx, e)
+	case e.failed("DriverMatches"):
+		e.Status = StatusUnknown
+	case e.Answer == AnswerNothing && pv.DeletionTimestamp == nil && !volume.ShouldDelete(pv):
+		e.Status = StatusIdle
+	}
+	x.observeSidecar(&e.Explanation, nil)
+	x.conclude(&e.Explanation)
 	return e, nil
+}
+
+// observeDetach adds the error of a failed detach. The cache does not keep the status of VolumeAttachments, and the
+// sidecar's role may only list them.
+func (x *Explainer) observeDetach(ctx context.Context, e *VolumeExplanation) {
+	for _, cached := range x.Reader.Cache.AttachmentsOf(e.PV.Name) {
+		named := metav1.SingleObject(metav1.ObjectMeta{Name: cached.Name})
+		live, err := x.Reader.Client.StorageV1().VolumeAttachments().List(ctx, named)
+		if err != nil {
+			e.addObserved("NoDetachError", "no detach has failed", CheckUnknown, unreadable("list volumeattachments", err))
+			return
+		}
+		if len(live.Items) > 0 && live.Items[0].Status.DetachError != nil {
+			e.Cause = fmt.Sprintf("the volume cannot be detached from node %s (VolumeAttachment %s): %s",
+				cached.Spec.NodeName, cached.Name, live.Items[0].Status.DetachError.Message)
+			return
+		}
+	}
 }
 
 // explainVolume runs the checks of the controller.
@@ -93,7 +122,9 @@ func (x *Explainer) explainCall(e *VolumeExplanation) {
 		e.setResults(stageRequest, passed, err.Error())
 		if _, retained := errors.AsType[*provisioning.RetainedError](err); retained {
 			e.notef("The PersistentVolume is removed without a call of the driver, and gets an event. The volume is kept.")
-		} else if outcome.Of(err) != outcome.NotOurs {
+		} else if outcome.Of(err) == outcome.NotOurs {
+			e.Status = StatusUnknown // another node's
+		} else {
 			e.Answer = AnswerRefuse
 			e.notef("The PersistentVolume gets an event with the cause. It is tried again after %s, then with exponential backoff, at most %s.", x.RetryStart, x.RetryMax)
 		}

@@ -196,6 +196,51 @@ func TestExplainRecordedOperation(t *testing.T) {
 	}
 }
 
+// The next call of an open operation is the explained one, and there is none if none is explained.
+func TestExplainNextCallOfOpenOperation(t *testing.T) {
+	t.Parallel()
+	misspelled := func(class *storagev1.StorageClass) {
+		class.Parameters = map[string]string{"csi.storage.k8s.io/nosuch": "x"}
+	}
+	for name, tc := range map[string]struct {
+		meanwhile func(w *world)
+		want      explain.Answer
+		cause     string
+		replaces  bool
+	}{
+		"the same class again": {meanwhile: func(w *world) { w.recreateClass(func(*storagev1.StorageClass) {}) }, want: explain.AnswerResume},
+		"a corrected class":    {meanwhile: func(w *world) { w.recreateClass(corrected) }, want: explain.AnswerResume, replaces: true},
+		"an invalid class":     {meanwhile: func(w *world) { w.recreateClass(misspelled) }, want: explain.AnswerRefuse, cause: "nosuch"},
+		"no node":              {meanwhile: func(w *world) { w.selectNode("") }, want: explain.AnswerNothing, cause: "no pod uses"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.driver.answers(madeInBad)
+				w.claimOn("n")
+				w.pass(100 * time.Millisecond)
+				x := w.explainer()
+				tc.meanwhile(w)
+				w.driver.creates = nil
+				e, err := x.Claim(t.Context(), "default", "c")
+				if err != nil {
+					t.Fatal(err)
+				}
+				replaces := strings.Contains(strings.Join(e.Notes, " "), "replaces it")
+				if e.Checks[0].Type != "OperationInFlight" || e.Answer != tc.want || !strings.Contains(e.Cause, tc.cause) || replaces != tc.replaces {
+					t.Fatalf("explanation %+v", e.Explanation)
+				}
+				w.start()
+				w.pass(time.Minute)
+				if e.Plan != nil {
+					w.happens(e, "")
+				} else if calls := w.driver.createCalls(); len(calls) > 0 {
+					t.Errorf("%d calls", len(calls))
+				}
+			})
+		})
+	}
+}
+
 // happens compares what the running instance has done with the explanation.
 func (w *world) happens(e *explain.ClaimExplanation, cause string) {
 	w.Helper()

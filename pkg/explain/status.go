@@ -1,0 +1,98 @@
+package explain
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+)
+
+// Status is how an object fares. Unlike the Answer it considers whether a sidecar runs, and its failures. The values are API.
+type Status string
+
+// The statuses of claims and PersistentVolumes.
+const (
+	// StatusIdle: the object waits for nothing.
+	StatusIdle Status = "idle"
+	// StatusInProgress: a sidecar runs, and nothing is in its way.
+	StatusInProgress Status = "inProgress"
+	// StatusFailing: the last attempt has failed.
+	StatusFailing Status = "failing"
+	// StatusBlocked: the object waits until the cause is removed.
+	StatusBlocked Status = "blocked"
+	// StatusUnknown: the outcome depends on something that cannot be seen.
+	StatusUnknown Status = "unknown"
+)
+
+// observeSidecar adds whether a sidecar and its driver are there to act on the answer. record is the operation of the
+// object, nil for none.
+func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
+	s := x.Surroundings
+	if s == nil || e.Answer == AnswerNothing {
+		return
+	}
+	if s.DriverErr != nil {
+		e.Answer, e.Cause = AnswerNoDriver, cmp.Or(e.Cause, "the driver is not connected: "+s.DriverErr.Error())
+		e.addObserved("DriverConnected", "the driver is connected", CheckFailed, s.DriverErr.Error())
+	}
+	running, cause := x.running(record)
+	e.addObserved("SidecarRunning", "a sidecar of the driver is active", running, cause)
+	switch {
+	case running == CheckFailed:
+		e.Cause = cmp.Or(e.Cause, cause)
+	case s.Pod != "":
+		e.notef("The sidecar runs in pod %s.", s.Pod)
+	case record != nil && record.Held(time.Now()):
+		e.notef("The sidecar that holds the operation is %s.", *record.Lease.Spec.HolderIdentity)
+	}
+	if len(s.Assumed) > 0 {
+		e.doubt("DriverCapable", "the driver was not asked for its capabilities: run explain in the sidecar's container")
+		e.notef("The checks and the request assume %s.", strings.Join(s.Assumed, ", and "))
+	}
+}
+
+// running returns whether the responsible sidecar is active. The Lease of an operation tells that for any node.
+func (x *Explainer) running(record *operations.Record) (_ Result, cause string) {
+	s := x.Surroundings
+	switch {
+	case record == nil:
+	case record.Held(time.Now()) && s.Running != CheckFailed:
+		return CheckPassed, ""
+	case s.Running == CheckUnknown, record.Operation.Node != x.Reader.Node:
+		return CheckFailed, "no sidecar works on its operation in " + describe(*record)
+	}
+	return s.Running, s.Cause
+}
+
+// conclude sets the status and the cause, as far as an observation has not.
+func (x *Explainer) conclude(e *Explanation) {
+	failed, unknown := e.firstCause(CheckFailed), e.firstCause(CheckUnknown)
+	assumed := x.Surroundings != nil && len(x.Surroundings.Assumed) > 0
+	confirmed := e.LastFailure != nil && strings.Contains(e.LastFailure.Message, failed)
+	switch {
+	case e.Status != "", e.Cause != "":
+		e.Status, e.Cause = cmp.Or(e.Status, StatusBlocked), cmp.Or(e.Cause, failed)
+	// The real sidecar may accept what one with the assumed configuration refuses.
+	case failed != "" && (e.Answer != AnswerRefuse || !assumed || confirmed):
+		e.Status, e.Cause = StatusBlocked, failed
+	case e.LastFailure.ofAttempt():
+		e.Status, e.Cause = StatusFailing, e.LastFailure.Message
+	case failed != "":
+		e.Status, e.Cause = StatusUnknown, "unless the sidecar's configuration differs from the assumed one: "+failed
+	case unknown != "":
+		e.Status, e.Cause = StatusUnknown, cmp.Or(e.causeOf("SidecarRunning"), unknown)
+	default:
+		e.Status = StatusInProgress
+	}
+}
+
+// causeOf returns the cause of the check of that type, "" for none.
+func (e *Explanation) causeOf(checkType string) string {
+	for _, check := range e.Checks {
+		if check.Type == checkType {
+			return check.Cause
+		}
+	}
+	return ""
+}

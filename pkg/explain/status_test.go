@@ -1,0 +1,47 @@
+package explain
+
+import (
+	"strings"
+	"testing"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+)
+
+func TestStatus(t *testing.T) {
+	t.Parallel()
+	failure := func(message string) *Failure { return &Failure{Reason: "ProvisioningFailed", Message: message} }
+	refusal := Check{Result: CheckFailed, Cause: "too small"}
+	left := &operations.Record{Lease: &coordinationv1.Lease{}, Operation: &operations.Operation{Node: "other"}}
+	for name, tc := range map[string]struct {
+		check   Check
+		failure *Failure
+		record  *operations.Record
+		assumed []string
+		want    Status
+		cause   string
+	}{
+		"nothing in the way":           {want: StatusInProgress},
+		"a warning that is no failure": {failure: &Failure{Reason: "OperationNotRecorded"}, want: StatusInProgress},
+		"events cannot be listed":      {check: Check{Result: CheckUnknown, Cause: "no right"}, want: StatusUnknown, cause: "no right"},
+		"assumed capabilities":         {check: Check{Type: "DriverCapable", Result: CheckPassed}, assumed: []string{"x"}, want: StatusUnknown},
+		"a refusal":                    {check: refusal, want: StatusBlocked, cause: "too small"},
+		"an assumed refusal":           {check: refusal, assumed: []string{"x"}, want: StatusUnknown, cause: "too small"},
+		"a confirmed refusal":          {check: refusal, assumed: []string{"x"}, failure: failure("too small"), want: StatusBlocked},
+		"a refuted refusal":            {check: refusal, assumed: []string{"x"}, failure: failure("full"), want: StatusFailing, cause: "full"},
+		"another node left its work":   {record: left, failure: failure("full"), want: StatusBlocked, cause: "of node other"},
+	} {
+		x := Explainer{Reader: &lookup.Reader{}, Surroundings: &Surroundings{Running: CheckPassed, Assumed: tc.assumed}}
+		e := &Explanation{Answer: AnswerCreate, Checks: []Check{tc.check}, LastFailure: tc.failure}
+		if tc.check == refusal {
+			e.Answer = AnswerRefuse
+		}
+		x.observeSidecar(e, tc.record)
+		x.conclude(e)
+		if e.Status != tc.want || !strings.Contains(e.Cause, tc.cause) {
+			t.Errorf("%s: %s because of %q, want %s because of %q", name, e.Status, e.Cause, tc.want, tc.cause)
+		}
+	}
+}
