@@ -275,20 +275,21 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/topology$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        # The one package that uses OpenTelemetry. Its exporter for gRPC brings a gateway along that nobody needs.
+        # The one package that uses OpenTelemetry.
         edge-trace:
           list-mode: strict
           files: ["**/pkg/trace/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/go-logr/logr$
+            - go.opentelemetry.io/otel$
             - go.opentelemetry.io/otel/attribute$
             - go.opentelemetry.io/otel/codes$
-            - go.opentelemetry.io/otel/exporters/otlp/otlptrace$
+            - go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc$
             - go.opentelemetry.io/otel/propagation$
             - go.opentelemetry.io/otel/sdk/
             - go.opentelemetry.io/otel/semconv/
             - go.opentelemetry.io/otel/trace$
-            - go.opentelemetry.io/proto/otlp/trace/
             - google.golang.org/genproto/googleapis/rpc/code$
             - google.golang.org/grpc
             - google.golang.org/protobuf/

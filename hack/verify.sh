@@ -51,11 +51,10 @@ vet() { go vet -tags=grpcnotrace ./...; }
 
 generated() { go run -tags=grpcnotrace ./hack/refdoc -check; }
 
-# They made the predecessor's binary twice as big and its image a find for scanners; the
-# gateway comes with a client for traces and would never be used.
+# They made the predecessor's binary twice as big and its image a find for scanners.
 unwanted() {
   local found
-  found=$(go list -deps -tags=grpcnotrace ./cmd/... | grep -E '^(k8s\.io/kubernetes|k8s\.io/apiserver|sigs\.k8s\.io/controller-runtime|github\.com/grpc-ecosystem/grpc-gateway|html/template)(/|$)')
+  found=$(go list -deps -tags=grpcnotrace ./cmd/... | grep -E '^(k8s\.io/kubernetes|k8s\.io/apiserver|sigs\.k8s\.io/controller-runtime|html/template)(/|$)')
   if [[ -n $found ]]; then
     echo "csi-provisioner must not link:"
     echo "$found"

@@ -19,8 +19,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-logr/logr/funcr"
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/uuid"
+	"go.opentelemetry.io/otel"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -373,7 +375,7 @@ func TestRejectedSpansAreLogged(t *testing.T) {
 	if got := strings.Count(log, "Spans are lost"); got != 1 {
 		t.Errorf("%d words about lost spans, want one:\n%s", got, log)
 	}
-	if !strings.Contains(log, "the collector has rejected 1 spans: too many") {
+	if !strings.Contains(log, "too many (1 spans rejected)") {
 		t.Errorf("log %q, want the reason", log)
 	}
 }
@@ -388,6 +390,27 @@ func TestHeadersAreSent(t *testing.T) {
 	got := c.Metadata()
 	if strings.Join(got.Get("api-key"), " ") != "hush" || !strings.HasPrefix(strings.Join(got.Get("user-agent"), " "), "csi-provisioner/v1 ") {
 		t.Errorf("metadata %v, want the header and the user agent", got)
+	}
+}
+
+func TestExporterIgnoresTheEnvironment(t *testing.T) {
+	c, other := collector.Serve(t), collector.Serve(t)
+	for name, value := range map[string]string{
+		"ENDPOINT":    "https://" + other.Address(),
+		"HEADERS":     "api-key=hush,Bearer hush",
+		"CERTIFICATE": filepath.Join(t.TempDir(), "missing"),
+		"COMPRESSION": "odd",
+		"TIMEOUT":     "soon",
+	} {
+		t.Setenv("OTEL_EXPORTER_OTLP_"+name, value)
+	}
+	otel.SetLogger(funcr.New(func(_, line string) { t.Errorf("the library logs %s", line) }, funcr.Options{}))
+	send(t, Config{Endpoint: Endpoint{Target: c.Address()}, Ratio: 1}, func(tracer *Tracer) {
+		_, span := tracer.Start(t.Context(), "provision", subject)
+		span.End()
+	})
+	if len(c.Spans()) != 1 || len(c.Metadata().Get("api-key")) != 0 {
+		t.Errorf("spans %v with metadata %v, want one without the header", c.Spans(), c.Metadata())
 	}
 }
 

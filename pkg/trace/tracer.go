@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
 	sdkresource "go.opentelemetry.io/otel/sdk/resource"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
@@ -22,13 +21,13 @@ const flushTimeout = 2 * time.Second
 
 // Tracer starts spans and exports them. A nil Tracer does nothing. It may be used concurrently.
 type Tracer struct {
-	sender   *sender
 	exporter *exporter
 	provider *sdktrace.TracerProvider
 	tracer   oteltrace.Tracer
 }
 
-// New returns a tracer. It does not connect to the collector. The SDK also reads environment variables with the prefix OTEL_.
+// New returns a tracer. It does not connect to the collector. The SDK also reads environment variables with the prefix
+// OTEL_.
 func New(ctx context.Context, cfg Config) (*Tracer, error) {
 	attributes := []attribute.KeyValue{semconv.ServiceName("csi-provisioner"), semconv.ServiceVersion(cfg.Version)}
 	if cfg.Instance != "" {
@@ -38,16 +37,11 @@ func New(ctx context.Context, cfg Config) (*Tracer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("traces: read OTEL_RESOURCE_ATTRIBUTES: %w", err)
 	}
-	s, err := dial(cfg)
-	if err != nil {
-		return nil, fmt.Errorf("traces: %w", err)
-	}
-	wrapped, err := otlptrace.New(ctx, s)
+	e, err := newExporter(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("traces: %w", err)
 	}
 	logger := klog.FromContext(ctx)
-	e := &exporter{SpanExporter: wrapped, logger: logger, ended: make(chan struct{})}
 	logger.Info("Exporting traces", "collector", cfg.Endpoint.Target, "tls", cfg.Endpoint.TLS, "ratio", cfg.Ratio)
 	provider := sdktrace.NewTracerProvider(
 		sdktrace.WithResource(service),
@@ -55,7 +49,9 @@ func New(ctx context.Context, cfg Config) (*Tracer, error) {
 		sdktrace.WithSampler(uuidSampler{sdktrace.TraceIDRatioBased(cfg.Ratio)}),
 		sdktrace.WithBatcher(e, usableBatches(logger)),
 	)
-	return &Tracer{sender: s, exporter: e, provider: provider, tracer: provider.Tracer("github.com/csi-sidecars/external-provisioner")}, nil
+	return &Tracer{
+		exporter: e, provider: provider, tracer: provider.Tracer("github.com/csi-sidecars/external-provisioner"),
+	}, nil
 }
 
 // maxQueueSize bounds OTEL_BSP_MAX_QUEUE_SIZE, because the whole queue is allocated at the start.
@@ -74,13 +70,14 @@ func usableBatches(logger klog.Logger) sdktrace.BatchSpanProcessorOption {
 	}
 }
 
-// Run waits for the end of ctx and then exports the remaining spans, for at most two seconds. Spans that end later are lost.
+// Run waits for the end of ctx and then exports the remaining spans, for at most two seconds. Spans that end later are
+// lost.
 func (t *Tracer) Run(ctx context.Context) error {
 	<-ctx.Done()
 	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
 	defer cancel()
 	if err := t.provider.Shutdown(flushing); err != nil {
-		_ = t.sender.Stop(ctx) // ends a running UploadTraces
+		_ = t.exporter.conn.Close() // ends a running export
 		<-t.exporter.ended
 		klog.FromContext(ctx).Info("The last spans are lost", "lost", t.exporter.lost, "err", err)
 	}
@@ -118,5 +115,6 @@ func (t *Tracer) Start(ctx context.Context, name string, s Subject) (context.Con
 	if s.Claim != "" {
 		attributes = append(attributes, semconv.K8SPersistentvolumeclaimUID(s.UID))
 	}
-	return start(context.WithValue(ctx, uidKey{}, s.UID), t.tracer, name, oteltrace.WithNewRoot(), oteltrace.WithAttributes(attributes...))
+	return start(context.WithValue(ctx, uidKey{}, s.UID), t.tracer, name, oteltrace.WithNewRoot(),
+		oteltrace.WithAttributes(attributes...))
 }

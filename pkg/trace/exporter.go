@@ -1,0 +1,126 @@
+package trace
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/go-logr/logr"
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+	"k8s.io/klog/v2"
+)
+
+const (
+	// exportTimeout is the timeout for sending a batch, including the wait for a connection.
+	exportTimeout = 10 * time.Second
+	// redialMax is the longest backoff between connection attempts. It is below exportTimeout, so that there is an attempt
+	// for each batch.
+	redialMax = 5 * time.Second
+	// reportInterval is the shortest time between log lines about lost spans.
+	reportInterval = 10 * time.Minute
+)
+
+// exporter logs the errors of the OTLP exporter instead of returning them. It is used by one goroutine at a time.
+type exporter struct {
+	sdktrace.SpanExporter
+	conn   *grpc.ClientConn
+	logger klog.Logger
+	lost   int // spans since the last log line
+	logged time.Time
+	ended  chan struct{} // closed by Shutdown
+}
+
+// newExporter returns an exporter that depends on cfg only. Its options override what the library reads from
+// OTEL_EXPORTER_OTLP_*, which may be meant for another program.
+func newExporter(ctx context.Context, cfg Config) (*exporter, error) {
+	conn, err := dial(cfg)
+	if err != nil {
+		return nil, err
+	}
+	// The library would print the headers that it cannot parse, and they may be secret.
+	otel.SetLogger(logr.Discard())
+	otlp, err := otlptracegrpc.New(ctx,
+		otlptracegrpc.WithGRPCConn(conn),
+		otlptracegrpc.WithHeaders(cfg.Headers),
+		otlptracegrpc.WithTimeout(exportTimeout),
+		otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: false}),
+	)
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return &exporter{SpanExporter: otlp, conn: conn, logger: klog.FromContext(ctx), ended: make(chan struct{})}, nil
+}
+
+// dial returns the connection to the collector. It connects when the first spans are sent.
+func dial(cfg Config) (*grpc.ClientConn, error) {
+	secure := insecure.NewCredentials()
+	if cfg.Endpoint.TLS {
+		roots, err := readCAFile(cfg.CAFile)
+		if err != nil {
+			return nil, err
+		}
+		secure = credentials.NewTLS(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12})
+	}
+	redial := backoff.DefaultConfig
+	redial.MaxDelay = redialMax
+	conn, err := grpc.NewClient(cfg.Endpoint.Target,
+		grpc.WithTransportCredentials(secure),
+		grpc.WithDisableServiceConfig(),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: redialMax}),
+		grpc.WithDefaultCallOptions(grpc.WaitForReady(true)),
+		grpc.WithUserAgent("csi-provisioner/"+cfg.Version),
+	)
+	if err != nil {
+		return nil, fmt.Errorf("collector %q: %w", cfg.Endpoint.Target, err)
+	}
+	return conn, nil
+}
+
+// readCAFile returns the CA certificates in file; nil, which means those of the system, if file is empty.
+func readCAFile(file string) (*x509.CertPool, error) {
+	if file == "" {
+		return nil, nil //nolint:nilnil // see above
+	}
+	text, err := os.ReadFile(file) //nolint:gosec // the file is named in the configuration
+	if err != nil {
+		return nil, fmt.Errorf("read the CA certificates for the collector: %w", err)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("%s has no CA certificates for the collector", file)
+	}
+	return roots, nil
+}
+
+// ExportSpans sends spans. Those that cannot be sent are lost.
+func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+	err := e.SpanExporter.ExportSpans(ctx, spans)
+	if err == nil {
+		return nil
+	}
+	e.lost += len(spans)
+	stopping := status.Code(err) == codes.Canceled // then Run logs the lost spans
+	if now := time.Now(); !stopping && now.Sub(e.logged) >= reportInterval {
+		e.logger.Error(err, "Spans are lost; provisioning is not affected", "lost", e.lost, "nextReport", reportInterval)
+		e.logged, e.lost = now, 0
+	}
+	return nil
+}
+
+// Shutdown is called after the last spans.
+func (e *exporter) Shutdown(ctx context.Context) error {
+	defer close(e.ended)
+	return errors.Join(e.SpanExporter.Shutdown(ctx), e.conn.Close())
+}
