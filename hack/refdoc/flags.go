@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -15,5 +16,6 @@ func flagsPage(root string) (string, error) {
 	if !found {
 		err = errors.Join(err, errors.New("the page lacks the line "+strings.TrimSpace(generated)))
 	}
-	return head + generated + "```text\n" + string(help) + "```\n", errors.Join(err, herr)
+	unpadded := regexp.MustCompile(` +\n`).ReplaceAllString(string(help), "\n")
+	return head + generated + "```text\n" + unpadded + "```\n", errors.Join(err, herr)
 }

@@ -55,12 +55,12 @@ func (o *auditOptions) answer(ctx context.Context) (answer, error) {
 	if !identity.Controller.Has(csi.ControllerServiceCapability_RPC_LIST_VOLUMES) {
 		return nil, fmt.Errorf("driver %s lacks the capability LIST_VOLUMES: its volumes cannot be listed", identity.Name)
 	}
-	settings, err := o.settings()
+	settings, err := o.settings(identity)
 	if err != nil {
 		return nil, err
 	}
 	a := audit.Config{
-		Driver: identity.Name, InTree: inTreeName(identity.Name), Volumes: d, Client: clients.Core,
+		Driver: identity.Name, InTree: settings.InTree, Volumes: d, Client: clients.Core,
 		VolumeNamePrefix: settings.VolumeNamePrefix, VolumeNameUUIDLength: settings.VolumeNameUUIDLength,
 	}
 	if a.InTree != "" {

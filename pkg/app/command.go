@@ -1,16 +1,16 @@
 package app
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+	cliflag "k8s.io/component-base/cli/flag"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
@@ -95,123 +95,38 @@ func (p *program) command(o *Options, code *int) *cobra.Command {
 
 func (p *program) printVersion() { fmt.Fprintf(p.stdout, "%s %s\n", p.args[0], p.version) }
 
-// noArguments refuses arguments, so that a mistyped command does not start a second sidecar.
-func noArguments(command *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
+// helpWidth is the number of columns of the help.
+const helpWidth = 100
+
+const rootHelp = `csi-provisioner dynamically provisions and deletes volumes of a CSI driver for PersistentVolumeClaims.
+
+Usage: csi-provisioner [command] [flags]`
+
+// writeHelp prints the help of a command. Only that of the root and run has the flags of the sidecar.
+func writeHelp(w io.Writer, command *cobra.Command, o *Options) {
+	if !command.HasParent() || command.Name() == runCommand {
+		fmt.Fprintln(w, rootHelp)
+		writeCommands(w, command.Root())
+		sections := o.sections()
+		sections.FlagSet("Other").BoolP("help", "h", false, "Print the help of the command and exit.")
+		cliflag.PrintSections(w, sections, helpWidth)
+		return
 	}
-	remedy := fmt.Sprintf("delete it, or write it as the value of its flag, as in --flag=%s", args[0])
-	if command.HasParent() {
-		return fmt.Errorf("%q belongs to no flag: %s", args[0], remedy)
+	fmt.Fprintln(w, strings.TrimSpace(cmp.Or(command.Long, command.Short)))
+	if !strings.Contains(command.Long, "Usage:") {
+		fmt.Fprintf(w, "\nUsage: %s\n", command.UseLine())
 	}
-	if similar := command.SuggestionsFor(args[0]); len(similar) > 0 {
-		return fmt.Errorf("unknown command %q, did you mean %s? If not, %s", args[0], strings.Join(similar, " or "), remedy)
-	}
-	return fmt.Errorf("unknown command %q: %s; %s --help lists the commands", args[0], remedy, command.CommandPath())
+	writeCommands(w, command)
+	var sections cliflag.NamedFlagSets
+	sections.FlagSet(command.Name()).AddFlagSet(command.NonInheritedFlags())
+	cliflag.PrintSections(w, sections, helpWidth)
+	fmt.Fprintln(w, "\nThe other flags: csi-provisioner --help")
 }
 
-// trim returns args without empty arguments, which Helm charts may produce, and without "true" or "false" as a separate argument
-// after a boolean flag. Like external-provisioner, the flag does not take these as its value: Validate warns about them.
-func (o *Options) trim(root *cobra.Command, args []string) []string {
-	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
-		return args // the shell asks for completions of the last one
-	}
-	kept := []string{}
-	for i := 0; i < len(args); i++ {
-		if isEmpty(args[i]) {
-			continue
-		}
-		kept = append(kept, args[i])
-		if args[i] == "--" {
-			return append(kept, slices.DeleteFunc(slices.Clone(args[i+1:]), isEmpty)...)
-		}
-		flag := flagOf(root, args[i])
-		if flag == nil || i+1 == len(args) {
-			continue
-		}
-		if next := args[i+1]; flag.NoOptDefVal == "" {
-			kept = append(kept, next)
-			i++
-		} else if next == "true" || next == "false" {
-			o.strayBools[flag.Name] = next
-			i++
+func writeCommands(w io.Writer, command *cobra.Command) {
+	for _, sub := range command.Commands() {
+		if sub.IsAvailableCommand() || sub.Name() == "help" {
+			fmt.Fprintf(w, "  %-12s%s\n", sub.Name(), sub.Short)
 		}
 	}
-	return kept
-}
-
-// flagOf returns the flag of any command that arg names without a value, nil if there is none.
-func flagOf(root *cobra.Command, arg string) *pflag.Flag {
-	sets := []*pflag.FlagSet{root.PersistentFlags()}
-	for _, command := range root.Commands() {
-		sets = append(sets, command.Flags())
-	}
-	for _, flags := range sets {
-		var flag *pflag.Flag
-		if name, long := strings.CutPrefix(arg, "--"); long {
-			flag = flags.Lookup(name)
-		} else if len(arg) == 2 && arg[0] == '-' {
-			flag = flags.ShorthandLookup(arg[1:])
-		}
-		if flag != nil {
-			return flag
-		}
-	}
-	return nil
-}
-
-// removedFlags are flags of earlier releases of external-provisioner: name → replacement.
-var removedFlags = map[string]string{
-	"provisioner":                         "remove it, the driver reports its name",
-	"connection-timeout":                  "remove it, see --timeout",
-	"enable-leader-election":              "use --leader-election",
-	"leader-election-type":                "remove it, the lock is always a Lease; see --leader-election",
-	"extraCreateMetadata":                 "use --extra-create-metadata",
-	"defaultFSType":                       "use --default-fstype",
-	"capacity-controller-deployment-mode": "use --enable-capacity, with --node-deployment where it was local",
-	"enable-node-deployment":              "use --node-deployment",
-}
-
-// removedLoggingFlags are flags of klog that external-provisioner had once, with one hint for all of them.
-var (
-	removedLoggingFlags = []string{"add_dir_header", "alsologtostderr", "legacy_stderr_threshold_behavior", "log_backtrace_at", "log_dir", "log_file", "log_file_max_size", "logtostderr", "one_output", "skip_headers", "skip_log_headers", "stderrthreshold"}
-	removedLoggingHint  = "remove it, the log goes to stderr; see -v, --vmodule and --logging-format"
-)
-
-// withHint adds to a flag error the flag that the operator probably meant.
-func withHint(command *cobra.Command, err error) error {
-	unknown, ok := errors.AsType[*pflag.NotExistError](err)
-	if !ok {
-		return err
-	}
-	name := unknown.GetSpecifiedName()
-	if short, _, _ := strings.Cut(unknown.GetSpecifiedShortnames(), "="); len(short) > 1 {
-		if name = short; command.Flags().Lookup(name) != nil {
-			return fmt.Errorf("unknown flag: -%s (use two dashes: --%s)", name, name)
-		}
-		err = fmt.Errorf("unknown flag: -%s", name)
-	}
-	if what := replacement(command.Flags(), name); what != "" {
-		return fmt.Errorf("%w (%s)", err, what)
-	}
-	return err
-}
-
-// replacement returns what to use in place of the flag with that name, "" if that is not known.
-func replacement(flags *pflag.FlagSet, name string) string {
-	if what, ok := removedFlags[name]; ok {
-		return what
-	}
-	if slices.Contains(removedLoggingFlags, strings.ReplaceAll(name, "-", "_")) {
-		return removedLoggingHint
-	}
-	// cobra can suggest only commands, so make one for each flag.
-	names := &cobra.Command{SuggestionsMinimumDistance: 2}
-	flags.VisitAll(func(f *pflag.Flag) {
-		names.AddCommand(&cobra.Command{Use: f.Name, Run: func(*cobra.Command, []string) {}})
-	})
-	if similar := names.SuggestionsFor(strings.ReplaceAll(name, "_", "-")); len(similar) > 0 {
-		return "did you mean --" + strings.Join(similar, " or --") + "?"
-	}
-	return ""
 }

@@ -4,6 +4,6 @@
 //   - the command line: command.go
 //   - the commands that only print an answer: explain_*.go, check.go, audit*.go, operations*.go, query.go
 //   - the sidecar: program.go, run.go
-//   - its components: assemble.go, one file for each optional feature, components.go
+//   - its components: sidecar.go, caches.go, controllers.go, node.go, election.go
 //   - the options: settings.go derives values from them; options.go joins the groups in options_*.go
 package app

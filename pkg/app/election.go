@@ -1,38 +1,94 @@
 package app
 
 import (
+	"context"
+	"sync"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
+// runAsLeader starts the controllers: with leader election when this process holds the lease, else at once.
+func (b *builder) runAsLeader(ctx context.Context, all controllers) error {
+	run := func(stop, work context.Context) error {
+		var reading sync.WaitGroup
+		reading.Go(func() { b.informers.CatchUp(stop) })
+		defer reading.Wait()
+		return all.Run(stop, work)
+	}
+	if !b.options.Election.Enabled {
+		b.group.Go(ctx, "controllers", func(stop context.Context) error {
+			work, release := loop.Drain(stop, b.options.Work.DrainTimeout)
+			defer release()
+			return run(stop, work)
+		})
+		return nil
+	}
+	leader, err := process.NewLeader(b.leaderConfig())
+	if err != nil {
+		return err
+	}
+	if b.http != nil {
+		b.http.SetElection(leader.Healthy)
+	}
+	b.addReady("lease", leader.Ready)
+	b.leader.Store(leader)
+	b.group.Go(ctx, "leader election", func(stop context.Context) error { return leader.Run(stop, run) })
+	return nil
+}
+
+// gate blocks while no new work may start: the driver is not connected, or the leader lease may have expired.
+func (b *builder) gate(ctx context.Context) error {
+	if leader := b.leader.Load(); leader != nil {
+		if err := leader.Gate(ctx); err != nil {
+			return err
+		}
+	}
+	return b.driver.Gate(ctx)
+}
+
+// mayCall returns an error if a call of the driver would not be sent.
+func (b *builder) mayCall() error {
+	if err := checkConnected(b.driver); err != nil {
+		return err
+	}
+	return b.driver.MayCall()
+}
+
 // leaderConfig describes the leader lease. A standby does not contend for it while its driver is not connected.
-func (r *components) leaderConfig() process.LeaderConfig {
-	e := r.options.Election
-	c := r.lease(r.name)
-	c.LeaseDuration, c.RenewDeadline, c.RetryPeriod = e.LeaseDuration, e.RenewDeadline, e.RetryPeriod
-	c.DrainTimeout, c.Gate = r.options.Work.DrainTimeout, r.driver.Gate
+func (b *builder) leaderConfig() process.LeaderConfig {
+	c := b.lease(b.settings.Driver)
+	c.LeaseDuration = b.options.Election.LeaseDuration
+	c.RenewDeadline = b.options.Election.RenewDeadline
+	c.RetryPeriod = b.options.Election.RetryPeriod
+	c.DrainTimeout = b.options.Work.DrainTimeout
+	c.Gate = b.driver.Gate
 	return c
 }
 
-// operationsConfig describes the Leases of operations. They are in the namespace of the leader lease, also without leader election.
-func (r *components) operationsConfig() *operations.Config {
-	e, namespace := r.options.Election, r.options.leaseNamespace()
-	return &operations.Config{
-		Leases:    r.api.clients.Operations.CoordinationV1().Leases(namespace),
-		LeaseName: process.LeaseName(r.name), Driver: r.name, Node: r.options.nodeName(),
-		Identity: r.holder.Identity(), SamePod: r.holder.Replaces, Exclusive: e.Enabled,
-		ReadOnly: !r.options.Work.OperationLeases, Labels: e.Labels,
-		ForeignLeaderSince: func(written time.Time) bool { return r.leader != nil && r.leader.ForeignHolderSince(written) },
+// lease describes a lease of this process without its durations.
+func (b *builder) lease(lock string) process.LeaderConfig {
+	return process.LeaderConfig{
+		Leases:    b.clients.Lease.CoordinationV1(),
+		Lock:      lock,
+		Namespace: b.options.leaseNamespace(),
+		Labels:    b.options.Election.Labels,
+		Identity:  b.holder.Identity(),
+		Replaces:  b.holder.Replaces,
+		Events:    b.events.QuietRecorder(process.EventComponent(lock, b.holder.Pod())),
 	}
 }
 
-// lease describes a lease of this process without its durations.
-func (r *components) lease(lock string) process.LeaderConfig {
-	return process.LeaderConfig{
-		Leases: r.api.clients.Lease.CoordinationV1(), Lock: lock, Namespace: r.options.leaseNamespace(), Labels: r.options.Election.Labels,
-		Identity: r.holder.Identity(), Replaces: r.holder.Replaces,
-		Events: r.events.QuietRecorder(process.EventComponent(lock, r.holder.Pod())),
+// operationsConfig describes the Leases of operations, with this process as their holder.
+func (b *builder) operationsConfig() *operations.Config {
+	c := b.options.operationsConfig(b.clients, b.settings.Driver)
+	c.Identity = b.holder.Identity()
+	c.SamePod = b.holder.Replaces
+	c.ForeignLeaderSince = func(written time.Time) bool {
+		leader := b.leader.Load()
+		return leader != nil && leader.ForeignHolderSince(written)
 	}
+	return c
 }

@@ -120,93 +120,92 @@ func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
 		identity = &assumed
 		surroundings.Assumed = append(surroundings.Assumed, "a driver with the necessary capabilities")
 	}
-	r, err := newComponents(ctx, options, &api{clients: q.api}, *identity)
+	c, err := q.newCaches(ctx, options, *identity)
 	if err != nil {
 		return nil, err
 	}
-	if view.explainer, err = r.explainer(ctx, q.connection); err != nil {
+	if view.explainer, err = q.newExplainer(options, c); err != nil {
 		return nil, err
 	}
 	view.explainer.Surroundings = surroundings
+
 	running, stop := context.WithCancel(ctx)
-	var tasks sync.WaitGroup
-	for _, task := range r.background {
-		tasks.Go(func() { task.run(running) })
-	}
+	var filling sync.WaitGroup
+	filling.Go(func() { c.Run(running) })
 	view.close = func() {
 		stop()
-		tasks.Wait()
+		filling.Wait()
 	}
-	if err := r.awaitCaches(ctx); err != nil {
+	if err := awaitCaches(ctx, c.Informers); err != nil {
 		view.close()
 		return nil, err
 	}
 	return view, nil
 }
 
-// explainer returns an Explainer with the configuration of the controllers. d is nil without a socket.
-func (r *components) explainer(ctx context.Context, d *driver.Driver) (*explain.Explainer, error) {
+// newCaches returns the caches of a sidecar with these options. Without a connection to the driver, the topology of its
+// node is read from CSINode and Node.
+func (q *inquiry) newCaches(ctx context.Context, o *Options, identity driver.Identity) (*Caches, error) {
 	// The caches would wait for an API server that cannot be reached, without naming the cause.
-	if err := r.api.clients.Core.Discovery().RESTClient().Get().AbsPath("/api").Do(ctx).Error(); err != nil {
+	if err := q.api.Core.Discovery().RESTClient().Get().AbsPath("/api").Do(ctx).Error(); err != nil {
 		return nil, fmt.Errorf("ask the API server: %w", err)
 	}
-	node, err := r.nodeOwnership(ctx, d)
-	if err != nil {
-		return nil, err
+	if o.Node.Enabled && q.connection == nil {
+		index, err := segments.New(segments.Config{Driver: identity.Name, Client: q.api.Core, Metadata: q.api.Metadata})
+		if err != nil {
+			return nil, err
+		}
+		member, err := index.Live(ctx, o.nodeName())
+		if err != nil {
+			return nil, err
+		}
+		if identity.Node, err = infoOf(o.nodeName(), member); err != nil {
+			return nil, err
+		}
 	}
-	if err := r.watchTopology(); err != nil {
-		return nil, err
+	return newCaches(ctx, o, q.api, identity)
+}
+
+// newExplainer returns an Explainer with the configuration of the controllers.
+func (q *inquiry) newExplainer(o *Options, c *Caches) (_ *explain.Explainer, err error) {
+	var ownership *nodedeployment.Ownership
+	if o.Node.Enabled {
+		var capacity nodedeployment.CapacityGetter
+		if q.connection != nil {
+			capacity = q.connection
+		}
+		if ownership, err = o.ownership(c.Reader, capacity, nil); err != nil {
+			return nil, err
+		}
 	}
-	parts := r.sharedParts(ctx)
-	if node != nil {
-		node.Reader = parts.Reader
-	}
+	secrets := q.api.Metadata.Resource(corev1.SchemeGroupVersion.WithResource("secrets"))
 	return &explain.Explainer{
-		ClaimsBySource: r.informers.ClaimsBySource, Segments: r.knownSegments,
+		Reader:         c.Reader,
+		Ownership:      ownership,
+		Operations:     o.operationsConfig(q.api, c.Reader.Settings.Driver),
+		RetryStart:     o.Work.RetryStart,
+		RetryMax:       o.Work.RetryMax,
+		ClaimsBySource: c.Informers.ClaimsBySource,
+		Segments:       func() ([]map[string]string, bool) { return knownSegments(c.Topology) },
 		SecretExists: func(ctx context.Context, namespace, name string) error {
-			_, err := r.api.clients.Metadata.Resource(corev1.SchemeGroupVersion.WithResource("secrets")).Namespace(namespace).Get(ctx, name, metav1.GetOptions{})
+			_, err := secrets.Namespace(namespace).Get(ctx, name, metav1.GetOptions{})
 			return err
 		},
-		Reader: parts.Reader, Ownership: node, Operations: r.operationsConfig(), RetryStart: parts.RetryStart, RetryMax: parts.RetryMax,
 	}, nil
 }
 
 // knownSegments returns the topology segments of the driver's nodes, false in node deployment and without topology.
-func (r *components) knownSegments() ([]map[string]string, bool) {
-	if r.index == nil || !r.index.HasSynced() {
+func knownSegments(index *segments.Index) ([]map[string]string, bool) {
+	if index == nil || !index.HasSynced() {
 		return nil, false
 	}
 	var segments []map[string]string
-	r.index.AddHandler(func(added, _ []topology.Segment) {
+	index.AddHandler(func(added, _ []topology.Segment) {
 		for _, segment := range added {
 			segments = append(segments, segment.Map())
 		}
 	})
 	return segments, true
-}
-
-// nodeOwnership returns the ownership of this node, nil in central mode. Without a connection to the driver its topology is read from
-// CSINode and Node.
-func (r *components) nodeOwnership(ctx context.Context, d *driver.Driver) (*nodedeployment.Ownership, error) {
-	if !r.options.Node.Enabled {
-		return nil, nil //nolint:nilnil // central mode
-	}
-	if d != nil {
-		return r.serveNode(ctx, d.Identity().Node, d)
-	}
-	index, err := segments.New(segments.Config{Driver: r.name, Client: r.api.clients.Core, Metadata: r.api.clients.Metadata})
-	if err != nil {
-		return nil, err
-	}
-	member, err := index.Live(ctx, r.options.nodeName())
-	if err != nil {
-		return nil, err
-	}
-	info, err := infoOf(r.options.nodeName(), member)
-	if err != nil {
-		return nil, err
-	}
-	return r.serveNode(ctx, info, nil)
 }
 
 // infoOf returns the NodeGetInfoResponse of the driver that the kubelet has stored in CSINode and Node.
@@ -222,15 +221,15 @@ func infoOf(node string, m topology.Member) (*csi.NodeGetInfoResponse, error) {
 }
 
 // awaitCaches returns when the caches are synced, or with an error if the caller may not read an object.
-func (r *components) awaitCaches(ctx context.Context) error {
-	for !r.informers.Synced() {
-		if err := r.informers.Refused(); err != nil {
+func awaitCaches(ctx context.Context, informers *cluster.Informers) error {
+	for !informers.Synced() {
+		if err := informers.Refused(); err != nil {
 			return fmt.Errorf("insufficient permissions: %w; bind the ClusterRole of explain-rights.yaml to this user", err)
 		}
 		select {
 		case <-time.After(cachePoll):
 		case <-ctx.Done():
-			return r.informers.WaitForSync(ctx) // names the missing caches
+			return informers.WaitForSync(ctx) // names the missing caches
 		}
 	}
 	return nil

@@ -102,3 +102,21 @@ func writeWrapped(w io.Writer, indent, text string) {
 		fmt.Fprintln(w, indent+line)
 	}
 }
+
+// wrap breaks text at blanks into lines of at most width bytes, where words allow.
+func wrap(text string, width int) []string {
+	var lines []string
+	line := ""
+	for word := range strings.FieldsSeq(text) {
+		switch {
+		case line == "":
+			line = word
+		case len(line)+1+len(word) > width:
+			lines = append(lines, line)
+			line = word
+		default:
+			line += " " + word
+		}
+	}
+	return append(lines, line)
+}

@@ -2,73 +2,127 @@ package app
 
 import (
 	"context"
-	"math/rand/v2"
+	"time"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/nodecleanup"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
-	"github.com/csi-sidecars/external-provisioner/pkg/segments"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// nodeDeployment configures the components for the node of the driver. It returns nil in central mode.
-func (r *components) nodeDeployment(ctx context.Context) (*nodedeployment.Ownership, error) {
-	if !r.options.Node.Enabled {
+// The times of the clean-up lease are long, because an instance on each node contends for it.
+const (
+	cleanupLease = time.Minute
+	cleanupRenew = 45 * time.Second
+	cleanupRetry = 15 * time.Second
+	// cleanupDrain bounds running requests after the lease is lost.
+	cleanupDrain = 10 * time.Second
+)
+
+// ownership returns what decides in node deployment which node serves a claim; nil in central mode.
+func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (provisioner.Ownership, error) {
+	if !b.options.Node.Enabled {
 		return nil, nil //nolint:nilnil // central mode
 	}
-	node, err := r.serveNode(ctx, r.driver.Identity().Node, r.driver)
-	if err != nil || !node.ImmediateBinding {
-		return node, err
-	}
-	peers, err := cluster.NewDriverNodes(r.api.clients.Core, r.name) //nolint:contextcheck // nothing runs yet; what does later has its own
-	if err != nil {
-		return nil, err
-	}
-	node.Peers = peers
-	r.background = append(r.background, task{"peers", peers.Run})
-	return node, nil
-}
-
-// serveNode configures the components for the node that info describes.
-func (r *components) serveNode(ctx context.Context, info *csi.NodeGetInfoResponse, capacity nodedeployment.CapacityGetter) (*nodedeployment.Ownership, error) {
-	logger, o := klog.FromContext(ctx), r.options.Node
-	name := r.options.nodeName()
-	r.nodeTopology = info.GetAccessibleTopology()
-	if warning := nodedeployment.TopologyWarning(r.nodeTopology, r.capabilities.Topology); warning != "" {
+	logger, node := klog.FromContext(ctx), b.driver.Identity().Node
+	accessible := node.GetAccessibleTopology()
+	if warning := nodedeployment.TopologyWarning(accessible, b.settings.Capabilities.Topology); warning != "" {
 		logger.Info("Warning about node deployment", "warning", warning)
 	}
-	logger.Info("Serving one node", "node", klog.KRef("", name), "nodeID", info.GetNodeId(), "topology", r.nodeTopology.GetSegments())
-	contention, err := nodedeployment.NewContention(nodedeployment.ContentionConfig{Base: o.BaseDelay, Max: o.MaxDelay, Random: rand.Float64})
+	logger.Info("Serving one node",
+		"node", klog.KRef("", b.options.nodeName()), "nodeID", node.GetNodeId(), "topology", accessible.GetSegments())
+
+	ownership, err := b.options.ownership(b.reader, b.driver, recorder)
+	if err != nil || !ownership.ImmediateBinding {
+		return ownership, err
+	}
+	peers, err := cluster.NewDriverNodes(b.clients.Core, b.settings.Driver) //nolint:contextcheck // nothing runs yet
 	if err != nil {
 		return nil, err
 	}
-	r.index = segments.NewFixed(name, r.nodeTopology) //nolint:contextcheck // it calls nothing yet
-	return &nodedeployment.Ownership{
-		Contention: contention, Driver: capacity, ImmediateBinding: o.ImmediateBinding,
-		RetryStart: r.options.Work.RetryStart, RetryMax: r.options.Work.RetryMax,
-	}, nil
+	ownership.Peers = peers
+	b.background = append(b.background, task{"peers", peers.Run})
+	return ownership, nil
 }
 
-// watchTopology builds the index of Nodes and CSINodes if topology or capacity needs it.
-func (r *components) watchTopology() (err error) {
-	if r.options.Node.Enabled || (!r.capabilities.Topology && !r.options.Capacity.Enabled) {
+// addNodeCleanup adds the clean-up after lost nodes, if it is enabled. Of the instances of all nodes only the holder of
+// a separate lease does it.
+func (b *builder) addNodeCleanup() error {
+	if !b.options.Node.Enabled || !b.options.Node.Cleanup {
 		return nil
 	}
-	r.index, err = segments.New(segments.Config{Driver: r.name, Client: r.api.clients.Core, Metadata: r.api.clients.Metadata})
+	nodes, err := nodecleanup.New(nodecleanup.Config{
+		Cache: b.informers, Client: b.clients.Background, Recorder: b.events.Recorder(wellknown.EventComponent),
+		Driver: b.settings.Driver, InTree: b.settings.InTree,
+	})
 	if err != nil {
 		return err
 	}
-	r.informers.Require("nodes and csinodes.storage.k8s.io", r.index.HasSynced, r.index.LastError)
-	r.background = append(r.background, task{"topology", r.index.Run})
+	leases, err := operations.NewSweeper(operations.SweeperConfig{
+		Leases: b.clients.Background.CoordinationV1().Leases(b.options.leaseNamespace()), Nodes: b.clients.Metadata,
+		Driver: b.settings.Driver,
+	})
+	if err != nil {
+		return err
+	}
+	sweepers := controllers{nodes, leases}
+	if b.options.Capacity.Enabled {
+		objects, err := capacity.NewSweeper(capacity.SweeperConfig{
+			Client: b.clients.Capacity, Metadata: b.clients.Metadata, DriverName: b.settings.Driver,
+			Namespace: b.options.Environment.namespace,
+		})
+		if err != nil {
+			return err
+		}
+		sweepers = append(sweepers, objects)
+	}
+	lease := b.cleanupLease()
+	if _, err := process.NewLeader(lease); err != nil {
+		return err
+	}
+	b.background = append(b.background, task{"node cleanup", func(ctx context.Context) {
+		if b.informers.WaitForSync(ctx) != nil {
+			return // syncCaches returns the error
+		}
+		runWhileLeading(ctx, lease, sweepers.Run)
+	}})
 	return nil
 }
 
-// topologies returns what computes accessibility requirements, nil if the driver has no topology.
-func (r *components) topologies() lookup.Topologies {
-	if !r.capabilities.Topology {
-		return nil
+// cleanupLease describes the lease of the clean-up.
+func (b *builder) cleanupLease() process.LeaderConfig {
+	c := b.lease(process.LeaseName(b.settings.Driver) + "-cleanup")
+	c.LeaseDuration = cleanupLease
+	c.RenewDeadline = cleanupRenew
+	c.RetryPeriod = cleanupRetry
+	c.Spread = cleanupRetry
+	c.DrainTimeout = cleanupDrain
+	return c
+}
+
+// runWhileLeading runs work whenever this process holds the lease, until ctx ends. When the lease is lost, it contends
+// again.
+func runWhileLeading(ctx context.Context, lease process.LeaderConfig, work func(stop, work context.Context) error) {
+	for ctx.Err() == nil {
+		leader, err := process.NewLeader(lease)
+		if err == nil {
+			err = leader.Run(ctx, work)
+		}
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		klog.FromContext(ctx).Error(err, "The node clean-up has stopped, contending for its lease again",
+			"after", lease.RetryPeriod)
+		select {
+		case <-ctx.Done():
+		case <-time.After(lease.RetryPeriod):
+		}
 	}
-	return r.index
 }

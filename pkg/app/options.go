@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+	cliflag "k8s.io/component-base/cli/flag"
 	logsapi "k8s.io/component-base/logs/api/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -52,14 +53,14 @@ func NewOptions(env Environment) *Options {
 		addFlags func(*pflag.FlagSet)
 		validate func(Environment, *findings)
 	}{
-		{"API server connection and basics", o.Connection.addFlags, o.Connection.validate},
+		{"Connection and general", o.Connection.addFlags, o.Connection.validate},
 		{"Provisioning", o.Provisioning.addFlags, o.Provisioning.validate},
 		{"Timing and concurrency", o.Work.addFlags, o.Work.validate},
 		{"Storage capacity", o.Capacity.addFlags, o.Capacity.validate},
-		{"Node deployment (one instance per node, driver-local volumes)", o.Node.addFlags, o.Node.validate},
+		{"Node deployment", o.Node.addFlags, o.Node.validate},
 		{"Leader election", o.Election.addFlags, o.Election.validate},
 		{"HTTP", o.HTTP.addFlags, o.HTTP.validate},
-		{"Traces", o.Traces.addFlags, o.Traces.validate},
+		{"Tracing", o.Traces.addFlags, o.Traces.validate},
 		{"Logging", o.addLogging, o.validateLogging},
 	} {
 		flags := pflag.NewFlagSet(group.title, pflag.ContinueOnError)
@@ -75,6 +76,15 @@ func (o *Options) AddFlags(flags *pflag.FlagSet) {
 	for _, group := range o.groups {
 		flags.AddFlagSet(group.flags)
 	}
+}
+
+// sections returns the flags as the help shows them.
+func (o *Options) sections() cliflag.NamedFlagSets {
+	var sections cliflag.NamedFlagSets
+	for _, group := range o.groups {
+		sections.FlagSet(group.title).AddFlagSet(group.flags)
+	}
+	return sections
 }
 
 // given returns the flags that the command line sets, sorted, with their values.

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/pflag"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -181,7 +182,7 @@ func TestOptionsReadEnvironmentAndFlags(t *testing.T) {
 	}
 	o := valid(t, env, "--kubeconfig=/b", "--metrics-address=:1", "--node-deployment", "--volume-name-uuid-length=40", "--worker-threads=7", "--delete-threads=3",
 		"--create-metadata-annotations=b/*,a", "--create-metadata-labels=c", "--pv-copy-annotations=d", "--pv-copy-labels=e,e")
-	settings, err := o.settings()
+	settings, err := o.settings(driver.Identity{})
 	if err != nil {
 		t.Fatal(err)
 	}

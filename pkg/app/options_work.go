@@ -45,7 +45,7 @@ func (w *WorkOptions) addFlags(fs *pflag.FlagSet) {
 	countVar(fs, &w.CloneWorkers, "cloning-protection-threads", 1, "Concurrent workers that remove finalizers from the sources of clones. 0 disables them.")
 	fs.DurationVar(&w.SnapshotSweep, "snapshot-orphan-sweep-interval", 5*time.Minute, "Interval of the sweep for orphaned finalizers on VolumeSnapshots that were sources of restores. 0 or less disables it.")
 	fs.BoolVar(&w.OperationLeases, "operation-leases", true, "Record each CreateVolume operation in a Lease before the driver is called, so that a later process can finish it after a crash. If false, none is recorded, but recorded operations of earlier processes are still finished.")
-	fs.Duration("provisioning-marker-delay", 0, "Deprecated, has no effect and will be removed. See --operation-leases.")
+	fs.Duration("provisioning-marker-delay", 0, "Deprecated, has no effect. See --operation-leases.")
 	fs.DurationVar(&w.DrainTimeout, "shutdown-drain-timeout", 20*time.Second, "How long running CSI calls, and saving their PersistentVolumes, may take at shutdown. Keep it below the pod's terminationGracePeriodSeconds.")
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -25,7 +26,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/features"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
@@ -39,10 +42,10 @@ func electing(socket string) *Options {
 }
 
 // testComponents returns what the tests of the wiring need, with an API server that only keeps leases.
-func testComponents(t *testing.T, o *Options, leases *fake.Clientset) (*startup, *components) {
+func testComponents(t *testing.T, o *Options, leases *fake.Clientset) (*sidecar, *builder) {
 	t.Helper()
-	s := &startup{options: o, api: &api{clients: &cluster.Clients{Lease: leases, Events: leases}}}
-	d, err := driver.Connect(t.Context(), s.driverConfig(nil))
+	s := &sidecar{options: o, clients: &cluster.Clients{Lease: leases}, events: cluster.NewEvents(t.Context(), leases)}
+	d, err := driver.Connect(t.Context(), s.driverConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +53,7 @@ func testComponents(t *testing.T, o *Options, leases *fake.Clientset) (*startup,
 	var supervising sync.WaitGroup
 	supervising.Go(func() { _ = d.Supervise(ctx) })
 	t.Cleanup(func() { cancel(); supervising.Wait(); d.Close() })
-	return s, &components{options: o, api: s.api, driver: d, name: d.Identity().Name, holder: holderOf(t), events: cluster.NewEvents(ctx, leases)}
+	return s, &builder{sidecar: s, driver: d, settings: provisioning.Settings{Driver: d.Identity().Name}, holder: holderOf(t)}
 }
 
 // holderOf returns a holder of the test's own.
@@ -153,7 +156,7 @@ func TestOnlyALeaderCallsAndGivesUpItsDriver(t *testing.T) {
 	mem := memdriver.Serve(t, memdriver.Config{})
 	for holder, want := range map[string]bool{"other": false, "": true} {
 		s, r := testComponents(t, electing(mem.Socket()), fake.NewClientset(heldBy(holder)))
-		cfg := s.driverConfig(nil)
+		cfg := s.driverConfig()
 		if cfg.AwayLimit != driverAwayLimit {
 			t.Errorf("limit %s, want %s", cfg.AwayLimit, driverAwayLimit)
 		}
@@ -175,7 +178,7 @@ func TestOnlyALeaderCallsAndGivesUpItsDriver(t *testing.T) {
 	}
 	without := electing(mem.Socket())
 	without.Election.Enabled = false
-	if cfg := (&startup{options: without, api: &api{}}).driverConfig(nil); cfg.AwayLimit != 0 {
+	if cfg := (&sidecar{options: without}).driverConfig(); cfg.AwayLimit != 0 {
 		t.Errorf("limit %s without leader election, want none", cfg.AwayLimit)
 	}
 }
@@ -188,11 +191,11 @@ func TestGateOfTheControllers(t *testing.T) {
 	if !open(r.gate) {
 		t.Error("shut without leader election")
 	}
-	r.leader = newLeader(t, r.leaderConfig())
+	r.leader.Store(newLeader(t, r.leaderConfig()))
 	if open(r.gate) {
 		t.Error("open although the lease was not renewed")
 	}
-	<-lead(t, r.leader)
+	<-lead(t, r.leader.Load())
 	if !open(r.gate) {
 		t.Error("shut while it leads")
 	}
@@ -244,14 +247,14 @@ func TestReadinessOfTheLease(t *testing.T) {
 	if got := get(t, s.http.Addr(), "/readyz"); strings.Contains(got, "lease") {
 		t.Errorf("readyz %q before the election", got)
 	}
-	if err := s.startWork(ctx, r); err != nil {
+	if err := r.runAsLeader(ctx, nil); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "not ready because of the lease", func() bool {
 		got := get(t, s.http.Addr(), "/readyz")
 		return strings.HasPrefix(got, "503") && strings.Contains(got, "not ready: lease: leader lease ns/mem-csi-example-com") && strings.Contains(got, "no right")
 	})
-	if s.leader.Load() == nil || r.leader != s.leader.Load() {
+	if s.leader.Load() == nil {
 		t.Error("the controllers' gate and the driver's limit do not know the leader")
 	}
 }
@@ -335,5 +338,38 @@ func TestTopologyNeedsGateAndCapability(t *testing.T) {
 	}
 	if valid(t, Environment{}, "--feature-gates=Topology=false").gates().Topology {
 		t.Error("the flag does not reach the gate")
+	}
+}
+
+// runs is a controller.
+type runs func(stop, work context.Context) error
+
+func (r runs) Run(stop, work context.Context) error { return r(stop, work) }
+
+// A controller that panics or fails stops the others in order: they finish what is at hand.
+func TestAControllerThatEndsStopsTheOthers(t *testing.T) {
+	t.Parallel()
+	failure := errors.New("no such watch")
+	for name, bad := range map[string]runs{
+		"by a panic":  func(_, _ context.Context) error { panic("a controller") },
+		"by an error": func(_, _ context.Context) error { return failure },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				finished := false
+				good := runs(func(stop, work context.Context) error {
+					<-stop.Done()
+					finished = work.Err() == nil
+					return nil
+				})
+				done := runs(func(_, _ context.Context) error { return nil }) // has no more to do
+				err := controllers{done, good, bad}.Run(t.Context(), t.Context())
+				_, panicked := errors.AsType[*loop.PanicError](err)
+				if !finished || (!panicked && !errors.Is(err, failure)) {
+					t.Errorf("finished: %v, error %v; want the work finished and the reason", finished, err)
+				}
+			})
+		})
 	}
 }

@@ -1,0 +1,252 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/cloneprotect"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/driveraway"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/segments"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// builder makes the controllers for a connected driver.
+type builder struct {
+	*sidecar
+	driver    *driver.Driver
+	informers *cluster.Informers
+	reader    *lookup.Reader
+	settings  provisioning.Settings
+	holder    process.Holder // identifies this process in leases
+	// background tasks run on a standby too. They start before the controllers and end after them.
+	background []task
+}
+
+// task runs until its context ends.
+type task struct {
+	name string
+	run  func(context.Context)
+}
+
+func newBuilder(ctx context.Context, s *sidecar, d *driver.Driver, c *Caches) *builder {
+	holder, err := s.options.holder(d.Identity().Name)
+	if err != nil {
+		klog.FromContext(ctx).V(2).Info("Leases of an earlier process of this pod can be taken over only after they expire",
+			"reason", err.Error())
+	}
+	return &builder{
+		sidecar:    s,
+		driver:     d,
+		informers:  c.Informers,
+		reader:     c.Reader,
+		settings:   c.Reader.Settings,
+		holder:     holder,
+		background: []task{{"caches", c.Run}},
+	}
+}
+
+// provision returns the controllers that create and delete volumes. They tell capacity of each volume.
+func (b *builder) provision(ctx context.Context, capacity controller) (*provisioner.Controller, controller, error) {
+	work := &b.options.Work
+	recorder := events.NewRecorder(b.recorder(), b.events.Recorder(wellknown.EventComponent))
+	parts := shared.New(b.reader, recorder, b.clients.Background, work.RetryStart, work.RetryMax)
+	parts.Tracer = b.tracer
+	parts.Registerer = b.registry
+	parts.Gate = b.gate
+	parts.WithMigrated = driver.WithMigrated
+	if observer, enabled := capacity.(shared.Observer); enabled {
+		parts.Observer = observer
+	}
+	ownership, err := b.ownership(ctx, recorder)
+	if err != nil {
+		return nil, nil, err
+	}
+	creation, err := provisioner.New(provisioner.Config{
+		Parts:         parts,
+		Informers:     b.informers,
+		Driver:        b.driver,
+		LeaseEvents:   b.recorder(),
+		Operations:    b.operationsConfig(),
+		SnapshotPolls: b.clients.SnapshotPolls,
+		Ownership:     ownership,
+		MayCall:       b.mayCall,
+		CreateTimeout: b.driver.CreateTimeout,
+		Workers:       work.creating(),
+		MaxPerSource:  work.MaxCreatesPerSource,
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	if b.options.Provisioning.QuietEvents {
+		recorder.DropRepeated(creation.Progress)
+	}
+	deletion, err := deleter.New(deleter.Config{
+		Parts:     parts,
+		Informers: b.informers,
+		Driver:    b.driver,
+		Creations: creation,
+		Workers:   work.deleting(),
+	})
+	return creation, deletion, err
+}
+
+var _ shared.Observer = (*capacity.Controller)(nil)
+
+// capacity returns the controller of CSIStorageCapacity objects. It reads their owner from the API server.
+func (b *builder) capacity(ctx context.Context, topology *segments.Index) (controller, error) {
+	o, env := b.options.Capacity, b.options.Environment
+	if !o.Enabled {
+		return disabled{}, nil
+	}
+	if !b.driver.Identity().Controller.Has(csi.ControllerServiceCapability_RPC_GET_CAPACITY) {
+		klog.FromContext(ctx).Info("Warning about storage capacity: the driver lacks the capability GET_CAPACITY, calling GetCapacity nevertheless")
+	}
+	owner, err := cluster.Owner(ctx, cluster.OwnerConfig{
+		Metadata:  b.clients.Metadata,
+		Discovery: b.clients.Capacity.Discovery(),
+		Namespace: env.namespace,
+		Pod:       env.podName,
+		Level:     o.OwnerLevel,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("storage capacity: %w", err)
+	}
+	objects, err := capacity.NewObjects(capacity.ObjectsConfig{ //nolint:contextcheck // an index of a cache has no context
+		Client:     b.clients.Capacity,
+		DriverName: b.settings.Driver,
+		Namespace:  env.namespace,
+		ManagedBy:  capacity.ManagedBy(b.options.nodeName()),
+	})
+	if err != nil {
+		return nil, fmt.Errorf("storage capacity: %w", err)
+	}
+	// Only the capacity controller waits for this cache: claims are served even if the objects cannot be read.
+	b.background = append(b.background, task{"capacity objects", objects.RunWithContext})
+	metrics, err := capacity.NewMetrics(b.kubeRegistry.Register)
+	if err != nil {
+		return nil, fmt.Errorf("storage capacity: %w", err)
+	}
+	return capacity.New(capacity.Config{
+		Driver:                   b.driver,
+		Segments:                 topology,
+		Classes:                  b.informers,
+		Objects:                  objects,
+		Owner:                    owner,
+		PollInterval:             o.PollInterval,
+		Threads:                  o.Workers,
+		ForImmediateBinding:      o.ImmediateBinding,
+		RespectAllowedTopologies: o.RespectAllowedTopologies,
+		RetryStart:               b.options.Work.RetryStart,
+		RetryMax:                 b.options.Work.RetryMax,
+		Gate:                     b.gate,
+		Metrics:                  metrics,
+	})
+}
+
+// cloneProtection returns the controller that removes the finalizer from the sources of clones.
+func (b *builder) cloneProtection(provision *provisioner.Controller) (controller, error) {
+	if !b.settings.Capabilities.Clone {
+		return disabled{}, nil
+	}
+	return cloneprotect.New(cloneprotect.Config{
+		Driver:      b.settings.Driver,
+		PV:          b.informers.PV,
+		Claims:      b.informers,
+		Client:      b.clients.Core,
+		Outstanding: provision,
+		Grants:      b.grants(),
+		Threads:     b.options.Work.CloneWorkers,
+		RetryStart:  b.options.Work.RetryStart,
+		RetryMax:    b.options.Work.RetryMax,
+		Spread:      b.options.spread(),
+	})
+}
+
+// helpers returns the remaining controllers. The node clean-up has a lease of its own, and so runs in the background.
+func (b *builder) helpers(provision *provisioner.Controller) (controller, error) {
+	snapshots, err := b.snapshotProtection(provision)
+	if err != nil {
+		return nil, err
+	}
+	away, err := driveraway.New(driveraway.Config{
+		Driver:   b.settings.Driver,
+		Away:     b.driver.Away,
+		Waiting:  provision.Waiting,
+		Recorder: b.recorder(),
+		Pod: &corev1.ObjectReference{
+			APIVersion: "v1", Kind: "Pod", Namespace: b.options.podNamespace(), Name: b.holder.Pod(),
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return controllers{snapshots, away}, b.addNodeCleanup()
+}
+
+// snapshotProtection returns the controller that sweeps orphaned finalizers from the sources of restores.
+func (b *builder) snapshotProtection(provision *provisioner.Controller) (controller, error) {
+	if !b.settings.Capabilities.Snapshot || b.options.Work.SnapshotSweep <= 0 {
+		return disabled{}, nil
+	}
+	return snapshotprotect.New(snapshotprotect.Config{
+		Driver:      b.settings.Driver,
+		Claims:      b.informers,
+		Client:      b.clients.Core,
+		Snapshots:   b.clients.Snapshot,
+		Discovery:   b.clients.Core.Discovery(),
+		Outstanding: provision,
+		Grants:      b.grants(),
+		OrphanLimit: b.options.Work.RetryMax,
+		Interval:    b.options.Work.SnapshotSweep,
+		Spread:      b.options.spread(),
+	})
+}
+
+// syncCaches starts the background tasks, and waits until the shared informers have listed their objects.
+func (b *builder) syncCaches(ctx context.Context) error {
+	b.addReady("caches", func() error {
+		if missing := b.informers.Missing(); len(missing) > 0 {
+			return fmt.Errorf("not synced yet: %s", strings.Join(missing, "; "))
+		}
+		return nil
+	})
+	for _, task := range b.background {
+		b.group.Go(ctx, task.name, func(ctx context.Context) error {
+			task.run(ctx)
+			return nil
+		})
+	}
+	b.group.Go(ctx, "cache check", b.informers.Supervise)
+	return b.informers.WaitForSync(ctx)
+}
+
+// grants returns nil unless sources may be in other namespaces.
+func (b *builder) grants() source.Grants {
+	if !b.settings.CrossNamespace {
+		return nil
+	}
+	return b.informers.Grants
+}
+
+// recorder returns the recorder of events about claims.
+func (b *builder) recorder() record.EventRecorder {
+	return b.events.Recorder(cluster.Component(b.settings.Driver, b.options.Environment.hostname))
+}

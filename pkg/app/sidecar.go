@@ -1,0 +1,179 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/component-base/metrics"
+	"k8s.io/component-base/metrics/legacyregistry"
+	_ "k8s.io/component-base/metrics/prometheus/workqueue" // the workqueue_* families
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+)
+
+const (
+	// flushEvents bounds the time to write pending events after a signal to stop.
+	flushEvents = 3 * time.Second
+	// flushEventsFailing is the same after a failure, when the process should be restarted soon.
+	flushEventsFailing = 500 * time.Millisecond
+)
+
+// driverAwayLimit is how long a leader waits for its driver before it exits, so that another replica can lead.
+const driverAwayLimit = 30 * time.Second
+
+// sidecar has what a run needs before it knows its driver.
+type sidecar struct {
+	options *Options
+	group   *process.Group
+	clients *cluster.Clients
+	events  *cluster.Events
+	tracer  *trace.Tracer // nil without traces
+	http    *process.HTTP // nil without --http-endpoint
+
+	registry     *prometheus.Registry
+	kubeRegistry metrics.KubeRegistry
+	callMetrics  *driver.Metrics
+
+	// leader is nil until the election starts, and without leader election. It comes late because the lease has the
+	// name of the driver, whose connection asks the leader before each call.
+	leader atomic.Pointer[process.Leader]
+}
+
+// newSidecar makes the clients, and starts traces, the HTTP server and the writer of events in group.
+func newSidecar(ctx context.Context, o *Options, group *process.Group) (*sidecar, error) {
+	config, err := cluster.RESTConfig(ctx, o.address())
+	if err != nil {
+		return nil, err
+	}
+	tracer, err := o.tracer(ctx)
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Continuing without traces; check the OTEL_* environment variables")
+	}
+	if tracer != nil {
+		config.Wrap(tracer.Transport)
+		group.Go(ctx, "traces", tracer.Run)
+	}
+	clients, err := o.clients(config)
+	if err != nil {
+		return nil, err
+	}
+	s := &sidecar{
+		options:      o,
+		group:        group,
+		clients:      clients,
+		events:       cluster.NewEvents(ctx, clients.Events),
+		tracer:       tracer,
+		registry:     prometheus.NewRegistry(),
+		kubeRegistry: metrics.NewKubeRegistry(),
+		callMetrics:  driver.NewMetrics(),
+	}
+	if err := s.registry.Register(loop.Panics()); err != nil {
+		return nil, fmt.Errorf("register metrics: %w", err)
+	}
+	err = s.startHTTP(ctx, legacyregistry.DefaultGatherer, s.callMetrics.Gatherer(), s.registry, s.kubeRegistry)
+	if err != nil {
+		return nil, err
+	}
+	group.Go(ctx, "events", func(ctx context.Context) error { return writeEvents(ctx, s.events) })
+	return s, nil
+}
+
+// startHTTP starts the HTTP server. It runs before the driver is connected, so that probes are answered and a wrong
+// address is reported at once.
+func (s *sidecar) startHTTP(ctx context.Context, metrics ...prometheus.Gatherer) (err error) {
+	o := s.options.HTTP
+	if o.address() == "" {
+		return nil
+	}
+	s.http, err = process.Listen(ctx, process.HTTPConfig{Address: o.address(), MetricsPath: o.MetricsPath, Pprof: o.Pprof})
+	if err != nil {
+		return err
+	}
+	s.http.AddMetrics(metrics...)
+	// connectDriver and syncCaches replace these checks.
+	s.http.AddReady("driver", func() error { return errors.New("not connected yet") })
+	s.http.AddReady("caches", func() error { return errors.New("not synced yet") })
+	s.group.Go(ctx, "http", s.http.Run)
+	return nil
+}
+
+func (s *sidecar) addReady(name string, check func() error) {
+	if s.http != nil {
+		s.http.AddReady(name, check)
+	}
+}
+
+// connectDriver waits for the driver without limit, and keeps the connection up from then on.
+func (s *sidecar) connectDriver(ctx context.Context) (*driver.Driver, error) {
+	d, err := driver.Connect(ctx, s.driverConfig())
+	if err != nil {
+		return nil, err
+	}
+	s.addReady("driver", func() error { return checkConnected(d) })
+	s.group.Go(ctx, "driver", func(ctx context.Context) error {
+		defer d.Close()
+		return d.Supervise(ctx)
+	})
+	return d, nil
+}
+
+func checkConnected(d *driver.Driver) error {
+	if !d.Ready() {
+		return errors.New("the driver is not connected")
+	}
+	return nil
+}
+
+// driverConfig describes the connection to the driver, and when to give it up.
+func (s *sidecar) driverConfig() driver.Config {
+	c := s.options.driverConfig()
+	c.Metrics = s.callMetrics
+	if s.options.Election.Enabled {
+		c.AwayLimit = driverAwayLimit
+		c.MayGiveUp = func() bool { // a standby waits without limit
+			leader := s.leader.Load()
+			return leader != nil && leader.Leading()
+		}
+		c.MayCall = func() error {
+			if leader := s.leader.Load(); leader != nil {
+				return leader.Holds()
+			}
+			return errors.New("the election has not begun")
+		}
+	}
+	if s.tracer != nil {
+		c.Intercept = s.tracer.Intercept
+	}
+	return c
+}
+
+// writeEvents writes events until ctx ends, and then the pending ones within a time limit. Events that are lost are
+// logged and no error.
+func writeEvents(ctx context.Context, events *cluster.Events) error {
+	writing, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	written := make(chan error, 1)
+	go func() { written <- events.Run(writing) }()
+	<-ctx.Done()
+	bound := flushEventsFailing
+	if errors.Is(context.Cause(ctx), process.ErrSignal) {
+		bound = flushEvents
+	}
+	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), bound)
+	defer cancel()
+	_ = events.Flush(flushing) // Run returns the same error
+	end()
+	if err := <-written; err != nil {
+		klog.FromContext(ctx).Error(err, "Events are lost")
+	}
+	return nil
+}
