@@ -3,16 +3,21 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/audit"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
@@ -46,12 +51,7 @@ func TestAuditFindsUnmatchedVolumes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		leaked = must[*csi.CreateVolumeResponse](t)(d.CreateVolume(t.Context(), &csi.CreateVolumeRequest{
-			Name: fmt.Sprintf("leaked-%d", n), CapacityRange: &csi.CapacityRange{RequiredBytes: 1 << 30}, VolumeCapabilities: []*csi.VolumeCapability{{
-				AccessType: &csi.VolumeCapability_Mount{Mount: &csi.VolumeCapability_MountVolume{}},
-				AccessMode: &csi.VolumeCapability_AccessMode{Mode: csi.VolumeCapability_AccessMode_SINGLE_NODE_WRITER},
-			}},
-		})).GetVolume()
+		leaked = must[*csi.CreateVolumeResponse](t)(d.CreateVolume(t.Context(), foreignVolume(fmt.Sprintf("leaked-%d", n)))).GetVolume()
 	}
 	_, pv := s.Bound(t, sourceClaim)
 	if err := d.DeleteVolume(t.Context(), &csi.DeleteVolumeRequest{VolumeId: pv.Spec.CSI.VolumeHandle}); err != nil {
@@ -79,5 +79,56 @@ func TestAuditNeedsListVolumes(t *testing.T) {
 	code, stdout, stderr := runCommand(t, o, "audit", "--csi-address="+s.Driver.Socket())
 	if code != 1 || stdout != "" || !strings.Contains(stderr, "lacks the capability LIST_VOLUMES") {
 		t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
+	}
+}
+
+// The mock imitates how drivers list their volumes.
+func TestDocumentedAuditOfDriverHabits(t *testing.T) {
+	t.Parallel()
+	doc := docCommand{"troubleshooting.md", "kubectl exec .* audit"}
+	capabilities := append(memdriver.AllCapabilities(), csi.ControllerServiceCapability_RPC_LIST_VOLUMES_PUBLISHED_NODES)
+	c := newOnCall(t, memdriver.Config{Capabilities: capabilities})
+	c.startDeployment()
+	zone := "/zones/" + c.Namespace + "/disks/"
+	prefix := "projects/p" + zone
+	imitate := func(habits memdriver.Habits) {
+		habits.ListPrefix = prefix
+		c.Driver.Change(func(cfg *memdriver.Config) { cfg.Habits = habits })
+	}
+	pv := fixture.PV("migrated-" + c.Namespace).Driver(c.Driver.Name()).Handle("projects/UNSPECIFIED" + zone + "old")
+	cluster.Create(t, c.Client.CoreV1().PersistentVolumes().Create, pv.Obj())
+
+	connection := must[*grpc.ClientConn](t)(grpc.NewClient("unix://"+c.Driver.Socket(), grpc.WithTransportCredentials(insecure.NewCredentials())))
+	defer func() { _ = connection.Close() }()
+	backend := csi.NewControllerClient(connection)
+	boot := must[*csi.CreateVolumeResponse](t)(backend.CreateVolume(t.Context(), foreignVolume("boot"))).GetVolume().GetVolumeId()
+	must[*csi.ControllerPublishVolumeResponse](t)(backend.ControllerPublishVolume(t.Context(), &csi.ControllerPublishVolumeRequest{
+		VolumeId: boot, NodeId: "node-1", VolumeCapability: foreignVolume("boot").GetVolumeCapabilities()[0],
+	}))
+
+	imitate(memdriver.Habits{ListExtra: []string{"old"}})
+	c.prints(doc, "", "Volumes in use", prefix+boot+" 1Gi node-1", "without a PersistentVolume: 0", "does not list: 0")
+
+	imitate(memdriver.Habits{ListAttachedOnly: true})
+	c.prints(doc, "", "does not list: 1", "Not listed does not mean lost")
+
+	imitate(memdriver.Habits{ListExtra: []string{"old"}, ListOmit: []string{boot}})
+	c.prints(doc, "", "without a PersistentVolume: 0", "cannot prove that no volume is leaked")
+
+	var many []string
+	for n := range 600 {
+		many = append(many, strconv.Itoa(n))
+	}
+	imitate(memdriver.Habits{ListExtra: many, ListWithoutPaging: true})
+	c.prints(doc, "", "601 volumes", "without a PersistentVolume: 600", "does not mean unused", "boot disks", "under different IDs")
+}
+
+// foreignVolume is the request for a volume that no claim has asked for.
+func foreignVolume(name string) *csi.CreateVolumeRequest {
+	return &csi.CreateVolumeRequest{
+		Name: name, CapacityRange: &csi.CapacityRange{RequiredBytes: 1 << 30}, VolumeCapabilities: []*csi.VolumeCapability{{
+			AccessType: &csi.VolumeCapability_Mount{Mount: &csi.VolumeCapability_MountVolume{}},
+			AccessMode: &csi.VolumeCapability_AccessMode{Mode: csi.VolumeCapability_AccessMode_SINGLE_NODE_WRITER},
+		}},
 	}
 }

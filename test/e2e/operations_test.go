@@ -76,3 +76,47 @@ func TestListAndForgetOperations(t *testing.T) {
 		}
 	}
 }
+
+var (
+	operationsDoc        = docCommand{"crash-safety.md", "csi-provisioner operations -"}
+	operationsInPodDoc   = docCommand{"crash-safety.md", "kubectl exec .* operations"}
+	operationsForgetDoc  = docCommand{"crash-safety.md", "csi-provisioner operations forget"}
+	operationsRemovalDoc = docCommand{"install.md", "csi-provisioner operations -"}
+)
+
+// An operation hangs on one node. The commands see it from another node, and from another namespace.
+func TestDocumentedOperationsOfAnotherNode(t *testing.T) {
+	t.Parallel()
+	c := newOnCall(t, memdriver.Config{Topology: map[string]string{zoneKey: "a"}})
+	c.workstation = append(c.workstation, "POD_NAMESPACE=default")
+	c.createZones("a")
+	node := c.Namespace + "-a"
+	hold, release := memdriver.Block("CreateVolume")
+	defer release()
+	c.Driver.Add(hold)
+	c.startDaemon(node, "--timeout=5m")
+	c.startDaemon(c.Namespace + "-b")
+	claim := c.Claim(t, fixture.Claim("slow").Class(c.Class(t, fixture.Class("late").WaitForFirstConsumer())).SelectedNode(node))
+	volume := "pvc-" + string(claim.UID)
+	c.waitForCreate(volume)
+
+	row := strings.Join([]string{c.Namespace + "/slow", volume, c.Namespace, node, "<none>"}, " ")
+	c.prints(operationsDoc, "", row)
+	c.prints(operationsRemovalDoc, "", row)
+	c.prints(operationsInPodDoc, "", row, "InFlight", "Further operations are unknown")
+	c.explains("slow", "/slow is in progress", "of node "+node, "csi-"+node+"_")
+
+	driver, admin := "--driver="+c.Driver.Name(), sidecar.Options{Kubeconfig: c.Cluster.Kubeconfig()}
+	if _, stdout, _ := runCommand(t, admin, "operations", driver, "-n", "default"); !strings.Contains(stdout, "-A lists: "+c.Namespace) {
+		t.Errorf("the wrong namespace hides the operation: %s", stdout)
+	}
+	if code, stdout, _ := runCommand(t, c.Options(), "operations", driver, "-A"); code != 1 || stdout != "" {
+		t.Errorf("-A without the right for it: exit code %d, %s", code, stdout)
+	}
+	listed := runOperations(t, admin, driver)
+	if len(listed) != 1 {
+		t.Fatalf("operations without a namespace: %v", listed)
+	}
+	c.workstation = append(c.workstation, "KUBECONFIG="+c.Kubeconfig) // explain-rights.yaml allows no writes
+	c.prints(operationsForgetDoc, listed[0].Lease, "ends the operation", volume)
+}
