@@ -36,7 +36,7 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*explain.Surrou
 	found, err := search.Operations(ctx)
 	s := &explain.Surroundings{Records: found.Records, RecordsErr: err, DriverErr: q.driverErr}
 	if q.besideSidecar || q.Election.Namespace != "" {
-		s.LeaseNamespace = search.Namespace
+		s.LeaseNamespace, s.OthersErr = search.Namespace, found.Scope.Unseen()
 	} else if err == nil {
 		s.RecordsErr = found.Scope.Unseen()
 	}

@@ -38,6 +38,9 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 	x.observeClaim(ctx, e)
 	x.observeSidecar(&e.Explanation, e.record)
 	x.conclude(&e.Explanation)
+	if s := x.Surroundings; s != nil && s.OthersErr != nil { // the status does not depend on them
+		e.doubt("NoOperation", s.OthersErr.Error())
+	}
 	return e, nil
 }
 

@@ -30,13 +30,9 @@ type Explainer struct {
 
 	// Surroundings is nil if a sidecar with this configuration is taken to run.
 	Surroundings *Surroundings
-
-	// pods are those of the namespace that was read last.
-	pods          *corev1.PodList
-	podsNamespace string
 }
 
-// Surroundings is what the caller has found out about the sidecar.
+// Surroundings is what the caller has found out about the sidecar at one moment.
 type Surroundings struct {
 	// Running is whether a sidecar is active, and Cause why not or why that is unknown.
 	Running Result
@@ -50,4 +46,10 @@ type Surroundings struct {
 	// Records are the driver's operations on all nodes and in all namespaces, RecordsErr why some may be missing.
 	Records    []operations.Record
 	RecordsErr error
+	// OthersErr is why Records may lack the operations of other sidecars, although it has all of this one.
+	OthersErr error
+
+	// pods are those of the namespace that was read last.
+	pods          *corev1.PodList
+	podsNamespace string
 }

@@ -94,16 +94,17 @@ func (x *Explainer) heldByPods(ctx context.Context, claim *corev1.PersistentVolu
 
 // podsOf returns the pods that use a claim, by its name or as a generic ephemeral volume.
 func (x *Explainer) podsOf(ctx context.Context, claim *corev1.PersistentVolumeClaim) ([]*corev1.Pod, error) {
-	if x.pods == nil || x.podsNamespace != claim.Namespace {
+	s := cmp.Or(x.Surroundings, &Surroundings{}) // an Explainer without them may live long, and keeps no pods
+	if s.pods == nil || s.podsNamespace != claim.Namespace {
 		list, err := x.Reader.Client.CoreV1().Pods(claim.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return nil, err
 		}
-		x.pods, x.podsNamespace = list, claim.Namespace
+		s.pods, s.podsNamespace = list, claim.Namespace
 	}
 	var users []*corev1.Pod
-	for i := range x.pods.Items {
-		if pod := &x.pods.Items[i]; uses(pod, claim) {
+	for i := range s.pods.Items {
+		if pod := &s.pods.Items[i]; uses(pod, claim) {
 			users = append(users, pod)
 		}
 	}

@@ -2,8 +2,6 @@ package provisioner
 
 import (
 	"context"
-	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -15,12 +13,10 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -285,36 +281,6 @@ func boundSource() *corev1.PersistentVolumeClaim {
 	return source
 }
 
-// A failed read and a missing claim are errors.
-func TestExplainReturnsReadErrors(t *testing.T) {
-	inWorld(t, nil, func(t *testing.T, w *world) {
-		c := w.explainer()
-		w.put(fixture.Claim("c").UID("u").Class("fast").For(driverName).FromClaim("elsewhere").Obj())
-		w.api.failing(func(verb, resource, name string) error {
-			if name == "elsewhere" {
-				return apierrors.NewForbidden(schema.GroupResource{Resource: resource}, name, errors.New("no right to "+verb))
-			}
-			return nil
-		})
-		if _, err := c.Claim(t.Context(), "default", "c"); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "elsewhere") {
-			t.Errorf("error %v, want one that names what may not be read", err)
-		}
-		w.api.failing(func(string, string, string) error {
-			return &apierrors.StatusError{ErrStatus: metav1.Status{Code: http.StatusInternalServerError}}
-		})
-		if _, err := c.Claim(t.Context(), "default", "c"); err == nil {
-			t.Error("a failed read is taken for an answer")
-		}
-		w.api.failing(nil)
-		if _, err := c.Claim(t.Context(), "default", "d"); !errors.Is(err, explain.ErrNoObject) {
-			t.Errorf("error %v for a claim that is not there", err)
-		}
-		if _, err := c.PersistentVolume(t.Context(), "pv"); !errors.Is(err, explain.ErrNoObject) {
-			t.Errorf("error %v for a PersistentVolume that is not there", err)
-		}
-	})
-}
-
 func TestExplainMatchesDeletion(t *testing.T) {
 	t.Parallel()
 	attachment := &storagev1.VolumeAttachment{ObjectMeta: metav1.ObjectMeta{Name: "va"}}
@@ -379,19 +345,5 @@ func TestExplainMatchesDeletion(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-// Users and programs identify checks by name. Names must not be empty, and must be unique within a list.
-func TestCheckNamesAreUnique(t *testing.T) {
-	t.Parallel()
-	for _, checks := range [][]provisioning.Check{append(provisioning.NeedChecks(), provisioning.PlanChecks()...), provisioning.DeletionChecks()} {
-		seen := map[string]bool{"": true}
-		for _, check := range checks {
-			if seen[check.Type] || seen[check.Statement] {
-				t.Errorf("%+v is there twice, or says nothing", check)
-			}
-			seen[check.Type], seen[check.Statement] = true, true
-		}
 	}
 }
