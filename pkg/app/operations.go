@@ -62,12 +62,13 @@ func (o *operationsOptions) validate(f *findings) {
 
 // answer implements query: it lists operations, or ends the named ones.
 func (o *operationsOptions) answer(ctx context.Context) (answer, error) {
+	caller := o.Options // its rate limits apply, not those of the sidecar
 	o.adoptProcess()
 	config, err := cluster.RESTConfig(ctx, o.address())
 	if err != nil {
 		return nil, err
 	}
-	clients, err := o.clients(config)
+	clients, err := caller.clients(config)
 	if err != nil {
 		return nil, err
 	}
