@@ -8,7 +8,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
-// Status is how an object fares. Unlike the Answer it considers whether a sidecar runs, and its failures. The values are API.
+// Status is how an object fares. Unlike the Answer it considers whether a sidecar runs, and its failures. The values
+// are API.
 type Status string
 
 // The statuses of claims and PersistentVolumes.
@@ -35,6 +36,7 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 	if s.DriverErr != nil {
 		e.Answer, e.Cause = AnswerNoDriver, cmp.Or(e.Cause, "the driver is not connected: "+s.DriverErr.Error())
 		e.addObserved("DriverConnected", "the driver is connected", CheckFailed, s.DriverErr.Error())
+		e.doubt("DriverCapable", "the driver cannot be asked for its capabilities")
 	}
 	running, cause := x.running(record)
 	e.addObserved("SidecarRunning", "a sidecar of the driver is active", running, cause)

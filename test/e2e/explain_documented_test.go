@@ -74,11 +74,13 @@ func (c *onCall) startPod(template corev1.PodTemplateSpec, node string, args ...
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "csi-" + node}, Spec: template.Spec}
 	pod.Spec.NodeName, pod.Spec.TerminationGracePeriodSeconds = node, new(int64(0))
 	container := &pod.Spec.Containers[0]
-	container.Args = slices.Concat(container.Args, args, []string{"--http-endpoint=127.0.0.1:0", "--kubeconfig=" + c.Kubeconfig})
+	container.Args = slices.Concat(container.Args, args,
+		[]string{"--http-endpoint=127.0.0.1:0", "--kubeconfig=" + c.Kubeconfig})
 	c.Pod(t, pod)
 
 	p := &sidecarPod{container: container.Name, binary: filepath.Join(t.TempDir(), "csi-provisioner"), env: []string{
-		"KUBERNETES_SERVICE_HOST=127.0.0.1", "KUBECONFIG=", "POD_NAME=" + pod.Name, "POD_NAMESPACE=" + c.Namespace, "NODE_NAME=" + node,
+		"KUBERNETES_SERVICE_HOST=127.0.0.1", "KUBECONFIG=", "POD_NAME=" + pod.Name, "POD_NAMESPACE=" + c.Namespace,
+		"NODE_NAME=" + node,
 	}}
 	if os.Link(sidecar.Binary(t), p.binary) != nil {
 		// A file that this process writes may still be open in a child of another test, and then cannot be run.
@@ -121,8 +123,8 @@ func (c *onCall) run(doc docCommand, name string, more ...string) string {
 	if line == "" {
 		t.Fatalf("%s has no command %q", doc.page, doc.pattern)
 	}
-	line = strings.NewReplacer(" CLAIM_NAMESPACE", " "+c.Namespace, " NAMESPACE", " "+c.Namespace, "DRIVER", c.Driver.Name(),
-		"CLAIM", name, "LEASE", name, "/VOLUME", "/"+name).Replace(line)
+	line = strings.NewReplacer(" CLAIM_NAMESPACE", " "+c.Namespace, " NAMESPACE", " "+c.Namespace,
+		"DRIVER", c.Driver.Name(), "CLAIM", name, "LEASE", name, "/VOLUME", "/"+name).Replace(line)
 	binary, env := sidecar.Binary(t), c.workstation
 	if kubectl, inside, found := strings.Cut(line, " -- "); found {
 		if !strings.HasSuffix(kubectl, "-c "+c.pod.container) {
@@ -172,7 +174,8 @@ func (c *onCall) userPod(name, node string, volume corev1.VolumeSource) {
 	c.t.Helper()
 	c.Pod(c.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
 		NodeName: node, NodeSelector: map[string]string{"no": "node"}, TerminationGracePeriodSeconds: new(int64(0)),
-		Containers: []corev1.Container{{Name: "a", Image: "none"}}, Volumes: []corev1.Volume{{Name: "data", VolumeSource: volume}},
+		Containers: []corev1.Container{{Name: "a", Image: "none"}},
+		Volumes:    []corev1.Volume{{Name: "data", VolumeSource: volume}},
 	}})
 }
 
@@ -238,7 +241,9 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 		"a failed snapshot": func(t *testing.T, c *onCall) {
 			snapshots := c.snapshotClient().SnapshotV1().VolumeSnapshots(c.Namespace)
 			snapshot := cluster.Create(t, snapshots.Create, fixture.Snapshot("snap").Namespace(c.Namespace).Of("bound").Obj())
-			snapshot.Status = &snapv1.VolumeSnapshotStatus{Error: &snapv1.VolumeSnapshotError{Message: new("too many snapshots")}}
+			snapshot.Status = &snapv1.VolumeSnapshotStatus{
+				Error: &snapv1.VolumeSnapshotError{Message: new("too many snapshots")},
+			}
 			must[*snapv1.VolumeSnapshot](t)(snapshots.UpdateStatus(t.Context(), snapshot, metav1.UpdateOptions{}))
 			c.pendingClaim(fixture.Claim("restored").Class(class).FromSnapshot("snap"))
 			c.explains("restored", "/restored is blocked: ", "snapshot snap not bound: too many snapshots")
@@ -262,14 +267,15 @@ func TestDocumentedExplainFindsTheSidecar(t *testing.T) {
 	hold, release := memdriver.Block("CreateVolume")
 	defer release()
 	c.Driver.Add(hold)
-	c.startDeployment("--timeout=5m", "--retry-interval-start=10ms", "--retry-interval-max=100ms", "--shutdown-drain-timeout=1s")
+	c.startDeployment("--timeout=5m", "--retry-interval-start=10ms", "--retry-interval-max=100ms",
+		"--shutdown-drain-timeout=1s")
 	c.waitForCreate("pvc-" + string(first.UID))
 	c.explains("first", "/first is in progress", "runs in pod csi-"+c.Namespace)
 	release()
 	_, pv := c.Bound(t, "first")
 
 	c.Driver.ClearRules()
-	c.Driver.Add(memdriver.Fail("CreateVolume", codes.Internal, 0))
+	c.Driver.Add(memdriver.Fail("CreateVolume", codes.Unavailable, 0)) // the operation stays open
 	c.Claim(t, fixture.Claim("second").Class(c.defaultClass()))
 	c.Event(t, "second", "ProvisioningFailed")
 	sidecar.Eventually(t, "14 calls have failed", func(context.Context) (bool, error) {
@@ -312,7 +318,8 @@ func TestDocumentedExplainAll(t *testing.T) {
 	c.pendingClaim(fixture.Claim("foreign").Class(foreign.Name))
 	c.prints(explainAllDoc, "", c.Namespace+" foreign unknown no Lease shows a sidecar",
 		c.Namespace+" late blocked no pod uses the claim", c.Namespace+` classless blocked StorageClass "nosuch" does not exist`)
-	if got := c.run(explainAllDoc, "", "--driver="+c.Driver.Name()); !strings.Contains(got, " late ") || strings.Contains(got, "classless") {
+	got := c.run(explainAllDoc, "", "--driver="+c.Driver.Name())
+	if !strings.Contains(got, " late ") || strings.Contains(got, "classless") {
 		t.Error("--driver does not select the claims of the driver")
 	}
 }

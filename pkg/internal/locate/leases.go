@@ -90,20 +90,24 @@ type Sidecar struct{ LeaseNamespace, PodName string }
 // Sidecar returns the active sidecar in central mode: the leader, else the holder of one of the records. An error other
 // than ErrInactive says why it is unknown whether one runs.
 func (s Search) Sidecar(ctx context.Context, records []operations.Record, now time.Time) (Sidecar, error) {
-	var lastLeader string
 	lease, err := s.leaderLease(ctx)
 	if err == nil {
 		if err = checkHeld(lease, now); err == nil {
 			return sidecarOf(lease), nil
 		}
-		lastLeader = holderOf(lease) // its records expire later than the leader lease
 	}
 	for _, r := range records {
-		if r.Held(now) && r.Operation != nil && r.Operation.Node == "" && holderOf(r.Lease) != lastLeader {
+		if r.Held(now) && r.Operation != nil && r.Operation.Node == "" && !leftByLeader(r.Lease, lease) {
 			return sidecarOf(r.Lease), nil
 		}
 	}
 	return Sidecar{}, err
+}
+
+// leftByLeader reports whether a record is that of a leader that has died or has released the leader lease, which may
+// be nil. Records expire later than the leader lease.
+func leftByLeader(record, leader *coordinationv1.Lease) bool {
+	return leader != nil && (holderOf(record) == holderOf(leader) || renewed(record).Before(renewed(leader)))
 }
 
 // leaderLease returns the leader lease that was renewed last: an earlier installation may have left another one.
@@ -132,9 +136,11 @@ func checkHeld(lease *coordinationv1.Lease, now time.Time) error {
 	overdue := now.Sub(renewed(lease)) - time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0))*time.Second
 	switch {
 	case holderOf(lease) == "", overdue > clockMargin:
-		return fmt.Errorf("%w: nobody has renewed the leader lease %s since %s; check the driver's pods", ErrInactive, name, since)
+		return fmt.Errorf("%w: nobody has renewed the leader lease %s since %s; check the driver's pods",
+			ErrInactive, name, since)
 	case overdue > 0:
-		return fmt.Errorf("the leader lease %s was last renewed at %s: the sidecar has just stopped, or the clocks differ", name, since)
+		return fmt.Errorf("the leader lease %s was last renewed at %s: the sidecar has just stopped, or the clocks differ",
+			name, since)
 	}
 	return nil
 }

@@ -44,6 +44,7 @@ func TestSidecar(t *testing.T) {
 		"a leader":                   {leases: leader("pod_1", 0), want: "ns/pod"},
 		"a leader that has moved":    {leases: append(leader("pod_1", 0), lease("a", "old", time.Hour)), want: "ns/pod"},
 		"a stopped leader":           {leases: leader("", 0), want: "inactive"},
+		"a stopped leader's record":  {leases: leader("", 0), records: record("", time.Second), want: "inactive"},
 		"a leader with a late clock": {leases: leader("pod_1", 20*time.Second), want: "unknown"},
 		"a killed leader":            {leases: leader("pod_1", time.Minute), records: record("", time.Minute), want: "inactive"},
 		"an operation":               {records: record("", 0), want: "ns/pod"},
