@@ -3,11 +3,27 @@ package main
 
 import (
 	"os"
+	"runtime/debug"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/app"
 )
 
 // version of this build; set with -ldflags "-X main.version=…".
-var version = "unknown"
+var version string
 
-func main() { os.Exit(app.Main(version)) }
+func main() {
+	info, _ := debug.ReadBuildInfo()
+	os.Exit(app.Main(buildVersion(version, info)))
+}
+
+// buildVersion returns the stamped version, or else that of the module, which `go install` records. info may be nil.
+func buildVersion(stamped string, info *debug.BuildInfo) string {
+	switch {
+	case stamped != "":
+		return stamped
+	case info == nil, info.Main.Version == "", info.Main.Version == "(devel)":
+		return "unknown"
+	default:
+		return info.Main.Version
+	}
+}
