@@ -78,7 +78,7 @@ func (n *Node) startContainerd(ctx context.Context) (err error) {
 
 // StartKubelet starts kubelet and waits until the node is Ready. It may be called again after StopKubelet.
 func (n *Node) StartKubelet(ctx context.Context) (err error) {
-	begin := metav1.Now()
+	start := time.Now()
 	n.kubelet, err = n.start("kubelet",
 		"--config="+kubeletFile, "--kubeconfig="+n.cluster.Kubeconfig(), "--hostname-override="+Name, "--node-ip="+Address, "--v=2")
 	if err != nil {
@@ -89,13 +89,23 @@ func (n *Node) StartKubelet(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		for _, condition := range node.Status.Conditions {
-			if condition.Type == corev1.NodeReady && condition.Status == corev1.ConditionTrue && !condition.LastHeartbeatTime.Before(&begin) {
-				return nil
-			}
+		if !readySince(node.Status.Conditions, start) {
+			return fmt.Errorf("the conditions of the node are %v", node.Status.Conditions)
 		}
-		return fmt.Errorf("the conditions of the node are %v", node.Status.Conditions)
+		return nil
 	})
+}
+
+// readySince reports whether a kubelet has reported Ready since start. The API stores whole seconds, so a report in
+// the second of the start must count: the next one comes five minutes later.
+func readySince(conditions []corev1.NodeCondition, start time.Time) bool {
+	start = start.Truncate(time.Second)
+	for _, condition := range conditions {
+		if condition.Type == corev1.NodeReady {
+			return condition.Status == corev1.ConditionTrue && !condition.LastHeartbeatTime.Time.Before(start)
+		}
+	}
+	return false
 }
 
 // StopKubelet stops only kubelet; pods continue.
