@@ -9,7 +9,13 @@ GO ?= go
 # Without this tag gRPC pulls in html/template, and the binary is nearly twice as big (see hack/README.md).
 TAGS := -tags=grpcnotrace
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+BINARY := bin/csi-provisioner
 IMAGE ?= csi-provisioner:$(VERSION)
+# For `make release`: see RELEASING.md.
+PLATFORMS ?= linux/amd64,linux/arm64,darwin/arm64,windows/amd64
+REPOSITORY ?= https://$(shell GOWORK=off $(GO) list -m)
+DIST := dist
+RELEASE = GOWORK=off $(GO) -C hack/release run . -checkout='$(CURDIR)' -dist='$(abspath $(DIST))' -version='$(VERSION)' -repository='$(REPOSITORY)'
 # The programs that `make cluster-binaries` builds; empty for all.
 CONTROL_PLANE ?=
 # Arguments for every `go test`, such as TESTARGS='-run Delete -v'.
@@ -29,19 +35,22 @@ help: ## list the targets (the default)
 
 .PHONY: build
 build: ## the static binary bin/csi-provisioner, its version stamped
-	@mkdir -p bin
-	CGO_ENABLED=0 $(GO) build $(TAGS) -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)' -o bin/csi-provisioner ./cmd/csi-provisioner
+	CGO_ENABLED=0 $(GO) build $(TAGS) -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)' -o '$(BINARY)' ./cmd/csi-provisioner
 	@# As an image has it. The linker writes through a mapping; the kernel may map such a file in bigger pieces: up to 1.4 MiB more are resident.
-	@cp bin/csi-provisioner bin/.csi-provisioner && mv bin/.csi-provisioner bin/csi-provisioner
-	@printf 'bin/csi-provisioner %s: %.1f MB stripped, %d modules linked in\n' '$(VERSION)' \
-		"$$(wc -c < bin/csi-provisioner | awk '{print $$1 / 1e6}')" "$$($(GO) version -m bin/csi-provisioner | grep -c '^	dep	')"
+	@cp '$(BINARY)' '$(BINARY).new' && mv '$(BINARY).new' '$(BINARY)'
+	@printf '$(BINARY) %s: %.1f MB stripped, %d modules linked in\n' '$(VERSION)' \
+		"$$(wc -c < '$(BINARY)' | awk '{print $$1 / 1e6}')" "$$($(GO) version -m '$(BINARY)' | grep -c '^	dep	')"
 
 .PHONY: test
-test: test-unit test-cluster ## everything that the repository can check about itself, set-up included
+test: test-unit test-release test-cluster ## everything that the repository can check about itself, set-up included
 
 .PHONY: test-unit
 test-unit: ## the tests that need no control plane; under a minute
 	$(GO) test $(TAGS) -race -shuffle=on -timeout=20m $(TESTARGS) ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
+
+.PHONY: test-release
+test-release: ## the program behind `make release` and `make push`, with a small checkout and a registry on loopback
+	$(GO) -C hack/release test -shuffle=on $(TESTARGS) ./...
 
 .PHONY: test-cluster
 test-cluster: build cluster-binaries ## both of the following at once
@@ -58,6 +67,7 @@ test-e2e: build cluster-binaries ## the built binary with the shipped rights on 
 .PHONY: test-node
 test-node: build cluster-binaries ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root, and is no part of `make test`
 	@hack/node-binaries.sh suite
+	@$(MAKE) release PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/node/dist
 	$(GO) test $(TAGS),node -race -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
 
 .PHONY: lint
@@ -85,8 +95,16 @@ cluster-binaries: ## the control plane in bin/cluster, when missing or out of da
 node-binaries: ## kubelet, containerd and other sidecars in bin/node, where out of date; minutes the first time
 	@hack/node-binaries.sh
 
+.PHONY: release
+release: ## image, archives, SBOMs, krew manifest and checksums in dist/; PLATFORMS=linux/amd64 narrows it
+	@$(RELEASE) build '$(PLATFORMS)'
+
+.PHONY: push
+push: ## upload the image of `make release` as IMAGE=REGISTRY/NAME:TAG
+	@$(RELEASE) push '$(IMAGE)'
+
 .PHONY: image
-image: ## the container image, where docker, podman or buildah is at hand
+image: ## the image of the Dockerfile, where docker, podman or buildah is at hand
 	@hack/image.sh '$(IMAGE)' '$(VERSION)'
 
 .PHONY: demo
@@ -112,5 +130,6 @@ bench: build cluster-binaries ## what a volume costs on a real control plane (LO
 	@BASE='$(BASE)' LOAD='$(LOAD)' AGAINST='$(AGAINST)' hack/bench.sh
 
 .PHONY: clean
-clean: ## remove bin/, but not the control plane
+clean: ## remove dist/ and bin/, but not the control plane
+	rm -rf dist
 	find bin -mindepth 1 -maxdepth 1 ! -name cluster -exec rm -rf {} + 2>/dev/null || true

@@ -3,7 +3,7 @@ version: "2"
 
 run:
   build-tags: [grpcnotrace]
-  relative-path-mode: gomod
+  relative-path-mode: gitroot # The same paths in the module hack/release.
   timeout: 15m
 
 issues:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the linters. Their versions are pinned in hack/tools/go.mod; they are built from the module proxy.
+# Runs the linters. Their versions are pinned in hack/{tools,release}/go.mod; they are built from the module proxy.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -8,6 +8,11 @@ tool() { go tool -modfile=hack/tools/go.mod "$@"; }
 
 echo "golangci-lint (the first time it is built from source: about 3 minutes)"
 tool golangci-lint run --allow-serial-runners --config hack/golangci.yml || status=1
+linter=$(tool -n golangci-lint)
+(cd hack/release && "$linter" run --allow-serial-runners --config ../golangci.yml) || status=1
+
+echo "actionlint: GitHub workflows"
+go -C hack/release tool actionlint || status=1
 
 echo "logcheck: contextual logging"
 tool logcheck -tags grpcnotrace -config hack/logcheck.conf -check-contextual -check-with-helpers -check-key ./cmd/... ./pkg/... || status=1

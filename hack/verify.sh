@@ -30,7 +30,7 @@ skip() { # skip NAME REASON
 
 tidy() {
   local status=0
-  for dir in . hack/tools hack/cluster hack/node; do
+  for dir in . hack/tools hack/cluster hack/node hack/release; do
     if ! go -C "$dir" mod tidy -diff; then
       echo "$dir/go.mod is not tidy: run 'go -C $dir mod tidy'"
       status=1

@@ -82,6 +82,8 @@ func (s *environment) deploy(t *testing.T, args []string) {
 	pod := &deployment.Spec.Template.Spec
 	pod.Containers = pod.Containers[:1]
 	pod.Containers[0].Args = append(pod.Containers[0].Args, args...)
+	pod.Containers[0].ImagePullPolicy = corev1.PullNever
+	s.importRelease(t, pod.Containers[0].Image)
 	pod.Volumes[0].VolumeSource = corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: filepath.Dir(s.Driver.Socket())}}
 	cluster.Create(t, s.Client.AppsV1().Deployments(s.Namespace).Create, deployment)
 	t.Cleanup(func() {
@@ -90,6 +92,19 @@ func (s *environment) deploy(t *testing.T, args []string) {
 		}
 	})
 	s.waitAvailable(t)
+}
+
+// importRelease gives the node the image of `make release` under a name.
+func (s *environment) importRelease(t *testing.T, name string) {
+	t.Helper()
+	pattern := filepath.Join(s.node.binDir, "dist", "*_image.tar")
+	archives, err := filepath.Glob(pattern)
+	if err != nil || len(archives) != 1 {
+		t.Fatalf("want one %s, got %q, %v: run `make test-node`", pattern, archives, err)
+	}
+	if err := s.node.ctr(t.Context(), "images", "import", "--index-name="+name, archives[0]); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // waitAvailable waits until both replicas of csi-provisioner are ready.

@@ -15,8 +15,7 @@ import (
 	"strings"
 )
 
-// Names of images in Kubernetes' storage suite and the shipped manifests. All images here have the same files: busybox, agnhost
-// and csi-provisioner.
+// Names of images in Kubernetes' storage suite. All images here have the same files: busybox and agnhost.
 const (
 	// Shell is an image with a shell and busybox's tools.
 	Shell      = "registry.k8s.io/e2e-test-images/busybox:1.37.0-2"
@@ -28,18 +27,16 @@ var images = []image{
 	{name: "registry.k8s.io/e2e-test-images/nginx:1.27.0-2", Cmd: []string{"sh"}}, // A test of the suite runs a shell script in it.
 	{name: pauseImage, Entrypoint: []string{"/bin/tail", "-f", "/dev/null"}},
 	{name: "registry.k8s.io/e2e-test-images/agnhost:2.66.1", Entrypoint: []string{"/agnhost"}, Cmd: []string{"pause"}},
-	{name: "example.com/csi-provisioner:v1.0.0", Entrypoint: []string{"/csi-provisioner"}},
 }
 
-// writeImages writes the images to file as one OCI archive. The programs come from binDir and its parent; missing ones are left out.
+// writeImages writes the images to file as one OCI archive. They contain agnhost if it is in binDir.
 func writeImages(file, binDir string) error {
 	programs := map[string]string{}
-	for _, program := range []string{filepath.Join(binDir, "agnhost"), filepath.Join(filepath.Dir(binDir), "csi-provisioner")} {
-		if _, err := os.Stat(program); err == nil {
-			programs[filepath.Base(program)] = program
-		} else if !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
+	agnhost := filepath.Join(binDir, "agnhost")
+	if _, err := os.Stat(agnhost); err == nil {
+		programs["agnhost"] = agnhost
+	} else if !errors.Is(err, os.ErrNotExist) {
+		return err
 	}
 	layer, err := layer(programs)
 	if err != nil {

@@ -1,0 +1,33 @@
+name: Test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  make:
+    name: make ${{ matrix.target }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        # `make release` shows that the code compiles for macOS and Windows.
+        target: [verify, test, release]
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - uses: actions/setup-go@v6
+      with:
+        go-version: 1.26.x
+        check-latest: true
+        # The jobs would share one cache key, so only the slowest uses it.
+        cache: ${{ matrix.target == 'test' }}
+        cache-dependency-path: "**/go.sum"
+    - run: make ${{ matrix.target }}

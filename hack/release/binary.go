@@ -1,0 +1,123 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"debug/buildinfo"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	cyclonedx "github.com/CycloneDX/cyclonedx-go"
+	"github.com/CycloneDX/cyclonedx-gomod/pkg/generate/bin"
+	"github.com/rs/zerolog"
+)
+
+// binary is csi-provisioner for one platform, with the documents that accompany it.
+type binary struct {
+	platform   platform
+	executable file
+	licenses   []file
+	sbom       []byte
+}
+
+// compile calls `make build`, so that a release has the binary that the tests run.
+func (r *release) compile(ctx context.Context, p platform) (*binary, error) {
+	dir, err := os.MkdirTemp("", "release-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	path := filepath.Join(dir, p.executable())
+	if _, err := r.command(ctx, p.env(), "make", "build", "BINARY="+path, "VERSION="+r.version); err != nil {
+		return nil, err
+	}
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	b := &binary{platform: p, executable: file{name: p.executable(), mode: 0o755, content: content}}
+	if b.licenses, err = r.licenses(ctx, p, path); err != nil {
+		return nil, fmt.Errorf("collect the licenses: %w", err)
+	}
+	if b.sbom, err = r.sbom(path); err != nil {
+		return nil, fmt.Errorf("create the SBOM: %w", err)
+	}
+	return b, nil
+}
+
+// licenses returns the license of the project, and those of the modules in the binary at path.
+func (r *release) licenses(ctx context.Context, p platform, path string) ([]file, error) {
+	own, err := os.ReadFile(filepath.Join(r.checkout, "LICENSE"))
+	if err != nil {
+		return nil, err
+	}
+	info, err := buildinfo.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	args := []string{"list", "-m", "-f={{.Path}} {{.Dir}}"}
+	for _, module := range info.Deps {
+		args = append(args, module.Path)
+	}
+	modules, err := r.command(ctx, p.env(), "go", args...)
+	if err != nil {
+		return nil, err
+	}
+	var others []byte
+	for line := range strings.Lines(modules) {
+		module, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
+		text, err := moduleLicense(module, dir)
+		if err != nil {
+			return nil, err
+		}
+		others = append(others, text...)
+	}
+	return []file{document("LICENSE", own), document("THIRD_PARTY_LICENSES", others)}, nil
+}
+
+var licenseName = regexp.MustCompile(`(?i)^(LICEN[CS]E|COPYING|NOTICE)`)
+
+// moduleLicense returns the licenses and notices in the root directory of a module, each under a heading.
+func moduleLicense(module, dir string) ([]byte, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	var all []byte
+	for _, entry := range entries {
+		if entry.IsDir() || !licenseName.MatchString(entry.Name()) {
+			continue
+		}
+		text, err := os.ReadFile(filepath.Join(dir, entry.Name()))
+		if err != nil {
+			return nil, err
+		}
+		all = fmt.Appendf(all, "=== %s/%s\n\n%s\n", module, entry.Name(), text)
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("module %s has no license file in %s", module, dir)
+	}
+	return all, nil
+}
+
+// sbom returns a CycloneDX document of the binary at path.
+func (r *release) sbom(path string) ([]byte, error) {
+	generator, err := bin.NewGenerator(path,
+		bin.WithLogger(zerolog.Nop()),
+		bin.WithIncludeStdlib(true),
+		bin.WithVersionOverride(r.version),
+		bin.WithShortPURLS(true)) // Long ones name the platform of this machine instead of the binary's.
+	if err != nil {
+		return nil, err
+	}
+	bom, err := generator.Generate()
+	if err != nil {
+		return nil, err
+	}
+	var b bytes.Buffer
+	err = cyclonedx.NewBOMEncoder(&b, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(bom)
+	return b.Bytes(), err
+}
