@@ -2,19 +2,12 @@ package chaos
 
 import (
 	"context"
-	"fmt"
-	"net"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
+	"github.com/csi-sidecars/external-provisioner/test/csiproxy"
 )
 
 // callRecorder is a proxy between one sidecar and the driver. It records the calls that change volumes, because the driver
@@ -35,47 +28,29 @@ type recordedCall struct {
 // newCallRecorder starts a proxy for the driver's socket and stops it when the test ends.
 func newCallRecorder(t *testing.T, driver string) *callRecorder {
 	t.Helper()
-	conn, err := grpc.NewClient("unix://"+driver, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawCodec{})))
+	conn, err := csiproxy.Dial(driver)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &callRecorder{socket: filepath.Join(t.TempDir(), "csi.sock")}
-	listener, err := net.Listen("unix", r.socket) //nolint:noctx // it is closed with the test
+	stop, err := csiproxy.Serve(r.socket, conn, r.forward)
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := grpc.NewServer(grpc.ForceServerCodecV2(rawCodec{}), grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
-		return r.forward(conn, stream)
-	}))
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(listener) })
 	t.Cleanup(func() {
-		server.Stop()
-		serving.Wait()
-		_ = conn.Close()
+		_ = conn.Close() // This ends the calls that stop waits for.
+		stop()
 	})
 	return r
 }
 
-func (r *callRecorder) forward(conn *grpc.ClientConn, stream grpc.ServerStream) error {
-	method, ok := grpc.MethodFromServerStream(stream)
-	if !ok {
-		return status.Error(codes.Internal, "a call without a method")
-	}
-	if strings.HasSuffix(method, "/CreateVolume") || strings.HasSuffix(method, "/DeleteVolume") {
+func (r *callRecorder) forward(ctx context.Context, call csiproxy.Call) ([]byte, error) {
+	if call.Method == "CreateVolume" || call.Method == "DeleteVolume" {
 		r.mu.Lock()
-		r.calls = append(r.calls, recordedCall{method, time.Now()})
+		r.calls = append(r.calls, recordedCall{call.Method, time.Now()})
 		r.mu.Unlock()
 	}
-	var request, response rawMessage
-	if err := stream.RecvMsg(&request); err != nil {
-		return err
-	}
-	// A driver continues when its caller has gone, so the call to it must as well.
-	if err := conn.Invoke(context.WithoutCancel(stream.Context()), method, &request, &response); err != nil {
-		return err
-	}
-	return stream.SendMsg(&response)
+	return call.Forward(ctx)
 }
 
 // since returns the calls received after that time, in order.
@@ -89,29 +64,4 @@ func (r *callRecorder) since(from time.Time) []recordedCall {
 		}
 	}
 	return late
-}
-
-// rawMessage is an encoded message.
-type rawMessage []byte
-
-// rawCodec passes messages on without decoding them.
-type rawCodec struct{}
-
-func (rawCodec) Name() string { return "proto" }
-
-func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
-	m, ok := v.(*rawMessage)
-	if !ok {
-		return nil, fmt.Errorf("cannot encode %T", v)
-	}
-	return mem.BufferSlice{mem.SliceBuffer(*m)}, nil
-}
-
-func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	m, ok := v.(*rawMessage)
-	if !ok {
-		return fmt.Errorf("cannot decode into %T", v)
-	}
-	*m = data.Materialize()
-	return nil
 }

@@ -3,13 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/url"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/console"
 	"github.com/csi-sidecars/external-provisioner/test/node"
 )
 
@@ -18,8 +17,7 @@ type demo struct {
 	keep   bool
 	onNode bool // start a node and run pods
 	binDir string
-	out    io.Writer
-	begin  time.Time
+	out    *console.Console
 
 	dir         string
 	cluster     *cluster.Cluster
@@ -31,61 +29,43 @@ type demo struct {
 	callsShown  int // number of bytes of the driver's log that were printed
 }
 
-// step is a numbered part of the demo.
-type step struct {
-	title string
-	do    func(context.Context) error
-}
-
 // run runs all steps. When it returns, all programs that it has started are stopped.
 func (d *demo) run(ctx context.Context) (err error) {
 	if d.dir, err = os.MkdirTemp("", "demo-"); err != nil {
 		return err
 	}
 	defer d.stop()
-	for i, step := range d.steps() {
-		fmt.Fprintf(d.out, "\n%d. %s\n", i+1, step.title)
-		if err := step.do(ctx); err != nil {
-			return fmt.Errorf("%s: %w", step.title, err)
-		}
-	}
-	return nil
+	return d.out.Run(ctx, d.steps())
 }
 
-func (d *demo) steps() []step {
-	steps := []step{{"Start a Kubernetes control plane on loopback ports", d.startCluster}}
+func (d *demo) steps() []console.Step {
+	steps := []console.Step{{Title: "Start a Kubernetes control plane on loopback ports", Do: d.startCluster}}
 	if d.onNode {
-		steps = append(steps, step{"Start a node, with containerd and kubelet", d.startNode})
+		steps = append(steps, console.Step{Title: "Start a node, with containerd and kubelet", Do: d.startNode})
 	}
 	steps = append(steps,
-		step{"Start a CSI driver for tests, and csi-provisioner beside it", d.startSidecar},
-		step{"Create StorageClass " + className + " and a claim of it", d.createClaim},
-		step{"Wait until the claim is Bound", d.waitBound})
+		console.Step{Title: "Start a CSI driver for tests, and csi-provisioner beside it", Do: d.startSidecar},
+		console.Step{Title: "Create StorageClass " + className + " and a claim of it", Do: d.createClaim},
+		console.Step{Title: "Wait until the claim is Bound", Do: d.waitBound})
 	if d.onNode {
 		steps = append(steps,
-			step{"Write to the volume, from a pod", d.writeData},
-			step{"Take a snapshot of it, then write something else", d.takeSnapshot},
-			step{"Restore the snapshot to another claim, and read it from a pod", d.restoreSnapshot})
+			console.Step{Title: "Write to the volume, from a pod", Do: d.writeData},
+			console.Step{Title: "Take a snapshot of it, then write something else", Do: d.takeSnapshot},
+			console.Step{Title: "Restore the snapshot to another claim, and read it from a pod", Do: d.restoreSnapshot})
 	}
-	steps = append(steps, step{"What there is now", d.showObjects})
+	steps = append(steps, console.Step{Title: "What there is now", Do: d.showObjects})
 	if d.keep {
-		return append(steps, step{"All of it stays up until Ctrl-C", d.waitForInterrupt})
+		return append(steps, console.Step{Title: "All of it stays up until Ctrl-C", Do: d.waitForInterrupt})
 	}
 	if d.onNode {
-		steps = append(steps, step{"Delete the pods, the snapshot and the restored claim", d.deleteCopies})
+		steps = append(steps, console.Step{Title: "Delete the pods, the snapshot and the restored claim", Do: d.deleteCopies})
 	}
-	return append(steps, step{"Delete the claim, and wait until its volume is gone", d.deleteClaim})
+	return append(steps, console.Step{Title: "Delete the claim, and wait until its volume is gone", Do: d.deleteClaim})
 }
 
-// logf prints a line with the time since the start.
-func (d *demo) logf(format string, args ...any) {
-	fmt.Fprintf(d.out, "   %6.1fs  %s\n", time.Since(d.begin).Seconds(), fmt.Sprintf(format, args...))
-}
+func (d *demo) logf(format string, args ...any) { d.out.Logf(format, args...) }
 
-// println prints a formatted line without the time and without trailing spaces.
-func (d *demo) println(format string, args ...any) {
-	fmt.Fprintln(d.out, strings.TrimRight("            "+fmt.Sprintf(format, args...), " \n"))
-}
+func (d *demo) println(format string, args ...any) { d.out.Indentf(format, args...) }
 
 // waitForInterrupt blocks until ctx ends. It returns an error if the driver or csi-provisioner ends before.
 func (d *demo) waitForInterrupt(ctx context.Context) error {
@@ -119,7 +99,7 @@ func (d *demo) waitForInterrupt(ctx context.Context) error {
 
 // stop stops all programs, each before those that it depends on.
 func (d *demo) stop() {
-	fmt.Fprintln(d.out)
+	d.out.Printf("\n")
 	for _, p := range []struct {
 		name    string
 		process *cluster.Process

@@ -22,7 +22,9 @@ func buildPrograms(t *testing.T) (dir string) {
 	}
 	dir = t.TempDir()
 	for name, pkg := range map[string]string{"demo": "./test/demo", "memdriver": "./test/memdriver/cmd/memdriver"} {
-		build := exec.CommandContext(t.Context(), "go", "build", "-tags=grpcnotrace", "-o", filepath.Join(dir, name), pkg)
+		build := exec.CommandContext(t.Context(), "go", "build", "-tags=grpcnotrace", "-trimpath", "-ldflags=-s -w",
+			"-o", filepath.Join(dir, name), pkg)
+		build.Env = append(os.Environ(), "CGO_ENABLED=0") // Like `make build`, so that nothing is compiled again.
 		build.Dir = root
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("build %s: %v\n%s", name, err, out)

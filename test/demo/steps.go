@@ -9,9 +9,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -19,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/csiproxy"
 	"github.com/csi-sidecars/external-provisioner/test/node"
 )
 
@@ -174,20 +172,13 @@ func (d *demo) deleteClaim(ctx context.Context) error {
 
 // volumes returns the IDs of the driver's volumes.
 func (d *demo) volumes(ctx context.Context) ([]string, error) {
-	conn, err := grpc.NewClient("unix://"+d.socket(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := csiproxy.Dial(d.socket())
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	answer, err := csi.NewControllerClient(conn).ListVolumes(ctx, &csi.ListVolumesRequest{})
-	if err != nil {
-		return nil, err
-	}
-	var ids []string
-	for _, entry := range answer.GetEntries() {
-		ids = append(ids, entry.GetVolume().GetVolumeId())
-	}
-	return ids, nil
+	ids, err := csiproxy.VolumeIDs(ctx, conn)
+	return ids.UnsortedList(), err
 }
 
 func (d *demo) socket() string { return filepath.Join(d.dir, "csi.sock") }
