@@ -79,6 +79,7 @@ var explainCases = map[string]explainCase{
 		s.createExplainedClaim(fixture.Claim(explainedClaim).Class(s.Class(s.t, fixture.Class("c"))).Selector("a", "b"))
 	}},
 	"a VolumeAttributesClass": {want: "create", prepare: func(s *environment) {
+		s.Cluster.Require(s.t, cluster.AttributesClasses)
 		name := "gold-" + s.Namespace
 		cluster.Create(s.t, s.Client.StorageV1().VolumeAttributesClasses().Create, &storagev1.VolumeAttributesClass{
 			ObjectMeta: metav1.ObjectMeta{Name: name}, DriverName: s.Driver.Name(), Parameters: map[string]string{"iops": "100"},

@@ -210,6 +210,7 @@ func (s *environment) createSecretClass() string {
 // createAttributesClass creates a VolumeAttributesClass and returns its name.
 func (s *environment) createAttributesClass() string {
 	s.t.Helper()
+	s.Cluster.Require(s.t, cluster.AttributesClasses)
 	classes := s.Client.StorageV1().VolumeAttributesClasses()
 	cluster.Create(s.t, classes.Create, &storagev1.VolumeAttributesClass{
 		ObjectMeta: metav1.ObjectMeta{Name: s.Namespace}, DriverName: s.Driver.Name(), Parameters: map[string]string{"iops": "1"},

@@ -383,7 +383,7 @@ func TestHasKind(t *testing.T) {
 	t.Parallel()
 	c := newClients(t)
 	for kind, want := range map[string]bool{
-		"storage.k8s.io/v1 VolumeAttributesClass":              true,
+		"storage.k8s.io/v1 VolumeAttributesClass":              controlplane.Shared(t).Has(controlplane.AttributesClasses),
 		"storage.k8s.io/v1 CSIStorageCapacity":                 true,
 		"snapshot.storage.k8s.io/v1 VolumeSnapshot":            true,
 		"gateway.networking.k8s.io/v1beta1 ReferenceGrant":     true,

@@ -300,9 +300,13 @@ func (s *environment) attach(pv *corev1.PersistentVolume, node string) (detach f
 	}
 }
 
-// createAttributesClass creates a VolumeAttributesClass with the name of the environment.
+// createAttributesClass creates a VolumeAttributesClass with the name of the environment, if the control plane has them.
+// If not, the API server also drops the name from claims.
 func (s *environment) createAttributesClass() {
 	s.Helper()
+	if !controlplane.Shared(s.T).Has(controlplane.AttributesClasses) {
+		return
+	}
 	controlplane.Create(s.T, s.clients.Core.StorageV1().VolumeAttributesClasses().Create, &storagev1.VolumeAttributesClass{
 		ObjectMeta: metav1.ObjectMeta{Name: s.ns}, DriverName: s.ns, Parameters: map[string]string{"iops": "1"},
 	})

@@ -23,6 +23,7 @@ import (
 // rejectPVs makes the API server reject new PersistentVolumes of the driver until allow is called.
 func (g *driverEnvironment) rejectPVs() (allow func()) {
 	g.Helper()
+	controlplane.Shared(g.T).Require(g.T, controlplane.AdmissionPolicies)
 	registration := g.clients.Core.AdmissionregistrationV1()
 	policy := &admissionv1.ValidatingAdmissionPolicy{
 		ObjectMeta: metav1.ObjectMeta{Name: g.ns},
@@ -191,6 +192,7 @@ func TestCorrectedRequestIsRetriedSoon(t *testing.T) {
 			return nil
 		},
 		"the VolumeAttributesClass": func(g *driverEnvironment) error {
+			controlplane.Shared(g.T).Require(g.T, controlplane.AttributesClasses)
 			vac, err := g.clients.Core.StorageV1().VolumeAttributesClasses().Get(g.Context(), g.ns, metav1.GetOptions{})
 			if err != nil {
 				return err
