@@ -16,7 +16,9 @@ PLATFORMS ?= linux/amd64,linux/arm64,darwin/arm64,windows/amd64
 REPOSITORY ?= https://$(shell GOWORK=off $(GO) list -m)
 DIST := dist
 RELEASE = GOWORK=off $(GO) -C hack/release run . -checkout='$(CURDIR)' -dist='$(abspath $(DIST))' -version='$(VERSION)' -repository='$(REPOSITORY)'
-# The programs that `make cluster-binaries` builds; empty for all.
+# Programs that are built with the same flags share their compiled dependencies.
+BUILD := CGO_ENABLED=0 $(GO) build $(TAGS) -trimpath -buildvcs=false
+# The programs that `make cluster-binaries` provides; empty for all.
 CONTROL_PLANE ?=
 # Arguments for every `go test`, such as TESTARGS='-run Delete -v'.
 TESTARGS ?=
@@ -35,7 +37,7 @@ help: ## list the targets (the default)
 
 .PHONY: build
 build: ## the static binary bin/csi-provisioner, its version stamped
-	CGO_ENABLED=0 $(GO) build $(TAGS) -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)' -o '$(BINARY)' ./cmd/csi-provisioner
+	$(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o '$(BINARY)' ./cmd/csi-provisioner
 	@# As an image has it. The linker writes through a mapping; the kernel may map such a file in bigger pieces: up to 1.4 MiB more are resident.
 	@cp '$(BINARY)' '$(BINARY).new' && mv '$(BINARY).new' '$(BINARY)'
 	@printf '$(BINARY) %s: %.1f MB stripped, %d modules linked in\n' '$(VERSION)' \
@@ -64,8 +66,20 @@ test-integration: cluster-binaries ## controllers against a real API server and 
 test-e2e: build cluster-binaries ## the built binary with the shipped rights on a real control plane, and all other tests
 	$(CLUSTER_TEST) $(E2E)
 
+.PHONY: test-versions
+test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34 and 1.37; VERSIONS= chooses
+	@hack/test-versions.sh $(TESTARGS)
+
+.PHONY: test-driver test-driver-usage
+test-driver: CONTROL_PLANE = etcd kube-apiserver kube-controller-manager
+test-driver: test-driver-usage build cluster-binaries ## CSI_ADDRESS=<socket> CLASS=<file>: your driver while the sidecar is killed; creates real volumes
+	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/drivertest
+	@exec bin/drivertest --csi-address='$(CSI_ADDRESS)' --class='$(CLASS)' $(PATIENCE:%=--patience=%) -- $(ARGS)
+test-driver-usage:
+	$(if $(and $(CSI_ADDRESS),$(CLASS)),,$(error Usage: make test-driver CSI_ADDRESS=/path/of/csi.sock CLASS=class.yaml))
+
 .PHONY: test-node
-test-node: build cluster-binaries ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root, and is no part of `make test`
+test-node: build cluster-from-source ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root, and is no part of `make test`
 	@hack/node-binaries.sh suite
 	@$(MAKE) release PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/node/dist
 	$(GO) test $(TAGS),node -race -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
@@ -88,8 +102,13 @@ verify: ## prove that the tree is tidy, formatted, generated, linted and free of
 	@hack/verify.sh
 
 .PHONY: cluster-binaries
-cluster-binaries: ## the control plane in bin/cluster, when missing or out of date; minutes the first time
+cluster-binaries: ## the control plane in bin/cluster, prebuilt if possible; KUBERNETES=1.31 or KUBERNETES=source chooses
 	@hack/cluster-binaries.sh $(CONTROL_PLANE)
+
+# A kubelet must not be newer than its control plane.
+.PHONY: cluster-from-source
+cluster-from-source:
+	@KUBERNETES=source hack/cluster-binaries.sh
 
 .PHONY: node-binaries
 node-binaries: ## kubelet, containerd and other sidecars in bin/node, where out of date; minutes the first time
@@ -111,25 +130,26 @@ image: ## the image of the Dockerfile, where docker, podman or buildah is at han
 # Without KEEP=1 the demo needs no more than these.
 demo: CONTROL_PLANE = $(if $(filter-out 0,$(KEEP)),,etcd kube-apiserver kube-controller-manager)
 demo: build cluster-binaries ## one claim, from creation to deletion, on a control plane of its own; KEEP=1 leaves it up
-	@$(GO) build $(TAGS) -o bin/memdriver ./test/memdriver/cmd/memdriver
-	@$(GO) build $(TAGS) -o bin/demo ./test/demo
+	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/memdriver/cmd/memdriver ./test/demo
 	@exec bin/demo $(if $(filter-out 0,$(KEEP)),--keep)
 
 .PHONY: node
-node: build cluster-binaries node-binaries ## the demo with a real node, where pods write to volumes; needs Linux and root; KEEP=1 leaves it up
-	@$(GO) build $(TAGS) -o bin/memdriver ./test/memdriver/cmd/memdriver
-	@$(GO) build $(TAGS) -o bin/demo ./test/demo
+node: build cluster-from-source node-binaries ## the demo with a real node, where pods write to volumes; needs Linux and root; KEEP=1 leaves it up
+	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/memdriver/cmd/memdriver ./test/demo
 	@exec bin/demo --node $(if $(filter-out 0,$(KEEP)),--keep)
 
 .PHONY: node-down
 node-down: ## end the nodes that run on this machine, and remove what is left of those that were killed
-	@$(GO) run $(TAGS) ./test/demo --node-down
+	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/demo
+	@bin/demo --node-down
 
 .PHONY: bench
+# The figures in the docs are measured on this control plane.
+bench: export KUBERNETES ?= source
 bench: build cluster-binaries ## what a volume costs on a real control plane (LOAD=<arguments>, LOAD=no: not; AGAINST=<binary> compares), then micro benchmarks; BASE=<git revision> compares these
 	@BASE='$(BASE)' LOAD='$(LOAD)' AGAINST='$(AGAINST)' hack/bench.sh
 
 .PHONY: clean
 clean: ## remove dist/ and bin/, but not the control plane
 	rm -rf dist
-	find bin -mindepth 1 -maxdepth 1 ! -name cluster -exec rm -rf {} + 2>/dev/null || true
+	find bin -mindepth 1 -maxdepth 1 ! -name cluster ! -name kubernetes -exec rm -rf {} + 2>/dev/null || true

@@ -1,62 +1,117 @@
 #!/usr/bin/env bash
-# Builds the control plane for tests, demo and benchmarks into bin/cluster, from the Go module proxy: the programs that the
-# arguments name, all five without arguments. What is there and up to date stays.
-# With KUBEBUILDER_ASSETS set, what is found in that folder is taken from there and only the rest is built.
+# Usage: [KUBERNETES=MINOR|source] cluster-binaries.sh [--into NAME] [PROGRAM...]
+# Puts the control plane for tests, demo and benchmarks into bin/cluster: the named programs, or all five. Each comes from
+# KUBEBUILDER_ASSETS, else from conda-forge, else from source. Downloads and builds stay in bin/kubernetes, so that a
+# change of version is quick.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+prebuilt_minor=1.34
+source_minor=$(sed -n 's|^\tk8s.io/kubernetes v\([0-9]*\.[0-9]*\).*|\1|p' hack/cluster/go.mod)
+programs=(etcd kube-apiserver kube-controller-manager kube-scheduler kubectl)
+store=bin/kubernetes
+
 out=bin/cluster
-assets=${KUBEBUILDER_ASSETS:-}
-declare -A packages=(
-  [etcd]=go.etcd.io/etcd/server/v3
-  [kube-apiserver]=k8s.io/kubernetes/cmd/kube-apiserver
-  [kube-controller-manager]=k8s.io/kubernetes/cmd/kube-controller-manager
-  [kube-scheduler]=k8s.io/kubernetes/cmd/kube-scheduler
-  [kubectl]=k8s.io/kubernetes/cmd/kubectl
-)
-wanted=("$@")
-(($#)) || wanted=(etcd kube-apiserver kube-controller-manager kube-scheduler kubectl)
-
-# What the programs are made from. If the stamp file says something else, they are out of date.
-source="$(git hash-object hack/cluster/go.mod hack/cluster/go.sum hack/cluster-binaries.sh | tr '\n' ' ')$(go env GOVERSION) $assets"
-stamp=$out/.stamp
-[[ -f $stamp && $(<"$stamp") == "$source" ]] || rm -rf "$out"
-mkdir -p "$out"
-printf '%s' "$source" >"$stamp"
-
-missing=() build=()
-for name in "${wanted[@]}"; do
-  if [[ -x $out/$name ]]; then
-    continue
-  elif [[ -n $assets && -x $assets/$name ]]; then
-    echo "$name is taken from $assets."
-    cp "$assets/$name" "$out/$name.new"
-    mv "$out/$name.new" "$out/$name"
-  else
-    missing+=("$name")
-    build+=("${packages[$name]}")
-  fi
-done
-((${#build[@]})) || exit 0
-
-version=$(sed -n 's|^\tk8s.io/kubernetes \(v[0-9.]*\).*|\1|p' hack/cluster/go.mod)
-echo "Building ${missing[*]} into $out from the Go module proxy (Kubernetes $version)."
-echo "The first time this takes about 10 minutes on two cores and 3 GB of disk; later it comes from Go's build cache."
-if [[ ! -d $(go env GOMODCACHE)/k8s.io/kubernetes@$version ]]; then
-  echo "  downloading modules ..."
-  go -C hack/cluster mod download k8s.io/kubernetes go.etcd.io/etcd/server/v3
+if [[ ${1:-} == --into ]]; then
+  out=bin/${2:?--into needs the name of a directory in bin}
+  shift 2
 fi
-stamped="-s -w -X k8s.io/component-base/version.gitVersion=$version"
-stamped+=" -X k8s.io/component-base/version.gitMajor=$(cut -d. -f1 <<<"${version#v}")"
-stamped+=" -X k8s.io/component-base/version.gitMinor=$(cut -d. -f2 <<<"$version")"
-new=$PWD/$out/new
-rm -rf "$new"
-mkdir "$new"
-total=$(go -C hack/cluster list -deps "${build[@]}" | wc -l)
-# With -v, go prints the name of each package that it compiles.
-go -C hack/cluster build -v -tags=grpcnotrace -ldflags "$stamped" -o "$new/" "${build[@]}" 2>&1 |
-  awk -v total="$total" '/ / { print; next } ++n % 250 == 0 { printf "  %d of %d packages are compiled\n", n, total; fflush() }'
-[[ ! -f $new/server ]] || mv "$new/server" "$new/etcd"
-mv "$new"/* "$out/"
-rmdir "$new"
-echo "The control plane is in $out."
+missing=("$@")
+(($#)) || missing=("${programs[@]}")
+minor=${KUBERNETES:-} # empty while any version will do
+assets=${KUBEBUILDER_ASSETS:-}
+if [[ ! $minor =~ ^(1\.[0-9]+|source)?$ ]]; then
+  echo "KUBERNETES=$minor: want a minor version such as $prebuilt_minor, or \"source\"." >&2
+  exit 2
+fi
+
+take() { # take DIR ORIGIN: the missing programs that DIR has
+  local name taken=() left=()
+  for name in "${missing[@]}"; do
+    if [[ -x $1/$name ]]; then
+      ln -L "$1/$name" "$out.new/" 2>/dev/null || cp "$1/$name" "$out.new/"
+      taken+=("$name")
+    else
+      left+=("$name")
+    fi
+  done
+  missing=("${left[@]}")
+  ((${#taken[@]} == 0)) || echo "  from $2: ${taken[*]}" >>"$out.new/.origins"
+}
+
+from_assets() {
+  [[ -n $assets ]] || return 0
+  local found
+  if ! found=$("$assets/kube-apiserver" --version | grep -o -E 'v1\.[0-9]+'); then
+    echo "WARNING: KUBEBUILDER_ASSETS is not used: $assets has no kube-apiserver that tells its version." >&2
+  elif [[ -n $minor && $found != "v$minor" ]]; then
+    echo "KUBEBUILDER_ASSETS is not used: it has Kubernetes ${found#v}, not $minor."
+  else
+    minor=${found#v} # the controllers must not be newer than the API server
+    take "$assets" "KUBEBUILDER_ASSETS ($assets)"
+  fi
+}
+
+# download CLIENT MINOR DIR: creates DIR only if its programs run outside of their conda environment.
+download() (
+  local work=$PWD/$3.new
+  trap 'rm -rf "$work"' EXIT
+  rm -rf "$work" && mkdir -p "$work/bin" &&
+    "$1" create --yes --prefix "$work/env" --override-channels --channel conda-forge \
+      "kubernetes-server=$2" "kubernetes-client=$2" etcd &&
+    cp "${programs[@]/#/$work/env/bin/}" "$work/bin/" &&
+    "$work/bin/etcd" --version && "$work/bin/kube-apiserver" --version &&
+    mv "$work/bin" "$3"
+)
+
+from_conda_forge() {
+  local version=${minor:-$prebuilt_minor} client
+  local dir=$store/conda-forge-$version
+  if [[ ! -d $dir ]]; then
+    if ! client=$(type -P micromamba || type -P mamba || type -P conda); then
+      echo "With micromamba, mamba or conda on the PATH, the control plane would be downloaded instead of built."
+      return
+    fi
+    echo "Downloading Kubernetes $version and etcd from conda-forge with ${client##*/}."
+    if ! download "$client" "$version" "$dir" >"$dir.log" 2>&1; then
+      echo "WARNING: got no Kubernetes $version from conda-forge; falling back to source. The end of $dir.log:" >&2
+      tail -n 5 "$dir.log" | sed 's/^/  /' >&2
+      return
+    fi
+  fi
+  minor=$version
+  take "$dir" conda-forge
+}
+
+from_source() {
+  minor=${minor:-$source_minor}
+  hack/cluster-source.sh "$store/source-$minor" "$minor" "${missing[@]}"
+  take "$store/source-$minor" source
+}
+
+up_to_date() {
+  local name
+  [[ -f $out/.stamp && $(<"$out/.stamp") == "$request" ]] || return 1
+  for name in "${missing[@]}"; do
+    [[ -x $out/$name ]] || return 1
+  done
+}
+
+request="$minor $assets $(git hash-object hack/cluster/go.{mod,sum} hack/cluster-{binaries,source}.sh) $(go env GOVERSION)"
+if ! up_to_date; then
+  # The old control plane stays until the new one is complete.
+  trap 'rm -rf "$out.new"' EXIT
+  rm -rf "$out.new"
+  mkdir -p "$out.new" "$store"
+  origins=(from_assets from_conda_forge from_source)
+  [[ $minor != source ]] || minor='' origins=(from_source)
+  for origin in "${origins[@]}"; do
+    ((${#missing[@]} == 0)) || "$origin"
+  done
+  echo "$minor" >"$out.new/.version"
+  echo "$request" >"$out.new/.stamp"
+  rm -rf "$out"
+  mv "$out.new" "$out"
+fi
+echo "The control plane in $out is Kubernetes $(<"$out/.version")"
+cat "$out/.origins"
