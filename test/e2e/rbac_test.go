@@ -96,6 +96,9 @@ func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparall
 		return
 	}
 	for _, right := range shippedRights(t, "rbac-*.yaml").all() {
+		if right.Resource == "volumeattributesclasses" && !cluster.Shared(t).Has(cluster.AttributesClasses) {
+			continue // Its feature was skipped.
+		}
 		if reason := notLogged[right.String()]; !used[right.String()] && reason == "" {
 			t.Errorf("shipped but never used: %s", right)
 		}
