@@ -139,20 +139,22 @@ func TestBuildIsReproducible(t *testing.T) {
 	}
 }
 
-var buildFlags = regexp.MustCompile(`build (\S+) -trimpath -buildvcs=false -ldflags ['"]-s -w -X main\.version=\S+['"]`)
+var buildFlags = regexp.MustCompile(` build (-.*) -ldflags ['"]-s -w -X main\.version=\S+['"]`)
 
 // The image is built with the flags of the Makefile, and has only the binary.
 func TestDockerfile(t *testing.T) {
 	t.Parallel()
 	dockerfile := read(t, filepath.Join(root(t), "Dockerfile"))
-	makefile := read(t, filepath.Join(root(t), "Makefile"))
-	inImage, inMake := buildFlags.FindStringSubmatch(dockerfile), buildFlags.FindStringSubmatch(makefile)
+	recipe, err := exec.CommandContext(t.Context(), "make", "-C", root(t), "--dry-run", "build").CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, recipe)
+	}
+	inImage, inMake := buildFlags.FindStringSubmatch(dockerfile), buildFlags.FindStringSubmatch(string(recipe))
 	if inImage == nil || inMake == nil {
 		t.Fatalf("the build line is not found in Dockerfile (%q) or Makefile (%q)", inImage, inMake)
 	}
-	tags := regexp.MustCompile(`(?m)^TAGS := (\S+)$`).FindStringSubmatch(makefile)
-	if inMake[1] != "$(TAGS)" || tags == nil || tags[1] != inImage[1] {
-		t.Errorf("build tags: Dockerfile has %q, Makefile %q", inImage[1], tags)
+	if inImage[1] != inMake[1] {
+		t.Errorf("build flags: Dockerfile has %q, Makefile %q", inImage[1], inMake[1])
 	}
 	_, last, found := strings.Cut(dockerfile, "\nFROM scratch\n")
 	if !found {
