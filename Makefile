@@ -15,18 +15,23 @@ IMAGE ?= csi-provisioner:$(VERSION)
 PLATFORMS ?= linux/amd64,linux/arm64,darwin/arm64,windows/amd64
 REPOSITORY ?= https://$(shell GOWORK=off $(GO) list -m)
 DIST := dist
-RELEASE = GOWORK=off $(GO) -C hack/release run . -checkout='$(CURDIR)' -dist='$(abspath $(DIST))' -version='$(VERSION)' -repository='$(REPOSITORY)'
+RELEASE = GOWORK=off $(GO) -C hack/release run . \
+	-checkout='$(CURDIR)' -dist='$(abspath $(DIST))' -version='$(VERSION)' -repository='$(REPOSITORY)'
 # Programs that are built with the same flags share their compiled dependencies.
 BUILD := CGO_ENABLED=0 $(GO) build $(TAGS) -trimpath -buildvcs=false
 # The programs that `make cluster-binaries` provides; empty for all.
 CONTROL_PLANE ?=
 # Arguments for every `go test`, such as TESTARGS='-run Delete -v'.
 TESTARGS ?=
-# Two packages at a time, each with a control plane of its own: they wait more than they compute. The timeouts, a package's, are
-# for what hangs; they suffice on a machine that is ten times slower.
-CLUSTER_TEST := $(GO) test $(TAGS) -race -shuffle=on -timeout=40m -p=2 $(TESTARGS)
-INTEGRATION := ./test/cluster/... ./test/integration/...
-E2E = $$($(GO) list $(TAGS) ./test/... | grep -v -E '/test/(bench|cluster|fixture|integration|memdriver|node)(/|$$)')
+# `make verify` runs vet. The timeout, a package's, is for what hangs; it suffices on a machine that is ten times slower.
+TEST := $(GO) test $(TAGS) -race -vet=off -shuffle=on -timeout=40m
+# Two packages at a time, each with a control plane of its own. Their tests wait more than they compute.
+CLUSTER_TEST := $(TEST) -p=2 -parallel=6 $(TESTARGS)
+UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
+INTEGRATION := ./test/integration/... ./test/cluster/...
+# Packages start in the order of their first mention, so the longest come first.
+E2E = ./test/e2e ./test/chaos \
+	$$($(GO) list $(TAGS) ./test/... | grep -v -E '/test/(bench|cluster|fixture|integration|memdriver|node)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days.
 test-cluster test-integration test-e2e: export KUBE_CACHE_MUTATION_DETECTOR := true
@@ -44,15 +49,19 @@ build: ## the static binary bin/csi-provisioner, its version stamped
 		"$$(wc -c < '$(BINARY)' | awk '{print $$1 / 1e6}')" "$$($(GO) version -m '$(BINARY)' | grep -c '^	dep	')"
 
 .PHONY: test
-test: test-unit test-release test-cluster ## everything that the repository can check about itself, set-up included
+test: build cluster-binaries ## everything that the repository can check about itself, set-up included
+	@# The unit tests compute while the others wait. What both need is compiled first, or each would compile it.
+	$(GO) build $(TAGS) -race ./pkg/... ./test/kit ./test/sidecar
+	@$(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries UNIT_FLAGS=-p=1 \
+		test-cluster test-unit test-release
 
 .PHONY: test-unit
-test-unit: ## the tests that need no control plane; under a minute
-	$(GO) test $(TAGS) -race -shuffle=on -timeout=20m $(TESTARGS) ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
+test-unit: ## the tests that need no control plane
+	$(TEST) $(UNIT_FLAGS) $(TESTARGS) $(UNIT)
 
 .PHONY: test-release
 test-release: ## the program behind `make release` and `make push`, with a small checkout and a registry on loopback
-	$(GO) -C hack/release test -shuffle=on $(TESTARGS) ./...
+	$(GO) -C hack/release test -vet=off -shuffle=on $(TESTARGS) ./...
 
 .PHONY: test-cluster
 test-cluster: build cluster-binaries ## both of the following at once
@@ -82,7 +91,7 @@ test-driver-usage:
 test-node: build cluster-from-source ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root, and is no part of `make test`
 	@hack/node-binaries.sh suite
 	@$(MAKE) release PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/node/dist
-	$(GO) test $(TAGS),node -race -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
+	$(GO) test $(TAGS),node -race -vet=off -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
 
 .PHONY: lint
 lint: ## style, layers of packages, contextual logging, shell scripts

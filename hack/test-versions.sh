@@ -15,8 +15,8 @@ run() { # run FLAG... SUITE VERSION
   local suite=${*: -2:1} version=${*: -1} result=ok
   local log=$out/$version/$suite.log
   cd "test/$suite" || return
-  CLUSTER_BIN=$out/$version/cluster "$out/$suite.test" -test.v -test.shuffle=on -test.timeout=40m "${@:1:$#-2}" \
-    >"$log" 2>&1 || result=FAIL
+  CLUSTER_BIN=$out/$version/cluster "$out/$suite.test" -test.v -test.shuffle=on -test.timeout=40m -test.parallel=8 \
+    "${@:1:$#-2}" >"$log" 2>&1 || result=FAIL
   printf '%-4s  %s  %-12s %4d passed %3d failed %3d skipped %5d s\n' "$result" "$version" "$suite" \
     "$(grep -c -e '--- PASS' "$log")" "$(grep -c -e '--- FAIL' "$log")" "$(grep -c -e '--- SKIP' "$log")" "$SECONDS"
   [[ $result == ok ]]

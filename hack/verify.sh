@@ -47,7 +47,7 @@ formatted() {
   return 1
 }
 
-vet() { go vet -tags=grpcnotrace ./...; }
+vet() { go vet -tags=grpcnotrace ./... && go -C hack/release vet ./...; }
 
 generated() { go run -tags=grpcnotrace ./hack/refdoc -check; }
 

@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         # `make release` shows that the code compiles for macOS and Windows.
-        target: [verify, test, release]
+        target: [verify, test, test-versions, release]
     steps:
     - uses: actions/checkout@v5
       with:

@@ -36,7 +36,7 @@ var build = sync.OnceValues(func() (string, error) {
 	built = dir
 	binary := filepath.Join(dir, "csi-provisioner")
 	args := slices.Concat([]string{"build", "-tags=grpcnotrace"}, buildFlags,
-		[]string{"-ldflags=-X main.version=" + Version, "-o", binary, "./cmd/csi-provisioner"})
+		[]string{"-ldflags=-w -X main.version=" + Version, "-o", binary, "./cmd/csi-provisioner"})
 	command := exec.Command("go", args...)
 	command.Dir = root
 	if out, err := command.CombinedOutput(); err != nil {
