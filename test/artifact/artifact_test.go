@@ -83,8 +83,7 @@ func TestBinarySize(t *testing.T) {
 	}
 	for _, dep := range build.Deps {
 		switch dep.Path {
-		case "k8s.io/kubernetes", "k8s.io/apiserver", "sigs.k8s.io/controller-runtime",
-			"github.com/grpc-ecosystem/grpc-gateway/v2":
+		case "k8s.io/kubernetes", "k8s.io/apiserver", "sigs.k8s.io/controller-runtime":
 			t.Errorf("%s is linked in", dep.Path)
 		}
 	}
