@@ -20,6 +20,9 @@ type Feature struct {
 var (
 	AdmissionPolicies = Feature{Name: "ValidatingAdmissionPolicy", Since: "1.30"}
 	AttributesClasses = Feature{Name: "VolumeAttributesClass", Since: "1.34"}
+	// StaticDeletion is part of the gate HonorPVReclaimPolicy. Without it, kube-controller-manager sets a released
+	// PersistentVolume that names no provisioner to Failed.
+	StaticDeletion = Feature{Name: "The deletion of static CSI volumes", Since: "1.31"}
 )
 
 // Has reports whether the control plane has the feature.

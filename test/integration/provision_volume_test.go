@@ -108,6 +108,7 @@ func TestWithoutTheRightToPatchPVs(t *testing.T) {
 // Statically provisioned PersistentVolumes have our finalizer only with the reclaim policy Delete.
 func TestFinalizersFollowTheReclaimPolicy(t *testing.T) {
 	t.Parallel()
+	controlplane.Shared(t).Require(t, controlplane.StaticDeletion)
 	g := newDriverEnvironment(t, memdriver.Config{})
 	g.startProcess()
 	has := func(name string) func() bool {
