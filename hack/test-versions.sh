@@ -50,7 +50,7 @@ echo "Running ${suites[*]} on Kubernetes ${versions[*]}. The logs are bin/versio
 status=0
 for suite in "${suites[@]}"; do
   printf '%s\n' "${versions[@]/#/$suite }"
-done | xargs -L 1 -P "${JOBS:-4}" bash -c 'run "$@"' run "${@/#-/-test.}" || status=1
+done | xargs -L 1 -P "${JOBS:-2}" bash -c 'run "$@"' run "${@/#-/-test.}" || status=1
 
 for version in "${versions[@]}"; do
   for suite in "${suites[@]}"; do

@@ -32,10 +32,9 @@ const waitTimeout = time.Minute
 // eventually waits until done returns true. After waitTimeout it ends the test with a message that contains what.
 func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %s: %s", waitTimeout, what)
-		}
+	ctx := context.WithoutCancel(t.Context()) // Clean-up functions may wait too.
+	if controlplane.Poll(ctx, waitTimeout, func(context.Context) (bool, error) { return done(), nil }) != nil {
+		t.Fatalf("not within %s: %s", waitTimeout, what)
 	}
 }
 

@@ -176,7 +176,7 @@ func (s *environment) waitPublished(p *publisher, want ...string) []storagev1.CS
 		return lines
 	}
 	var got []string
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
 		if got = read(); slices.Equal(got, want) {
 			break
 		}

@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -125,7 +124,7 @@ const Patience = 2 * time.Minute
 // Eventually waits until done returns true. It fails the test if done returns an error, or after Patience.
 func Eventually(tb testing.TB, what string, done func(ctx context.Context) (bool, error)) {
 	tb.Helper()
-	if err := wait.PollUntilContextTimeout(tb.Context(), pollEvery, Patience, true, done); err != nil {
+	if err := cluster.Poll(tb.Context(), Patience, done); err != nil {
 		tb.Fatalf("wait until %s: %v", what, err)
 	}
 }
@@ -164,7 +163,7 @@ func (w *World) PVs(ctx context.Context) ([]string, error) {
 func (w *World) Empty(tb testing.TB) {
 	tb.Helper()
 	var left string
-	err := wait.PollUntilContextTimeout(tb.Context(), pollEvery, Patience, true, func(ctx context.Context) (bool, error) {
+	err := cluster.Poll(tb.Context(), Patience, func(ctx context.Context) (bool, error) {
 		claims, err := w.Client.CoreV1().PersistentVolumeClaims(w.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err
