@@ -224,6 +224,7 @@ linters:
             - k8s.io/
             - github.com/kubernetes-csi/external-snapshotter/client/v8/
             - sigs.k8s.io/gateway-api/
+            - github.com/csi-sidecars/external-provisioner/pkg/events$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/readbatch$

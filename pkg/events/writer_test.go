@@ -1,4 +1,4 @@
-package cluster
+package events
 
 import (
 	"context"
@@ -19,9 +19,18 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
+	"k8s.io/klog/v2"
+	"k8s.io/klog/v2/ktesting"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
+
+// logged returns a context with a logger, and a function that returns the log.
+func logged(t *testing.T) (context.Context, func() string) {
+	t.Helper()
+	logger := ktesting.NewLogger(ktesting.NopTL{}, ktesting.NewConfig(ktesting.BufferLogs(true), ktesting.Verbosity(0)))
+	return klog.NewContext(t.Context(), logger), logger.GetSink().(ktesting.Underlier).GetBuffer().String
+}
 
 // written records requests: "create message" or "patch".
 type written struct {
@@ -70,10 +79,10 @@ func (w *written) got() []string {
 	return append([]string(nil), w.lines...)
 }
 
-// bubble is a synctest bubble with running Events.
+// bubble is a synctest bubble with a running Writer.
 type bubble struct {
 	*testing.T
-	events *Events
+	events *Writer
 	w      *written
 	log    func() string
 }
@@ -92,8 +101,8 @@ func eventTest(t *testing.T, fail func(n int) error, test func(b bubble)) {
 	synctest.Test(t, func(t *testing.T) {
 		client, w := fake.NewClientset(), &written{fail: fail}
 		client.PrependReactor("*", "events", w.react)
-		ctx, log := logged(t, 0)
-		events := NewEvents(ctx, client)
+		ctx, log := logged(t)
+		events := NewWriter(ctx, client)
 		ctx, cancel := context.WithCancel(ctx)
 		ended := make(chan error, 1)
 		go func() { ended <- events.Run(ctx) }()
@@ -131,7 +140,7 @@ func TestTheFieldsOfAnEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := fake.NewClientset()
 		ctx, cancel := context.WithCancel(t.Context())
-		events := NewEvents(ctx, client)
+		events := NewWriter(ctx, client)
 		ended := make(chan error, 1)
 		go func() { ended <- events.Run(ctx) }()
 		events.Recorder("us").AnnotatedEventf(eventClaim("c"), map[string]string{"a": "b"}, corev1.EventTypeWarning, "ProvisioningFailed", "no")
@@ -328,13 +337,13 @@ func TestEventCountContinuesAfterRestart(t *testing.T) {
 // Recording does not block: events are dropped and logged if the queue is full.
 func TestTheQueueIsBounded(t *testing.T) {
 	t.Parallel()
-	ctx, log := logged(t, 0)
-	events := NewEvents(ctx, fake.NewClientset())
-	for n := range maxQueuedEvents + 1 {
+	ctx, log := logged(t)
+	events := NewWriter(ctx, fake.NewClientset())
+	for n := range maxObjectEvents + 1 {
 		events.QuietRecorder("us").Event(eventClaim("c"), corev1.EventTypeNormal, "r", fmt.Sprint(n))
 	}
-	if events.queued() != maxQueuedEvents || strings.Count(log(), "dropped") != 1 {
-		t.Errorf("%d events wait, want %d; log: %s", events.queued(), maxQueuedEvents, log())
+	if events.backlog.len() != maxObjectEvents || strings.Count(log(), "dropped") != 1 {
+		t.Errorf("%d events wait, want %d; log: %s", events.backlog.len(), maxObjectEvents, log())
 	}
 	stopped, cancel := context.WithCancel(ctx)
 	cancel()
@@ -343,14 +352,71 @@ func TestTheQueueIsBounded(t *testing.T) {
 	}
 }
 
+func TestLimitsOfTheBacklog(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct{ objects, size, want int }{
+		"events of all objects": {100, 1, maxEvents},
+		"bytes of all objects":  {100, 1024, maxBytes / 1024},
+		"bytes of one object":   {1, 1024, maxObjectBytes / 1024},
+	} {
+		b := backlog{objects: map[objectKey]*objectEvents{}}
+		message := strings.Repeat("x", tc.size)
+		for n := range tc.want + 1 {
+			b.add(&corev1.Event{InvolvedObject: corev1.ObjectReference{Name: fmt.Sprint(n % tc.objects)}, Message: message})
+		}
+		if b.len() != tc.want {
+			t.Errorf("%s: %d events wait, want %d", name, b.len(), tc.want)
+		}
+	}
+}
+
+func TestWorkersPauseInAnOutage(t *testing.T) {
+	t.Parallel()
+	eventTest(t, func(n int) error {
+		if n <= 3*workers {
+			return errors.New("connection refused")
+		}
+		return nil
+	}, func(b bubble) {
+		for n := range 10 * workers {
+			b.events.Recorder("us").Event(eventClaim(fmt.Sprint("c", n)), corev1.EventTypeNormal, "r", "m")
+		}
+		time.Sleep((1+2+4)*retryStart - time.Millisecond)
+		if got := len(b.w.got()); got != 0 {
+			b.Errorf("%d events were written before the third pause ended", got)
+		}
+		b.flush()
+	})
+}
+
+func TestNewEventDoesNotEndTheBackoffAfterAPanic(t *testing.T) {
+	t.Parallel()
+	eventTest(t, func(n int) error {
+		if n == 1 {
+			panic("a bug")
+		}
+		return nil
+	}, func(b bubble) {
+		began := time.Now()
+		for _, message := range []string{"first", "second"} {
+			b.events.Recorder("us").Event(eventClaim("c"), corev1.EventTypeNormal, "r", message)
+			synctest.Wait()
+		}
+		b.flush()
+		if got := strings.Join(b.w.got(), ","); got != "create first,create second" || time.Since(began) != retryStart {
+			b.Errorf("written %s after %s, want both in order after %s", got, time.Since(began), retryStart)
+		}
+	})
+}
+
 func TestEventsNobodyCanWrite(t *testing.T) {
 	t.Parallel()
-	ctx, log := logged(t, 0)
-	events := NewEvents(ctx, fake.NewClientset())
+	ctx, log := logged(t)
+	events := NewWriter(ctx, fake.NewClientset())
 	events.Recorder("us").Event(nil, corev1.EventTypeNormal, "r", "no object")
 	events.Recorder("us").Event(eventClaim("c"), "Strange", "r", "no type")
-	if events.queued() != 0 || !strings.Contains(log(), "no object") || !strings.Contains(log(), "Strange") {
-		t.Errorf("%d events wait; log: %s", events.queued(), log())
+	if events.backlog.len() != 0 || !strings.Contains(log(), "no object") || !strings.Contains(log(), "Strange") {
+		t.Errorf("%d events wait; log: %s", events.backlog.len(), log())
 	}
 }
 
@@ -393,9 +459,9 @@ func holdsNoOtherUp(t *testing.T, refusal error) {
 			}
 			return w.react(action)
 		})
-		ctx, log := logged(t, 0)
+		ctx, log := logged(t)
 		ctx, cancel := context.WithCancel(ctx)
-		events := NewEvents(ctx, client)
+		events := NewWriter(ctx, client)
 		ended := make(chan error, 1)
 		go func() { ended <- events.Run(ctx) }()
 		const objects = 20
@@ -415,8 +481,8 @@ func holdsNoOtherUp(t *testing.T, refusal error) {
 		}
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if tries != objects*eventTries || events.queued() != 0 || strings.Count(log(), "Event dropped") != objects {
-			t.Errorf("%d tries, %d events wait; want %d and none, and each told once", tries, events.queued(), objects*eventTries)
+		if tries != objects*maxTries || events.backlog.len() != 0 || strings.Count(log(), "Event dropped") != objects {
+			t.Errorf("%d tries, %d events wait; want %d and none, and each told once", tries, events.backlog.len(), objects*maxTries)
 		}
 		cancel()
 		if err := <-ended; err != nil {

@@ -1,0 +1,110 @@
+package events
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"hash/fnv"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/tools/record"
+	"k8s.io/client-go/tools/record/util"
+	"k8s.io/client-go/tools/reference"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
+)
+
+// Component returns the source component of the events on claims and PersistentVolumes: <driver>_<hostname>_<uuid>. The
+// UUID is derived from the other two, so that a restarted process increases the count of existing events.
+func Component(driver, hostname string) string {
+	sum := sha256.Sum256([]byte(driver + "\x00" + hostname))
+	id := sum[:16]
+	id[6] = id[6]&0x0f | 0x80 // version 8: custom
+	id[8] = id[8]&0x3f | 0x80
+	return fmt.Sprintf("%s_%s_%x-%x-%x-%x-%x", driver, hostname, id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+}
+
+// componentRecorder records events of one component, with messages of at most 1 KiB of valid UTF-8. Its methods do not
+// block and may be called concurrently.
+type componentRecorder struct {
+	writer    *Writer
+	component string
+	log       bool // also log each event
+}
+
+// Recorder returns a recorder whose events have this source component. It also logs each event.
+func (w *Writer) Recorder(component string) record.EventRecorder {
+	return &componentRecorder{writer: w, component: component, log: true}
+}
+
+// QuietRecorder is Recorder without the log lines; for events of leader election, which logs the same itself.
+func (w *Writer) QuietRecorder(component string) record.EventRecorder {
+	return &componentRecorder{writer: w, component: component}
+}
+
+// Event records an event on object, which may also be a *corev1.ObjectReference.
+func (r *componentRecorder) Event(object runtime.Object, eventType, reason, message string) {
+	r.AnnotatedEventf(object, nil, eventType, reason, "%s", message)
+}
+
+// Eventf is Event with a format.
+func (r *componentRecorder) Eventf(object runtime.Object, eventType, reason, format string, args ...any) {
+	r.AnnotatedEventf(object, nil, eventType, reason, format, args...)
+}
+
+// AnnotatedEventf is Eventf with annotations on the event.
+//
+//nolint:revive // record.EventRecorder has these arguments
+func (r *componentRecorder) AnnotatedEventf(
+	object runtime.Object, annotations map[string]string, eventType, reason, format string, args ...any,
+) {
+	logger := r.writer.logger
+	message := text.Cut(fmt.Sprintf(format, args...), text.MaxEventBytes)
+	ref, err := reference.GetReference(scheme.Scheme, object)
+	if err != nil {
+		logger.Error(err, "Cannot record event: no reference to its object", "reason", reason, "message", message)
+		return
+	}
+	if !util.ValidateEventType(eventType) {
+		logger.Error(nil, "Cannot record event: unknown type", "type", eventType, "reason", reason)
+		return
+	}
+	now := metav1.Now()
+	event := &corev1.Event{
+		ObjectMeta: metav1.ObjectMeta{Namespace: cmp.Or(ref.Namespace, metav1.NamespaceDefault),
+			Annotations: annotations},
+		InvolvedObject:      *ref,
+		Reason:              reason,
+		Message:             message,
+		Type:                eventType,
+		FirstTimestamp:      now,
+		LastTimestamp:       now,
+		Count:               1,
+		Source:              corev1.EventSource{Component: r.component},
+		ReportingController: r.component,
+	}
+	event.Name = eventName(event)
+	if r.log {
+		logger.Info("Event occurred", "object", klog.KRef(ref.Namespace, ref.Name), "fieldPath", ref.FieldPath,
+			"kind", ref.Kind, "apiVersion", ref.APIVersion, "type", eventType, "reason", reason, "message", message)
+	}
+	r.writer.add(event)
+}
+
+// eventName returns a name that is equal for equal events, also after a restart, so that repetitions increase the count
+// of the existing event. The names of client-go differ because they contain the time.
+func eventName(event *corev1.Event) string {
+	hash := fnv.New64a()
+	for _, part := range []string{
+		event.Source.Component, event.InvolvedObject.Kind, string(event.InvolvedObject.UID), event.InvolvedObject.FieldPath,
+		event.Type, event.Reason, event.Message,
+	} {
+		_, _ = hash.Write([]byte(part))
+		_, _ = hash.Write([]byte{0})
+	}
+	return util.GenerateEventName(event.InvolvedObject.Name, int64(hash.Sum64()>>1))
+}

@@ -1,0 +1,108 @@
+package events
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
+)
+
+// correlatorCacheSize is the size of the caches of the correlator, as in client-go.
+const correlatorCacheSize = 4096
+
+// sender turns an event into requests to the API server. It may be used concurrently.
+type sender struct {
+	client     kubernetes.Interface
+	correlator *record.EventCorrelator
+}
+
+// newCorrelator returns the correlator of client-go. To save memory, it stores a hash instead of the message of an
+// event in the keys for similar events.
+func newCorrelator() *record.EventCorrelator {
+	return record.NewEventCorrelatorWithOptions(record.CorrelatorOptions{
+		LRUCacheSize: correlatorCacheSize,
+		KeyFunc: func(event *corev1.Event) (aggregate, local string) {
+			aggregate, local = record.EventAggregatorByReasonFunc(event)
+			sum := sha256.Sum256([]byte(local))
+			return aggregate, string(sum[:])
+		},
+		MessageFunc: func(event *corev1.Event) string {
+			return text.Cut(record.EventAggregatorByReasonMessageFunc(event), text.MaxEventBytes)
+		},
+	})
+}
+
+// write sends the event, unless the correlator drops it because there are too many of its kind.
+func (s sender) write(ctx context.Context, p *pending) error {
+	if p.correlated == nil {
+		result, err := s.correlator.EventCorrelate(p.event)
+		if err != nil {
+			klog.FromContext(ctx).Error(err, "Cannot correlate event with earlier ones", "reason", p.event.Reason)
+		}
+		p.correlated = result
+	}
+	if p.correlated.Skip || p.correlated.Event == nil {
+		return nil
+	}
+	written, err := s.send(ctx, p.correlated)
+	if err == nil {
+		s.correlator.UpdateState(written)
+	}
+	return err
+}
+
+// send creates the event, or updates the existing one if it repeats.
+func (s sender) send(ctx context.Context, result *record.EventCorrelateResult) (*corev1.Event, error) {
+	events := s.client.CoreV1().Events(result.Event.Namespace)
+	if result.Event.Count > 1 {
+		written, err := events.PatchWithEventNamespaceWithContext(ctx, result.Event, result.Patch)
+		if !apierrors.IsNotFound(err) {
+			return written, err
+		}
+	}
+	// It is the first one, or the existing one has expired.
+	event := result.Event.DeepCopy()
+	event.ResourceVersion = ""
+	written, err := events.CreateWithEventNamespaceWithContext(ctx, event)
+	if apierrors.IsAlreadyExists(err) {
+		return s.incrementCount(ctx, event)
+	}
+	return written, err
+}
+
+// incrementCount updates an existing event that the correlator does not know, for example from before a restart. The
+// right to read events is not granted, so it takes the old count from the response to a first patch. If the event
+// expires meanwhile, the error is retriable.
+func (s sender) incrementCount(ctx context.Context, event *corev1.Event) (*corev1.Event, error) {
+	patch := func(change eventChange) (*corev1.Event, error) {
+		body, err := json.Marshal(change)
+		if err != nil {
+			return nil, fmt.Errorf("encode event patch: %w", err)
+		}
+		written, err := s.client.CoreV1().Events(event.Namespace).PatchWithEventNamespaceWithContext(ctx, event, body)
+		if apierrors.IsNotFound(err) {
+			return nil, fmt.Errorf("event %s has expired: %s", event.Name, err.Error())
+		}
+		return written, err
+	}
+	existing, err := patch(eventChange{LastTimestamp: &event.LastTimestamp})
+	if err != nil {
+		return nil, err
+	}
+	return patch(eventChange{Count: existing.Count + 1})
+}
+
+// eventChange is a strategic merge patch of an event. It does not change fields with the zero value.
+type eventChange struct {
+	LastTimestamp *metav1.Time `json:"lastTimestamp,omitempty"`
+	Count         int32        `json:"count,omitempty"`
+}
