@@ -2,11 +2,13 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"iter"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/tools/pager"
 )
 
 // pageSize is how many objects a request of Items asks for.
@@ -18,27 +20,38 @@ type page interface {
 	runtime.Object
 }
 
-// Items returns all objects that the API server lists. list is the method List of a client. The next page is requested when the
-// objects of the one before have been used. An error comes with a nil object and ends the sequence.
-func Items[T any, L page](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error)) iter.Seq2[*T, error] {
+// Items returns all objects that the API server lists. list is the method List of a client. The next page is requested
+// when the objects of the one before have been used. An error comes with a nil object and ends the sequence.
+func Items[T any, L page](
+	ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error),
+) iter.Seq2[*T, error] {
 	return func(yield func(*T, error) bool) {
-		options := metav1.ListOptions{Limit: pageSize}
-		for more := true; more; more = options.Continue != "" {
+		// EachListItem of the pager is not used. It reads ahead in a goroutine, where a recovered panic would end the
+		// list early without an error.
+		pages := pager.ListPager{PageSize: pageSize}
+		pages.PageFn = func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			answer, err := list(ctx, options)
-			var items []runtime.Object
-			if err == nil {
-				items, err = meta.ExtractList(answer)
-			}
 			if err != nil {
-				yield(nil, err)
-				return
+				return nil, err
 			}
-			for _, item := range items {
-				if !yield(any(item).(*T), nil) {
-					return
-				}
-			}
-			options.Continue = answer.GetContinue()
+			return yieldPage(answer, yield)
+		}
+		if _, _, err := pages.List(ctx, metav1.ListOptions{}); err != nil && !errors.Is(err, errStopped) {
+			yield(nil, err)
 		}
 	}
+}
+
+// errStopped means that the caller of Items has left its loop.
+var errStopped = errors.New("no more items are wanted")
+
+// yieldPage yields the items of a page. It returns the page without them, so that the pager keeps none.
+func yieldPage[T any](answer page, yield func(*T, error) bool) (runtime.Object, error) {
+	err := meta.EachListItem(answer, func(item runtime.Object) error {
+		if !yield(any(item).(*T), nil) {
+			return errStopped
+		}
+		return nil
+	})
+	return &metav1.List{ListMeta: metav1.ListMeta{Continue: answer.GetContinue()}}, err
 }
