@@ -220,7 +220,6 @@ linters:
             - $gostd
             - github.com/go-logr/logr$
             - github.com/prometheus/client_golang/prometheus$
-            - google.golang.org/protobuf/encoding/protowire$
             - k8s.io/
             - github.com/kubernetes-csi/external-snapshotter/client/v8/
             - sigs.k8s.io/gateway-api/

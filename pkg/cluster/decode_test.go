@@ -57,31 +57,13 @@ func managedClaim() (claim *corev1.PersistentVolumeClaim, selected metav1.Manage
 	return claim, selected
 }
 
-func TestObjectsAreDecodedWithoutManagedFields(t *testing.T) {
+func TestResponsesAreDecodedWholeAndNotObserved(t *testing.T) {
 	t.Parallel()
-	decoder := protobufInfo(t, newCodecs(nil))
-	claim, selected := managedClaim()
-	pv := fullPV(testDriver)
-	pv.APIVersion, pv.Kind, pv.ManagedFields = "v1", "PersistentVolume", claim.ManagedFields[:1]
-	wantClaim, wantPV := claim.DeepCopy(), pv.DeepCopy()
-	wantClaim.ManagedFields, wantPV.ManagedFields = []metav1.ManagedFieldsEntry{selected}, nil
-	list := &corev1.PersistentVolumeClaimList{ListMeta: metav1.ListMeta{ResourceVersion: "9"}, Items: []corev1.PersistentVolumeClaim{*claim.DeepCopy()}}
-	list.Items[0].TypeMeta = metav1.TypeMeta{} // those of a list have none
-	list.APIVersion, list.Kind = "v1", "PersistentVolumeClaimList"
-	status := &metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Message: "no", Code: 404}
-	for name, tc := range map[string]struct{ object, want runtime.Object }{
-		"a claim keeps who selected its node": {claim, wantClaim},
-		"a PersistentVolume keeps none":       {pv, wantPV},
-		"a list is as it was":                 {list, list},
-		"a status is as it was":               {status, status},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			got, _, err := decoder.Decode(encoded(t, tc.object), nil, nil)
-			if diff := cmp.Diff(tc.want, got); err != nil || diff != "" {
-				t.Errorf("decoded with error %v, (-want +got):\n%s", err, diff)
-			}
-		})
+	decoder := protobufInfo(t, newCodecs(func(uid string) { t.Errorf("observed %q", uid) }))
+	claim, _ := managedClaim()
+	got, _, err := decoder.Decode(encoded(t, claim), nil, &corev1.PersistentVolumeClaim{})
+	if diff := cmp.Diff(claim, got); err != nil || diff != "" {
+		t.Errorf("decoded with error %v, (-want +got):\n%s", err, diff)
 	}
 }
 
@@ -118,40 +100,7 @@ func TestDecodeWatchEvents(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("events (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]string{"first", "second", ""}, observed); diff != "" {
+	if diff := cmp.Diff([]string{"first", "second"}, observed); diff != "" {
 		t.Errorf("observed UIDs (-want +got):\n%s", diff)
-	}
-}
-
-func TestDecodeTruncatedData(t *testing.T) {
-	t.Parallel()
-	ours, theirs := protobufInfo(t, newCodecs(nil)), protobufInfo(t, scheme.Codecs.WithoutConversion())
-	claim, _ := managedClaim()
-	data := encoded(t, claim)
-	const after = 4 // bytes of the envelope after the object
-	for length := range len(data) - after {
-		_, _, want := theirs.Decode(bytes.Clone(data[:length]), nil, nil)
-		if _, _, got := ours.Decode(bytes.Clone(data[:length]), nil, nil); (got == nil) != (want == nil) {
-			t.Fatalf("%d of %d bytes are decoded with error %v, want %v", length, len(data), got, want)
-		}
-	}
-}
-
-func BenchmarkDecodeClaim(b *testing.B) {
-	claim, _ := managedClaim()
-	data := encoded(b, claim)
-	for name, from := range map[string]runtime.NegotiatedSerializer{
-		"client-go": scheme.Codecs.WithoutConversion(), "ours": newCodecs(nil),
-	} {
-		b.Run(name, func(b *testing.B) {
-			decoder, buffer := protobufInfo(b, from), make([]byte, len(data))
-			b.ReportAllocs()
-			for b.Loop() {
-				copy(buffer, data)
-				if _, _, err := decoder.Decode(buffer, nil, nil); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
 	}
 }
