@@ -72,6 +72,7 @@ linters:
         leaf-wellknown:
           list-mode: strict
           files: ["**/pkg/wellknown/*.go", "!$test"]
+          allow: [k8s.io/api/core/v1$, k8s.io/component-helpers/storage/volume$]
           deny: [{pkg: $gostd, desc: this package has only strings}]
         leaf-text:
           list-mode: strict
@@ -132,6 +133,7 @@ linters:
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/component-helpers/
+            - sigs.k8s.io/sig-storage-lib-external-provisioner/v13/util$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/secret$
             - github.com/csi-sidecars/external-provisioner/pkg/source$

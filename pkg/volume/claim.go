@@ -2,24 +2,20 @@ package volume
 
 import (
 	corev1 "k8s.io/api/core/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"sigs.k8s.io/sig-storage-lib-external-provisioner/v13/util"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// ClassName returns the name of the claim's StorageClass, empty for none. The beta annotation has precedence over the field, even if its
-// value is empty.
+// ClassName returns the name of the claim's StorageClass, empty for none. The beta annotation has precedence over the
+// field, even if its value is empty.
 func ClassName(claim *corev1.PersistentVolumeClaim) string {
-	if name, ok := claim.Annotations[wellknown.AnnBetaStorageClass]; ok {
-		return name
-	}
-	if claim.Spec.StorageClassName != nil {
-		return *claim.Spec.StorageClassName
-	}
-	return ""
+	return storagehelpers.GetPersistentVolumeClaimClass(claim)
 }
 
-// SelectedNode returns the node that the scheduler has selected for the claim, empty for none. The alpha annotation is only used if the
-// other one does not exist.
+// SelectedNode returns the node that the scheduler has selected for the claim, empty for none. The alpha annotation is
+// only used if the other one does not exist.
 func SelectedNode(claim *corev1.PersistentVolumeClaim) string {
 	if name, ok := claim.Annotations[wellknown.AnnSelectedNode]; ok {
 		return name
@@ -27,8 +23,8 @@ func SelectedNode(claim *corev1.PersistentVolumeClaim) string {
 	return claim.Annotations[wellknown.AnnAlphaSelectedNode]
 }
 
-// Provisioner returns the name of the claim's provisioner, empty if kube-controller-manager has not set it. The beta annotation is only used
-// if the other one does not exist.
+// Provisioner returns the name of the claim's provisioner, empty if kube-controller-manager has not set it. The beta
+// annotation is only used if the other one does not exist.
 func Provisioner(claim *corev1.PersistentVolumeClaim) string {
 	if name, ok := claim.Annotations[wellknown.AnnStorageProvisioner]; ok {
 		return name
@@ -36,8 +32,8 @@ func Provisioner(claim *corev1.PersistentVolumeClaim) string {
 	return claim.Annotations[wellknown.AnnBetaStorageProvisioner]
 }
 
-// OwnedClaim reports whether the driver provisions the claim. Its provisioner is the driver, or the in-tree plugin that the driver replaces
-// (empty for none) if the claim was migrated to the driver.
+// OwnedClaim reports whether the driver provisions the claim. Its provisioner is the driver, or the in-tree plugin that
+// the driver replaces (empty for none) if the claim was migrated to the driver.
 func OwnedClaim(claim *corev1.PersistentVolumeClaim, driver, inTree string) bool {
 	switch provisioner := Provisioner(claim); provisioner {
 	case "":
@@ -51,5 +47,5 @@ func OwnedClaim(claim *corev1.PersistentVolumeClaim, driver, inTree string) bool
 
 // IsBlock reports whether the claim requests a block volume.
 func IsBlock(claim *corev1.PersistentVolumeClaim) bool {
-	return claim.Spec.VolumeMode != nil && *claim.Spec.VolumeMode == corev1.PersistentVolumeBlock
+	return util.CheckPersistentVolumeClaimModeBlock(claim)
 }

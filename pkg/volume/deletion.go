@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -154,10 +155,7 @@ func DeletionClass(pv *corev1.PersistentVolume) string {
 	if _, recorded := recordedSecret(pv); recorded {
 		return ""
 	}
-	if name, ok := pv.Annotations[wellknown.AnnBetaStorageClass]; ok {
-		return name
-	}
-	return pv.Spec.StorageClassName
+	return storagehelpers.GetPersistentVolumeClass(pv)
 }
 
 // DeletionSecret returns the secret for DeleteVolume, nil for none. It is recorded in annotations of the PersistentVolume, or else named by the
