@@ -168,7 +168,7 @@ linters:
             - "**/pkg/controllers/*/checks.go"
             - "**/pkg/controllers/capacity/state.go"
             - "**/pkg/controllers/capacity/refresh.go"
-            - "**/pkg/nodedeployment/capacity.go"
+            - "**/pkg/nodedeployment/topology.go"
             - "**/pkg/nodedeployment/contention.go"
             - "**/pkg/nodedeployment/order.go"
           deny:
@@ -587,7 +587,7 @@ linters:
         text: should start with symbol name
       # gRPC dictates how many arguments an interceptor takes.
       - linters: [revive]
-        path: ^pkg/(driver/(exchange|metrics|redact)|trace/driver)\.go$
+        path: ^pkg/(driver/(exchange|metrics|redact)|trace/calls)\.go$
         text: argument-limit
       # Where a linter is off, its exceptions are no less true.
       - linters: [nolintlint]

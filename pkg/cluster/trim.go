@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"bytes"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -13,8 +16,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// trimmer has the transform functions of the caches. Claims that wait for this driver keep nearly all fields. All others
-// are reduced to a shortClaim, because a cluster may have tens of thousands of them.
+// trimmer has the transform functions of the caches. Claims that wait for this driver keep nearly all fields. All
+// others are reduced to a shortClaim, because a cluster may have tens of thousands of them.
 type trimmer struct {
 	driver, inTree string
 	lastApplied    bool                                  // see InformersConfig.LastApplied
@@ -77,8 +80,8 @@ func provisioned(claim *corev1.PersistentVolumeClaim) bool {
 		!slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
 }
 
-// ownClaim reports whether this driver may have to provision a claim: an annotation names it, or the claim has the finalizer
-// of a pre-release.
+// ownClaim reports whether this driver may have to provision a claim: an annotation names it, or the claim has the
+// finalizer of a pre-release.
 func (t *trimmer) ownClaim(claim *corev1.PersistentVolumeClaim) bool {
 	return t.ours(claim.Annotations[wellknown.AnnStorageProvisioner]) ||
 		t.ours(claim.Annotations[wellknown.AnnBetaStorageProvisioner]) ||
@@ -118,7 +121,8 @@ func (k claimShapeKey) size() int {
 	return len(k.ga) + len(k.beta) + len(k.migrated) + len(k.betaClass) + len(k.class) + len(k.mode) + len(k.request) + len(k.phase)
 }
 
-// maxNameBytes is the length of the longest name of an object. A longer annotation value names no object, also after it is cut.
+// maxNameBytes is the length of the longest name of an object. A longer annotation value names no object, also after it
+// is cut.
 const maxNameBytes = 253
 
 // claimExtra has fields that most claims do not have. The protection of clone sources needs them.
@@ -251,4 +255,75 @@ func asClaim(obj any) *corev1.PersistentVolumeClaim {
 func irrelevant(obj any) bool {
 	f, ok := obj.(*shortClaim)
 	return ok && f.extra == nil && !f.own
+}
+
+var selectedNodeField = []byte(`"f:` + wellknown.AnnSelectedNode + `"`)
+
+// selection reduces the managed fields of a claim to one entry with the time at which its node was selected. No other
+// field has that time. The result is nil if no node is selected. Given its own result, selection returns the same.
+func selection(claim *corev1.PersistentVolumeClaim) []metav1.ManagedFieldsEntry {
+	if claim.Annotations[wellknown.AnnSelectedNode] == "" {
+		return nil
+	}
+	var first *metav1.Time
+	for _, entry := range claim.ManagedFields {
+		// An entry without fields is a result of selection.
+		if entry.FieldsV1 != nil && !bytes.Contains(entry.FieldsV1.GetRawBytes(), selectedNodeField) {
+			continue
+		}
+		if entry.Time != nil && (first == nil || entry.Time.Before(first)) {
+			first = entry.Time
+		}
+	}
+	if first == nil {
+		return nil
+	}
+	return []metav1.ManagedFieldsEntry{{Time: first}}
+}
+
+// NodeSelected returns when the node of a claim was selected, according to its managed fields; zero if no node is
+// selected or the time is not recorded.
+func NodeSelected(claim *corev1.PersistentVolumeClaim) time.Time {
+	if kept := selection(claim); len(kept) > 0 {
+		return kept[0].Time.Time
+	}
+	return time.Time{}
+}
+
+// maxInterned and maxInternedBytes bound the number and the size of the keys of an interner, maxInternedKey the size of
+// one.
+const maxInterned, maxInternedBytes, maxInternedKey = 4096, 1 << 20, 4 << 10
+
+// interner lets objects share equal values, such as the name of a StorageClass in 20,000 claims. It does not know which
+// values are still used, so it removes all of them when it is full. Objects that share a value keep sharing it.
+type interner[K comparable, V any] struct {
+	size func(key K) int // in bytes
+
+	mu     sync.Mutex
+	values map[K]V
+	bytes  int // of the keys
+}
+
+func newInterner[K comparable, V any](size func(K) int) *interner[K, V] {
+	return &interner[K, V]{size: size, values: map[K]V{}}
+}
+
+// get returns the shared value of key. It calls create if there is none.
+func (i *interner[K, V]) get(key K, create func() V) V {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if value, ok := i.values[key]; ok {
+		return value
+	}
+	value, size := create(), i.size(key)
+	if size > maxInternedKey {
+		return value
+	}
+	if len(i.values) >= maxInterned || i.bytes+size > maxInternedBytes {
+		clear(i.values)
+		i.bytes = 0
+	}
+	i.values[key] = value
+	i.bytes += size
+	return value
 }

@@ -445,3 +445,100 @@ func TestTrimIsIdempotent(t *testing.T) {
 	trimmed(relisted)
 	reader.Wait()
 }
+
+func managed(seconds int64, raw string) metav1.ManagedFieldsEntry {
+	at := metav1.NewTime(time.Unix(seconds, 0))
+	return metav1.ManagedFieldsEntry{Manager: "m", Operation: metav1.ManagedFieldsOperationUpdate, APIVersion: "v1", FieldsType: "FieldsV1", Time: &at, FieldsV1: metav1.NewFieldsV1(raw)}
+}
+
+// Of the managed fields only the time of the node selection is kept, while a node is selected.
+func TestNodeSelected(t *testing.T) {
+	t.Parallel()
+	node := `{"f:metadata":{"f:annotations":{".":{},"f:` + wellknown.AnnSelectedNode + `":{}}}}`
+	other := `{"f:metadata":{"f:annotations":{".":{},"f:` + wellknown.AnnSelectedNode + `-not":{}}}}`
+	timeless := managed(3, node)
+	timeless.Time = nil
+	waiting := func(claim *corev1.PersistentVolumeClaim) {
+		claim.Spec.VolumeName, claim.Status.Phase = "", corev1.ClaimPending
+	}
+	for name, tc := range map[string]struct {
+		entries []metav1.ManagedFieldsEntry
+		edit    func(*corev1.PersistentVolumeClaim)
+		want    int64 // zero: nothing
+	}{
+		"the manager of the annotation": {[]metav1.ManagedFieldsEntry{managed(1, other), managed(3, node), managed(5, "{}")}, waiting, 3},
+		"the first of several":          {[]metav1.ManagedFieldsEntry{managed(7, node), managed(3, node)}, waiting, 3},
+		"nobody manages it":             {[]metav1.ManagedFieldsEntry{managed(1, other)}, waiting, 0},
+		"nothing is recorded":           {nil, waiting, 0},
+		"the time is not recorded":      {[]metav1.ManagedFieldsEntry{timeless}, waiting, 0},
+		"the annotation is gone": {[]metav1.ManagedFieldsEntry{managed(3, node)}, func(claim *corev1.PersistentVolumeClaim) {
+			waiting(claim)
+			claim.Annotations[wellknown.AnnSelectedNode] = ""
+		}, 0},
+		"the claim is served":                    {[]metav1.ManagedFieldsEntry{managed(3, node)}, func(*corev1.PersistentVolumeClaim) {}, 0},
+		"the claim is of another driver's class": {[]metav1.ManagedFieldsEntry{managed(3, node)}, func(claim *corev1.PersistentVolumeClaim) { *claim = *fullClaim("other"); waiting(claim) }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			claim := fullClaim(testDriver)
+			claim.ManagedFields = tc.entries
+			tc.edit(claim)
+			kept := asClaim(trimmedClaim(t, claim))
+			var want time.Time
+			var fields []metav1.ManagedFieldsEntry
+			if tc.want != 0 {
+				want = time.Unix(tc.want, 0)
+				fields = []metav1.ManagedFieldsEntry{{Time: &metav1.Time{Time: want}}}
+			}
+			if got := NodeSelected(kept); !got.Equal(want) {
+				t.Errorf("selected at %s, want %s", got, want)
+			}
+			if diff := cmp.Diff(fields, kept.ManagedFields); diff != "" {
+				t.Errorf("managed fields (-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+// A bound claim of this driver and its PersistentVolume need at most 2,200 bytes in the caches.
+func TestServedVolumesAreSmall(t *testing.T) { //nolint:paralleltest // it measures the heap
+	const count, limit = 5_000, 2_200 // bytes a volume
+	var before, after runtime.MemStats
+	trim := newTrimmer(testDriver, "")
+	claims := cache.NewIndexer(cache.MetaNamespaceKeyFunc, cache.Indexers{indexUID: claimUIDs, indexSource: claimSources})
+	pvs := cache.NewIndexer(cache.MetaNamespaceKeyFunc, cache.Indexers{})
+	runtime.GC()
+	runtime.ReadMemStats(&before)
+	for n := range count {
+		uid := types.UID(fmt.Sprintf("01234567-89ab-cdef-0123-%012d", n))
+		claim, pv := fullClaim(testDriver), fullPV(testDriver)
+		claim.Name, claim.UID, claim.Spec.VolumeName = fmt.Sprintf("data-database-%d", n), uid, "pvc-"+string(uid)
+		claim.Spec.DataSource, claim.Spec.DataSourceRef, claim.DeletionTimestamp, claim.Finalizers = nil, nil, nil, nil
+		pv.Name, pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID = "pvc-"+string(uid), claim.Name, uid
+		pv.UID = types.UID(strings.Replace(string(uid), "0", "f", 1))
+		_ = claims.Add(mustTrim(t, trim.claim, overTheWire(t, claim, &corev1.PersistentVolumeClaim{})))
+		_ = pvs.Add(mustTrim(t, trim.pv, overTheWire(t, pv, &corev1.PersistentVolume{})))
+	}
+	runtime.GC()
+	runtime.ReadMemStats(&after)
+	each := (int64(after.HeapAlloc) - int64(before.HeapAlloc)) / count
+	if each > limit {
+		t.Errorf("%d bytes a volume, want at most %d", each, limit)
+	}
+	runtime.KeepAlive(claims)
+	runtime.KeepAlive(pvs)
+	runtime.KeepAlive(trim)
+}
+
+// overTheWire returns a copy that shares no string with the original or with another copy.
+func overTheWire[T interface{ Unmarshal(data []byte) error }](t *testing.T, from interface{ Marshal() ([]byte, error) }, to T) T {
+	t.Helper()
+	data, err := from.Marshal()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := to.Unmarshal(data); err != nil {
+		t.Fatal(err)
+	}
+	return to
+}

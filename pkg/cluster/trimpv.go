@@ -34,7 +34,9 @@ func (t *trimmer) pv(obj any) (any, error) {
 		f.driver = t.shared(pv.Spec.CSI.Driver)
 	}
 	if ref := pv.Spec.ClaimRef; ref != nil {
-		f.claimNamespace, f.claimName, f.claimUID = t.shared(ref.Namespace), ref.Name, string(ref.UID)
+		f.claimNamespace = t.shared(ref.Namespace)
+		f.claimName = ref.Name
+		f.claimUID = string(ref.UID)
 		if strings.HasSuffix(f.name, f.claimUID) {
 			f.claimUID = f.name[len(f.name)-len(f.claimUID):]
 		}
@@ -53,7 +55,11 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 		pv.Finalizers[i] = t.shared(finalizer)
 	}
 	spec := &pv.Spec
-	spec.Capacity, spec.AccessModes, spec.MountOptions, spec.VolumeMode, spec.VolumeAttributesClassName = nil, nil, nil, nil, nil
+	spec.Capacity = nil
+	spec.AccessModes = nil
+	spec.MountOptions = nil
+	spec.VolumeMode = nil
+	spec.VolumeAttributesClassName = nil
 	spec.StorageClassName = t.shared(spec.StorageClassName)
 	spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimPolicy(t.shared(string(spec.PersistentVolumeReclaimPolicy)))
 	spec.CSI = &corev1.CSIPersistentVolumeSource{

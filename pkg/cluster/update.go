@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
@@ -74,20 +73,4 @@ func update[T metav1.Object](ctx context.Context, client typedClient[T], name st
 		err = fmt.Errorf("%w: %w", ErrGone, err)
 	}
 	return object, err
-}
-
-// AddFinalizer returns finalizers with finalizer at the end, and whether it was missing. It does not change its argument.
-func AddFinalizer(finalizers []string, finalizer string) ([]string, bool) {
-	if slices.Contains(finalizers, finalizer) {
-		return finalizers, false
-	}
-	return append(slices.Clone(finalizers), finalizer), true
-}
-
-// RemoveFinalizer returns finalizers without finalizer, and whether it was there. It does not change its argument.
-func RemoveFinalizer(finalizers []string, finalizer string) ([]string, bool) {
-	if !slices.Contains(finalizers, finalizer) {
-		return finalizers, false
-	}
-	return slices.DeleteFunc(slices.Clone(finalizers), func(f string) bool { return f == finalizer }), true
 }

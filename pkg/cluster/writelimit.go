@@ -63,7 +63,9 @@ func (l *writeLimiter) adjust(halvings int, refused bool) {
 	switch {
 	case refused && halvings == l.halvings:
 		less := l.limit / 2
-		l.limit, l.surplus, l.accepted = l.limit-less, l.surplus+less, 0
+		l.limit -= less
+		l.surplus += less
+		l.accepted = 0
 		l.halvings++
 	case !refused && l.limit < maxWrites:
 		if l.accepted++; l.accepted >= l.limit {

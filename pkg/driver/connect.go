@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -15,8 +17,9 @@ import (
 // probeInterval is the interval of Probe calls while the driver is not ready.
 const probeInterval = time.Second
 
-// Connect waits until the driver is ready, or until ctx ends, and reads its identity. It returns an error if cfg is not valid, if
-// Probe fails with a permanent error, or if another call fails. Call Supervise afterwards, and Close when all calls have ended.
+// Connect waits until the driver is ready, or until ctx ends, and reads its identity. It returns an error if cfg is not
+// valid, if Probe fails with a permanent error, or if another call fails. Call Supervise afterwards, and Close when all
+// calls have ended.
 func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 	path, err := socketPath(cfg.Address)
 	if err != nil {
@@ -46,8 +49,8 @@ func dialUnix(ctx context.Context, path string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "unix", path)
 }
 
-// establish connects to the driver and identifies it. It starts again if the connection is lost, and for a driver that was
-// connected before also after temporary errors, because that driver has just restarted. It returns other errors.
+// establish connects to the driver and identifies it. It starts again if the connection is lost, and for a driver that
+// was connected before also after temporary errors, because that driver has just restarted. It returns other errors.
 func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Identity, error) {
 	known := d.identity.Name != ""
 	for redial := firstRedial; ; redial = min(2*redial, maxRedial) {
@@ -161,4 +164,29 @@ func (d *Driver) readIdentity(ctx context.Context, l *link, name string) (Identi
 		}
 	}
 	return identity, nil
+}
+
+const (
+	unixPrefix = "unix://"
+	// maxPath is the size of sun_path without the terminating zero byte.
+	maxPath = 107
+)
+
+// CheckAddress returns an error if the address is not valid. It does not access the file system.
+func CheckAddress(address string) error {
+	_, err := socketPath(address)
+	return err
+}
+
+// socketPath returns the path in a valid address.
+func socketPath(address string) (string, error) {
+	path := strings.TrimPrefix(address, unixPrefix)
+	if !filepath.IsAbs(path) || strings.ContainsRune(path, 0) {
+		return "", fmt.Errorf("CSI address %q is not accepted: give an absolute path (/run/csi/socket) or unix:// and an absolute path (unix:///run/csi/socket)", address)
+	}
+	if len(path) > maxPath {
+		return "", fmt.Errorf("CSI address %q is not accepted: the path of a socket has at most %d bytes, this one has %d",
+			address, maxPath, len(path))
+	}
+	return path, nil
 }

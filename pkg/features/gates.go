@@ -40,8 +40,9 @@ type Gates struct {
 	ReleaseLeaderElectionOnExit bool
 }
 
-// Resolve applies the values that the operator set, by name, to the defaults. The notes, in order of gate name, are for the
-// log: gates that are ignored, and gates that will be removed. The error names each unknown gate and those that are known.
+// Resolve applies the values that the operator set, by name, to the defaults. The notes, in order of gate name, are for
+// the log: gates that are ignored, and gates that will be removed. The error names each unknown gate and those that are
+// known.
 func Resolve(requested map[string]bool) (Gates, []string, error) {
 	var (
 		notes   []string
@@ -62,7 +63,9 @@ func Resolve(requested map[string]bool) (Gates, []string, error) {
 		case isOurs:
 			ours[name] = value
 			if spec.PreRelease == featuregate.GA {
-				notes = append(notes, fmt.Sprintf("feature gate %s is generally available and will be removed: setting it to %t still works", name, value))
+				notes = append(notes,
+					fmt.Sprintf("feature gate %s is generally available and will be removed: setting it to %t still works",
+						name, value))
 			}
 		case isRetired && !value:
 			errs = append(errs, fmt.Errorf("feature gate %s cannot be set to false: %s", name, always))
@@ -75,7 +78,8 @@ func Resolve(requested map[string]bool) (Gates, []string, error) {
 		}
 	}
 	if len(unknown) > 0 {
-		errs = append(errs, fmt.Errorf("unknown feature gate %s: known are %s", strings.Join(unknown, ", "), strings.Join(Known(), ", ")))
+		errs = append(errs, fmt.Errorf("unknown feature gate %s: known are %s",
+			strings.Join(unknown, ", "), strings.Join(Known(), ", ")))
 	}
 	// The zero logger discards the warnings of the library, because the notes contain them.
 	if err := set.SetFromMapWithLogger(klog.Logger{}, ours); err != nil {
@@ -118,3 +122,60 @@ func Help() []string {
 	}
 	return lines
 }
+
+// retired are gates of earlier releases whose behaviour is always on now: name → that behaviour.
+var retired = map[string]string{
+	"HonorPVReclaimPolicy": "the reclaim policy of a PersistentVolume is always honoured",
+}
+
+// foreign are gates of the Kubernetes API server that external-provisioner accepts because it links that code. They
+// have no effect in a sidecar, but manifests may set them.
+var foreign = []string{
+	"APIResponseCompression",
+	"APIServerIdentity",
+	"APIServerTracing",
+	"APIServingWithRoutine",
+	"AggregatedDiscoveryRemoveBetaType",
+	"AllowParsingUserUIDFromCertAuth",
+	"AllowUnsafeMalformedObjectDeletion",
+	"AnonymousAuthConfigurableEndpoints",
+	"AuthorizeWithSelectors",
+	"BtreeWatchCache",
+	"CBORServingAndStorage",
+	"ComponentFlagz",
+	"ComponentStatusz",
+	"ConcurrentWatchObjectDecode",
+	"ConsistentListFromCache",
+	"ConstrainedImpersonation",
+	"CoordinatedLeaderElection",
+	"DeclarativeValidation",
+	"DeclarativeValidationBeta",
+	"DeclarativeValidationTakeover",
+	"DetectCacheInconsistency",
+	"KMSv1",
+	"ListFromCacheSnapshot",
+	"ManifestBasedAdmissionControlConfig",
+	"MutatingAdmissionPolicy",
+	"NativeHistograms",
+	"OpenAPIEnums",
+	"RemoteRequestHeaderUID",
+	"ResilientWatchCacheInitialization",
+	"RetryGenerateName",
+	"SeparateCacheWatchRPC",
+	"ShardedListAndWatch",
+	"SizeBasedListCostEstimate",
+	"StorageVersionAPI",
+	"StorageVersionHash",
+	"StreamingCollectionEncodingToJSON",
+	"StreamingCollectionEncodingToProtobuf",
+	"StructuredAuthenticationConfiguration",
+	"StructuredAuthenticationConfigurationEgressSelector",
+	"StructuredAuthenticationConfigurationJWKSMetrics",
+	"TokenRequestServiceAccountUIDValidation",
+	"UnauthenticatedHTTP2DOSMitigation",
+	"UnknownVersionInteroperabilityProxy",
+	"WatchCacheInitializationPostStartHook",
+	"WatchList",
+}
+
+func isForeign(name string) bool { return slices.Contains(foreign, name) }

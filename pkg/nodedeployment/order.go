@@ -20,7 +20,9 @@ type Order struct {
 // others by at most one place. The names must differ. The hash must not change between releases: during an upgrade instances of two
 // releases contend.
 func OrderOf(uid types.UID, node string, nodes []string) Order {
-	own, order, known := weight(uid, node), Order{Of: len(nodes)}, false
+	own := weight(uid, node)
+	order := Order{Of: len(nodes)}
+	known := false
 	for _, other := range nodes {
 		if other == node {
 			known = true

@@ -1,9 +1,11 @@
 package nodedeployment
 
-import "github.com/container-storage-interface/spec/lib/go/csi"
+import (
+	"github.com/container-storage-interface/spec/lib/go/csi"
+)
 
-// TopologyWarning returns what an operator should know about the topology that the driver reports for its node; nil: it reports
-// none. It returns "" if volumes can be assigned to nodes.
+// TopologyWarning returns what an operator should know about the topology that the driver reports for its node; nil: it
+// reports none. It returns "" if volumes can be assigned to nodes.
 func TopologyWarning(local *csi.Topology, supported bool) string {
 	switch {
 	case !supported:
@@ -14,4 +16,35 @@ func TopologyWarning(local *csi.Topology, supported bool) string {
 		return "NodeGetInfo returned an accessible topology without segments: claims with a selected node cannot be provisioned, and volumes with a node affinity are not deleted"
 	}
 	return ""
+}
+
+// capacityTopologies returns the topologies to call GetCapacity with on this node: the requisite ones that its topology
+// satisfies, or all of them if local is nil. Without a requirement it is a single nil, which stands for a call without
+// topology. It is empty if the requirement excludes the node.
+func capacityTopologies(requirement *csi.TopologyRequirement, local *csi.Topology) []*csi.Topology {
+	if requirement == nil {
+		return []*csi.Topology{nil}
+	}
+	var matching []*csi.Topology
+	for _, t := range requirement.GetRequisite() {
+		if local == nil || contains(local.GetSegments(), t.GetSegments()) {
+			matching = append(matching, t)
+		}
+	}
+	return matching
+}
+
+func contains(segments, part map[string]string) bool {
+	for key, value := range part {
+		if v, ok := segments[key]; !ok || v != value {
+			return false
+		}
+	}
+	return true
+}
+
+// hasCapacity reports whether the answer allows a volume of that size.
+func hasCapacity(sizeBytes int64, answer *csi.GetCapacityResponse) bool {
+	limit := answer.GetMaximumVolumeSize()
+	return answer.GetAvailableCapacity() >= sizeBytes && (limit == nil || limit.GetValue() >= sizeBytes)
 }

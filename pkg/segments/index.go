@@ -3,9 +3,11 @@ package segments
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sync/singleflight"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
@@ -42,7 +44,8 @@ type Index struct {
 	csiNodesSynced bool
 	// synced is set when the initial lists are complete and the handlers have been called for them.
 	synced bool
-	// watched are the label keys that the current watch of Nodes keeps, read those of the last complete list; nil before the first.
+	// watched are the label keys that the current watch of Nodes keeps, read those of the last complete list; nil before
+	// the first.
 	watched, read map[string]bool
 	// failed maps a resource to the error of its last request, if that failed.
 	failed map[string]error
@@ -60,24 +63,26 @@ func newIndex(cfg Config) *Index {
 	return &Index{cfg: cfg, newKeys: make(chan struct{}, 1), table: newTable(), failed: map[string]error{}}
 }
 
-// HasSynced reports whether the initial lists are complete and all handlers have been called for them. It never becomes false again.
+// HasSynced reports whether the initial lists are complete and all handlers have been called for them. It never becomes
+// false again.
 func (x *Index) HasSynced() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.synced
 }
 
-// Segments returns the segments that at least one node has, sorted, in a new slice. A driver without topology keys has the segment
-// without pairs.
+// Segments returns the segments that at least one node has, sorted, in a new slice. A driver without topology keys has
+// the segment without pairs.
 func (x *Index) Segments() []topology.Segment {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.table.list()
 }
 
-// AddHandler registers a function that is called for each change of Segments, one call at a time. Both lists are sorted, and at least
-// one of them is not empty. The first call has all segments as added: if HasSynced is true it happens before AddHandler returns, else
-// before HasSynced becomes true. The function must not block or call the index. A call that panics is not repeated.
+// AddHandler registers a function that is called for each change of Segments, one call at a time. Both lists are
+// sorted, and at least one of them is not empty. The first call has all segments as added: if HasSynced is true it
+// happens before AddHandler returns, else before HasSynced becomes true. The function must not block or call the index.
+// A call that panics is not repeated.
 func (x *Index) AddHandler(changed func(added, removed []topology.Segment)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -119,4 +124,23 @@ func (x *Index) change(f func()) {
 // hasAll reports whether labels, which is nil before the first list, has all keys.
 func hasAll(labels map[string]bool, keys []string) bool {
 	return labels != nil && !slices.ContainsFunc(keys, func(key string) bool { return !labels[key] })
+}
+
+// NewFixed returns an index for node deployment, which has only the node whose driver reports local as its topology;
+// nil: the segment without pairs. It has synced, never changes, and must not be run. For any other node Require returns
+// topology.ErrNodeGone.
+func NewFixed(node string, local *csi.Topology) *Index {
+	x := newIndex(Config{})
+	segment := topology.SegmentOf(local.GetSegments())
+	keys := slices.Sorted(maps.Keys(segment.Map()))
+	x.read = map[string]bool{}
+	for _, key := range keys {
+		x.read[key] = true
+	}
+	x.watched, x.csiNodesSynced = x.read, true
+	x.change(func() {
+		x.table.setNode(node, true, segment)
+		x.table.setCSINode(node, true, true, keys)
+	})
+	return x
 }

@@ -1,14 +1,20 @@
 package segments
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	"github.com/google/go-cmp/cmp"
+	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
@@ -244,4 +250,132 @@ func TestIndexFollowsTheCluster(t *testing.T) {
 	told("{rack=r3,zone=b}")
 	w.removeCSINode(t, "n2")
 	told("")
+}
+
+// The fixed segment equals the segment of the node affinity for the same topology.
+func TestFixedSegment(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		local *csi.Topology
+		want  string
+	}{
+		"two keys":    {&csi.Topology{Segments: pairs("zone=a,host=h1")}, "{host=h1,zone=a}"},
+		"no segments": {&csi.Topology{}, "{}"},
+		"no topology": {nil, "{}"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := NewFixed("n1", tc.local)
+			l := listen(t)
+			f.AddHandler(l.changed)
+			if diff := cmp.Diff([]string{tc.want, tc.want}, []string{texts(f.Segments()), l.texts()}); diff != "" || !f.HasSynced() {
+				t.Errorf("segments, and what the handler was told, synced %v (-want +got):\n%s", f.HasSynced(), diff)
+			}
+		})
+	}
+	affinity := topology.Affinity([]*csi.Topology{{Segments: pairs("zone=a,host=h1")}})
+	fromPV, ok := topology.SegmentOfTerm(affinity.Required.NodeSelectorTerms[0])
+	if own := NewFixed("n1", &csi.Topology{Segments: pairs("host=h1,zone=a")}).Segments()[0]; !ok || fromPV != own {
+		t.Errorf("{%s} of a volume is not the node's own {%s}", fromPV, own)
+	}
+}
+
+func TestFixedRequire(t *testing.T) {
+	t.Parallel()
+	allowed := func(value string) []corev1.TopologySelectorTerm {
+		return []corev1.TopologySelectorTerm{{MatchLabelExpressions: []corev1.TopologySelectorLabelRequirement{{Key: "zone", Values: []string{value}}}}}
+	}
+	local := &csi.Topology{Segments: pairs("zone=a,host=h1")}
+	for name, tc := range map[string]struct {
+		local    *csi.Topology
+		r        topology.Request
+		want     string
+		wantErr  bool
+		wantGone bool
+	}{
+		"own node":                  {local: local, r: topology.Request{SelectedNode: "n1"}, want: "{host=h1,zone=a}"},
+		"own node, strict":          {local: local, r: topology.Request{SelectedNode: "n1", Strict: true}, want: "{host=h1,zone=a}"},
+		"own node, allowed":         {local: local, r: topology.Request{SelectedNode: "n1", AllowedTopologies: allowed("a")}, want: "{zone=a}"},
+		"own node, allowed, strict": {local: local, r: topology.Request{SelectedNode: "n1", Strict: true, AllowedTopologies: allowed("a")}, want: "{host=h1,zone=a}"},
+		"own node, allowed, keep":   {local: local, r: topology.Request{SelectedNode: "n1", KeepNodeTopology: true, AllowedTopologies: allowed("a")}, want: "{host=h1,zone=a}"},
+		"own node outside":          {local: local, r: topology.Request{SelectedNode: "n1", AllowedTopologies: allowed("b")}, wantErr: true},
+		"no node":                   {local: local, r: topology.Request{ClaimName: "c", Immediate: true}, want: "{host=h1,zone=a}"},
+		"no node, not immediate":    {local: local, r: topology.Request{ClaimName: "c"}},
+		"another node":              {local: local, r: topology.Request{SelectedNode: "n2"}, wantErr: true, wantGone: true},
+		"no keys":                   {r: topology.Request{SelectedNode: "n1"}, wantErr: true},
+		"no keys, no node":          {r: topology.Request{ClaimName: "c", Immediate: true}, wantErr: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			got, err := NewFixed("n1", tc.local).Require(t.Context(), tc.r)
+			if (err != nil) != tc.wantErr || errors.Is(err, topology.ErrNodeGone) != tc.wantGone {
+				t.Fatalf("error %v, want one: %v, ErrNodeGone: %v", err, tc.wantErr, tc.wantGone)
+			}
+			var preferred []topology.Segment
+			for _, s := range got.GetPreferred() {
+				preferred = append(preferred, topology.SegmentOf(s.GetSegments()))
+			}
+			if diff := cmp.Diff(tc.want, texts(preferred)); diff != "" {
+				t.Errorf("preferred (-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+// A handler that panics does not affect the other handlers or the index.
+func TestPanicOfAHandler(t *testing.T) {
+	t.Parallel()
+	x, nodes, csiNodes := fed(t, "zone")
+	heard := ""
+	x.AddHandler(func(_, _ []topology.Segment) { panic("a handler") })
+	x.AddHandler(func(added, _ []topology.Segment) { heard += texts(added) })
+	csiNodes.apply(csiNode("n1", "zone"))
+	nodes.apply(node("n1", "zone=a"))
+	if !x.HasSynced() || heard != "{zone=a}" {
+		t.Errorf("synced: %v, heard %q, want the segment", x.HasSynced(), heard)
+	}
+	x.AddHandler(func(_, _ []topology.Segment) { panic("a late handler") })
+	csiNodes.apply(csiNode("n2", "zone"))
+	nodes.apply(node("n2", "zone=b"))
+	if heard != "{zone=a}{zone=b}" {
+		t.Errorf("heard %q, want both segments", heard)
+	}
+}
+
+// After a panic the index is unlocked, and the other objects of a list are stored.
+func TestPanicOfAnObject(t *testing.T) {
+	t.Parallel()
+	x, nodes, csiNodes := fed(t, "zone")
+	csiNodes.replace([]any{csiNode("n1", "zone"), csiNode("n2", "zone")})
+	var none *metav1.PartialObjectMetadata // which has no name
+	nodes.apply(none)
+	nodes.replace([]any{none, node("n2", "zone=b")})
+	nodes.remove(none)
+	nodes.apply(node("n1", "zone=a"))
+	if got := texts(x.Segments()); got != "{zone=a} {zone=b}" {
+		t.Errorf("segments %q, want both", got)
+	}
+}
+
+// A read that panics is an error for all concurrent callers. Later reads work.
+func TestPanicOfARead(t *testing.T) {
+	t.Parallel()
+	w := start(t, nil, nil)
+	panics := 1
+	w.client.PrependReactor("get", "csinodes", func(clienttesting.Action) (bool, runtime.Object, error) {
+		if panics > 0 {
+			panics--
+			panic("a look")
+		}
+		return false, nil, nil
+	})
+	for _, tc := range []struct {
+		node string
+		want bool // a panic
+	}{{"bad", true}, {"bad", false}} {
+		_, err := w.Require(t.Context(), topology.Request{SelectedNode: tc.node})
+		if _, panicked := errors.AsType[*loop.PanicError](err); panicked != tc.want || err == nil {
+			t.Errorf("error %v, want a panic: %v", err, tc.want)
+		}
+	}
 }

@@ -90,7 +90,8 @@ func (x *Index) withTerms(facts topology.Facts, terms func() *topology.Terms) (t
 func (x *Index) member(ctx context.Context, node string) (topology.Member, error) {
 	x.mu.Lock()
 	m := x.table.nodes[node].member()
-	synced, complete := x.read != nil && x.csiNodesSynced, m.NodeExists && m.CSINodeExists && hasAll(x.read, m.Keys)
+	synced := x.read != nil && x.csiNodesSynced
+	complete := m.NodeExists && m.CSINodeExists && hasAll(x.read, m.Keys)
 	x.mu.Unlock()
 	switch {
 	case !synced:
@@ -98,7 +99,8 @@ func (x *Index) member(ctx context.Context, node string) (topology.Member, error
 	case complete, x.cfg.Client == nil: // NewFixed has no client
 		return m, nil
 	}
-	// Many claims may wait for a node that is gone: concurrent calls share one read.
+	// Many claims may wait for a node that is gone: concurrent calls share one read. Without the guard, singleflight
+	// would repeat a panic in each of them.
 	live, err, _ := x.reads.Do(node, func() (any, error) {
 		err := loop.Guard(ctx, component, func() (err error) {
 			m, err = x.Live(ctx, node)

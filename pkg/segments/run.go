@@ -92,7 +92,9 @@ func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) 
 		return m, fmt.Errorf("read CSINode %q: %w", node, err)
 	}
 	entry := x.entry(csiNode)
-	m.CSINodeExists, m.Registered, m.Keys = true, entry != nil, topology.KeySet(keysOf(entry))
+	m.CSINodeExists = true
+	m.Registered = entry != nil
+	m.Keys = topology.KeySet(keysOf(entry))
 	object, err := x.cfg.Metadata.Resource(nodesResource).Get(ctx, node, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return m, nil

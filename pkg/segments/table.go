@@ -68,7 +68,9 @@ func (t *table) setNode(name string, exists bool, labels topology.Segment) {
 func (t *table) setCSINode(name string, exists, registered bool, keys []string) {
 	node := t.nodes[name]
 	old := node.set
-	node.csiNodeExists, node.registered, node.set = exists, registered, nil
+	node.csiNodeExists = exists
+	node.registered = registered
+	node.set = nil
 	if len(keys) > 0 {
 		id := setID(keys)
 		if t.sets[id] == nil {
@@ -190,7 +192,9 @@ func (t *table) update(l *termList, terms func() map[topology.Segment]int) *topo
 	if l.terms != nil && l.version == t.version {
 		return l.terms
 	}
-	found, old, removed := terms(), l.terms.Segments(), false
+	found := terms()
+	old := l.terms.Segments()
+	removed := false
 	known := make(map[topology.Segment]bool, len(old)+1)
 	known[topology.Segment{}] = true // it is never a term
 	for _, s := range old {

@@ -2,8 +2,10 @@ package source
 
 import (
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -23,7 +25,8 @@ const (
 	Populator
 )
 
-// Reference is the data source of a claim. The zero value means that there is none; otherwise Namespace and Name are not empty.
+// Reference is the data source of a claim. The zero value means that there is none; otherwise Namespace and Name are
+// not empty.
 type Reference struct {
 	Kind Kind
 	// Group and KindName are the API group and kind of the object; the group "" is the core group.
@@ -31,9 +34,9 @@ type Reference struct {
 	Namespace, Name string
 }
 
-// Of returns the data source of the claim: dataSource, else dataSourceRef. crossNamespace allows a namespace in the latter (feature gate
-// CrossNamespaceVolumeDataSource). If NeedsGrant returns true for the result, the caller must check Granted before it uses the source, also
-// for a Populator. The outcome of errors is Failed.
+// Of returns the data source of the claim: dataSource, else dataSourceRef. crossNamespace allows a namespace in the
+// latter (feature gate CrossNamespaceVolumeDataSource). If NeedsGrant returns true for the result, the caller must
+// check Granted before it uses the source, also for a Populator. The outcome of errors is Failed.
 func Of(claim *corev1.PersistentVolumeClaim, crossNamespace bool) (Reference, error) {
 	r := of(claim)
 	if r == (Reference{}) {
@@ -46,8 +49,9 @@ func Of(claim *corev1.PersistentVolumeClaim, crossNamespace bool) (Reference, er
 		return Reference{}, failed("the data source of claim %s/%s has no name", claim.Namespace, claim.Name)
 	}
 	if r.KindName == wellknown.KindSnapshot && r.Group != wellknown.GroupSnapshot {
-		return Reference{}, failed("the claim's source does not belong to the right APIGroup: a VolumeSnapshot is expected in %q, got %q",
-			wellknown.GroupSnapshot, r.Group)
+		return Reference{},
+			failed("the claim's source does not belong to the right APIGroup: a VolumeSnapshot is expected in %q, got %q",
+				wellknown.GroupSnapshot, r.Group)
 	}
 	return r, nil
 }
@@ -57,8 +61,8 @@ func (r Reference) NeedsGrant(claimNamespace string) bool {
 	return r != (Reference{}) && r.Namespace != claimNamespace
 }
 
-// Key returns the index key of the claim's source: its SnapshotKey or ClaimKey, or "" if it is neither. It does not depend on feature gates,
-// grants or the state of the claim, so that an index has every claim that may use a source.
+// Key returns the index key of the claim's source: its SnapshotKey or ClaimKey, or "" if it is neither. It does not
+// depend on feature gates, grants or the state of the claim, so that an index has every claim that may use a source.
 func Key(claim *corev1.PersistentVolumeClaim) string {
 	r := of(claim)
 	switch {
@@ -118,4 +122,20 @@ func hasNamespace(claim *corev1.PersistentVolumeClaim) bool {
 
 func failed(format string, args ...any) error {
 	return outcome.With(outcome.Failed, fmt.Errorf(format, args...))
+}
+
+// Granted reports whether one of grants allows claims in claimNamespace to use the source: it is in the namespace of
+// the source, one entry of From matches the claims, and one entry of To matches the source. It must not be called if
+// the grants could not be read.
+func Granted(r Reference, claimNamespace string, grants []*gatewayv1beta1.ReferenceGrant) bool {
+	return slices.ContainsFunc(grants, func(grant *gatewayv1beta1.ReferenceGrant) bool {
+		return grant.Namespace == r.Namespace &&
+			slices.ContainsFunc(grant.Spec.From, func(from gatewayv1beta1.ReferenceGrantFrom) bool {
+				return from.Group == "" && from.Kind == wellknown.KindClaim && string(from.Namespace) == claimNamespace
+			}) &&
+			slices.ContainsFunc(grant.Spec.To, func(to gatewayv1beta1.ReferenceGrantTo) bool {
+				return string(to.Group) == r.Group && string(to.Kind) == r.KindName &&
+					(to.Name == nil || *to.Name == "" || string(*to.Name) == r.Name)
+			})
+	})
 }

@@ -86,7 +86,9 @@ func checkSnapshot(f SnapshotFacts) error {
 
 // checkContent returns an error if the content of the snapshot cannot be restored.
 func checkContent(f SnapshotFacts) error {
-	snapshot, content, ref := f.Snapshot, f.Content, f.Content.Spec.VolumeSnapshotRef
+	snapshot := f.Snapshot
+	content := f.Content
+	ref := f.Content.Spec.VolumeSnapshotRef
 	switch {
 	case ref.UID != snapshot.UID || ref.Namespace != snapshot.Namespace || ref.Name != snapshot.Name:
 		return fmt.Errorf("snapshotcontent %s for snapshot %s is bound to a different snapshot", content.Name, snapshot.Name)

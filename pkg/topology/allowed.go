@@ -7,12 +7,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// maxTerms is the number of terms that allowedTopologies may expand to, including duplicates. Requests with fewer terms than this
-// are already too large for drivers.
+// maxTerms is the number of terms that allowedTopologies may expand to, including duplicates. Requests with fewer terms
+// than this are already too large for drivers.
 const maxTerms = 20_000
 
-// expand returns the segments of a class's allowedTopologies, canonical: for each entry all combinations of one value from each
-// expression. An entry without expressions has none. It returns an error if there would be more than maxTerms.
+// expand returns the segments of a class's allowedTopologies, canonical: for each entry all combinations of one value
+// from each expression. An entry without expressions has none. It returns an error if there would be more than
+// maxTerms.
 func expand(allowed []corev1.TopologySelectorTerm) ([]Segment, error) {
 	size, err := expandedSize(allowed)
 	if err != nil {
@@ -67,7 +68,8 @@ func isEmptyTopology(allowed []corev1.TopologySelectorTerm) bool {
 	return !slices.ContainsFunc(allowed, func(entry corev1.TopologySelectorTerm) bool { return len(effective(entry)) > 0 })
 }
 
-// effective returns the expressions of an entry after the last one without values. API validation refuses expressions without values.
+// effective returns the expressions of an entry after the last one without values. API validation refuses expressions
+// without values.
 func effective(entry corev1.TopologySelectorTerm) []corev1.TopologySelectorLabelRequirement {
 	expressions := entry.MatchLabelExpressions
 	for i, expression := range slices.Backward(expressions) {
@@ -99,8 +101,27 @@ func appendProduct(segments []Segment, expressions []corev1.TopologySelectorLabe
 // sameAllowed reports whether two lists have the same entries in the same order.
 func sameAllowed(a, b []corev1.TopologySelectorTerm) bool {
 	return slices.EqualFunc(a, b, func(a, b corev1.TopologySelectorTerm) bool {
-		return slices.EqualFunc(a.MatchLabelExpressions, b.MatchLabelExpressions, func(a, b corev1.TopologySelectorLabelRequirement) bool {
-			return a.Key == b.Key && slices.Equal(a.Values, b.Values)
-		})
+		return slices.EqualFunc(a.MatchLabelExpressions, b.MatchLabelExpressions,
+			func(a, b corev1.TopologySelectorLabelRequirement) bool {
+				return a.Key == b.Key && slices.Equal(a.Values, b.Values)
+			})
 	})
+}
+
+// Expansions caches the terms of allowedTopologies, so that claims of one class share them. The zero value is ready for
+// use. It is safe for concurrent use. A nil Expansions caches nothing.
+type Expansions struct {
+	recent[[]corev1.TopologySelectorTerm, *Terms]
+}
+
+// terms returns the terms that allowed expands to. The content of allowed must never change.
+func (e *Expansions) terms(allowed []corev1.TopologySelectorTerm) (*Terms, error) {
+	create := func() (*Terms, error) {
+		segments, err := expand(allowed)
+		return NewTerms(segments), err
+	}
+	if e == nil {
+		return create()
+	}
+	return e.get(allowed, sameAllowed, create)
 }

@@ -3,6 +3,8 @@ package topology
 import (
 	"errors"
 	"fmt"
+	"hash/fnv"
+	"strconv"
 	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -10,30 +12,33 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ErrNodeGone is in the chain of an error if the selected node or its CSINode does not exist. Then another node must be selected, unless
-// the outcome of a CreateVolume call is unknown.
+// ErrNodeGone is in the chain of an error if the selected node or its CSINode does not exist. Then another node must be
+// selected, unless the outcome of a CreateVolume call is unknown.
 var ErrNodeGone = errors.New("the selected node is gone")
 
-// Request is what a claim, its class and the flags say about the topology of a volume. The zero value needs no requirement.
+// Request is what a claim, its class and the flags say about the topology of a volume. The zero value needs no
+// requirement.
 type Request struct {
 	// ClaimName decides which term is the first preferred one if no node is selected.
 	ClaimName string
 	// ClaimUID stands in for an empty name.
 	ClaimUID types.UID
-	// AllowedTopologies are those of the class, translated if the class is one of an in-tree plugin. Their content must never change.
+	// AllowedTopologies are those of the class, translated if the class is one of an in-tree plugin. Their content must
+	// never change.
 	AllowedTopologies []corev1.TopologySelectorTerm
 	// SelectedNode is the selected node of the claim; empty: none.
 	SelectedNode string
 	// Strict requires the segment of the selected node and no other (--strict-topology).
 	Strict bool
-	// Immediate requires the segments of the cluster if there is neither a selected node nor allowedTopologies (--immediate-topology).
+	// Immediate requires the segments of the cluster if there is neither a selected node nor allowedTopologies
+	// (--immediate-topology).
 	Immediate bool
 	// KeepNodeTopology sends, for a selected node, the segments of the cluster that satisfy allowedTopologies, in place of
-	// allowedTopologies: the first preferred term is then the complete segment of the node (--keep-node-topology). It has no effect with
-	// Strict.
+	// allowedTopologies: the first preferred term is then the complete segment of the node (--keep-node-topology). It has
+	// no effect with Strict.
 	KeepNodeTopology bool
-	// Hint is the topology of SelectedNode from an earlier process. It is used, restricted to the keys of the driver, if the node does
-	// not exist. Nil: that is an error.
+	// Hint is the topology of SelectedNode from an earlier process. It is used, restricted to the keys of the driver, if
+	// the node does not exist. Nil: that is an error.
 	Hint map[string]string
 }
 
@@ -53,17 +58,18 @@ func (r Request) NeedsTerms() bool {
 type Facts struct {
 	// Node is the segment of the selected node, if there is one.
 	Node Segment
-	// Keys are, for error messages, the topology keys that the driver registered on the selected node, or else on any node.
+	// Keys are, for error messages, the topology keys that the driver registered on the selected node, or else on any
+	// node.
 	Keys []string
-	// Terms are the segments of all nodes. For a selected node they are only those with all of Keys, restricted to Keys. They are used
-	// only if Request.NeedsTerms returns true.
+	// Terms are the segments of all nodes. For a selected node they are only those with all of Keys, restricted to Keys.
+	// They are used only if Request.NeedsTerms returns true.
 	Terms *Terms
 	// Expansions caches the terms of allowedTopologies. Nil: no cache.
 	Expansions *Expansions
 }
 
-// Require returns the accessibility requirement for a request; nil: none. Preferred is always a rotation of requisite. The result shares
-// its terms with others and must not be changed.
+// Require returns the accessibility requirement for a request; nil: none. Preferred is always a rotation of requisite.
+// The result shares its terms with others and must not be changed.
 func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
 	if r.SelectedNode != "" {
 		return requireNode(r, f)
@@ -162,4 +168,36 @@ func describe(allowed []corev1.TopologySelectorTerm) string {
 		return "{" + strings.Join(expressions, " and ") + "}"
 	})
 	return "[" + strings.Join(texts, " ") + "]"
+}
+
+// spread returns which of n terms is the first preferred one for a claim. Claims of one StatefulSet get successive
+// terms by their ordinal, and the claims of one replica the same term. uid is used if name is empty.
+func spread(name, uid string, n int) int {
+	hash, ordinal := spreadKey(name, uid)
+	// The addition must wrap around at 32 bits, like in the original provisioner.
+	return int((hash + ordinal) % uint32(n)) //nolint:gosec // n is the length of a list
+}
+
+// spreadKey splits the name of a claim, <template>-<set>-<ordinal>, into the hash of the set and the ordinal.
+func spreadKey(name, uid string) (hash, ordinal uint32) {
+	if name == "" {
+		return fnv1(uid), 0
+	}
+	last := strings.LastIndexByte(name, '-')
+	if last < 0 {
+		return fnv1(name), 0
+	}
+	number, err := strconv.ParseUint(name[last+1:], 10, 32)
+	if err != nil {
+		return fnv1(name), 0
+	}
+	set := name[:last]
+	return fnv1(set[strings.LastIndexByte(set, '-')+1:]), uint32(number)
+}
+
+// fnv1 is 32-bit FNV-1.
+func fnv1(s string) uint32 {
+	h := fnv.New32()
+	h.Write([]byte(s))
+	return h.Sum32()
 }

@@ -5,11 +5,15 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// reserved has the parameters with wellknown.ReservedPrefix that a StorageClass may have. They are not sent to the driver.
+// reserved has the parameters with wellknown.ReservedPrefix that a StorageClass may have. They are not sent to the
+// driver.
 var reserved = map[string]bool{
 	wellknown.ParamFSType:                           true,
 	wellknown.ParamSecretName:                       true,
@@ -30,8 +34,8 @@ var reserved = map[string]bool{
 	wellknown.ParamControllerModifySecretNamespace:  true,
 }
 
-// Parameters returns the parameters of a StorageClass for CreateVolume and GetCapacity: those without the reserved prefix. The result is never
-// nil and belongs to the caller. The outcome of an error is Failed.
+// Parameters returns the parameters of a StorageClass for CreateVolume and GetCapacity: those without the reserved
+// prefix. The result is never nil and belongs to the caller. The outcome of an error is Failed.
 func Parameters(parameters map[string]string) (map[string]string, error) {
 	stripped := make(map[string]string, len(parameters))
 	var unknown []string
@@ -45,13 +49,14 @@ func Parameters(parameters map[string]string) (map[string]string, error) {
 	}
 	if len(unknown) > 0 {
 		slices.Sort(unknown)
-		return nil, outcome.With(outcome.Failed, fmt.Errorf("unknown parameters %q with the reserved prefix %q", unknown, wellknown.ReservedPrefix))
+		return nil, outcome.With(outcome.Failed, fmt.Errorf("unknown parameters %q with the reserved prefix %q",
+			unknown, wellknown.ReservedPrefix))
 	}
 	return stripped, nil
 }
 
-// FSType returns the file system type in the parameters of a StorageClass, else defaultFSType, which may be empty. It returns an error with
-// the outcome Failed if several parameters name one, even if their values are empty.
+// FSType returns the file system type in the parameters of a StorageClass, else defaultFSType, which may be empty. It
+// returns an error with the outcome Failed if several parameters name one, even if their values are empty.
 func FSType(parameters map[string]string, defaultFSType string) (string, error) {
 	var keys []string
 	for key := range parameters {
@@ -61,8 +66,9 @@ func FSType(parameters map[string]string, defaultFSType string) (string, error) 
 	}
 	if len(keys) > 1 {
 		slices.Sort(keys)
-		return "", outcome.With(outcome.Failed, fmt.Errorf("several parameters of the StorageClass name the file system type, %q: use %q and not %q",
-			keys, wellknown.ParamFSType, wellknown.DeprecatedParamFSType))
+		return "", outcome.With(outcome.Failed,
+			fmt.Errorf("several parameters of the StorageClass name the file system type, %q: use %q and not %q",
+				keys, wellknown.ParamFSType, wellknown.DeprecatedParamFSType))
 	}
 	if len(keys) == 1 && parameters[keys[0]] != "" {
 		return parameters[keys[0]], nil
@@ -80,7 +86,44 @@ func HasDeprecatedFSType(parameters map[string]string) bool {
 	return false
 }
 
-// isDeprecatedFSType compares in lower case and not by EqualFold, which also matches letters outside of ASCII, as in "fſtype".
+// isDeprecatedFSType compares in lower case and not by EqualFold, which also matches letters outside of ASCII, as in
+// "fſtype".
 func isDeprecatedFSType(key string) bool {
 	return strings.ToLower(key) == wellknown.DeprecatedParamFSType
+}
+
+// SecretRefs are the secrets of a volume for the calls of the driver; nil for none.
+type SecretRefs struct {
+	Provisioner       *corev1.SecretReference
+	ControllerPublish *corev1.SecretReference
+	NodeStage         *corev1.SecretReference
+	NodePublish       *corev1.SecretReference
+	ControllerExpand  *corev1.SecretReference
+	NodeExpand        *corev1.SecretReference
+	ControllerModify  *corev1.SecretReference
+}
+
+// ResolveSecrets returns the secrets that the parameters of a StorageClass name. They need not exist. It returns the
+// first error in the order of the fields; the error has no outcome.
+func ResolveSecrets(parameters map[string]string, n secret.Names) (SecretRefs, error) {
+	var refs SecretRefs
+	for _, field := range []struct {
+		consumer secret.Consumer
+		ref      **corev1.SecretReference
+	}{
+		{secret.Provisioner, &refs.Provisioner},
+		{secret.ControllerPublish, &refs.ControllerPublish},
+		{secret.NodeStage, &refs.NodeStage},
+		{secret.NodePublish, &refs.NodePublish},
+		{secret.ControllerExpand, &refs.ControllerExpand},
+		{secret.NodeExpand, &refs.NodeExpand},
+		{secret.ControllerModify, &refs.ControllerModify},
+	} {
+		ref, err := secret.Resolve(field.consumer, parameters, n)
+		if err != nil {
+			return SecretRefs{}, err
+		}
+		*field.ref = ref
+	}
+	return refs, nil
 }

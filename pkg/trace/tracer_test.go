@@ -18,6 +18,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/go-logr/logr/funcr"
 	"github.com/google/go-cmp/cmp"
@@ -470,4 +471,21 @@ func selfSigned(t *testing.T) (tls.Certificate, string) {
 		t.Fatal(err)
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, file
+}
+
+// Collectors reject a batch with invalid UTF-8, which users can put into names.
+func TestAttributesAreValidUTF8AndTruncated(t *testing.T) {
+	t.Parallel()
+	tracer := &Tracer{tracer: sdktrace.NewTracerProvider().Tracer("test")}
+	_, span := tracer.Start(t.Context(), "provision", Subject{UID: "u", Class: "\xff" + strings.Repeat("x", 1<<20), Driver: "d"})
+	defer span.End()
+	read, ok := span.Span.(sdktrace.ReadOnlySpan)
+	if !ok || len(read.Attributes()) != 3 {
+		t.Fatalf("%T is no span with three attributes", span.Span)
+	}
+	for _, attribute := range read.Attributes() {
+		if value := attribute.Value.AsString(); !utf8.ValidString(value) || len(value) > maxErrorBytes {
+			t.Errorf("%s is %.20q with %d bytes", attribute.Key, value, len(value))
+		}
+	}
 }

@@ -365,3 +365,64 @@ func TestPatchPVFinalizerOfOneVersion(t *testing.T) {
 		t.Errorf("the patch is %s", body)
 	}
 }
+
+// The argument may belong to a cache and is not changed.
+func TestFinalizersAreNotChangedInPlace(t *testing.T) {
+	t.Parallel()
+	before := append(make([]string, 0, 8), "a", "b", "c")
+	added, changed := AddFinalizer(before, "d")
+	if want := []string{"a", "b", "c", "d"}; !changed || !slices.Equal(added, want) {
+		t.Errorf("added: %v, want %v", added, want)
+	}
+	if got := before[:4][3]; got != "" {
+		t.Errorf("adding wrote %q into the array of the argument", got)
+	}
+	removed, changed := RemoveFinalizer(before, "b")
+	if want := []string{"a", "c"}; !changed || !slices.Equal(removed, want) {
+		t.Errorf("removed: %v, want %v", removed, want)
+	}
+	if want := []string{"a", "b", "c"}; !slices.Equal(before, want) {
+		t.Errorf("removing made %v of the argument, want %v", before, want)
+	}
+	if _, changed := AddFinalizer(before, "a"); changed {
+		t.Error("a finalizer was added twice")
+	}
+	if _, changed := RemoveFinalizer(before, "d"); changed {
+		t.Error("removing what is not there is a change")
+	}
+}
+
+func TestPatchPVFinalizer(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		uid     types.UID
+		remove  bool
+		times   int
+		err     error
+		wantErr error
+		want    int // patches
+	}{
+		"it is one request":                            {uid: "u", want: 1},
+		"a removal of what is gone is done":            {uid: "u", remove: true, times: 1, err: notFound, want: 1},
+		"an addition to what is gone is not":           {uid: "u", times: 1, err: notFound, wantErr: ErrGone, want: 1},
+		"a conflict with another one's UID: gone":      {uid: "other", times: 1, err: conflict, wantErr: ErrGone, want: 1},
+		"a UID that is invalid: gone":                  {uid: "other", times: 1, err: invalid, wantErr: ErrGone, want: 1},
+		"any other thing invalid is an error":          {uid: "u", times: 1, err: invalid, wantErr: invalid, want: 1},
+		"a removal from another one of that name":      {uid: "other", remove: true, times: 1, err: conflict, want: 1},
+		"a conflict with other writers is tried again": {uid: "u", times: 2, err: conflict, want: 3},
+		"a refusal is an error":                        {uid: "u", remove: true, times: 1, err: forbidden, wantErr: forbidden, want: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			client := fake.NewClientset(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv", UID: "u"}})
+			patches := refuse(&client.Fake, "patch", tc.times, tc.err)
+			err := PatchPVFinalizer(t.Context(), client, FinalizerPatch{PV: "pv", UID: tc.uid, Finalizer: "x", Remove: tc.remove})
+			if !errors.Is(err, tc.wantErr) {
+				t.Errorf("error %v, want %v", err, tc.wantErr)
+			}
+			if *patches != tc.want {
+				t.Errorf("%d patches, want %d", *patches, tc.want)
+			}
+		})
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
 )
 
 const (
@@ -83,4 +85,68 @@ func (p *renewalPriority) reset() {
 		p.resume()
 		p.resumed = nil
 	}
+}
+
+const (
+	// burstRequests is the number of concurrent writes for claims from which events wait.
+	burstRequests = 4
+	// claimsHeadStart is how long a burst has the API server to itself. It is enough for some hundred claims.
+	claimsHeadStart = 2 * time.Second
+	// maxEventYield is the wait of each event after that. The writers then send about as many as the default rate limit
+	// allows.
+	maxEventYield = 300 * time.Millisecond
+)
+
+// claimPriority shortens the wait of the claims in a burst. Their responses are not batched, and events are delayed:
+// those are half of the writes for a new volume, and the API server would work on them while claims wait.
+type claimPriority struct {
+	batcher *readbatch.Batcher
+
+	mu       sync.Mutex
+	inFlight int
+	began    time.Time     // of the burst
+	calm     chan struct{} // closed at the end of the burst; nil outside of one
+}
+
+// send sends a request of the clients Core and Operations. A claim waits for their creates and updates, of its Lease
+// and PersistentVolume. Deletions get, patch and delete.
+func (p *claimPriority) send(next http.RoundTripper, r *http.Request) (*http.Response, error) {
+	if r.Method != http.MethodPost && r.Method != http.MethodPut {
+		return next.RoundTrip(r)
+	}
+	resume := p.batcher.Suspend()
+	defer resume()
+	p.add(1)
+	defer p.add(-1)
+	return next.RoundTrip(r)
+}
+
+func (p *claimPriority) add(delta int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.inFlight += delta
+	switch {
+	case p.calm == nil && p.inFlight >= burstRequests:
+		p.began = time.Now()
+		p.calm = make(chan struct{})
+	case p.calm != nil && p.inFlight == 0:
+		close(p.calm)
+		p.calm = nil
+	}
+}
+
+// yield sends an event.
+func (p *claimPriority) yield(next http.RoundTripper, r *http.Request) (*http.Response, error) {
+	p.mu.Lock()
+	calm, began := p.calm, p.began
+	p.mu.Unlock()
+	if calm != nil {
+		select {
+		case <-calm:
+		case <-time.After(max(claimsHeadStart-time.Since(began), maxEventYield)):
+		case <-r.Context().Done():
+			return nil, context.Cause(r.Context())
+		}
+	}
+	return next.RoundTrip(r)
 }

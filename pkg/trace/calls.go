@@ -1,0 +1,103 @@
+package trace
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"go.opentelemetry.io/otel/propagation"
+	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
+	oteltrace "go.opentelemetry.io/otel/trace"
+	"google.golang.org/genproto/googleapis/rpc/code"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// Intercept is a gRPC client interceptor. If ctx has a span, it starts a child span for the call and sends its ID in
+// the metadata "traceparent". It must be the outermost interceptor, so that it records the error that the caller gets.
+func (*Tracer) Intercept(
+	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
+	opts ...grpc.CallOption,
+) error {
+	parent := current(ctx)
+	if parent == nil {
+		return invoker(ctx, method, req, reply, cc, opts...)
+	}
+	method = strings.TrimPrefix(method, "/")
+	ctx, span := start(ctx, parent.tracer, method, oteltrace.WithSpanKind(oteltrace.SpanKindClient),
+		oteltrace.WithAttributes(semconv.RPCSystemNameGRPC, semconv.RPCMethod(method)))
+	defer span.End()
+	err := invoker(withTraceParent(ctx), "/"+method, req, reply, cc, opts...)
+	result := status.Convert(err)
+	span.SetAttributes(semconv.RPCResponseStatusCode(code.Code(result.Code()).String())) //nolint:gosec // codes are at most 16
+	if err != nil {
+		span.setError(result.Message())
+	}
+	return err
+}
+
+// withTraceParent adds the current span to the outgoing metadata.
+func withTraceParent(ctx context.Context) context.Context {
+	carrier := propagation.MapCarrier{}
+	propagation.TraceContext{}.Inject(ctx, carrier)
+	var pairs []string
+	for key, value := range carrier {
+		pairs = append(pairs, key, value)
+	}
+	return metadata.AppendToOutgoingContext(ctx, pairs...)
+}
+
+// Transport wraps the transport of an API server client. If the context of a request has a span, it starts a child span
+// for the request, with its method, path and response status.
+func (*Tracer) Transport(next http.RoundTripper) http.RoundTripper { return transport{next} }
+
+type transport struct{ next http.RoundTripper }
+
+// RoundTrip implements http.RoundTripper.
+func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	parent := current(r.Context())
+	if parent == nil {
+		return t.next.RoundTrip(r)
+	}
+	_, span := start(r.Context(), parent.tracer, r.Method+" "+resource(r.URL.Path),
+		oteltrace.WithSpanKind(oteltrace.SpanKindClient),
+		oteltrace.WithAttributes(semconv.HTTPRequestMethodKey.String(r.Method), semconv.URLPath(r.URL.Path)))
+	defer span.End()
+	response, err := t.next.RoundTrip(r)
+	if err != nil {
+		span.setError(err.Error())
+		return response, err
+	}
+	span.SetAttributes(semconv.HTTPResponseStatusCode(response.StatusCode))
+	if response.StatusCode >= http.StatusBadRequest {
+		span.setError(response.Status)
+	}
+	return response, nil
+}
+
+// WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.
+func (t transport) WrappedRoundTripper() http.RoundTripper { return t.next }
+
+// resource returns the resource in a path of the API server, as "persistentvolumes" or "pods/status"; the path itself
+// if it has none.
+//
+//	/api/v1/namespaces/NS/RESOURCE/NAME   /apis/GROUP/VERSION/RESOURCE/NAME
+func resource(path string) string {
+	words := strings.Split(strings.Trim(path, "/"), "/")
+	switch {
+	case words[0] == "api" && len(words) > 2:
+		words = words[2:]
+	case words[0] == "apis" && len(words) > 3:
+		words = words[3:]
+	default:
+		return path
+	}
+	if words[0] == "namespaces" && len(words) > 2 {
+		words = words[2:]
+	}
+	if len(words) > 2 {
+		return words[0] + "/" + words[2]
+	}
+	return words[0]
+}
