@@ -12,17 +12,18 @@ var identifier = regexp.MustCompile(`\w+`)
 // annotationsPage returns the page of annotations, finalizers, labels and class parameters, from the constants of
 // pkg/wellknown. A constant without a comment shares that of the one before.
 func annotationsPage(root string) (string, error) {
-	files, err := parseFolder(filepath.Join(root, "pkg", "wellknown"))
+	folder := filepath.Join(root, "pkg", "wellknown")
+	keys, err := compiledStrings(folder)
+	if err != nil {
+		return "", err
+	}
+	files, err := parseFolder(folder)
 	if err != nil {
 		return "", err
 	}
 	var b strings.Builder
 	b.WriteString("# Annotations, finalizers, labels and parameters\n\n" + generated)
-	constants := constantsOf(files)
-	keys := map[string]string{}
-	for _, c := range constants {
-		keys[c.name] = c.value
-	}
+	constants := constantsWith(files, keys)
 	for _, section := range []struct{ title, prefix string }{
 		{"Annotations", "Ann"}, {"Finalizers", "Finalizer"}, {"Labels", "Label"},
 		{"StorageClass parameters", "Param"}, {"Deprecated StorageClass parameters", "DeprecatedParam"},

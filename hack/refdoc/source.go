@@ -1,10 +1,17 @@
 package main
 
 import (
+	"fmt"
 	"go/ast"
+	goconstant "go/constant"
+	"go/importer"
 	"go/parser"
 	"go/token"
+	"go/types"
+	"io"
 	"io/fs"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -49,9 +56,11 @@ type constant struct{ name, value, doc string }
 
 // constantsOf returns the string constants of a package in the order of the source. Concatenations of earlier
 // constants are resolved.
-func constantsOf(files []*ast.File) []constant {
+func constantsOf(files []*ast.File) []constant { return constantsWith(files, map[string]string{}) }
+
+// constantsWith is constantsOf with values that are known already, by name. It adds the others to them.
+func constantsWith(files []*ast.File, values map[string]string) []constant {
 	var all []constant
-	values := map[string]string{}
 	for _, file := range files {
 		for _, decl := range file.Decls {
 			if group, ok := decl.(*ast.GenDecl); ok && group.Tok == token.CONST {
@@ -72,14 +81,40 @@ func constantsIn(group *ast.GenDecl, known map[string]string) []constant {
 			doc = group.Doc
 		}
 		for i, expr := range value.Values {
+			name := value.Names[i].Name
 			if text, ok := stringOf(expr, known); ok {
-				name := value.Names[i].Name
 				known[name] = text
+			}
+			if text, ok := known[name]; ok {
 				all = append(all, constant{name, text, strings.Join(strings.Fields(doc.Text()), " ")})
 			}
 		}
 	}
 	return all
+}
+
+// compiledStrings returns the exported string constants of the package in a folder, by name. Unlike its syntax, the
+// compiled package has the values that come from libraries.
+func compiledStrings(folder string) (map[string]string, error) {
+	list := exec.Command("go", "list", "-export", "-f", "{{.Export}}")
+	list.Dir = folder
+	list.Stderr = os.Stderr
+	archive, err := list.Output()
+	if err != nil {
+		return nil, fmt.Errorf("compile %s: %w", folder, err)
+	}
+	open := func(string) (io.ReadCloser, error) { return os.Open(strings.TrimSpace(string(archive))) }
+	compiled, err := importer.ForCompiler(token.NewFileSet(), "gc", open).Import(filepath.Base(folder))
+	if err != nil {
+		return nil, err
+	}
+	values := map[string]string{}
+	for _, name := range compiled.Scope().Names() {
+		if c, ok := compiled.Scope().Lookup(name).(*types.Const); ok && c.Val().Kind() == goconstant.String {
+			values[name] = goconstant.StringVal(c.Val())
+		}
+	}
+	return values, nil
 }
 
 // stringOf returns the value of an expression of string literals and known constants.

@@ -62,6 +62,16 @@ const (
 	AnnForeignUntil = "provisioner.storage.kubernetes.io/foreign-until"
 )
 
+// Labels of CSIStorageCapacity objects.
+const (
+	// LabelDriverName is the driver that an object is for.
+	LabelDriverName = "csi.storage.k8s.io/drivername"
+	// LabelManagedBy is the instance that manages the object.
+	LabelManagedBy = "csi.storage.k8s.io/managed-by"
+	// ManagedByBase is its value in central mode and its first part in node deployment.
+	ManagedByBase = "external-provisioner"
+)
+
 // Annotations and labels of the Leases in which CreateVolume operations are recorded.
 const (
 	// AnnOperation is the operation in flight, as JSON. A Lease without it is free.
@@ -75,16 +85,6 @@ const (
 	LabelOperationsOf = "provisioner.storage.kubernetes.io/operations-of"
 	// LabelOperationsNode is a hash of the node's name, in node deployment.
 	LabelOperationsNode = "provisioner.storage.kubernetes.io/operations-node"
-)
-
-// Labels of CSIStorageCapacity objects.
-const (
-	// LabelDriverName is the driver that an object is for.
-	LabelDriverName = "csi.storage.k8s.io/drivername"
-	// LabelManagedBy is the instance that manages the object.
-	LabelManagedBy = "csi.storage.k8s.io/managed-by"
-	// ManagedByBase is its value in central mode and its first part in node deployment.
-	ManagedByBase = "external-provisioner"
 )
 
 // EventComponent is the source of events that other controllers than those of volumes record.
