@@ -10,6 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
 
 const (
@@ -44,18 +46,19 @@ func findLeases(ctx context.Context, client coordinationclient.LeaseInterface, n
 
 // listLeases returns the Leases that match the label selector.
 func listLeases(ctx context.Context, client coordinationclient.LeaseInterface, selector string) ([]coordinationv1.Lease, error) {
+	list := func(ctx context.Context, options metav1.ListOptions) (*coordinationv1.LeaseList, error) {
+		options.LabelSelector = selector
+		options.Limit = pageSize
+		return client.List(ctx, options)
+	}
 	var leases []coordinationv1.Lease
-	opts := metav1.ListOptions{LabelSelector: selector, Limit: pageSize}
-	for {
-		page, err := client.List(ctx, opts)
+	for lease, err := range cluster.Items[coordinationv1.Lease](ctx, list) {
 		if err != nil {
 			return nil, fmt.Errorf("list Leases: %w", err)
 		}
-		leases = append(leases, page.Items...)
-		if opts.Continue = page.Continue; opts.Continue == "" {
-			return leases, nil
-		}
+		leases = append(leases, *lease)
 	}
+	return leases, nil
 }
 
 // getLeases reads the Leases of the slots by name, until maxMissing in a row are missing: a Lease between others may have been deleted.
