@@ -248,5 +248,5 @@ func (b *builder) grants() source.Grants {
 
 // recorder returns the recorder of events about claims.
 func (b *builder) recorder() record.EventRecorder {
-	return b.events.Recorder(cluster.Component(b.settings.Driver, b.options.Environment.hostname))
+	return b.events.Recorder(events.Component(b.settings.Driver, b.options.Environment.hostname))
 }

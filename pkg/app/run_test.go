@@ -25,6 +25,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/features"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
@@ -44,7 +45,7 @@ func electing(socket string) *Options {
 // testComponents returns what the tests of the wiring need, with an API server that only keeps leases.
 func testComponents(t *testing.T, o *Options, leases *fake.Clientset) (*sidecar, *builder) {
 	t.Helper()
-	s := &sidecar{options: o, clients: &cluster.Clients{Lease: leases}, events: cluster.NewEvents(t.Context(), leases)}
+	s := &sidecar{options: o, clients: &cluster.Clients{Lease: leases}, events: events.NewWriter(t.Context(), leases)}
 	d, err := driver.Connect(t.Context(), s.driverConfig())
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
@@ -35,7 +36,7 @@ type sidecar struct {
 	options *Options
 	group   *process.Group
 	clients *cluster.Clients
-	events  *cluster.Events
+	events  *events.Writer
 	tracer  *trace.Tracer // nil without traces
 	http    *process.HTTP // nil without --http-endpoint
 
@@ -70,7 +71,7 @@ func newSidecar(ctx context.Context, o *Options, group *process.Group) (*sidecar
 		options:      o,
 		group:        group,
 		clients:      clients,
-		events:       cluster.NewEvents(ctx, clients.Events),
+		events:       events.NewWriter(ctx, clients.Events),
 		tracer:       tracer,
 		registry:     prometheus.NewRegistry(),
 		kubeRegistry: metrics.NewKubeRegistry(),
@@ -158,11 +159,11 @@ func (s *sidecar) driverConfig() driver.Config {
 
 // writeEvents writes events until ctx ends, and then the pending ones within a time limit. Events that are lost are
 // logged and no error.
-func writeEvents(ctx context.Context, events *cluster.Events) error {
+func writeEvents(ctx context.Context, writer *events.Writer) error {
 	writing, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	written := make(chan error, 1)
-	go func() { written <- events.Run(writing) }()
+	go func() { written <- writer.Run(writing) }()
 	<-ctx.Done()
 	bound := flushEventsFailing
 	if errors.Is(context.Cause(ctx), process.ErrSignal) {
@@ -170,7 +171,7 @@ func writeEvents(ctx context.Context, events *cluster.Events) error {
 	}
 	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), bound)
 	defer cancel()
-	_ = events.Flush(flushing) // Run returns the same error
+	_ = writer.Flush(flushing) // Run returns the same error
 	end()
 	if err := <-written; err != nil {
 		klog.FromContext(ctx).Error(err, "Events are lost")

@@ -1,5 +1,6 @@
 // Package cluster accesses the API server: rate-limited clients, informer caches with trimmed objects, updates that
-// retry on conflict, the owner of the capacity objects, and discovery.
+// retry on conflict, finalizers, access reviews, the owner of the capacity objects, and discovery.
 // It takes a rest.Config and the driver's name. Objects from its caches are read-only.
-// It never writes an object from a cache, never patches a claim and never reports an object as absent after a failed read.
+// It never writes an object from a cache, never patches a claim and never reports an object as absent after a failed
+// read.
 package cluster

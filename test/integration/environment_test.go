@@ -20,6 +20,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
@@ -35,7 +36,7 @@ type environment struct {
 	clients  *cluster.Clients
 	ns       string
 	requests *requestLog
-	events   *cluster.Events
+	events   *events.Writer
 }
 
 // newEnvironment creates an environment. Its class has immediate binding, unless edit changes it.
@@ -58,7 +59,7 @@ func newEnvironment(t *testing.T, edit ...func(*fixture.ClassBuilder)) *environm
 		change(class)
 	}
 	controlplane.Create(t, s.clients.Core.StorageV1().StorageClasses().Create, class.Obj())
-	s.events = cluster.NewEvents(t.Context(), s.clients.Events)
+	s.events = events.NewWriter(t.Context(), s.clients.Events)
 	runController(t, func(stop, _ context.Context) error {
 		_ = s.events.Run(stop) // Events that are not written at the end of the test do not matter.
 		return nil
@@ -175,7 +176,7 @@ func (s *environment) start(node string, mem memdriver.Config, edit ...func(*kit
 	i.caches = startInformers(s.T, s.clients, s.ns)
 	cfg := kit.Setup{
 		Client: s.clients.Core, Snapshots: s.clients.Snapshot, Cache: i.caches,
-		Driver: d, Recorder: s.events.Recorder(cluster.Component(s.ns, node)),
+		Driver: d, Recorder: s.events.Recorder(events.Component(s.ns, node)),
 		Registerer: i.registry,
 		Settings: provisioning.Settings{
 			Driver: s.ns, Identity: "1-1-" + s.ns, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1,

@@ -16,7 +16,7 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/ktesting"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 )
@@ -40,15 +40,15 @@ type replica struct {
 }
 
 // startReplica starts a replica.
-func startReplica(t *testing.T, client kubernetes.Interface, ns, identity string, retryPeriod time.Duration, events *cluster.Events) *replica {
+func startReplica(t *testing.T, client kubernetes.Interface, ns, identity string, retryPeriod time.Duration, writer *events.Writer) *replica {
 	t.Helper()
 	cfg := process.LeaderConfig{
 		Leases: client.CoordinationV1(), Lock: "mock.csi.test", Namespace: ns, Identity: identity,
 		LeaseDuration: leaseDuration, RenewDeadline: renewDeadline, RetryPeriod: retryPeriod, DrainTimeout: 10 * time.Second,
 		Labels: map[string]string{"example.com/team": "storage"},
 	}
-	if events != nil {
-		cfg.Events = events.QuietRecorder(process.EventComponent(cfg.Lock, identity))
+	if writer != nil {
+		cfg.Events = writer.QuietRecorder(process.EventComponent(cfg.Lock, identity))
 	}
 	leader, err := process.NewLeader(cfg)
 	if err != nil {
@@ -112,14 +112,14 @@ func TestLeaseIsHandedOver(t *testing.T) {
 	t.Parallel()
 	c := newClients(t)
 	ns := newNamespace(t, c.Core)
-	events := cluster.NewEvents(t.Context(), c.Events)
+	writer := events.NewWriter(t.Context(), c.Events)
 	writing, endWriting := context.WithCancel(t.Context())
 	written := make(chan error, 1)
-	go func() { written <- events.Run(writing) }()
+	go func() { written <- writer.Run(writing) }()
 
-	a := startReplica(t, c.Lease, ns, "a", longRetryPeriod, events)
+	a := startReplica(t, c.Lease, ns, "a", longRetryPeriod, writer)
 	eventually(t, "a leads", a.isLeading.Load)
-	b := startReplica(t, c.Lease, ns, "b", longRetryPeriod, events)
+	b := startReplica(t, c.Lease, ns, "b", longRetryPeriod, writer)
 	eventually(t, "b stands by", func() bool { return strings.Contains(b.log(), `Standing by`) })
 	lease := readLease(t, c.Core, ns)
 	if *lease.Spec.HolderIdentity != "a" || *lease.Spec.LeaseDurationSeconds != int32(leaseDuration.Seconds()) || lease.Labels["example.com/team"] != "storage" {
@@ -139,7 +139,7 @@ func TestLeaseIsHandedOver(t *testing.T) {
 		t.Errorf("the lease is held by %q after all replicas have stopped", *got.Spec.HolderIdentity)
 	}
 
-	if err := events.Flush(t.Context()); err != nil {
+	if err := writer.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	endWriting()

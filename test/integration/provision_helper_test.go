@@ -25,6 +25,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/cloneprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -111,7 +112,7 @@ func (g *driverEnvironment) startProcessAs(config *rest.Config, edit ...func(*ki
 	l.background.Go(func() { l.caches.CatchUp(work) })
 	cfg := kit.Setup{
 		Client: c.Core, Snapshots: c.Snapshot, Cache: l.caches,
-		Driver: d, Recorder: g.events.Recorder(cluster.Component(g.ns, "test")),
+		Driver: d, Recorder: g.events.Recorder(events.Component(g.ns, "test")),
 		Registerer: l.registry, VACEnabled: func() bool { return true },
 		Settings: provisioning.Settings{
 			Driver: g.ns, Identity: "1-1-" + g.ns, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1, PreventModeConversion: true, CrossNamespace: true,
