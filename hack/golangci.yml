@@ -305,8 +305,8 @@ linters:
             - $gostd
             - k8s.io/
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
+            - github.com/csi-sidecars/external-provisioner/pkg/election$
             - github.com/csi-sidecars/external-provisioner/pkg/operations$
-            - github.com/csi-sidecars/external-provisioner/pkg/process$
             - github.com/csi-sidecars/external-provisioner/pkg/volume$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         edge-audit:
@@ -423,22 +423,30 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/trace$
             - github.com/csi-sidecars/external-provisioner/pkg/volume$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+        election:
+          list-mode: strict
+          files: ["**/pkg/election/*.go", "!$test"]
+          allow:
+            - $gostd
+            - golang.org/x/time/rate$
+            - k8s.io/
+            - github.com/csi-sidecars/external-provisioner/pkg/loop$
+            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         process:
           list-mode: strict
           files: ["**/pkg/process/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/prometheus/client_golang/prometheus
-            - golang.org/x/time/rate$
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/client-go/
             - k8s.io/component-base/
             - k8s.io/klog/v2$
             - k8s.io/utils/
+            - github.com/csi-sidecars/external-provisioner/pkg/election$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         main:
           list-mode: strict
           files: ["**/cmd/**/*.go", "!**/test/**/*.go", "!$test"]

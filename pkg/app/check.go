@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
 const checkHelp = `csi-provisioner check verifies the arguments and environment of the sidecar, its driver, and the RBAC rights, objects
@@ -106,7 +106,7 @@ func (o *checkOptions) preflight(identity driver.Identity) preflight.Settings {
 		LeaderElection: o.Election.Enabled, OperationLeases: o.Work.OperationLeases, Capacity: o.Capacity.Enabled, OwnerLevel: o.Capacity.OwnerLevel,
 		CrossNamespace: gates.CrossNamespaceVolumeDataSource,
 		Node:           o.Node.Enabled, NodeImmediate: o.Node.ImmediateBinding, NodeCleanup: o.Node.Cleanup,
-		Namespace: o.leaseNamespace(), CapacityNamespace: cmp.Or(env.namespace, o.podNamespace()), Lease: process.LeaseName(identity.Name),
+		Namespace: o.leaseNamespace(), CapacityNamespace: cmp.Or(env.namespace, o.podNamespace()), Lease: election.LeaseName(identity.Name),
 		Pod: cmp.Or(env.podName, env.accountPod.Name), PodNamespace: o.podNamespace(), Port: port, DrainTimeout: o.Work.DrainTimeout,
 	}
 }

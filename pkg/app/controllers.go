@@ -19,9 +19,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -35,7 +35,7 @@ type builder struct {
 	informers *cluster.Informers
 	reader    *lookup.Reader
 	settings  provisioning.Settings
-	holder    process.Holder // identifies this process in leases
+	holder    election.Holder // identifies this process in leases
 	// background tasks run on a standby too. They start before the controllers and end after them.
 	background []task
 }

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
 // runAsLeader starts the controllers: with leader election when this process holds the lease, else at once.
@@ -26,7 +26,7 @@ func (b *builder) runAsLeader(ctx context.Context, all controllers) error {
 		})
 		return nil
 	}
-	leader, err := process.NewLeader(b.leaderConfig())
+	leader, err := election.NewLeader(b.leaderConfig())
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (b *builder) mayCall() error {
 }
 
 // leaderConfig describes the leader lease. A standby does not contend for it while its driver is not connected.
-func (b *builder) leaderConfig() process.LeaderConfig {
+func (b *builder) leaderConfig() election.Config {
 	c := b.lease(b.settings.Driver)
 	c.LeaseDuration = b.options.Election.LeaseDuration
 	c.RenewDeadline = b.options.Election.RenewDeadline
@@ -69,15 +69,15 @@ func (b *builder) leaderConfig() process.LeaderConfig {
 }
 
 // lease describes a lease of this process without its durations.
-func (b *builder) lease(lock string) process.LeaderConfig {
-	return process.LeaderConfig{
+func (b *builder) lease(lock string) election.Config {
+	return election.Config{
 		Leases:    b.clients.Lease.CoordinationV1(),
 		Lock:      lock,
 		Namespace: b.options.leaseNamespace(),
 		Labels:    b.options.Election.Labels,
 		Identity:  b.holder.Identity(),
 		Replaces:  b.holder.Replaces,
-		Events:    b.events.QuietRecorder(process.EventComponent(lock, b.holder.Pod())),
+		Events:    b.events.QuietRecorder(election.EventComponent(lock, b.holder.Pod())),
 	}
 }
 

@@ -13,10 +13,10 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
 // driverOfObject returns the driver of the claim or PersistentVolume to explain.
@@ -75,7 +75,7 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*explain.Surrou
 // isOwnPod reports whether this pod has that name in Leases.
 func (o *Options) isOwnPod(name string) bool {
 	env := &o.Environment
-	return name == process.PodName(env.podName, env.accountPod.Name, env.hostname)
+	return name == election.PodName(env.podName, env.accountPod.Name, env.hostname)
 }
 
 // optionsOfPod returns the options of the sidecar as far as its pod tells them, nil if not at all.

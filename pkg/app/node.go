@@ -10,10 +10,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/nodecleanup"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -84,7 +84,7 @@ func (b *builder) addNodeCleanup() error {
 		sweepers = append(sweepers, objects)
 	}
 	lease := b.cleanupLease()
-	if _, err := process.NewLeader(lease); err != nil {
+	if _, err := election.NewLeader(lease); err != nil {
 		return err
 	}
 	b.background = append(b.background, task{"node cleanup", func(ctx context.Context) {
@@ -97,8 +97,8 @@ func (b *builder) addNodeCleanup() error {
 }
 
 // cleanupLease describes the lease of the clean-up.
-func (b *builder) cleanupLease() process.LeaderConfig {
-	c := b.lease(process.LeaseName(b.settings.Driver) + "-cleanup")
+func (b *builder) cleanupLease() election.Config {
+	c := b.lease(election.LeaseName(b.settings.Driver) + "-cleanup")
 	c.LeaseDuration = cleanupLease
 	c.RenewDeadline = cleanupRenew
 	c.RetryPeriod = cleanupRetry
@@ -109,9 +109,9 @@ func (b *builder) cleanupLease() process.LeaderConfig {
 
 // runWhileLeading runs work whenever this process holds the lease, until ctx ends. When the lease is lost, it contends
 // again.
-func runWhileLeading(ctx context.Context, lease process.LeaderConfig, work func(stop, work context.Context) error) {
+func runWhileLeading(ctx context.Context, lease election.Config, work func(stop, work context.Context) error) {
 	for ctx.Err() == nil {
-		leader, err := process.NewLeader(lease)
+		leader, err := election.NewLeader(lease)
 		if err == nil {
 			err = leader.Run(ctx, work)
 		}

@@ -25,6 +25,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/features"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -58,9 +59,9 @@ func testComponents(t *testing.T, o *Options, leases *fake.Clientset) (*sidecar,
 }
 
 // holderOf returns a holder of the test's own.
-func holderOf(t *testing.T) process.Holder {
+func holderOf(t *testing.T) election.Holder {
 	t.Helper()
-	holder, err := process.NewHolder(memdriver.DefaultName, "me", t.Name()+time.Now().String())
+	holder, err := election.NewHolder(memdriver.DefaultName, "me", t.Name()+time.Now().String())
 	if err != nil {
 		t.Log(err) // as on systems without process locks
 	}
@@ -85,7 +86,7 @@ func open(gate func(context.Context) error) bool {
 }
 
 // lead runs a leader until the test ends and returns a channel that is closed when it leads.
-func lead(t *testing.T, leader *process.Leader) <-chan struct{} {
+func lead(t *testing.T, leader *election.Leader) <-chan struct{} {
 	t.Helper()
 	leads := make(chan struct{})
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
@@ -99,9 +100,9 @@ func lead(t *testing.T, leader *process.Leader) <-chan struct{} {
 	return leads
 }
 
-func newLeader(t *testing.T, cfg process.LeaderConfig) *process.Leader {
+func newLeader(t *testing.T, cfg election.Config) *election.Leader {
 	t.Helper()
-	leader, err := process.NewLeader(cfg)
+	leader, err := election.NewLeader(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +116,7 @@ var versions atomic.Int64
 func heldBy(holder string) *coordinationv1.Lease {
 	seconds, now := int32(3*3600), metav1.NowMicro()
 	return &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: process.LeaseName(memdriver.DefaultName), ResourceVersion: fmt.Sprint(versions.Add(1))},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: election.LeaseName(memdriver.DefaultName), ResourceVersion: fmt.Sprint(versions.Add(1))},
 		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: &seconds, RenewTime: &now, AcquireTime: &now},
 	}
 }
@@ -311,7 +312,7 @@ func TestLeaseOfTheCleanUp(t *testing.T) {
 	cfg.Election.Labels = map[string]string{"a": "b"}
 	_, r := testComponents(t, cfg, fake.NewClientset())
 	got, leader := r.cleanupLease(), r.leaderConfig()
-	if name := process.LeaseName(got.Lock); name != "mem-csi-example-com-cleanup" || got.Namespace != "ns" || got.Identity != r.holder.Identity() || got.Labels["a"] != "b" {
+	if name := election.LeaseName(got.Lock); name != "mem-csi-example-com-cleanup" || got.Namespace != "ns" || got.Identity != r.holder.Identity() || got.Labels["a"] != "b" {
 		t.Errorf("lease %s/%s of %s with labels %v, want ns/mem-csi-example-com-cleanup of this process with a=b", got.Namespace, name, got.Identity, got.Labels)
 	}
 	if got.Spread < 10*time.Second || got.Gate != nil {

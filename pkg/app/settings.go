@@ -16,12 +16,12 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/features"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -53,9 +53,9 @@ func (o *Options) podNamespace() string {
 
 // holder returns the identity of this process in leases. The error says why leases of an earlier process of this pod
 // can be taken over only after they expire.
-func (o *Options) holder(driverName string) (process.Holder, error) {
+func (o *Options) holder(driverName string) (election.Holder, error) {
 	env := &o.Environment
-	return process.NewHolder(driverName, process.PodName(env.podName, env.accountPod.Name, env.hostname),
+	return election.NewHolder(driverName, election.PodName(env.podName, env.accountPod.Name, env.hostname),
 		env.accountPod.UID)
 }
 
@@ -164,7 +164,7 @@ func (o *Options) driverConfig() driver.Config {
 func (o *Options) operationsConfig(clients *cluster.Clients, driverName string) *operations.Config {
 	return &operations.Config{
 		Leases:    clients.Operations.CoordinationV1().Leases(o.leaseNamespace()),
-		LeaseName: process.LeaseName(driverName),
+		LeaseName: election.LeaseName(driverName),
 		Driver:    driverName,
 		Node:      o.nodeName(),
 		Exclusive: o.Election.Enabled,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
@@ -46,7 +47,7 @@ type sidecar struct {
 
 	// leader is nil until the election starts, and without leader election. It comes late because the lease has the
 	// name of the driver, whose connection asks the leader before each call.
-	leader atomic.Pointer[process.Leader]
+	leader atomic.Pointer[election.Leader]
 }
 
 // newSidecar makes the clients, and starts traces, the HTTP server and the writer of events in group.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
 // diary records events in order.
@@ -166,6 +168,24 @@ func TestCanceledIsNotAFailure(t *testing.T) {
 		cancel(fmt.Errorf("%w: terminated", ErrSignal))
 		if err := group.Wait(); err != nil {
 			t.Errorf("Wait = %v, want nil", err)
+		}
+	})
+}
+
+// If a part panics, the group stops the others in reverse order.
+func TestPanickingPartStopsTheGroup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var d diary
+		group, ctx := NewGroup(t.Context())
+		group.Go(ctx, "http", d.part("http", 0, nil))
+		group.Go(ctx, "leader", func(context.Context) error { panic("the leader") })
+		err := group.Wait()
+		if _, panicked := errors.AsType[*loop.PanicError](err); !panicked {
+			t.Errorf("Wait = %v, want the panic", err)
+		}
+		if last := d.lines[len(d.lines)-1]; last != "http ended" {
+			t.Errorf("the last line is %q, want the end of http", last)
 		}
 	})
 }

@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"log"
 	"maps"
+	"math"
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -185,3 +189,77 @@ func (w logWriter) Write(line []byte) (int, error) {
 
 // ErrNotYet is the result of a readiness check before its component has started.
 var ErrNotYet = errors.New("not yet")
+
+// CheckAddress returns an error if address is not valid for HTTPConfig. Its text continues a sentence that begins with the
+// address.
+func CheckAddress(address string) error {
+	_, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return errors.New("must be host:port or :port")
+	}
+	if number, err := strconv.Atoi(port); err == nil && (number < 0 || number > math.MaxUint16) {
+		return errors.New("has a port that is not between 0 and 65535")
+	}
+	return nil
+}
+
+// CheckMetricsPath returns an error if name is not valid as HTTPConfig.MetricsPath. Its text continues a sentence that begins
+// with the path.
+func CheckMetricsPath(name string, pprof bool) error {
+	_, isProfile := profiles[name]
+	switch {
+	case !strings.HasPrefix(name, "/"):
+		return errors.New(`must begin with "/"`)
+	case name == healthPath, name == electionPath, name == readyPath, pprof && isProfile:
+		return errors.New("is taken by another page of the same server")
+	case path.Clean(name) != name && path.Clean(name)+"/" != name, strings.ContainsAny(name, "{}?# \t\r\n"):
+		return errors.New("is not a clean path")
+	}
+	return nil
+}
+
+// Limits of the diagnostics server, which has no authentication.
+const (
+	readTimeout    = 10 * time.Second
+	writeTimeout   = 30 * time.Second
+	idleTimeout    = 2 * time.Minute
+	profileTimeout = 5 * time.Minute // the longest CPU profile or trace
+	maxHeaderBytes = 64 << 10
+	closeTimeout   = time.Second
+)
+
+// maxInFlight is the highest number of concurrent requests for the metrics, and for each profile. It bounds memory: a scrape
+// holds all samples until the client has read them, and a profile needs more. Two Prometheus servers with retries need less.
+const maxInFlight = 5
+
+// limited serves at most maxInFlight concurrent requests and answers others with 503. A client that does not read the response
+// counts until the server's write timeout. The health pages are not limited.
+func limited(path string, next http.Handler) http.Handler {
+	running := make(chan struct{}, maxInFlight)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case running <- struct{}{}:
+			defer func() { <-running }()
+			next.ServeHTTP(w, r)
+		default:
+			w.Header().Set("Connection", "close")
+			answer(w, http.StatusServiceUnavailable, fmt.Sprintf("%s serves %d requests at the same time, try again later\n", path, maxInFlight))
+		}
+	})
+}
+
+// bounded adds profileTimeout to the context of a request. net/http/pprof accepts any duration from the query.
+func bounded(next http.HandlerFunc) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), profileTimeout)
+		defer cancel()
+		next(w, r.WithContext(ctx))
+	})
+}
+
+func answer(w http.ResponseWriter, status int, body string) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	_, _ = w.Write([]byte(body))
+}

@@ -13,7 +13,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -132,7 +132,7 @@ func (s *environment) waitForOtherLeader(t *testing.T, holder string) string {
 	t.Helper()
 	now := ""
 	sidecar.Eventually(t, "there is another leader than "+holder, func(ctx context.Context) (bool, error) {
-		lease, err := s.Client.CoordinationV1().Leases(s.Namespace).Get(ctx, process.LeaseName(s.Driver.Name()), metav1.GetOptions{})
+		lease, err := s.Client.CoordinationV1().Leases(s.Namespace).Get(ctx, election.LeaseName(s.Driver.Name()), metav1.GetOptions{})
 		if err != nil || lease.Spec.HolderIdentity == nil {
 			return false, sidecar.IgnoreNotFound(err)
 		}

@@ -16,8 +16,8 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/ktesting"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
@@ -32,7 +32,7 @@ const (
 
 // replica is a participant in leader election.
 type replica struct {
-	*process.Leader
+	*election.Leader
 	isLeading atomic.Bool
 	log       func() string
 	stop      context.CancelFunc
@@ -42,15 +42,15 @@ type replica struct {
 // startReplica starts a replica.
 func startReplica(t *testing.T, client kubernetes.Interface, ns, identity string, retryPeriod time.Duration, writer *events.Writer) *replica {
 	t.Helper()
-	cfg := process.LeaderConfig{
+	cfg := election.Config{
 		Leases: client.CoordinationV1(), Lock: "mock.csi.test", Namespace: ns, Identity: identity,
 		LeaseDuration: leaseDuration, RenewDeadline: renewDeadline, RetryPeriod: retryPeriod, DrainTimeout: 10 * time.Second,
 		Labels: map[string]string{"example.com/team": "storage"},
 	}
 	if writer != nil {
-		cfg.Events = writer.QuietRecorder(process.EventComponent(cfg.Lock, identity))
+		cfg.Events = writer.QuietRecorder(election.EventComponent(cfg.Lock, identity))
 	}
-	leader, err := process.NewLeader(cfg)
+	leader, err := election.NewLeader(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +211,7 @@ func TestLostLeaseEndsRun(t *testing.T) {
 	}
 	select {
 	case err := <-a.done:
-		if !errors.Is(err, process.ErrLeaseLost) {
+		if !errors.Is(err, election.ErrLeaseLost) {
 			t.Errorf("Run = %v, want ErrLeaseLost", err)
 		}
 	case <-time.After(waitTimeout):

@@ -25,9 +25,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/cloneprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -287,7 +287,7 @@ var processes atomic.Int64
 func operationsConfig(ns, node string, c *cluster.Clients) *operations.Config {
 	return &operations.Config{
 		Leases:    c.Lease.CoordinationV1().Leases(ns),
-		LeaseName: process.LeaseName(ns), Driver: ns, Node: node, Identity: fmt.Sprint("process-", processes.Add(1)), Exclusive: true,
+		LeaseName: election.LeaseName(ns), Driver: ns, Node: node, Identity: fmt.Sprint("process-", processes.Add(1)), Exclusive: true,
 		SamePod: func(string) bool { return true },
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
 // Search looks for the Leases of a driver in all namespaces.
@@ -68,7 +68,7 @@ func (s Search) Operations(ctx context.Context) (Operations, error) {
 		if apierrors.IsForbidden(err) && s.Driver != "" {
 			scope = Instance
 			records, err = operations.List(ctx, operations.Config{
-				Leases: leases(s.Namespace), LeaseName: process.LeaseName(s.Driver), Driver: s.Driver, Node: s.Node,
+				Leases: leases(s.Namespace), LeaseName: election.LeaseName(s.Driver), Driver: s.Driver, Node: s.Node,
 			})
 		}
 	}
@@ -112,7 +112,7 @@ func leftByLeader(record, leader *coordinationv1.Lease) bool {
 
 // leaderLease returns the leader lease that was renewed last: an earlier installation may have left another one.
 func (s Search) leaderLease(ctx context.Context) (*coordinationv1.Lease, error) {
-	name, leases := process.LeaseName(s.Driver), s.Client.CoordinationV1().Leases
+	name, leases := election.LeaseName(s.Driver), s.Client.CoordinationV1().Leases
 	list, err := leases(metav1.NamespaceAll).List(ctx, named(name))
 	if apierrors.IsForbidden(err) {
 		if lease, err := leases(s.Namespace).Get(ctx, name, metav1.GetOptions{}); err == nil {

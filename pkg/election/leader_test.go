@@ -1,4 +1,4 @@
-package process
+package election
 
 import (
 	"context"
@@ -31,7 +31,7 @@ type contender struct {
 
 func newContender(t *testing.T, s *leaseServer, identity string) *contender {
 	t.Helper()
-	l, err := NewLeader(LeaderConfig{
+	l, err := NewLeader(Config{
 		Leases: s, Lock: "mock.csi.test", Namespace: "ns", Identity: identity,
 		LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 5 * time.Second, DrainTimeout: 20 * time.Second,
 		Labels: map[string]string{"a": "b"},
@@ -362,7 +362,7 @@ func TestHealthy(t *testing.T) {
 
 func TestNewLeaderNamesEveryInvalidField(t *testing.T) {
 	t.Parallel()
-	_, err := NewLeader(LeaderConfig{LeaseDuration: time.Second, RenewDeadline: time.Second})
+	_, err := NewLeader(Config{LeaseDuration: time.Second, RenewDeadline: time.Second})
 	for _, want := range []string{"client", "identity", "must be above"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v does not mention %q", err, want)

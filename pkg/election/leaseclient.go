@@ -1,4 +1,4 @@
-package process
+package election
 
 import (
 	"context"
@@ -23,9 +23,11 @@ import (
 // leaseRule is the rule that leader election needs, as in a Role.
 const leaseRule = `apiGroups: ["coordination.k8s.io"], resources: ["leases"], verbs: ["get", "watch", "create", "update"]`
 
+type leaseAPI = coordinationv1client.LeaseInterface
+
 // leaseClient reads and writes the lease, and logs requests that fail. Its methods may be called concurrently.
 type leaseClient struct {
-	cfg     *LeaderConfig
+	cfg     *Config
 	name    string      // of the lease
 	leading func() bool // for log lines
 	// logForbidden and logFailed limit the rate of log lines.
@@ -37,7 +39,7 @@ type leaseClient struct {
 	unwritable error // guarded by mu: the last refusal of a write if none has succeeded since
 }
 
-func newLeaseClient(cfg *LeaderConfig, name string, leading func() bool) *leaseClient {
+func newLeaseClient(cfg *Config, name string, leading func() bool) *leaseClient {
 	return &leaseClient{
 		cfg: cfg, name: name, leading: leading,
 		logForbidden: rate.Sometimes{Interval: reportInterval}, logFailed: rate.Sometimes{Interval: reportInterval},
@@ -46,7 +48,7 @@ func newLeaseClient(cfg *LeaderConfig, name string, leading func() bool) *leaseC
 
 // request sends one request for the lease, with a timeout. A panic of the client is an error.
 func (c *leaseClient) request(ctx context.Context, verb string,
-	send func(context.Context, coordinationv1client.LeaseInterface) (*coordinationv1.Lease, error),
+	send func(context.Context, leaseAPI) (*coordinationv1.Lease, error),
 ) (lease *coordinationv1.Lease, err error) {
 	sending, cancel := context.WithTimeout(ctx, max(time.Second, c.cfg.RenewDeadline/2))
 	defer cancel()
@@ -79,7 +81,7 @@ func (c *leaseClient) withRemedy(err error) error {
 
 // get reads the lease. It returns nil without an error if there is none.
 func (c *leaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
-	lease, err := c.request(ctx, "get", func(ctx context.Context, leases coordinationv1client.LeaseInterface) (*coordinationv1.Lease, error) {
+	lease, err := c.request(ctx, "get", func(ctx context.Context, leases leaseAPI) (*coordinationv1.Lease, error) {
 		return leases.Get(ctx, c.name, metav1.GetOptions{})
 	})
 	if apierrors.IsNotFound(err) {
@@ -91,11 +93,11 @@ func (c *leaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
 // write creates the lease if it has no resource version, and updates it otherwise.
 func (c *leaseClient) write(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	if lease.ResourceVersion == "" {
-		return c.request(ctx, "create", func(ctx context.Context, leases coordinationv1client.LeaseInterface) (*coordinationv1.Lease, error) {
+		return c.request(ctx, "create", func(ctx context.Context, leases leaseAPI) (*coordinationv1.Lease, error) {
 			return leases.Create(ctx, lease, metav1.CreateOptions{})
 		})
 	}
-	return c.request(ctx, "update", func(ctx context.Context, leases coordinationv1client.LeaseInterface) (*coordinationv1.Lease, error) {
+	return c.request(ctx, "update", func(ctx context.Context, leases leaseAPI) (*coordinationv1.Lease, error) {
 		return leases.Update(ctx, lease, metav1.UpdateOptions{})
 	})
 }

@@ -1,4 +1,4 @@
-package process
+package election
 
 import (
 	"cmp"
@@ -72,4 +72,29 @@ func randomHex() string {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
+}
+
+// LeaseName returns the name of the lease for a lock: every character outside [a-zA-Z0-9-] becomes "-", and a name that ends
+// with "-" gets an "X". Other versions of external-provisioner use the same name, which a rolling upgrade depends on.
+func LeaseName(lock string) string {
+	name := strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
+			return r
+		}
+		return '-'
+	}, lock)
+	if strings.HasSuffix(name, "-") {
+		name += "X"
+	}
+	return name
+}
+
+// EventComponent returns the source component of leader election events. pod is Holder.Pod.
+func EventComponent(lock, pod string) string { return lock + "/" + pod }
+
+// PodName returns the name of the pod for NewHolder: the first argument that is not empty, sanitized like a lease name.
+// podName is from the environment, tokenPod from the bound service account token. The hostname comes last, because replicas
+// with host networking or a fixed hostname may share it.
+func PodName(podName, tokenPod, hostname string) string {
+	return LeaseName(cmp.Or(podName, tokenPod, hostname))
 }

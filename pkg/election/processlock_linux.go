@@ -1,4 +1,4 @@
-package process
+package election
 
 import (
 	"fmt"

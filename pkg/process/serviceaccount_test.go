@@ -7,45 +7,6 @@ import (
 	"testing"
 )
 
-func TestLeaseName(t *testing.T) {
-	t.Parallel()
-	for lock, want := range map[string]string{
-		"mock.csi.test":       "mock-csi-test",
-		"ebs.csi.aws.com":     "ebs-csi-aws-com",
-		"example.com/driver":  "example-com-driver",
-		"under_score.example": "under-score-example",
-		"ends.with.":          "ends-with-X",
-		"already-":            "already-X",
-		"Upper-Case9":         "Upper-Case9",
-		"ü.example":           "--example",
-	} {
-		if got := LeaseName(lock); got != want {
-			t.Errorf("LeaseName(%q) = %q, want %q", lock, got, want)
-		}
-	}
-}
-
-func TestPodName(t *testing.T) {
-	t.Parallel()
-	tests := map[string]struct{ podName, tokenPod, hostname, want string }{
-		"the pod's name from the environment comes first": {"p-0.x", "t", "h", "p-0-x"},
-		"then the pod of the token":                       {"", "t-1", "h", "t-1"},
-		"then the hostname":                               {"", "", "node1.example.com", "node1-example-com"},
-		"nothing is nothing":                              {},
-	}
-	for name, tc := range tests {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if got := PodName(tc.podName, tc.tokenPod, tc.hostname); got != tc.want {
-				t.Errorf("PodName = %q, want %q", got, tc.want)
-			}
-		})
-	}
-	if got, want := EventComponent("mock.csi.test", "h"), "mock.csi.test/h"; got != want {
-		t.Errorf("EventComponent = %q, want %q", got, want)
-	}
-}
-
 func TestReadServiceAccount(t *testing.T) {
 	t.Parallel()
 	encode := base64.RawURLEncoding.EncodeToString

@@ -1,4 +1,4 @@
-package process
+package election
 
 import (
 	"context"
@@ -6,7 +6,49 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	coordinationv1client "k8s.io/client-go/kubernetes/typed/coordination/v1"
+	"k8s.io/client-go/tools/leaderelection/resourcelock"
+	"k8s.io/component-base/metrics"
+	"k8s.io/component-base/metrics/legacyregistry"
 )
+
+const (
+	// reportInterval is the shortest time between equal log lines.
+	reportInterval = 30 * time.Second
+	// component is the label of leader election in the panic metric.
+	component = "leader election"
+)
+
+// Config configures a Leader. All fields are required unless they say otherwise.
+type Config struct {
+	// Leases should be a client without rate limit and without other users, so that nothing delays a renewal. It must have no
+	// timeout, which would end the watch; Leader sets one for each request.
+	Leases coordinationv1client.LeasesGetter
+	// Lock is the name of the driver. The name of the lease is LeaseName(Lock).
+	Lock string
+	// Namespace of the lease.
+	Namespace string
+	// Identity is the unique identity of this process; see Holder.
+	Identity string
+	// Replaces reports whether the process with that identity is dead, so that this one may acquire its lease before it
+	// expires; see Holder. Nil means never.
+	Replaces func(identity string) bool
+	// LeaseDuration, RenewDeadline and RetryPeriod are as in client-go: LeaseDuration > RenewDeadline > RetryPeriod > 0.
+	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
+	// DrainTimeout is how long calls in flight may continue after the context of Run has ended. 0 means not at all.
+	DrainTimeout time.Duration
+	// Labels are added to the lease with each write. Optional.
+	Labels map[string]string
+	// Gate is called before each attempt to acquire the lease. It blocks while this process must not become the leader, and
+	// returns an error only after its context has ended. Optional.
+	Gate func(context.Context) error
+	// Spread is for a lease with hundreds of contenders. Each waits for a random time up to Spread before it tries to acquire
+	// a free lease, and does not try if another one has acquired it meanwhile. 0 means no wait, for the fastest failover.
+	Spread time.Duration
+	// Events records when this process becomes the leader and when it stops leading. Optional.
+	Events resourcelock.EventRecorder
+}
 
 // ErrLeaseLost means that the lease could not be renewed, or that another process has acquired it.
 var ErrLeaseLost = errors.New("the leader lease is lost")
@@ -20,11 +62,8 @@ const healthMargin = 20 * time.Second
 //	   │ context ends                        │ lease not renewed, or held by another process
 //	   ▼                                     ▼
 //	  nil, lease unchanged                  draining, at most until the lease expires ─▶ ErrLeaseLost
-//
-// The elector of client-go is not used, because it does not watch the lease, and does not tell how long a lease that it could
-// not renew is still valid. Both use the lease in the same way, so that they exclude each other.
 type Leader struct {
-	cfg     *LeaderConfig
+	cfg     *Config
 	name    string // of the lease
 	client  *leaseClient
 	standby *standby
@@ -38,7 +77,7 @@ type Leader struct {
 }
 
 // NewLeader returns an error if cfg is invalid. It sends no request.
-func NewLeader(cfg LeaderConfig) (*Leader, error) {
+func NewLeader(cfg Config) (*Leader, error) {
 	var errs []error
 	if cfg.Leases == nil {
 		errs = append(errs, errors.New("no client for leases"))
@@ -47,7 +86,9 @@ func NewLeader(cfg LeaderConfig) (*Leader, error) {
 		errs = append(errs, fmt.Errorf("lock %q, namespace %q and identity %q must not be empty", cfg.Lock, cfg.Namespace, cfg.Identity))
 	}
 	if cfg.LeaseDuration <= cfg.RenewDeadline || cfg.RenewDeadline <= cfg.RetryPeriod || cfg.RetryPeriod <= 0 {
-		errs = append(errs, fmt.Errorf("lease duration %s must be above renew deadline %s, which must be above retry period %s, which must be above zero", cfg.LeaseDuration, cfg.RenewDeadline, cfg.RetryPeriod))
+		errs = append(errs, fmt.Errorf("lease duration %s must be above renew deadline %s, "+
+			"which must be above retry period %s, which must be above zero",
+			cfg.LeaseDuration, cfg.RenewDeadline, cfg.RetryPeriod))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("leader election: %w", err)
@@ -163,4 +204,29 @@ func (l *Leader) noteRenewal(sent time.Time) {
 	l.renewed = sent
 	close(l.signal)
 	l.signal = make(chan struct{})
+}
+
+// The metrics have the names and the meaning of those of client-go.
+var (
+	masterStatus = metrics.NewGaugeVec(&metrics.GaugeOpts{
+		Name: "leader_election_master_status", StabilityLevel: metrics.ALPHA,
+		Help: "1 if this process holds the lease with that name, 0 if it stands by.",
+	}, []string{"name"})
+	slowRenewals = metrics.NewCounterVec(&metrics.CounterOpts{
+		Name: "leader_election_slowpath_total", StabilityLevel: metrics.ALPHA,
+		Help: "Renewals of the lease with that name that needed more than one request.",
+	}, []string{"name"})
+)
+
+var registerMetrics = sync.OnceFunc(func() { legacyregistry.MustRegister(masterStatus, slowRenewals) })
+
+// ExpectElection serves leader_election_master_status as 0 before there is a Leader, so that a process that never gets
+// as far shows that it does not lead. The name of the lease is empty until setLock is called with Config.Lock.
+func ExpectElection() (setLock func(string)) {
+	registerMetrics()
+	masterStatus.WithLabelValues("").Set(0)
+	return func(lock string) {
+		masterStatus.WithLabelValues(LeaseName(lock)).Set(0)
+		masterStatus.DeleteLabelValues("")
+	}
 }

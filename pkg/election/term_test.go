@@ -1,19 +1,21 @@
-package process
+package election
 
 import (
 	"context"
 	"errors"
-	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
 	coordinationv1client "k8s.io/client-go/kubernetes/typed/coordination/v1"
+	"k8s.io/klog/v2/ktesting"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
 // flaky is a client of the lease server that a test can disturb.
@@ -175,59 +177,122 @@ func TestReleaseRetriesAfterConflict(t *testing.T) {
 	}
 }
 
-// Watches that end at the same time restart at different times, with different timeouts.
-func TestWatchesAreSpread(t *testing.T) {
+// The lease is released after work has panicked.
+func TestLeaseIsReleasedAfterPanic(t *testing.T) {
 	t.Parallel()
-	for name, tc := range map[string]struct {
-		disturb  func(s *leaseServer)
-		from, to time.Duration
-	}{
-		"they break": {(*leaseServer).breakWatches, watchRetry / 2, watchRetry * 3 / 2},
-		"they are denied": {func(s *leaseServer) {
-			s.deny(apierrors.NewForbidden(leaseResource, "", nil), "watch")
-			s.breakWatches()
-		}, watchRefused / 2, watchRefused * 3 / 2},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newLeaseServer()
-				s.take("other", 3600*24)
-				ways := make([]*flaky, 100)
-				contenders := make([]*contender, len(ways))
-				for i := range ways {
-					contenders[i], ways[i] = newFlaky(t, s, "a")
-					contenders[i].start(t)
-				}
-				synctest.Wait()
-				tc.disturb(s)
-				time.Sleep(10 * time.Minute)
-				var pauses []time.Duration
-				var timeouts []int64
-				for i, way := range ways {
-					way.do(func() {
-						last := len(way.watched) - 1
-						if last < 1 {
-							t.Fatal("a watch was not begun again")
-						}
-						pauses, timeouts = append(pauses, way.watched[last].Sub(way.watched[last-1])), append(timeouts, way.timeouts[0])
-					})
-					contenders[i].cancel()
-				}
-				for _, c := range contenders {
-					if err := <-c.done; err != nil {
-						t.Error(err)
-					}
-				}
-				// With a uniform distribution this fails once in 37,000 runs.
-				span := tc.to - tc.from
-				if lo, hi := slices.Min(pauses), slices.Max(pauses); lo < tc.from || hi > tc.to || lo > tc.from+span/10 || hi < tc.to-span/10 {
-					t.Errorf("pauses of %s to %s, want all between %s and %s", lo, hi, tc.from, tc.to)
-				}
-				if lo, hi := slices.Min(timeouts), slices.Max(timeouts); lo < watchSeconds || hi > 2*watchSeconds || lo > watchSeconds*11/10 || hi < watchSeconds*19/10 {
-					t.Errorf("watches of %d to %d s, want all between %d and %d", lo, hi, watchSeconds, 2*watchSeconds)
-				}
-			})
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeaseServer()
+		_, ctx := ktesting.NewTestContext(t)
+		err := newContender(t, s, "a").Run(ctx, func(_, _ context.Context) error { panic("work") })
+		if _, panicked := errors.AsType[*loop.PanicError](err); !panicked || s.holder() != "" {
+			t.Errorf("Run = %v, the holder is %q; want the panic and a free lease", err, s.holder())
+		}
+	})
+}
+
+// While the API server is unavailable, no work starts after the renew deadline, calls in flight end before the lease expires, and
+// Run returns ErrLeaseLost.
+func TestLeaseIsLostWhenItCannotBeRenewed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeaseServer()
+		a := newContender(t, s, "a")
+		a.inCall = time.Hour
+		a.start(t)
+		within(t, time.Second, "a leads", a.leads)
+		time.Sleep(31 * time.Second)
+		begin := time.Now()
+		s.deny(errors.New("connection refused"), "get", "update", "watch", "create")
+		time.Sleep(10 * time.Second)
+		closed, cancel := context.WithTimeout(t.Context(), time.Nanosecond)
+		defer cancel()
+		if a.Gate(closed) == nil {
+			t.Error("new work may begin although the lease was not renewed within the renew deadline")
+		}
+		err := <-a.done
+		took := time.Since(begin)
+		if !errors.Is(err, ErrLeaseLost) || took > 15*time.Second {
+			t.Errorf("ended after %s with %v, want ErrLeaseLost within 15s", took, err)
+		}
+		if !errors.Is(a.cause, ErrLeaseLost) {
+			t.Errorf("cause of the stop %v, want ErrLeaseLost", a.cause)
+		}
+		if a.cut.After(begin.Add(15 * time.Second)) {
+			t.Errorf("calls in flight were cut %s after the last renewal, want before others may lead", a.cut.Sub(begin))
+		}
+	})
+}
+
+// During a short outage Gate blocks, and the lease is kept.
+func TestLeaseIsKeptDuringShortOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeaseServer()
+		a := newContender(t, s, "a").start(t)
+		within(t, time.Second, "a leads", a.leads)
+		for range 5 {
+			s.deny(errors.New("connection refused"), "get", "update")
+			time.Sleep(8900 * time.Millisecond) // so that it does not end in the moment of a try
+			s.deny(nil, "get", "update")
+			if err := a.Gate(t.Context()); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(20 * time.Second)
+		}
+		if !a.leads() {
+			t.Error("the lease was lost")
+		}
+		if _, err := a.end(t); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The lease is kept if one request hangs.
+func TestLeaseIsKeptDespiteHangingRequest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeaseServer()
+		a := newContender(t, s, "a").start(t)
+		within(t, time.Second, "a leads", a.leads)
+		time.Sleep(4 * time.Second)
+		s.freeze(true, "update")
+		time.Sleep(6 * time.Second)
+		s.freeze(false, "update")
+		time.Sleep(time.Minute)
+		if !a.leads() || a.Healthy() != nil {
+			t.Error("the lease was lost")
+		}
+		if _, err := a.end(t); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// If another process has taken the lease, Run returns at the next renewal and does not change the lease.
+func TestLeaseHeldByAnotherProcessIsLost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeaseServer()
+		a := newContender(t, s, "a")
+		a.inCall = time.Hour
+		a.start(t)
+		within(t, time.Second, "a leads", a.leads)
+		time.Sleep(30 * time.Second)
+		s.take("thief", 3600)
+		begin := time.Now()
+		err := <-a.done
+		if !errors.Is(err, ErrLeaseLost) || time.Since(begin) > 11*time.Second {
+			t.Errorf("ended after %s with %v, want ErrLeaseLost within retry period and grace", time.Since(begin), err)
+		}
+		if got := a.cut.Sub(a.stopped).Round(time.Second); got != 5*time.Second {
+			t.Errorf("calls in flight had %s, want 5s", got)
+		}
+		if !strings.Contains(a.cause.Error(), "thief") || !strings.Contains(err.Error(), "thief") {
+			t.Errorf("cause %q and error %q do not both name the holder", a.cause, err)
+		}
+		if s.holder() != "thief" {
+			t.Errorf("holder %q, want the thief untouched", s.holder())
+		}
+	})
 }

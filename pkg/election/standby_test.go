@@ -1,8 +1,9 @@
-package process
+package election
 
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -10,11 +11,12 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	coordinationv1client "k8s.io/client-go/kubernetes/typed/coordination/v1"
 )
 
-// gate is a LeaderConfig.Gate that a test opens and closes.
+// gate is a Config.Gate that a test opens and closes.
 type gate struct {
 	mu   sync.Mutex
 	shut chan struct{} // guarded by mu; nil while it is open, and closed when it opens
@@ -244,6 +246,127 @@ func TestSpreadStandbySendsNoRequests(t *testing.T) {
 		}
 		if took, err := a.end(t); err != nil || took > 10*time.Millisecond {
 			t.Errorf("ended after %s with %v, want at once and nil", took, err)
+		}
+	})
+}
+
+// Without the right to watch, the lease is polled.
+func TestPollingWithoutWatch(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeaseServer()
+		s.deny(forbidden("watch"), "watch")
+		s.take("other", 15)
+		a := newContender(t, s, "a").start(t)
+		for range 12 {
+			time.Sleep(5 * time.Second)
+			s.take("other", 15)
+		}
+		gets := len(slices.DeleteFunc(s.asked(), func(r string) bool { return r != "get" }))
+		if gets < 5 || gets > 13 {
+			t.Errorf("%d reads a minute, want one every 5 to 11 s", gets)
+		}
+		s.take("", 1)
+		within(t, 11*time.Second+100*time.Millisecond, "a leads", a.leads)
+		if _, err := a.end(t); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// An interrupted watch is restarted and reports a release of the lease in between.
+func TestBrokenWatchIsRenewed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeaseServer()
+		s.take("other", 3600)
+		a := newContender(t, s, "a").start(t)
+		time.Sleep(time.Second)
+		s.breakWatches()
+		s.take("", 1)
+		within(t, 2*time.Second, "a leads", a.leads)
+		if _, err := a.end(t); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Watches that end at the same time restart at different times, with different timeouts.
+func TestWatchesAreSpread(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		disturb  func(s *leaseServer)
+		from, to time.Duration
+	}{
+		"they break": {(*leaseServer).breakWatches, watchRetry / 2, watchRetry * 3 / 2},
+		"they are denied": {func(s *leaseServer) {
+			s.deny(apierrors.NewForbidden(leaseResource, "", nil), "watch")
+			s.breakWatches()
+		}, watchRefused / 2, watchRefused * 3 / 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				s := newLeaseServer()
+				s.take("other", 3600*24)
+				ways := make([]*flaky, 100)
+				contenders := make([]*contender, len(ways))
+				for i := range ways {
+					contenders[i], ways[i] = newFlaky(t, s, "a")
+					contenders[i].start(t)
+				}
+				synctest.Wait()
+				tc.disturb(s)
+				time.Sleep(10 * time.Minute)
+				var pauses []time.Duration
+				var timeouts []int64
+				for i, way := range ways {
+					way.do(func() {
+						last := len(way.watched) - 1
+						if last < 1 {
+							t.Fatal("a watch was not begun again")
+						}
+						pauses, timeouts = append(pauses, way.watched[last].Sub(way.watched[last-1])), append(timeouts, way.timeouts[0])
+					})
+					contenders[i].cancel()
+				}
+				for _, c := range contenders {
+					if err := <-c.done; err != nil {
+						t.Error(err)
+					}
+				}
+				// With a uniform distribution this fails once in 37,000 runs.
+				span := tc.to - tc.from
+				if lo, hi := slices.Min(pauses), slices.Max(pauses); lo < tc.from || hi > tc.to || lo > tc.from+span/10 || hi < tc.to-span/10 {
+					t.Errorf("pauses of %s to %s, want all between %s and %s", lo, hi, tc.from, tc.to)
+				}
+				if lo, hi := slices.Min(timeouts), slices.Max(timeouts); lo < watchSeconds || hi > 2*watchSeconds || lo > watchSeconds*11/10 || hi < watchSeconds*19/10 {
+					t.Errorf("watches of %d to %d s, want all between %d and %d", lo, hi, watchSeconds, 2*watchSeconds)
+				}
+			})
+		})
+	}
+}
+
+// After a panic the watch is restarted.
+func TestPanickingLeaseWatchIsRestarted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeaseServer()
+		s.take("other", 3600)
+		c, f := newFlaky(t, s, "a")
+		f.do(func() { f.beforeWatch = func() { panic("a watch") } })
+		c.start(t)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		watches := 0
+		f.do(func() { watches = len(f.watched) })
+		if watches != 1 {
+			t.Errorf("%d watches were begun after the panic, want 1", watches)
+		}
+		c.cancel()
+		if err := <-c.done; err != nil {
+			t.Error(err)
 		}
 	})
 }
