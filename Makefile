@@ -26,7 +26,7 @@ TESTARGS ?=
 # `make verify` runs vet. The timeout, a package's, is for what hangs; it suffices on a machine that is ten times slower.
 TEST := $(GO) test $(TAGS) -race -vet=off -shuffle=on -timeout=40m
 # Two packages at a time, each with a control plane of its own. Their tests wait more than they compute.
-CLUSTER_TEST := $(TEST) -p=2 -parallel=6 $(TESTARGS)
+CLUSTER_TEST := $(TEST) -p=2 -parallel=4 $(TESTARGS)
 UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/cluster/...
 # Packages start in the order of their first mention, so the longest come first.

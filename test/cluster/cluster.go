@@ -142,6 +142,7 @@ func (c *Cluster) startComponent(ctx context.Context, name string) error {
 	}
 	p, err := StartProcess(Command{
 		Name: name, Path: filepath.Join(c.binDir, name), Args: args, Dir: c.dir, LogFile: c.LogFile(name),
+		Env: []string{"KUBE_CACHE_MUTATION_DETECTOR=false"}, // It is costly, and meant for the code under test.
 	})
 	if err != nil {
 		return err
