@@ -6,8 +6,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 )
 
-// backoff is an exponential backoff with jitter. The rate limiters of workqueue do not serve here: they have one
-// factor, and the delay of a key must keep growing when Requeue and RequeueBusy alternate.
+// rateLimiter is a workqueue.TypedRateLimiter. Those of client-go have no jitter, and cannot share their state: the
+// delay of a key must keep growing when Requeue and RequeueBusy alternate.
+type rateLimiter[K comparable] struct {
+	retries *retries[K]
+	backoff backoff
+}
+
+func (r rateLimiter[K]) When(key K) time.Duration { return r.retries.backOff(key, r.backoff) }
+func (r rateLimiter[K]) Forget(key K)             { r.retries.forget(key) }
+func (r rateLimiter[K]) NumRequeues(key K) int    { return r.retries.requeues(key) }
+
+// backoff is an exponential backoff with jitter.
 type backoff struct {
 	start, limit time.Duration
 	factor       float64

@@ -104,3 +104,19 @@ func TestEveryDelayHasJitter(t *testing.T) {
 		}
 	}
 }
+
+func TestRateLimitersShareTheirState(t *testing.T) {
+	t.Parallel()
+	shared := newRetries[string]()
+	fast := rateLimiter[string]{shared, backoff{start: time.Second, limit: time.Hour, factor: 2}}
+	slow := rateLimiter[string]{shared, backoff{start: time.Second, limit: time.Hour, factor: 1.5}}
+	fast.When("a")
+	slow.When("a")
+	if got := fast.NumRequeues("a"); got != 2 {
+		t.Errorf("%d requeues, want 2", got)
+	}
+	fast.Forget("a")
+	if got := slow.NumRequeues("a"); got != 0 {
+		t.Errorf("%d requeues after Forget, want none", got)
+	}
+}

@@ -65,7 +65,7 @@ func TestOrder(t *testing.T) {
 				l := newLoop(t, Config[string]{Workers: 1, Flow: flowByName})
 				for key := range strings.FieldsSeq(tc.added) {
 					if strings.HasSuffix(key, "retry") {
-						l.schedule(key, Requeue(), false)
+						l.schedule(key, Requeue())
 					}
 					l.Add(key)
 				}

@@ -13,8 +13,8 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Process processes a key. It is never called concurrently for the same key. Its context is the work context of Run; see
-// UntilStop. A panic has the same effect as Requeue.
+// Process processes a key. It is never called concurrently for the same key. Its context is the work context of Run;
+// see UntilStop. A panic has the same effect as Requeue.
 type Process[K comparable] func(ctx context.Context, key K) Result
 
 // Config configures a Loop.
@@ -23,8 +23,8 @@ type Config[K comparable] struct {
 	Name string
 	// Workers is the number of keys that are processed concurrently. Zero means that no keys are processed.
 	Workers int
-	// Gate is called before each key is processed and may block to pause the loop. It gets the stop context of Run, and returns an
-	// error only if that has ended. Nil means no pause.
+	// Gate is called before each key is processed and may block to pause the loop. It gets the stop context of Run, and
+	// returns an error only if that has ended. Nil means no pause.
 	Gate func(ctx context.Context) error
 	// RetryStart and RetryMax bound the delays of Requeue and RequeueBusy. Required.
 	RetryStart, RetryMax time.Duration
@@ -39,10 +39,11 @@ type Config[K comparable] struct {
 
 // Loop is a workqueue with its workers. Its methods may be called concurrently, also before Run.
 type Loop[K comparable] struct {
-	cfg     Config[K]
-	queue   workqueue.TypedDelayingInterface[K]
-	fair    *fairQueue[K]
-	retries *retries[K]
+	cfg Config[K]
+	// queue and busy are the same queue with two rate limiters: that of Requeue and that of RequeueBusy.
+	queue, busy workqueue.TypedRateLimitingInterface[K]
+	fair        *fairQueue[K]
+	retries     *retries[K]
 }
 
 // New returns a Loop. It processes no keys before Run.
@@ -64,10 +65,16 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 	l := &Loop[K]{cfg: cfg, retries: newRetries[K]()}
 	l.fair = newFairQueue(cfg.Workers, l.flowOf, l.retries)
 	// This queue has the only timers: one for each key, set to the earliest time that was asked for.
-	l.queue = workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{
+	delaying := workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{
 		Name:  cfg.Name,
 		Queue: workqueue.NewTypedWithConfig(workqueue.TypedQueueConfig[K]{Name: cfg.Name, Queue: l.fair}),
 	})
+	limitedBy := func(b backoff) workqueue.TypedRateLimitingInterface[K] {
+		config := workqueue.TypedRateLimitingQueueConfig[K]{DelayingQueue: delaying}
+		return workqueue.NewTypedRateLimitingQueueWithConfig[K](rateLimiter[K]{l.retries, b}, config)
+	}
+	l.queue = limitedBy(backoff{start: cfg.RetryStart, limit: cfg.RetryMax, factor: 2})
+	l.busy = limitedBy(backoff{start: cfg.RetryStart, limit: cfg.BusyMax, factor: 1.5})
 	return l, nil
 }
 
@@ -79,21 +86,21 @@ func (l *Loop[K]) flowOf(key K) (flow Flow) {
 	return flow
 }
 
-// Add queues the key without a delay, also if AddAfter or a backoff has delayed it. A key that is being processed is processed
-// again afterwards. After Run has ended Add does nothing.
+// Add queues the key without a delay, also if AddAfter or a backoff has delayed it. A key that is being processed is
+// processed again afterwards. After Run has ended Add does nothing.
 func (l *Loop[K]) Add(key K) { l.queue.Add(key) }
 
 // AddAfter queues the key after d.
 func (l *Loop[K]) AddAfter(key K, d time.Duration) { l.queue.AddAfter(key, d) }
 
 // Forget resets the backoff of the key.
-func (l *Loop[K]) Forget(key K) { l.retries.forget(key) }
+func (l *Loop[K]) Forget(key K) { l.queue.Forget(key) }
 
 // Len returns the number of queued keys, without delayed ones.
 func (l *Loop[K]) Len() int { return l.queue.Len() }
 
-// Run processes keys until stop ends, and returns when the last call of process has returned. process gets the context work,
-// which must end later than stop, so that these calls can finish.
+// Run processes keys until stop ends, and returns when the last call of process has returned. process gets the context
+// work, which must end later than stop, so that these calls can finish.
 func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
 	logger := klog.LoggerWithName(klog.FromContext(work), l.cfg.Name)
 	work = withStop(klog.NewContext(work, logger), stop)
@@ -107,8 +114,8 @@ func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
 	workers.Wait()
 }
 
-// dispatch starts a goroutine for each key, until the queue is shut down. A fixed set of workers would keep the memory of their
-// grown stacks while they are idle.
+// dispatch starts a goroutine for each key, until the queue is shut down. A fixed set of workers would keep the memory
+// of their grown stacks while they are idle.
 func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], workers *sync.WaitGroup) {
 	for {
 		t, ok := l.fair.assign()
@@ -132,15 +139,15 @@ func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], worke
 	}
 }
 
-// admit waits for Gate. It returns false if the key must not be processed now. After a panic of Gate the key is queued again with
-// its backoff.
+// admit waits for Gate. It returns false if the key must not be processed now. After a panic of Gate the key is queued
+// again with its backoff.
 func (l *Loop[K]) admit(stop context.Context, key K) bool {
 	if l.cfg.Gate == nil {
 		return true
 	}
 	err := Guard(stop, l.cfg.Name, func() error { return l.cfg.Gate(stop) })
 	if _, panicked := errors.AsType[*PanicError](err); panicked {
-		l.schedule(key, Requeue(), false)
+		l.schedule(key, Requeue())
 	}
 	return err == nil
 }
@@ -168,20 +175,18 @@ func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], w
 	if wasWoken && !called.Load() {
 		l.wake(l.retries.passOn(t.key))
 	}
-	l.schedule(t.key, result, wasWoken)
+	l.schedule(t.key, result)
 }
 
 // schedule queues the key as the result says.
-func (l *Loop[K]) schedule(key K, result Result, wasWoken bool) {
+func (l *Loop[K]) schedule(key K, result Result) {
 	switch result.kind {
 	case done:
-		l.retries.forget(key)
+		l.queue.Forget(key)
 	case requeue:
-		doubling := backoff{start: l.cfg.RetryStart, limit: l.cfg.RetryMax, factor: 2}
-		l.queue.AddAfter(key, l.retries.backOff(key, doubling, wasWoken))
+		l.queue.AddRateLimited(key)
 	case requeueBusy:
-		slow := backoff{start: l.cfg.RetryStart, limit: l.cfg.BusyMax, factor: 1.5}
-		l.queue.AddAfter(key, l.retries.backOff(key, slow, wasWoken))
+		l.busy.AddRateLimited(key)
 	case requeueAfter:
 		l.queue.AddAfter(key, result.delay)
 	case wait:
@@ -213,35 +218,44 @@ func ObserveCall(ctx context.Context, err error) {
 	}
 }
 
-// Drain returns a context with the values of stop that ends d after stop, so that work in flight can finish. Call the function to
-// release its resources.
-func Drain(stop context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	work, cancel := context.WithCancelCause(context.WithoutCancel(stop))
-	release := context.AfterFunc(stop, func() {
-		time.AfterFunc(d, func() { cancel(fmt.Errorf("not finished within %s after the stop: %w", d, context.DeadlineExceeded)) })
-	})
-	return work, func() { release(); cancel(context.Canceled) }
+// Result says when a processed key is processed again. The zero value is Done.
+type Result struct {
+	kind  kind
+	delay time.Duration
 }
 
-// leaveAfter is how long RunUntil waits for f after the end of its context.
-const leaveAfter = 200 * time.Millisecond
+type kind int
 
-// RunUntil runs f with ctx. It returns when f returns, or shortly after the end of ctx, even if f still runs. It is for functions
-// that need no graceful shutdown and may notice the end of ctx late: a reflector of client-go may sleep for up to a minute after
-// a failed watch.
-func RunUntil(ctx context.Context, f func(context.Context)) {
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		Restart(ctx, "background", f)
-	}()
-	select {
-	case <-ended:
-		return
-	case <-ctx.Done():
+const (
+	done kind = iota
+	requeue
+	requeueBusy
+	requeueAfter
+	wait
+)
+
+// Done resets the backoff of the key. The key is processed again after the next event.
+func Done() Result { return Result{} }
+
+// Requeue queues the key again after its backoff, which doubles and has jitter.
+func Requeue() Result { return Result{kind: requeue} }
+
+// RequeueBusy is Requeue for work that may be in progress elsewhere: the same backoff grows only by half.
+func RequeueBusy() Result { return Result{kind: requeueBusy} }
+
+// RequeueAfter queues the key again after d, without a delay if d ≤ 0. It does not change the backoff of the key.
+func RequeueAfter(d time.Duration) Result { return Result{kind: requeueAfter, delay: d} }
+
+// Wait does not queue the key: other code adds it again. It does not change the backoff of the key.
+func Wait() Result { return Result{kind: wait} }
+
+// String returns the result for logs.
+func (r Result) String() string {
+	if r.kind == requeueAfter {
+		return "requeue after " + r.delay.String()
 	}
-	select {
-	case <-ended:
-	case <-time.After(leaveAfter):
-	}
+	return [...]string{done: "done", requeue: "requeue", requeueBusy: "requeue: busy", wait: "wait"}[r.kind]
 }
+
+// Delay returns the argument of RequeueAfter, zero for other results.
+func (r Result) Delay() time.Duration { return r.delay }

@@ -21,10 +21,13 @@ type retries[K comparable] struct {
 
 // failure is the state of a key from its first failure until it is done.
 type failure[K comparable] struct {
-	mean float64 // see backoff.grow
+	requeues int
+	mean     float64 // see backoff.grow
 	// The current delay ends at due. A wake-up does not end it before earliest.
 	earliest, due time.Time
 	phase         phase
+	// early is set if the key was woken for its last pass.
+	early bool
 
 	// backend and code describe the last call. backend is nil unless that has failed.
 	backend *backend[K]
@@ -80,9 +83,9 @@ func (r *retries[K]) begin(key K) (wasWoken bool) {
 	if f == nil {
 		return false
 	}
-	wasWoken = f.phase == woken
+	f.early = f.phase == woken
 	f.activate(key)
-	return wasWoken
+	return f.early
 }
 
 func (r *retries[K]) callFailed(key K, class string, code codes.Code) {
@@ -127,12 +130,13 @@ func (r *retries[K]) passOn(key K) []wakeUp[K] {
 
 // backOff returns the delay after a failed pass. A key that was woken in vain waits for the rest of its delay, and is
 // not woken again meanwhile.
-func (r *retries[K]) backOff(key K, b backoff, wasWoken bool) time.Duration {
+func (r *retries[K]) backOff(key K, b backoff) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.failureOf(key)
+	f.requeues++
 	now := time.Now()
-	if wasWoken && f.due.After(now) {
+	if f.early && f.due.After(now) {
 		return max(f.due.Sub(now), min(b.start, b.limit))
 	}
 	f.mean = b.grow(f.mean)
@@ -144,6 +148,15 @@ func (r *retries[K]) backOff(key K, b backoff, wasWoken bool) time.Duration {
 		f.peers().push(key)
 	}
 	return delay
+}
+
+func (r *retries[K]) requeues(key K) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if f := r.keys[key]; f != nil {
+		return f.requeues
+	}
+	return 0
 }
 
 func (r *retries[K]) forget(key K) {
