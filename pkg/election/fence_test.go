@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -62,8 +61,7 @@ func TestCallsEndBeforeTheLeaseExpires(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newLeaseServer()
+			withServer(t, func(t *testing.T, s *leaseServer) {
 				a, b, way := newContender(t, s, "a"), newContender(t, s, "b"), &line{leaseServer: s, late: tc.late}
 				a.cfg.Leases, a.cfg.RenewDeadline, a.inCall = way, tc.renewDeadline, time.Hour
 				a.start(t)
@@ -80,9 +78,7 @@ func TestCallsEndBeforeTheLeaseExpires(t *testing.T) {
 				if over := a.cut.Sub(b.began); over > 0 {
 					t.Errorf("a's calls in flight went on for %s while b led", over)
 				}
-				if _, err := b.end(t); err != nil {
-					t.Error(err)
-				}
+				b.stop(t)
 			})
 		})
 	}
@@ -91,8 +87,7 @@ func TestCallsEndBeforeTheLeaseExpires(t *testing.T) {
 // Holds returns nil from the acquisition until the renew deadline, the loss or the release of the lease, also while draining.
 func TestHolds(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("other", 15)
 		a := newContender(t, s, "a")
 		a.inCall = 12 * time.Second // of its drain
@@ -133,8 +128,7 @@ func TestHolds(t *testing.T) {
 // Holds returns an error after another process has taken the lease, even if the last renewal is recent.
 func TestHoldsAfterTheLeaseIsLost(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a := newContender(t, s, "a")
 		a.inCall = time.Hour
 		a.start(t)

@@ -21,12 +21,12 @@ type Holder struct {
 	random string
 }
 
-// NewHolder returns the Holder of this process, and tries to acquire the process lock of the driver in the pod. Call it once
-// per driver. pod is the result of PodName; podUID may be empty.
+// NewHolder returns the Holder of this process, and tries to acquire the process lock of the driver in the pod. Call it
+// once per driver. pod is the result of PodName; podUID may be empty.
 //
-// At most one process of the pod holds the process lock, and the kernel releases it when that process ends. So all earlier
-// holders of the lock are dead; see Replaces. If the lock cannot be acquired, NewHolder returns an error and a valid Holder,
-// which replaces no other.
+// At most one process of the pod holds the process lock, and the kernel releases it when that process ends. So all
+// earlier holders of the lock are dead; see Replaces. If the lock cannot be acquired, NewHolder returns an error and a
+// valid Holder, which replaces no other.
 func NewHolder(driver, pod, podUID string) (Holder, error) {
 	h := Holder{pod: pod, random: randomHex()}
 	lock, err := acquireProcessLock("csi-provisioner-" + digest(driver, cmp.Or(podUID, pod)))
@@ -55,8 +55,8 @@ func isOurIdentity(identity string) bool { return ourIdentity.MatchString(identi
 // Pod returns the part of the identity before "_".
 func (h Holder) Pod() string { return h.pod }
 
-// Replaces reports whether identity is that of an earlier process that held the process lock of this one. That process is dead,
-// so its leases can be taken over before they expire.
+// Replaces reports whether identity is that of an earlier process that held the process lock of this one. That process
+// is dead, so its leases can be taken over before they expire.
 func (h Holder) Replaces(identity string) bool {
 	return h.lock != "" && strings.HasPrefix(identity, h.pod+"_"+h.lock+"-") && identity != h.Identity()
 }
@@ -74,8 +74,9 @@ func randomHex() string {
 	return hex.EncodeToString(b[:])
 }
 
-// LeaseName returns the name of the lease for a lock: every character outside [a-zA-Z0-9-] becomes "-", and a name that ends
-// with "-" gets an "X". Other versions of external-provisioner use the same name, which a rolling upgrade depends on.
+// LeaseName returns the name of the lease for a lock: every character outside [a-zA-Z0-9-] becomes "-", and a name that
+// ends with "-" gets an "X". Other versions of external-provisioner use the same name, which a rolling upgrade depends
+// on.
 func LeaseName(lock string) string {
 	name := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
@@ -93,8 +94,8 @@ func LeaseName(lock string) string {
 func EventComponent(lock, pod string) string { return lock + "/" + pod }
 
 // PodName returns the name of the pod for NewHolder: the first argument that is not empty, sanitized like a lease name.
-// podName is from the environment, tokenPod from the bound service account token. The hostname comes last, because replicas
-// with host networking or a fixed hostname may share it.
+// podName is from the environment, tokenPod from the bound service account token. The hostname comes last, because
+// replicas with host networking or a fixed hostname may share it.
 func PodName(podName, tokenPod, hostname string) string {
 	return LeaseName(cmp.Or(podName, tokenPod, hostname))
 }

@@ -22,8 +22,8 @@ const (
 
 // Config configures a Leader. All fields are required unless they say otherwise.
 type Config struct {
-	// Leases should be a client without rate limit and without other users, so that nothing delays a renewal. It must have no
-	// timeout, which would end the watch; Leader sets one for each request.
+	// Leases should be a client without rate limit and without other users, so that nothing delays a renewal. It must have
+	// no timeout, which would end the watch; Leader sets one for each request.
 	Leases coordinationv1client.LeasesGetter
 	// Lock is the name of the driver. The name of the lease is LeaseName(Lock).
 	Lock string
@@ -40,11 +40,12 @@ type Config struct {
 	DrainTimeout time.Duration
 	// Labels are added to the lease with each write. Optional.
 	Labels map[string]string
-	// Gate is called before each attempt to acquire the lease. It blocks while this process must not become the leader, and
-	// returns an error only after its context has ended. Optional.
+	// Gate is called before each attempt to acquire the lease. It blocks while this process must not become the leader,
+	// and returns an error only after its context has ended. Optional.
 	Gate func(context.Context) error
-	// Spread is for a lease with hundreds of contenders. Each waits for a random time up to Spread before it tries to acquire
-	// a free lease, and does not try if another one has acquired it meanwhile. 0 means no wait, for the fastest failover.
+	// Spread is for a lease with hundreds of contenders. Each waits for a random time up to Spread before it tries to
+	// acquire a free lease, and does not try if another one has acquired it meanwhile. 0 means no wait, for the fastest
+	// failover.
 	Spread time.Duration
 	// Events records when this process becomes the leader and when it stops leading. Optional.
 	Events resourcelock.EventRecorder
@@ -83,7 +84,8 @@ func NewLeader(cfg Config) (*Leader, error) {
 		errs = append(errs, errors.New("no client for leases"))
 	}
 	if cfg.Lock == "" || cfg.Namespace == "" || cfg.Identity == "" {
-		errs = append(errs, fmt.Errorf("lock %q, namespace %q and identity %q must not be empty", cfg.Lock, cfg.Namespace, cfg.Identity))
+		errs = append(errs, fmt.Errorf("lock %q, namespace %q and identity %q must not be empty",
+			cfg.Lock, cfg.Namespace, cfg.Identity))
 	}
 	if cfg.LeaseDuration <= cfg.RenewDeadline || cfg.RenewDeadline <= cfg.RetryPeriod || cfg.RetryPeriod <= 0 {
 		errs = append(errs, fmt.Errorf("lease duration %s must be above renew deadline %s, "+
@@ -107,8 +109,8 @@ func (l *Leader) Leading() bool {
 	return leading
 }
 
-// Healthy returns an error if this process is still leading 20 s after its lease has expired, which means that it hangs. A
-// standby is always healthy.
+// Healthy returns an error if this process is still leading 20 s after its lease has expired, which means that it
+// hangs. A standby is always healthy.
 func (l *Leader) Healthy() error {
 	leading, renewed := l.state()
 	if age := time.Since(renewed); leading && age > l.cfg.LeaseDuration+healthMargin {
@@ -127,8 +129,8 @@ func (l *Leader) Ready() error {
 	return nil
 }
 
-// Holds returns nil if this process may start an operation as the leader, also while it drains: it has sent the last successful
-// renewal within the renew deadline, and has not lost the lease. It does not block.
+// Holds returns nil if this process may start an operation as the leader, also while it drains: it has sent the last
+// successful renewal within the renew deadline, and has not lost the lease. It does not block.
 func (l *Leader) Holds() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -196,8 +198,8 @@ func (l *Leader) lose() time.Duration {
 	return max(0, min(time.Until(l.renewed.Add(l.cfg.LeaseDuration)), l.cfg.LeaseDuration-l.cfg.RenewDeadline))
 }
 
-// noteRenewal stores the time at which a successful renewal was sent. For other processes the lease lasts longer, because they
-// count from the time at which they see the renewal.
+// noteRenewal stores the time at which a successful renewal was sent. For other processes the lease lasts longer,
+// because they count from the time at which they see the renewal.
 func (l *Leader) noteRenewal(sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,104 +5,16 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	"k8s.io/klog/v2/ktesting"
 )
-
-// contender runs a Leader and records when it leads.
-type contender struct {
-	*Leader
-	cancel context.CancelFunc
-	done   chan error
-
-	mu      sync.Mutex
-	terms   int
-	began   time.Time
-	stopped time.Time     // when the stop context of the term ended
-	cut     time.Time     // when the context for calls in flight ended
-	cause   error         // of the stop
-	inCall  time.Duration // how long a call in flight takes after the stop
-}
-
-func newContender(t *testing.T, s *leaseServer, identity string) *contender {
-	t.Helper()
-	l, err := NewLeader(Config{
-		Leases: s, Lock: "mock.csi.test", Namespace: "ns", Identity: identity,
-		LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 5 * time.Second, DrainTimeout: 20 * time.Second,
-		Labels: map[string]string{"a": "b"},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &contender{Leader: l, done: make(chan error, 1)}
-}
-
-// start runs the Leader until the end of the test.
-func (c *contender) start(t *testing.T) *contender {
-	t.Helper()
-	_, ctx := ktesting.NewTestContext(t)
-	ctx, c.cancel = context.WithCancel(ctx)
-	go func() { c.done <- c.Run(ctx, c.work) }()
-	return c
-}
-
-func (c *contender) work(stop, calls context.Context) error {
-	c.mu.Lock()
-	c.terms++
-	c.began = time.Now()
-	c.mu.Unlock()
-	<-stop.Done()
-	c.mu.Lock()
-	c.stopped, c.cause = time.Now(), context.Cause(stop)
-	inCall := c.inCall
-	c.mu.Unlock()
-	select {
-	case <-time.After(inCall):
-	case <-calls.Done():
-		c.mu.Lock()
-		c.cut = time.Now()
-		c.mu.Unlock()
-	}
-	return nil
-}
-
-func (c *contender) leads() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.terms > 0 && c.stopped.IsZero()
-}
-
-// end stops the Leader and returns the duration and the error of Run.
-func (c *contender) end(t *testing.T) (time.Duration, error) {
-	t.Helper()
-	begin := time.Now()
-	c.cancel()
-	err := <-c.done
-	return time.Since(begin), err
-}
-
-// within fails the test unless cond holds in at most d, and returns how long it took.
-func within(t *testing.T, d time.Duration, what string, cond func() bool) time.Duration {
-	t.Helper()
-	begin := time.Now()
-	for !cond() {
-		if time.Since(begin) > d {
-			t.Fatalf("not within %s: %s", d, what)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	return time.Since(begin)
-}
 
 func TestFirstContenderCreatesTheLease(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a := newContender(t, s, "a").start(t)
 		within(t, 100*time.Millisecond, "a leads", a.leads)
 		lease := s.current()
@@ -124,26 +36,21 @@ func TestFirstContenderCreatesTheLease(t *testing.T) {
 // Each renewal sets the labels again and keeps others.
 func TestLabelsAreSetOnEachUpdate(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
-		a := newContender(t, s, "a").start(t)
-		within(t, time.Second, "a leads", a.leads)
+	withServer(t, func(t *testing.T, s *leaseServer) {
+		a := startLeader(t, s)
 		s.edit(func(l *coordinationv1.Lease) { l.Labels = map[string]string{"theirs": "x"} })
 		time.Sleep(12 * time.Second)
 		if got := s.current().Labels; got["a"] != "b" || got["theirs"] != "x" {
 			t.Errorf("labels %v, want theirs and ours", got)
 		}
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
 // During a graceful shutdown the lease is renewed until work has returned, and then released. The standby leads at once.
 func TestReleasedLeaseIsAcquiredAtOnce(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a := newContender(t, s, "a")
 		a.inCall = 18 * time.Second // longer than the lease
 		a.start(t)
@@ -166,9 +73,7 @@ func TestReleasedLeaseIsAcquiredAtOnce(t *testing.T) {
 		if b.began.Before(a.stopped.Add(18 * time.Second)) {
 			t.Error("b began before a had drained")
 		}
-		if _, err := b.end(t); err != nil {
-			t.Error(err)
-		}
+		b.stop(t)
 		if got := s.holder(); got != "" {
 			t.Errorf("lease is held by %q after all have stopped", got)
 		}
@@ -178,8 +83,7 @@ func TestReleasedLeaseIsAcquiredAtOnce(t *testing.T) {
 // The drain ends after DrainTimeout, and the lease is released.
 func TestDrainIsBounded(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a := newContender(t, s, "a")
 		a.inCall = time.Hour
 		a.start(t)
@@ -197,8 +101,7 @@ func TestDrainIsBounded(t *testing.T) {
 // If work does not return, the lease is not released and expires.
 func TestLeaseOfHangingWorkIsNotReleased(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a := newContender(t, s, "a")
 		ctx, cancel := context.WithCancel(t.Context())
 		hang := make(chan struct{})
@@ -221,8 +124,7 @@ func TestLeaseOfHangingWorkIsNotReleased(t *testing.T) {
 // A standby stops at once and does not write the lease.
 func TestStandbyStopsAtOnce(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("other", 3600)
 		a := newContender(t, s, "a").start(t)
 		time.Sleep(30 * time.Second)
@@ -244,8 +146,7 @@ func TestStandbyStopsAtOnce(t *testing.T) {
 // While the lease is held, a standby reads it once and then watches it.
 func TestStandbySendsNoRequests(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("other", 15)
 		a := newContender(t, s, "a").start(t)
 		for range 60 {
@@ -257,17 +158,14 @@ func TestStandbySendsNoRequests(t *testing.T) {
 		if want := []string{"get", "watch"}; !slices.Equal(got, want) {
 			t.Errorf("requests in 5 minutes %q, want %q", got, want)
 		}
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
 // If the context ends during the request that acquires the lease, the lease is released.
 func TestStopWhileAcquiringTheLease(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.freeze(true, "create")
 		a := newContender(t, s, "a").start(t)
 		time.Sleep(time.Second)
@@ -288,8 +186,7 @@ func TestStopWhileAcquiringTheLease(t *testing.T) {
 // Contenders stop one after the other. At most one leads at any time, and there is always a next leader.
 func TestNeverTwoLeaders(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		var all []*contender
 		for _, name := range []string{"a", "b", "c", "d", "e"} {
 			all = append(all, newContender(t, s, name).start(t))
@@ -312,9 +209,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 			if leader() != c {
 				t.Fatal("the leader changed without a reason")
 			}
-			if _, err := c.end(t); err != nil {
-				t.Error(err)
-			}
+			c.stop(t)
 			all = slices.DeleteFunc(all, func(x *contender) bool { return x == c })
 		}
 		if s.holder() != "" {
@@ -325,8 +220,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 
 func TestLeaseIsReleasedWhenWorkReturns(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a := newContender(t, s, "a")
 		broken := errors.New("broken")
 		if err := a.Run(t.Context(), func(_, _ context.Context) error { return broken }); !errors.Is(err, broken) {

@@ -74,7 +74,8 @@ func (c *leaseClient) withRemedy(err error) error {
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: create the namespace, or name another with --leader-election-namespace", err)
 	case apierrors.IsInvalid(err) && c.name != strings.ToLower(c.name):
-		return fmt.Errorf("%w: the lease is named after the driver, so leader election needs a driver name in lower case", err)
+		return fmt.Errorf("%w: the lease is named after the driver, so leader election needs a driver name in lower case",
+			err)
 	}
 	return err
 }
@@ -150,7 +151,8 @@ func (c *leaseClient) reportFailure(logger klog.Logger, verb string, err error) 
 		logger.V(2).Info("Another process wrote the leader lease first", "lease", lease)
 	case apierrors.IsForbidden(err):
 		c.logForbidden.Do(func() {
-			logger.Error(err, "The leader lease may not be used, add the rule", "lease", lease, "namespace", c.cfg.Namespace, "rule", leaseRule)
+			logger.Error(err, "The leader lease may not be used, add the rule",
+				"lease", lease, "namespace", c.cfg.Namespace, "rule", leaseRule)
 		})
 	case c.leading():
 		c.logFailed.Do(func() { logger.Error(err, "Cannot renew the leader lease", "lease", lease, "verb", verb) })

@@ -28,8 +28,7 @@ func TestRefusedWriteIsLoggedAndNotReady(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newLeaseServer()
+			withServer(t, func(t *testing.T, s *leaseServer) {
 				if tc.verb == "update" {
 					s.take("", 1)
 				}
@@ -58,8 +57,7 @@ func TestRefusedWriteIsLoggedAndNotReady(t *testing.T) {
 // A panic of the lease client counts as a failed request.
 func TestPanickingLeaseRequestIsRetried(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("", 15)
 		c, f := newFlaky(t, s, "a")
 		var each func()
@@ -86,18 +84,14 @@ func TestPanickingLeaseRequestIsRetried(t *testing.T) {
 		if !c.leads() || s.holder() != "a" {
 			t.Errorf("leads: %v, the holder is %q; want the lease kept", c.leads(), s.holder())
 		}
-		c.cancel()
-		if err := <-c.done; err != nil {
-			t.Error(err)
-		}
+		c.stop(t)
 	})
 }
 
 // While the lease is forbidden, a standby retries and logs the missing rule every 30 s. It leads soon after the rule is added.
 func TestForbiddenIsLoggedAndRetried(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.deny(forbidden("get"), "get", "watch", "create", "update")
 		a := newContender(t, s, "a")
 		logger := ktesting.NewLogger(t, ktesting.NewConfig(ktesting.BufferLogs(true)))
@@ -115,9 +109,7 @@ func TestForbiddenIsLoggedAndRetried(t *testing.T) {
 		}
 		s.deny(nil, "get", "watch", "create", "update")
 		within(t, 11*time.Second, "a leads", a.leads)
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
@@ -146,8 +138,7 @@ func TestReady(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newLeaseServer()
+			withServer(t, func(t *testing.T, s *leaseServer) {
 				if tc.held {
 					s.take("other", 3600)
 				}
@@ -167,9 +158,7 @@ func TestReady(t *testing.T) {
 				if err := a.Ready(); (err == nil) != (tc.wantErr == "") || err != nil && !strings.Contains(err.Error(), tc.wantErr) {
 					t.Errorf("Ready = %v, want %q", err, tc.wantErr)
 				}
-				if _, err := a.end(t); err != nil {
-					t.Error(err)
-				}
+				a.stop(t)
 			})
 		})
 	}

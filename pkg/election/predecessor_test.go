@@ -89,9 +89,7 @@ func TestForeignHolderSince(t *testing.T) {
 				if got := c.ForeignHolderSince(time.Now()); got != tc.last {
 					t.Errorf("since a later time: %v", got)
 				}
-				if _, err := c.end(t); err != nil {
-					t.Error(err)
-				}
+				c.stop(t)
 			})
 		})
 	}

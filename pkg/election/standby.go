@@ -57,7 +57,8 @@ func (o *leaseObserver) change(f func(*observation) bool) observation {
 	return o.observation
 }
 
-// standby watches the lease, and waits until this process may try to acquire it. One goroutine may wait while another watches.
+// standby watches the lease, and waits until this process may try to acquire it. One goroutine may wait while another
+// watches.
 type standby struct {
 	cfg          *Config
 	name         string // of the lease
@@ -74,8 +75,8 @@ func newStandby(cfg *Config, name string) *standby {
 	}
 }
 
-// observe stores the lease, nil if there is none, and returns the new observation. The deletion of a lease that another process
-// holds is ignored until the lease expires, because its holder continues to work until it notices the deletion.
+// observe stores the lease, nil if there is none, and returns the new observation. The deletion of a lease that another
+// process holds is ignored until the lease expires, because its holder continues to work until it notices the deletion.
 func (s *standby) observe(lease *coordinationv1.Lease) observation {
 	return s.observer.change(func(o *observation) bool {
 		var version string
@@ -140,8 +141,8 @@ func (s *standby) logHolder(ctx context.Context, o observation) {
 	}
 }
 
-// wait returns when the lease is free or expired, when it must be read again, or when ctx ends. before is the version of the
-// lease before the last attempt, failed whether that ended with an error.
+// wait returns when the lease is free or expired, when it must be read again, or when ctx ends. before is the version
+// of the lease before the last attempt, failed whether that ended with an error.
 func (s *standby) wait(ctx context.Context, before string, failed bool) {
 	retry := time.After(wait.Jitter(s.cfg.RetryPeriod, 1.2))
 	for {
@@ -176,8 +177,8 @@ const (
 	watchSeconds = 300
 )
 
-// watch updates the observation until ctx ends. If the watch is forbidden, only the attempts to acquire the lease update it,
-// once per retry period.
+// watch updates the observation until ctx ends. If the watch is forbidden, only the attempts to acquire the lease
+// update it, once per retry period.
 func (s *standby) watch(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	for ctx.Err() == nil {

@@ -72,8 +72,7 @@ func TestGateBlocksStandby(t *testing.T) {
 		for when, shutFirst := range map[string]bool{"from the start": true, "later": false} {
 			t.Run(name+", shut "+when, func(t *testing.T) {
 				t.Parallel()
-				synctest.Test(t, func(t *testing.T) {
-					s := newLeaseServer()
+				withServer(t, func(t *testing.T, s *leaseServer) {
 					s.take("other", 3600)
 					var driver gate
 					a := newContender(t, s, "a")
@@ -94,9 +93,7 @@ func TestGateBlocksStandby(t *testing.T) {
 					}
 					driver.open()
 					within(t, 10*time.Millisecond, "a leads", a.leads)
-					if _, err := a.end(t); err != nil {
-						t.Error(err)
-					}
+					a.stop(t)
 				})
 			})
 		}
@@ -106,8 +103,7 @@ func TestGateBlocksStandby(t *testing.T) {
 // The gate does not affect a leader. A standby that waits for it stops at once.
 func TestGateDoesNotBlockLeader(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		var driver gate
 		a, b := newContender(t, s, "a"), newContender(t, s, "b")
 		a.cfg.Gate, b.cfg.Gate = driver.pass, driver.pass
@@ -166,8 +162,7 @@ func TestSpread(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newLeaseServer()
+			withServer(t, func(t *testing.T, s *leaseServer) {
 				if tc.held {
 					s.take("other", 3600)
 				}
@@ -212,8 +207,7 @@ func TestSpread(t *testing.T) {
 // Without the right to watch, a contender with Spread polls the lease.
 func TestSpreadWithoutWatch(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.deny(forbidden("watch"), "watch")
 		s.take("other", 3600)
 		a := newContender(t, s, "a")
@@ -225,17 +219,14 @@ func TestSpreadWithoutWatch(t *testing.T) {
 		}
 		s.take("", 1)
 		within(t, 17*time.Second, "a leads", a.leads)
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
 // While the lease is held, a standby with Spread sends no requests.
 func TestSpreadStandbySendsNoRequests(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("other", 3600)
 		a := newContender(t, s, "a")
 		a.cfg.Spread = time.Minute
@@ -253,8 +244,7 @@ func TestSpreadStandbySendsNoRequests(t *testing.T) {
 // Without the right to watch, the lease is polled.
 func TestPollingWithoutWatch(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.deny(forbidden("watch"), "watch")
 		s.take("other", 15)
 		a := newContender(t, s, "a").start(t)
@@ -268,26 +258,21 @@ func TestPollingWithoutWatch(t *testing.T) {
 		}
 		s.take("", 1)
 		within(t, 11*time.Second+100*time.Millisecond, "a leads", a.leads)
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
 // An interrupted watch is restarted and reports a release of the lease in between.
 func TestBrokenWatchIsRenewed(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("other", 3600)
 		a := newContender(t, s, "a").start(t)
 		time.Sleep(time.Second)
 		s.breakWatches()
 		s.take("", 1)
 		within(t, 2*time.Second, "a leads", a.leads)
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
@@ -306,8 +291,7 @@ func TestWatchesAreSpread(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newLeaseServer()
+			withServer(t, func(t *testing.T, s *leaseServer) {
 				s.take("other", 3600*24)
 				ways := make([]*flaky, 100)
 				contenders := make([]*contender, len(ways))
@@ -351,8 +335,7 @@ func TestWatchesAreSpread(t *testing.T) {
 // After a panic the watch is restarted.
 func TestPanickingLeaseWatchIsRestarted(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("other", 3600)
 		c, f := newFlaky(t, s, "a")
 		f.do(func() { f.beforeWatch = func() { panic("a watch") } })
@@ -364,9 +347,6 @@ func TestPanickingLeaseWatchIsRestarted(t *testing.T) {
 		if watches != 1 {
 			t.Errorf("%d watches were begun after the panic, want 1", watches)
 		}
-		c.cancel()
-		if err := <-c.done; err != nil {
-			t.Error(err)
-		}
+		c.stop(t)
 	})
 }

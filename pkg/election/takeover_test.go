@@ -2,15 +2,13 @@ package election
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
 // The lease of a killed holder is acquired when it has been unchanged for its duration.
 func TestExpiredLeaseIsAcquired(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("dead", 15)
 		b := newContender(t, s, "b").start(t)
 		for range 3 { // it lives for a while
@@ -24,17 +22,14 @@ func TestExpiredLeaseIsAcquired(t *testing.T) {
 		if got := *s.current().Spec.LeaseTransitions; got != 1 {
 			t.Errorf("%d transitions, want 1", got)
 		}
-		if _, err := b.end(t); err != nil {
-			t.Error(err)
-		}
+		b.stop(t)
 	})
 }
 
 // If the holder renews the lease between the read and the write of a takeover, the takeover fails.
 func TestLateRenewalPreventsTakeover(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("slow", 15)
 		b := newContender(t, s, "b").start(t)
 		for range 20 {
@@ -55,9 +50,7 @@ func TestLateRenewalPreventsTakeover(t *testing.T) {
 		if b.leads() || s.holder() != "slow" {
 			t.Errorf("holder %q, b leads %v: the write of an old version went through", s.holder(), b.leads())
 		}
-		if _, err := b.end(t); err != nil {
-			t.Error(err)
-		}
+		b.stop(t)
 	})
 }
 
@@ -75,8 +68,7 @@ func TestReplacedHolder(t *testing.T) {
 	for name, tc := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newLeaseServer()
+			withServer(t, func(t *testing.T, s *leaseServer) {
 				s.take("pod_1", 15)
 				b := newContender(t, s, "pod_2")
 				b.cfg.Replaces = tc.replaces
@@ -84,9 +76,7 @@ func TestReplacedHolder(t *testing.T) {
 				if took := within(t, 16*time.Second, "b leads", b.leads); took.Round(time.Second) != tc.want {
 					t.Errorf("b leads after %s, want %s", took, tc.want)
 				}
-				if _, err := b.end(t); err != nil {
-					t.Error(err)
-				}
+				b.stop(t)
 			})
 		})
 	}
@@ -95,8 +85,7 @@ func TestReplacedHolder(t *testing.T) {
 // After a forced deletion, two pods of one name may run. Only one of them leads.
 func TestTwoProcessesOfOnePodNeverBothLead(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		first, second := holderWithoutLock("csi-0"), holderWithoutLock("csi-0")
 		old := newContender(t, s, first.Identity()).start(t)
 		within(t, time.Second, "the old one leads", old.leads)
@@ -108,24 +97,19 @@ func TestTwoProcessesOfOnePodNeverBothLead(t *testing.T) {
 				t.Fatalf("the old one leads: %v, its twin: %v", old.leads(), twin.leads())
 			}
 		}
-		if _, err := twin.end(t); err != nil {
-			t.Error(err)
-		}
+		twin.stop(t)
 		time.Sleep(time.Minute)
 		if !old.leads() || s.holder() != first.Identity() {
 			t.Errorf("the end of its twin made the old one lose the lease, which %q holds", s.holder())
 		}
-		if _, err := old.end(t); err != nil {
-			t.Error(err)
-		}
+		old.stop(t)
 	})
 }
 
 // If the lease is deleted, its holder continues until it notices. A standby waits as long as if the lease still existed.
 func TestDeletedLeaseIsHeldUntilItExpires(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("dead", 60)
 		b := newContender(t, s, "b").start(t)
 		time.Sleep(20 * time.Second)
@@ -133,19 +117,15 @@ func TestDeletedLeaseIsHeldUntilItExpires(t *testing.T) {
 		if took := within(t, time.Minute, "b leads", b.leads); took.Round(time.Second) != 40*time.Second {
 			t.Errorf("b leads %s after the lease was deleted, want 40s", took)
 		}
-		if _, err := b.end(t); err != nil {
-			t.Error(err)
-		}
+		b.stop(t)
 	})
 }
 
 // The holder creates a deleted lease again, and no other process leads meanwhile.
 func TestHolderRecreatesDeletedLease(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
-		a := newContender(t, s, "a").start(t)
-		within(t, time.Second, "a leads", a.leads)
+	withServer(t, func(t *testing.T, s *leaseServer) {
+		a := startLeader(t, s)
 		b := newContender(t, s, "b").start(t)
 		for range 5 {
 			time.Sleep(20*time.Second + 100*time.Millisecond) // a has renewed just now
@@ -161,9 +141,7 @@ func TestHolderRecreatesDeletedLease(t *testing.T) {
 			}
 		}
 		for _, c := range []*contender{b, a} {
-			if _, err := c.end(t); err != nil {
-				t.Error(err)
-			}
+			c.stop(t)
 		}
 	})
 }
@@ -171,8 +149,7 @@ func TestHolderRecreatesDeletedLease(t *testing.T) {
 // A lease that was released and then deleted is free.
 func TestDeletedFreeLeaseIsAcquiredAtOnce(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		s.take("other", 3600)
 		b := newContender(t, s, "b").start(t)
 		time.Sleep(time.Minute)
@@ -184,8 +161,6 @@ func TestDeletedFreeLeaseIsAcquiredAtOnce(t *testing.T) {
 			t.Errorf("b leads %s after the lease was deleted", took)
 		}
 		s.deny(nil, "update")
-		if _, err := b.end(t); err != nil {
-			t.Error(err)
-		}
+		b.stop(t)
 	})
 }

@@ -26,16 +26,19 @@ const (
 	acquireGrace = time.Second
 )
 
-// Run waits until it acquires the lease, calls work once, and returns after work has returned. The two contexts of work are:
+// Run waits until it acquires the lease, calls work once, and returns after work has returned. The two contexts of work
+// are:
 //
 //   - stop ends when ctx ends or the lease is lost (cause ErrLeaseLost). After that, no new work may start.
 //   - work is for calls in flight. It ends DrainTimeout after ctx, or LeaseDuration − RenewDeadline after the lease is lost,
 //     and never later than LeaseDuration after the last successful renewal was sent, when another process may lead.
 //
-// Run renews the lease until work has returned, and then releases it. It returns the error of work, joined with ErrLeaseLost
-// if the lease was lost; a panic of work is an error. If ctx ends before Run has acquired the lease, it returns nil.
+// Run renews the lease until work has returned, and then releases it. It returns the error of work, joined with
+// ErrLeaseLost if the lease was lost; a panic of work is an error. If ctx ends before Run has acquired the lease, it
+// returns nil.
 func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) error) error {
-	klog.FromContext(ctx).Info("Contending for the leader lease", "lease", klog.KRef(l.cfg.Namespace, l.name), "identity", l.cfg.Identity)
+	klog.FromContext(ctx).Info("Contending for the leader lease",
+		"lease", klog.KRef(l.cfg.Namespace, l.name), "identity", l.cfg.Identity)
 	watchCtx, endWatch := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { loop.Restart(watchCtx, component, l.standby.watch) })
@@ -57,7 +60,9 @@ func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) 
 }
 
 // lead calls work, and renews the lease until it has returned.
-func (l *Leader) lead(ctx context.Context, lease *coordinationv1.Lease, work func(stop, work context.Context) error) error {
+func (l *Leader) lead(
+	ctx context.Context, lease *coordinationv1.Lease, work func(stop, work context.Context) error,
+) error {
 	logger := klog.FromContext(ctx)
 	if ctx.Err() != nil {
 		l.release(ctx)
@@ -99,8 +104,8 @@ func (l *Leader) lead(ctx context.Context, lease *coordinationv1.Lease, work fun
 	return errors.Join(lost, err)
 }
 
-// waitFor returns the result of work. If work has not returned abandonAfter after the end of calls, returned is false. Then the
-// lease must not be released, because work still runs.
+// waitFor returns the result of work. If work has not returned abandonAfter after the end of calls, returned is false.
+// Then the lease must not be released, because work still runs.
 func waitFor(stop, calls context.Context, result <-chan error) (err error, returned bool) { //nolint:revive // see above
 	select {
 	case err := <-result:
@@ -200,7 +205,9 @@ func (l *Leader) renew(ctx context.Context, lease *coordinationv1.Lease) error {
 }
 
 // renewAfter renews the lease after a pause.
-func (l *Leader) renewAfter(ctx context.Context, pause time.Duration, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+func (l *Leader) renewAfter(
+	ctx context.Context, pause time.Duration, lease *coordinationv1.Lease,
+) (*coordinationv1.Lease, error) {
 	select {
 	case <-ctx.Done():
 		return nil, ctx.Err()
@@ -209,8 +216,8 @@ func (l *Leader) renewAfter(ctx context.Context, pause time.Duration, lease *coo
 	}
 }
 
-// release clears the holder of the lease if it is this process. It retries after a conflict, which a renewal that was in flight
-// can cause.
+// release clears the holder of the lease if it is this process. It retries after a conflict, which a renewal that was
+// in flight can cause.
 func (l *Leader) release(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.cfg.RenewDeadline/2)
@@ -231,7 +238,8 @@ func (l *Leader) release(ctx context.Context) {
 			logger.Info("Released the leader lease", "lease", klog.KRef(l.cfg.Namespace, l.name))
 			return
 		case !apierrors.IsConflict(err):
-			logger.Info("Cannot release the leader lease, others wait until it expires", "err", err, "lease", klog.KRef(l.cfg.Namespace, l.name))
+			logger.Info("Cannot release the leader lease, others wait until it expires",
+				"err", err, "lease", klog.KRef(l.cfg.Namespace, l.name))
 			return
 		}
 	}

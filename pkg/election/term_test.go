@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -84,8 +83,7 @@ func newFlaky(t *testing.T, s *leaseServer, identity string) (*contender, *flaky
 // A renewal counts from the time when it was sent, not from its response.
 func TestRenewalCountsFromItsSending(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a, way := newFlaky(t, s, "a")
 		a.start(t)
 		within(t, time.Second, "a leads", a.leads)
@@ -98,17 +96,14 @@ func TestRenewalCountsFromItsSending(t *testing.T) {
 			t.Errorf("renewed %s after the request was sent, want 0s", renewed.Sub(sent))
 		}
 		way.do(func() { way.answer = 0 })
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
 // A leader creates a deleted lease again, and keeps it if the response is lost.
 func TestLostResponseToCreate(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a, way := newFlaky(t, s, "a")
 		a.start(t)
 		within(t, time.Second, "a leads", a.leads)
@@ -128,8 +123,7 @@ func TestLostResponseToCreate(t *testing.T) {
 // If the response to a create is lost, and another process has created the lease, the lease is lost.
 func TestLostResponseToCreateAndAnotherLeader(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a, way := newFlaky(t, s, "a")
 		a.start(t)
 		within(t, time.Second, "a leads", a.leads)
@@ -160,8 +154,7 @@ func TestReleaseRetriesAfterConflict(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newLeaseServer()
+			withServer(t, func(t *testing.T, s *leaseServer) {
 				a, way := newFlaky(t, s, "a")
 				a.start(t)
 				within(t, time.Second, "a leads", a.leads)
@@ -180,8 +173,7 @@ func TestReleaseRetriesAfterConflict(t *testing.T) {
 // The lease is released after work has panicked.
 func TestLeaseIsReleasedAfterPanic(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		_, ctx := ktesting.NewTestContext(t)
 		err := newContender(t, s, "a").Run(ctx, func(_, _ context.Context) error { panic("work") })
 		if _, panicked := errors.AsType[*loop.PanicError](err); !panicked || s.holder() != "" {
@@ -194,8 +186,7 @@ func TestLeaseIsReleasedAfterPanic(t *testing.T) {
 // Run returns ErrLeaseLost.
 func TestLeaseIsLostWhenItCannotBeRenewed(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a := newContender(t, s, "a")
 		a.inCall = time.Hour
 		a.start(t)
@@ -226,10 +217,8 @@ func TestLeaseIsLostWhenItCannotBeRenewed(t *testing.T) {
 // During a short outage Gate blocks, and the lease is kept.
 func TestLeaseIsKeptDuringShortOutage(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
-		a := newContender(t, s, "a").start(t)
-		within(t, time.Second, "a leads", a.leads)
+	withServer(t, func(t *testing.T, s *leaseServer) {
+		a := startLeader(t, s)
 		for range 5 {
 			s.deny(errors.New("connection refused"), "get", "update")
 			time.Sleep(8900 * time.Millisecond) // so that it does not end in the moment of a try
@@ -242,19 +231,15 @@ func TestLeaseIsKeptDuringShortOutage(t *testing.T) {
 		if !a.leads() {
 			t.Error("the lease was lost")
 		}
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
 // The lease is kept if one request hangs.
 func TestLeaseIsKeptDespiteHangingRequest(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
-		a := newContender(t, s, "a").start(t)
-		within(t, time.Second, "a leads", a.leads)
+	withServer(t, func(t *testing.T, s *leaseServer) {
+		a := startLeader(t, s)
 		time.Sleep(4 * time.Second)
 		s.freeze(true, "update")
 		time.Sleep(6 * time.Second)
@@ -263,17 +248,14 @@ func TestLeaseIsKeptDespiteHangingRequest(t *testing.T) {
 		if !a.leads() || a.Healthy() != nil {
 			t.Error("the lease was lost")
 		}
-		if _, err := a.end(t); err != nil {
-			t.Error(err)
-		}
+		a.stop(t)
 	})
 }
 
 // If another process has taken the lease, Run returns at the next renewal and does not change the lease.
 func TestLeaseHeldByAnotherProcessIsLost(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeaseServer()
+	withServer(t, func(t *testing.T, s *leaseServer) {
 		a := newContender(t, s, "a")
 		a.inCall = time.Hour
 		a.start(t)
