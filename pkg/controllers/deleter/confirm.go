@@ -19,7 +19,7 @@ var errChanged = outcome.With(outcome.NotOurs, errors.New("the PersistentVolume 
 // confirm checks immediately before DeleteVolume that nobody needs the volume. What may take long comes first, so that
 // the PersistentVolume is the last thing that is read from the API server.
 func (c *Controller) confirm(ctx context.Context, d provisioning.Deletion) error {
-	reader := c.cfg.Reader
+	reader := c.reader
 	if err := c.confirmUnshared(ctx, d); err != nil {
 		if _, retained := errors.AsType[*provisioning.RetainedError](err); retained {
 			return cmp.Or(c.confirmReleased(ctx, d.PV), err)
@@ -41,7 +41,7 @@ func (c *Controller) confirm(ctx context.Context, d provisioning.Deletion) error
 
 // confirmUnshared returns an error if another PersistentVolume needs the volume.
 func (c *Controller) confirmUnshared(ctx context.Context, d provisioning.Deletion) error {
-	others, err := c.cfg.Reader.OtherPVs(ctx, d.Handle(), d.PV.Name)
+	others, err := c.reader.OtherPVs(ctx, d.Handle(), d.PV.Name)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (c *Controller) confirmUnshared(ctx context.Context, d provisioning.Deletio
 		return err
 	}
 	for _, other := range others { // all are released, if their phase is true
-		if err := c.cfg.Reader.CheckUnclaimed(ctx, other); err != nil {
+		if err := c.reader.CheckUnclaimed(ctx, other); err != nil {
 			return err
 		}
 	}
@@ -58,7 +58,7 @@ func (c *Controller) confirmUnshared(ctx context.Context, d provisioning.Deletio
 
 // confirmReleased asks the API server whether pv must still be deleted and whether its claim is gone, both at once.
 func (c *Controller) confirmReleased(ctx context.Context, pv *corev1.PersistentVolume) error {
-	reader := c.cfg.Reader
+	reader := c.reader
 	unclaimed := make(chan error, 1)
 	go func() {
 		unclaimed <- loop.Guard(ctx, "volumes", func() error { return reader.CheckUnclaimed(ctx, pv) })
@@ -81,5 +81,5 @@ func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
 	}
 	was, is := planned.Spec.ClaimRef, now.Spec.ClaimRef
 	sameClaim := was.UID == is.UID && was.Namespace == is.Namespace && was.Name == is.Name
-	return sameClaim && c.cfg.Reader.HandleOf(now) == c.cfg.Reader.HandleOf(planned)
+	return sameClaim && c.reader.HandleOf(now) == c.reader.HandleOf(planned)
 }

@@ -4,16 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // finalizerWorkers is the number of workers that change finalizers of existing PersistentVolumes.
@@ -35,11 +42,11 @@ type Informers interface {
 type Creations interface {
 	// PVExists is called before a PersistentVolume is deleted. The caller holds the lock of its volume.
 	PVExists(ctx context.Context, pv *corev1.PersistentVolume)
-	// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with the handle; "" if
-	// there is none.
+	// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with
+	// the handle; "" if there is none.
 	UnsavedPV(handle string, claim types.UID) string
-	// OperationEnded reports whether no Lease records the operation that created the volume of the claim. If it returns false, the
-	// functions of OnOperationChange are called when that may have changed.
+	// OperationEnded reports whether no Lease records the operation that created the volume of the claim. If it returns
+	// false, the functions of OnOperationChange are called when that may have changed.
 	OperationEnded(claim types.UID) bool
 	OnOperationChange(changed func(claim types.UID))
 }
@@ -50,32 +57,67 @@ type Config struct {
 	Informers Informers
 	Driver    VolumeDriver
 	Creations Creations
-	// Workers is the number of PersistentVolumes that are processed concurrently (--delete-threads). Zero disables deletion.
+	// Workers is the number of PersistentVolumes that are processed concurrently (--delete-threads). Zero disables
+	// deletion.
 	Workers int
 }
 
 // Controller deletes volumes. Create it with New.
 type Controller struct {
-	cfg      Config
-	settings provisioning.Settings
+	cache        lookup.Cache
+	settings     provisioning.Settings
+	client       kubernetes.Interface
+	background   kubernetes.Interface
+	reader       *lookup.Reader
+	informers    Informers
+	pvAccess     *cluster.Access
+	pvFinalizers *cluster.PVFinalizers
+
+	driver       VolumeDriver
+	withMigrated func(ctx context.Context, migrated bool) context.Context
+	creations    Creations
+	locks        *loop.Locks
+
+	events   *events.Recorder
+	observer shared.Observer
+	tracer   *trace.Tracer
 	metrics  *metrics
-	states   states
-	queue    *loop.Loop[string] // names of PersistentVolumes to delete
-	// finalizers has the names of PersistentVolumes whose finalizer has to be added or removed. It has its own workers and client, so that
-	// it does not delay deletions.
-	finalizers *loop.Loop[string]
+
+	states states
+	queue  *loop.Loop[string] // names of PersistentVolumes to delete
+	// finalizerQueue has the names of PersistentVolumes whose finalizer has to be added or removed. It has its own workers
+	// and client, so that it does not delay deletions.
+	finalizerQueue *loop.Loop[string]
 }
 
-// New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run does.
+// New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run
+// does.
 func New(cfg Config) (*Controller, error) {
 	if err := shared.CheckRequired(map[string]bool{
-		"Parts": cfg.Parts == nil, "Informers": cfg.Informers == nil, "Driver": cfg.Driver == nil, "Creations": cfg.Creations == nil,
+		"Parts": cfg.Parts == nil, "Informers": cfg.Informers == nil, "Driver": cfg.Driver == nil,
+		"Creations": cfg.Creations == nil,
 	}); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
-	c := &Controller{cfg: cfg, settings: cfg.Reader.Settings}
+	c := &Controller{
+		cache:        cfg.Reader.Cache,
+		settings:     cfg.Reader.Settings,
+		client:       cfg.Reader.Client,
+		background:   cfg.Background,
+		reader:       cfg.Reader,
+		informers:    cfg.Informers,
+		pvAccess:     cfg.PVAccess,
+		pvFinalizers: cfg.Finalizers,
+		driver:       cfg.Driver,
+		withMigrated: cfg.WithMigrated,
+		creations:    cfg.Creations,
+		locks:        cfg.Locks,
+		events:       cfg.Events,
+		observer:     cfg.Observer,
+		tracer:       cfg.Tracer,
+	}
 	var err error
-	if c.metrics, err = newMetrics(cfg.Registerer, cfg.Reader.Cache.Class); err != nil {
+	if c.metrics, err = newMetrics(cfg.Registerer, c.cache.Class); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
@@ -84,7 +126,7 @@ func New(cfg Config) (*Controller, error) {
 		Name: "volumes", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 		Flow: c.flowOf, Waited: waited,
 	})
-	c.finalizers, errFinalizers = loop.New(loop.Config[string]{
+	c.finalizerQueue, errFinalizers = loop.New(loop.Config[string]{
 		Name: "pvfinalizers", Workers: finalizerWorkers, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 	})
 	if err := errors.Join(errWaited, errQueue, errFinalizers); err != nil {
@@ -100,7 +142,7 @@ func New(cfg Config) (*Controller, error) {
 
 // flowOf returns the place of a PersistentVolume in the fair queue.
 func (c *Controller) flowOf(name string) loop.Flow {
-	pv := c.cfg.Reader.Cache.PV(name)
+	pv := c.cache.PV(name)
 	if pv == nil || pv.Spec.ClaimRef == nil {
 		return loop.Flow{}
 	}
@@ -110,17 +152,99 @@ func (c *Controller) flowOf(name string) loop.Flow {
 // forget drops all state of a deleted PersistentVolume.
 func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.queue.Forget(pv.Name)
-	c.finalizers.Forget(pv.Name)
-	c.cfg.Events.Forget(pv.UID)
+	c.finalizerQueue.Forget(pv.Name)
+	c.events.Forget(pv.UID)
 	c.states.forget(pv.UID)
 }
 
-// forgetDeleted calls forget if the cache does not have pv any more: its delete event may have come while a worker was updating its state.
+// forgetDeleted calls forget if the cache does not have pv any more: its delete event may have come while a worker was
+// updating its state.
 func (c *Controller) forgetDeleted(pv *corev1.PersistentVolume) {
-	if c.cfg.Reader.CachedPV(pv) == nil {
+	if c.reader.CachedPV(pv) == nil {
 		c.forget(pv)
 	}
 }
 
 // Len returns the number of PersistentVolumes that have a state.
 func (c *Controller) Len() int { return len(c.states.where(func(state) bool { return true })) }
+
+// Run deletes volumes until stop ends. Then it takes no new keys, tries once more to remove the PersistentVolumes of
+// deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
+func (c *Controller) Run(stop, work context.Context) error {
+	_, errClass := c.informers.OnClass(func(old, now *storagev1.StorageClass) {
+		if now == nil {
+			c.metrics.labels.ForgetClass(old.Name)
+		}
+	})
+	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
+	_, errPV := c.informers.OnPV(c.onPV)
+	if err := errors.Join(errClass, errAttachment, errPV); err != nil {
+		return fmt.Errorf("deleter: %w", err)
+	}
+	var workers sync.WaitGroup
+	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
+	workers.Go(func() { c.finalizerQueue.Run(stop, stop, c.syncFinalizer) }) // its requests are canceled: the next process repeats them
+	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
+	<-stop.Done()
+	lastTry, cancel := context.WithTimeout(work, removalGrace)
+	defer cancel()
+	for _, name := range c.states.where(func(s state) bool { return s.halfDone() && !s.removalDenied }) {
+		workers.Go(func() { loop.GuardFunc(lastTry, "drain", func() { c.finish(lastTry, name) }) })
+	}
+	workers.Wait()
+	for _, name := range c.states.where(state.halfDone) {
+		klog.FromContext(work).Info("The volume is deleted, its PersistentVolume is left to the next process",
+			"PV", klog.KRef("", name))
+	}
+	return nil
+}
+
+// finish removes the PersistentVolume with that name if its volume is deleted.
+func (c *Controller) finish(ctx context.Context, name string) {
+	if pv := c.cache.PV(name); pv != nil && c.states.get(pv.UID).halfDone() {
+		c.sync(ctx, name)
+	}
+}
+
+// onPV queues a PersistentVolume of this driver that has to be deleted or whose finalizer has to be changed. In node
+// deployment it skips volumes of other nodes.
+func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
+	if now == nil {
+		c.forget(old)
+		c.queueSharing(old)
+		return
+	}
+	if now.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
+		c.queueSharing(now)
+	}
+	if !c.settings.OursPV(now) {
+		return
+	}
+	elsewhere := now.Spec.CSI != nil && c.reader.OnOtherNode(now)
+	resync := old == now // must not shorten a delay
+	if volume.ShouldDelete(now) && !elsewhere && (!resync || !c.states.get(now.UID).backingOff) {
+		c.queue.Add(now.Name)
+	}
+	if volume.NeededFinalizerChange(now) != volume.KeepFinalizer {
+		c.finalizerQueue.Add(now.Name)
+	}
+}
+
+// queueSharing queues the released PersistentVolumes that have the volume of pv, and so wait for it. After their
+// backoff a pv that retains the volume might be gone already.
+func (c *Controller) queueSharing(pv *corev1.PersistentVolume) {
+	for _, other := range c.reader.PVsByHandle(c.reader.HandleOf(pv)) {
+		if other.Name != pv.Name && volume.ShouldDelete(other) {
+			c.queue.Add(other.Name)
+		}
+	}
+}
+
+// onAttachment queues the PersistentVolume of a deleted VolumeAttachment, if it is released.
+func (c *Controller) onAttachment(old, now *storagev1.VolumeAttachment) {
+	if now == nil && old.Spec.Source.PersistentVolumeName != nil {
+		if pv := c.cache.PV(*old.Spec.Source.PersistentVolumeName); pv != nil && volume.ShouldDelete(pv) {
+			c.queue.Add(pv.Name)
+		}
+	}
+}

@@ -34,7 +34,7 @@ var (
 
 // sync deletes the PersistentVolume with that name and its volume, if it is released and its reclaim policy is Delete.
 func (c *Controller) sync(ctx context.Context, name string) loop.Result {
-	pv := c.cfg.Reader.Cache.PV(name)
+	pv := c.cache.PV(name)
 	if pv == nil || !c.settings.OursPV(pv) {
 		return loop.Done()
 	}
@@ -43,17 +43,17 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	if !volume.ShouldDelete(pv) {
 		return loop.Done()
 	}
-	release, ok := c.cfg.Locks.Try(func() { c.queue.Add(name) }, c.lockNames(pv)...)
+	release, ok := c.locks.Try(func() { c.queue.Add(name) }, c.lockNames(pv)...)
 	if !ok {
 		return c.await(ctx, pv, errLocked)
 	}
 	defer release()
-	c.cfg.Creations.PVExists(ctx, pv)
+	c.creations.PVExists(ctx, pv)
 	return c.delete(ctx, pv)
 }
 
-// lockNames returns the volume names to lock. The name of pv differs from the name of its claim's volume if the flags that define names have
-// changed since pv was created.
+// lockNames returns the volume names to lock. The name of pv differs from the name of its claim's volume if the flags
+// that define names have changed since pv was created.
 func (c *Controller) lockNames(pv *corev1.PersistentVolume) []string {
 	names := []string{pv.Name}
 	if ref := pv.Spec.ClaimRef; ref != nil && ref.UID != "" {
@@ -68,38 +68,38 @@ func (c *Controller) lockNames(pv *corev1.PersistentVolume) []string {
 func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
 	// The state is dropped after pv has left the cache. So s is complete if the cache still has pv after s was read.
-	if s.finalizerRemoved || c.cfg.Reader.CachedPV(pv) == nil {
+	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
 		return loop.Done()
 	}
-	if !s.volumeDeleted && !c.operationEnded(pv) {
+	if s.volume != volumeDeleted && !c.operationEnded(pv) {
 		return c.await(ctx, pv, errRecorded)
 	}
 	ctx, span := c.startSpan(ctx, pv)
 	defer span.End()
-	if s.volumeKept {
+	if s.volume == volumeKept {
 		return c.removeWithoutVolume(ctx, pv)
 	}
 	start := time.Now()
-	if !s.volumeDeleted {
+	if s.volume == volumeExists {
 		err := c.deleteVolume(ctx, pv)
 		if retained, ok := errors.AsType[*provisioning.RetainedError](err); ok {
-			c.states.update(pv.UID, pv.Name, func(s *state) { s.volumeKept = true })
-			c.cfg.Events.Record(pv, provisioning.EventRetained(retained))
+			c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeKept })
+			c.events.Record(pv, provisioning.EventRetained(retained))
 			klog.FromContext(ctx).Info("Removing the PersistentVolume without its volume", "reason", retained.Error())
 			return c.removeWithoutVolume(ctx, pv)
 		}
 		if err != nil {
 			return c.handleVolumeError(ctx, pv, err)
 		}
-		s = c.states.update(pv.UID, pv.Name, func(s *state) { s.volumeDeleted = true })
-		c.cfg.Observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
+		s = c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeDeleted })
+		c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
 	}
 	removing, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
 	if err := c.removePV(removing, pv, s); err != nil {
 		return c.handlePVError(ctx, pv, err)
 	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerRemoved = true })
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })
 	c.metrics.deleted(pv, time.Since(start))
 	klog.FromContext(ctx).V(2).Info("Deleted volume and PersistentVolume")
 	return loop.Done()
@@ -113,30 +113,34 @@ func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.Persist
 		return c.handleVolumeError(ctx, pv, err)
 	}
 	if err := c.removePV(ctx, pv, c.states.get(pv.UID)); err != nil {
-		return c.handleVolumeError(ctx, pv, fmt.Errorf("the volume is kept, and the PersistentVolume cannot be removed yet: %w", err))
+		return c.handleVolumeError(ctx, pv,
+			fmt.Errorf("the volume is kept, and the PersistentVolume cannot be removed yet: %w", err))
 	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerRemoved = true })
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })
 	return loop.Done()
 }
 
-// startSpan starts the span of an attempt to delete the volume, in the trace of the claim that the volume was created for.
+// startSpan starts the span of an attempt to delete the volume, in the trace of the claim that the volume was created
+// for.
 func (c *Controller) startSpan(ctx context.Context, pv *corev1.PersistentVolume) (context.Context, *trace.Span) {
-	if c.cfg.Tracer == nil {
+	if c.tracer == nil {
 		return ctx, nil
 	}
 	s := trace.Subject{UID: string(pv.UID), PV: pv.Name, Class: pv.Spec.StorageClassName, Driver: c.settings.Driver}
 	if claim := pv.Spec.ClaimRef; claim != nil && claim.UID != "" {
-		s.UID, s.Namespace, s.Claim = string(claim.UID), claim.Namespace, claim.Name
+		s.UID = string(claim.UID)
+		s.Namespace = claim.Namespace
+		s.Claim = claim.Name
 	}
-	return c.cfg.Tracer.Start(ctx, "delete", s)
+	return c.tracer.Start(ctx, "delete", s)
 }
 
-// operationEnded reports whether no Lease records the operation that created the volume. If one does, the end of the operation queues the
-// PersistentVolume again.
+// operationEnded reports whether no Lease records the operation that created the volume. If one does, the end of the
+// operation queues the PersistentVolume again.
 func (c *Controller) operationEnded(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedClaim = ref.UID }) // first: the operation may end during the call
-	if !c.cfg.Creations.OperationEnded(ref.UID) {
+	if !c.creations.OperationEnded(ref.UID) {
 		return false
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedClaim = "" })
@@ -154,7 +158,7 @@ func (c *Controller) deleteVolume(ctx context.Context, pv *corev1.PersistentVolu
 	if err != nil {
 		return err
 	}
-	err = c.cfg.Driver.DeleteVolume(c.cfg.WithMigrated(ctx, call.Migrated()), call.Request(call.secrets))
+	err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
 	if known, ok := errors.AsType[*outcome.Error](err); ok && known.Outcome == outcome.Unchanged {
 		return err // the call was not sent
 	}
@@ -173,9 +177,9 @@ type call struct {
 
 // prepare plans the deletion, reads its secret and confirms it.
 func (c *Controller) prepare(ctx context.Context, pv *corev1.PersistentVolume) (*call, error) {
-	facts := c.cfg.Reader.DeletionFacts(pv, "")
+	facts := c.reader.DeletionFacts(pv, "")
 	facts.SameHandle = nil // confirm reads them from the API server
-	d, _, err := provisioning.PlanDeletion(facts, c.settings, c.cfg.Reader.Translator)
+	d, _, err := provisioning.PlanDeletion(facts, c.settings, c.reader.Translator)
 	if err != nil {
 		return nil, err
 	}
@@ -186,9 +190,10 @@ func (c *Controller) prepare(ctx context.Context, pv *corev1.PersistentVolume) (
 	return next, c.confirm(ctx, d)
 }
 
-// unsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume of pv; "" if there is none.
+// unsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume of pv;
+// "" if there is none.
 func (c *Controller) unsavedPV(pv *corev1.PersistentVolume) string {
-	return c.cfg.Creations.UnsavedPV(c.cfg.Reader.HandleOf(pv), pv.Spec.ClaimRef.UID)
+	return c.creations.UnsavedPV(c.reader.HandleOf(pv), pv.Spec.ClaimRef.UID)
 }
 
 // readSecret sets the secret values of the call. If the secret does not exist or access to it is forbidden, it sets the
@@ -199,19 +204,21 @@ func (c *Controller) readSecret(ctx context.Context, call *call) error {
 		logger.Info("Deleting without a secret", "reason", call.Note)
 	}
 	if call.Warning != nil {
-		c.cfg.Events.Record(call.PV, provisioning.EventNoSecret(call.Warning))
+		c.events.Record(call.PV, provisioning.EventNoSecret(call.Warning))
 	}
 	ref := call.Secret
 	if ref == nil {
 		return nil
 	}
-	secret, err := cluster.GetSecret(ctx, c.cfg.Reader.Client, ref.Namespace, ref.Name)
+	secret, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
 	switch {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(ref.Namespace, ref.Name), "err", err)
-		call.Note = fmt.Sprintf("the call was made without secret %s/%s; restore it, or the access to it: %v", ref.Namespace, ref.Name, err)
+		call.Note = fmt.Sprintf("the call was made without secret %s/%s; restore it, or the access to it: %v",
+			ref.Namespace, ref.Name, err)
 	case err != nil:
-		return fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w", ref.Name, ref.Namespace, call.PV.Name, err)
+		return fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w",
+			ref.Name, ref.Namespace, call.PV.Name, err)
 	default:
 		call.secrets = cluster.SecretValues(secret)
 	}
@@ -231,9 +238,10 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 	case errors.Is(err, provisioning.ErrClaimExists):
 		c.reportWait(ctx, pv, provisioning.EventDeletionWaits(err))
 	default:
-		klog.FromContext(ctx).Error(err, "Cannot delete the volume", "class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
+		klog.FromContext(ctx).Error(err, "Cannot delete the volume",
+			"class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
 		c.metrics.failed(pv)
-		c.cfg.Events.Record(pv, provisioning.EventDeleteFailed(err))
+		c.events.Record(pv, provisioning.EventDeleteFailed(err))
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })
 	return loop.Requeue()
@@ -259,6 +267,6 @@ func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume
 		return
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.reportedWait = event.Message })
-	c.cfg.Events.Record(pv, event)
+	c.events.Record(pv, event)
 	klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 }

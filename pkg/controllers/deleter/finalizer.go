@@ -22,34 +22,37 @@ import (
 
 // removePV deletes the object and removes the protection finalizer from it, each once.
 func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, s state) error {
-	if !s.objectDeleted && pv.DeletionTimestamp == nil {
+	if s.object == objectExists && pv.DeletionTimestamp == nil {
 		if err := c.deletePV(ctx, pv); err != nil {
 			return fmt.Errorf("delete PersistentVolume: %w", err)
 		}
 	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.objectDeleted = true })
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = objectDeleted })
 	if !slices.Contains(pv.Finalizers, wellknown.FinalizerPV) {
-		if c.cfg.Finalizers.Denied() {
+		if c.pvFinalizers.Denied() {
 			return nil
 		}
-		// This process or the instance of another node may have added the finalizer since pv was cached. No one can add it now: the API
-		// server rejects new finalizers on an object that is being deleted.
-		live, err := c.cfg.Reader.LivePV(ctx, pv)
+		// This process or the instance of another node may have added the finalizer since pv was cached. No one can add it
+		// now: the API server rejects new finalizers on an object that is being deleted.
+		live, err := c.reader.LivePV(ctx, pv)
 		if err != nil || live == nil || !slices.Contains(live.Finalizers, wellknown.FinalizerPV) {
 			return err
 		}
 	}
-	return c.cfg.Finalizers.Write(ctx, c.cfg.Reader.Client, cluster.FinalizerPatch{PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true})
+	return c.pvFinalizers.Write(ctx, c.client, cluster.FinalizerPatch{
+		PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true,
+	})
 }
 
 // deletePV deletes the object. It returns nil if the object does not exist any more.
 func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume) error {
-	err := c.cfg.PVAccess.Do(ctx, "delete", func() error {
-		return c.cfg.Reader.Client.CoreV1().PersistentVolumes().Delete(ctx, pv.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pv.UID))})
+	err := c.pvAccess.Do(ctx, "delete", func() error {
+		sameUID := metav1.NewUIDPreconditions(string(pv.UID))
+		return c.client.CoreV1().PersistentVolumes().Delete(ctx, pv.Name, metav1.DeleteOptions{Preconditions: sameUID})
 	})
 	if apierrors.IsConflict(err) {
 		// Either an object with another UID has the name now, or an admission webhook has denied the request.
-		live, readErr := c.cfg.Reader.LivePV(ctx, pv)
+		live, readErr := c.reader.LivePV(ctx, pv)
 		switch {
 		case readErr != nil:
 			return fmt.Errorf("%w; and %w", err, readErr)
@@ -63,8 +66,8 @@ func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume) 
 	return err
 }
 
-// handlePVError reports an error of removePV and returns when to try again. A missing permission is reported once; retryDenied queues the
-// PersistentVolume when it is granted.
+// handlePVError reports an error of removePV and returns when to try again. A missing permission is reported once;
+// retryDenied queues the PersistentVolume when it is granted.
 func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	trace.Fail(ctx, err)
 	reported, denied := c.states.get(pv.UID).removalDenied, errors.Is(err, cluster.ErrNotGranted)
@@ -72,7 +75,7 @@ func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVol
 	if !denied || !reported {
 		c.metrics.failed(pv)
 		klog.FromContext(ctx).Error(err, "Deleted the volume, but cannot remove its PersistentVolume, trying again")
-		c.cfg.Events.Record(pv, provisioning.EventPVNotRemoved(err))
+		c.events.Record(pv, provisioning.EventPVNotRemoved(err))
 	}
 	if denied {
 		return loop.Wait()
@@ -80,11 +83,11 @@ func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVol
 	return loop.Requeue()
 }
 
-// syncFinalizer adds the protection finalizer to the PersistentVolume with that name or removes it, as volume.NeededFinalizerChange decides. The
-// request has the resource version of the cached object. It fails if the object has changed, for instance its reclaim policy, and the next
-// sync decides again.
+// syncFinalizer adds the protection finalizer to the PersistentVolume with that name or removes it, as
+// volume.NeededFinalizerChange decides. The request has the resource version of the cached object. It fails if the
+// object has changed, for instance its reclaim policy, and the next sync decides again.
 func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result {
-	pv := c.cfg.Reader.Cache.PV(name)
+	pv := c.cache.PV(name)
 	if pv == nil || !c.settings.OursPV(pv) {
 		return loop.Done()
 	}
@@ -97,8 +100,9 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 	if !c.recordCleared(logger, pv) {
 		return loop.Requeue()
 	}
-	err := c.cfg.Finalizers.Write(ctx, c.cfg.Background, cluster.FinalizerPatch{
-		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, Finalizer: wellknown.FinalizerPV, Remove: change == volume.RemoveFinalizer,
+	err := c.pvFinalizers.Write(ctx, c.background, cluster.FinalizerPatch{
+		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, Finalizer: wellknown.FinalizerPV,
+		Remove: change == volume.RemoveFinalizer,
 	})
 	deleted := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
 	switch {
@@ -109,7 +113,7 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 		c.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied, s.denialReported = true, reported || deleted })
 		if deleted && !reported {
 			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
-			c.cfg.Events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
+			c.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
 		}
 		return loop.Wait()
 	case apierrors.IsConflict(err):
@@ -124,7 +128,7 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 	}
 	logger.V(2).Info("Changed the finalizer")
 	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
-		c.cfg.Events.Record(pv, provisioning.EventVolumeKept())
+		c.events.Record(pv, provisioning.EventVolumeKept())
 	}
 	return loop.Done()
 }
@@ -135,10 +139,11 @@ type retainer interface {
 	Retain(pv *corev1.PersistentVolume) error
 }
 
-// recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that was
-// changed to Retain must outlive the record of its creation, from which a later process would save it again, with Delete.
+// recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that
+// was changed to Retain must outlive the record of its creation, from which a later process would save it again, with
+// Delete.
 func (c *Controller) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
-	creations, records := c.cfg.Creations.(retainer)
+	creations, records := c.creations.(retainer)
 	if !records || pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true
 	}
@@ -149,22 +154,22 @@ func (c *Controller) recordCleared(logger klog.Logger, pv *corev1.PersistentVolu
 	logger.V(2).Info("The finalizer stays for now", "err", err)
 	const usualWait = 5 * time.Second
 	if pv.DeletionTimestamp != nil && time.Since(pv.DeletionTimestamp.Time) > usualWait {
-		c.cfg.Events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
+		c.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
 	}
 	return false
 }
 
 // retryDenied queues the PersistentVolumes that waited for a permission which is not denied any more.
 func (c *Controller) retryDenied() {
-	mayDelete, mayChange := c.cfg.PVAccess.Refusal("delete") == nil, c.cfg.Finalizers.Refusal() == nil
+	mayDelete, mayChange := c.pvAccess.Refusal("delete") == nil, c.pvFinalizers.Refusal() == nil
 	for _, name := range c.states.where(func(s state) bool {
-		return s.removalDenied && !s.finalizerRemoved && ((s.objectDeleted && mayChange) || (!s.objectDeleted && mayDelete))
+		return s.removalDenied && (s.object == objectExists && mayDelete || s.object == objectDeleted && mayChange)
 	}) {
 		c.queue.Add(name)
 	}
 	if mayChange {
 		for _, name := range c.states.where(func(s state) bool { return s.finalizerDenied }) {
-			c.finalizers.Add(name)
+			c.finalizerQueue.Add(name)
 		}
 	}
 }

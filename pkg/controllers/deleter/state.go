@@ -8,14 +8,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// state is the progress of the deletion of one PersistentVolume. The cache may lag behind it; the state prevents that a step is repeated.
+// state is the progress of the deletion of one PersistentVolume. The cache may lag behind it; the state prevents that a
+// step is repeated.
 type state struct {
-	pvName           string
-	volumeDeleted    bool // DeleteVolume succeeded
-	objectDeleted    bool // the API server accepted the DELETE request
-	finalizerRemoved bool // the last step is done
-	volumeKept       bool // another PersistentVolume has retained the volume: DeleteVolume is never called
-	removalDenied    bool // a missing permission prevents that the object is deleted or loses its finalizer
+	pvName        string
+	volume        volumeState
+	object        objectState
+	removalDenied bool // a missing permission prevents that the object is deleted or loses its finalizer
 	// awaitedClaim is the claim whose operation must end before the volume is deleted; empty if it has ended.
 	awaitedClaim types.UID
 	// waitingSince is when the deletion began to wait for a CreateVolume operation; zero if it never did.
@@ -25,17 +24,35 @@ type state struct {
 	// backingOff is set while the next attempt waits for its delay after an error.
 	backingOff bool
 
-	// finalizerDenied is set while a missing permission prevents syncFinalizer from changing the finalizer. denialReported is set once an
-	// event says so.
+	// finalizerDenied is set while a missing permission prevents syncFinalizer from changing the finalizer. denialReported
+	// is set once an event says so.
 	finalizerDenied bool
 	denialReported  bool
 }
 
-// halfDone reports whether the volume is deleted while its PersistentVolume still exists.
-func (s state) halfDone() bool { return s.volumeDeleted && !s.finalizerRemoved }
+// volumeState is what has become of the volume. It changes at most once.
+type volumeState int
 
-// states has the state of each PersistentVolume by UID, until the PersistentVolume has left the cache. The zero value is empty. Safe for
-// concurrent use.
+const (
+	volumeExists  volumeState = iota
+	volumeDeleted             // DeleteVolume succeeded
+	volumeKept                // another PersistentVolume has retained it: DeleteVolume is never called
+)
+
+// objectState is how far the PersistentVolume is removed. That begins when its volume is deleted or kept.
+type objectState int
+
+const (
+	objectExists     objectState = iota
+	objectDeleted                // the API server accepted the DELETE request
+	finalizerRemoved             // the last step is done
+)
+
+// halfDone reports whether the volume is deleted while its PersistentVolume still exists.
+func (s state) halfDone() bool { return s.volume == volumeDeleted && s.object != finalizerRemoved }
+
+// states has the state of each PersistentVolume by UID, until the PersistentVolume has left the cache. The zero value
+// is empty. Safe for concurrent use.
 type states struct {
 	mu    sync.Mutex
 	byUID map[types.UID]state

@@ -12,8 +12,14 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes/fake"
@@ -32,7 +38,7 @@ const driverName = "driver.example.com"
 
 var pvResource = corev1.SchemeGroupVersion.WithResource("persistentvolumes")
 
-// world has a Controller with real caches and a fake API server, which ignores finalizers. It is also the driver,
+// world has a Controller with real caches and a fake API server. It is also the driver,
 // which lacks PUBLISH_UNPUBLISH_VOLUME, and the Creations.
 type world struct {
 	*testing.T
@@ -41,9 +47,13 @@ type world struct {
 	takeover bool
 	// answer is what the driver does for a volume. Default: succeed.
 	answer func(handle string) error
+	// configure, if set before start, changes the configuration.
+	configure func(*kit.Setup)
 	// recorded means that no operation has ended.
 	recorded atomic.Bool
 
+	began            time.Time
+	controller       *Controller
 	informers        *cluster.Informers
 	operationChanged func(types.UID)
 	metrics          *prometheus.Registry
@@ -52,7 +62,14 @@ type world struct {
 	events           []string
 
 	mu    sync.Mutex
-	calls []string // handles
+	calls []driverCall
+}
+
+// driverCall is a DeleteVolume call.
+type driverCall struct {
+	at      time.Duration // since start
+	handle  string
+	secrets map[string]string
 }
 
 // TestMain makes the times of retries exact.
@@ -65,7 +82,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		test(&world{T: t, client: fake.NewSimpleClientset(), recorder: record.NewFakeRecorder(10000)})
+		test(&world{T: t, client: newClient(), recorder: record.NewFakeRecorder(10000)})
 	})
 }
 
@@ -136,16 +153,21 @@ func (w *world) start() {
 		w.fill()
 	}
 	w.metrics = prometheus.NewRegistry()
-	parts := kit.Setup{
+	setup := kit.Setup{
 		Registerer: w.metrics,
 		Client:     w.client, Cache: w.informers, Recorder: w.recorder, RetryStart: time.Second, RetryMax: time.Hour,
 		Settings: provisioning.Settings{
 			Driver: driverName, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1,
 			Capabilities: provisioning.Capabilities{ControllerService: true, CreateDeleteVolume: true},
 		},
-	}.Parts()
-	c, err := New(Config{Parts: parts, Informers: w.informers, Driver: w, Creations: w, Workers: 10})
+	}
+	if w.configure != nil {
+		w.configure(&setup)
+	}
+	c, err := New(Config{Parts: setup.Parts(), Informers: w.informers, Driver: w, Creations: w, Workers: 10})
 	w.check(err)
+	w.controller = c
+	w.began = time.Now()
 	_, work := ktesting.NewTestContext(w)
 	stop, cancel := context.WithCancel(work)
 	ended := make(chan error)
@@ -165,7 +187,7 @@ func (w *world) pass(d time.Duration) {
 
 func (w *world) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest) error {
 	w.mu.Lock()
-	w.calls = append(w.calls, request.GetVolumeId())
+	w.calls = append(w.calls, driverCall{time.Since(w.began), request.GetVolumeId(), request.GetSecrets()})
 	w.mu.Unlock()
 	if w.answer == nil {
 		return nil
@@ -178,11 +200,68 @@ func (*world) UnsavedPV(string, types.UID) string                 { return "" }
 func (w *world) OperationEnded(types.UID) bool                    { return !w.recorded.Load() }
 func (w *world) OnOperationChange(f func(types.UID))              { w.operationChanged = f }
 
-// called returns the handles of all DeleteVolume calls.
-func (w *world) called() []string {
+// reply is what the driver answers to a call, and when.
+type reply struct {
+	after time.Duration
+	code  codes.Code
+}
+
+// script sets the replies to the first calls. Later ones succeed.
+func (w *world) script(replies []reply) {
+	w.answer = func(string) error {
+		if i := len(w.called()) - 1; i < len(replies) {
+			time.Sleep(replies[i].after)
+			return status.Error(replies[i].code, "as told")
+		}
+		return nil
+	}
+}
+
+func (w *world) driverCalls() []driverCall {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.calls)
+}
+
+// called returns the handles of all DeleteVolume calls.
+func (w *world) called() (handles []string) {
+	for _, call := range w.driverCalls() {
+		handles = append(handles, call.handle)
+	}
+	return handles
+}
+
+// pv returns nil if the PersistentVolume does not exist.
+func (w *world) pv(name string) *corev1.PersistentVolume { return storedPV(w.client.Tracker(), name) }
+
+// samples returns the series of a metric of deletions.
+func (w *world) samples(name string) []*dto.Metric {
+	w.Helper()
+	families, err := w.metrics.Gather()
+	w.check(err)
+	for _, family := range families {
+		if family.GetName() == "controller_persistentvolume_delete_"+name {
+			return family.GetMetric()
+		}
+	}
+	return nil
+}
+
+// eventsWith returns the events that contain all words.
+func (w *world) eventsWith(words ...string) []string {
+	for len(w.recorder.Events) > 0 {
+		w.events = append(w.events, <-w.recorder.Events)
+	}
+	return slices.DeleteFunc(slices.Clone(w.events), func(event string) bool {
+		return slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(event, word) })
+	})
+}
+
+func (w *world) wantEvents(want int, words ...string) {
+	w.Helper()
+	if got := len(w.eventsWith(words...)); got != want {
+		w.Errorf("%d events with %q, want %d: %q", got, words, want, w.events)
+	}
 }
 
 func (w *world) wantCalls(want int) {
@@ -199,23 +278,6 @@ func (w *world) wantPV(name string, exists bool) {
 	}
 }
 
-// wantEvents compares the number of events that contain all words.
-func (w *world) wantEvents(want int, words ...string) {
-	w.Helper()
-	for len(w.recorder.Events) > 0 {
-		w.events = append(w.events, <-w.recorder.Events)
-	}
-	got := 0
-	for _, event := range w.events {
-		if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(event, word) }) {
-			got++
-		}
-	}
-	if got != want {
-		w.Errorf("%d events with %q, want %d: %q", got, words, want, w.events)
-	}
-}
-
 // wantRequests compares the number of requests since the caches were filled.
 func (w *world) wantRequests(want int, verb, resource string) {
 	w.Helper()
@@ -223,4 +285,43 @@ func (w *world) wantRequests(want int, verb, resource string) {
 	if len(got) != want {
 		w.Errorf("%d requests to %s %s, want %d", len(got), verb, resource, want)
 	}
+}
+
+// newClient returns a client whose access reviews allow everything, and which respects finalizers of PersistentVolumes.
+func newClient() *fake.Clientset {
+	client := fake.NewSimpleClientset()
+	client.PrependReactor("*", "persistentvolumes", clienttesting.ObjectReaction(finalizing{client.Tracker()}))
+	client.PrependReactor("*", "selfsubjectaccessreviews", func(clienttesting.Action) (bool, runtime.Object, error) {
+		review := &authorizationv1.SelfSubjectAccessReview{}
+		review.Status.Allowed = true
+		return true, review, nil
+	})
+	return client
+}
+
+// finalizing keeps a deleted PersistentVolume until a patch removes its last finalizer.
+type finalizing struct{ clienttesting.ObjectTracker }
+
+func (f finalizing) Delete(_ schema.GroupVersionResource, _, name string, _ ...metav1.DeleteOptions) error {
+	pv := storedPV(f, name)
+	if pv == nil || len(pv.Finalizers) == 0 {
+		return f.ObjectTracker.Delete(pvResource, "", name)
+	}
+	pv.DeletionTimestamp = new(metav1.Now())
+	return f.Update(pvResource, pv, "")
+}
+
+func (f finalizing) Patch(_ schema.GroupVersionResource, o runtime.Object, _ string, _ ...metav1.PatchOptions) error {
+	if pv, ok := o.(*corev1.PersistentVolume); ok && pv.DeletionTimestamp != nil && len(pv.Finalizers) == 0 {
+		return f.ObjectTracker.Delete(pvResource, "", pv.Name)
+	}
+	return f.Update(pvResource, o, "")
+}
+
+func storedPV(tracker clienttesting.ObjectTracker, name string) *corev1.PersistentVolume {
+	object, _ := tracker.Get(pvResource, "", name) // fails only if there is none
+	if pv, ok := object.(*corev1.PersistentVolume); ok {
+		return pv
+	}
+	return nil
 }

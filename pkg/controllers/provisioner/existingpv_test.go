@@ -190,3 +190,23 @@ func TestExistingPVReleasesSnapshot(t *testing.T) {
 		})
 	}
 }
+
+// P23: a claim that waits to be bound gets no second volume, also with other flags for volume names, in this process or the next.
+func TestExistingPVWithOtherNameFormat(t *testing.T) {
+	inWorld(t, func(cfg *setup) { cfg.Settings.VolumeNamePrefix, cfg.Settings.VolumeNameUUIDLength = "foo", 5 }, func(t *testing.T, w *world) {
+		w.claim("c")
+		w.pass(time.Second)
+		if w.pv("foo-uidof") == nil {
+			t.Fatal("no PersistentVolume")
+		}
+		touch := func(value string) {
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Annotations["a"] = value })
+			w.pass(time.Minute)
+		}
+		touch("1")
+		w.die()
+		w.start()
+		touch("2")
+		w.calls(0)
+	})
+}

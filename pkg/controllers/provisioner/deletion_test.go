@@ -7,12 +7,69 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
+
+// released returns a PersistentVolume of the driver whose claim is deleted.
+func released() *fixture.PVBuilder {
+	return fixture.PV("pv").UID("pv-uid").ProvisionedBy(driverName).Class("fast").Phase(corev1.VolumeReleased).
+		BoundTo(fixture.Claim("c").UID("claim-uid").Obj())
+}
+
+// deletes compares the number of DeleteVolume calls, and whether the PersistentVolume exists.
+func (w *world) deletes(want int, there bool) {
+	w.Helper()
+	if got := len(w.driver.deleteCalls()); got != want {
+		w.Errorf("%d DeleteVolume calls, want %d", got, want)
+	}
+	if got := w.pv("pv") != nil; got != there {
+		w.Errorf("PersistentVolume there: %v, want %v", got, there)
+	}
+}
+
+// There is one DELETE, one PATCH and one DeleteVolume call for each volume, also if the cache lags behind.
+func TestEachVolumeIsDeletedOnce(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.put(released().Obj())
+		w.api.lag(true) // the cache keeps the released PersistentVolume with the finalizer
+		w.pass(time.Second)
+		for range 5 {
+			w.tellAgain("pv")
+			w.pass(time.Second)
+		}
+		w.api.lag(false)
+		w.pass(time.Minute)
+		w.deletes(1, false)
+		if del, patch := w.api.wrote("delete persistentvolumes"), w.api.wrote("patch persistentvolumes"); del != 1 || patch != 1 {
+			t.Errorf("%d DELETE and %d PATCH requests, want 1 and 1", del, patch)
+		}
+	})
+}
+
+// The volume of a claim is never created and deleted at the same time. The second call is made after the first.
+func TestCreateAndDeleteDoNotOverlap(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.driver.answers(answer{after: 2 * time.Second})
+		claim := w.claim("c")
+		w.pass(time.Second)
+		w.remove(claim)
+		w.put(fixture.PV("pv").UID("pv-uid").ProvisionedBy(driverName).Phase(corev1.VolumeReleased).BoundTo(claim).Obj())
+		w.pass(900 * time.Millisecond)
+		w.deletes(0, true)
+		w.pass(time.Second)
+		w.deletes(1, false)
+	})
+}
+
+// tellAgain calls the handlers of a PersistentVolume again.
+func (w *world) tellAgain(name string) {
+	pv := w.api.PV(name)
+	for _, handler := range w.api.handlers.pv {
+		handler(pv, pv)
+	}
+}
 
 // edit changes an object like another client.
 func (a *apiServer) edit(key string, change func(pv *corev1.PersistentVolume)) {
@@ -22,31 +79,6 @@ func (a *apiServer) edit(key string, change func(pv *corev1.PersistentVolume)) {
 	}
 	change(pv)
 	a.store(key, pv)
-}
-
-// An admission webhook may deny a DELETE request with the code of a conflict. Then the object still exists, and the DELETE is repeated, but
-// not DeleteVolume.
-func TestConflictOnDelete(t *testing.T) {
-	inWorld(t, nil, func(t *testing.T, w *world) {
-		begin := time.Now()
-		w.api.failing(func(verb, resource, name string) error {
-			switch {
-			case verb == "delete" && time.Since(begin) < 20*time.Second:
-				return apierrors.NewConflict(schema.GroupResource{Resource: resource}, name, errors.New(`admission webhook "guard" denied the request`))
-			case verb == "get" && resource == "persistentvolumes" && w.api.deletes > 0 && time.Since(begin) < 10*time.Second:
-				return errors.New("no connection")
-			}
-			return nil
-		})
-		w.put(released().Obj())
-		w.pass(15 * time.Second)
-		w.deletes(1, true)
-		if n := len(w.events.having("Warning VolumeFailedDelete", "cannot be removed", "guard")); n < 3 {
-			t.Errorf("%d events that tell of the webhook: %v", n, w.events.having())
-		}
-		w.pass(time.Minute)
-		w.deletes(1, false)
-	})
 }
 
 // A PersistentVolume is released when it gets the finalizer, and the cache has it without. The finalizer is removed with the object.
@@ -148,41 +180,4 @@ func TestDeletionSecretsFromAnnotations(t *testing.T) {
 			})
 		})
 	}
-}
-
-// elsewhere translates every PersistentVolume to one of another driver.
-type elsewhere struct{ oneWay }
-
-func (elsewhere) IsMigratable(pv *corev1.PersistentVolume) bool { return pv.Spec.CSI == nil }
-
-func (elsewhere) TranslateToCSI(pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error) {
-	pv = pv.DeepCopy()
-	pv.Spec.PersistentVolumeSource = corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{Driver: "other.example.com", VolumeHandle: "h"}}
-	return pv, nil
-}
-
-// An in-tree volume that is translated to another driver is not deleted, whatever its annotations are.
-func TestTranslatedVolumeOfOtherDriver(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Settings.InTree, cfg.Translator = inTreeName, elsewhere{} }, func(t *testing.T, w *world) {
-		pv := released().Annotation(wellknown.AnnProvisionedBy, inTreeName).Obj()
-		pv.Spec.PersistentVolumeSource = corev1.PersistentVolumeSource{GCEPersistentDisk: &corev1.GCEPersistentDiskVolumeSource{PDName: "disk"}}
-		w.put(pv)
-		w.pass(time.Minute)
-		w.deletes(0, true)
-		if len(w.events.having("Warning VolumeFailedDelete", "other.example.com")) == 0 {
-			t.Errorf("events: %v", w.events.having())
-		}
-	})
-}
-
-// A PersistentVolume without the finalizer needs no PATCH request, and no permission for it.
-func TestNoPatchWithoutFinalizer(t *testing.T) {
-	inWorld(t, nil, func(t *testing.T, w *world) {
-		w.put(fixture.PV("pv").Driver(driverName).Phase(corev1.VolumeReleased).Obj())
-		w.pass(time.Minute)
-		w.deletes(1, false)
-		if n := w.api.wrote("patch persistentvolumes"); n != 0 {
-			t.Errorf("%d PATCH requests, want none", n)
-		}
-	})
 }

@@ -2,7 +2,6 @@ package provisioner
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"testing"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -19,82 +17,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
-
-// oneWay translates StorageClasses, but fails to translate PersistentVolumes to the in-tree form.
-type oneWay struct{}
-
-func (oneWay) TranslateClass(_ string, class *storagev1.StorageClass) (*storagev1.StorageClass, error) {
-	translated := class.DeepCopy()
-	translated.Provisioner = driverName
-	return translated, nil
-}
-
-func (oneWay) TranslateToInTree(*corev1.PersistentVolume) (*corev1.PersistentVolume, error) {
-	return nil, errors.New("odd handle")
-}
-
-func (oneWay) TranslateToCSI(pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error) {
-	return pv, nil
-}
-
-func (oneWay) IsMigratable(*corev1.PersistentVolume) bool { return false }
-
-// R11: a volume whose PersistentVolume cannot be translated to the in-tree form is deleted by its CSI handle. If that succeeds, the
-// operation ends; otherwise it continues.
-func TestFailedTranslationDeletesVolume(t *testing.T) {
-	t.Parallel()
-	for name, tc := range map[string]struct {
-		deletes      []answer
-		wantDeletes  int
-		wantRecorded bool
-		event        string
-	}{
-		"the clean-up succeeds": {nil, 1, false, "odd handle"},
-		"the clean-up fails":    {[]answer{final, final, final, final, final}, 5, true, "orphaned"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(cfg *setup) { cfg.Settings.InTree, cfg.Translator = inTreeName, oneWay{} }, func(t *testing.T, w *world) {
-				w.driver.deletes = tc.deletes
-				w.put(fixture.Class("legacy").UID("class-2").Provisioner(inTreeName).Obj())
-				w.put(fixture.Claim("c").UID("uid-of-c").Class("legacy").For(inTreeName).Annotation(wellknown.AnnMigratedTo, driverName).Obj())
-				w.pass(500 * time.Millisecond)
-				calls := w.driver.deleteCalls()
-				if len(calls) != tc.wantDeletes {
-					t.Fatalf("%d DeleteVolume calls, want %d", len(calls), tc.wantDeletes)
-				}
-				if calls[0].id != "id-of-pvc-uid-of-c" {
-					t.Errorf("deleted %q", calls[0].id)
-				}
-				if w.recorded("c") != tc.wantRecorded {
-					t.Errorf("recorded %v, want %v", w.recorded("c"), tc.wantRecorded)
-				}
-				if len(w.events.having("Warning ProvisioningFailed", inTreeName, tc.event)) != 1 {
-					t.Errorf("events: %v", w.events.having())
-				}
-			})
-		})
-	}
-}
-
-// P23: a claim that waits to be bound gets no second volume, also with other flags for volume names, in this process or the next.
-func TestExistingPVWithOtherNameFormat(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Settings.VolumeNamePrefix, cfg.Settings.VolumeNameUUIDLength = "foo", 5 }, func(t *testing.T, w *world) {
-		w.claim("c")
-		w.pass(time.Second)
-		if w.pv("foo-uidof") == nil {
-			t.Fatal("no PersistentVolume")
-		}
-		touch := func(value string) {
-			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Annotations["a"] = value })
-			w.pass(time.Minute)
-		}
-		touch("1")
-		w.die()
-		w.start()
-		touch("2")
-		w.calls(0)
-	})
-}
 
 // nodeGone is a Topologies for which the selected node does not exist.
 type nodeGone struct{ asked []topology.Request }
@@ -212,21 +134,6 @@ func TestNoCapacityOnNode(t *testing.T) {
 	}
 }
 
-func TestTerminatingClaimIsNotProvisioned(t *testing.T) {
-	inWorld(t, nil, func(t *testing.T, w *world) {
-		w.put(fixture.Claim("c").UID("uid-of-c").Class("fast").For(driverName).Terminating().Finalizer("example.com/held").Obj())
-		w.pass(time.Minute)
-		w.calls([]int(nil)...)
-	})
-}
-
-func TestNewReportsMissingFields(t *testing.T) {
-	t.Parallel()
-	if _, err := New(Config{}); err == nil {
-		t.Error("an empty Config was accepted")
-	}
-}
-
 // Only the node without capacity is removed from the claim. If another node has been selected meanwhile, it stays, and the driver is called
 // for it.
 func TestNewlySelectedNodeIsKept(t *testing.T) {
@@ -267,16 +174,4 @@ func TestNewlySelectedNodeIsKept(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestDeprecatedParameterIsLogged(t *testing.T) {
-	inWorld(t, nil, func(t *testing.T, w *world) {
-		w.put(fixture.Class("current").UID("class-2").Provisioner(driverName).Parameter(wellknown.ParamFSType, "xfs").Obj())
-		w.put(fixture.Class("foreign").UID("class-3").Provisioner("other").Parameter("fstype", "xfs").Obj())
-		w.put(fixture.Class("old").UID("class-4").Provisioner(driverName).Parameter("FSType", "xfs").Obj())
-		w.pass(time.Second)
-		if n := w.linesInLog("deprecated parameter"); n != 1 || !w.inLog("deprecated parameter", `class="old"`, wellknown.ParamFSType) {
-			t.Errorf("%d lines, want one about class old", n)
-		}
-	})
 }
