@@ -1,6 +1,8 @@
 package nodecleanup
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -11,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
@@ -22,8 +25,8 @@ const (
 	defaultInterval    = 30 * time.Second
 	defaultClaimGrace  = time.Minute
 	defaultVolumeGrace = 5 * time.Minute
-	// maxPerRound bounds the number of claims, and of PersistentVolumes, that one round changes, so that one node with many of them does
-	// not delay the others.
+	// maxPerRound bounds the number of claims, and of PersistentVolumes, that one round changes, so that one node with
+	// many of them does not delay the others.
 	maxPerRound = 100
 )
 
@@ -42,8 +45,8 @@ var _ Cache = (*cluster.Informers)(nil)
 type Config struct {
 	// Cache must have synced before Run is called.
 	Cache Cache
-	// Client reads Nodes and CSINodes, and reads and writes claims and PersistentVolumes. It needs a rate limiter of its own, so that the
-	// clean-up of many nodes does not delay provisioning.
+	// Client reads Nodes and CSINodes, and reads and writes claims and PersistentVolumes. It needs a rate limiter of its
+	// own, so that the clean-up of many nodes does not delay provisioning.
 	Client kubernetes.Interface
 	// Recorder writes events on claims and PersistentVolumes.
 	Recorder record.EventRecorder
@@ -51,8 +54,8 @@ type Config struct {
 	Driver, InTree string
 	// Interval is the pause between two rounds. A round without candidates sends no request. Default: 30 s.
 	Interval time.Duration
-	// ClaimGrace is how long the selected node of a claim must have been without the driver, or gone, before it is removed from the claim.
-	// Default: one minute.
+	// ClaimGrace is how long the selected node of a claim must have been without the driver, or gone, before it is removed
+	// from the claim. Default: one minute.
 	ClaimGrace time.Duration
 	// VolumeGrace is how long a node must have been gone before its PersistentVolumes are deleted. Default: five minutes.
 	VolumeGrace time.Duration
@@ -76,16 +79,12 @@ func New(cfg Config) (*Controller, error) {
 	if cfg.Cache == nil || cfg.Client == nil || cfg.Recorder == nil || cfg.Driver == "" {
 		return nil, errors.New("nodecleanup: Cache, Client, Recorder and Driver are required")
 	}
-	for d, byDefault := range map[*time.Duration]time.Duration{
-		&cfg.Interval: defaultInterval, &cfg.ClaimGrace: defaultClaimGrace, &cfg.VolumeGrace: defaultVolumeGrace,
-	} {
-		if *d == 0 {
-			*d = byDefault
-		}
-		if *d < 0 {
-			return nil, fmt.Errorf("nodecleanup: the duration %s is below zero", *d)
-		}
+	if d := min(cfg.Interval, cfg.ClaimGrace, cfg.VolumeGrace); d < 0 {
+		return nil, fmt.Errorf("nodecleanup: the duration %s is below zero", d)
 	}
+	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
+	cfg.ClaimGrace = cmp.Or(cfg.ClaimGrace, defaultClaimGrace)
+	cfg.VolumeGrace = cmp.Or(cfg.VolumeGrace, defaultVolumeGrace)
 	return &Controller{
 		cfg: cfg, names: names{driver: cfg.Driver, inTree: cfg.InTree},
 		claims: map[types.UID]*corev1.PersistentVolumeClaim{}, pvs: map[types.UID]*corev1.PersistentVolume{},
@@ -122,5 +121,25 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 	if now != nil && needsNode(now, c.names) {
 		c.pvs[now.UID] = now
+	}
+}
+
+// Run cleans up until stop ends; an object whose clean-up has begun is then finished with work. Only one instance may
+// run for all nodes. It may be called again after it has returned, and then starts from the beginning.
+func (c *Controller) Run(stop, work context.Context) error {
+	if err := c.registerHandlers(); err != nil {
+		return fmt.Errorf("nodecleanup: %w", err)
+	}
+	klog.FromContext(stop).Info("Cleaning up after nodes", "driver", c.cfg.Driver)
+	c.histories = histories{}
+	ticker := time.NewTicker(c.cfg.Interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-stop.Done():
+			return nil
+		case <-ticker.C:
+			c.round(stop, work)
+		}
 	}
 }

@@ -42,12 +42,18 @@ func (h *history) record(state nodeState, err error, now time.Time, interval tim
 	case state == serving:
 		// The pause doubles each time, so that objects of healthy nodes cause few requests.
 		h.pause = min(max(2, 2*h.pause), maxPause)
-		h.state, h.since, h.failed, h.next = serving, time.Time{}, 0, now.Add(time.Duration(h.pause)*interval)
+		h.state = serving
+		h.since = time.Time{}
+		h.failed = 0
+		h.next = now.Add(time.Duration(h.pause) * interval)
 		return 0
 	case state != h.state:
 		h.since = now
 	}
-	h.state, h.failed, h.pause, h.next = state, 0, 0, time.Time{}
+	h.state = state
+	h.failed = 0
+	h.pause = 0
+	h.next = time.Time{}
 	return now.Sub(h.since)
 }
 
