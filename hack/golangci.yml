@@ -167,7 +167,6 @@ linters:
             - "**/pkg/controllers/*/plan.go"
             - "**/pkg/controllers/*/checks.go"
             - "**/pkg/controllers/capacity/state.go"
-            - "**/pkg/controllers/capacity/refresh.go"
             - "**/pkg/nodedeployment/topology.go"
             - "**/pkg/nodedeployment/contention.go"
             - "**/pkg/nodedeployment/order.go"
@@ -249,6 +248,7 @@ linters:
             - k8s.io/client-go/util/workqueue$
             - k8s.io/klog/v2$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/nodesweep$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/source$
@@ -334,6 +334,13 @@ linters:
             - github.com/csi-sidecars/external-provisioner/deploy$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+        edge-nodesweep:
+          list-mode: strict
+          files: ["**/pkg/internal/nodesweep/*.go", "!$test"]
+          allow:
+            - $gostd
+            - k8s.io/
+            - github.com/csi-sidecars/external-provisioner/pkg/loop$
         edge-protection:
           list-mode: strict
           files: ["**/pkg/internal/protection/*.go", "!$test"]
@@ -409,6 +416,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/events$
             - github.com/csi-sidecars/external-provisioner/pkg/features$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/causes$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/nodesweep$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/protection$
             - github.com/csi-sidecars/external-provisioner/pkg/lookup$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$

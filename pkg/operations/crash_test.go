@@ -10,13 +10,17 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // After a crash the next process finds all recorded operations that have not ended, whatever requests failed. Leases of ended
 // operations are cleared eventually.
 func TestCrashes(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { crash(t, rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
@@ -38,7 +42,7 @@ func crash(t *testing.T, random *rand.Rand) {
 			return fault{err: apierrors.NewTooManyRequests("later", 1)}
 		case 3:
 			return fault{before: func() {
-				if a.content()[name] != "" {
+				if lease := a.lease(name); lease != nil && lease.Annotations[wellknown.AnnOperation] != "" {
 					a.change(name, func(l *coordinationv1.Lease) { l.Labels["touched"] = "yes" })
 				}
 			}}

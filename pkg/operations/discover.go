@@ -92,7 +92,9 @@ func (s *Store) search(ctx context.Context) time.Duration {
 	d, wait := &s.discovery, leaseDuration
 	if err == nil {
 		s.update(logger, leases, start)
-		d.done, d.byName, d.failure = true, byName, outage{}
+		d.done = true
+		d.byName = byName
+		d.failure = outage{}
 	} else {
 		logger.V(2).Info("Cannot read the Leases of operations, trying again", "err", err)
 		d.failure.fail(withRule(err, "get, list, create, update"), start, time.Now())

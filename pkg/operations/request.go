@@ -36,7 +36,10 @@ func (s *Store) start(slot *slot, v verb) {
 	now := time.Now()
 	r := request{verb: v, slot: slot, lease: slot.lease, before: slot.subjects, acquired: now, sentAt: now}
 	if e := slot.entry; e != nil && v == updateLease {
-		r.entry, r.subject, r.content, r.acquired = e, e.subject, e.content, e.since
+		r.entry = e
+		r.subject = e.subject
+		r.content = e.content
+		r.acquired = e.since
 		if !slices.Contains(slot.subjects, e.subject) {
 			slot.subjects = append(slot.subjects, e.subject)
 		}
@@ -154,7 +157,9 @@ func (s *Store) giveUpCreating(failed *slot) {
 
 func (s *Store) handleGone(slot *slot) {
 	s.stop(slot, Forgotten)
-	slot.lease, slot.stale, slot.subjects = nil, false, nil
+	slot.lease = nil
+	slot.stale = false
+	slot.subjects = nil
 	if slot.entry == nil {
 		delete(s.slots, slot.number)
 	}

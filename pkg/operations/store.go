@@ -4,16 +4,83 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
+	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
+
+// Listener receives changes of operations. Its methods must not block; they may call the Store.
+type Listener interface {
+	// Changed is called when Stopped or Ended may return another result for the claim.
+	Changed(claim types.UID)
+	// Recovered is called for an operation that another process began and that this process must finish. Its state is Recovered
+	// until End is called.
+	Recovered(op Operation)
+	// Reported is called once for each Lease with an operation that no process holds and that cannot be replayed.
+	Reported(lease *coordinationv1.Lease, reason error)
+}
+
+// Config configures a Store. All fields are required unless noted otherwise.
+type Config struct {
+	// Leases is a client for the namespace of the driver. It should have a rate limiter of its own.
+	Leases coordinationclient.LeaseInterface
+	// Deprecated: Rights is not needed.
+	Rights Rights
+	// LeaseName is the name of the leader lease, also without leader election. The names of all Leases begin with it.
+	LeaseName string
+	// Driver is the name of the CSI driver. Node is the name of the node in node deployment, else empty.
+	Driver, Node string
+	// Identity is the holderIdentity of this process. It must be unique.
+	Identity string
+	// Exclusive is set if no other process works for the driver while Run does, because of leader election. All operations of
+	// earlier processes are then taken over at once.
+	Exclusive bool
+	// ForeignLeaderSince reports whether another program has held the leader lease since a record was written. It may have
+	// served the claim. Nil means no.
+	ForeignLeaderSince func(written time.Time) bool
+	// SamePod reports whether the holder is an earlier process of this pod, which has certainly ended. Nil means never.
+	SamePod func(holder string) bool
+	// ReadOnly disables recording (--operation-leases=false). Operations of earlier processes are still taken over.
+	ReadOnly bool
+	// Labels are additional labels for the Leases. Nil means none.
+	Labels map[string]string
+	// Listener receives changes.
+	Listener Listener
+}
+
+func (c *Config) validate() error {
+	var errs []error
+	for _, field := range []struct {
+		name    string
+		missing bool
+	}{
+		{"Leases", c.Leases == nil},
+		{"LeaseName", c.LeaseName == ""},
+		{"Driver", c.Driver == ""},
+		{"Identity", c.Identity == ""},
+		{"Listener", c.Listener == nil},
+	} {
+		if field.missing {
+			errs = append(errs, fmt.Errorf("no %s", field.name))
+		}
+	}
+	errs = append(errs, c.names().validate())
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("operations: %w", err)
+	}
+	return nil
+}
+
+func (c *Config) names() names { return names{lease: c.LeaseName, driver: c.Driver, node: c.Node} }
 
 var (
 	// ErrForgotten means that an administrator ended the operation: the Lease was deleted or annotated.
@@ -314,4 +381,140 @@ func signal(wake chan<- struct{}) {
 	case wake <- struct{}{}:
 	default:
 	}
+}
+
+// errNotCleared means that a Lease still has the record of a volume.
+var errNotCleared = errors.New("a Lease still has the CreateVolume operation of the volume")
+
+// awaited is a deletion that waits for the end of an operation.
+type awaited struct {
+	since time.Time
+	timer *time.Timer // ends the wait
+}
+
+// End ends the operation of the claim. The next operation replaces it in its Lease; after a second without one the Lease
+// is cleared. It does nothing if the claim has no operation.
+func (s *Store) End(claim types.UID) { s.EndAt(claim, time.Time{}) }
+
+// EndAt is End, but the record stays until that time, and Ended is false so long.
+func (s *Store) EndAt(claim types.UID, holdUntil time.Time) {
+	s.mu.Lock()
+	defer s.unlock()
+	if e := s.entries[claim]; e != nil {
+		s.end(e, holdUntil)
+	}
+}
+
+// Withdraw ends the operation of a claim for which the driver was not called. It does not end an operation that an
+// earlier process began, because that process may have called the driver.
+func (s *Store) Withdraw(claim types.UID) {
+	s.mu.Lock()
+	defer s.unlock()
+	if e := s.entries[claim]; e != nil && e.state != Recovered {
+		s.end(e, time.Time{})
+	}
+}
+
+func (s *Store) end(e *entry, holdUntil time.Time) {
+	delete(s.entries, e.claim)
+	if slot := e.slot; slot != nil {
+		slot.holdUntil = holdUntil
+		detach(slot)
+		s.schedule(slot)
+	}
+	s.wakeDeletion(e.claim)
+	s.adoptFor(e.claim, leaseAbandoned) // concurrent processes may have left a record each
+}
+
+// detach takes the operation, if any, from the slot. mu is held.
+func detach(slot *slot) {
+	if e := slot.entry; e != nil {
+		e.slot, slot.entry = nil, nil
+		slot.endedAt, slot.awaited = time.Now(), false
+		signal(e.changed)
+	}
+}
+
+// VolumeSaved ends the records that other processes have of the volume with that name, because it has a
+// PersistentVolume. This includes those that the next search finds, when the PersistentVolume may be gone.
+func (s *Store) VolumeSaved(name string) {
+	s.mu.Lock()
+	defer s.unlock()
+	if !s.cfg.Exclusive && s.needsSearch() && !refused(s.discovery.failure.err) {
+		s.discovery.saved[name] = time.Now()
+	}
+	for _, slot := range s.slots {
+		if f := slot.foreign; f != nil && f.op != nil && f.op.VolumeName == name {
+			s.reclaim(slot)
+		}
+	}
+}
+
+// Ended reports whether the volume of the claim may be deleted: no Lease contains its operation, from which a later
+// process would create it again, or waiting for that is given up. After false, Listener.Changed is called when the result
+// may have changed.
+func (s *Store) Ended(claim types.UID) bool {
+	s.mu.Lock()
+	defer s.unlock()
+	now := time.Now()
+	since := now
+	if last := s.awaited[claim]; last != nil {
+		since = last.since
+		last.timer.Stop()
+		delete(s.awaited, claim)
+	}
+	deadline := s.deletionDeadline(claim, since, now)
+	if s.cfg.ReadOnly || !now.Before(deadline) {
+		return true
+	}
+	timer := time.AfterFunc(deadline.Sub(now), func() { s.cfg.Listener.Changed(claim) })
+	s.awaited[claim] = &awaited{since: since, timer: timer}
+	return false
+}
+
+// deletionDeadline has the records of the claim cleared, and returns until when its deletion waits. mu is held.
+func (s *Store) deletionDeadline(claim types.UID, since, now time.Time) (deadline time.Time) {
+	switch {
+	case !s.discovery.done:
+		return s.discovery.failure.deadline(since, now)
+	case s.entries[claim] != nil:
+		return now.Add(maxWait)
+	}
+	for _, slot := range s.slots {
+		if slot.mayContain(claim) {
+			s.hurry(slot)
+			cleared := s.obstacleOf(slot).deadline(later(since, slot.holdUntil), now)
+			deadline = later(deadline, later(cleared, slot.holdUntil))
+		}
+	}
+	return deadline
+}
+
+// wakeDeletion notifies the listener if a deletion waits for the claim. mu is held.
+func (s *Store) wakeDeletion(claim types.UID) {
+	if s.awaited[claim] != nil {
+		s.notify(claim)
+	}
+}
+
+// Retain clears the records of a volume whose PersistentVolume was changed to Retain. It returns an error while one of them
+// may be left, however long that takes: without the PersistentVolume, a later process would replay it and delete the data.
+func (s *Store) Retain(name string) error {
+	s.mu.Lock()
+	defer s.unlock()
+	if d := &s.discovery; !d.done && !refused(d.failure.err) {
+		return errors.Join(errors.New("the Leases of operations are not read yet"), d.failure.err)
+	}
+	var err error
+	for _, slot := range s.slots {
+		if slices.ContainsFunc(slot.subjects, func(about subject) bool { return about.volume == name && !about.retains }) {
+			slot.holdUntil = time.Time{} // there is no deletion to hold back
+			s.hurry(slot)
+			err = fmt.Errorf("%w: %s", errNotCleared, s.cfg.names().leaseName(slot.number))
+			if slot.failure.err != nil {
+				return fmt.Errorf("%w: %w", err, slot.failure.err)
+			}
+		}
+	}
+	return err
 }

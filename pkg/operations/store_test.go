@@ -17,8 +17,7 @@ import (
 const slot0, slot1 = "csi-example-com-op-0", "csi-example-com-op-1"
 
 func TestOneOperation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		a.latency = time.Millisecond
 		p := start(t, a, "me", nil)
 		pass(time.Second)
@@ -57,8 +56,7 @@ func TestOneOperation(t *testing.T) {
 
 // In a burst each operation costs one write: it replaces an ended operation in its Lease.
 func TestBurstCostsOneWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		a.latency = 5 * time.Millisecond
 		p := start(t, a, "me", nil)
 		pass(time.Second)
@@ -91,9 +89,7 @@ func TestBurstCostsOneWrite(t *testing.T) {
 }
 
 func TestEndedIsClearedAfterASecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		p.End("a")
 		pass(900 * time.Millisecond)
@@ -115,9 +111,7 @@ func TestLostResponse(t *testing.T) {
 	for _, verb := range []string{"create", "update"} {
 		for _, done := range []bool{true, false} {
 			t.Run(fmt.Sprint(verb, " done=", done), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					a := newAPI()
-					p := start(t, a, "me", nil)
+				withProcess(t, func(t *testing.T, a *api, p *process) {
 					synctest.Wait()
 					lose := true
 					a.setFail(func(v, _ string) fault {
@@ -147,9 +141,7 @@ func TestLostResponse(t *testing.T) {
 
 // The Lease of an operation that ends after a write without a response is cleared.
 func TestEndAfterLostResponse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		synctest.Wait()
 		a.setFail(func(verb, _ string) fault {
 			if verb == "create" {
@@ -175,8 +167,7 @@ func TestEndAfterLostResponse(t *testing.T) {
 
 // If another process takes the Lease before the operation is written, the operation moves to another slot.
 func TestConflictOnBegin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		p := start(t, a, "me", withoutElection)
 		synctest.Wait()
 		stolen := false
@@ -193,17 +184,13 @@ func TestConflictOnBegin(t *testing.T) {
 		pass(time.Second)
 		p.want("a", Recorded)
 		a.wantContent(t, map[string]string{slot0: "", slot1: "a"})
-		if holder := holderOf(a.objects[slot0]); holder != "other" {
-			t.Errorf("the Lease of the other process is held by %q", holder)
-		}
+		a.wantHolder(t, slot0, "other")
 	})
 }
 
 // Permanent conflicts, for instance from a quota, are retried with exponential backoff.
 func TestPermanentConflict(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		synctest.Wait()
 		a.setFail(func(verb, name string) fault {
 			if verb == "create" || verb == "update" {
@@ -225,9 +212,7 @@ func TestPermanentConflict(t *testing.T) {
 
 // After a conflict that is not caused by another holder the write is repeated.
 func TestConflictWithOwnIdentity(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		a.change(slot0, func(l *coordinationv1.Lease) { l.Labels["team"] = "storage" })
 		p.End("a")
@@ -241,8 +226,7 @@ func TestConflictWithOwnIdentity(t *testing.T) {
 
 // A Lease that another process has taken over is not written again.
 func TestAnotherHolderTakesOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		p := start(t, a, "me", func(c *Config) { c.Exclusive = false })
 		p.begin("a")
 		a.change(slot0, func(l *coordinationv1.Lease) { l.Spec.HolderIdentity = new("other") })
@@ -263,9 +247,7 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 
 // Deleting the Lease of a recorded operation ends the operation. A deleted free Lease is created again.
 func TestDeletedLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		a.remove(slot0)
 		if err := p.Check(t.Context(), "a"); !errors.Is(err, ErrForgotten) {
@@ -286,9 +268,7 @@ func TestDeletedLease(t *testing.T) {
 }
 
 func TestForgetAnnotation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		if err := p.Check(t.Context(), "a"); err != nil {
 			t.Errorf("Check: %v", err)
@@ -308,9 +288,7 @@ func TestForgetAnnotation(t *testing.T) {
 
 // An operation does not end because its Lease cannot be read.
 func TestCheckWithoutAPIServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		a.setFail(func(string, string) fault { return fault{err: errAway} })
 		if err := p.Check(t.Context(), "a"); !errors.Is(err, errAway) {
@@ -333,8 +311,7 @@ func TestTooLargeIsUnprotected(t *testing.T) {
 }
 
 func TestReadOnly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		old := start(t, a, "old", nil)
 		old.begin("a")
 		old.stop()

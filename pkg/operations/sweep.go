@@ -7,28 +7,18 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/metadata"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodesweep"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-const (
-	// sweepInterval is the interval of the sweeps.
-	sweepInterval = 5 * time.Minute
-	// minMisses is the number of sweeps in a row that must not find a node before its Leases are deleted: the node may come back.
-	minMisses = 2
-	// componentSweep is the label of the Sweeper in the metric of panics.
-	componentSweep = "operations sweep"
-)
-
-var nodesResource = corev1.SchemeGroupVersion.WithResource("nodes")
+// sweepInterval is the pause between two sweeps.
+const sweepInterval = 5 * time.Minute
 
 // SweeperConfig configures a Sweeper. All fields are required.
 type SweeperConfig struct {
@@ -40,12 +30,12 @@ type SweeperConfig struct {
 	Driver string
 }
 
-// Sweeper deletes the Leases of nodes that no longer exist, five to ten minutes after the node was deleted. A volume that an operation in
-// them may have created was lost with its node. In node deployment one process runs a Sweeper for all nodes.
+// Sweeper deletes the Leases of nodes that no longer exist, five to ten minutes after the node was deleted. A volume
+// that an operation in them may have created was lost with its node. In node deployment one process runs a Sweeper for
+// all nodes.
 type Sweeper struct {
-	cfg SweeperConfig
-	// missed counts, for each Lease without a node, the sweeps in a row that did not find the node.
-	missed map[types.UID]int
+	cfg  SweeperConfig
+	gone nodesweep.Sweeper
 }
 
 // NewSweeper returns a Sweeper. It sends no requests before Run.
@@ -53,73 +43,47 @@ func NewSweeper(cfg SweeperConfig) (*Sweeper, error) {
 	if cfg.Leases == nil || cfg.Nodes == nil || cfg.Driver == "" {
 		return nil, errors.New("a sweeper of operation Leases needs Leases, Nodes and Driver")
 	}
-	return &Sweeper{cfg: cfg, missed: map[types.UID]int{}}, nil
+	return &Sweeper{cfg: cfg, gone: nodesweep.Sweeper{
+		Kind:      "operation Leases",
+		Component: "operations sweep",
+		Interval:  sweepInterval,
+		Nodes:     cfg.Nodes,
+		NodeLabel: hashOf,
+	}}, nil
 }
 
 // Run sweeps until stop ends. Deletions use the context work. Run may be called again after it has returned.
 func (s *Sweeper) Run(stop, work context.Context) error {
-	clear(s.missed)
-	ticker := time.NewTicker(sweepInterval)
-	defer ticker.Stop()
-	for {
-		if err := loop.Guard(work, componentSweep, func() error { return s.sweep(stop, work) }); err != nil && stop.Err() == nil {
-			klog.FromContext(work).Error(err, "Cannot delete the operation Leases of nodes that no longer exist")
-		}
-		select {
-		case <-stop.Done():
-			return nil
-		case <-ticker.C:
-		}
-	}
+	s.gone.Run(stop, work, s.sweep)
+	return nil
 }
 
 // sweep does one sweep. It deletes nothing if Leases or nodes cannot be listed.
 func (s *Sweeper) sweep(stop, work context.Context) error {
 	leases, err := listLeases(stop, s.cfg.Leases, names{driver: s.cfg.Driver}.selector()+","+wellknown.LabelOperationsNode)
 	if err != nil || len(leases) == 0 {
-		clear(s.missed)
+		s.gone.Reset()
 		return err
 	}
-	nodes, err := s.nodes(stop)
-	if err != nil {
-		return err
-	}
-	missed := make(map[types.UID]int, len(leases))
-	var failures loop.Failures
+	objects := make([]nodesweep.Object, len(leases))
 	for i := range leases {
 		lease := &leases[i]
-		if nodes[lease.Labels[wellknown.LabelOperationsNode]] {
-			continue
+		objects[i] = nodesweep.Object{
+			Node:   lease.Labels[wellknown.LabelOperationsNode],
+			Key:    string(lease.UID),
+			Delete: func(ctx context.Context) error { return s.remove(ctx, lease) },
 		}
-		if missed[lease.UID] = s.missed[lease.UID] + 1; missed[lease.UID] >= minMisses && stop.Err() == nil {
-			failures.Add(loop.Guard(work, componentSweep, func() error { return s.remove(work, lease) }))
-		}
 	}
-	s.missed = missed
-	return failures.Err()
-}
-
-// nodes returns the hashes of the names of all nodes.
-func (s *Sweeper) nodes(ctx context.Context) (map[string]bool, error) {
-	nodes, err := s.cfg.Nodes.Resource(nodesResource).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
-	if err != nil {
-		return nil, fmt.Errorf("list nodes: %w", err)
-	}
-	if len(nodes.Items) == 0 { // more likely a fault than a cluster without nodes
-		return nil, errors.New("list nodes: the list is empty")
-	}
-	hashes := make(map[string]bool, len(nodes.Items))
-	for i := range nodes.Items {
-		hashes[hashOf(nodes.Items[i].Name)] = true
-	}
-	return hashes, nil
+	return s.gone.Sweep(stop, work, objects)
 }
 
 func (s *Sweeper) remove(ctx context.Context, lease *coordinationv1.Lease) error {
-	err := s.cfg.Leases.Delete(ctx, lease.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &lease.UID, ResourceVersion: &lease.ResourceVersion}})
+	unchanged := &metav1.Preconditions{UID: &lease.UID, ResourceVersion: &lease.ResourceVersion}
+	err := s.cfg.Leases.Delete(ctx, lease.Name, metav1.DeleteOptions{Preconditions: unchanged})
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 		return fmt.Errorf("delete Lease %s: %w", lease.Name, err)
 	}
-	klog.FromContext(ctx).V(2).Info("Deleted the operation Lease of a node that no longer exists", "lease", klog.KObj(lease), "operation", lease.Annotations[wellknown.AnnOperation])
+	klog.FromContext(ctx).V(2).Info("Deleted the operation Lease of a node that no longer exists",
+		"lease", klog.KObj(lease), "operation", lease.Annotations[wellknown.AnnOperation])
 	return nil
 }

@@ -58,7 +58,7 @@ func TestSweeper(t *testing.T) {
 				if tc.play != nil {
 					tc.play(nodes)
 				}
-				client := fake.NewClientset()
+				client := fake.NewSimpleClientset()
 				for _, lease := range tc.leases {
 					if err := client.Tracker().Add(lease); err != nil {
 						t.Fatal(err)
@@ -113,7 +113,7 @@ func TestSweeperNodeComesBack(t *testing.T) {
 			}
 			return true, list, nil
 		})
-		client := fake.NewClientset(leaseOf("ex.io", "lost"))
+		client := fake.NewSimpleClientset(leaseOf("ex.io", "lost"))
 		s, err := NewSweeper(SweeperConfig{Leases: client.CoordinationV1().Leases("driver"), Nodes: nodes, Driver: "ex.io"})
 		if err != nil {
 			t.Fatal(err)

@@ -21,8 +21,7 @@ import (
 func TestNewLeaderTakesOver(t *testing.T) {
 	for name, forbidden := range map[string]bool{"by LIST": false, "by name": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				a := newAPI()
+			withAPI(t, func(t *testing.T, a *api) {
 				old := start(t, a, "old", nil)
 				old.begin("a")
 				old.begin("b")
@@ -61,8 +60,7 @@ func TestNewLeaderTakesOver(t *testing.T) {
 
 // Taking over does not change the text of an operation: the next process may be of another version.
 func TestTakeOverKeepsText(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		old := start(t, a, "old", nil)
 		old.begin("a")
 		old.stop()
@@ -121,8 +119,7 @@ func TestListInPages(t *testing.T) {
 
 // Without leader election an operation is taken over only after its holder has stopped renewing the Lease.
 func TestTakeOverWithoutLeaderElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		other := start(t, a, "other", withoutElection)
 		other.begin("a")
 		p := start(t, a, "me", withoutElection)
@@ -146,8 +143,7 @@ func TestTakeOverWithoutLeaderElection(t *testing.T) {
 
 // Only one of two replicas takes over an operation.
 func TestConcurrentTakeOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		old := start(t, a, "old", withoutElection)
 		for i := range 20 {
 			old.begin(fmt.Sprint("a", i))
@@ -173,8 +169,7 @@ func TestConcurrentTakeOver(t *testing.T) {
 }
 
 func TestSamePodTakesOverAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		old := start(t, a, "pod_1", func(c *Config) { c.Exclusive = false })
 		old.begin("a")
 		old.stop()
@@ -202,8 +197,7 @@ func TestReported(t *testing.T) {
 		}, `driver "x.example.com"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				a := newAPI()
+			withAPI(t, func(t *testing.T, a *api) {
 				old := start(t, a, "old", nil)
 				old.begin("a")
 				old.stop()
@@ -238,8 +232,7 @@ func TestReported(t *testing.T) {
 func TestDriversWithSameLeaseName(t *testing.T) {
 	for name, forbidden := range map[string]bool{"by LIST": false, "by name": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				a := newAPI()
+			withAPI(t, func(t *testing.T, a *api) {
 				other := start(t, a, "other", func(c *Config) { c.Driver = "csi-example.com" })
 				other.begin("a")
 				other.begin("b")
@@ -270,8 +263,7 @@ func TestDriversWithSameLeaseName(t *testing.T) {
 }
 
 func TestNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		long := strings.Repeat("n", 253)
 		one := start(t, a, "one", func(c *Config) { c.Node = long })
 		one.begin("a")
@@ -291,8 +283,7 @@ func TestNodes(t *testing.T) {
 
 // Two recovered operations of one claim are reported one after the other.
 func TestTwoOperationsOfOneClaim(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		recordTwice(t, a)
 		p := start(t, a, "me", nil)
 		synctest.Wait()
@@ -311,8 +302,7 @@ func TestTwoOperationsOfOneClaim(t *testing.T) {
 }
 
 func TestForgottenBeforeStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
+	withAPI(t, func(t *testing.T, a *api) {
 		old := start(t, a, "old", nil)
 		old.begin("a")
 		old.stop()
@@ -355,9 +345,7 @@ func TestMayTakeOver(t *testing.T) {
 }
 
 func TestFlush(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		p.begin("b")
 		p.End("a")
@@ -375,8 +363,7 @@ func TestTakeOverRetries(t *testing.T) {
 		"conflict":          {err: apierrors.NewConflict(leases, slot0, errors.New("the object has been modified"))},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				a := newAPI()
+			withAPI(t, func(t *testing.T, a *api) {
 				old := start(t, a, "old", nil)
 				old.begin("a")
 				old.stop()
@@ -404,9 +391,7 @@ func TestTakeOverRetries(t *testing.T) {
 				p.Withdraw("a")
 				p.want("a", Recovered)
 				a.wantContent(t, map[string]string{slot0: "a"})
-				if holder := holderOf(a.objects[slot0]); holder != "me" {
-					t.Errorf("the Lease is held by %q", holder)
-				}
+				a.wantHolder(t, slot0, "me")
 			})
 		})
 	}
@@ -414,9 +399,7 @@ func TestTakeOverRetries(t *testing.T) {
 
 // The Lease of a withdrawn operation is cleared.
 func TestWithdraw(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAPI()
-		p := start(t, a, "me", nil)
+	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		p.Withdraw("a")
 		p.Withdraw("none")

@@ -170,10 +170,29 @@ func (p *process) metric(name string) (sum float64) {
 
 func withoutElection(c *Config) { c.Exclusive = false }
 
-// inBubble runs a subtest with simulated time and an API server.
+// withAPI runs a test with simulated time and an API server.
+func withAPI(t *testing.T, test func(t *testing.T, a *api)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { test(t, newAPI()) })
+}
+
+// withProcess is withAPI with a running process "me".
+func withProcess(t *testing.T, test func(t *testing.T, a *api, p *process)) {
+	t.Helper()
+	withAPI(t, func(t *testing.T, a *api) { test(t, a, start(t, a, "me", nil)) })
+}
+
+// inBubble is withAPI in a subtest.
 func inBubble(t *testing.T, name string, test func(t *testing.T, a *api)) {
 	t.Helper()
-	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, newAPI()) }) })
+	t.Run(name, func(t *testing.T) { withAPI(t, test) })
+}
+
+func (a *api) wantHolder(t *testing.T, name, want string) {
+	t.Helper()
+	if got := holderOf(a.lease(name)); got != want {
+		t.Errorf("Lease %s is held by %q, want %q", name, got, want)
+	}
 }
 
 func (a *api) wantContent(t *testing.T, want map[string]string) {

@@ -1,23 +1,89 @@
 package capacity
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storageclient "k8s.io/client-go/kubernetes/typed/storage/v1"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
+
+// Driver calls the CSI driver, and sets the deadline of each call.
+type Driver interface {
+	GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error)
+}
+
+// Segments is the live set of topology segments. It never changes a slice that it handed out.
+type Segments interface {
+	// AddHandler registers a function that is called for each change, one call at a time, in order. The first call has all
+	// segments as added; it happens before AddHandler returns or before HasSynced becomes true.
+	AddHandler(changed func(added, removed []topology.Segment))
+	// HasSynced reports whether the set has been computed from complete caches.
+	HasSynced() bool
+}
+
+// Classes is the cache of StorageClasses. Its objects are shared and read-only.
+type Classes interface {
+	// Class returns the class of that name; nil if there is none.
+	Class(name string) *storagev1.StorageClass
+	// OnClass registers a handler for all classes. synced reports whether it was called for those that existed at the
+	// start.
+	OnClass(handler cluster.Handler[*storagev1.StorageClass]) (synced func() bool, err error)
+}
+
+// Config describes a Controller.
+type Config struct {
+	// Driver returns the capacities. Required.
+	Driver Driver
+	// Segments are the topology segments of the driver. Required.
+	Segments Segments
+	// Classes are the StorageClasses of the cluster. Required; the caller runs it.
+	Classes Classes
+	// Objects are the CSIStorageCapacity objects of the driver and this instance. Required; the caller runs it.
+	Objects *Objects
+	// Owner becomes the controlling owner of each object. Nil: owner references are not changed.
+	Owner *metav1.OwnerReference
+	// PollInterval is the time after which the capacity of a pair is read again (--capacity-poll-interval). Required,
+	// above zero.
+	PollInterval time.Duration
+	// Threads is the number of workers (--capacity-threads). Zero: nothing is processed.
+	Threads int
+	// ForImmediateBinding also publishes for classes with binding mode Immediate (--capacity-for-immediate-binding).
+	ForImmediateBinding bool
+	// RespectAllowedTopologies leaves out the pairs that the class's allowedTopologies exclude
+	// (--capacity-respect-allowed-topologies).
+	RespectAllowedTopologies bool
+	// RetryStart and RetryMax bound the back-off of a failing pair (--retry-interval-start, -max). Required. PollInterval
+	// is an upper bound too.
+	RetryStart, RetryMax time.Duration
+	// Gate, if not nil, blocks the workers while the driver is not connected. See loop.Config.
+	Gate func(ctx context.Context) error
+	// Metrics show the state. Nil: none.
+	Metrics *Metrics
+}
 
 // queueName is the name of the queue in metrics and logs.
 const queueName = "csistoragecapacity"
 
-// Controller keeps the CSIStorageCapacity objects of one driver and instance up to date. Its methods may be called concurrently.
+// Controller keeps the CSIStorageCapacity objects of one driver and instance up to date. Its methods may be called
+// concurrently.
 type Controller struct {
-	cfg  Config
-	id   identity
-	loop *loop.Loop[Key]
+	cfg    Config
+	client storageclient.CSIStorageCapacityInterface
+	id     identity
+	loop   *loop.Loop[Key]
 
 	mu    sync.Mutex
 	state *state // guarded by mu
@@ -33,8 +99,11 @@ func New(cfg Config) (*Controller, error) {
 	}
 	objects := cfg.Objects.cfg
 	c := &Controller{
-		cfg: cfg, state: newState(cfg.PollInterval),
-		id: identity{driver: objects.DriverName, managedBy: objects.ManagedBy, namespace: objects.Namespace, owner: cfg.Owner},
+		cfg:    cfg,
+		client: cfg.Objects.client,
+		state:  newState(cfg.PollInterval),
+		id: identity{driver: objects.DriverName, managedBy: objects.ManagedBy, namespace: objects.Namespace,
+			owner: cfg.Owner},
 	}
 	var err error
 	c.loop, err = loop.New(loop.Config[Key]{
@@ -59,8 +128,9 @@ func (c *Controller) change(f func(s *state)) {
 	c.cfg.Metrics.set(c.state.counts)
 }
 
-// VolumeCreated makes the pairs due whose capacity a new volume of the class may have changed. The affinity is that of its
-// PersistentVolume; nil: the volume is accessible from everywhere. It does not block, and may be called before and after Run.
+// VolumeCreated makes the pairs due whose capacity a new volume of the class may have changed. The affinity is that of
+// its PersistentVolume; nil: the volume is accessible from everywhere. It does not block, and may be called before and
+// after Run.
 func (c *Controller) VolumeCreated(class string, affinity *corev1.VolumeNodeAffinity) {
 	c.change(func(s *state) { s.refreshReachable(class, affinity) })
 }
@@ -70,8 +140,83 @@ func (c *Controller) VolumeDeleted(class string, affinity *corev1.VolumeNodeAffi
 	c.VolumeCreated(class, affinity)
 }
 
-// CreateFailed makes all pairs of the class due after CreateVolume failed: the published capacity may be outdated. It does not
-// block.
+// CreateFailed makes all pairs of the class due after CreateVolume failed: the published capacity may be outdated. It
+// does not block.
 func (c *Controller) CreateFailed(class string) {
 	c.change(func(s *state) { s.refreshClass(class) })
+}
+
+// Run publishes until stop ends and returns soon after: calls to the driver are cancelled, and writes after writeGrace.
+// Nothing is written or deleted before the caches of segments, classes and objects have synced. The objects stay when
+// it returns. It must be called once.
+func (c *Controller) Run(stop, work context.Context) error {
+	classesSynced, err := c.cfg.Classes.OnClass(c.classChanged)
+	if err != nil {
+		return fmt.Errorf("watch storage classes: %w", err)
+	}
+	c.cfg.Segments.AddHandler(func(added, removed []topology.Segment) {
+		c.change(func(s *state) { s.changeSegments(added, removed) })
+	})
+	if !cache.WaitForCacheSync(stop.Done(), c.cfg.Segments.HasSynced, classesSynced) {
+		return nil
+	}
+	// This comes last: with incomplete segments or classes an object would look obsolete.
+	watching, err := c.cfg.Objects.AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc:    c.objectChanged,
+		UpdateFunc: c.objectUpdated,
+		DeleteFunc: c.objectDeleted,
+	})
+	if err != nil {
+		return fmt.Errorf("watch capacity objects: %w", err)
+	}
+	if !cache.WaitForCacheSync(stop.Done(), watching.HasSynced) {
+		return nil
+	}
+	var found counts
+	c.change(func(s *state) { found = s.counts })
+	klog.FromContext(stop).Info("Publishing storage capacity", "driver", c.id.driver, "namespace", c.id.namespace,
+		"desired", found.goal, "present", found.current, "obsolete", found.obsolete)
+	c.loop.Run(stop, work, c.process)
+	return nil
+}
+
+// classChanged handles a class that was created (was is nil), updated, or deleted (class is nil).
+func (c *Controller) classChanged(was, class *storagev1.StorageClass) {
+	switch {
+	case class == nil:
+		c.change(func(s *state) { s.removeClass(was.Name) })
+	case was != nil && was.ResourceVersion == class.ResourceVersion:
+		// A resync changes nothing.
+	case !eligible(class, c.id.driver, c.cfg.ForImmediateBinding):
+		c.change(func(s *state) { s.removeClass(class.Name) })
+	default:
+		var terms []corev1.TopologySelectorTerm
+		if c.cfg.RespectAllowedTopologies {
+			terms = class.AllowedTopologies
+		}
+		c.change(func(s *state) { s.setClass(class.Name, terms) })
+	}
+}
+
+func (c *Controller) objectChanged(obj any) {
+	if object, ok := obj.(*storagev1.CSIStorageCapacity); ok {
+		c.change(func(s *state) { s.observe(object, time.Time{}) })
+	}
+}
+
+func (c *Controller) objectUpdated(old, obj any) {
+	before, hadBefore := old.(*storagev1.CSIStorageCapacity)
+	if object, ok := obj.(*storagev1.CSIStorageCapacity); ok && hadBefore {
+		c.change(func(s *state) { s.observeUpdate(before, object) })
+	}
+}
+
+// objectDeleted handles an object that was deleted or has lost a label that the watch selects by.
+func (c *Controller) objectDeleted(obj any) {
+	if unknown, ok := obj.(cache.DeletedFinalStateUnknown); ok {
+		obj = unknown.Obj
+	}
+	if object, ok := obj.(*storagev1.CSIStorageCapacity); ok {
+		c.change(func(s *state) { s.forget(object.UID) })
+	}
 }

@@ -57,7 +57,8 @@ func TestOrphaned(t *testing.T) {
 			t.Parallel()
 			object := published("fast", zone("a"), 1)
 			object.Labels[wellknown.LabelManagedBy] = tc.managedBy
-			if got := len(orphaned([]storagev1.CSIStorageCapacity{*object}, nodes)) == 1; got != tc.want {
+			found := ofNodes(nil, []storagev1.CSIStorageCapacity{*object})
+			if got := len(found) == 1 && !nodes[found[0].Node]; got != tc.want {
 				t.Errorf("orphaned: %v, want %v", got, tc.want)
 			}
 		})
@@ -270,4 +271,58 @@ func TestNewSweeperChecksItsConfig(t *testing.T) {
 	if _, err := NewSweeper(SweeperConfig{}); err == nil {
 		t.Error("an empty config was accepted")
 	}
+}
+
+// After a deletion that panics the sweep continues, and after a list that panics there are further sweeps.
+func TestPanicOfASweep(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		client, nodes := sweepable(t, []string{"here"})
+		more := published("fast", zone("b"), 1)
+		more.Name = "gone-2"
+		more.Labels[wellknown.LabelManagedBy] = wellknown.ManagedByBase + "-gone"
+		if err := client.Tracker().Add(more); err != nil {
+			t.Fatal(err)
+		}
+		objects := func() int {
+			list, err := client.Tracker().List(capacities.WithVersion("v1"), storagev1.SchemeGroupVersion.WithKind("CSIStorageCapacity"), testNamespace)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return len(list.(*storagev1.CSIStorageCapacityList).Items)
+		}
+		lists, deletes := 0, 0
+		client.PrependReactor("*", "csistoragecapacities", func(action clienttesting.Action) (bool, runtime.Object, error) {
+			switch action.GetVerb() {
+			case "list":
+				if lists++; lists == 1 {
+					panic("the first list")
+				}
+			case "delete":
+				if deletes++; deletes == 1 {
+					panic("the first deletion")
+				}
+			}
+			return false, nil, nil
+		})
+		sweeper, err := NewSweeper(SweeperConfig{Client: client, Metadata: nodes, DriverName: testDriver, Namespace: testNamespace})
+		if err != nil {
+			t.Fatal(err)
+		}
+		logger := ktesting.NewLogger(t, ktesting.NewConfig())
+		stop, cancel := context.WithCancel(klog.NewContext(t.Context(), logger))
+		ended := make(chan error, 1)
+		go func() { ended <- sweeper.Run(stop, stop) }()
+		for _, want := range []int{5, 5, 4, 3} { // a panic, a miss, one deletion, the other
+			synctest.Wait()
+			if got := objects(); got != want {
+				t.Errorf("%d objects, want %d", got, want)
+			}
+			time.Sleep(defaultSweepInterval)
+		}
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
 }

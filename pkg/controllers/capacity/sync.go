@@ -8,15 +8,20 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storageclient "k8s.io/client-go/kubernetes/typed/storage/v1"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// writeGrace is how long a write may continue after a stop: enough for a request that was sent, not for one that waits for the
-// rate limiter.
+// writeGrace is how long a write may continue after a stop: enough for a request that was sent, not for one that waits
+// for the rate limiter.
 const writeGrace = time.Second
 
 // process brings one pair up to date if it is due.
@@ -52,8 +57,8 @@ func (c *Controller) begin(key Key, now time.Time) (next loop.Result, due bool) 
 	return loop.RequeueAfter(wait), wait == 0
 }
 
-// sync deletes the surplus objects of a pair, and updates the one that stays. asking is for calls to the driver, writing for
-// requests to the API server.
+// sync deletes the surplus objects of a pair, and updates the one that stays. asking is for calls to the driver,
+// writing for requests to the API server.
 func (c *Controller) sync(asking, writing context.Context, key Key) error {
 	v := c.view(key)
 	var errs []error
@@ -72,7 +77,8 @@ func (c *Controller) view(key Key) view {
 	return v
 }
 
-// publish reads the capacity of a pair from the driver and writes it to the API server, unless asking has ended by then.
+// publish reads the capacity of a pair from the driver and writes it to the API server, unless asking has ended by
+// then.
 func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	class := c.cfg.Classes.Class(key.Class)
 	if class == nil || !eligible(class, c.id.driver, c.cfg.ForImmediateBinding) {
@@ -82,7 +88,9 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	if err != nil {
 		return fmt.Errorf("parameters of class %q: %w", key.Class, err)
 	}
-	answer, err := c.cfg.Driver.GetCapacity(asking, &csi.GetCapacityRequest{Parameters: parameters, AccessibleTopology: key.Segment.CSI()})
+	answer, err := c.cfg.Driver.GetCapacity(asking, &csi.GetCapacityRequest{
+		Parameters: parameters, AccessibleTopology: key.Segment.CSI(),
+	})
 	if outcome.Code(err) == codes.Unimplemented {
 		c.unimplemented.Do(func() {
 			klog.FromContext(asking).Info("The driver does not implement GetCapacity: no capacity is published, existing objects stay, and it is called again at each poll",
@@ -104,5 +112,66 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	if v := c.view(key); v.desired {
 		return c.write(writing, v, plan(v, c.id, a))
 	}
+	return nil
+}
+
+// write creates or updates the object of a pair, as plan returned it.
+func (c *Controller) write(ctx context.Context, v view, object *storagev1.CSIStorageCapacity) error {
+	logger := klog.FromContext(ctx)
+	if object == nil {
+		return nil
+	}
+	if v.object == nil {
+		created, err := c.client.Create(ctx, object, metav1.CreateOptions{})
+		if err != nil {
+			return fmt.Errorf("create the capacity object of class %q in segment %q: %w", v.key.Class, v.key.Segment, err)
+		}
+		c.change(func(s *state) { s.observe(created, time.Now().Add(ownWriteTTL)) })
+		logger.V(2).Info("Created capacity object", "CSIStorageCapacity", klog.KObj(created), "capacity", created.Capacity)
+		return nil
+	}
+	if !owned(v.object, c.id.owner) && len(v.object.OwnerReferences) > 0 {
+		c.otherOwner.Do(func() {
+			logger.Info("Replacing the controlling owner of the capacity objects",
+				"CSIStorageCapacity", klog.KObj(object), "owner", c.id.owner.Kind+"/"+c.id.owner.Name)
+		})
+	}
+	updated, err := c.client.Update(ctx, object, metav1.UpdateOptions{})
+	if err != nil {
+		if apierrors.IsNotFound(err) {
+			c.change(func(s *state) { s.forget(object.UID) })
+		}
+		return fmt.Errorf("update capacity object %q: %w", object.Name, err)
+	}
+	c.change(func(s *state) {
+		if s.byUID[updated.UID] != nil { // else the watch has shown its deletion
+			s.observe(updated, time.Now().Add(ownWriteTTL))
+		}
+	})
+	logger.V(2).Info("Updated capacity object", "CSIStorageCapacity", klog.KObj(updated), "capacity", updated.Capacity)
+	return nil
+}
+
+// delete deletes an object and removes it from the state.
+func (c *Controller) delete(ctx context.Context, object *storagev1.CSIStorageCapacity) error {
+	if err := deleteObject(ctx, c.client, object); err != nil {
+		return err
+	}
+	c.change(func(s *state) { s.forget(object.UID) })
+	return nil
+}
+
+// deleteObject deletes an object, but not one that was created later with the same name. It returns nil if the object
+// is gone.
+func deleteObject(
+	ctx context.Context, client storageclient.CSIStorageCapacityInterface, object *storagev1.CSIStorageCapacity,
+) error {
+	err := client.Delete(ctx, object.Name, *metav1.NewPreconditionDeleteOptions(string(object.UID)))
+	// The API server answers Conflict if the object of that name has another UID.
+	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+		return fmt.Errorf("delete capacity object %q: %w", object.Name, err)
+	}
+	klog.FromContext(ctx).V(2).Info("Deleted capacity object", "CSIStorageCapacity", klog.KObj(object),
+		"StorageClass", klog.KRef("", object.StorageClassName), "managedBy", object.Labels[wellknown.LabelManagedBy])
 	return nil
 }

@@ -1,0 +1,100 @@
+package nodesweep
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/metadata"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+)
+
+// minMisses is the number of sweeps in a row that must miss a node before its objects are deleted: it may come back.
+const minMisses = 2
+
+// Object is an object that belongs to a node.
+type Object struct {
+	// Node is the NodeLabel of its node.
+	Node string
+	// Key is what misses are counted for. Objects with the same key are deleted in the same sweep.
+	Key    string
+	Delete func(context.Context) error
+}
+
+// Sweeper sweeps one kind of objects. All exported fields are required. It is not safe for concurrent use.
+type Sweeper struct {
+	// Kind names the objects in the log, in the plural.
+	Kind string
+	// Component is the label in the metric of panics.
+	Component string
+	// Interval is the pause between two sweeps.
+	Interval time.Duration
+	// Nodes lists the nodes.
+	Nodes metadata.Interface
+	// NodeLabel returns the label value by which objects refer to the node with that name.
+	NodeLabel func(name string) string
+
+	misses map[string]int // by Object.Key
+}
+
+// Run calls sweep, which lists the objects and passes them to Sweep, until stop ends. It does not count the misses of
+// an earlier Run, since the nodes may have been back meanwhile.
+func (s *Sweeper) Run(stop, work context.Context, sweep func(stop, work context.Context) error) {
+	s.Reset()
+	failed := "Cannot delete the " + s.Kind + " of nodes that no longer exist, trying again"
+	wait.UntilWithContext(stop, func(context.Context) {
+		err := loop.Guard(work, s.Component, func() error { return sweep(stop, work) })
+		if err != nil && stop.Err() == nil {
+			klog.FromContext(work).Error(err, failed, "after", s.Interval)
+		}
+	}, s.Interval)
+}
+
+// Reset forgets all misses.
+func (s *Sweeper) Reset() { s.misses = nil }
+
+// Sweep deletes the objects whose node enough sweeps have missed, and none if the nodes cannot be listed. A deletion
+// that has begun when stop ends finishes with work.
+func (s *Sweeper) Sweep(stop, work context.Context, objects []Object) error {
+	exists, err := s.listNodes(stop)
+	if err != nil {
+		return fmt.Errorf("list nodes: %w", err)
+	}
+	misses := map[string]int{}
+	var failures loop.Failures
+	for _, object := range objects {
+		if exists[object.Node] {
+			continue
+		}
+		misses[object.Key] = s.misses[object.Key] + 1
+		if misses[object.Key] >= minMisses && stop.Err() == nil {
+			// Without a guard of its own, an object that panics would end each sweep at the same place.
+			failures.Add(loop.Guard(work, s.Component, func() error { return object.Delete(work) }))
+		}
+	}
+	s.misses = misses
+	return failures.Err()
+}
+
+// listNodes returns the NodeLabel of each node.
+func (s *Sweeper) listNodes(ctx context.Context) (map[string]bool, error) {
+	resource := corev1.SchemeGroupVersion.WithResource("nodes")
+	nodes, err := s.Nodes.Resource(resource).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
+	if err != nil {
+		return nil, err
+	}
+	if len(nodes.Items) == 0 { // more likely a fault than a cluster without nodes, and all objects would be deleted
+		return nil, errors.New("the list is empty")
+	}
+	exists := make(map[string]bool, len(nodes.Items))
+	for i := range nodes.Items {
+		exists[s.NodeLabel(nodes.Items[i].Name)] = true
+	}
+	return exists, nil
+}
