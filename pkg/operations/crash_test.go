@@ -26,6 +26,18 @@ func TestCrashes(t *testing.T) {
 	}
 }
 
+// poll is Begin, but encodes only a new operation. Begin would encode a known one too, and drop the result.
+func (p *process) poll(claim types.UID) Status {
+	p.Store.mu.Lock()
+	e := p.entries[claim]
+	p.Store.mu.Unlock()
+	if e == nil {
+		return p.Begin(operation(string(claim)))
+	}
+	status, _ := p.advance(e, true, e.since)
+	return status
+}
+
 func crash(t *testing.T, random *rand.Rand) {
 	a := newAPI()
 	a.latency = 7 * time.Millisecond
@@ -61,7 +73,7 @@ func crash(t *testing.T, random *rand.Rand) {
 				mayRun[uid], asked[uid] = true, true
 			}
 			for uid := range asked {
-				switch p.Begin(operation(string(uid))).State {
+				switch p.poll(uid).State {
 				case Recorded:
 					mayRun[uid] = true
 				case Waiting, Recovered:
