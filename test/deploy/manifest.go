@@ -58,7 +58,7 @@ func Objects(tb testing.TB, patterns ...string) []Object {
 			if filepath.Base(file) == Kustomization {
 				continue
 			}
-			text := ReadFile(tb, "kubernetes", filepath.Base(file))
+			text := ReadFile(tb, "kubernetes", filepath.Dir(pattern), filepath.Base(file))
 			found, err := documents(filepath.Base(file), text)
 			if err != nil {
 				tb.Fatal(err)

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 )
@@ -96,6 +98,27 @@ func TestAlertRules(t *testing.T) {
 	for _, rule := range deploy.Rules(t) {
 		if !bytes.Contains(cases, []byte(rule.Alert)) {
 			t.Errorf("no test has the alert %s", rule.Alert)
+		}
+	}
+}
+
+func TestPodMonitorSelectsEachWorkload(t *testing.T) {
+	t.Parallel()
+	monitor := deploy.Decode[struct {
+		metav1.PartialObjectMetadata
+		Spec struct {
+			NamespaceSelector   struct{ Any bool }
+			Selector            metav1.LabelSelector
+			PodMetricsEndpoints [1]struct{ Port, Path string }
+		}
+	}](t, deploy.Objects(t, "../monitoring/podmonitor.yaml")[0])
+	if !strings.Contains(monitor.Name, "csi-provisioner") || !monitor.Spec.NamespaceSelector.Any {
+		t.Errorf("the alerts do not see all pods of %+v", monitor)
+	}
+	selector := labels.SelectorFromSet(monitor.Spec.Selector.MatchLabels)
+	for _, w := range workloads(t) {
+		if !selector.Matches(labels.Set(w.pod.Labels)) || w.sidecar.Ports[0].Name != monitor.Spec.PodMetricsEndpoints[0].Port {
+			t.Errorf("%s is not scraped", w.file)
 		}
 	}
 }

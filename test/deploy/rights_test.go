@@ -48,3 +48,28 @@ func TestRightsAreThoseOfUpstream(t *testing.T) {
 		t.Errorf("only %d rights were found", len(seen))
 	}
 }
+
+// With the test above, this also shows that the default installation has the rights of all features.
+func TestDefaultRoleHasTheRightsOfUpstream(t *testing.T) {
+	t.Parallel()
+	kinds := map[string]string{} // right → kind of the role that grants it
+	for _, object := range deploy.Objects(t, "../install/rbac.yaml") {
+		for _, right := range deploy.Rights(t, object) {
+			kinds[right.String()] = object.GetKind()
+		}
+	}
+	local := []string{"leases.coordination.k8s.io", "csistoragecapacities.storage.k8s.io", "pods", "replicasets.apps"}
+	for resource, verbs := range upstreamRights {
+		for verb := range strings.FieldsSeq(verbs) {
+			right, want := verb+" "+resource, "ClusterRole"
+			if slices.Contains(local, resource) {
+				want = "Role"
+			} else if right == "list secrets" {
+				want = "" // external-provisioner has it only in a comment, and does not use it
+			}
+			if kinds[right] != want {
+				t.Errorf("%s is granted by %q, want %q", right, kinds[right], want)
+			}
+		}
+	}
+}
