@@ -2,8 +2,8 @@
 # of a PrometheusRule.
 #
 # Some metrics are not specific to csi-provisioner:
-# - CSIProvisionerRestarts selects scrape jobs whose name contains "csi-provisioner". Name your job accordingly, or change the
-#   matcher.
+# - CSIProvisionerDown, CSIProvisionerAbsent and CSIProvisionerRestarts select scrape jobs whose name contains
+#   "csi-provisioner", like that of podmonitor.yaml. Name your job accordingly, or change the matchers.
 # - CSIProvisionerNoLeader and CSIProvisionerTwoLeaders cover every program with the metric leader_election_master_status. Add a
 #   matcher for job if others export it.
 groups:
@@ -207,15 +207,19 @@ groups:
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacityobsolete
   # Leader election
   - alert: CSIProvisionerNoLeader
-    # The lease of --node-deployment-cleanup does not affect provisioning.
-    expr: sum by (namespace, job, name) (leader_election_master_status{name!~".*-cleanup"}) == 0
+    # The lease of --node-deployment-cleanup does not affect provisioning. A replica that has never reached its driver
+    # does not know the name of the lease, and counts only if no replica does.
+    expr: |
+      sum by (namespace, job, name) (leader_election_master_status{name!~".*-cleanup"}) == 0
+      unless on (namespace, job, name)
+      count by (namespace, job) (leader_election_master_status{name!=""})
     for: 2m
     labels:
       severity: critical
     annotations:
       summary: No csi-provisioner replica holds the leader lease, so no volumes are created or deleted.
       description: 'Lease {{ $labels.name }} in {{ $labels.namespace }}.'
-      runbook: 'The logs of the replicas show the cause, such as a missing permission for `leases`.'
+      runbook: '`/readyz` and the logs of the replicas show the cause, such as a missing permission or a driver that does not answer.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernoleader
   - alert: CSIProvisionerTwoLeaders
     expr: sum by (namespace, job, name) (leader_election_master_status) > 1
@@ -228,6 +232,33 @@ groups:
       runbook: 'Check the logs of these replicas. A leader that cannot reach the API server stops before its lease expires. Replicas of older versions on the same host may share an identity.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionertwoleaders
   # Process
+  - alert: CSIProvisionerDown
+    expr: max by (namespace, job) (up{job=~".*csi-provisioner.*"}) == 0
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: No csi-provisioner replica in a namespace answers Prometheus.
+      description: 'All targets of job {{ $labels.job }} in {{ $labels.namespace }} are down.'
+      runbook: 'If the containers exit, `kubectl describe pod` shows why. If they run, check `--http-endpoint` and NetworkPolicies.'
+      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdown
+  - alert: CSIProvisionerAbsent
+    # absent() alone would miss the loss of one driver among several.
+    expr: |
+      (
+        group by (namespace, job) (last_over_time(up{job=~".*csi-provisioner.*"}[1d]))
+        unless
+        group by (namespace, job) (up{job=~".*csi-provisioner.*"})
+      )
+      or on () absent(up{job=~".*csi-provisioner.*"})
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: Prometheus finds no csi-provisioner at all, or none in a namespace that had one within a day.
+      description: 'There is no target in {{ or $labels.namespace "any namespace" }}.'
+      runbook: 'Check that the workload has running pods: its events show why they are not created or scheduled. If it has, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After you remove a driver, silence this alert for a day.'
+      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerabsent
   - alert: CSIProvisionerRestarts
     expr: changes(process_start_time_seconds{job=~".*csi-provisioner.*"}[1h]) > 3
     labels:

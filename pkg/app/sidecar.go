@@ -116,10 +116,15 @@ func (s *sidecar) addReady(name string, check func() error) {
 
 // connectDriver waits for the driver without limit, and keeps the connection up from then on.
 func (s *sidecar) connectDriver(ctx context.Context) (*driver.Driver, error) {
+	setLock := func(string) {}
+	if s.options.Election.Enabled {
+		setLock = election.ExpectElection()
+	}
 	d, err := driver.Connect(ctx, s.driverConfig())
 	if err != nil {
 		return nil, err
 	}
+	setLock(d.Identity().Name)
 	s.addReady("driver", func() error { return checkConnected(d) })
 	s.group.Go(ctx, "driver", func(ctx context.Context) error {
 		defer d.Close()

@@ -6,6 +6,7 @@ tests:
 - name: nothing is wrong
   interval: 1m
   input_series:
+  - {series: 'up{job="csi-provisioner", instance="a", namespace="n"}', values: '1+0x60'}
   - {series: 'workqueue_depth{job="csi-provisioner", instance="a", namespace="n", pod="p", name="claims"}', values: '0 3 0 2 0+0x60'}
   - {series: 'driver_connected{job="csi-provisioner", instance="a", namespace="n", pod="p", driver_name="d"}', values: '1+0x10 0 1+0x50'}
   - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_count{job="csi-provisioner", namespace="n", class="c", source="none"}', values: '0+20x60'}
@@ -36,6 +37,7 @@ tests:
 - name: everything is wrong at once
   interval: 1m
   input_series:
+  - {series: 'up{job="csi-provisioner", instance="a", namespace="n"}', values: '1+0x60'}
   - {series: 'workqueue_depth{job="csi-provisioner", instance="a", namespace="n", pod="p", name="claims"}', values: '5+0x60'}
   - {series: 'controller_persistentvolumeclaim_attempts_failed_total{job="csi-provisioner", instance="a", namespace="n", pod="p", class="c", reason="DriverError"}', values: '0+1x60'}
   - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", instance="a", namespace="n", pod="p", class="slow", source="clone", le="600"}', values: '0+8x60'}
@@ -94,3 +96,34 @@ tests:
     - {labels: '{alertname="CSIProvisionerVolumesAreNotSaved"}', value: 1}
     - {labels: '{alertname="CSIProvisionerVolumesReported"}', value: 2}
     - {labels: '{alertname="CSIProvisionerWorkerStuck"}', value: 1}
+
+- name: total outages, beside a driver that has lost only standbys
+  interval: 1m
+  input_series:
+  - {series: 'up{job="m/csi-provisioner", namespace="well", instance="a"}', values: '1+0x20'}
+  - {series: 'up{job="m/csi-provisioner", namespace="well", instance="b"}', values: '0+0x20'}
+  - {series: 'up{job="m/csi-provisioner", namespace="well", instance="c"}', values: '1 1 stale'}
+  - {series: 'leader_election_master_status{job="m/csi-provisioner", namespace="well", instance="a", name="d"}', values: '1+0x20'}
+  - {series: 'leader_election_master_status{job="m/csi-provisioner", namespace="well", instance="d"}', values: '0+0x20'}
+  - {series: 'up{job="m/csi-provisioner", namespace="crashing", instance="a"}', values: '0+0x20'}
+  - {series: 'up{job="m/csi-provisioner", namespace="no-pods", instance="a"}', values: '1 1 stale'}
+  - {series: 'leader_election_master_status{job="m/csi-provisioner", namespace="no-driver", instance="a"}', values: '0+0x20'}
+  - {series: 'leader_election_master_status{job="m/csi-provisioner", namespace="no-rights", instance="a", name="d"}', values: '0+0x20'}
+  promql_expr_test:
+  - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerDown", namespace="crashing"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerAbsent", namespace="no-pods"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerNoLeader", namespace="no-driver"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerNoLeader", namespace="no-rights"}', value: 1}
+
+- name: no pod has ever started
+  interval: 1m
+  input_series:
+  - {series: 'up{job="other"}', values: '1+0x20'}
+  promql_expr_test:
+  - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerAbsent"}', value: 1}
