@@ -10,29 +10,48 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 )
 
-const checkHelp = `csi-provisioner check verifies the arguments and environment of the sidecar, its driver, and the RBAC rights, objects
-and CRDs that it needs. It changes nothing.
+const checkHelp = `csi-provisioner check answers whether csi-provisioner will work, and whether it will be crash-safe. It verifies arguments
+and environment, the driver, and the RBAC rights, objects and CRDs that they need. It changes nothing.
 
-Usage: csi-provisioner check [flags]
+Usage: csi-provisioner check [flags] deploy/NAME | sts/NAME | ds/NAME | pod/NAME
+       csi-provisioner check [flags]
 
-Pass the arguments of the sidecar, or of the external-provisioner to replace, and run it in the same pod, with the same
-service account. Elsewhere, name the driver and impersonate the service account:
+The first form reads the arguments, the environment and the service account from a workload that runs csi-provisioner or
+external-provisioner, and impersonates that account. Flags of the sidecar that you add win over those of the workload:
+
+  kubectl csi_provisioner check deploy/NAME -n NAMESPACE
+
+The second form takes the arguments of the sidecar. Run it in its pod, or name the driver and the service account:
 
   kubectl csi_provisioner check --driver=DRIVER --capabilities=CREATE_DELETE_VOLUME \
-    --as=system:serviceaccount:NAMESPACE:NAME --leader-election-namespace=NAMESPACE
+    --as=system:serviceaccount:NAMESPACE:NAME --leader-election
 
-Exit code: 0 when nothing is missing that the sidecar needs, 1 when something is, 2 for a wrong command line.`
+Exit code: 0 if no check has failed, 1 if one has or the workload cannot be read, 2 for a wrong command line.`
+
+// serviceAccountPrefix, a namespace, ":" and a name are the user name of a service account.
+const serviceAccountPrefix = "system:serviceaccount:"
 
 // checkOptions are the flags of the command check.
-type checkOptions struct{ queryOptions }
+type checkOptions struct {
+	queryOptions
+	workload             workload.Ref // zero if the command line has the arguments of the sidecar
+	namespace, container string
+}
 
 func newCheckOptions(o *Options) *checkOptions {
-	c := &checkOptions{newQueryOptions(o, time.Minute, "check", "Check arguments, driver and rights before an installation", checkHelp)}
+	const short = "Check arguments, driver and rights before an installation"
+	c := &checkOptions{queryOptions: newQueryOptions(o, time.Minute, "check", short, checkHelp)}
+	c.own.StringVarP(&c.namespace, "namespace", "n", "", "The sidecar's `namespace`. For a workload, empty means that of the kubeconfig's context.")
+	c.own.StringVarP(&c.container, "container", "c", "", "`Name` of the sidecar's container in the workload, if it is not recognized.")
 	c.addDriver()
 	c.addCapabilities()
 	c.addShared()
@@ -41,15 +60,146 @@ func newCheckOptions(o *Options) *checkOptions {
 
 // validate does not check the flags of the sidecar: errors in them are part of the answer.
 func (o *checkOptions) validate(f *findings) {
-	if len(o.args) > 0 {
-		f.errorf("check takes no arguments, delete %q", o.args)
+	f.namespace("namespace", o.namespace)
+	switch {
+	case len(o.args) > 1:
+		f.errorf("check one workload at a time, not %q", o.args)
+	case len(o.args) == 1:
+		var err error
+		if o.workload, err = workload.ParseRef(o.args[0]); err != nil {
+			f.errs = append(f.errs, err)
+		}
+	case o.container != "":
+		f.errorf("--container needs a workload, as in deploy/NAME")
 	}
 }
 
 // answer implements query. It returns an error with the answer if a check has failed.
 func (o *checkOptions) answer(ctx context.Context) (answer, error) {
 	a := checkAnswer{Version: reportVersion, Report: preflight.Report{Ready: true}}
-	report := &a.Report
+	check := o.checkWorkload
+	if o.workload.Name == "" {
+		check = o.checkCommandLine
+	}
+	switch err := check(ctx, &a.Report); {
+	case err != nil:
+		return nil, err
+	case a.Works.Verdict == preflight.No:
+		return a, errors.New("the sidecar would not work: see the failed checks")
+	case !a.Ready:
+		return a, errors.New("see the failed checks")
+	}
+	return a, nil
+}
+
+// checkCommandLine checks a sidecar with the arguments, the environment and the rights of this command.
+func (o *checkOptions) checkCommandLine(ctx context.Context, report *preflight.Report) error {
+	clients, err := o.readOnlyClients(ctx)
+	if err != nil {
+		return err
+	}
+	env := &o.Environment
+	account, impersonates := strings.CutPrefix(o.Connection.as, serviceAccountPrefix)
+	if impersonates {
+		env.accountNamespace, _, _ = strings.Cut(account, ":")
+	}
+	env.podNamespace = cmp.Or(o.namespace, env.podNamespace)
+	settings := o.preflight(o.checkDriver(ctx, report))
+	if impersonates && (o.Capacity.Enabled || o.Node.Enabled) { // our environment is not that of the pod
+		report.Add(preflight.Warning, "Arguments", "NAMESPACE, POD_NAME and NODE_NAME are taken as set: name the workload to check them")
+		env.namespace, env.podName, env.nodeName = settings.CapacityNamespace, "any", "any"
+	}
+	o.checkArguments(report)
+	checkCluster(ctx, report, clients.Core, clients.Core, settings)
+	return nil
+}
+
+// checkWorkload checks the sidecar of a workload, as if it ran this program.
+func (o *checkOptions) checkWorkload(ctx context.Context, report *preflight.Report) error {
+	clients, err := o.readOnlyClients(ctx)
+	if err != nil {
+		return err
+	}
+	w, err := o.readWorkload(ctx, clients.Core)
+	if err != nil {
+		return err
+	}
+	sidecar, err := workload.Find(ctx, clients.Core, w.Pod, o.container)
+	if err != nil {
+		return fmt.Errorf("%s: %w; give --container, or the arguments of the sidecar in place of the workload", w, err)
+	}
+	report.Add(preflight.OK, "Workload", "container %s of %s", sidecar.Container.Name, w)
+	options, ok := o.checkSidecar(report, sidecar)
+	if !ok {
+		return nil
+	}
+
+	var identity driver.Identity
+	if o.driver != "" || o.isSet("csi-address") { // the path in the workload means nothing on this machine
+		identity = o.checkDriver(ctx, report)
+	} else if name, evidence, err := w.Driver(ctx, clients.Core, options.leaseNamespace()); err != nil {
+		report.Add(preflight.Unknown, "Driver", "the driver's name is not known: %v", err)
+	} else {
+		identity.Name = name
+		report.Add(preflight.OK, "Driver", "%s, because %s", name, evidence)
+	}
+
+	account, err := o.accountClient(ctx, clients.Core, sidecar)
+	if err != nil {
+		return err
+	}
+	settings := options.preflight(identity)
+	settings.Workload, settings.Sidecar = w, sidecar
+	checkCluster(ctx, report, clients.Core, account, settings)
+	return nil
+}
+
+func (o *checkOptions) readWorkload(ctx context.Context, client kubernetes.Interface) (*workload.Workload, error) {
+	namespace, err := cluster.Namespace(ctx, o.address())
+	if err != nil {
+		return nil, err
+	}
+	if len(o.address().Kubeconfigs) == 0 {
+		namespace = o.podNamespace()
+	}
+	return workload.Get(ctx, client, cmp.Or(o.namespace, namespace), o.workload)
+}
+
+// checkSidecar checks the arguments of a workload's sidecar. ok is false if nothing else can be checked.
+func (o *checkOptions) checkSidecar(report *preflight.Report, sidecar *workload.Sidecar) (_ *Options, ok bool) {
+	options, err := o.ofSidecar(sidecar)
+	if err != nil {
+		report.Add(preflight.Failed, "Arguments", "%v", err)
+		report.AddObstacle(preflight.Unknown, "Rights", "not checked, because they depend on the arguments")
+		return nil, false
+	}
+	for _, err := range options.unresolved {
+		report.AddObstacle(preflight.Unknown, "Arguments", "%v; add the flag that it sets to this command", err)
+	}
+	options.checkArguments(report)
+	if options.ownKubeconfig {
+		report.AddObstacle(preflight.Unknown, "APIServer",
+			"the sidecar has a kubeconfig of its own and may serve another cluster: run check in its container")
+	}
+	return options.Options, !options.ownKubeconfig
+}
+
+// accountClient returns a client with the rights of the sidecar's service account.
+func (o *checkOptions) accountClient(ctx context.Context, own kubernetes.Interface, sidecar *workload.Sidecar) (kubernetes.Interface, error) {
+	user := serviceAccountPrefix + sidecar.Namespace + ":" + sidecar.ServiceAccount
+	if preflight.User(ctx, own) == user {
+		return own, nil // impersonating oneself needs a right too
+	}
+	impersonating := *o.Options
+	impersonating.Connection.as = user
+	clients, err := impersonating.readOnlyClients(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return clients.Core, nil
+}
+
+func (o *Options) checkArguments(report *preflight.Report) {
 	warnings, err := o.Validate()
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
@@ -59,35 +209,22 @@ func (o *checkOptions) answer(ctx context.Context) (answer, error) {
 	for _, warning := range warnings {
 		report.Add(preflight.Warning, "Arguments", "%s", warning)
 	}
-	identity := o.checkDriver(ctx, report)
-	clients, err := o.readOnlyClients(ctx)
-	if err != nil {
-		return nil, err
-	}
-	settings := o.preflight(identity)
-	facts, err := preflight.Read(ctx, clients.Core, settings)
-	if err != nil {
-		report.Add(preflight.Failed, "APIServer", "%v", err)
-	} else {
-		report.Evaluate(settings, facts)
-	}
-	if !report.Ready {
-		return a, errors.New("the sidecar would not work: see the failed checks")
-	}
-	return a, nil
 }
 
-// checkDriver connects to the driver and returns its identity.
+// checkDriver returns the identity of the driver from its socket or from flags. Capabilities that are not known are nil.
 func (o *checkOptions) checkDriver(ctx context.Context, report *preflight.Report) driver.Identity {
 	const kind = "Driver"
+	if o.driver != "" && !o.own.Changed("capabilities") {
+		report.Add(preflight.OK, kind, "%s, because --driver names it", o.driver)
+		return driver.Identity{Name: o.driver}
+	}
 	identity, d, err := o.connectDriver(ctx)
 	if d != nil {
 		defer d.Close()
 	}
-	report.Driver = identity.Name
 	switch has := capabilitiesOf(identity, o.gates()); {
 	case err != nil:
-		report.Add(preflight.Failed, kind, "%v", err)
+		report.AddObstacle(preflight.Failed, kind, "%v", err)
 	case !has.ControllerService || !has.CreateDeleteVolume:
 		report.Add(preflight.Failed, kind, "%s lacks the capability CONTROLLER_SERVICE or CREATE_DELETE_VOLUME: it provisions nothing", identity.Name)
 	default:
@@ -96,18 +233,50 @@ func (o *checkOptions) checkDriver(ctx context.Context, report *preflight.Report
 	return identity
 }
 
+func checkCluster(ctx context.Context, report *preflight.Report, client, account kubernetes.Interface, s preflight.Settings) {
+	report.Driver = s.Driver
+	facts, err := preflight.ReadAs(ctx, client, account, s)
+	if err != nil {
+		report.AddObstacle(preflight.Failed, "APIServer", "%v", err)
+		return
+	}
+	report.Evaluate(s, facts)
+}
+
 // preflight returns the settings of the checks.
-func (o *checkOptions) preflight(identity driver.Identity) preflight.Settings {
-	has, gates, env := capabilitiesOf(identity, o.gates()), o.gates(), &o.Environment
+func (o *Options) preflight(identity driver.Identity) preflight.Settings {
+	gates, env := o.gates(), &o.Environment
+	has := capabilitiesOf(identity, gates)
+	unknown := identity.Controller == nil
 	_, port, _ := net.SplitHostPort(o.HTTP.address())
 	return preflight.Settings{
-		Driver: identity.Name, Topology: has.Topology, Snapshots: has.Snapshot, Attachments: has.PublishUnpublish,
-		Modify:         has.Modify && gates.VolumeAttributesClass,
-		LeaderElection: o.Election.Enabled, OperationLeases: o.Work.OperationLeases, Capacity: o.Capacity.Enabled, OwnerLevel: o.Capacity.OwnerLevel,
+		Driver:              identity.Name,
+		CapabilitiesUnknown: unknown,
+		Topology:            (has.Topology || unknown) && gates.Topology,
+		Snapshots:           has.Snapshot || unknown,
+		Attachments:         has.PublishUnpublish || unknown,
+		Modify:              (has.Modify || unknown) && gates.VolumeAttributesClass,
+
+		AttributesGate: gates.VolumeAttributesClass && gates.VolumeAttributesClassSet,
 		CrossNamespace: gates.CrossNamespaceVolumeDataSource,
-		Node:           o.Node.Enabled, NodeImmediate: o.Node.ImmediateBinding, NodeCleanup: o.Node.Cleanup,
-		Namespace: o.leaseNamespace(), CapacityNamespace: cmp.Or(env.namespace, o.podNamespace()), Lease: election.LeaseName(identity.Name),
-		Pod: cmp.Or(env.podName, env.accountPod.Name), PodNamespace: o.podNamespace(), Port: port, DrainTimeout: o.Work.DrainTimeout,
+
+		LeaderElection:  o.Election.Enabled,
+		OperationLeases: o.Work.OperationLeases,
+		Namespace:       o.leaseNamespace(),
+		Lease:           election.LeaseName(identity.Name),
+
+		Capacity:          o.Capacity.Enabled,
+		CapacityNamespace: cmp.Or(env.namespace, o.podNamespace()),
+		OwnerLevel:        o.Capacity.OwnerLevel,
+
+		Node:          o.Node.Enabled,
+		NodeImmediate: o.Node.ImmediateBinding,
+		NodeCleanup:   o.Node.Cleanup,
+
+		Pod:          cmp.Or(env.podName, env.accountPod.Name),
+		PodNamespace: o.podNamespace(),
+		Port:         port,
+		DrainTimeout: o.Work.DrainTimeout,
 	}
 }
 
@@ -123,4 +292,6 @@ func (a checkAnswer) writeTable(w io.Writer, _ bool) {
 	for _, check := range a.Checks {
 		fmt.Fprintf(w, "%s\t%s\t%s\n", check.Result, check.Type, check.Message)
 	}
+	fmt.Fprintf(w, "\nWill it work?\t%s\n", a.Works)
+	fmt.Fprintf(w, "Will it be crash-safe?\t%s\n", a.CrashSafe)
 }

@@ -1,81 +1,102 @@
 package preflight
 
 import (
-	"slices"
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/utils/ptr"
 )
 
-// Evaluate adds the checks of the facts for a sidecar with these settings.
+// Evaluate adds the checks of the facts for a sidecar with these settings, and gives the two answers.
 func (r *Report) Evaluate(s Settings, f Facts) {
+	r.Works.lower(Yes, "")
+	r.CrashSafe.lower(Yes, "")
+	r.checkNewLeases(s, f) // first, because a missing namespace is why the rights in it are missing
 	r.checkRights(f)
-	if s.Driver == "" {
-		return // the other checks need the name of the driver
-	}
 	r.checkKinds(s, f)
-	r.checkCSIDriver(s, f)
-	r.checkNodes(s, f)
-	r.checkLease(s, f)
-	if s.Pod != "" {
+	if s.Driver != "" {
+		r.checkCSIDriver(s, f)
+		r.checkNodes(s, f)
+		r.checkLease(s, f)
+	} else {
+		r.add(undecided, "Driver", "the leader lease and Secrets are not checked without the driver's name: give --driver")
+	}
+	if s.Sidecar != nil {
+		r.checkWorkload(s, f)
+	} else if s.Pod != "" {
 		r.checkPod(s, f)
 	}
 }
 
-// unknown adds a check whose facts cannot be read.
+// unknown adds a check whose facts cannot be read, and on which no answer depends.
 func (r *Report) unknown(kind string, err error) { r.Add(Unknown, kind, "%v", err) }
 
-func (r *Report) checkRights(f Facts) {
-	const kind = "Rights"
-	if strings.HasPrefix(f.User, "system:serviceaccount:") {
-		r.Add(OK, kind, "these are the rights of %s", f.User)
-	} else {
-		r.Add(Warning, kind, "these are the rights of user %q: to check those of the sidecar, run this in its pod, or with --as=system:serviceaccount:NAMESPACE:NAME", f.User)
+// checkNewLeases checks what, besides rights, keeps the sidecar from creating Leases.
+func (r *Report) checkNewLeases(s Settings, f Facts) {
+	report := func(kind string, without loss) {
+		switch err := f.newLeaseErr; {
+		case apierrors.IsNotFound(f.namespaceErr) || apierrors.IsNotFound(err):
+			r.add(without.impact, kind, "namespace %s does not exist, so %s: create it, or set --leader-election-namespace",
+				s.Namespace, without.text)
+		case apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err):
+			r.add(without.impact, kind, "new Leases are refused in namespace %s, so %s: %v", s.Namespace, without.text, err)
+		case err != nil && !apierrors.IsAlreadyExists(err):
+			r.add(without.unproven(), kind, "create a Lease in namespace %s in a dry run: %v", s.Namespace, err)
+		}
 	}
-	for _, rights := range f.Rights {
-		name := rights.kind + " of " + rights.file
-		if rights.namespace != "" {
-			name += " in namespace " + rights.namespace
+	if _, without, elects := s.election(); elects && (f.Lease == nil || f.LeaseErr != nil) {
+		if !apierrors.IsNotFound(f.LeaseErr) && f.newLeaseErr != nil && !apierrors.IsNotFound(f.newLeaseErr) {
+			without = loss{undecided, without.text + " unless the lease exists"}
 		}
-		switch {
-		case rights.Err != nil:
-			r.unknown(kind, rights.Err)
-		case len(rights.Denied) == 0:
-			r.Add(OK, kind, "%s: granted", name)
-		case rights.optional:
-			r.Add(Warning, kind, "%s: no %s. Without it, %s", name, strings.Join(rights.Denied, ", no "), rights.without)
-		default:
-			r.Add(Failed, kind, "%s: no %s. Without it, %s", name, strings.Join(rights.Denied, ", no "), rights.without)
-		}
+		report("LeaderLease", without)
+	}
+	if s.OperationLeases {
+		report("OperationLeases", noRecords)
+	} else {
+		r.add(leaky, "OperationLeases", "--operation-leases=false: %s", noRecords.text)
 	}
 }
 
 func (r *Report) checkKinds(s Settings, f Facts) {
 	const kind = "CustomResources"
+	gated := s.CrossNamespace || s.AttributesGate
 	switch {
-	case !s.Snapshots && !s.CrossNamespace && !s.Modify:
+	case !s.Snapshots && !s.Modify && !gated:
+	case f.KindsErr != nil && gated:
+		r.add(undecided, kind, "%v", f.KindsErr)
 	case f.KindsErr != nil:
 		r.unknown(kind, f.KindsErr)
 	default:
-		noSnapshots, noGrants := s.Snapshots && f.NoSnapshots, s.CrossNamespace && f.NoGrants
-		if noSnapshots {
-			r.Add(Warning, kind, "the API server does not serve VolumeSnapshot in snapshot.storage.k8s.io/v1: claims with a snapshot as their source fail. Install the snapshot CRDs and the snapshot controller")
+		missing := missingKinds(s, f)
+		for _, m := range missing {
+			r.add(m.impact, kind, "the API server does not serve %s", m.text)
 		}
-		if noGrants {
-			r.Add(Failed, kind, "the API server does not serve ReferenceGrant in gateway.networking.k8s.io/v1beta1: claims with a source in another namespace fail. Install the CRD, or switch feature gate CrossNamespaceVolumeDataSource off")
-		}
-		noAttributes := s.Modify && f.NoAttributesClasses
-		if noAttributes {
-			r.Add(Warning, kind, "the API server does not serve VolumeAttributesClass in storage.k8s.io/v1: claims that name one fail. "+
-				"Upgrade to Kubernetes 1.34, or ignore their class with --feature-gates=VolumeAttributesClass=false")
-		}
-		if !noSnapshots && !noGrants && !noAttributes {
+		if len(missing) == 0 {
 			r.Add(OK, kind, "the API server serves what the driver and the feature gates need")
 		}
 	}
+}
+
+func missingKinds(s Settings, f Facts) (missing []loss) {
+	if s.Snapshots && f.NoSnapshots {
+		missing = append(missing, loss{minor, "VolumeSnapshot in snapshot.storage.k8s.io/v1: " +
+			"claims with a snapshot as their source fail. Install the snapshot CRDs and the snapshot controller"})
+	}
+	if s.CrossNamespace && f.NoGrants {
+		missing = append(missing, loss{partial, "ReferenceGrant in gateway.networking.k8s.io/v1beta1: claims with a source " +
+			"in another namespace fail. Install the CRD, or switch feature gate CrossNamespaceVolumeDataSource off"})
+	}
+	if (s.Modify || s.AttributesGate) && f.NoAttributesClasses {
+		attributes := loss{minor, "VolumeAttributesClass in storage.k8s.io/v1: claims that name one fail. " +
+			"Upgrade to Kubernetes 1.34, or ignore their class with --feature-gates=VolumeAttributesClass=false"}
+		if s.AttributesGate {
+			attributes.impact = partial
+		}
+		missing = append(missing, attributes)
+	}
+	return missing
 }
 
 func (r *Report) checkCSIDriver(s Settings, f Facts) {
@@ -106,69 +127,36 @@ func (r *Report) checkNodes(s Settings, f Facts) {
 
 func (r *Report) checkLease(s Settings, f Facts) {
 	const kind = "LeaderLease"
-	held := f.Lease != nil && f.Lease.Spec.HolderIdentity != nil && *f.Lease.Spec.HolderIdentity != ""
-	switch {
+	lease, without, elects := s.election()
+	switch holder := f.leaseHolder(); {
+	case elects && len(validation.IsDNS1123Subdomain(lease)) > 0:
+		r.add(without.impact, kind, "the driver's name makes %q, which is no valid name of a Lease, so %s: name the driver %s, "+
+			"or run one replica without election", lease, without.text, strings.ToLower(s.Driver))
 	case f.LeaseErr != nil && !apierrors.IsNotFound(f.LeaseErr):
 		r.unknown(kind, f.LeaseErr)
 	case s.Node && !s.LeaderElection: // an instance on each node
-	case f.LeaseErr != nil || !held:
-		r.Add(OK, kind, "Lease %s/%s is not held", s.Namespace, s.Lease)
+	case holder == "":
+		r.Add(OK, kind, "Lease %s/%s is not held", s.Namespace, lease)
 	case s.LeaderElection:
-		r.Add(OK, kind, "%s holds Lease %s/%s: another replica takes over when it stops", *f.Lease.Spec.HolderIdentity, s.Namespace, s.Lease)
+		r.Add(OK, kind, "%s holds Lease %s/%s: another replica takes over when it stops", holder, s.Namespace, lease)
 	default:
-		r.Add(Failed, kind, "%s holds Lease %s/%s, and this sidecar would work at the same time: add --leader-election", *f.Lease.Spec.HolderIdentity, s.Namespace, s.Lease)
+		r.add(partial, kind, "%s holds Lease %s/%s, and this sidecar would work at the same time: add --leader-election",
+			holder, s.Namespace, lease)
 	}
 }
 
-// graceMargin is the time that a pod needs to stop in addition to --shutdown-drain-timeout.
-const graceMargin = 10 * time.Second
+// clockSkew is how far the clock of a lease's holder may be behind ours.
+const clockSkew = time.Minute
 
-func (r *Report) checkPod(s Settings, f Facts) {
-	const kind = "Pod"
-	if f.PodErr != nil {
-		r.unknown(kind, f.PodErr)
-		return
+// leaseHolder returns the holder of the leader lease, empty if it is free or has long expired.
+func (f Facts) leaseHolder() string {
+	if f.Lease == nil || f.LeaseErr != nil {
+		return ""
 	}
-	before := len(r.Checks)
-	if grace := f.Pod.Spec.TerminationGracePeriodSeconds; grace != nil && time.Duration(*grace)*time.Second < s.DrainTimeout+graceMargin {
-		r.Add(Warning, kind, "terminationGracePeriodSeconds is %d: set it to %d at least, which is --shutdown-drain-timeout and ten seconds", *grace, int((s.DrainTimeout+graceMargin)/time.Second))
+	spec := f.Lease.Spec
+	duration := time.Duration(ptr.Deref(spec.LeaseDurationSeconds, 0)) * time.Second
+	if spec.RenewTime != nil && f.now.Sub(spec.RenewTime.Time) > duration+clockSkew {
+		return ""
 	}
-	i := slices.IndexFunc(f.Pod.Spec.Containers, func(c corev1.Container) bool { return strings.Contains(c.Name+" "+c.Image, "provisioner") })
-	if i < 0 {
-		r.Add(Unknown, kind, "no container of pod %s has \"provisioner\" in its name or image: its probes are not checked", s.Pod)
-		return
-	}
-	r.checkProbes(s, &f.Pod.Spec.Containers[i])
-	if len(r.Checks) == before {
-		r.Add(OK, kind, "grace period and probes of pod %s fit", s.Pod)
-	}
-}
-
-func (r *Report) checkProbes(s Settings, c *corev1.Container) {
-	const kind = "Pod"
-	for _, p := range []struct {
-		name  string
-		probe *corev1.Probe
-	}{{"startupProbe", c.StartupProbe}, {"livenessProbe", c.LivenessProbe}, {"readinessProbe", c.ReadinessProbe}} {
-		if p.probe == nil || p.probe.HTTPGet == nil {
-			continue
-		}
-		if port := portOf(c, p.probe.HTTPGet.Port); port != s.Port {
-			r.Add(Failed, kind, "the %s of container %s uses port %s, where csi-provisioner does not listen: add --http-endpoint=:%s", p.name, c.Name, port, port)
-		}
-	}
-	if c.ReadinessProbe == nil {
-		r.Add(Warning, kind, "container %s has no readinessProbe: add one with /readyz of --http-endpoint, which fails while the driver or a cache is not ready", c.Name)
-	}
-}
-
-// portOf returns the number of a port, which may be given by its name in the container.
-func portOf(c *corev1.Container, port intstr.IntOrString) string {
-	for _, p := range c.Ports {
-		if port.Type == intstr.String && p.Name == port.StrVal {
-			named := intstr.FromInt32(p.ContainerPort)
-			return named.String()
-		}
-	}
-	return port.String()
+	return ptr.Deref(spec.HolderIdentity, "")
 }

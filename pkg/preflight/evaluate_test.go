@@ -3,6 +3,7 @@ package preflight
 import (
 	"errors"
 	"io/fs"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,18 +17,19 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/csi-sidecars/external-provisioner/deploy"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 func healthy() (Settings, Facts) {
 	s := Settings{
-		Driver: "d", Snapshots: true, CrossNamespace: true, LeaderElection: true, Capacity: true, Namespace: "ns", Lease: "d",
+		Driver: "d", Snapshots: true, CrossNamespace: true, LeaderElection: true, OperationLeases: true, Capacity: true, Namespace: "ns", Lease: "d",
 		Pod: "p", PodNamespace: "ns", Port: "8080", DrainTimeout: 20 * time.Second,
 	}
 	yes, grace := true, int64(40)
 	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("http")}}}
 	return s, Facts{
-		User: "system:serviceaccount:ns:sa", Rights: []Rights{{need: s.needs(false)[0]}}, Nodes: 2,
+		User: "system:serviceaccount:ns:sa", Rights: []Rights{{need: s.baseNeed()}}, Nodes: 2,
 		CSIDriver: &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{StorageCapacity: &yes}}, Lease: &coordinationv1.Lease{},
 		Pod: &corev1.Pod{Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace, Containers: []corev1.Container{{
 			Name: "csi-provisioner", Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: 8080}}, LivenessProbe: probe, ReadinessProbe: probe,
@@ -45,9 +47,9 @@ func TestEvaluate(t *testing.T) {
 		want   Check // Message is a part of it
 	}{
 		"all is well": {},
-		"no right":    {func(_ *Settings, f *Facts) { f.Rights[0].Denied = []string{"create of persistentvolumes"} }, Check{"Rights", Failed, "no create of persistentvolumes. Without it, volumes are not"}},
+		"no right":    {func(_ *Settings, f *Facts) { f.Rights[0].Denied = []string{"create of persistentvolumes"} }, Check{"Rights", Failed, "no create of persistentvolumes. Without it, nothing is provisioned"}},
 		"no right that is optional": {func(s *Settings, f *Facts) {
-			f.Rights = []Rights{{need: need{file: "f", kind: role, namespace: "ns", optional: true}, Denied: []string{"get x"}}}
+			f.Rights = []Rights{{need: need{file: "f", kind: role, namespace: "ns", without: noClones}, Denied: []string{"get x"}}}
 		}, Check{"Rights", Warning, "in namespace ns: no get x."}},
 		"rights that are unknown":  {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
 		"somebody else's rights":   {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
@@ -101,10 +103,17 @@ func TestEachShippedRightIsAskedFor(t *testing.T) {
 	t.Parallel()
 	central := Settings{OperationLeases: true, LeaderElection: true, Topology: true, Snapshots: true, Attachments: true, Modify: true, Capacity: true, CrossNamespace: true}
 	node := Settings{Node: true, NodeImmediate: true, NodeCleanup: true}
+	f := Facts{Classes: []storagev1.StorageClass{classWithSecret("", "ns", "s")}}
 	asked := map[string]bool{}
-	for _, n := range append(central.needs(true), node.needs(true)...) {
-		if rules, err := shippedRules(n); err != nil || len(rules) == 0 {
+	for _, n := range append(central.needs(f), node.needs(f)...) {
+		rules, err := shippedRules(n)
+		if err != nil || len(rules) == 0 {
 			t.Errorf("%s of %s: %v", n.kind, n.file, err)
+		}
+		for key := range n.lesser {
+			if !slices.ContainsFunc(n.rights(rules), func(r right) bool { return key == r.Resource || key == r.Verb+" "+r.Resource }) {
+				t.Errorf("%s does not grant %s", n.file, key)
+			}
 		}
 		asked["kubernetes/"+n.file] = true
 	}
@@ -115,12 +124,66 @@ func TestEachShippedRightIsAskedFor(t *testing.T) {
 	}
 }
 
+func classWithSecret(driver, namespace, name string) storagev1.StorageClass {
+	return storagev1.StorageClass{Provisioner: driver, Parameters: map[string]string{
+		wellknown.ParamSecretNamespace: namespace, wellknown.ParamSecretName: name,
+	}}
+}
+
 func TestClassesThatNameSecrets(t *testing.T) {
 	t.Parallel()
-	class := storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "c"}, Provisioner: "d", Parameters: map[string]string{wellknown.ParamSecretName: "s"}}
-	f := Facts{Classes: []storagev1.StorageClass{class}}
-	if !f.namesSecrets("d") || f.namesSecrets("e") {
-		t.Error("the secrets of d's class are not seen, or are e's")
+	var got []string
+	for _, n := range secretNeeds("d", []storagev1.StorageClass{
+		{Provisioner: "d"},
+		classWithSecret("other", "other", "s"),
+		classWithSecret("d", "ns", "s"),
+		classWithSecret("d", "ns", "s"),
+		classWithSecret("d", "ns", "s-${pvc.annotations['a']}"),
+		classWithSecret("d", "${pvc.namespace}", "s"),
+	}) {
+		got = append(got, n.namespace+"/"+n.object+" "+string(n.without.result))
+	}
+	if want := []string{"ns/s Failed", "ns/ Failed", "/s Unknown"}; !slices.Equal(got, want) {
+		t.Errorf("needs %q, want %q", got, want)
+	}
+}
+
+// The cases that need a kubelet, a clock or a broken API server. Tests in test/e2e compare others with a sidecar.
+func TestAnswers(t *testing.T) {
+	t.Parallel()
+	missing := apierrors.NewNotFound(schema.GroupResource{}, "x")
+	quota := apierrors.NewForbidden(schema.GroupResource{}, "x", errors.New("exceeded quota"))
+	for name, tc := range map[string]struct {
+		change           func(*Settings, *Facts)
+		works, crashSafe Verdict
+	}{
+		"all is well":                {func(*Settings, *Facts) {}, Yes, Yes},
+		"no service account":         {func(_ *Settings, f *Facts) { f.accountErr = missing }, No, Yes},
+		"no ConfigMap":               {func(s *Settings, _ *Facts) { s.Sidecar.Env.Missing = []error{missing} }, No, Yes},
+		"no token":                   {func(_ *Settings, f *Facts) { f.Pod.Spec.AutomountServiceAccountToken = new(false) }, No, Yes},
+		"no name of the driver":      {func(s *Settings, _ *Facts) { s.Driver = "" }, Undecided, Yes},
+		"classes cannot be read":     {func(_ *Settings, f *Facts) { f.ClassesErr = errors.New("no right") }, Undecided, Yes},
+		"no answer to the dry run":   {func(_ *Settings, f *Facts) { f.newLeaseErr = errors.New("away") }, Yes, Undecided},
+		"a quota, the lease exists":  {func(_ *Settings, f *Facts) { f.newLeaseErr = quota }, Yes, No},
+		"a quota, there is no lease": {func(_ *Settings, f *Facts) { f.newLeaseErr, f.LeaseErr = quota, missing }, No, No},
+		"the lease of a former leader": {func(s *Settings, f *Facts) {
+			s.LeaderElection, f.now = false, time.Now()
+			f.Lease.Spec = coordinationv1.LeaseSpec{HolderIdentity: new("old"), RenewTime: &metav1.MicroTime{Time: f.now.Add(-time.Hour)}}
+		}, Yes, Yes},
+		"probes of another container": {func(s *Settings, f *Facts) {
+			s.Port = ""
+			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Ports: []corev1.ContainerPort{{ContainerPort: 8080}}})
+		}, Yes, Yes},
+	} {
+		s, f := healthy()
+		s.Workload = &workload.Workload{Pod: f.Pod}
+		s.Sidecar = &workload.Sidecar{Pod: f.Pod, Container: &f.Pod.Spec.Containers[0], Env: &workload.Environment{}}
+		tc.change(&s, &f)
+		var r Report
+		r.Evaluate(s, f)
+		if r.Works.Verdict != tc.works || r.CrashSafe.Verdict != tc.crashSafe {
+			t.Errorf("%s: works %s; crash-safe %s; want %s and %s", name, r.Works, r.CrashSafe, tc.works, tc.crashSafe)
+		}
 	}
 }
 

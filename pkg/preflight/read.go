@@ -1,31 +1,26 @@
 package preflight
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
-	authorizationv1 "k8s.io/api/authorization/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	rbacv1 "k8s.io/api/rbac/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
-	"sigs.k8s.io/yaml"
 
-	"github.com/csi-sidecars/external-provisioner/deploy"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // Facts are read from the API server. An error field is set if the facts before it could not be read.
 type Facts struct {
-	// User is the name of the caller.
+	// User is the name of the user whose rights are checked, empty if the API server does not tell it.
 	User string
 	// Rights are those that the settings need.
 	Rights []Rights
@@ -45,140 +40,105 @@ type Facts struct {
 	LeaseErr error
 	Pod      *corev1.Pod
 	PodErr   error
+
+	now time.Time
+	// nodeTopology reports whether the driver is registered with topology keys on a node.
+	nodeTopology bool
+	// accountErr is the error of reading the service account of a workload.
+	accountErr error
+	// namespaceErr is the error of reading the namespace of the Leases, which a sidecar has no right to.
+	namespaceErr error
+	// newLeaseErr is the error of creating a Lease in a dry run.
+	newLeaseErr error
 }
 
-// Rights are the rights of one role in deploy/kubernetes. Denied has those that the caller lacks.
-type Rights struct {
-	need
-	Denied []string
-	Err    error
-}
-
-// Read reads the facts. It returns an error only if the API server cannot be reached.
+// Read reads the facts for a sidecar with the rights of client. It returns an error only if the API server cannot be
+// reached.
 func Read(ctx context.Context, client kubernetes.Interface, s Settings) (Facts, error) {
-	var f Facts
-	review, err := client.AuthenticationV1().SelfSubjectReviews().Create(ctx, &authenticationv1.SelfSubjectReview{}, metav1.CreateOptions{})
-	if err != nil {
+	return ReadAs(ctx, client, client, s)
+}
+
+// ReadAs is Read for a caller with other rights: client reads the objects, and account has the rights of the sidecar.
+func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Settings) (Facts, error) {
+	f := Facts{now: time.Now()}
+	classes, err := client.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
+	switch {
+	case err == nil:
+		f.Classes = classes.Items
+	case apierrors.IsForbidden(err):
+		f.ClassesErr = err
+	default:
 		return f, fmt.Errorf("ask the API server: %w", err)
 	}
-	f.User = review.Status.UserInfo.Username
-	snapshots, err := cluster.HasKind(ctx, client.Discovery(), "snapshot.storage.k8s.io/v1", "VolumeSnapshot")
-	grants, gerr := cluster.HasKind(ctx, client.Discovery(), "gateway.networking.k8s.io/v1beta1", "ReferenceGrant")
-	attributes, aerr := cluster.HasKind(ctx, client.Discovery(), "storage.k8s.io/v1", "VolumeAttributesClass")
-	f.NoSnapshots, f.NoGrants, f.NoAttributesClasses = !snapshots, !grants, !attributes
-	f.KindsErr = errors.Join(err, gerr, aerr)
-	classes, err := client.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
-	if f.ClassesErr = err; err == nil {
-		f.Classes = classes.Items
+	f.readKinds(ctx, client)
+	if s.Driver != "" {
+		f.CSIDriver, f.CSIDriverErr = client.StorageV1().CSIDrivers().Get(ctx, s.Driver, metav1.GetOptions{})
+		f.NodesErr = f.readNodes(ctx, client, s.Driver)
+		lease, _, _ := s.election()
+		f.Lease, f.LeaseErr = client.CoordinationV1().Leases(s.Namespace).Get(ctx, lease, metav1.GetOptions{})
 	}
-	f.CSIDriver, f.CSIDriverErr = client.StorageV1().CSIDrivers().Get(ctx, s.Driver, metav1.GetOptions{})
-	f.Nodes, f.NodesErr = countNodes(ctx, client, s.Driver)
-	f.Lease, f.LeaseErr = client.CoordinationV1().Leases(s.Namespace).Get(ctx, s.Lease, metav1.GetOptions{})
-	if s.Pod != "" {
+	if s.Sidecar != nil {
+		accounts := client.CoreV1().ServiceAccounts(s.Sidecar.Namespace)
+		_, f.accountErr = accounts.Get(ctx, s.Sidecar.ServiceAccount, metav1.GetOptions{})
+	} else if s.Pod != "" {
 		f.Pod, f.PodErr = client.CoreV1().Pods(s.PodNamespace).Get(ctx, s.Pod, metav1.GetOptions{})
 	}
-	for _, n := range s.needs(f.namesSecrets(s.Driver)) {
-		denied, err := deniedRights(ctx, client, n)
-		f.Rights = append(f.Rights, Rights{need: n, Denied: denied, Err: err})
+
+	f.User = User(ctx, account)
+	for _, n := range s.needs(f) {
+		f.Rights = append(f.Rights, reviewRole(ctx, account, n)...)
+	}
+	if _, _, elects := s.election(); elects || s.OperationLeases {
+		_, f.namespaceErr = client.CoreV1().Namespaces().Get(ctx, s.Namespace, metav1.GetOptions{})
+		f.newLeaseErr = tryLease(ctx, account, s.Namespace)
 	}
 	return f, nil
 }
 
-// countNodes returns the number of nodes on which the driver is registered.
-func countNodes(ctx context.Context, client kubernetes.Interface, driver string) (int, error) {
-	count := 0
+// User returns the name of a client's user. It is empty if the API server does not tell it, as before Kubernetes 1.28.
+func User(ctx context.Context, client kubernetes.Interface) string {
+	reviews := client.AuthenticationV1().SelfSubjectReviews()
+	review, err := reviews.Create(ctx, &authenticationv1.SelfSubjectReview{}, metav1.CreateOptions{})
+	if err != nil {
+		return ""
+	}
+	return review.Status.UserInfo.Username
+}
+
+func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
+	lacks := func(groupVersion, kind string) bool {
+		served, err := cluster.HasKind(ctx, client.Discovery(), groupVersion, kind)
+		f.KindsErr = errors.Join(f.KindsErr, err)
+		return !served
+	}
+	f.NoSnapshots = lacks("snapshot.storage.k8s.io/v1", "VolumeSnapshot")
+	f.NoGrants = lacks("gateway.networking.k8s.io/v1beta1", "ReferenceGrant")
+	f.NoAttributesClasses = lacks("storage.k8s.io/v1", "VolumeAttributesClass")
+}
+
+// readNodes counts the nodes on which the driver is registered.
+func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, driver string) error {
 	for node, err := range cluster.Items[storagev1.CSINode](ctx, client.StorageV1().CSINodes().List) {
 		if err != nil {
-			return 0, err
+			return err
 		}
-		if slices.ContainsFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver }) {
-			count++
+		if i := slices.IndexFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver }); i >= 0 {
+			f.Nodes++
+			f.nodeTopology = f.nodeTopology || len(node.Spec.Drivers[i].TopologyKeys) > 0
 		}
 	}
-	return count, nil
+	return nil
 }
 
-// namesSecrets reports whether a class of the driver names a secret that the sidecar reads.
-func (f Facts) namesSecrets(driver string) bool {
-	for _, class := range f.Classes {
-		if class.Provisioner == driver && (class.Parameters[wellknown.ParamSecretName] != "" || class.Parameters[wellknown.ParamProvisionerSecretName] != "") {
-			return true
-		}
+// tryLease creates a Lease in a dry run. This shows what rights do not: a missing or terminating namespace, a quota,
+// an admission policy.
+func tryLease(ctx context.Context, account kubernetes.Interface, namespace string) error {
+	create := right{Verb: "create", Group: coordinationv1.GroupName, Resource: "leases", Namespace: namespace}
+	if ok, _ := allowed(ctx, account, create); !ok {
+		return nil // the review of the roles reports it
 	}
-	return false
-}
-
-// deniedRights returns the rights of a role that the caller lacks.
-func deniedRights(ctx context.Context, client kubernetes.Interface, n need) ([]string, error) {
-	rules, err := shippedRules(n)
-	if err != nil {
-		return nil, err
-	}
-	var denied []string
-	for _, rule := range rules {
-		for _, resource := range rule.Resources {
-			if slices.Contains(n.except, resource) {
-				continue
-			}
-			right := authorizationv1.ResourceAttributes{Namespace: n.namespace, Group: rule.APIGroups[0], Resource: resource}
-			needed := slices.DeleteFunc(slices.Clone(rule.Verbs), func(verb string) bool { return slices.Contains(n.except, verb) })
-			verbs, err := deniedVerbs(ctx, client, right, needed)
-			if err != nil {
-				return nil, err
-			}
-			if len(verbs) > 0 {
-				denied = append(denied, strings.Join(verbs, "/")+" of "+resource)
-			}
-		}
-	}
-	return denied, nil
-}
-
-func deniedVerbs(ctx context.Context, client kubernetes.Interface, right authorizationv1.ResourceAttributes, verbs []string) (denied []string, err error) {
-	for _, verb := range verbs {
-		right.Verb = verb
-		ok, err := allowed(ctx, client, right)
-		if !ok && err == nil && verb == "patch" && right.Resource == "persistentvolumes" { // update is used instead
-			right.Verb = "update"
-			ok, err = allowed(ctx, client, right)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if !ok {
-			denied = append(denied, verb)
-		}
-	}
-	return denied, nil
-}
-
-func allowed(ctx context.Context, client kubernetes.Interface, right authorizationv1.ResourceAttributes) (bool, error) {
-	review, err := client.AuthorizationV1().SelfSubjectAccessReviews().Create(ctx, &authorizationv1.SelfSubjectAccessReview{
-		Spec: authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: &right},
-	}, metav1.CreateOptions{})
-	if err != nil {
-		return false, fmt.Errorf("ask for the right to %s %s: %w", right.Verb, right.Resource, err)
-	}
-	return review.Status.Allowed, nil
-}
-
-// shippedRules returns the rules of one role of a manifest.
-func shippedRules(n need) ([]rbacv1.PolicyRule, error) {
-	text, err := deploy.Rights.ReadFile("kubernetes/" + n.file)
-	if err != nil {
-		return nil, err
-	}
-	for document := range bytes.SplitSeq(text, []byte("\n---\n")) {
-		var object struct {
-			Kind  string              `json:"kind"`
-			Rules []rbacv1.PolicyRule `json:"rules"`
-		}
-		if err := yaml.Unmarshal(document, &object); err != nil {
-			return nil, fmt.Errorf("%s: %w", n.file, err)
-		}
-		if object.Kind == n.kind {
-			return object.Rules, nil
-		}
-	}
-	return nil, fmt.Errorf("%s has no %s", n.file, n.kind)
+	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "csi-provisioner-dry-run"}}
+	dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
+	_, err := account.CoordinationV1().Leases(namespace).Create(ctx, lease, dryRun)
+	return err
 }

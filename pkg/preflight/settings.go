@@ -1,6 +1,10 @@
 package preflight
 
-import "time"
+import (
+	"time"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+)
 
 // Settings are the properties of the sidecar that determine what it needs.
 type Settings struct {
@@ -22,57 +26,23 @@ type Settings struct {
 	Port string
 	// DrainTimeout is --shutdown-drain-timeout.
 	DrainTimeout time.Duration
+	// CapabilitiesUnknown means that the capabilities above are those that the driver may have.
+	CapabilitiesUnknown bool
+	// AttributesGate means that the arguments switch on the feature gate VolumeAttributesClass.
+	AttributesGate bool
+	// Workload and its Sidecar are where the settings come from, in place of Pod; nil for a command line.
+	Workload *workload.Workload
+	Sidecar  *workload.Sidecar
 }
 
-// need is a role in deploy/kubernetes that the sidecar needs.
-type need struct {
-	// file is the manifest, kind the kind of the role in it.
-	file, kind string
-	// namespace is that of a Role, empty for a ClusterRole.
-	namespace string
-	// without describes what does not work without the role.
-	without string
-	// optional means that other features work without the role.
-	optional bool
-	// except are resources and verbs of the role that are not needed.
-	except []string
-}
-
-const (
-	clusterRole = "ClusterRole"
-	role        = "Role"
-)
-
-// needs returns the roles that these settings need. secrets reports whether StorageClasses of the driver name secrets.
-func (s Settings) needs(secrets bool) []need {
-	all := []need{{file: "rbac-base.yaml", kind: clusterRole, without: "volumes are not provisioned or not deleted"}}
-	add := func(when bool, n need) {
-		if when {
-			all = append(all, n)
-		}
+// election returns the name of the lease that the sidecar contends for, and what happens if it cannot. The name is
+// empty if that of the driver is not known. ok is false if there is no election.
+func (s Settings) election() (lease string, without loss, ok bool) {
+	if s.LeaderElection || !s.Node || !s.NodeCleanup {
+		return s.Lease, loss{fatal, "no replica leads"}, s.LeaderElection
 	}
-	add(s.OperationLeases, need{"rbac-base.yaml", role, s.Namespace, "a process that dies may leave a volume behind", true, []string{"list", "delete"}})
-	add(s.LeaderElection || s.Node && s.NodeCleanup, need{"rbac-leader-election.yaml", role, s.Namespace, "no replica leads", false, nil})
-	add((s.Topology || s.Capacity) && !s.Node, need{"rbac-topology.yaml", clusterRole, "", "nothing is provisioned", false, nil})
-	add(s.Attachments, need{"rbac-attachments.yaml", clusterRole, "", "nothing is provisioned", false, nil})
-	add(s.Snapshots, need{"rbac-snapshots.yaml", clusterRole, "", "claims with a snapshot as their source fail", true, nil})
-	add(secrets, need{"rbac-secrets.yaml", clusterRole, "", "claims of StorageClasses that name secrets fail", false, nil})
-	add(s.Modify, need{"rbac-volumeattributesclasses.yaml", clusterRole, "", "claims with a VolumeAttributesClass fail", true, nil})
-	add(s.Capacity, need{"rbac-capacity.yaml", role, s.CapacityNamespace, "no storage capacity is published", false, s.noOwners()})
-	add(s.CrossNamespace, need{"rbac-cross-namespace.yaml", clusterRole, "", "claims with a source in another namespace fail", false, nil})
-	add(s.Node && s.NodeImmediate, need{"rbac-node-immediate.yaml", clusterRole, "", "the nodes collide when they take claims with immediate binding", true, nil})
-	add(s.Node && s.NodeCleanup, need{"rbac-node-cleanup.yaml", clusterRole, "", "nothing is cleaned up", false, nil})
-	add(s.Node && s.NodeCleanup, need{"rbac-node-cleanup.yaml", role, s.Namespace, "the Leases of lost nodes stay", true, nil})
-	return all
-}
-
-// noOwners returns the resources that are not read to find the owner of CSIStorageCapacity objects.
-func (s Settings) noOwners() []string {
-	switch {
-	case s.OwnerLevel < 0:
-		return []string{"pods", "replicasets"}
-	case s.OwnerLevel < 2: // the ownerReferences of the pod have its controller
-		return []string{"replicasets"}
+	if s.Lease != "" {
+		lease = s.Lease + "-cleanup"
 	}
-	return nil
+	return lease, noCleanup, true
 }

@@ -69,7 +69,9 @@ func TestCheckReportsFailures(t *testing.T) {
 	if code != 1 {
 		t.Errorf("exit code %d", code)
 	}
-	wantCheck(t, report, preflight.Failed, "Rights", "create/patch/delete of persistentvolumes")
+	wantCheck(t, report, preflight.Failed, "Rights", "no create of persistentvolumes")
+	wantCheck(t, report, preflight.Failed, "Rights", "no delete of persistentvolumes")
+	wantCheck(t, report, preflight.Warning, "Rights", "no patch of persistentvolumes")
 	wantCheck(t, report, preflight.Unknown, "LeaderLease", "forbidden")
 
 	s.Driver.Stop()

@@ -54,6 +54,14 @@ type Workload struct {
 	Selector *metav1.LabelSelector
 	// Replicas is nil for a DaemonSet and a Pod.
 	Replicas *int32
+
+	meta metav1.ObjectMeta
+}
+
+// OwnerLevels returns the number of controllers above a pod. It is not known if the workload has a controller itself.
+func (w *Workload) OwnerLevels() (levels int, known bool) {
+	levels = map[Kind]int{Pod: 0, StatefulSet: 1, DaemonSet: 1, Deployment: 2}[w.Kind]
+	return levels, metav1.GetControllerOfNoCopy(&w.meta) == nil
 }
 
 func (w *Workload) String() string { return fmt.Sprintf("%s %s/%s", w.Kind, w.Pod.Namespace, w.Name) }
@@ -68,30 +76,37 @@ func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref
 	return w, nil
 }
 
-func (w *Workload) read(ctx context.Context, client kubernetes.Interface, namespace string) (err error) {
+func (w *Workload) read(ctx context.Context, client kubernetes.Interface, namespace string) error {
 	var template corev1.PodTemplateSpec
 	switch w.Kind {
 	case Pod:
-		w.Pod, err = client.CoreV1().Pods(namespace).Get(ctx, w.Name, metav1.GetOptions{})
-		return err
+		pod, err := client.CoreV1().Pods(namespace).Get(ctx, w.Name, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		w.meta, w.Pod = pod.ObjectMeta, pod
+		return nil
 	case Deployment:
 		object, err := client.AppsV1().Deployments(namespace).Get(ctx, w.Name, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		template, w.Selector, w.Replicas = object.Spec.Template, object.Spec.Selector, object.Spec.Replicas
+		w.meta, template = object.ObjectMeta, object.Spec.Template
+		w.Selector, w.Replicas = object.Spec.Selector, object.Spec.Replicas
 	case StatefulSet:
 		object, err := client.AppsV1().StatefulSets(namespace).Get(ctx, w.Name, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		template, w.Selector, w.Replicas = object.Spec.Template, object.Spec.Selector, object.Spec.Replicas
+		w.meta, template = object.ObjectMeta, object.Spec.Template
+		w.Selector, w.Replicas = object.Spec.Selector, object.Spec.Replicas
 	case DaemonSet:
 		object, err := client.AppsV1().DaemonSets(namespace).Get(ctx, w.Name, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		template, w.Selector = object.Spec.Template, object.Spec.Selector
+		w.meta, template = object.ObjectMeta, object.Spec.Template
+		w.Selector = object.Spec.Selector
 	}
 	w.Pod = &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
 	w.Pod.Name = "" // controllers ignore the name in a template

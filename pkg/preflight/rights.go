@@ -1,0 +1,163 @@
+package preflight
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	authorizationv1 "k8s.io/api/authorization/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"sigs.k8s.io/yaml"
+
+	"github.com/csi-sidecars/external-provisioner/deploy"
+)
+
+// Rights are rights of one role in deploy/kubernetes. Denied has those that the sidecar lacks. A role whose missing
+// rights have different effects has one Rights for each effect.
+type Rights struct {
+	need
+	Denied []string
+	Err    error
+}
+
+type right = authorizationv1.ResourceAttributes
+
+// reviewRole asks for each right of a role.
+func reviewRole(ctx context.Context, account kubernetes.Interface, n need) []Rights {
+	rules, err := shippedRules(n)
+	if err != nil {
+		return []Rights{{need: n, Err: err}}
+	}
+	var losses []loss
+	denied := map[loss][]right{}
+	for _, r := range n.rights(rules) {
+		ok, err := allowed(ctx, account, r)
+		if err != nil {
+			return []Rights{{need: n, Err: err}}
+		}
+		if ok {
+			continue
+		}
+		l := cmp.Or(n.lesser[r.Verb+" "+r.Resource], n.lesser[r.Resource], n.without)
+		if denied[l] == nil {
+			losses = append(losses, l)
+		}
+		denied[l] = append(denied[l], r)
+	}
+	if len(losses) == 0 {
+		return []Rights{{need: n}}
+	}
+	var all []Rights
+	for _, l := range losses {
+		n.without = l
+		all = append(all, Rights{need: n, Denied: describe(denied[l])})
+	}
+	return all
+}
+
+// rights returns the needed rights of the rules, those of a resource one after the other.
+func (n need) rights(rules []rbacv1.PolicyRule) (all []right) {
+	for _, rule := range rules {
+		for _, resource := range rule.Resources {
+			for _, verb := range rule.Verbs {
+				r := right{Verb: verb, Group: rule.APIGroups[0], Resource: resource, Namespace: n.namespace}
+				if verb != "create" { // which is authorized without the name
+					r.Name = n.object
+				}
+				all = append(all, r)
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(r right) bool {
+		return slices.Contains(n.except, r.Resource) || slices.Contains(n.except, r.Verb)
+	})
+}
+
+// describe returns a text like "list/watch of nodes" for each resource.
+func describe(rights []right) (texts []string) {
+	var verbs []string
+	for i, r := range rights {
+		verbs = append(verbs, r.Verb)
+		if i+1 == len(rights) || rights[i+1].Resource != r.Resource {
+			texts = append(texts, strings.Join(verbs, "/")+" of "+r.Resource)
+			verbs = nil
+		}
+	}
+	return texts
+}
+
+func allowed(ctx context.Context, account kubernetes.Interface, r right) (bool, error) {
+	review, err := account.AuthorizationV1().SelfSubjectAccessReviews().Create(ctx, &authorizationv1.SelfSubjectAccessReview{
+		Spec: authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: &r},
+	}, metav1.CreateOptions{})
+	if err != nil {
+		return false, fmt.Errorf("ask for the rights of the sidecar: %w", err)
+	}
+	if !review.Status.Allowed && r.Verb == "patch" && r.Resource == "persistentvolumes" {
+		r.Verb = "update" // which the sidecar uses instead
+		return allowed(ctx, account, r)
+	}
+	return review.Status.Allowed, nil
+}
+
+// shippedRules returns the rules of one role of a manifest.
+func shippedRules(n need) ([]rbacv1.PolicyRule, error) {
+	text, err := deploy.Rights.ReadFile("kubernetes/" + n.file)
+	if err != nil {
+		return nil, err
+	}
+	for document := range bytes.SplitSeq(text, []byte("\n---\n")) {
+		var object struct {
+			Kind  string              `json:"kind"`
+			Rules []rbacv1.PolicyRule `json:"rules"`
+		}
+		if err := yaml.Unmarshal(document, &object); err != nil {
+			return nil, fmt.Errorf("%s: %w", n.file, err)
+		}
+		if object.Kind == n.kind {
+			return object.Rules, nil
+		}
+	}
+	return nil, fmt.Errorf("%s has no %s", n.file, n.kind)
+}
+
+func (r *Report) checkRights(f Facts) {
+	const kind = "Rights"
+	switch {
+	case strings.HasPrefix(f.User, "system:serviceaccount:"):
+		r.Add(OK, kind, "these are the rights of %s", f.User)
+	case f.User != "":
+		r.Add(Warning, kind, "these are the rights of user %q: to check those of the sidecar, name its workload, "+
+			"run this in its pod, or give --as=system:serviceaccount:NAMESPACE:NAME", f.User)
+	}
+	if f.ClassesErr != nil {
+		r.add(undecided, kind, "the Secrets that StorageClasses name are not known: %v", f.ClassesErr)
+	}
+	var reviewErr error
+	for _, rights := range f.Rights {
+		switch {
+		case rights.Err != nil:
+			reviewErr = rights.Err
+		case len(rights.Denied) == 0:
+			r.Add(OK, kind, "%s: granted", rights.title())
+		default:
+			without := cmp.Or(rights.without, noVolumes)
+			r.add(without.impact, kind, "%s: no %s. Without it, %s", rights.title(), strings.Join(rights.Denied, ", no "), without.text)
+		}
+	}
+	if reviewErr != nil {
+		r.AddObstacle(Unknown, kind, "%v", reviewErr)
+	}
+}
+
+func (n need) title() string {
+	if n.namespace == "" {
+		return n.kind + " of " + n.file
+	}
+	return n.kind + " of " + n.file + " in namespace " + n.namespace
+}

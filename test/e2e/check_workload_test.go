@@ -1,0 +1,329 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/deploy"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// workloadCase is a shipped workload with all shipped rights, and what is changed about them.
+type workloadCase struct {
+	manifest string // deployment.yaml if empty
+	driver   memdriver.Config
+	args     []string
+	env      []corev1.EnvVar
+	// denied are rights as "verb resource" or "resource"; local are granted in the namespace only.
+	denied []string
+	local  []deploy.Right
+	// unserved matches the paths that the API server does not have.
+	unserved string
+	prepare  func(*environment)
+
+	works, crashSafe preflight.Verdict
+	says             string
+	// fails shows what does not work in the sidecar.
+	fails func(*environment)
+}
+
+func sidecarLogs(text string) func(*environment) { return func(s *environment) { s.waitForLog(text) } }
+
+func workloadCases() map[string]workloadCase {
+	const yes, partly, no = preflight.Yes, preflight.Partly, preflight.No
+	nowhere := []string{"--leader-election-namespace=$(LEASES)"}
+	leases := []corev1.EnvVar{{Name: "LEASES", Value: "nowhere"}}
+	return map[string]workloadCase{
+		"no optional verbs, Secrets by namespace, no SelfSubjectReview": {
+			denied: []string{
+				"watch leases", "list leases", "delete leases", "events", "get nodes", "get csinodes", "volumesnapshots",
+				"get persistentvolumes", "patch persistentvolumes", "get persistentvolumeclaims", "update persistentvolumeclaims",
+				"secrets",
+			},
+			local: []deploy.Right{{Verb: "get", Resource: "secrets"}}, unserved: "selfsubjectreviews",
+			prepare: func(s *environment) { s.className = s.createSecretClass() },
+			works:   yes, crashSafe: yes, says: "no watch of leases",
+		},
+		"a DaemonSet": {
+			manifest: "daemonset.yaml", args: []string{"--enable-capacity", "--capacity-ownerref-level=0", "--node-deployment-base-delay=1ms"},
+			driver: memdriver.Config{Topology: map[string]string{zoneKey: "a"}}, denied: []string{"nodes", "replicasets"},
+			works: yes, crashSafe: yes, says: "of DaemonSet",
+		},
+		"least privilege for a driver without topology and attachments": {
+			denied: []string{"nodes", "csinodes", "volumeattachments"}, prepare: registerPlainDriver,
+			works: yes, crashSafe: yes, says: "its registration shows no sign",
+		},
+		"no right on attachments, and the driver may need it": {
+			denied: []string{"volumeattachments"}, driver: memdriver.Config{Capabilities: memdriver.AllCapabilities()},
+			works: preflight.Undecided, crashSafe: yes, says: "if the driver has PUBLISH_UNPUBLISH_VOLUME",
+			fails: func(s *environment) {
+				s.waitForLog("volumeattachments.storage.k8s.io is forbidden")
+				staysUnready(s)
+			},
+		},
+		"no right on Leases, no election": {
+			manifest: "statefulset.yaml", denied: []string{"leases"}, works: yes, crashSafe: no, says: "no get/create/update of leases",
+		},
+		"no right on Leases": {
+			denied: []string{"leases"}, works: no, crashSafe: no, says: "no replica leads", fails: doesNotLead,
+		},
+		"no namespace for Leases, no election": {
+			manifest: "statefulset.yaml", args: nowhere, env: leases, prepare: grantLeasesEverywhere,
+			works: yes, crashSafe: no, says: "namespace nowhere does not exist",
+		},
+		"no namespace for Leases": {
+			args: nowhere, env: leases, prepare: grantLeasesEverywhere,
+			works: no, crashSafe: no, says: "namespace nowhere does not exist", fails: sidecarLogs("create the namespace"),
+		},
+		"a quota on Leases": {
+			manifest: "statefulset.yaml", prepare: forbidLeasesByQuota, works: yes, crashSafe: no, says: "exceeded quota",
+		},
+		"operation Leases are switched off": {
+			args: []string{"--operation-leases=false"}, works: yes, crashSafe: no, says: "--operation-leases=false",
+		},
+		"an upper-case driver, no election": {
+			manifest: "statefulset.yaml", driver: memdriver.Config{Name: "Alone.check.example.com"},
+			works: yes, crashSafe: yes, says: "of StatefulSet",
+		},
+		"an upper-case driver": {
+			driver: memdriver.Config{Name: "Elected.check.example.com"},
+			works:  no, crashSafe: yes, says: "no valid name of a Lease", fails: sidecarLogs("a driver name in lower case"),
+		},
+		"a gate whose API is absent": {
+			args: []string{"--feature-gates=CrossNamespaceVolumeDataSource=true"}, unserved: "gateway.networking.k8s.io",
+			works: partly, crashSafe: yes, says: "does not serve ReferenceGrant",
+			fails: missingRights["without referencegrants sources in other namespaces do not work"].check,
+		},
+		"the gate of VolumeAttributesClasses, whose API is absent": {
+			args: []string{"--feature-gates=VolumeAttributesClass=true"}, unserved: "/storage.k8s.io/v1($|/volumeattributesclasses)",
+			works: partly, crashSafe: yes, says: "does not serve VolumeAttributesClass",
+			fails: func(s *environment) {
+				s.Cluster.Require(s.t, cluster.AttributesClasses) // or claims cannot name one
+				s.mustFail("data", fixture.Claim("data").Class(s.defaultClass()).AttributesClass("fast"), "does not serve")
+			},
+		},
+		"no right on Secrets": {
+			denied: []string{"secrets"}, prepare: func(s *environment) { s.createSecretClass() },
+			works: partly, crashSafe: yes, says: "no get of secrets",
+			fails: func(s *environment) {
+				s.mustFail("data", fixture.Claim("data").Class("c-"+s.Namespace), "cannot get")
+			},
+		},
+		"no right on the owner of capacity": {
+			manifest: "deployment-capacity.yaml", denied: []string{"pods"},
+			works: no, crashSafe: yes, says: "no get of pods", fails: exitsWithError,
+		},
+		"a variable is missing": {
+			args: []string{"--enable-capacity"}, works: no, crashSafe: yes, says: "variable NAMESPACE", fails: exitsWithError,
+		},
+		"a flag of an old release": {
+			args: []string{"--enable-leader-election"}, works: no, crashSafe: preflight.Undecided, says: "use --leader-election",
+			fails: sidecarLogs("unknown flag"),
+		},
+	}
+}
+
+// The command in the manual predicts what the sidecar of a workload then does.
+func TestCheckPredictsTheSidecar(t *testing.T) {
+	t.Parallel()
+	for name, tc := range workloadCases() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, ws, command, template := tc.install(t)
+			o := s.containerOptions(s.createPodOf(s.Namespace, template), 0)
+			if tc.unserved != "" {
+				ws.kubeconfig = withoutAPI(t, ws.kubeconfig, tc.unserved)
+				o.Kubeconfig = withoutAPI(t, o.Kubeconfig, tc.unserved)
+			}
+			if !strings.Contains(ws.check(command, tc.works, tc.crashSafe), tc.says) {
+				t.Errorf("check does not say %q", tc.says)
+			}
+			leases, err := s.Client.CoordinationV1().Leases(s.Namespace).List(t.Context(), metav1.ListOptions{})
+			if err != nil || len(leases.Items) > 0 {
+				t.Errorf("check has created Leases: %v, %v", leases, err)
+			}
+
+			serves := tc.works == preflight.Yes || tc.works == preflight.Partly
+			if !serves {
+				s.Claim(t, fixture.Claim("waiting").Class(s.defaultClass()))
+			}
+			s.sidecar = sidecar.Start(t, o)
+			if serves {
+				s.mustServe(tc.crashSafe == preflight.Yes)
+			}
+			if tc.works != preflight.Yes {
+				tc.fails(s)
+			}
+			if calls := s.Driver.Calls("CreateVolume"); !serves && len(calls) > 0 {
+				t.Errorf("the sidecar works: %v", calls)
+			}
+		})
+	}
+}
+
+// What check cannot see is unknown, until a flag tells it.
+func TestCheckSaysWhatItCannotSee(t *testing.T) {
+	t.Parallel()
+	const yes, unknown = preflight.Yes, preflight.Undecided
+	key := &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: "hidden"}, Key: "key"}
+	s, ws, command, _ := workloadCase{
+		manifest: "deployment-capacity.yaml", args: []string{"--timeout=$(TIMEOUT)"},
+		env:   []corev1.EnvVar{{Name: "TIMEOUT", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: key}}},
+		local: []deploy.Right{{Verb: "get", Group: "apps", Resource: "deployments"}},
+	}.install(t)
+	ws.check(command, unknown, unknown)
+	command += " --timeout=1m"
+	ws.check(command, yes, yes)
+	ws.check(command+" --capacity-ownerref-level=3", preflight.No, yes)
+
+	// Without a workload, the namespace is that of the service account.
+	ws.values["NAME"] = "limited"
+	ws.values["CAPABILITIES"] = "CREATE_DELETE_VOLUME"
+	ws.values["ARGUMENTS"] = "--leader-election --enable-capacity"
+	ws.check(ws.command("migrate.md", "kubectl csi_provisioner check --driver"), yes, yes)
+
+	// The account can check itself, but not impersonate another.
+	ws.kubeconfig = must[string](t)(s.Cluster.ServiceAccountKubeconfig(t.Context(), s.Namespace, "limited"))
+	ws.check(command, yes, yes)
+	deployments := s.Client.AppsV1().Deployments(s.Namespace)
+	if err := cluster.Modify(t.Context(), "csi-provisioner", deployments.Get, deployments.Update, func(d *appsv1.Deployment) {
+		d.Spec.Template.Spec.ServiceAccountName = sidecar.AccountName
+	}); err != nil {
+		t.Fatal(err)
+	}
+	ws.check(command, unknown, unknown)
+}
+
+// install creates the account and the workload, and returns the command of the manual that checks it.
+func (tc workloadCase) install(t *testing.T) (s *environment, ws *workstation, command string, template *corev1.PodTemplateSpec) {
+	t.Helper()
+	s = &environment{World: sidecar.NewWorld(t, cluster.Shared(t), tc.driver, "base"), t: t}
+	granted, _ := shippedRights(t, "rbac-*.yaml").without(func(r deploy.Right) bool {
+		return slices.Contains(tc.denied, r.Resource) || slices.Contains(tc.denied, r.Verb+" "+r.Resource)
+	})
+	granted.own = append(granted.own, tc.local...)
+	createLimitedAccount(t, s.World, granted)
+	s.className = s.Class(t, fixture.Class("plain"))
+	if tc.prepare != nil {
+		tc.prepare(s)
+	}
+
+	adapt := func(meta *metav1.ObjectMeta, shipped *corev1.PodTemplateSpec) {
+		meta.Namespace, template = s.Namespace, shipped
+		template.Spec.ServiceAccountName = "limited"
+		provisioner, driver := &template.Spec.Containers[0], &template.Spec.Containers[1]
+		provisioner.Args = append(provisioner.Args, tc.args...)
+		provisioner.Env = append(provisioner.Env, tc.env...)
+		driver.Args = append(driver.Args, "--drivername="+s.Driver.Name())
+	}
+	apps, kind := s.Client.AppsV1(), "deploy/"
+	objects := deploy.Objects(t, cmp.Or(tc.manifest, "deployment.yaml"))
+	object := objects[len(objects)-1]
+	switch object.GetKind() {
+	case "StatefulSet":
+		set := deploy.Decode[appsv1.StatefulSet](t, object)
+		adapt(&set.ObjectMeta, &set.Spec.Template)
+		cluster.Create(t, apps.StatefulSets(s.Namespace).Create, set)
+		kind = "sts/"
+	case "DaemonSet":
+		set := deploy.Decode[appsv1.DaemonSet](t, object)
+		adapt(&set.ObjectMeta, &set.Spec.Template)
+		cluster.Create(t, apps.DaemonSets(s.Namespace).Create, set)
+		kind = "ds/"
+	default:
+		deployment := deploy.Decode[appsv1.Deployment](t, object)
+		adapt(&deployment.ObjectMeta, &deployment.Spec.Template)
+		cluster.Create(t, apps.Deployments(s.Namespace).Create, deployment)
+	}
+	ws = newWorkstation(t, s.World)
+	ws.values["NAME"] = object.GetName()
+	command = ws.command("migrate.md", "kubectl csi_provisioner check deploy/")
+	return s, ws, strings.Replace(command, "deploy/", kind, 1), template
+}
+
+func registerPlainDriver(s *environment) {
+	s.createNode(s.Namespace, map[string]string{})
+	cluster.Create(s.t, s.Client.StorageV1().CSIDrivers().Create, &storagev1.CSIDriver{
+		ObjectMeta: metav1.ObjectMeta{Name: s.Driver.Name()}, Spec: storagev1.CSIDriverSpec{AttachRequired: new(false)},
+	})
+}
+
+// grantLeasesEverywhere grants the rights on Leases in a ClusterRole, as many charts do.
+func grantLeasesEverywhere(s *environment) {
+	roles := s.Client.RbacV1().ClusterRoles()
+	// The other rights hold in the namespace already, so this one shows when the change is effective.
+	added := append(shippedRights(s.t, "../swap/rbac.yaml").own, deploy.Right{Verb: "patch", Group: coordinationv1.GroupName, Resource: "leases"})
+	if err := cluster.Modify(s.t.Context(), "limited-"+s.Namespace, roles.Get, roles.Update, func(role *rbacv1.ClusterRole) {
+		role.Rules = append(role.Rules, rules(added)...)
+	}); err != nil {
+		s.t.Fatal(err)
+	}
+	waitForRights(s.t, s.World, "limited", rights{cluster: added})
+}
+
+func forbidLeasesByQuota(s *environment) {
+	none := corev1.ResourceList{"count/leases.coordination.k8s.io": resource.MustParse("0")}
+	quotas := s.Client.CoreV1().ResourceQuotas(s.Namespace)
+	meta := metav1.ObjectMeta{Name: "none"}
+	quota := cluster.Create(s.t, quotas.Create, &corev1.ResourceQuota{ObjectMeta: meta, Spec: corev1.ResourceQuotaSpec{Hard: none}})
+	quota.Status = corev1.ResourceQuotaStatus{Hard: none, Used: none} // its controller does not run
+	must[*corev1.ResourceQuota](s.t)(quotas.UpdateStatus(s.t.Context(), quota, metav1.UpdateOptions{}))
+	sidecar.Eventually(s.t, "the quota is effective", func(ctx context.Context) (bool, error) {
+		dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
+		_, err := s.Client.CoordinationV1().Leases(s.Namespace).Create(ctx, &coordinationv1.Lease{ObjectMeta: meta}, dryRun)
+		return apierrors.IsForbidden(err), nil
+	})
+}
+
+// withoutAPI returns a kubeconfig for a proxy that answers 404 to all paths that match unserved.
+func withoutAPI(t *testing.T, kubeconfig, unserved string) string {
+	t.Helper()
+	config := must[*rest.Config](t)(clientcmd.BuildConfigFromFlags("", kubeconfig))
+	proxy := httputil.NewSingleHostReverseProxy(must[*url.URL](t)(url.Parse(config.Host)))
+	proxy.Transport = must[http.RoundTripper](t)(rest.TransportFor(config))
+	proxy.ErrorLog = log.New(io.Discard, "", 0) // watches end with an error
+	missing := regexp.MustCompile(unserved)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if missing.MatchString(r.URL.Path) {
+			http.NotFound(w, r)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	if err := clientcmd.WriteToFile(clientcmdapi.Config{
+		Clusters: map[string]*clientcmdapi.Cluster{"proxy": {Server: server.URL}},
+		Contexts: map[string]*clientcmdapi.Context{"proxy": {Cluster: "proxy"}}, CurrentContext: "proxy",
+	}, file); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}

@@ -1,0 +1,201 @@
+package e2e
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/deploy"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// createPodOf creates a pod of a workload, as its controller would. It is never scheduled.
+func (s *environment) createPodOf(namespace string, template *corev1.PodTemplateSpec) *corev1.Pod {
+	s.t.Helper()
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{GenerateName: "sidecar-", Labels: template.Labels}, Spec: template.Spec}
+	pod.Spec.SchedulerName = "none"
+	return cluster.Create(s.t, s.Client.CoreV1().Pods(namespace).Create, pod)
+}
+
+// containerOptions returns the options with which a kubelet would start a container, but for its socket and port.
+func (s *environment) containerOptions(pod *corev1.Pod, container int) sidecar.Options {
+	s.t.Helper()
+	c := pod.Spec.Containers[container]
+	o := sidecar.Options{
+		Kubeconfig: must[string](s.t)(s.Cluster.ServiceAccountKubeconfig(s.t.Context(), pod.Namespace, pod.Spec.ServiceAccountName)),
+		Args:       slices.Concat(c.Args, []string{"--csi-address=" + s.Driver.Socket(), "--http-endpoint=127.0.0.1:0"}),
+		Env:        []string{"POD_NAMESPACE=" + pod.Namespace}, // in place of the file of the service account
+	}
+	fields := map[string]string{"metadata.name": pod.Name, "metadata.namespace": pod.Namespace, "spec.nodeName": s.Namespace}
+	for _, variable := range c.Env {
+		if from := variable.ValueFrom; from != nil && from.FieldRef != nil {
+			variable.Value = fields[from.FieldRef.FieldPath]
+		}
+		o.Env = append(o.Env, variable.Name+"="+variable.Value)
+		for i, arg := range o.Args {
+			o.Args[i] = strings.ReplaceAll(arg, "$("+variable.Name+")", variable.Value)
+		}
+	}
+	return o
+}
+
+// mustServe provisions and deletes a volume. crashSafe is whether its operation is recorded while the driver works.
+func (s *environment) mustServe(crashSafe bool) {
+	s.t.Helper()
+	before := len(s.Driver.Calls("CreateVolume"))
+	blocked, release := memdriver.Block("CreateVolume")
+	defer release()
+	s.Driver.Add(blocked)
+	claim := s.Claim(s.t, fixture.Claim("served").Class(s.defaultClass()))
+	sidecar.Eventually(s.t, "the driver is called", func(context.Context) (bool, error) {
+		return len(s.Driver.Calls("CreateVolume")) > before, nil
+	})
+	leases := must[*coordinationv1.LeaseList](s.t)(s.Client.CoordinationV1().Leases("").List(s.t.Context(), metav1.ListOptions{}))
+	recorded := slices.ContainsFunc(leases.Items, func(lease coordinationv1.Lease) bool {
+		return strings.Contains(lease.Annotations[wellknown.AnnOperation], string(claim.UID))
+	})
+	if recorded != crashSafe {
+		s.t.Errorf("the operation is recorded: %t, want %t", recorded, crashSafe)
+	}
+	release()
+	s.Bound(s.t, claim.Name)
+	s.DeleteClaim(s.t, claim.Name)
+	s.Empty(s.t)
+}
+
+func (s *environment) deploymentTemplate(namespace, name string) *corev1.PodTemplateSpec {
+	s.t.Helper()
+	deployments := s.Client.AppsV1().Deployments(namespace)
+	return &must[*appsv1.Deployment](s.t)(deployments.Get(s.t.Context(), name, metav1.GetOptions{})).Spec.Template
+}
+
+// Two drivers are installed as the manual says. Neither the second one nor the removal of the first harms the other.
+func TestInstallTwoDrivers(t *testing.T) {
+	t.Parallel()
+	const page, name = "install.md", "csi-provisioner"
+	demanding := memdriver.Config{Capabilities: memdriver.AllCapabilities()}
+	first := &environment{World: sidecar.NewWorld(t, cluster.Shared(t), demanding, "base"), t: t}
+	first.className = first.createSecretClass()
+	second := &environment{World: newWorld(t), t: t}
+	secondNamespace := second.Namespace + "-driver"
+	ws := newWorkstation(t, first.World)
+	ws.values["NAMESPACE"] = secondNamespace
+
+	if output := ws.run(ws.command(page, "kubectl apply -k deploy/")); strings.Contains(output, "Warning") {
+		t.Error("the installation prints a warning")
+	}
+	ws.save(page, "second-driver/kustomization.yaml")
+	ws.run(ws.command(page, "kubectl apply -k second"))
+
+	ws.run("kubectl label namespace " + name + " pod-security.kubernetes.io/enforce=restricted")
+	running := sidecar.Start(t, first.containerOptions(first.createPodOf(name, first.deploymentTemplate(name, name)), 0))
+	first.mustServe(true)
+	output := ws.check(ws.command(page, "kubectl csi_provisioner check"), preflight.Yes, preflight.Yes)
+	if !strings.Contains(output, first.Driver.Name()+", because one of the pods holds") || strings.Contains(output, "Without it") {
+		t.Error("want the driver of the leader lease, and no missing right")
+	}
+
+	running.Kill()
+	ws.run(ws.command(page, "kubectl delete leases"))
+	ws.run(ws.command(page, "kubectl delete -k"))
+	sidecar.Start(t, second.containerOptions(second.createPodOf(secondNamespace, second.deploymentTemplate(secondNamespace, name)), 0))
+	second.mustServe(true)
+}
+
+// swapImage checks a vendor's driver before and after swap has replaced external-provisioner.
+func swapImage(t *testing.T, install, swap func(*workstation)) {
+	t.Helper()
+	const page, name = "migrate.md", "csi-controller"
+	s := &environment{World: newWorld(t), t: t}
+	s.defaultClass()
+	ws := newWorkstation(t, s.World)
+	ws.values["NAME"] = name
+	check := ws.command(page, "kubectl csi_provisioner check deploy/")
+
+	install(ws)
+	waitForRights(t, s.World, name, rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
+	ws.check(check, preflight.Yes, preflight.No)
+	before := s.deploymentTemplate(s.Namespace, name).Spec.Containers
+
+	ws.save(page, "my-driver/settings.yaml")
+	swap(ws)
+	waitForRights(t, s.World, name, shippedRights(t, "../swap/rbac.yaml"))
+	ws.check(check, preflight.Yes, preflight.Yes)
+	template := s.deploymentTemplate(s.Namespace, name)
+	after := template.Spec.Containers
+	if len(after) != 2 || after[0].String() != before[0].String() {
+		t.Fatalf("other containers have changed: %v", after)
+	}
+	if c := after[1]; c.Image != "example.com/csi-provisioner:v1.0.0" || c.ReadinessProbe == nil ||
+		!slices.Equal(c.Args, append(before[1].Args, "--http-endpoint=:8080")) {
+		t.Fatalf("container %v", c)
+	}
+	running := sidecar.Start(t, s.containerOptions(s.createPodOf(s.Namespace, template), 1))
+	s.mustServe(true)
+	if status, body, err := running.Get(t.Context(), after[1].ReadinessProbe.HTTPGet.Path); status != 200 {
+		t.Errorf("readiness probe: %d %s, %v", status, body, err)
+	}
+}
+
+func TestSwapWithKustomize(t *testing.T) {
+	t.Parallel()
+	swapImage(t, func(ws *workstation) {
+		manifests := string(must[[]byte](t)(os.ReadFile("testdata/chart/templates/driver.yaml")))
+		ws.write("my-driver/driver.yaml", strings.ReplaceAll(manifests, "{{ .Release.Namespace }}", ws.values["NAMESPACE"]))
+		ws.run("kubectl apply -f my-driver/driver.yaml")
+	}, func(ws *workstation) {
+		ws.save("migrate.md", "my-driver/kustomization.yaml")
+		ws.run(ws.command("migrate.md", "kubectl apply -k"))
+	})
+}
+
+func TestSwapWithHelm(t *testing.T) {
+	t.Parallel()
+	if version, _ := exec.Command("helm", "version", "--short").Output(); !strings.HasPrefix(string(version), "v4.") {
+		t.Skip("SKIPPED: Helm 4 is not installed (conda-forge package kubernetes-helm)")
+	}
+	swapImage(t, func(ws *workstation) {
+		ws.values["RELEASE"] = "driver"
+		ws.values["CHART"] = "'" + must[string](t)(filepath.Abs("testdata/chart")) + "'"
+		ws.run("helm install driver " + ws.values["CHART"] + " -n " + ws.values["NAMESPACE"])
+	}, func(ws *workstation) {
+		ws.run(ws.command("migrate.md", "helm plugin install"))
+		ws.run(ws.command("migrate.md", "helm upgrade"))
+	})
+}
+
+// The alert for a missing leader has a series also from a replica that never gets as far as the election.
+func TestLeaderStatusBeforeTheElection(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	silent, release := memdriver.Block("Probe")
+	defer release()
+	w.Driver.Add(silent)
+	o := w.Options("--leader-election")
+	o.Kubeconfig = createLimitedAccount(t, w, rights{}) // its caches never sync
+	running := sidecar.Start(t, o)
+	wantOnly := func(name string) {
+		sidecar.Eventually(t, "the status of lease "+name+" is 0", func(ctx context.Context) (bool, error) {
+			const series = "leader_election_master_status{"
+			_, page, err := running.Get(ctx, "/metrics")
+			return strings.Count(page, series) == 1 && strings.Contains(page, series+`name="`+name+`"} 0`), err
+		})
+	}
+	wantOnly("")
+	release()
+	wantOnly(leaseName(w))
+}
