@@ -331,9 +331,18 @@ linters:
             - k8s.io/apimachinery/pkg/
             - k8s.io/client-go/kubernetes$
             - sigs.k8s.io/yaml$
+            - k8s.io/utils/ptr$
             - github.com/csi-sidecars/external-provisioner/deploy$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/workload$
+            - github.com/csi-sidecars/external-provisioner/pkg/secret$
+        workload:
+          list-mode: strict
+          files: ["**/pkg/internal/workload/*.go", "!$test"]
+          allow:
+            - $gostd
+            - k8s.io/
+            - github.com/csi-sidecars/external-provisioner/pkg/election$ # names of leases and their holders
         edge-nodesweep:
           list-mode: strict
           files: ["**/pkg/internal/nodesweep/*.go", "!$test"]
