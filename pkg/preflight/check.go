@@ -36,7 +36,7 @@ const (
 	Yes Verdict = "Yes"
 	// Undecided means that the answer depends on facts that cannot be read.
 	Undecided Verdict = "Unknown"
-	// Partly means that volumes are provisioned, but a feature that is asked for does not work.
+	// Partly means that volumes are provisioned, but deletion or a feature that is asked for does not work.
 	Partly Verdict = "Partly"
 	No     Verdict = "No"
 )

@@ -50,6 +50,8 @@ type workloadCase struct {
 
 	works, crashSafe preflight.Verdict
 	says             string
+	// keepsVolumes means that the sidecar provisions, but does not delete.
+	keepsVolumes bool
 	// fails shows what does not work in the sidecar.
 	fails func(*environment)
 }
@@ -64,8 +66,7 @@ func workloadCases() map[string]workloadCase {
 		"no optional verbs, Secrets by namespace, no SelfSubjectReview": {
 			denied: []string{
 				"watch leases", "list leases", "delete leases", "events", "get nodes", "get csinodes", "volumesnapshots",
-				"get persistentvolumes", "patch persistentvolumes", "get persistentvolumeclaims", "update persistentvolumeclaims",
-				"secrets",
+				"get persistentvolumes", "patch persistentvolumes", "update persistentvolumeclaims", "secrets",
 			},
 			local: []deploy.Right{{Verb: "get", Resource: "secrets"}}, unserved: "selfsubjectreviews",
 			prepare: func(s *environment) { s.className = s.createSecretClass() },
@@ -129,6 +130,15 @@ func workloadCases() map[string]workloadCase {
 				s.mustFail("data", fixture.Claim("data").Class(s.defaultClass()).AttributesClass("fast"), "does not serve")
 			},
 		},
+		"no right to get claims": {
+			denied: []string{"get persistentvolumeclaims"},
+			works:  partly, crashSafe: yes, says: "volumes are not deleted", keepsVolumes: true,
+			fails: func(s *environment) {
+				s.mustProvision("data")
+				s.DeleteClaim(s.t, "data")
+				s.waitForLog("Cannot delete the volume")
+			},
+		},
 		"no right on Secrets": {
 			denied: []string{"secrets"}, prepare: func(s *environment) { s.createSecretClass() },
 			works: partly, crashSafe: yes, says: "no get of secrets",
@@ -175,7 +185,7 @@ func TestCheckPredictsTheSidecar(t *testing.T) {
 				s.Claim(t, fixture.Claim("waiting").Class(s.defaultClass()))
 			}
 			s.sidecar = sidecar.Start(t, o)
-			if serves {
+			if serves && !tc.keepsVolumes {
 				s.mustServe(tc.crashSafe == preflight.Yes)
 			}
 			if tc.works != preflight.Yes {
@@ -219,6 +229,24 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 		t.Fatal(err)
 	}
 	ws.check(command, unknown, unknown)
+}
+
+// In the container, check asks the driver and takes the arguments of the running sidecar.
+func TestCheckInThePod(t *testing.T) {
+	t.Parallel()
+	c := newOnCall(t, memdriver.Config{})
+	c.startDeployment("--operation-leases=false")
+	c.mustServe(false)
+	// The probes of the manifest name another port than the free one of this test.
+	output := c.run(docCommand{"migrate.md", "kubectl exec .* check"}, "", "--http-endpoint=:8080")
+	for _, want := range []string{
+		c.Driver.Name() + " has", "another replica takes over",
+		"Will it work? Yes", "Will it be crash-safe? No: --operation-leases=false",
+	} {
+		if !strings.Contains(output, want) {
+			t.Errorf("the output lacks %q", want)
+		}
+	}
 }
 
 // install creates the account and the workload, and returns the command of the manual that checks it.
