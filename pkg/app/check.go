@@ -30,7 +30,8 @@ external-provisioner, and impersonates that account. Flags of the sidecar that y
 
   kubectl csi_provisioner check deploy/NAME -n NAMESPACE
 
-The second form takes the arguments of the sidecar. Run it in its pod, or name the driver and the service account:
+In the sidecar's container, the second form takes the arguments of the running process. Elsewhere, name the driver, the
+service account and the arguments:
 
   kubectl csi_provisioner check --driver=DRIVER --capabilities=CREATE_DELETE_VOLUME \
     --as=system:serviceaccount:NAMESPACE:NAME --leader-election
@@ -50,8 +51,10 @@ type checkOptions struct {
 func newCheckOptions(o *Options) *checkOptions {
 	const short = "Check arguments, driver and rights before an installation"
 	c := &checkOptions{queryOptions: newQueryOptions(o, time.Minute, "check", short, checkHelp)}
-	c.own.StringVarP(&c.namespace, "namespace", "n", "", "The sidecar's `namespace`. For a workload, empty means that of the kubeconfig's context.")
-	c.own.StringVarP(&c.container, "container", "c", "", "`Name` of the sidecar's container in the workload, if it is not recognized.")
+	c.own.StringVarP(&c.namespace, "namespace", "n", "",
+		"The sidecar's `namespace`. For a workload, empty means that of the kubeconfig's context.")
+	c.own.StringVarP(&c.container, "container", "c", "",
+		"`Name` of the sidecar's container in the workload, if it is not recognized.")
 	c.addDriver()
 	c.addCapabilities()
 	c.addShared()
@@ -92,8 +95,10 @@ func (o *checkOptions) answer(ctx context.Context) (answer, error) {
 	return a, nil
 }
 
-// checkCommandLine checks a sidecar with the arguments, the environment and the rights of this command.
+// checkCommandLine checks the sidecar in this container, or else one with the arguments, the environment and the rights
+// of this command.
 func (o *checkOptions) checkCommandLine(ctx context.Context, report *preflight.Report) error {
+	o.adoptProcess()
 	clients, err := o.readOnlyClients(ctx)
 	if err != nil {
 		return err
@@ -106,7 +111,8 @@ func (o *checkOptions) checkCommandLine(ctx context.Context, report *preflight.R
 	env.podNamespace = cmp.Or(o.namespace, env.podNamespace)
 	settings := o.preflight(o.checkDriver(ctx, report))
 	if impersonates && (o.Capacity.Enabled || o.Node.Enabled) { // our environment is not that of the pod
-		report.Add(preflight.Warning, "Arguments", "NAMESPACE, POD_NAME and NODE_NAME are taken as set: name the workload to check them")
+		report.Add(preflight.Warning, "Arguments",
+			"NAMESPACE, POD_NAME and NODE_NAME are taken as set: name the workload to check them")
 		env.namespace, env.podName, env.nodeName = settings.CapacityNamespace, "any", "any"
 	}
 	o.checkArguments(report)
@@ -185,7 +191,9 @@ func (o *checkOptions) checkSidecar(report *preflight.Report, sidecar *workload.
 }
 
 // accountClient returns a client with the rights of the sidecar's service account.
-func (o *checkOptions) accountClient(ctx context.Context, own kubernetes.Interface, sidecar *workload.Sidecar) (kubernetes.Interface, error) {
+func (o *checkOptions) accountClient(
+	ctx context.Context, own kubernetes.Interface, sidecar *workload.Sidecar,
+) (kubernetes.Interface, error) {
 	user := serviceAccountPrefix + sidecar.Namespace + ":" + sidecar.ServiceAccount
 	if preflight.User(ctx, own) == user {
 		return own, nil // impersonating oneself needs a right too
@@ -211,7 +219,8 @@ func (o *Options) checkArguments(report *preflight.Report) {
 	}
 }
 
-// checkDriver returns the identity of the driver from its socket or from flags. Capabilities that are not known are nil.
+// checkDriver returns the identity of the driver from its socket or from flags. Capabilities that are not known are
+// nil.
 func (o *checkOptions) checkDriver(ctx context.Context, report *preflight.Report) driver.Identity {
 	const kind = "Driver"
 	if o.driver != "" && !o.own.Changed("capabilities") {
@@ -226,14 +235,17 @@ func (o *checkOptions) checkDriver(ctx context.Context, report *preflight.Report
 	case err != nil:
 		report.AddObstacle(preflight.Failed, kind, "%v", err)
 	case !has.ControllerService || !has.CreateDeleteVolume:
-		report.Add(preflight.Failed, kind, "%s lacks the capability CONTROLLER_SERVICE or CREATE_DELETE_VOLUME: it provisions nothing", identity.Name)
+		report.Add(preflight.Failed, kind,
+			"%s lacks the capability CONTROLLER_SERVICE or CREATE_DELETE_VOLUME: it provisions nothing", identity.Name)
 	default:
 		report.Add(preflight.OK, kind, "%s has %s", identity.Name, strings.Join(capabilityNames(identity), ", "))
 	}
 	return identity
 }
 
-func checkCluster(ctx context.Context, report *preflight.Report, client, account kubernetes.Interface, s preflight.Settings) {
+func checkCluster(
+	ctx context.Context, report *preflight.Report, client, account kubernetes.Interface, s preflight.Settings,
+) {
 	report.Driver = s.Driver
 	facts, err := preflight.ReadAs(ctx, client, account, s)
 	if err != nil {

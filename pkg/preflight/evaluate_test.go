@@ -166,6 +166,9 @@ func TestAnswers(t *testing.T) {
 		"no answer to the dry run":   {func(_ *Settings, f *Facts) { f.newLeaseErr = errors.New("away") }, Yes, Undecided},
 		"a quota, the lease exists":  {func(_ *Settings, f *Facts) { f.newLeaseErr = quota }, Yes, No},
 		"a quota, there is no lease": {func(_ *Settings, f *Facts) { f.newLeaseErr, f.LeaseErr = quota, missing }, No, No},
+		"an account without tokens": {func(_ *Settings, f *Facts) {
+			f.account = &corev1.ServiceAccount{AutomountServiceAccountToken: new(false)}
+		}, No, Yes},
 		"the lease of a former leader": {func(s *Settings, f *Facts) {
 			s.LeaderElection, f.now = false, time.Now()
 			f.Lease.Spec = coordinationv1.LeaseSpec{HolderIdentity: new("old"), RenewTime: &metav1.MicroTime{Time: f.now.Add(-time.Hour)}}

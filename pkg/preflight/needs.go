@@ -91,11 +91,7 @@ func (s Settings) driverNeeds(f Facts) (all []need) {
 			lesser: map[string]loss{"get nodes": noNodes, "get csinodes": noNodes},
 		})
 	}
-	if s.Attachments {
-		without := noVolumes
-		if s.CapabilitiesUnknown {
-			without = ifDriverHas("PUBLISH_UNPUBLISH_VOLUME", f.CSIDriver != nil && !ptr.Deref(f.CSIDriver.Spec.AttachRequired, true))
-		}
+	if without, needed := s.withoutAttachments(f); needed {
 		all = append(all, need{file: "rbac-attachments.yaml", kind: clusterRole, without: without})
 	}
 	if s.Snapshots {
@@ -114,6 +110,19 @@ func (s Settings) driverNeeds(f Facts) (all []need) {
 		})
 	}
 	return all
+}
+
+// withoutAttachments returns the loss of the rights on VolumeAttachments. Kubernetes also creates them for a driver
+// without PUBLISH_UNPUBLISH_VOLUME unless its CSIDriver says otherwise, and a central sidecar then heeds them if it may.
+func (s Settings) withoutAttachments(f Facts) (without loss, needed bool) {
+	attaches := f.CSIDriver == nil || ptr.Deref(f.CSIDriver.Spec.AttachRequired, true)
+	switch {
+	case s.CapabilitiesUnknown:
+		return ifDriverHas("PUBLISH_UNPUBLISH_VOLUME", !attaches), true
+	case s.Attachments:
+		return noVolumes, true
+	}
+	return loss{minor, "a volume can be deleted while it is still attached"}, attaches && !s.Node
 }
 
 // ifDriverHas is the loss of a role that only drivers with a capability need. unlikely means that the CSIDriver or

@@ -23,8 +23,9 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 	for _, missing := range sidecar.Env.Missing {
 		r.Add(Failed, kind, "%v, so container %s does not start", missing, sidecar.Container.Name)
 	}
-	if !hasToken(sidecar) {
-		r.Add(Failed, kind, "automountServiceAccountToken is false, so the sidecar cannot reach the API server: remove it")
+	if !hasToken(sidecar, f.account) {
+		r.Add(Failed, kind, "automountServiceAccountToken is false, so the sidecar cannot reach the API server: "+
+			"set it to true in the pod spec")
 	}
 	switch replicas := ptr.Deref(w.Replicas, 1); {
 	case replicas == 0:
@@ -39,8 +40,9 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 	r.checkPodSpec(s, w.String(), &w.Pod.Spec, sidecar.Container)
 }
 
-func hasToken(sidecar *workload.Sidecar) bool {
-	return ptr.Deref(sidecar.Pod.Spec.AutomountServiceAccountToken, true) ||
+func hasToken(sidecar *workload.Sidecar, account *corev1.ServiceAccount) bool {
+	byDefault := account == nil || ptr.Deref(account.AutomountServiceAccountToken, true)
+	return ptr.Deref(sidecar.Pod.Spec.AutomountServiceAccountToken, byDefault) ||
 		slices.ContainsFunc(sidecar.Container.VolumeMounts, func(mount corev1.VolumeMount) bool {
 			return strings.Contains(mount.MountPath, "/run/secrets")
 		})

@@ -44,7 +44,8 @@ type Facts struct {
 	now time.Time
 	// nodeTopology reports whether the driver is registered with topology keys on a node.
 	nodeTopology bool
-	// accountErr is the error of reading the service account of a workload.
+	// account is the service account of a workload.
+	account    *corev1.ServiceAccount
 	accountErr error
 	// namespaceErr is the error of reading the namespace of the Leases, which a sidecar has no right to.
 	namespaceErr error
@@ -79,7 +80,7 @@ func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Setting
 	}
 	if s.Sidecar != nil {
 		accounts := client.CoreV1().ServiceAccounts(s.Sidecar.Namespace)
-		_, f.accountErr = accounts.Get(ctx, s.Sidecar.ServiceAccount, metav1.GetOptions{})
+		f.account, f.accountErr = accounts.Get(ctx, s.Sidecar.ServiceAccount, metav1.GetOptions{})
 	} else if s.Pod != "" {
 		f.Pod, f.PodErr = client.CoreV1().Pods(s.PodNamespace).Get(ctx, s.Pod, metav1.GetOptions{})
 	}

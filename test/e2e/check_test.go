@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
@@ -40,7 +41,11 @@ func TestCheckPasses(t *testing.T) {
 	}
 	wantCheck(t, report, preflight.OK, "Driver", "CREATE_DELETE_VOLUME")
 	wantCheck(t, report, preflight.OK, "Rights", "ClusterRole of rbac-base.yaml: granted")
-	wantCheck(t, report, preflight.OK, "CustomResources", "")
+	if s.Cluster.Has(cluster.AttributesClasses) {
+		wantCheck(t, report, preflight.OK, "CustomResources", "")
+	} else {
+		wantCheck(t, report, preflight.Warning, "CustomResources", "VolumeAttributesClass")
+	}
 	wantCheck(t, report, preflight.OK, "LeaderLease", "is not held")
 	if code, stdout, stderr := runCommand(t, o, "check", "--csi-address="+s.Driver.Socket()); code != 0 || !strings.HasPrefix(stdout, "RESULT") || stderr != "" {
 		t.Errorf("exit code %d, table %s%s", code, stdout, stderr)

@@ -47,6 +47,8 @@ type workloadCase struct {
 	// unserved matches the paths that the API server does not have.
 	unserved string
 	prepare  func(*environment)
+	// capabilities are given to check, with the name of the driver.
+	capabilities string
 
 	works, crashSafe preflight.Verdict
 	says             string
@@ -88,6 +90,10 @@ func workloadCases() map[string]workloadCase {
 				s.waitForLog("volumeattachments.storage.k8s.io is forbidden")
 				staysUnready(s)
 			},
+		},
+		"no right on attachments, and the driver does not need it": {
+			denied: []string{"volumeattachments"}, capabilities: "CREATE_DELETE_VOLUME",
+			works: yes, crashSafe: yes, says: "deleted while it is still attached",
 		},
 		"no right on Leases, no election": {
 			manifest: "statefulset.yaml", denied: []string{"leases"}, works: yes, crashSafe: no, says: "no get/create/update of leases",
@@ -293,6 +299,9 @@ func (tc workloadCase) install(t *testing.T) (s *environment, ws *workstation, c
 	ws = newWorkstation(t, s.World)
 	ws.values["NAME"] = object.GetName()
 	command = ws.command("migrate.md", "kubectl csi_provisioner check deploy/")
+	if tc.capabilities != "" {
+		command += " --driver=" + s.Driver.Name() + " --capabilities=" + tc.capabilities
+	}
 	return s, ws, strings.Replace(command, "deploy/", kind, 1), template
 }
 

@@ -20,7 +20,9 @@ import (
 
 // Driver returns which of the cluster's drivers the workload serves, and the evidence for it. Only the driver's socket
 // would tell for certain. leaseNamespace is that of the sidecar's leader lease.
-func (w *Workload) Driver(ctx context.Context, client kubernetes.Interface, leaseNamespace string) (name, evidence string, err error) {
+func (w *Workload) Driver(
+	ctx context.Context, client kubernetes.Interface, leaseNamespace string,
+) (name, evidence string, err error) {
 	drivers, listErr := listDrivers(ctx, client)
 	led, leaseErr := w.leads(ctx, client, leaseNamespace, drivers)
 	named := drivers.Intersection(words(&w.Pod.Spec))
@@ -64,7 +66,9 @@ func listDrivers(ctx context.Context, client kubernetes.Interface) (sets.Set[str
 }
 
 // leads returns the drivers whose leader lease a pod of the workload holds.
-func (w *Workload) leads(ctx context.Context, client kubernetes.Interface, namespace string, drivers sets.Set[string]) ([]string, error) {
+func (w *Workload) leads(
+	ctx context.Context, client kubernetes.Interface, namespace string, drivers sets.Set[string],
+) ([]string, error) {
 	holders, err := w.holders(ctx, client)
 	if err != nil || len(holders) == 0 {
 		return nil, err
