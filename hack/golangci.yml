@@ -309,33 +309,6 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/operations$
             - github.com/csi-sidecars/external-provisioner/pkg/volume$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        edge-audit:
-          list-mode: strict
-          files: ["**/pkg/audit/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - google.golang.org/grpc/codes$
-            - google.golang.org/grpc/status$
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/client-go/kubernetes$
-            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-        edge-preflight:
-          list-mode: strict
-          files: ["**/pkg/preflight/*.go", "!$test"]
-          allow:
-            - $gostd
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/client-go/kubernetes$
-            - sigs.k8s.io/yaml$
-            - k8s.io/utils/ptr$
-            - github.com/csi-sidecars/external-provisioner/deploy$
-            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/workload$
-            - github.com/csi-sidecars/external-provisioner/pkg/secret$
         workload:
           list-mode: strict
           files: ["**/pkg/internal/workload/*.go", "!$test"]
@@ -369,10 +342,10 @@ linters:
             - k8s.io/apimachinery/pkg/types$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        # What is read and written on behalf of the controllers of volumes, and what explains them.
+        # What is read and written on behalf of the controllers of volumes.
         edge-volumes:
           list-mode: strict
-          files: ["**/pkg/events/*.go", "**/pkg/lookup/*.go", "**/pkg/internal/causes/*.go", "**/pkg/nodedeployment/*.go", "**/pkg/explain/*.go", "!$test"]
+          files: ["**/pkg/events/*.go", "**/pkg/lookup/*.go", "**/pkg/internal/causes/*.go", "**/pkg/nodedeployment/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/cespare/xxhash/v2$
@@ -464,6 +437,20 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/election$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
+        # The commands, and what they share with the sidecar, may use everything below the controllers.
+        commands:
+          list-mode: lax
+          files:
+            - "**/pkg/explain/*.go"
+            - "**/pkg/audit/*.go"
+            - "**/pkg/preflight/*.go"
+            - "**/pkg/internal/inflight/*.go"
+            - "**/pkg/internal/query/*.go"
+            - "**/pkg/internal/caches/*.go"
+            - "**/pkg/internal/options/*.go"
+            - "!$test"
+          deny:
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}
         main:
           list-mode: strict
           files: ["**/cmd/**/*.go", "!**/test/**/*.go", "!$test"]
@@ -589,7 +576,7 @@ linters:
         path: (_test\.go$|^test/|^hack/)
         text: "(pure|product|pkg):"
       - linters: [forbidigo]
-        path: ^(cmd|pkg/app)/
+        path: ^(cmd|pkg/app|pkg/internal/query)/
         text: "pkg:"
       - linters: [forbidigo]
         path: (/main\.go$|^pkg/app/command\.go$|_test\.go$)

@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,83 +12,96 @@ import (
 	"github.com/spf13/cobra"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	cliflag "k8s.io/component-base/cli/flag"
+	"k8s.io/component-base/logs"
+	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/audit"
+	"github.com/csi-sidecars/external-provisioner/pkg/explain"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/inflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
-// Main runs the command line of this process and returns its exit code: 0 for success, 2 for a command line that cannot be parsed, 1 for
-// other errors. version is that of the program.
+// Main runs the command line of this process and returns its exit code: 0 for success, 2 for a command line that cannot
+// be parsed, 1 for other errors. version is that of the program.
 func Main(version string) int {
 	recoverClientGoPanics()
 	silenceGRPC()
 	p := program{
 		args: os.Args, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv,
 		accountDir: process.ServiceAccountDir, terminationLog: process.TerminationLog,
-		version: version, run: Run, exit: os.Exit,
+		version: version, run: run, exit: os.Exit,
 	}
 	return p.main()
 }
 
-// recoverClientGoPanics makes client-go log and count panics of its goroutines. By default they end the process. It must be called
-// before any of these goroutines runs.
+// recoverClientGoPanics makes client-go log and count panics of its goroutines. By default they end the process. It
+// must be called before any of these goroutines runs.
 func recoverClientGoPanics() {
 	utilruntime.ReallyCrash = false
-	utilruntime.PanicHandlers = append(utilruntime.PanicHandlers, func(context.Context, any) { loop.CountPanic("client-go") })
+	utilruntime.PanicHandlers = append(utilruntime.PanicHandlers,
+		func(context.Context, any) { loop.CountPanic("client-go") })
 }
 
 // main returns the exit code.
 func (p *program) main() int {
-	options := NewOptions(ReadEnvironment(p.getenv, p.accountDir))
-	options.Version = p.version
+	o := options.New(options.ReadEnvironment(p.getenv, p.accountDir))
+	o.Version = p.version
 	code := exitOK
-	root := p.command(options, &code)
-	root.SetArgs(options.trim(root, p.args[1:]))
+	root := p.command(o, &code)
+	root.SetArgs(o.Trim(root, p.args[1:]))
 	if command, err := root.ExecuteC(); err != nil {
 		code = exitUsage
 		p.printError(command.CommandPath(), err)
 		fmt.Fprintf(p.stderr, "See %s --help.\n", command.CommandPath())
-		if command == root || command.Name() == runCommand {
+		if command == root || command.Name() == options.RunCommand {
 			p.terminationMessage(err)
 		}
 	}
 	return code
 }
 
-// command returns the root command. Its Execute returns only errors of the command line; other exit codes are written to code. All
-// commands have the flags of the sidecar, so that its arguments can be pasted.
-func (p *program) command(o *Options, code *int) *cobra.Command {
+// command returns the root command. Its Execute returns only errors of the command line; other exit codes are written
+// to code. All commands have the flags of the sidecar, so that its arguments can be pasted.
+func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	serve := func(*cobra.Command, []string) {
-		if o.Connection.version {
+		if o.Connection.ShowVersion {
 			p.printVersion()
 		} else {
 			*code = p.serve(o)
 		}
 	}
 	root := &cobra.Command{
-		Use: "csi-provisioner", Args: noArguments, Run: serve, SilenceErrors: true, SilenceUsage: true, SuggestionsMinimumDistance: 2,
-		Annotations: map[string]string{cobra.CommandDisplayNameAnnotation: displayName(p.args[0])},
+		Use: "csi-provisioner", Args: options.NoArguments, Run: serve, SilenceErrors: true, SilenceUsage: true,
+		SuggestionsMinimumDistance: 2,
+		Annotations:                map[string]string{cobra.CommandDisplayNameAnnotation: displayName(p.args[0])},
 	}
 	root.SetOut(p.stdout)
 	root.SetErr(p.stderr)
 	root.SetHelpFunc(func(command *cobra.Command, _ []string) { writeHelp(p.stdout, command, o) })
-	root.SetFlagErrorFunc(withHint)
+	root.SetFlagErrorFunc(options.WithHint)
 	o.AddFlags(root.PersistentFlags())
 	root.AddCommand(
-		&cobra.Command{Use: runCommand, Short: "Provision volumes; the default", Args: noArguments, Run: serve},
-		&cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs, Run: func(*cobra.Command, []string) { p.printVersion() }},
+		&cobra.Command{Use: options.RunCommand, Short: "Provision volumes; the default", Args: options.NoArguments,
+			Run: serve},
+		&cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
+			Run: func(*cobra.Command, []string) { p.printVersion() }},
 	)
-	for _, q := range []query{newExplainOptions(o), newCheckOptions(o), newOperationsOptions(o), newAuditOptions(o)} {
-		shared := q.shared()
-		command := &cobra.Command{Use: shared.command, Short: shared.short, Long: shared.long, Args: cobra.ArbitraryArgs, Run: func(_ *cobra.Command, args []string) {
-			if shared.args = args; o.Connection.version {
-				p.printVersion()
-			} else {
-				*code = p.runQuery(q)
-			}
-		}}
+	for _, q := range []query.Command{explain.NewCommand(o), preflight.NewCommand(o), inflight.NewCommand(o), audit.NewCommand(o)} {
+		shared := q.Shared()
+		command := &cobra.Command{Use: shared.Name, Short: shared.Short, Long: shared.Long, Args: cobra.ArbitraryArgs,
+			Run: func(_ *cobra.Command, args []string) {
+				if shared.Args = args; o.Connection.ShowVersion {
+					p.printVersion()
+				} else {
+					*code = p.runQuery(q)
+				}
+			}}
 		command.Flags().SortFlags = false
-		command.Flags().AddFlagSet(shared.own)
+		command.Flags().AddFlagSet(shared.Own)
 		root.AddCommand(command)
 	}
 	return root
@@ -103,11 +117,11 @@ const rootHelp = `csi-provisioner dynamically provisions and deletes volumes of 
 Usage: csi-provisioner [command] [flags]`
 
 // writeHelp prints the help of a command. Only that of the root and run has the flags of the sidecar.
-func writeHelp(w io.Writer, command *cobra.Command, o *Options) {
-	if !command.HasParent() || command.Name() == runCommand {
+func writeHelp(w io.Writer, command *cobra.Command, o *options.Options) {
+	if !command.HasParent() || command.Name() == options.RunCommand {
 		fmt.Fprintln(w, rootHelp)
 		writeCommands(w, command.Root())
-		sections := o.sections()
+		sections := o.Sections()
 		sections.FlagSet("Other").BoolP("help", "h", false, "Print the help of the command and exit.")
 		cliflag.PrintSections(w, sections, helpWidth)
 		return
@@ -129,4 +143,39 @@ func writeCommands(w io.Writer, command *cobra.Command) {
 			fmt.Fprintf(w, "  %-12s%s\n", sub.Name(), sub.Short)
 		}
 	}
+}
+
+// runQuery runs such a command and returns the exit code: 0 after any answer, 2 for a wrong command line, and 1 for
+// other errors.
+func (p *program) runQuery(q query.Command) int {
+	o := q.Shared()
+	name := displayName(p.args[0]) + " " + o.Name
+	o.Connection.AsKubectl = true
+	var f options.Findings
+	q.ValidateArgs(&f)
+	o.ValidateShared(&f)
+	if len(f.Errs) > 0 {
+		p.printError(name, errors.Join(f.Errs...))
+		fmt.Fprintf(p.stderr, "See %s --help.\n", name)
+		return exitUsage
+	}
+	defer logs.FlushLogs()
+	logger, err := o.StartLog()
+	if err == nil {
+		for _, warning := range f.Warnings {
+			p.printError(name, errors.New("warning: "+warning))
+		}
+		ctx, cancel := context.WithTimeoutCause(klog.NewContext(context.Background(), logger), o.Wait,
+			fmt.Errorf("no answer within %s (--wait)", o.Wait))
+		defer cancel()
+		var a query.Answer
+		if a, err = q.Answer(ctx); a != nil {
+			err = errors.Join(o.Print(p.stdout, a), err)
+		}
+	}
+	if err != nil {
+		p.printError(name, err)
+		return exitError
+	}
+	return exitOK
 }

@@ -3,24 +3,26 @@ package app
 import (
 	"cmp"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/test/golden"
 )
 
 // line reads a command line as the program does, and runs nothing. words are those beside flags and command.
-func line(env Environment, args ...string) (command string, words []string, o *Options, err error) {
+func line(env options.Environment, args ...string) (command string, words []string, o *options.Options, err error) {
 	p := program{args: []string{"csi-provisioner"}, stdout: io.Discard, stderr: io.Discard}
-	o = NewOptions(env)
+	o = options.New(env)
 	root := p.command(o, new(int))
 	for _, command := range append(root.Commands(), root) {
 		command.Run = func(_ *cobra.Command, rest []string) { words = rest }
 	}
-	root.SetArgs(o.trim(root, args))
+	root.SetArgs(o.Trim(root, args))
 	found, err := root.ExecuteC()
 	return found.Name(), words, o, err
 }
@@ -55,7 +57,7 @@ func TestCommandOfALine(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			got, _, _, err := line(Environment{}, tc.args...)
+			got, _, _, err := line(options.Environment{}, tc.args...)
 			if want := cmp.Or(tc.want, "csi-provisioner"); got != want || (err != nil) != (len(tc.err) > 0) {
 				t.Errorf("got %q, %v, want %q", got, err, want)
 			}
@@ -70,13 +72,15 @@ func TestCommandOfALine(t *testing.T) {
 
 func TestWordsBesideFlags(t *testing.T) {
 	t.Parallel()
-	_, words, o, err := line(Environment{}, "explain", "a", "--leader-election", "false", "", "--strict-topology=true", "true", "--default-fstype", "", "-o", "true",
+	_, words, o, err := line(options.Environment{}, "explain", "a", "--leader-election", "false", "", "--strict-topology=true", "true", "--default-fstype", "", "-o", "true",
 		"--feature-gates=A=true", "--timeout", "3s", "b", "--automaxprocs", "true", "--", "--enable-capacity", "", "false")
 	if want := []string{"a", "true", "b", "--enable-capacity", "false"}; err != nil || !slices.Equal(words, want) {
 		t.Errorf("words %q, %v, want %q", words, err, want)
 	}
-	if want := map[string]string{"leader-election": "false", "automaxprocs": "true"}; !maps.Equal(o.strayBools, want) {
-		t.Errorf("values of boolean flags %v, want %v", o.strayBools, want)
+	warnings, _ := o.Validate()
+	stray := slices.DeleteFunc(warnings, func(w string) bool { return !strings.Contains(w, "is ignored") })
+	if want := []string{`"true" after --automaxprocs`, `"false" after --leader-election`}; !slices.EqualFunc(stray, want, strings.HasPrefix) {
+		t.Errorf("warnings %q, want %q", stray, want)
 	}
 }
 
@@ -116,7 +120,7 @@ func TestVersionAndHelpAreCommands(t *testing.T) {
 // A flag of a command with the name of one of the sidecar's would hide it, and no pasted argument would reach it.
 func TestCommandsHideNoFlag(t *testing.T) {
 	t.Parallel()
-	o := NewOptions(Environment{})
+	o := options.New(options.Environment{})
 	sidecar := pflag.NewFlagSet("", pflag.ContinueOnError)
 	o.AddFlags(sidecar)
 	for _, command := range (&program{args: []string{"p"}}).command(o, nil).Commands() {
@@ -149,5 +153,100 @@ func TestNameOfThePlugin(t *testing.T) {
 		if code := p.main(); code != exitUsage || !strings.Contains(stderr.String(), "See "+want+" explain --help.") {
 			t.Errorf("exit %d, %s", code, &stderr)
 		}
+	}
+}
+
+func TestHelpIsAsRecorded(t *testing.T) {
+	t.Parallel()
+	golden.Compare(t, "testdata/help.golden", start(t, "fail", nil, "--help").wait(t).stdout)
+}
+
+func TestParseRefuses(t *testing.T) {
+	t.Parallel()
+	tests := map[string]struct {
+		args []string
+		want []string // phrases of the one line
+	}{
+		"an unknown flag":                         {[]string{"--nosuch"}, []string{"unknown flag: --nosuch"}},
+		"a misspelt flag, with a suggestion":      {[]string{"--csi-sddress=/x"}, []string{"--csi-sddress", "did you mean --csi-address?"}},
+		"an underscore, with a suggestion":        {[]string{"--worker_threads=1"}, []string{"did you mean --worker-threads?"}},
+		"another case, with a suggestion":         {[]string{"--Timeout=1s"}, []string{"did you mean --timeout?"}},
+		"one dash, with the right form":           {[]string{"-csi-address=/x"}, []string{"-csi-address", "use two dashes: --csi-address"}},
+		"a removed flag, with its replacement":    {[]string{"--provisioner=x"}, []string{"unknown flag: --provisioner", "the driver reports its name"}},
+		"the old timeout":                         {[]string{"--connection-timeout=1s"}, []string{"--timeout"}},
+		"the old election":                        {[]string{"--enable-leader-election"}, []string{"use --leader-election"}},
+		"the old election type":                   {[]string{"--leader-election-type=leases"}, []string{"--leader-election"}},
+		"an interim spelling":                     {[]string{"--extraCreateMetadata"}, []string{"use --extra-create-metadata"}},
+		"another interim spelling":                {[]string{"--defaultFSType=ext4"}, []string{"use --default-fstype"}},
+		"the old capacity mode":                   {[]string{"--capacity-controller-deployment-mode=central"}, []string{"--enable-capacity"}},
+		"a flag of the old logger":                {[]string{"--alsologtostderr"}, []string{"unknown flag: --alsologtostderr", "--logging-format"}},
+		"a flag of the old logger with a word":    {[]string{"--log_dir=/x"}, []string{"--vmodule"}},
+		"a flag of the old logger with one dash":  {[]string{"-logtostderr"}, []string{"-logtostderr", "--logging-format"}},
+		"a negative number of threads":            {[]string{"--worker-threads=-1"}, []string{"worker-threads", "-1"}},
+		"more threads than there can be":          {[]string{"--worker-threads=4294967296"}, []string{"worker-threads", "out of range"}},
+		"a duration without a unit":               {[]string{"--timeout=10"}, []string{"timeout", "missing unit"}},
+		"a gate that is no bool":                  {[]string{"--feature-gates=Topology=maybe"}, []string{"feature-gates", "Topology: maybe"}},
+		"a gate without a value":                  {[]string{"--feature-gates=Topology"}, []string{"feature-gates", "expect string=bool"}},
+		"a label without a colon":                 {[]string{"--leader-election-labels=a=b"}, []string{"leader-election-labels", "key:value"}},
+		"a label with two colons":                 {[]string{"--leader-election-labels=a:b:c"}, []string{"key:value"}},
+		"no labels":                               {[]string{"--leader-election-labels="}, []string{"key:value"}},
+		"a bool that is none":                     {[]string{"--leader-election=yes"}, []string{"leader-election"}},
+		"a flag without its value":                {[]string{"--timeout"}, []string{"needs an argument", "--timeout"}},
+		"--automaxprocs with a word":              {[]string{"--automaxprocs=many"}, []string{"automaxprocs", "true or false"}},
+		"--version does not save what is unknown": {[]string{"--version", "--nosuch"}, []string{"--nosuch"}},
+	}
+	for name, tc := range tests {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			_, _, _, err := line(options.Environment{}, tc.args...)
+			if err == nil {
+				t.Fatalf("%q is accepted", tc.args)
+			}
+			if strings.Contains(err.Error(), "\n") {
+				t.Errorf("error has more than one line: %q", err)
+			}
+			for _, want := range tc.want {
+				if !strings.Contains(err.Error(), want) {
+					t.Errorf("error %q does not mention %q", err, want)
+				}
+			}
+		})
+	}
+}
+
+func TestExplainHelpIsAsRecorded(t *testing.T) {
+	t.Parallel()
+	got := start(t, "fail", nil, "explain", "--csi-address=x", "--help").wait(t)
+	if got.code != exitOK || got.stderr != "" {
+		t.Errorf("exit %d, stderr %q", got.code, got.stderr)
+	}
+	golden.Compare(t, "testdata/explain-help.golden", got.stdout)
+}
+
+func TestExplainExitCodes(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		args []string
+		code int
+		want string
+	}{
+		"a flag that is none":  {args: []string{"--nosuch"}, code: exitUsage, want: "--nosuch"},
+		"nothing to explain":   {code: exitUsage, want: "explain --help"},
+		"no kubeconfig":        {args: []string{"--kubeconfig=/nonexistent", "c"}, code: exitError, want: "/nonexistent"},
+		"no driver":            {args: []string{"--master=http://127.0.0.1:1", "--csi-address=/nonexistent", "--wait=10ms", "c"}, code: exitError, want: "--driver and --capabilities"},
+		"no API server":        {args: []string{"--master=http://127.0.0.1:1", "--driver=d", "--capabilities=", "c"}, code: exitError, want: "127.0.0.1:1"},
+		"a warning beside":     {args: []string{"--master=http://127.0.0.1:1", "--driver=d", "--capabilities=", "--worker-threads=0", "c"}, code: exitError, want: "warning: --worker-threads=0"},
+		"a log when asked for": {args: []string{"--master=http://127.0.0.1:1", "--csi-address=/nonexistent", "--wait=2s", "-v=2", "c"}, code: exitError, want: "Waiting for the CSI driver"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			got := start(t, "fail", []string{"HOME=/nonexistent"}, append([]string{"explain"}, tc.args...)...).wait(t)
+			if got.code != tc.code || !strings.Contains(got.stderr, tc.want) || got.stdout != "" {
+				t.Errorf("exit %d, stdout %q, stderr %q, want %d and %q", got.code, got.stdout, got.stderr, tc.code, tc.want)
+			}
+			if got.lastWords != "" {
+				t.Errorf("the sidecar's termination message became %q", got.lastWords)
+			}
+		})
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
@@ -46,8 +47,8 @@ type task struct {
 	run  func(context.Context)
 }
 
-func newBuilder(ctx context.Context, s *sidecar, d *driver.Driver, c *Caches) *builder {
-	holder, err := s.options.holder(d.Identity().Name)
+func newBuilder(ctx context.Context, s *sidecar, d *driver.Driver, c *caches.Caches) *builder {
+	holder, err := s.options.Holder(d.Identity().Name)
 	if err != nil {
 		klog.FromContext(ctx).V(2).Info("Leases of an earlier process of this pod can be taken over only after they expire",
 			"reason", err.Error())
@@ -89,7 +90,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 		Ownership:     ownership,
 		MayCall:       b.mayCall,
 		CreateTimeout: b.driver.CreateTimeout,
-		Workers:       work.creating(),
+		Workers:       work.Creating(),
 		MaxPerSource:  work.MaxCreatesPerSource,
 	})
 	if err != nil {
@@ -103,7 +104,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 		Informers: b.informers,
 		Driver:    b.driver,
 		Creations: creation,
-		Workers:   work.deleting(),
+		Workers:   work.Deleting(),
 	})
 	return creation, deletion, err
 }
@@ -122,8 +123,8 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 	owner, err := cluster.Owner(ctx, cluster.OwnerConfig{
 		Metadata:  b.clients.Metadata,
 		Discovery: b.clients.Capacity.Discovery(),
-		Namespace: env.namespace,
-		Pod:       env.podName,
+		Namespace: env.Namespace,
+		Pod:       env.PodName,
 		Level:     o.OwnerLevel,
 	})
 	if err != nil {
@@ -132,8 +133,8 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 	objects, err := capacity.NewObjects(capacity.ObjectsConfig{ //nolint:contextcheck // an index of a cache has no context
 		Client:     b.clients.Capacity,
 		DriverName: b.settings.Driver,
-		Namespace:  env.namespace,
-		ManagedBy:  capacity.ManagedBy(b.options.nodeName()),
+		Namespace:  env.Namespace,
+		ManagedBy:  capacity.ManagedBy(b.options.NodeName()),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("storage capacity: %w", err)
@@ -176,7 +177,7 @@ func (b *builder) cloneProtection(provision *provisioner.Controller) (controller
 		Threads:     b.options.Work.CloneWorkers,
 		RetryStart:  b.options.Work.RetryStart,
 		RetryMax:    b.options.Work.RetryMax,
-		Spread:      b.options.spread(),
+		Spread:      b.options.Spread(),
 	})
 }
 
@@ -192,7 +193,7 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 		Waiting:  provision.Waiting,
 		Recorder: b.recorder(),
 		Pod: &corev1.ObjectReference{
-			APIVersion: "v1", Kind: "Pod", Namespace: b.options.podNamespace(), Name: b.holder.Pod(),
+			APIVersion: "v1", Kind: "Pod", Namespace: b.options.PodNamespace(), Name: b.holder.Pod(),
 		},
 	})
 	if err != nil {
@@ -216,7 +217,7 @@ func (b *builder) snapshotProtection(provision *provisioner.Controller) (control
 		Grants:      b.grants(),
 		OrphanLimit: b.options.Work.RetryMax,
 		Interval:    b.options.Work.SnapshotSweep,
-		Spread:      b.options.spread(),
+		Spread:      b.options.Spread(),
 	})
 }
 
@@ -248,5 +249,5 @@ func (b *builder) grants() source.Grants {
 
 // recorder returns the recorder of events about claims.
 func (b *builder) recorder() record.EventRecorder {
-	return b.events.Recorder(events.Component(b.settings.Driver, b.options.Environment.hostname))
+	return b.events.Recorder(events.Component(b.settings.Driver, b.options.Environment.Hostname))
 }

@@ -73,7 +73,7 @@ func (b *builder) lease(lock string) election.Config {
 	return election.Config{
 		Leases:    b.clients.Lease.CoordinationV1(),
 		Lock:      lock,
-		Namespace: b.options.leaseNamespace(),
+		Namespace: b.options.LeaseNamespace(),
 		Labels:    b.options.Election.Labels,
 		Identity:  b.holder.Identity(),
 		Replaces:  b.holder.Replaces,
@@ -83,7 +83,7 @@ func (b *builder) lease(lock string) election.Config {
 
 // operationsConfig describes the Leases of operations, with this process as their holder.
 func (b *builder) operationsConfig() *operations.Config {
-	c := b.options.operationsConfig(b.clients, b.settings.Driver)
+	c := b.options.OperationsConfig(b.clients, b.settings.Driver)
 	c.Identity = b.holder.Identity()
 	c.SamePod = b.holder.Replaces
 	c.ForeignLeaderSince = func(written time.Time) bool {

@@ -37,9 +37,9 @@ func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (pro
 		logger.Info("Warning about node deployment", "warning", warning)
 	}
 	logger.Info("Serving one node",
-		"node", klog.KRef("", b.options.nodeName()), "nodeID", node.GetNodeId(), "topology", accessible.GetSegments())
+		"node", klog.KRef("", b.options.NodeName()), "nodeID", node.GetNodeId(), "topology", accessible.GetSegments())
 
-	ownership, err := b.options.ownership(b.reader, b.driver, recorder)
+	ownership, err := b.options.Ownership(b.reader, b.driver, recorder)
 	if err != nil || !ownership.ImmediateBinding {
 		return ownership, err
 	}
@@ -66,7 +66,7 @@ func (b *builder) addNodeCleanup() error {
 		return err
 	}
 	leases, err := operations.NewSweeper(operations.SweeperConfig{
-		Leases: b.clients.Background.CoordinationV1().Leases(b.options.leaseNamespace()), Nodes: b.clients.Metadata,
+		Leases: b.clients.Background.CoordinationV1().Leases(b.options.LeaseNamespace()), Nodes: b.clients.Metadata,
 		Driver: b.settings.Driver,
 	})
 	if err != nil {
@@ -76,7 +76,7 @@ func (b *builder) addNodeCleanup() error {
 	if b.options.Capacity.Enabled {
 		objects, err := capacity.NewSweeper(capacity.SweeperConfig{
 			Client: b.clients.Capacity, Metadata: b.clients.Metadata, DriverName: b.settings.Driver,
-			Namespace: b.options.Environment.namespace,
+			Namespace: b.options.Environment.Namespace,
 		})
 		if err != nil {
 			return err

@@ -11,9 +11,9 @@ import (
 
 	"k8s.io/component-base/logs"
 	logsapi "k8s.io/component-base/logs/api/v1"
-	_ "k8s.io/component-base/logs/json/register" // --logging-format=json
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
@@ -31,12 +31,12 @@ type program struct {
 	accountDir     string // of the service account
 	terminationLog string // file that the kubelet reads
 	version        string
-	run            func(context.Context, *Options) error
+	run            func(context.Context, *options.Options) error
 	exit           func(code int) // ends the process at the second signal
 }
 
 // serve is the command run. It returns the exit code.
-func (p *program) serve(o *Options) int {
+func (p *program) serve(o *options.Options) int {
 	defer logs.FlushLogs()
 	logger, err := setUp(o)
 	if err != nil {
@@ -62,7 +62,7 @@ func (p *program) serve(o *Options) int {
 }
 
 // setUp configures logging and the Go runtime. The error joins all errors of flags and environment.
-func setUp(o *Options) (klog.Logger, error) {
+func setUp(o *options.Options) (klog.Logger, error) {
 	warnings, problem := o.Validate()
 	// Validate has reported a wrong logging configuration, which is not applied.
 	if len(logsapi.Validate(o.Logging, nil, nil)) == 0 {
@@ -72,7 +72,7 @@ func setUp(o *Options) (klog.Logger, error) {
 	}
 	logger := klog.Background()
 	logger.Info("Version", "version", o.Version)
-	logger.Info("Options", "given", o.given())
+	logger.Info("Options", "given", o.Given())
 	for _, warning := range warnings {
 		logger.Info("Warning about the configuration", "warning", warning)
 	}

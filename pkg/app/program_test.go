@@ -19,6 +19,7 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
@@ -36,11 +37,11 @@ func TestMain(m *testing.M) {
 	p := program{
 		args: os.Args, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv,
 		accountDir: "/nonexistent", terminationLog: os.Getenv(envTermination), exit: os.Exit, version: "unknown",
-		run: func(ctx context.Context, o *Options) error {
+		run: func(ctx context.Context, o *options.Options) error {
 			klog.FromContext(ctx).Info("Working", "socket", o.Connection.CSIAddress, "processors", runtime.GOMAXPROCS(0))
 			switch work {
 			case "run":
-				return Run(ctx, o)
+				return run(ctx, o)
 			case "fail":
 				return errors.New("the driver has another name now")
 			case "hang":

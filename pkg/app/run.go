@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
@@ -12,7 +14,9 @@ import (
 // Run runs the sidecar until ctx ends, and logs to the logger of ctx. Then it stops its parts in the reverse order of
 // their start. It returns nil if ctx has ended, else the error. Several sidecars may run in one process, for different
 // drivers.
-func Run(ctx context.Context, o *Options) error {
+func Run(ctx context.Context, o *Options) error { return run(ctx, o.internal()) }
+
+func run(ctx context.Context, o *options.Options) error {
 	if _, err := o.Validate(); err != nil {
 		return err
 	}
@@ -24,7 +28,7 @@ func Run(ctx context.Context, o *Options) error {
 }
 
 // wire connects the parts of the sidecar and starts them in group.
-func wire(ctx context.Context, o *Options, group *process.Group) error {
+func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	s, err := newSidecar(ctx, o, group) // API clients, HTTP server, events, traces
 	if err != nil {
 		return err
@@ -33,7 +37,7 @@ func wire(ctx context.Context, o *Options, group *process.Group) error {
 	if err != nil {
 		return err
 	}
-	informers, err := newCaches(ctx, o, s.clients, csiDriver.Identity())
+	informers, err := caches.New(ctx, o, s.clients, csiDriver.Identity())
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -27,7 +26,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/features"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -35,8 +34,8 @@ import (
 )
 
 // electing returns options with leader election whose retries take longer than any test.
-func electing(socket string) *Options {
-	o := NewOptions(Environment{podName: "me", podNamespace: "ns"})
+func electing(socket string) *options.Options {
+	o := options.New(options.Environment{PodName: "me", PodNamespace: "ns"})
 	o.Connection.CSIAddress, o.Work.Timeout = socket, time.Minute
 	e := &o.Election
 	e.Enabled, e.LeaseDuration, e.RenewDeadline, e.RetryPeriod = true, 3*time.Hour, 2*time.Hour, time.Hour
@@ -44,7 +43,7 @@ func electing(socket string) *Options {
 }
 
 // testComponents returns what the tests of the wiring need, with an API server that only keeps leases.
-func testComponents(t *testing.T, o *Options, leases *fake.Clientset) (*sidecar, *builder) {
+func testComponents(t *testing.T, o *options.Options, leases *fake.Clientset) (*sidecar, *builder) {
 	t.Helper()
 	s := &sidecar{options: o, clients: &cluster.Clients{Lease: leases}, events: events.NewWriter(t.Context(), leases)}
 	d, err := driver.Connect(t.Context(), s.driverConfig())
@@ -322,25 +321,6 @@ func TestLeaseOfTheCleanUp(t *testing.T) {
 		t.Errorf("leader lease for %s with a spread of %s, want none: its failover must be fast", leader.Lock, leader.Spread)
 	}
 	newLeader(t, got)
-}
-
-// Feature gate Topology takes the capability away, and nothing else does.
-func TestTopologyNeedsGateAndCapability(t *testing.T) {
-	t.Parallel()
-	for _, gate := range []bool{false, true} {
-		for _, capable := range []bool{false, true} {
-			identity := driver.Identity{Plugin: driver.PluginSet{}}
-			if capable {
-				identity.Plugin[csi.PluginCapability_Service_VOLUME_ACCESSIBILITY_CONSTRAINTS] = struct{}{}
-			}
-			if got := capabilitiesOf(identity, features.Gates{Topology: gate}).Topology; got != (gate && capable) {
-				t.Errorf("topology %v with gate %v and capability %v", got, gate, capable)
-			}
-		}
-	}
-	if valid(t, Environment{}, "--feature-gates=Topology=false").gates().Topology {
-		t.Error("the flag does not reach the gate")
-	}
 }
 
 // runs is a controller.

@@ -17,6 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
@@ -34,7 +35,7 @@ const driverAwayLimit = 30 * time.Second
 
 // sidecar has what a run needs before it knows its driver.
 type sidecar struct {
-	options *Options
+	options *options.Options
 	group   *process.Group
 	clients *cluster.Clients
 	events  *events.Writer
@@ -51,12 +52,12 @@ type sidecar struct {
 }
 
 // newSidecar makes the clients, and starts traces, the HTTP server and the writer of events in group.
-func newSidecar(ctx context.Context, o *Options, group *process.Group) (*sidecar, error) {
-	config, err := cluster.RESTConfig(ctx, o.address())
+func newSidecar(ctx context.Context, o *options.Options, group *process.Group) (*sidecar, error) {
+	config, err := cluster.RESTConfig(ctx, o.Address())
 	if err != nil {
 		return nil, err
 	}
-	tracer, err := o.tracer(ctx)
+	tracer, err := o.Tracer(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Continuing without traces; check the OTEL_* environment variables")
 	}
@@ -64,7 +65,7 @@ func newSidecar(ctx context.Context, o *Options, group *process.Group) (*sidecar
 		config.Wrap(tracer.Transport)
 		group.Go(ctx, "traces", tracer.Run)
 	}
-	clients, err := o.clients(config)
+	clients, err := o.Clients(config)
 	if err != nil {
 		return nil, err
 	}
@@ -93,10 +94,12 @@ func newSidecar(ctx context.Context, o *Options, group *process.Group) (*sidecar
 // address is reported at once.
 func (s *sidecar) startHTTP(ctx context.Context, metrics ...prometheus.Gatherer) (err error) {
 	o := s.options.HTTP
-	if o.address() == "" {
+	if o.Endpoint() == "" {
 		return nil
 	}
-	s.http, err = process.Listen(ctx, process.HTTPConfig{Address: o.address(), MetricsPath: o.MetricsPath, Pprof: o.Pprof})
+	s.http, err = process.Listen(ctx, process.HTTPConfig{
+		Address: o.Endpoint(), MetricsPath: o.MetricsPath, Pprof: o.Pprof,
+	})
 	if err != nil {
 		return err
 	}
@@ -142,7 +145,7 @@ func checkConnected(d *driver.Driver) error {
 
 // driverConfig describes the connection to the driver, and when to give it up.
 func (s *sidecar) driverConfig() driver.Config {
-	c := s.options.driverConfig()
+	c := s.options.DriverConfig()
 	c.Metrics = s.callMetrics
 	if s.options.Election.Enabled {
 		c.AwayLimit = driverAwayLimit

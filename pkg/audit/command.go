@@ -1,0 +1,84 @@
+package audit
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+)
+
+const auditHelp = `csi-provisioner audit compares the volumes that the driver lists with the PersistentVolumes of the cluster. It
+prints the volumes that no PersistentVolume accounts for, and the PersistentVolumes whose volume the driver does not
+list. It deletes and writes nothing. The driver needs the capability LIST_VOLUMES, and its socket must be reachable.
+
+Usage: csi-provisioner audit [flags]
+
+In the sidecar's container it takes the arguments of the running sidecar. With --node-deployment the driver lists the
+volumes of its node, and only PersistentVolumes of that node are expected. Exit code: 0 if the comparison
+was possible, whatever it found, 1 if not, 2 for a wrong command line.`
+
+// command has the flags of the command audit.
+type command struct{ query.Base }
+
+// NewCommand returns the command audit of csi-provisioner. Only package app can use it.
+func NewCommand(o *options.Options) query.Command {
+	a := &command{query.NewBase(o, 10*time.Minute, "audit", "Compare the driver's volumes with the PersistentVolumes",
+		auditHelp)}
+	a.AddShared()
+	return a
+}
+
+// ValidateArgs implements query.Command.
+func (o *command) ValidateArgs(f *options.Findings) {
+	if len(o.Args) > 0 {
+		f.Errorf("audit takes no arguments, delete %q", o.Args)
+	}
+	o.ValidateSidecar(f)
+}
+
+// Answer implements query.Command.
+func (o *command) Answer(ctx context.Context) (query.Answer, error) {
+	o.AdoptProcess()
+	o.Connection.Limits.QPS = -1 // one page after the other
+	clients, err := query.ReadOnlyClients(ctx, o.Options)
+	if err != nil {
+		return nil, err
+	}
+	identity, d, err := o.ConnectDriver(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	if !identity.Controller.Has(csi.ControllerServiceCapability_RPC_LIST_VOLUMES) {
+		return nil, fmt.Errorf("driver %s lacks the capability LIST_VOLUMES: its volumes cannot be listed", identity.Name)
+	}
+	settings, err := o.Settings(identity)
+	if err != nil {
+		return nil, err
+	}
+	a := Config{
+		Driver: identity.Name, InTree: settings.InTree, Volumes: d, Client: clients.Core,
+		VolumeNamePrefix: settings.VolumeNamePrefix, VolumeNameUUIDLength: settings.VolumeNameUUIDLength,
+	}
+	if a.InTree != "" {
+		a.ToCSI = options.NewTranslator(klog.FromContext(ctx)).TranslateToCSI
+	}
+	if o.Node.Enabled {
+		a.Reachable = func(pv *corev1.PersistentVolume) (bool, error) {
+			return topology.Accessible(pv.Spec.NodeAffinity, identity.Node.GetAccessibleTopology())
+		}
+	}
+	report, err := Run(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	listsPublished := identity.Controller.Has(csi.ControllerServiceCapability_RPC_LIST_VOLUMES_PUBLISHED_NODES)
+	return auditAnswer{Version: query.ReportVersion, Report: report, Notes: auditNotes(report, listsPublished)}, nil
+}

@@ -1,0 +1,115 @@
+package explain
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+)
+
+// driverOfObject returns the driver of the claim or PersistentVolume to explain.
+func (q *inquiry) driverOfObject(ctx context.Context) (string, error) {
+	switch {
+	case q.Driver != "":
+		return q.Driver, nil
+	case q.pv != "":
+		return locate.DriverOfVolume(ctx, q.api.Core, q.pv)
+	}
+	return locate.DriverOfClaim(ctx, q.api.Core, q.namespace, q.claim)
+}
+
+// findSidecar returns what can be seen of the driver's sidecar, and the options with which to explain its work.
+func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, *options.Options) {
+	search := locate.Search{Client: q.api.Lease, Driver: name, Namespace: q.LeaseNamespace(), Node: q.NodeName()}
+	found, err := search.Operations(ctx)
+	s := &Surroundings{Records: found.Records, RecordsErr: err, DriverErr: q.driverErr}
+	if q.BesideSidecar || q.Election.Namespace != "" {
+		s.LeaseNamespace, s.OthersErr = search.Namespace, found.Scope.Unseen()
+	} else if err == nil {
+		s.RecordsErr = found.Scope.Unseen()
+	}
+	if q.BesideSidecar && !q.Election.Enabled {
+		s.Running = CheckPassed
+		return s, q.Options
+	}
+	sidecar, err := search.Sidecar(ctx, found.Records, time.Now())
+	switch {
+	case err == nil:
+		s.Running, s.Pod, s.LeaseNamespace = CheckPassed, sidecar.PodName, sidecar.LeaseNamespace
+		if q.BesideSidecar && !q.IsOwnPod(sidecar.PodName) {
+			s.DriverErr = nil // the leader has its own driver
+		}
+	case errors.Is(err, locate.ErrInactive):
+		s.Running, s.Cause = CheckFailed, err.Error()
+	case q.BesideSidecar:
+		s.Running, s.Cause = CheckUnknown, "the sidecar in this container runs, but no leader can be seen: read its log"
+	default:
+		s.Running, s.Cause = CheckUnknown, err.Error()
+	}
+	if q.BesideSidecar || q.identity != nil { // with a socket or --capabilities the caller gives the arguments
+		return s, q.Options
+	}
+	if err != nil {
+		s.Assumed = append(s.Assumed, "defaults for the sidecar's arguments")
+		return s, q.Options
+	}
+	opts, err := q.optionsOfPod(ctx, search, sidecar)
+	if err != nil {
+		s.Assumed = append(s.Assumed, fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err))
+	}
+	return s, cmp.Or(opts, q.Options)
+}
+
+// optionsOfPod returns the options of the sidecar as far as its pod tells them, nil if not at all.
+func (q *inquiry) optionsOfPod(
+	ctx context.Context, search locate.Search, holder locate.Sidecar,
+) (*options.Options, error) {
+	pod, err := search.Pod(ctx, holder)
+	if err != nil {
+		return nil, err
+	}
+	sidecar, err := workload.Find(ctx, q.api.Core, pod, "")
+	if err != nil {
+		return nil, err
+	}
+	opts, err := q.OfSidecar(sidecar)
+	if err != nil {
+		return nil, err
+	}
+	return opts.Options, errors.Join(opts.Unresolved...)
+}
+
+// assumeIdentity returns the identity of a driver that cannot be asked. It can do what an object may need, and has
+// topology if its nodes have.
+func (q *inquiry) assumeIdentity(ctx context.Context, name string) (driver.Identity, error) {
+	capabilities := []string{"CREATE_DELETE_VOLUME", "CREATE_DELETE_SNAPSHOT", "CLONE_VOLUME", "MODIFY_VOLUME"}
+	hasTopology := func(d storagev1.CSINodeDriver) bool { return d.Name == name && len(d.TopologyKeys) > 0 }
+	if q.BesideSidecar { // its role may lack the rights for more
+		return query.IdentityOf(name, capabilities)
+	}
+	if q.pv != "" {
+		return query.IdentityOf(name, append(capabilities, "PUBLISH_UNPUBLISH_VOLUME"))
+	}
+	for node, err := range cluster.Items[storagev1.CSINode](ctx, q.api.Core.StorageV1().CSINodes().List) {
+		switch {
+		case apierrors.IsForbidden(err): // the rule is only for drivers with topology
+		case err != nil:
+			return driver.Identity{}, fmt.Errorf("list CSINodes: %w", err)
+		case slices.ContainsFunc(node.Spec.Drivers, hasTopology):
+			return query.IdentityOf(name, append(capabilities, "VOLUME_ACCESSIBILITY_CONSTRAINTS"))
+		}
+	}
+	return query.IdentityOf(name, capabilities)
+}

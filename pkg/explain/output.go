@@ -1,0 +1,215 @@
+package explain
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// explainReport is an explanation before its conversion to JSON.
+type explainReport struct {
+	Driver driver.Identity
+	// Node is this node in node deployment; empty in central mode.
+	Node string
+	// One of Claim and Volume is set.
+	Claim  *ClaimExplanation
+	Volume *VolumeExplanation
+}
+
+// The JSON output. Its names are API; docs/troubleshooting.md explains them.
+type (
+	reportJSON struct {
+		Version          int               `json:"version"`
+		Object           reportObject      `json:"object"`
+		Driver           reportDriver      `json:"driver"`
+		Node             string            `json:"node,omitempty"`
+		Answer           Answer            `json:"answer"`
+		Status           Status            `json:"status"`
+		StatusCause      string            `json:"statusCause,omitempty"`
+		Summary          string            `json:"summary"`
+		Cause            string            `json:"cause,omitempty"`
+		Checks           []reportCheck     `json:"checks"`
+		LastFailure      *reportFailure    `json:"lastFailure,omitempty"`
+		Call             *reportCall       `json:"call,omitempty"`
+		PersistentVolume *reportPV         `json:"persistentVolume,omitempty"`
+		Finalizers       []reportFinalizer `json:"finalizers,omitempty"`
+		Notes            []string          `json:"notes,omitempty"`
+	}
+	reportObject struct {
+		Kind      string    `json:"kind"`
+		Namespace string    `json:"namespace,omitempty"`
+		Name      string    `json:"name"`
+		UID       types.UID `json:"uid,omitempty"`
+	}
+	reportDriver struct {
+		Name         string   `json:"name"`
+		Capabilities []string `json:"capabilities"`
+	}
+	reportCheck struct {
+		Stage  string `json:"stage"`
+		Type   string `json:"type"`
+		Name   string `json:"name"`
+		Result Result `json:"result"`
+		Cause  string `json:"cause,omitempty"`
+	}
+	reportFailure struct {
+		Reason  string    `json:"reason"`
+		Message string    `json:"message"`
+		Count   int32     `json:"count"`
+		Last    time.Time `json:"last"`
+	}
+	reportCall struct {
+		Method  string          `json:"method"`
+		Request json.RawMessage `json:"request"`
+		// Secret has the values for the secrets field of the request, which Request omits.
+		Secret *reportSecret `json:"secret,omitempty"`
+	}
+	reportSecret struct {
+		Namespace string `json:"namespace"`
+		Name      string `json:"name"`
+	}
+	reportPV struct {
+		Name    string                   `json:"name"`
+		Secrets map[string]*reportSecret `json:"secrets,omitempty"`
+	}
+	reportFinalizer struct {
+		Action    string       `json:"action"`
+		Object    reportObject `json:"object"`
+		Finalizer string       `json:"finalizer"`
+	}
+)
+
+// json converts the report to its JSON form.
+func (r *explainReport) json() (reportJSON, error) {
+	j := reportJSON{
+		Version: query.ReportVersion,
+		Driver:  reportDriver{Name: r.Driver.Name, Capabilities: query.CapabilityNames(r.Driver)}, Node: r.Node,
+	}
+	if r.Volume != nil {
+		return j, r.volumeJSON(&j)
+	}
+	return j, r.claimJSON(&j)
+}
+
+func (r *explainReport) claimJSON(j *reportJSON) (err error) {
+	e := r.Claim
+	j.Object = reportObject{Kind: wellknown.KindClaim, Namespace: e.Claim.Namespace, Name: e.Claim.Name, UID: e.Claim.UID}
+	j.setExplanation(e.Explanation)
+	if e.Plan == nil {
+		return nil
+	}
+	j.PersistentVolume = &reportPV{Name: e.Plan.Request.GetName(), Secrets: pvSecrets(e.Plan.Secrets)}
+	if ref := e.Plan.Source; e.SourceFinalizer != "" && !e.SourceProtected {
+		j.Finalizers = append(j.Finalizers, reportFinalizer{
+			Action: "add", Object: reportObject{Kind: ref.KindName, Namespace: ref.Namespace, Name: ref.Name},
+			Finalizer: e.SourceFinalizer,
+		})
+	}
+	j.Call, err = createJSON(e.Plan.Request, e.Plan.Secrets.Provisioner)
+	return err
+}
+
+func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
+	e := r.Volume
+	j.Object = reportObject{Kind: "PersistentVolume", Name: e.PV.Name, UID: e.PV.UID}
+	j.setExplanation(e.Explanation)
+	action := map[volume.FinalizerChange]string{volume.AddFinalizer: "add", volume.RemoveFinalizer: "remove"}[e.Finalizer]
+	if action != "" {
+		j.Finalizers = append(j.Finalizers, reportFinalizer{
+			Action: action, Object: j.Object, Finalizer: wellknown.FinalizerPV,
+		})
+	}
+	if e.Request != nil {
+		j.Call, err = deleteJSON(e.Request, e.Secret)
+	}
+	return err
+}
+
+// setExplanation sets the fields that all explanations have. Object must be set.
+func (j *reportJSON) setExplanation(e Explanation) {
+	j.Answer, j.Notes = e.Answer, e.Notes
+	j.Status, j.StatusCause = e.Status, e.Cause
+	j.Summary = j.summary()
+	j.Checks = make([]reportCheck, 0, len(e.Checks))
+	for _, check := range e.Checks {
+		j.Checks = append(j.Checks, reportCheck(check))
+		if check.Result == CheckFailed && j.Cause == "" {
+			j.Cause = check.Cause
+		}
+	}
+	if f := e.LastFailure; f != nil {
+		j.LastFailure = &reportFailure{Reason: f.Reason, Message: f.Message, Count: f.Count, Last: f.Last}
+	}
+}
+
+// summary returns the status and its cause as a sentence.
+func (j *reportJSON) summary() string {
+	switch j.Status {
+	case StatusIdle:
+		return fmt.Sprintf("%s waits for nothing: %s", j.Object, j.StatusCause)
+	case StatusBlocked, StatusFailing:
+		return fmt.Sprintf("%s is %s: %s", j.Object, j.Status, j.StatusCause)
+	case StatusInProgress:
+		return fmt.Sprintf("%s is in progress: the sidecar of driver %s is active, and no failure is recorded.",
+			j.Object, j.Driver.Name)
+	case StatusUnknown:
+	}
+	return fmt.Sprintf("%s waits, and the cause is unknown: %s", j.Object, j.StatusCause)
+}
+
+// String returns kind and name of the object.
+func (o reportObject) String() string {
+	if o.Namespace == "" {
+		return o.Kind + " " + o.Name
+	}
+	return "Claim " + o.Namespace + "/" + o.Name
+}
+
+// createJSON and deleteJSON convert a request to the JSON form of protobuf.
+func createJSON(request *csi.CreateVolumeRequest, secret *corev1.SecretReference) (*reportCall, error) {
+	text, err := operations.MarshalRequest(request)
+	if err != nil {
+		return nil, fmt.Errorf("print the request of CreateVolume: %w", err)
+	}
+	return &reportCall{Method: "CreateVolume", Request: text, Secret: secretJSON(secret)}, nil
+}
+
+func deleteJSON(request *csi.DeleteVolumeRequest, secret *corev1.SecretReference) (*reportCall, error) {
+	text, err := json.Marshal(map[string]string{"volumeId": request.GetVolumeId()})
+	if err != nil {
+		return nil, fmt.Errorf("print the request of DeleteVolume: %w", err)
+	}
+	return &reportCall{Method: "DeleteVolume", Request: text, Secret: secretJSON(secret)}, nil
+}
+
+func secretJSON(ref *corev1.SecretReference) *reportSecret {
+	if ref == nil {
+		return nil
+	}
+	return &reportSecret{Namespace: ref.Namespace, Name: ref.Name}
+}
+
+// pvSecrets returns the secrets that the PersistentVolume will refer to, by their use.
+func pvSecrets(refs volume.SecretRefs) map[string]*reportSecret {
+	all := map[string]*reportSecret{}
+	for use, ref := range map[string]*corev1.SecretReference{
+		"controllerPublish": refs.ControllerPublish, "nodeStage": refs.NodeStage, "nodePublish": refs.NodePublish,
+		"controllerExpand": refs.ControllerExpand, "nodeExpand": refs.NodeExpand, "controllerModify": refs.ControllerModify,
+		"deletion": refs.Provisioner,
+	} {
+		if ref != nil {
+			all[use] = secretJSON(ref)
+		}
+	}
+	return all
+}

@@ -1,0 +1,106 @@
+package caches
+
+import (
+	"context"
+	"sync"
+
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/segments"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// Caches are the shared informers of one driver's sidecar.
+type Caches struct {
+	// Informers watch claims, PersistentVolumes, StorageClasses and what else the driver calls for.
+	Informers *cluster.Informers
+	// Topology has the driver's nodes; in node deployment only this one. It is nil without topology and capacity.
+	Topology *segments.Index
+	// Reader reads the input of decisions from both, and from the API server.
+	Reader *lookup.Reader
+}
+
+// New returns the caches for a driver. It sends no request; Run does.
+//
+//nolint:contextcheck // the index of a cache has no context
+func New(ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity) (*Caches, error) {
+	settings, err := o.Settings(identity)
+	if err != nil {
+		return nil, err
+	}
+	var translator provisioning.Translator
+	if settings.InTree != "" {
+		translator = options.NewTranslator(klog.FromContext(ctx))
+	}
+	informers, err := cluster.NewInformers(informersConfig(o, clients, settings, translator))
+	if err != nil {
+		return nil, err
+	}
+
+	var index *segments.Index
+	switch {
+	case o.Node.Enabled:
+		index = segments.NewFixed(o.NodeName(), identity.Node.GetAccessibleTopology())
+	case settings.Capabilities.Topology, o.Capacity.Enabled:
+		index, err = segments.New(segments.Config{Driver: identity.Name, Client: clients.Core, Metadata: clients.Metadata})
+		if err != nil {
+			return nil, err
+		}
+		informers.Require("nodes and csinodes.storage.k8s.io", index.HasSynced, index.LastError)
+	}
+
+	gates := o.Gates()
+	reader := &lookup.Reader{
+		Client:         clients.Core,
+		DeletionClient: clients.Deletion,
+		Snapshots:      clients.Snapshot,
+		Cache:          informers,
+		Settings:       settings,
+		Translator:     translator,
+		VACEnabled:     func() bool { return gates.VolumeAttributesClass },
+		Node:           o.NodeName(),
+	}
+	if o.Node.Enabled {
+		reader.NodeTopology = identity.Node.GetAccessibleTopology()
+	}
+	if settings.Capabilities.Topology {
+		reader.Topologies = index
+	}
+	return &Caches{Informers: informers, Topology: index, Reader: reader}, nil
+}
+
+func informersConfig(
+	o *options.Options, clients *cluster.Clients, settings provisioning.Settings, translator provisioning.Translator,
+) cluster.InformersConfig {
+	c := cluster.InformersConfig{
+		Client:              clients.Caches,
+		Driver:              settings.Driver,
+		InTree:              settings.InTree,
+		Attachments:         settings.Capabilities.PublishUnpublish,
+		OptionalAttachments: !o.Node.Enabled, // too expensive on every node
+		NoStandby:           !o.Election.Enabled,
+		LastApplied:         settings.CreateMetadata.Annotations.Has(wellknown.AnnLastApplied),
+	}
+	if translator != nil {
+		c.Handle = provisioning.HandleOf(settings.Driver, translator)
+	}
+	if settings.CrossNamespace {
+		c.Gateway = clients.Gateway
+	}
+	return c
+}
+
+// Run fills the caches and keeps them current until ctx ends.
+func (c *Caches) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	if c.Topology != nil && c.Reader.Node == "" {
+		running.Go(func() { c.Topology.Run(ctx) })
+	}
+	c.Informers.Run(ctx)
+	running.Wait()
+}

@@ -1,0 +1,197 @@
+package inflight
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/explain"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// forgetWord is the word after "operations" that ends operations.
+const forgetWord = "forget"
+
+const operationsHelp = `csi-provisioner operations lists the CreateVolume operations that are in flight or were left unfinished, as
+Leases record them, on all nodes. "operations forget LEASE" ends one by hand: look for its volume in the storage
+system first, and remove it there.
+
+Usage: csi-provisioner operations [flags]
+       csi-provisioner operations forget [flags] LEASE...
+
+Without --driver and without a driver's socket it lists the operations of all drivers. In the sidecar's container it
+takes the arguments of the running sidecar. Exit code: 0 for success, 1 for an error, 2 for a wrong command line.`
+
+// command has the flags of the command operations.
+type command struct {
+	query.Base
+	namespace string
+	all       bool
+}
+
+// NewCommand returns the command operations of csi-provisioner. Only package app can use it.
+func NewCommand(o *options.Options) query.Command {
+	c := &command{
+		Base: query.NewBase(o, 30*time.Second, "operations", "List the operations in flight, or end one by hand",
+			operationsHelp),
+	}
+	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
+		"The `namespace` of the Leases. Empty means all namespaces if they may be read, else that of the leader lease.")
+	c.Own.BoolVarP(&c.all, "all-namespaces", "A", false, "Fail unless the Leases of all namespaces can be read.")
+	c.AddDriver()
+	c.AddShared()
+	return c
+}
+
+// ValidateArgs implements query.Command.
+func (o *command) ValidateArgs(f *options.Findings) {
+	switch {
+	case len(o.Args) > 0 && o.Args[0] != forgetWord:
+		f.Errorf("operations takes no argument %q: write nothing to list operations, or %s LEASE to end one",
+			o.Args[0], forgetWord)
+	case o.all && o.namespace != "":
+		f.Errorf("give either --all-namespaces or --namespace")
+	case len(o.Args) == 1:
+		f.Errorf("name the Leases whose operations to forget, as \"csi-provisioner operations\" lists them")
+	}
+	f.Namespace("namespace", o.namespace)
+	o.ValidateSidecar(f)
+}
+
+// Answer implements query.Command: it lists operations, or ends the named ones.
+func (o *command) Answer(ctx context.Context) (query.Answer, error) {
+	caller := o.Options // its rate limits apply, not those of the sidecar
+	o.AdoptProcess()
+	config, err := cluster.RESTConfig(ctx, o.Address())
+	if err != nil {
+		return nil, err
+	}
+	clients, err := caller.Clients(config)
+	if err != nil {
+		return nil, err
+	}
+	name, err := o.driverName(ctx)
+	if err != nil {
+		return nil, err
+	}
+	search := locate.Search{Client: clients.Lease, Driver: name, Node: o.NodeName()}
+	if !o.all {
+		search.Namespace = cmp.Or(o.namespace, o.LeaseNamespace())
+	}
+	found, err := search.Operations(ctx)
+	if err != nil {
+		return nil, err
+	}
+	records, notes := o.narrow(found)
+	if len(o.Args) > 0 {
+		return forget(ctx, search, records, o.Args[1:])
+	}
+	report := operationsReport{
+		Version: query.ReportVersion, Driver: name, Namespace: search.Namespace, Operations: []operationReport{},
+		AllNamespaces: found.Scope == locate.Cluster && o.namespace == "", Notes: notes,
+	}
+	for _, record := range records {
+		r := operationReportOf(record, time.Now())
+		if op := record.Operation; op != nil {
+			failure, err := explain.LastFailure(ctx, clients.Core, op.Claim.Namespace, op.Claim.UID)
+			r.LastAnswerUnknown = err != nil
+			if failure != nil {
+				r.LastAnswer = failure.Message
+			}
+		}
+		report.Operations = append(report.Operations, r)
+	}
+	return report, nil
+}
+
+// driverName returns the driver whose operations are meant, "" for all.
+func (o *command) driverName(ctx context.Context) (string, error) {
+	if o.Driver != "" || !o.IsSet("csi-address") && !o.HasSocket() {
+		return o.Driver, nil
+	}
+	identity, d, err := o.ConnectDriver(ctx)
+	if err != nil && o.BesideSidecar {
+		return "", nil //nolint:nilerr // operations matter most while the driver is down
+	}
+	if err != nil {
+		return "", err
+	}
+	defer d.Close()
+	return identity.Name, nil
+}
+
+// narrow returns the operations that --namespace selects, and notes about those that are left out or cannot be seen.
+func (o *command) narrow(found locate.Operations) (records []operations.Record, notes []string) {
+	var elsewhere []string
+	for _, record := range found.Records {
+		if o.namespace == "" || o.namespace == record.Lease.Namespace {
+			records = append(records, record)
+		} else {
+			elsewhere = append(elsewhere, record.Lease.Namespace)
+		}
+	}
+	if len(elsewhere) > 0 {
+		notes = append(notes,
+			"Other namespaces have operations, which -A lists: "+strings.Join(slices.Compact(elsewhere), ", ")+".")
+	}
+	if err := found.Scope.Unseen(); err != nil {
+		notes = append(notes, fmt.Sprintf("Further operations are unknown: %v.", err))
+	}
+	return records, notes
+}
+
+// forgotten has a line for each operation that was ended by hand.
+type forgotten []string
+
+// WriteTable implements query.Answer.
+func (f forgotten) WriteTable(w io.Writer, _ bool) { fmt.Fprintln(w, strings.Join(f, "\n")) }
+
+// forget ends the operations in the named Leases. It stops at the first error.
+func forget(
+	ctx context.Context, search locate.Search, records []operations.Record, names []string,
+) (query.Answer, error) {
+	var ended forgotten
+	for _, name := range names {
+		record, err := recordNamed(records, name, search.Namespace)
+		if err != nil {
+			return ended, err
+		}
+		lease := record.Lease.DeepCopy()
+		lease.Annotations[wellknown.AnnForgetOperation] = "true"
+		if _, err := search.Client.CoordinationV1().Leases(lease.Namespace).Update(ctx, lease, metav1.UpdateOptions{}); err != nil {
+			return ended, fmt.Errorf("annotate Lease %s: %w", name, err)
+		}
+		volume := "the volume that it names"
+		if op := record.Operation; op != nil {
+			volume = fmt.Sprintf("volume %q of claim %s/%s", op.VolumeName, op.Claim.Namespace, op.Claim.Name)
+		}
+		ended = append(ended, fmt.Sprintf("Lease %s: the sidecar ends the operation within 30 seconds. "+
+			"If the driver has created %s, delete it in the storage system: Kubernetes does not know of it.", name, volume))
+	}
+	return ended, nil
+}
+
+// recordNamed returns the operation in the Lease of that name: the one in the namespace, else the only one.
+func recordNamed(records []operations.Record, name, namespace string) (operations.Record, error) {
+	named := slices.DeleteFunc(slices.Clone(records), func(r operations.Record) bool { return r.Lease.Name != name })
+	switch i := slices.IndexFunc(named, func(r operations.Record) bool { return r.Lease.Namespace == namespace }); {
+	case i >= 0:
+		return named[i], nil
+	case len(named) == 1:
+		return named[0], nil
+	case len(named) > 1:
+		return operations.Record{}, fmt.Errorf("several namespaces have an operation in a Lease %s: give --namespace", name)
+	}
+	return operations.Record{}, fmt.Errorf("no Lease %s has an operation: see \"csi-provisioner operations\"", name)
+}

@@ -1,0 +1,113 @@
+package inflight
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
+)
+
+// The states of an operation. The values are API.
+const (
+	operationHeld      = "InFlight"    // a process holds the Lease
+	operationLeft      = "Left"        // no process holds and renews the Lease
+	operationForgotten = "Forgotten"   // ended by hand, not yet processed by the sidecar
+	operationBroken    = "NotReplayed" // it cannot be parsed, or belongs into another Lease
+)
+
+// operationsReport is the JSON output. Its names are API.
+type operationsReport struct {
+	Version    int               `json:"version"`
+	Driver     string            `json:"driver"`
+	Namespace  string            `json:"namespace"`
+	Operations []operationReport `json:"operations"`
+	// AllNamespaces is set if the operations are not only those of Namespace.
+	AllNamespaces bool `json:"allNamespaces"`
+	// Notes say which operations the list may lack.
+	Notes []string `json:"notes,omitempty"`
+}
+
+type operationReport struct {
+	Lease     string `json:"lease"`
+	Namespace string `json:"namespace"`
+	Driver    string `json:"driver,omitempty"`
+	State     string `json:"state"`
+	Holder    string `json:"holder,omitempty"`
+	// AgeSeconds is the time since the operation was recorded or taken over.
+	AgeSeconds int64  `json:"ageSeconds"`
+	Claim      string `json:"claim,omitempty"` // namespace/name
+	ClaimUID   string `json:"claimUID,omitempty"`
+	Volume     string `json:"volume,omitempty"`
+	Node       string `json:"node,omitempty"`
+	// LastAnswer is the message of the newest Warning event of the claim.
+	LastAnswer string `json:"lastAnswer,omitempty"`
+	// LastAnswerUnknown is set if the events cannot be read.
+	LastAnswerUnknown bool `json:"lastAnswerUnknown,omitempty"`
+	// Problem is why the operation is not continued.
+	Problem string `json:"problem,omitempty"`
+}
+
+func operationReportOf(record operations.Record, now time.Time) operationReport {
+	r := operationReport{Lease: record.Lease.Name, Namespace: record.Lease.Namespace, State: operationLeft}
+	if record.Lease.Spec.HolderIdentity != nil {
+		r.Holder = *record.Lease.Spec.HolderIdentity
+	}
+	if since := record.Since(); !since.IsZero() {
+		r.AgeSeconds = int64(now.Sub(since) / time.Second)
+	}
+	if op := record.Operation; op != nil {
+		r.Claim, r.ClaimUID = op.Claim.Namespace+"/"+op.Claim.Name, string(op.Claim.UID)
+		r.Driver, r.Volume, r.Node = op.Driver, op.VolumeName, op.Node
+	}
+	switch {
+	case record.Err != nil:
+		r.State, r.Problem = operationBroken, record.Err.Error()
+	case record.Forgotten:
+		r.State = operationForgotten
+	case record.Held(now):
+		r.State = operationHeld
+	}
+	return r
+}
+
+// maxAnswerBytes limits the column LAST ANSWER.
+const maxAnswerBytes = 80
+
+// WriteTable implements query.Answer.
+func (r operationsReport) WriteTable(w io.Writer, _ bool) {
+	if len(r.Operations) == 0 {
+		fmt.Fprintln(w, r.noOperation())
+	} else {
+		fmt.Fprintln(w, "LEASE\tSTATE\tAGE\tCLAIM\tVOLUME\tNAMESPACE\tNODE\tLAST ANSWER")
+	}
+	for _, op := range r.Operations {
+		age := duration.HumanDuration(time.Duration(op.AgeSeconds) * time.Second)
+		last := query.OrNone(text.Cut(cmp.Or(op.Problem, op.LastAnswer), maxAnswerBytes))
+		if op.LastAnswerUnknown {
+			last = "<unknown>"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			op.Lease, op.State, age, query.OrNone(op.Claim), query.OrNone(op.Volume), op.Namespace, query.OrNone(op.Node), last)
+	}
+	for _, note := range r.Notes {
+		query.WriteWrapped(w, "", note)
+	}
+}
+
+// noOperation says where no operation was found.
+func (r operationsReport) noOperation() string {
+	whose, where := "any driver", "any namespace"
+	if r.Driver != "" {
+		whose = "driver " + r.Driver
+	}
+	if !r.AllNamespaces {
+		where = "namespace " + r.Namespace
+	}
+	return fmt.Sprintf("No operation of %s is recorded in %s.", whose, where)
+}

@@ -1,0 +1,137 @@
+package options
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// RunCommand is the command that runs the sidecar, and the default.
+const RunCommand = "run"
+
+// NoArguments refuses arguments, so that a mistyped command does not start a second sidecar.
+func NoArguments(command *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	remedy := fmt.Sprintf("delete it, or write it as the value of its flag, as in --flag=%s", args[0])
+	if command.HasParent() {
+		return fmt.Errorf("%q belongs to no flag: %s", args[0], remedy)
+	}
+	if similar := command.SuggestionsFor(args[0]); len(similar) > 0 {
+		return fmt.Errorf("unknown command %q, did you mean %s? If not, %s", args[0], strings.Join(similar, " or "), remedy)
+	}
+	return fmt.Errorf("unknown command %q: %s; %s --help lists the commands", args[0], remedy, command.CommandPath())
+}
+
+// Trim returns args without empty arguments, which Helm charts may produce, and without "true" or "false" as a separate
+// argument after a boolean flag. Like external-provisioner, the flag does not take these as its value: Validate warns
+// about them.
+func (o *Options) Trim(root *cobra.Command, args []string) []string {
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		return args // the shell asks for completions of the last one
+	}
+	kept := []string{}
+	for i := 0; i < len(args); i++ {
+		if isEmpty(args[i]) {
+			continue
+		}
+		kept = append(kept, args[i])
+		if args[i] == "--" {
+			return append(kept, slices.DeleteFunc(slices.Clone(args[i+1:]), isEmpty)...)
+		}
+		flag := flagOf(root, args[i])
+		if flag == nil || i+1 == len(args) {
+			continue
+		}
+		if next := args[i+1]; flag.NoOptDefVal == "" {
+			kept = append(kept, next)
+			i++
+		} else if next == "true" || next == "false" {
+			o.Flags.strayBools[flag.Name] = next
+			i++
+		}
+	}
+	return kept
+}
+
+// flagOf returns the flag of any command that arg names without a value, nil if there is none.
+func flagOf(root *cobra.Command, arg string) *pflag.Flag {
+	sets := []*pflag.FlagSet{root.PersistentFlags()}
+	for _, command := range root.Commands() {
+		sets = append(sets, command.Flags())
+	}
+	for _, flags := range sets {
+		var flag *pflag.Flag
+		if name, long := strings.CutPrefix(arg, "--"); long {
+			flag = flags.Lookup(name)
+		} else if len(arg) == 2 && arg[0] == '-' {
+			flag = flags.ShorthandLookup(arg[1:])
+		}
+		if flag != nil {
+			return flag
+		}
+	}
+	return nil
+}
+
+// removedFlags are flags of earlier releases of external-provisioner: name → replacement.
+var removedFlags = map[string]string{
+	"provisioner":                         "remove it, the driver reports its name",
+	"connection-timeout":                  "remove it, see --timeout",
+	"enable-leader-election":              "use --leader-election",
+	"leader-election-type":                "remove it, the lock is always a Lease; see --leader-election",
+	"extraCreateMetadata":                 "use --extra-create-metadata",
+	"defaultFSType":                       "use --default-fstype",
+	"capacity-controller-deployment-mode": "use --enable-capacity, with --node-deployment where it was local",
+	"enable-node-deployment":              "use --node-deployment",
+}
+
+// removedLoggingFlags are flags of klog that external-provisioner had once, with one hint for all of them.
+var (
+	removedLoggingFlags = []string{"add_dir_header", "alsologtostderr", "legacy_stderr_threshold_behavior",
+		"log_backtrace_at", "log_dir", "log_file", "log_file_max_size", "logtostderr", "one_output", "skip_headers", "skip_log_headers", "stderrthreshold"}
+	removedLoggingHint = "remove it, the log goes to stderr; see -v, --vmodule and --logging-format"
+)
+
+// WithHint adds to a flag error the flag that the operator probably meant.
+func WithHint(command *cobra.Command, err error) error {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
+		return err
+	}
+	name := unknown.GetSpecifiedName()
+	if short, _, _ := strings.Cut(unknown.GetSpecifiedShortnames(), "="); len(short) > 1 {
+		if name = short; command.Flags().Lookup(name) != nil {
+			return fmt.Errorf("unknown flag: -%s (use two dashes: --%s)", name, name)
+		}
+		err = fmt.Errorf("unknown flag: -%s", name)
+	}
+	if what := replacement(command.Flags(), name); what != "" {
+		return fmt.Errorf("%w (%s)", err, what)
+	}
+	return err
+}
+
+// replacement returns what to use in place of the flag with that name, "" if that is not known.
+func replacement(flags *pflag.FlagSet, name string) string {
+	if what, ok := removedFlags[name]; ok {
+		return what
+	}
+	if slices.Contains(removedLoggingFlags, strings.ReplaceAll(name, "-", "_")) {
+		return removedLoggingHint
+	}
+	// cobra can suggest only commands, so make one for each flag.
+	names := &cobra.Command{SuggestionsMinimumDistance: 2}
+	flags.VisitAll(func(f *pflag.Flag) {
+		names.AddCommand(&cobra.Command{Use: f.Name, Run: func(*cobra.Command, []string) {}})
+	})
+	if similar := names.SuggestionsFor(strings.ReplaceAll(name, "_", "-")); len(similar) > 0 {
+		return "did you mean --" + strings.Join(similar, " or --") + "?"
+	}
+	return ""
+}

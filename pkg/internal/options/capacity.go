@@ -1,0 +1,61 @@
+package options
+
+import (
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+)
+
+// Capacity configures CSIStorageCapacity objects. The other fields are not used or validated unless Enabled is set.
+type Capacity struct {
+	Enabled bool
+	// OwnerLevel selects the owner of the objects: 0 the pod, n its n-th controller, negative none.
+	OwnerLevel int
+	// PollInterval is the interval of GetCapacity calls for an object, above zero.
+	PollInterval time.Duration
+	// Workers is the number of concurrent workers; 0 disables them.
+	Workers int
+	// ImmediateBinding also publishes for StorageClasses with immediate binding.
+	ImmediateBinding bool
+	// RespectAllowedTopologies omits segments that are not in the allowedTopologies of the StorageClass.
+	RespectAllowedTopologies bool
+	// Limits are the rate limits of the client for these objects; see Connection.Limits.
+	Limits cluster.Limits
+}
+
+func (*Capacity) title() string { return "Storage capacity" }
+
+func (c *Capacity) addFlags(fs *pflag.FlagSet) {
+	limits := cluster.CentralLimits.Capacity
+	fs.BoolVar(&c.Enabled, "enable-capacity", false,
+		"Publish CSIStorageCapacity objects. Needs the environment variable NAMESPACE, and POD_NAME unless objects have no owner.")
+	fs.IntVar(&c.OwnerLevel, "capacity-ownerref-level", 1,
+		"Owner of the objects: 0 the pod, 1 its controller (ReplicaSet, StatefulSet, DaemonSet), 2 the controller of that (Deployment), and so on. Negative means no owner.")
+	fs.DurationVar(&c.PollInterval, "capacity-poll-interval", time.Minute,
+		"Interval of GetCapacity calls for each topology segment and StorageClass.")
+	countVar(fs, &c.Workers, "capacity-threads", 1, "Concurrent workers for CSIStorageCapacity objects. 0 disables them.")
+	fs.BoolVar(&c.ImmediateBinding, "capacity-for-immediate-binding", false,
+		"Publish capacity for StorageClasses with immediate binding too.")
+	fs.BoolVar(&c.RespectAllowedTopologies, "capacity-respect-allowed-topologies", false,
+		"Publish only topology segments that are in the allowedTopologies of the StorageClass.")
+	fs.Float32Var(&c.Limits.QPS, "kube-api-capacity-qps", limits.QPS,
+		"Requests per second of the client for these objects. 1 with --node-deployment, and where only --kube-api-capacity-burst is set. 0 means 5, negative means no limit.")
+	fs.IntVar(&c.Limits.Burst, "kube-api-capacity-burst", limits.Burst,
+		"Burst of those requests, above zero. 5 with --node-deployment, and where only --kube-api-capacity-qps is set.")
+}
+
+func (c *Capacity) validate(env Environment, f *Findings) {
+	if !c.Enabled {
+		return
+	}
+	if env.Namespace == "" {
+		f.Errorf("--enable-capacity needs the environment variable NAMESPACE: set it from the field metadata.namespace (valueFrom.fieldRef)")
+	}
+	if c.OwnerLevel >= 0 && env.PodName == "" {
+		f.Errorf("--enable-capacity needs the environment variable POD_NAME: set it from the field metadata.name (valueFrom.fieldRef), or have no owner with --capacity-ownerref-level=-1")
+	}
+	f.Positive("capacity-poll-interval", c.PollInterval)
+	f.warnf(c.Workers == 0, "--capacity-threads=0: no storage capacity is published")
+}

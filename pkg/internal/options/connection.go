@@ -1,0 +1,76 @@
+package options
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+	cliflag "k8s.io/component-base/cli/flag"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/features"
+)
+
+// Connection configures the connections to driver and API server, feature gates and GOMAXPROCS.
+type Connection struct {
+	// CSIAddress is the driver's socket: an absolute path, alone or after unix://.
+	CSIAddress string
+	// Kubeconfig is a file, Master the URL of the API server. Both may be empty, as inside of a cluster.
+	Kubeconfig, Master string
+	// Limits are those of each client for provisioning. If both keep their defaults, node deployment uses lower ones; to
+	// have exactly the defaults there, set the flags.
+	Limits cluster.Limits
+	// FeatureGates are the values of feature gates that are not the default, by name.
+	FeatureGates map[string]bool
+
+	// ShowVersion and SetMaxProcs are --version and --automaxprocs. Only the command line acts on them.
+	ShowVersion, SetMaxProcs bool
+	// AsKubectl selects the kubeconfig as kubectl does: --kubeconfig has precedence over KUBECONFIG, and ~/.kube/config is
+	// the default.
+	AsKubectl bool
+	// Context and As are like the flags of kubectl with these names.
+	Context, As string
+}
+
+func (*Connection) title() string { return "Connection and general" }
+
+func (c *Connection) addFlags(fs *pflag.FlagSet) {
+	limits := cluster.CentralLimits.Provisioning
+	fs.StringVar(&c.CSIAddress, "csi-address", "/run/csi/socket",
+		"Socket of the CSI driver: an absolute path, alone or after unix://.")
+	fs.StringVar(&c.Kubeconfig, "kubeconfig", "",
+		"A kubeconfig `file`, needed only outside of a cluster. The environment variable KUBECONFIG wins over it.")
+	fs.StringVar(&c.Master, "master", "",
+		"`URL` of the API server, alone or in place of the server that the kubeconfig names.")
+	fs.Float32Var(&c.Limits.QPS, "kube-api-qps", limits.QPS,
+		"Requests per second that each client for provisioning may send to the API server. 5 with --node-deployment, and where only --kube-api-burst is set. 0 means 5, negative means no limit.")
+	fs.IntVar(&c.Limits.Burst, "kube-api-burst", limits.Burst,
+		"Burst of those requests, above zero. 10 with --node-deployment, and where only --kube-api-qps is set.")
+	fs.BoolVar(&c.ShowVersion, "version", false, "Print the version and exit.")
+	fs.BoolFunc("automaxprocs",
+		"Set GOMAXPROCS from the CPU limit of the container and log it. The environment variable GOMAXPROCS wins over it. Without either one processor is used, which is enough for hundreds of volumes a second.", func(text string) (err error) {
+			if c.SetMaxProcs = true; text != "" { // --automaxprocs= is how some manifests write it
+				if c.SetMaxProcs, err = strconv.ParseBool(text); err != nil {
+					return errors.New("want true or false")
+				}
+			}
+			return nil
+		})
+	fs.Var(cliflag.NewMapStringBool(&c.FeatureGates), "feature-gates",
+		"Feature gates to set, as `Name=true|false,...`; may be repeated. Known are:\n"+strings.Join(features.Help(), "\n"))
+}
+
+func (c *Connection) validate(env Environment, f *Findings) {
+	if err := driver.CheckAddress(c.CSIAddress); err != nil {
+		f.Errorf("--csi-address: %w", err)
+	}
+	f.warnf(env.Kubeconfig != "" && c.Kubeconfig != "" &&
+		!c.AsKubectl, "the environment variable KUBECONFIG (%s) wins over --kubeconfig (%s)", env.Kubeconfig, c.Kubeconfig)
+	gates, notes, err := features.Resolve(c.FeatureGates)
+	f.each("feature-gates", err)
+	f.Warnings = append(f.Warnings, notes...)
+	f.warnf(gates.ReleaseLeaderElectionOnExit,
+		"feature gate ReleaseLeaderElectionOnExit changes nothing: the lease is always released on a clean stop")
+}

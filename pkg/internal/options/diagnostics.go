@@ -1,0 +1,101 @@
+package options
+
+import (
+	"cmp"
+
+	"github.com/spf13/pflag"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+)
+
+// HTTP configures the HTTP server for metrics and health checks.
+type HTTP struct {
+	// Address is host:port or :port; empty means no server. MetricsAddress is an older name of the same.
+	Address, MetricsAddress string
+	// MetricsPath begins with "/" and collides with no other path.
+	MetricsPath string
+	// Pprof serves /debug/pprof/.
+	Pprof bool
+}
+
+func (*HTTP) title() string { return "HTTP" }
+
+func (h *HTTP) addFlags(fs *pflag.FlagSet) {
+	fs.StringVar(&h.Address, "http-endpoint", "",
+		"`host:port` or :port of the HTTP server for metrics, /healthz, /healthz/leader-election and /readyz. Empty disables it.")
+	fs.StringVar(&h.MetricsAddress, "metrics-address", "",
+		"Deprecated, use --http-endpoint, which takes the same `host:port`; only one of both may be set.")
+	fs.StringVar(&h.MetricsPath, "metrics-path", "/metrics", "HTTP `path` of the metrics.")
+	fs.BoolVar(&h.Pprof, "enable-pprof", false, "Serve /debug/pprof/ too, without authentication.")
+}
+
+func (h *HTTP) validate(_ Environment, f *Findings) {
+	f.warnf(h.MetricsAddress != "", "--metrics-address is deprecated: use --http-endpoint=%s", h.MetricsAddress)
+	if h.Endpoint() == "" {
+		f.warnf(h.Pprof, "--enable-pprof does nothing without --http-endpoint")
+		return
+	}
+	if h.Address != "" && h.MetricsAddress != "" {
+		f.Errorf("--http-endpoint=%s and --metrics-address=%s exclude each other: remove --metrics-address, which is deprecated", h.Address, h.MetricsAddress)
+	}
+	if err := process.CheckAddress(h.Address); h.Address != "" && err != nil {
+		f.Errorf("--http-endpoint=%s %w", h.Address, err)
+	}
+	if err := process.CheckAddress(h.MetricsAddress); h.MetricsAddress != "" && err != nil {
+		f.Errorf("--metrics-address=%s %w", h.MetricsAddress, err)
+	}
+	if err := process.CheckMetricsPath(h.MetricsPath, h.Pprof); err != nil {
+		f.Errorf("--metrics-path=%s %w", h.MetricsPath, err)
+	}
+}
+
+// Endpoint returns the address of the server, empty for none.
+func (h *HTTP) Endpoint() string { return cmp.Or(h.Address, h.MetricsAddress) }
+
+// Traces configures the export of traces.
+type Traces struct {
+	// Endpoint is the collector, as trace.ParseEndpoint reads it; empty means no traces.
+	Endpoint string
+}
+
+func (*Traces) title() string { return "Tracing" }
+
+func (t *Traces) addFlags(fs *pflag.FlagSet) {
+	fs.StringVar(&t.Endpoint, "otlp-endpoint", "",
+		"`host:port` of a collector to export traces to, over OTLP/gRPC: without encryption, or with TLS if https:// precedes it. Empty disables traces.")
+}
+
+func (t *Traces) validate(env Environment, f *Findings) {
+	if t.Endpoint == "" {
+		return
+	}
+	if _, err := trace.ParseEndpoint(t.Endpoint); err != nil {
+		f.Errorf("--otlp-endpoint %w", err)
+		return
+	}
+	// Variables are often injected into all containers, and may be meant for another SDK.
+	_, errs := t.config(env)
+	for _, err := range errs {
+		f.warnf(true, "no traces are exported: %v", err)
+	}
+}
+
+// config returns the configuration of traces without its Version, and all errors in it.
+func (t *Traces) config(env Environment) (trace.Config, []error) {
+	var f Findings
+	endpoint, err := trace.ParseEndpoint(t.Endpoint)
+	if err != nil {
+		f.Errorf("--otlp-endpoint %w", err)
+	}
+	headers, err := trace.ParseHeaders(env.otlpHeaders)
+	if err != nil {
+		f.Errorf("the environment variable OTEL_EXPORTER_OTLP_HEADERS %w", err)
+	}
+	ratio, err := trace.ParseRatio(env.traceSampler, env.traceSamplerArg)
+	if err != nil {
+		f.Errorf("the environment variable %w", err)
+	}
+	return trace.Config{Endpoint: endpoint, Ratio: ratio, Headers: headers, CAFile: env.otlpCertificate,
+		Instance: env.Hostname}, f.Errs
+}

@@ -1,0 +1,56 @@
+package options
+
+import (
+	"cmp"
+	"os"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
+)
+
+// Environment is the configuration outside of the command line. ReadEnvironment returns it.
+type Environment struct {
+	Kubeconfig   string // KUBECONFIG
+	NodeName     string // NODE_NAME
+	Namespace    string // NAMESPACE
+	PodName      string // POD_NAME
+	PodNamespace string // POD_NAMESPACE
+	GOMAXPROCS   string
+	GOGC         string
+	GOMEMLIMIT   string
+	Home         string // HOME
+	InCluster    bool   // KUBERNETES_SERVICE_HOST is set
+	Hostname     string
+	// Of the service account: its namespace and the pod that its token is bound to.
+	AccountNamespace string
+	AccountPod       process.Pod
+	// Standard variables of OpenTelemetry that its SDK does not read itself. They are not used without traces.
+	otlpHeaders     string // OTEL_EXPORTER_OTLP_TRACES_HEADERS, else OTEL_EXPORTER_OTLP_HEADERS
+	otlpCertificate string // OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE, else OTEL_EXPORTER_OTLP_CERTIFICATE
+	traceSampler    string // OTEL_TRACES_SAMPLER
+	traceSamplerArg string // OTEL_TRACES_SAMPLER_ARG
+}
+
+// ReadEnvironment reads variables by getenv, normally os.Getenv, and the files of the service account from accountDir,
+// normally process.ServiceAccountDir.
+func ReadEnvironment(getenv func(string) string, accountDir string) Environment {
+	env := Environment{
+		Kubeconfig:   getenv("KUBECONFIG"),
+		NodeName:     getenv("NODE_NAME"),
+		Namespace:    getenv("NAMESPACE"),
+		PodName:      getenv("POD_NAME"),
+		PodNamespace: getenv("POD_NAMESPACE"),
+		GOMAXPROCS:   getenv("GOMAXPROCS"),
+		GOGC:         getenv("GOGC"),
+		GOMEMLIMIT:   getenv("GOMEMLIMIT"),
+		Home:         getenv("HOME"),
+		InCluster:    getenv("KUBERNETES_SERVICE_HOST") != "",
+
+		otlpHeaders:     cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS"), getenv("OTEL_EXPORTER_OTLP_HEADERS")),
+		otlpCertificate: cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE"), getenv("OTEL_EXPORTER_OTLP_CERTIFICATE")),
+		traceSampler:    getenv("OTEL_TRACES_SAMPLER"),
+		traceSamplerArg: getenv("OTEL_TRACES_SAMPLER_ARG"),
+	}
+	env.Hostname, _ = os.Hostname() // may be empty
+	env.AccountNamespace, env.AccountPod = process.ReadServiceAccount(accountDir)
+	return env
+}

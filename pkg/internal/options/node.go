@@ -1,0 +1,46 @@
+package options
+
+import (
+	"time"
+
+	"github.com/spf13/pflag"
+)
+
+// Node configures node deployment, with one instance on each node. The other fields are not used unless Enabled is set.
+type Node struct {
+	Enabled bool
+	// ImmediateBinding contends with the other nodes for claims with immediate binding. BaseDelay and MaxDelay bound the
+	// delay before that; they are not negative.
+	ImmediateBinding    bool
+	BaseDelay, MaxDelay time.Duration
+	// Cleanup elects one instance to clean up after lost nodes.
+	Cleanup bool
+}
+
+func (*Node) title() string { return "Node deployment" }
+
+func (n *Node) addFlags(fs *pflag.FlagSet) {
+	fs.BoolVar(&n.Enabled, "node-deployment", false,
+		"Handle only claims and PersistentVolumes of this node. Needs the environment variable NODE_NAME.")
+	fs.BoolVar(&n.ImmediateBinding, "node-deployment-immediate-binding", true,
+		"Contend with the other nodes for claims with immediate binding.")
+	fs.DurationVar(&n.BaseDelay, "node-deployment-base-delay", 20*time.Second,
+		"Maximum delay of the first attempt to take such a claim; it doubles with each conflict. If CSINodes can be read, one node for each claim does not wait.")
+	fs.DurationVar(&n.MaxDelay, "node-deployment-max-delay", 60*time.Second, "Upper limit of that delay.")
+	fs.BoolVar(&n.Cleanup, "node-deployment-cleanup", false,
+		"Elect one instance to clean up after lost nodes: claims whose selected node has no driver, and PersistentVolumes, operation Leases and CSIStorageCapacity objects of deleted nodes.")
+}
+
+func (n *Node) validate(env Environment, f *Findings) {
+	f.warnf(n.Cleanup && !n.Enabled, "--node-deployment-cleanup does nothing without --node-deployment")
+	if !n.Enabled {
+		return
+	}
+	if env.NodeName == "" {
+		f.Errorf("--node-deployment needs the environment variable NODE_NAME: set it from the field spec.nodeName (valueFrom.fieldRef)")
+	}
+	f.notNegative("node-deployment-base-delay", n.BaseDelay)
+	f.notNegative("node-deployment-max-delay", n.MaxDelay)
+	f.warnf(n.MaxDelay < n.BaseDelay,
+		"--node-deployment-max-delay (%s) is below --node-deployment-base-delay (%s): most tries to take a claim do not wait", n.MaxDelay, n.BaseDelay)
+}

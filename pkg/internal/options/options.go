@@ -1,0 +1,195 @@
+package options
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+	cliflag "k8s.io/component-base/cli/flag"
+	logsapi "k8s.io/component-base/logs/api/v1"
+	_ "k8s.io/component-base/logs/json/register" // --logging-format=json
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+)
+
+// Options configure one sidecar. app.Options is their public form.
+type Options struct {
+	// Version of the program, for the API server and for traces.
+	Version string
+	// Environment has the environment variables and other properties of the process.
+	Environment Environment
+
+	Connection   Connection
+	Provisioning Provisioning
+	Work         Work
+	Capacity     Capacity
+	Node         Node
+	Election     Election
+	HTTP         HTTP
+	Traces       Traces
+	// Logging is applied by Main, not by Run, because it is global to the process.
+	Logging *logsapi.LoggingConfiguration
+
+	// Flags tell which of the values the command line has set.
+	Flags Flags
+}
+
+// Group is a part of the options, and a section of the help.
+type Group interface {
+	title() string
+	addFlags(*pflag.FlagSet)
+	// validate adds errors and warnings about the values.
+	validate(Environment, *Findings)
+}
+
+// Flags are the flags of a sidecar.
+type Flags struct {
+	sets []*pflag.FlagSet // one for each section of the help
+	// strayBools are the arguments "true" and "false" that follow a boolean flag without "=", by the name of the flag.
+	strayBools map[string]string
+}
+
+// New returns the defaults.
+func New(env Environment) *Options {
+	o := &Options{Version: "unknown", Environment: env, Logging: logsapi.NewLoggingConfiguration()}
+	o.Flags = NewFlags(o.Logging, o.groups()...)
+	return o
+}
+
+func (o *Options) groups() []Group {
+	return []Group{&o.Connection, &o.Provisioning, &o.Work, &o.Capacity, &o.Node, &o.Election, &o.HTTP, &o.Traces}
+}
+
+// NewFlags sets the groups to their defaults, and returns flags that write to them and to logging.
+func NewFlags(logging *logsapi.LoggingConfiguration, groups ...Group) Flags {
+	f := Flags{strayBools: map[string]string{}}
+	section := func(title string) *pflag.FlagSet {
+		set := pflag.NewFlagSet(title, pflag.ContinueOnError)
+		f.sets = append(f.sets, set)
+		return set
+	}
+	for _, group := range groups {
+		group.addFlags(section(group.title()))
+	}
+	addLogging(logging, section("Logging"))
+	return f
+}
+
+// AddFlags adds the flags of the sidecar, which write to o.
+func (o *Options) AddFlags(flags *pflag.FlagSet) {
+	for _, set := range o.Flags.sets {
+		flags.AddFlagSet(set)
+	}
+}
+
+// Sections returns the flags as the help shows them.
+func (o *Options) Sections() cliflag.NamedFlagSets {
+	var sections cliflag.NamedFlagSets
+	for _, set := range o.Flags.sets {
+		sections.FlagSet(set.Name()).AddFlagSet(set)
+	}
+	return sections
+}
+
+// Given returns the flags that the command line sets, sorted, with their values.
+func (o *Options) Given() []string {
+	var given []string
+	for _, set := range o.Flags.sets {
+		set.VisitAll(func(f *pflag.Flag) {
+			if f.Changed {
+				given = append(given, "--"+f.Name+"="+f.Value.String())
+			}
+		})
+	}
+	slices.Sort(given)
+	return given
+}
+
+// IsSet reports whether the command line sets the flag.
+func (o *Options) IsSet(name string) bool {
+	return slices.ContainsFunc(o.Flags.sets, func(set *pflag.FlagSet) bool { return set.Changed(name) })
+}
+
+func (o *Options) provisioningLimits() cluster.Limits {
+	return o.limitsOf("kube-api", o.Connection.Limits, cluster.CentralLimits.Provisioning,
+		cluster.FleetLimits.Provisioning)
+}
+
+func (o *Options) capacityLimits() cluster.Limits {
+	return o.limitsOf("kube-api-capacity", o.Capacity.Limits, cluster.CentralLimits.Capacity, cluster.FleetLimits.Capacity)
+}
+
+// limitsOf returns the rate limits of the flags with this prefix. The flags have the defaults of central mode. Instead,
+// a limit that is not set is that of fleet in node deployment, because each node sends requests, and also if only the
+// other limit is set, as in external-provisioner.
+func (o *Options) limitsOf(prefix string, l, central, fleet cluster.Limits) cluster.Limits {
+	rate, burst := o.IsSet(prefix+"-qps"), o.IsSet(prefix+"-burst")
+	if !rate && l.QPS != central.QPS || !burst && l.Burst != central.Burst {
+		return l // an embedding program has set them
+	}
+	if !rate && (o.Node.Enabled || burst) {
+		l.QPS = fleet.QPS
+	}
+	if !burst && (o.Node.Enabled || rate) {
+		l.Burst = fleet.Burst
+	}
+	return l
+}
+
+// Validate returns warnings, one line each, and joins all errors of flags and environment. It does no I/O.
+func (o *Options) Validate() (warnings []string, err error) {
+	var f Findings
+	for _, flag := range slices.Sorted(maps.Keys(o.Flags.strayBools)) {
+		word := o.Flags.strayBools[flag]
+		f.warnf(true, "%q after --%s is ignored, and the flag is true: write --%s=%s, or delete it", word, flag, flag, word)
+	}
+	for _, group := range o.groups() {
+		group.validate(o.Environment, &f)
+	}
+	for _, err := range logsapi.Validate(o.Logging, nil, nil) {
+		f.Errorf("logging configuration: %w", err)
+	}
+	o.validateCombinations(&f)
+	return f.Warnings, errors.Join(f.Errs...)
+}
+
+// validateCombinations checks what depends on several groups, or on which flags are set.
+func (o *Options) validateCombinations(f *Findings) {
+	f.limits("kube-api", o.provisioningLimits())
+	if o.Capacity.Enabled {
+		f.limits("kube-api-capacity", o.capacityLimits())
+	}
+	if o.Node.Enabled && o.Node.Cleanup && !o.Election.Enabled {
+		o.Election.validateLease(f) // the clean-up has a lease too
+	}
+	f.warnf(o.Node.Enabled &&
+		o.Election.Enabled, "--node-deployment with --leader-election: all nodes share one lease, so only one of them works: remove --leader-election")
+	f.warnf(o.IsSet("provisioning-marker-delay"),
+		"--provisioning-marker-delay has no effect: claims are not marked any more, remove it; see --operation-leases")
+}
+
+// addLogging adds the logging flags of component-base with shorter usages.
+func addLogging(logging *logsapi.LoggingConfiguration, fs *pflag.FlagSet) {
+	logsapi.AddFlags(logging, fs)
+	// As in external-provisioner, --feature-gates does not have the gate of these flags.
+	const alpha = "Alpha, refused with any value but the default."
+	for name, usage := range map[string]string{
+		"logging-format":            "Format of the log: text or json.",
+		"log-flush-frequency":       "Maximum time between flushes of the log.",
+		"v":                         "Verbosity of the log; 5 includes each CSI call, without secrets.",
+		"vmodule":                   "Verbosity by source file, for the text format only.",
+		"log-text-split-stream":     alpha,
+		"log-text-info-buffer-size": alpha,
+		"log-json-split-stream":     alpha,
+		"log-json-info-buffer-size": alpha,
+	} {
+		if flag := fs.Lookup(name); flag != nil {
+			flag.Usage = usage
+		}
+	}
+}
+
+// isEmpty reports whether text is empty or only white space.
+func isEmpty(text string) bool { return strings.TrimSpace(text) == "" }

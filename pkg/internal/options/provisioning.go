@@ -1,0 +1,86 @@
+package options
+
+import (
+	"github.com/spf13/pflag"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// Provisioning configures the CreateVolume requests and the PersistentVolumes.
+type Provisioning struct {
+	// Settings are those of the controllers of volumes. Run sets the fields that depend on the driver, and those of the
+	// keys below.
+	provisioning.Settings
+	// QuietEvents drops events that repeat the last one of their object.
+	QuietEvents bool
+	// CreateAnnotations and CreateLabels are the keys of the claim that are sent to the driver, CopyAnnotations and
+	// CopyLabels those that the PersistentVolume gets: patterns as volume.ParseKeys reads them.
+	CreateAnnotations, CreateLabels, CopyAnnotations, CopyLabels []string
+}
+
+func (*Provisioning) title() string { return "Provisioning" }
+
+func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
+	fs.StringVar(&p.VolumeNamePrefix, "volume-name-prefix", "pvc",
+		"First part of the names of volumes and PersistentVolumes.")
+	fs.IntVar(&p.VolumeNameUUIDLength, "volume-name-uuid-length", -1,
+		"Number of hexadecimal digits of the claim's UID in these names, 1 to 32. -1 means the whole UID with its dashes.")
+	fs.StringVar(&p.DefaultFSType, "default-fstype", "",
+		"File system `type` for StorageClasses without one. Empty means that the driver chooses.")
+	fs.BoolVar(&p.ExtraCreateMetadata, "extra-create-metadata", false,
+		"Add the names of claim and PersistentVolume to the parameters of CreateVolume.")
+	fs.BoolVar(&p.PublishReadonly, "controller-publish-readonly", false,
+		"Mark a PersistentVolume as read-only when the only access mode of the claim is ReadOnlyMany.")
+	fs.BoolVar(&p.PreventModeConversion, "prevent-volume-mode-conversion", true,
+		"Refuse to change the volume mode on restore unless the snapshot's content is annotated for it.")
+	fs.BoolVar(&p.StrictTopology, "strict-topology", false,
+		"For StorageClasses with WaitForFirstConsumer, request only the topology of the selected node, as requisite and preferred.")
+	fs.BoolVar(&p.ImmediateTopology, "immediate-topology", true,
+		"For StorageClasses with immediate binding, request the topology of the whole cluster. If false, request none unless the class has allowedTopologies.")
+	fs.BoolVar(&p.GrowToSourceSize, "grow-to-source-size", false,
+		"Request the size of the data source for claims that request less. If false, such claims fail.")
+	fs.BoolVar(&p.KeepNodeTopology, "keep-node-topology", false,
+		"For StorageClasses with WaitForFirstConsumer whose allowedTopologies have only some of the driver's topology keys, still prefer the whole topology of the selected node.")
+	fs.StringSliceVar(&p.DeletionSecretNamespaces, "deletion-secret-namespaces", nil,
+		"The only `namespaces` from which secrets for DeleteVolume are read, separated by commas. Empty means all.")
+	fs.BoolVar(&p.QuietEvents, "quiet-events", false,
+		"Record only new events on claims and PersistentVolumes: one for all attempts of a claim, one for each failure that differs from the last, and one if a claim has no volume after a minute.")
+	fs.StringSliceVar(&p.CreateAnnotations, "create-metadata-annotations", nil,
+		"Annotations of the claim to add to the parameters of CreateVolume: `keys`, or prefixes as in example.com/*, separated by commas.")
+	fs.StringSliceVar(&p.CreateLabels, "create-metadata-labels", nil,
+		"Labels of the claim to add to the parameters of CreateVolume: `keys`, or prefixes as in example.com/*.")
+	fs.StringSliceVar(&p.CopyAnnotations, "pv-copy-annotations", nil,
+		"Annotations of the claim to copy to its PersistentVolume: `keys`, or prefixes as in example.com/*. Those of Kubernetes itself are never copied.")
+	fs.StringSliceVar(&p.CopyLabels, "pv-copy-labels", nil,
+		"Labels of the claim to copy to its PersistentVolume: `keys`, or prefixes as in example.com/*. Those of Kubernetes itself are never copied.")
+}
+
+func (p *Provisioning) validate(_ Environment, f *Findings) {
+	if err := volume.CheckNaming(p.VolumeNamePrefix, p.VolumeNameUUIDLength); err != nil {
+		f.Errs = append(f.Errs, err)
+	}
+	f.warnf(p.VolumeNameUUIDLength > 32, "--volume-name-uuid-length=%d means 32: a UID has no more digits",
+		p.VolumeNameUUIDLength)
+	for _, namespace := range p.DeletionSecretNamespaces {
+		f.Namespace("deletion-secret-namespaces", namespace)
+	}
+	for _, keys := range []struct {
+		flag     string
+		patterns []string
+		// dropped reports whether all keys of the pattern are left out.
+		dropped func(pattern string) bool
+	}{
+		{"create-metadata-annotations", p.CreateAnnotations, volume.NeverSentToDriver},
+		{"create-metadata-labels", p.CreateLabels, volume.NeverSentToDriver},
+		{"pv-copy-annotations", p.CopyAnnotations, volume.NeverCopiedToPV},
+		{"pv-copy-labels", p.CopyLabels, volume.NeverCopiedToPV},
+	} {
+		_, err := volume.ParseKeys(keys.patterns)
+		f.each(keys.flag, err)
+		for _, pattern := range keys.patterns {
+			f.warnf(keys.dropped(pattern), "--%s: %q has no effect: keys of Kubernetes and of csi-provisioner are left out",
+				keys.flag, pattern)
+		}
+	}
+}

@@ -1,0 +1,71 @@
+package options
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+// count is a flag value for an integer that is not negative.
+type count int
+
+// countVar adds a flag for a count.
+func countVar(fs *pflag.FlagSet, n *int, name string, value int, usage string) {
+	*n = value
+	fs.Var((*count)(n), name, usage)
+}
+
+// Set accepts decimal, hexadecimal, octal and binary numbers.
+func (c *count) Set(text string) error {
+	n, err := strconv.ParseUint(text, 0, 31)
+	if err != nil {
+		return errors.Unwrap(err)
+	}
+	*c = count(n)
+	return nil
+}
+
+func (c *count) String() string { return strconv.Itoa(int(*c)) }
+
+// Type is the kind of value that the usage text shows.
+func (c *count) Type() string { return "uint" }
+
+// labels is a flag value "key:value,key:value". Repeated flags are merged.
+type labels map[string]string
+
+// Set adds the pairs of text; each has exactly one colon.
+func (l *labels) Set(text string) error {
+	merged := maps.Clone(*l)
+	if merged == nil {
+		merged = labels{}
+	}
+	for item := range strings.SplitSeq(text, ",") {
+		parts := strings.Split(item, ":")
+		if len(parts) != 2 {
+			return fmt.Errorf("%q is not key:value", item)
+		}
+		merged[strings.TrimSpace(parts[0])] = strings.TrimSpace(parts[1])
+	}
+	*l = merged
+	return nil
+}
+
+// String returns the pairs sorted by key, in the form that Set reads.
+func (l *labels) String() string {
+	if l == nil {
+		return ""
+	}
+	pairs := make([]string, 0, len(*l))
+	for _, key := range slices.Sorted(maps.Keys(*l)) {
+		pairs = append(pairs, key+":"+(*l)[key])
+	}
+	return strings.Join(pairs, ",")
+}
+
+// Type is the kind of value that the usage text shows.
+func (l *labels) Type() string { return "key:value,..." }

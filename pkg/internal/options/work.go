@@ -1,0 +1,85 @@
+package options
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+)
+
+// Work configures concurrency, timeouts and retries.
+type Work struct {
+	// Timeout is the deadline of CSI calls for which Timeouts has none, above zero.
+	Timeout  time.Duration
+	Timeouts driver.Timeouts
+	// RetryStart and RetryMax bound the exponential back-off, both above zero. RetryMax may be the smaller one.
+	RetryStart, RetryMax time.Duration
+	// Workers is the default of CreateWorkers, for claims, and DeleteWorkers, for PersistentVolumes. If both are zero,
+	// there are none.
+	Workers, CreateWorkers, DeleteWorkers int
+	// MaxCreatesPerSource limits concurrent CreateVolume calls from one source; 0 means no limit.
+	MaxCreatesPerSource int
+	// CloneWorkers remove finalizers from sources of clones; 0 disables that.
+	CloneWorkers int
+	// SnapshotSweep is the interval of the sweep for orphaned finalizers on VolumeSnapshots; 0 or less disables it.
+	SnapshotSweep time.Duration
+	// OperationLeases records each CreateVolume operation in a Lease.
+	OperationLeases bool
+	// DrainTimeout limits the time for running CSI calls, and for saving their PersistentVolumes, at shutdown.
+	DrainTimeout time.Duration
+}
+
+func (*Work) title() string { return "Timing and concurrency" }
+
+func (w *Work) addFlags(fs *pflag.FlagSet) {
+	fs.DurationVar(&w.Timeout, "timeout", 10*time.Second, "Deadline of each CSI call.")
+	fs.DurationVar(&w.Timeouts.Create, "create-timeout", 0,
+		"Deadline of CreateVolume without a content source. 0 means --timeout.")
+	fs.DurationVar(&w.Timeouts.Restore, "restore-timeout", 0,
+		"Deadline of CreateVolume from a snapshot. 0 means --timeout.")
+	fs.DurationVar(&w.Timeouts.Clone, "clone-timeout", 0, "Deadline of CreateVolume for a clone. 0 means --timeout.")
+	fs.DurationVar(&w.Timeouts.Delete, "delete-timeout", 0, "Deadline of DeleteVolume. 0 means --timeout.")
+	fs.DurationVar(&w.RetryStart, "retry-interval-start", time.Second,
+		"Initial backoff after a failure; it doubles with each further one.")
+	fs.DurationVar(&w.RetryMax, "retry-interval-max", 5*time.Minute, "Maximum backoff after a failure.")
+	countVar(fs, &w.Workers, "worker-threads", 100,
+		"Concurrent workers for claims and, separately, for PersistentVolumes. 0 disables both.")
+	countVar(fs, &w.CreateWorkers, "create-threads", 0, "Concurrent workers for claims. 0 means --worker-threads.")
+	countVar(fs, &w.DeleteWorkers, "delete-threads", 0,
+		"Concurrent workers for PersistentVolumes. 0 means --worker-threads.")
+	countVar(fs, &w.MaxCreatesPerSource, "max-creates-per-source", 0,
+		"Maximum number of volumes that are created concurrently from one snapshot, or as clones of one claim. Further claims wait. 0 means no limit.")
+	countVar(fs, &w.CloneWorkers, "cloning-protection-threads", 1,
+		"Concurrent workers that remove finalizers from the sources of clones. 0 disables them.")
+	fs.DurationVar(&w.SnapshotSweep, "snapshot-orphan-sweep-interval", 5*time.Minute,
+		"Interval of the sweep for orphaned finalizers on VolumeSnapshots that were sources of restores. 0 or less disables it.")
+	fs.BoolVar(&w.OperationLeases, "operation-leases", true,
+		"Record each CreateVolume operation in a Lease before the driver is called, so that a later process can finish it after a crash. If false, none is recorded, but recorded operations of earlier processes are still finished.")
+	fs.Duration("provisioning-marker-delay", 0, "Deprecated, has no effect. See --operation-leases.")
+	fs.DurationVar(&w.DrainTimeout, "shutdown-drain-timeout", 20*time.Second,
+		"How long running CSI calls, and saving their PersistentVolumes, may take at shutdown. Keep it below the pod's terminationGracePeriodSeconds.")
+}
+
+func (w *Work) validate(_ Environment, f *Findings) {
+	f.Positive("timeout", w.Timeout)
+	f.notNegative("create-timeout", w.Timeouts.Create)
+	f.notNegative("restore-timeout", w.Timeouts.Restore)
+	f.notNegative("clone-timeout", w.Timeouts.Clone)
+	f.notNegative("delete-timeout", w.Timeouts.Delete)
+	f.notNegative("shutdown-drain-timeout", w.DrainTimeout)
+	f.Positive("retry-interval-start", w.RetryStart)
+	f.Positive("retry-interval-max", w.RetryMax)
+	noCreates, noDeletes := w.Creating() == 0, w.Deleting() == 0
+	f.warnf(noCreates && noDeletes, "--worker-threads=0: no claim is provisioned and no PersistentVolume deleted")
+	f.warnf(noCreates && !noDeletes, "--worker-threads=0 without --create-threads: no claim is provisioned")
+	f.warnf(noDeletes && !noCreates, "--worker-threads=0 without --delete-threads: no PersistentVolume is deleted")
+	f.warnf(w.CloneWorkers == 0, "--cloning-protection-threads=0: the finalizers on sources of clones are never removed")
+}
+
+// Creating returns the number of workers for claims.
+func (w *Work) Creating() int { return cmp.Or(w.CreateWorkers, w.Workers) }
+
+// Deleting returns the number of workers for PersistentVolumes.
+func (w *Work) Deleting() int { return cmp.Or(w.DeleteWorkers, w.Workers) }

@@ -1,0 +1,161 @@
+package query
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+	logsapi "k8s.io/component-base/logs/api/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+)
+
+// Base has the flags that commands like explain and check have beside those of the sidecar. Such a command prints an
+// answer and ends.
+type Base struct {
+	*options.Options
+	Name, Short, Long string
+	Args              []string
+	Output            string
+	Wait              time.Duration
+	Own               *pflag.FlagSet // the flags of this command
+	// Driver and capabilities describe a driver whose socket cannot be reached.
+	Driver       string
+	capabilities []string
+	// BesideSidecar is set if the options are those of a sidecar that runs in this container.
+	BesideSidecar bool
+}
+
+// NewBase returns the options of a command without its flags. wait is the default of --wait.
+func NewBase(o *options.Options, wait time.Duration, command, short, long string) Base {
+	own := pflag.NewFlagSet(command, pflag.ContinueOnError)
+	own.SortFlags = false
+	return Base{Options: o, Name: command, Short: short, Long: long, Wait: wait, Own: own}
+}
+
+// AddShared adds the flags that all such commands have.
+func (o *Base) AddShared() {
+	o.Own.StringVarP(&o.Output, "output", "o", OutputTable,
+		"Output format: table, wide (a table with all details), json or yaml.")
+	o.Own.StringVar(&o.Connection.Context, "context", "",
+		"`Name` of the kubeconfig's context. Empty means its current one.")
+	o.Own.StringVar(&o.Connection.As, "as", "", "`User` to impersonate, as in kubectl.")
+	o.Own.DurationVar(&o.Wait, "wait", o.Wait,
+		"Timeout of the command. At most 5s of it are spent on waiting for the driver.")
+}
+
+// AddDriver adds the flag for a driver whose socket cannot be reached.
+func (o *Base) AddDriver() {
+	o.Own.StringVar(&o.Driver, "driver", "",
+		"`Name` of the driver if its socket cannot be reached. --csi-address is not used then.")
+}
+
+// AddCapabilities adds the flag for the capabilities of such a driver.
+func (o *Base) AddCapabilities() {
+	o.Own.StringSliceVar(&o.capabilities, "capabilities", nil,
+		"With --driver, the capabilities of the driver by their names in the CSI specification, as in CREATE_DELETE_VOLUME,CLONE_VOLUME,VOLUME_ACCESSIBILITY_CONSTRAINTS. Any controller capability implies CONTROLLER_SERVICE.")
+}
+
+// ValidateShared checks the flags that all such commands have.
+func (o *Base) ValidateShared(f *options.Findings) {
+	if forms := []string{OutputTable, OutputWide, OutputJSON, OutputYAML}; !slices.Contains(forms, o.Output) {
+		f.Errorf("--output must be one of %s, is %q", strings.Join(forms, ", "), o.Output)
+	}
+	f.Positive("wait", o.Wait)
+	if o.Own.Changed("capabilities") && o.Driver == "" {
+		f.Errorf("--capabilities needs --driver")
+	}
+	if _, err := IdentityOf(o.Driver, o.capabilities); err != nil {
+		f.Errorf("--capabilities: %w", err)
+	}
+}
+
+// ValidateSidecar checks the flags of the sidecar. It skips features that do not affect an answer and need environment
+// variables of the sidecar's pod.
+func (o *Base) ValidateSidecar(f *options.Findings) {
+	o.Capacity.Enabled, o.Node.Cleanup = false, false
+	warnings, err := o.Validate()
+	f.Warnings = append(f.Warnings, warnings...)
+	if err != nil {
+		f.Errs = append(f.Errs, err)
+	}
+}
+
+// AdoptProcess takes the options of the sidecar that runs in this container, if there is one. Given flags win. The
+// environment is the same already.
+func (o *Base) AdoptProcess() {
+	if !o.Environment.InCluster || o.Driver != "" {
+		return
+	}
+	for _, args := range locate.Processes("/proc") {
+		sidecar, err := o.OfArguments(args, o.Environment, func(string) error { return nil })
+		if err != nil {
+			continue // a command like this one
+		}
+		o.AdoptCluster(args)
+		sidecar.ConnectAs(o.Options)
+		o.Options, o.BesideSidecar = sidecar.Options, true
+		return
+	}
+}
+
+// ReadOnlyClients returns clients that cannot change the cluster.
+func ReadOnlyClients(ctx context.Context, o *options.Options) (*cluster.Clients, error) {
+	config, err := cluster.RESTConfig(ctx, o.Address())
+	if err != nil {
+		return nil, err
+	}
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return readOnly{next} })
+	return o.Clients(config)
+}
+
+// readOnly refuses all requests to the API server but reads, dry runs and reviews of the own user and rights.
+type readOnly struct{ next http.RoundTripper }
+
+// RoundTrip implements http.RoundTripper.
+func (r readOnly) RoundTrip(request *http.Request) (*http.Response, error) {
+	reviews := []string{"selfsubjectreviews", "selfsubjectaccessreviews"}
+	dryRun := request.URL.Query().Get("dryRun") == "All"
+	if request.Method != http.MethodGet && !dryRun && !slices.Contains(reviews, path.Base(request.URL.Path)) {
+		return nil, fmt.Errorf("%s %s: this command only reads", request.Method, request.URL.Path)
+	}
+	return r.next.RoundTrip(request)
+}
+
+// WrappedRoundTripper implements k8s.io/apimachinery/pkg/util/net.RoundTripperWrapper.
+func (r readOnly) WrappedRoundTripper() http.RoundTripper { return r.next }
+
+// StartLog logs to stderr if -v or --vmodule is set, else nowhere.
+func (o *Base) StartLog() (klog.Logger, error) {
+	if o.Logging.Verbosity == 0 && len(o.Logging.VModule) == 0 {
+		klog.LogToStderr(false)
+		klog.SetOutput(io.Discard)
+		return klog.Background(), nil
+	}
+	if err := logsapi.ValidateAndApply(o.Logging, nil); err != nil {
+		return klog.Background(), fmt.Errorf("logging configuration: %w", err)
+	}
+	return klog.Background(), nil
+}
+
+// Command is a command that prints an answer and ends.
+type Command interface {
+	// Shared returns the options that all of them have.
+	Shared() *Base
+	// ValidateArgs adds the errors of the command line.
+	ValidateArgs(f *options.Findings)
+	// Answer returns the output, which is printed even if there is an error.
+	Answer(ctx context.Context) (Answer, error)
+}
+
+// Shared implements Command.
+func (o *Base) Shared() *Base { return o }

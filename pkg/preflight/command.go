@@ -1,0 +1,311 @@
+package preflight
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+)
+
+const checkHelp = `csi-provisioner check answers whether csi-provisioner will work, and whether it will be crash-safe. It verifies arguments
+and environment, the driver, and the RBAC rights, objects and CRDs that they need. It changes nothing.
+
+Usage: csi-provisioner check [flags] deploy/NAME | sts/NAME | ds/NAME | pod/NAME
+       csi-provisioner check [flags]
+
+The first form reads the arguments, the environment and the service account from a workload that runs csi-provisioner or
+external-provisioner, and impersonates that account. Flags of the sidecar that you add win over those of the workload:
+
+  kubectl csi_provisioner check deploy/NAME -n NAMESPACE
+
+In the sidecar's container, the second form takes the arguments of the running process. Elsewhere, name the driver, the
+service account and the arguments:
+
+  kubectl csi_provisioner check --driver=DRIVER --capabilities=CREATE_DELETE_VOLUME \
+    --as=system:serviceaccount:NAMESPACE:NAME --leader-election
+
+Exit code: 0 if no check has failed, 1 if one has or the workload cannot be read, 2 for a wrong command line.`
+
+// serviceAccountPrefix, a namespace, ":" and a name are the user name of a service account.
+const serviceAccountPrefix = "system:serviceaccount:"
+
+// command has the flags of the command check.
+type command struct {
+	query.Base
+	workload             workload.Ref // zero if the command line has the arguments of the sidecar
+	namespace, container string
+}
+
+// NewCommand returns the command check of csi-provisioner. Only package app can use it.
+func NewCommand(o *options.Options) query.Command {
+	const short = "Check arguments, driver and rights before an installation"
+	c := &command{Base: query.NewBase(o, time.Minute, "check", short, checkHelp)}
+	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
+		"The sidecar's `namespace`. For a workload, empty means that of the kubeconfig's context.")
+	c.Own.StringVarP(&c.container, "container", "c", "",
+		"`Name` of the sidecar's container in the workload, if it is not recognized.")
+	c.AddDriver()
+	c.AddCapabilities()
+	c.AddShared()
+	return c
+}
+
+// ValidateArgs does not check the flags of the sidecar: errors in them are part of the answer.
+func (o *command) ValidateArgs(f *options.Findings) {
+	f.Namespace("namespace", o.namespace)
+	switch {
+	case len(o.Args) > 1:
+		f.Errorf("check one workload at a time, not %q", o.Args)
+	case len(o.Args) == 1:
+		var err error
+		if o.workload, err = workload.ParseRef(o.Args[0]); err != nil {
+			f.Errs = append(f.Errs, err)
+		}
+	case o.container != "":
+		f.Errorf("--container needs a workload, as in deploy/NAME")
+	}
+}
+
+// Answer implements query.Command. It returns an error with the answer if a check has failed.
+func (o *command) Answer(ctx context.Context) (query.Answer, error) {
+	a := checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}}
+	check := o.checkWorkload
+	if o.workload.Name == "" {
+		check = o.checkCommandLine
+	}
+	switch err := check(ctx, &a.Report); {
+	case err != nil:
+		return nil, err
+	case a.Works.Verdict == No:
+		return a, errors.New("the sidecar would not work: see the failed checks")
+	case !a.Ready:
+		return a, errors.New("see the failed checks")
+	}
+	return a, nil
+}
+
+// checkCommandLine checks the sidecar in this container, or else one with the arguments, the environment and the rights
+// of this command.
+func (o *command) checkCommandLine(ctx context.Context, report *Report) error {
+	o.AdoptProcess()
+	clients, err := query.ReadOnlyClients(ctx, o.Options)
+	if err != nil {
+		return err
+	}
+	env := &o.Environment
+	account, impersonates := strings.CutPrefix(o.Connection.As, serviceAccountPrefix)
+	if impersonates {
+		env.AccountNamespace, _, _ = strings.Cut(account, ":")
+	}
+	env.PodNamespace = cmp.Or(o.namespace, env.PodNamespace)
+	settings := settingsOf(o.Options, o.checkDriver(ctx, report))
+	if impersonates && (o.Capacity.Enabled || o.Node.Enabled) { // our environment is not that of the pod
+		report.Add(Warning, "Arguments",
+			"NAMESPACE, POD_NAME and NODE_NAME are taken as set: name the workload to check them")
+		env.Namespace, env.PodName, env.NodeName = settings.CapacityNamespace, "any", "any"
+	}
+	checkArguments(o.Options, report)
+	checkCluster(ctx, report, clients.Core, clients.Core, settings)
+	return nil
+}
+
+// checkWorkload checks the sidecar of a workload, as if it ran this program.
+func (o *command) checkWorkload(ctx context.Context, report *Report) error {
+	clients, err := query.ReadOnlyClients(ctx, o.Options)
+	if err != nil {
+		return err
+	}
+	w, err := o.readWorkload(ctx, clients.Core)
+	if err != nil {
+		return err
+	}
+	sidecar, err := workload.Find(ctx, clients.Core, w.Pod, o.container)
+	if err != nil {
+		return fmt.Errorf("%s: %w; give --container, or the arguments of the sidecar in place of the workload", w, err)
+	}
+	report.Add(OK, "Workload", "container %s of %s", sidecar.Container.Name, w)
+	opts, ok := o.checkSidecar(report, sidecar)
+	if !ok {
+		return nil
+	}
+
+	var identity driver.Identity
+	if o.Driver != "" || o.IsSet("csi-address") { // the path in the workload means nothing on this machine
+		identity = o.checkDriver(ctx, report)
+	} else if name, evidence, err := w.Driver(ctx, clients.Core, opts.LeaseNamespace()); err != nil {
+		report.Add(Unknown, "Driver", "the driver's name is not known: %v", err)
+	} else {
+		identity.Name = name
+		report.Add(OK, "Driver", "%s, because %s", name, evidence)
+	}
+
+	account, err := o.accountClient(ctx, clients.Core, sidecar)
+	if err != nil {
+		return err
+	}
+	settings := settingsOf(opts, identity)
+	settings.Workload, settings.Sidecar = w, sidecar
+	checkCluster(ctx, report, clients.Core, account, settings)
+	return nil
+}
+
+func (o *command) readWorkload(ctx context.Context, client kubernetes.Interface) (*workload.Workload, error) {
+	namespace, err := cluster.Namespace(ctx, o.Address())
+	if err != nil {
+		return nil, err
+	}
+	if len(o.Address().Kubeconfigs) == 0 {
+		namespace = o.PodNamespace()
+	}
+	return workload.Get(ctx, client, cmp.Or(o.namespace, namespace), o.workload)
+}
+
+// checkSidecar checks the arguments of a workload's sidecar. ok is false if nothing else can be checked.
+func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *options.Options, ok bool) {
+	opts, err := o.OfSidecar(sidecar)
+	if err != nil {
+		report.Add(Failed, "Arguments", "%v", err)
+		report.AddObstacle(Unknown, "Rights", "not checked, because they depend on the arguments")
+		return nil, false
+	}
+	for _, err := range opts.Unresolved {
+		report.AddObstacle(Unknown, "Arguments", "%v; add the flag that it sets to this command", err)
+	}
+	checkArguments(opts.Options, report)
+	if opts.OwnKubeconfig {
+		report.AddObstacle(Unknown, "APIServer",
+			"the sidecar has a kubeconfig of its own and may serve another cluster: run check in its container")
+	}
+	return opts.Options, !opts.OwnKubeconfig
+}
+
+// accountClient returns a client with the rights of the sidecar's service account.
+func (o *command) accountClient(
+	ctx context.Context, own kubernetes.Interface, sidecar *workload.Sidecar,
+) (kubernetes.Interface, error) {
+	user := serviceAccountPrefix + sidecar.Namespace + ":" + sidecar.ServiceAccount
+	if User(ctx, own) == user {
+		return own, nil // impersonating oneself needs a right too
+	}
+	impersonating := *o.Options
+	impersonating.Connection.As = user
+	clients, err := query.ReadOnlyClients(ctx, &impersonating)
+	if err != nil {
+		return nil, err
+	}
+	return clients.Core, nil
+}
+
+func checkArguments(o *options.Options, report *Report) {
+	warnings, err := o.Validate()
+	if err != nil {
+		for line := range strings.SplitSeq(err.Error(), "\n") {
+			report.Add(Failed, "Arguments", "%s", line)
+		}
+	}
+	for _, warning := range warnings {
+		report.Add(Warning, "Arguments", "%s", warning)
+	}
+}
+
+// checkDriver returns the identity of the driver from its socket or from flags. Capabilities that are not known are
+// nil.
+func (o *command) checkDriver(ctx context.Context, report *Report) driver.Identity {
+	const kind = "Driver"
+	if o.Driver != "" && !o.Own.Changed("capabilities") {
+		report.Add(OK, kind, "%s, because --driver names it", o.Driver)
+		return driver.Identity{Name: o.Driver}
+	}
+	identity, d, err := o.ConnectDriver(ctx)
+	if d != nil {
+		defer d.Close()
+	}
+	switch has := options.CapabilitiesOf(identity, o.Gates()); {
+	case err != nil:
+		report.AddObstacle(Failed, kind, "%v", err)
+	case !has.ControllerService || !has.CreateDeleteVolume:
+		report.Add(Failed, kind,
+			"%s lacks the capability CONTROLLER_SERVICE or CREATE_DELETE_VOLUME: it provisions nothing", identity.Name)
+	default:
+		report.Add(OK, kind, "%s has %s", identity.Name, strings.Join(query.CapabilityNames(identity), ", "))
+	}
+	return identity
+}
+
+func checkCluster(
+	ctx context.Context, report *Report, client, account kubernetes.Interface, s Settings,
+) {
+	report.Driver = s.Driver
+	facts, err := ReadAs(ctx, client, account, s)
+	if err != nil {
+		report.AddObstacle(Failed, "APIServer", "%v", err)
+		return
+	}
+	report.Evaluate(s, facts)
+}
+
+// settingsOf returns the settings of the checks.
+func settingsOf(o *options.Options, identity driver.Identity) Settings {
+	gates, env := o.Gates(), &o.Environment
+	has := options.CapabilitiesOf(identity, gates)
+	unknown := identity.Controller == nil
+	_, port, _ := net.SplitHostPort(o.HTTP.Endpoint())
+	return Settings{
+		Driver:              identity.Name,
+		CapabilitiesUnknown: unknown,
+		Topology:            (has.Topology || unknown) && gates.Topology,
+		Snapshots:           has.Snapshot || unknown,
+		Attachments:         has.PublishUnpublish || unknown,
+		Modify:              (has.Modify || unknown) && gates.VolumeAttributesClass,
+
+		AttributesGate: gates.VolumeAttributesClass && gates.VolumeAttributesClassSet,
+		CrossNamespace: gates.CrossNamespaceVolumeDataSource,
+
+		LeaderElection:  o.Election.Enabled,
+		OperationLeases: o.Work.OperationLeases,
+		Namespace:       o.LeaseNamespace(),
+		Lease:           election.LeaseName(identity.Name),
+
+		Capacity:          o.Capacity.Enabled,
+		CapacityNamespace: cmp.Or(env.Namespace, o.PodNamespace()),
+		OwnerLevel:        o.Capacity.OwnerLevel,
+
+		Node:          o.Node.Enabled,
+		NodeImmediate: o.Node.ImmediateBinding,
+		NodeCleanup:   o.Node.Cleanup,
+
+		Pod:          cmp.Or(env.PodName, env.AccountPod.Name),
+		PodNamespace: o.PodNamespace(),
+		Port:         port,
+		DrainTimeout: o.Work.DrainTimeout,
+	}
+}
+
+// checkAnswer is the JSON output. Its names are API.
+type checkAnswer struct {
+	Version int `json:"version"`
+	Report
+}
+
+// WriteTable implements query.Answer.
+func (a checkAnswer) WriteTable(w io.Writer, _ bool) {
+	fmt.Fprintln(w, "RESULT\tCHECK\tMESSAGE")
+	for _, check := range a.Checks {
+		fmt.Fprintf(w, "%s\t%s\t%s\n", check.Result, check.Type, check.Message)
+	}
+	fmt.Fprintf(w, "\nWill it work?\t%s\n", a.Works)
+	fmt.Fprintf(w, "Will it be crash-safe?\t%s\n", a.CrashSafe)
+}
