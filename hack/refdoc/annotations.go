@@ -38,23 +38,33 @@ func annotationsPage(root string) (string, error) {
 	return strings.TrimSuffix(b.String(), "\n"), nil
 }
 
-// annotationRows returns a table row for each constant whose name begins with prefix. Names of constants in comments
-// become their values, by keys.
+// annotationRows returns the table rows of the constants whose names begin with prefix, one for each comment. Names of
+// constants in comments become their values, by keys.
 func annotationRows(constants []constant, keys map[string]string, prefix string) string {
-	var b strings.Builder
+	var meanings []string
+	values := map[string][]string{} // by meaning
 	doc := ""
 	for _, c := range constants {
 		if c.doc != "" {
 			doc = meaning(c)
 		}
-		if strings.HasPrefix(c.name, prefix) {
-			fmt.Fprintf(&b, "| `%s` | %s |\n", c.value, cell(identifier.ReplaceAllStringFunc(doc, func(word string) string {
-				if key, ok := keys[word]; ok {
-					return "`" + key + "`"
-				}
-				return word
-			})))
+		if !strings.HasPrefix(c.name, prefix) {
+			continue
 		}
+		if values[doc] == nil {
+			meanings = append(meanings, doc)
+		}
+		values[doc] = append(values[doc], "`"+c.value+"`")
+	}
+	resolve := func(word string) string {
+		if key, ok := keys[word]; ok {
+			return "`" + key + "`"
+		}
+		return word
+	}
+	var b strings.Builder
+	for _, doc := range meanings {
+		fmt.Fprintf(&b, "| %s | %s |\n", strings.Join(values[doc], ", "), cell(identifier.ReplaceAllStringFunc(doc, resolve)))
 	}
 	return b.String()
 }

@@ -22,8 +22,7 @@ func runbooksPage(root string) (string, error) {
 	var file struct {
 		Groups []struct {
 			Rules []struct {
-				Alert, Expr         string
-				For                 string
+				Alert, For          string
 				Labels, Annotations map[string]string
 			}
 		}
@@ -32,7 +31,8 @@ func runbooksPage(root string) (string, error) {
 		return "", err
 	}
 	var b strings.Builder
-	b.WriteString("# Runbooks\n\n" + generated + "What to do when an alert of `deploy/monitoring/csi-provisioner.rules.yaml` fires.\n")
+	b.WriteString("# Runbooks\n\n" + generated +
+		"What to do when an alert fires. The [rules](../deploy/monitoring/csi-provisioner.rules.yaml) have the expressions.\n")
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			if rule.Alert == "" {
@@ -45,8 +45,8 @@ func runbooksPage(root string) (string, error) {
 			if rule.For != "" {
 				after = ", after " + rule.For
 			}
-			fmt.Fprintf(&b, "\n## %s\n\n%s\n\n%s\n\nSeverity: %s%s. Expression:\n\n```promql\n%s\n```\n", rule.Alert, rule.Annotations["summary"],
-				rule.Annotations["runbook"], rule.Labels["severity"], after, strings.TrimSpace(rule.Expr))
+			fmt.Fprintf(&b, "\n## %s\n\n%s\n\n%s\n\nSeverity: %s%s.\n",
+				rule.Alert, rule.Annotations["summary"], rule.Annotations["runbook"], rule.Labels["severity"], after)
 		}
 	}
 	return b.String(), nil

@@ -19,7 +19,7 @@ const (
 	AnnSelectedNode = storagehelpers.AnnSelectedNode
 	// AnnAlphaSelectedNode is the older form of AnnSelectedNode, and read only if that is missing.
 	AnnAlphaSelectedNode = "volume.alpha.kubernetes.io/selected-node"
-	// AnnProvisioningInProgress was put on claims by pre-releases, with FinalizerProvisioningInProgress, and is removed.
+	// AnnProvisioningInProgress was put on claims by pre-releases and is removed.
 	AnnProvisioningInProgress = "provisioner.storage.kubernetes.io/provisioning-in-progress"
 )
 
@@ -27,11 +27,11 @@ const (
 const (
 	// AnnProvisionedBy is the provisioner of the StorageClass of a PersistentVolume.
 	AnnProvisionedBy = storagehelpers.AnnDynamicallyProvisioned
-	// AnnDeletionSecretName and AnnDeletionSecretNamespace name the secret for DeleteVolume. Both are
+	// The secret for DeleteVolume. Both are
 	// always set on our PersistentVolumes; both empty means no secret.
 	AnnDeletionSecretName      = "volume.kubernetes.io/provisioner-deletion-secret-name"
 	AnnDeletionSecretNamespace = "volume.kubernetes.io/provisioner-deletion-secret-namespace"
-	// AnnModifySecretName and AnnModifySecretNamespace name the secret for ControllerModifyVolume; read by the resizer.
+	// The secret for ControllerModifyVolume; read by the resizer.
 	AnnModifySecretName      = "volume.kubernetes.io/controller-modify-secret-name"
 	AnnModifySecretNamespace = "volume.kubernetes.io/controller-modify-secret-namespace"
 )
@@ -78,7 +78,7 @@ const (
 	AnnOperation = "provisioner.storage.kubernetes.io/operation"
 	// AnnOperationStatus has what is known about the course of the operation, as JSON.
 	AnnOperationStatus = "provisioner.storage.kubernetes.io/operation-status"
-	// AnnForgetOperation, set to "true" by hand, ends the operation. A volume that it may have created must be deleted by
+	// AnnForgetOperation ends the operation if set to "true". A volume that it may have created must be deleted by
 	// hand.
 	AnnForgetOperation = "provisioner.storage.kubernetes.io/forget"
 	// LabelOperationsOf is the driver whose operations the Lease is for: its name or, if that is no label value, a hash.
