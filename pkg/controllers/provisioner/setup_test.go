@@ -1,6 +1,7 @@
 package provisioner
 
 import (
+	"testing"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -8,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -62,4 +64,10 @@ func uncertain(claim *corev1.PersistentVolumeClaim) provisioning.State {
 func unsaved(claim *corev1.PersistentVolumeClaim, pvName, handle string) provisioning.State {
 	op, _ := provisioning.OperationOf(uncertain(claim))
 	return provisioning.Unsaved{Operation: op, PV: fixture.PV(pvName).Obj(), Handle: handle}
+}
+
+// TestMain makes the times of retries exact. The tests of package loop cover the jitter.
+func TestMain(m *testing.M) {
+	jitter.Disable()
+	m.Run()
 }

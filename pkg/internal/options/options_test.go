@@ -1,7 +1,6 @@
 package options
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -20,9 +19,13 @@ import (
 // parse returns options from args, and fails the test when they cannot be read.
 func parse(t *testing.T, env Environment, args ...string) *Options {
 	t.Helper()
-	o, root := New(env), &cobra.Command{}
+	nothing := func(*cobra.Command, []string) {}
+	root := &cobra.Command{Args: NoArguments, Run: nothing}
+	root.AddCommand(&cobra.Command{Use: RunCommand, Args: NoArguments, Run: nothing})
+	o := New(env)
 	o.AddFlags(root.PersistentFlags())
-	if err := errors.Join(root.ParseFlags(o.Trim(root, args)), NoArguments(root, root.Flags().Args())); err != nil {
+	root.SetArgs(o.Trim(root, args))
+	if err := root.Execute(); err != nil {
 		t.Fatalf("parse %q: %v", args, err)
 	}
 	return o
