@@ -139,12 +139,13 @@ func TestLeaderWithoutDriver(t *testing.T) {
 	w.Driver.Stop()
 	leader.Says(t, "Lost the connection to the CSI driver", shortTimeout)
 	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
-	if message := w.Event(t, "data", "DriverNotConnected"); !strings.Contains(message, w.Driver.Name()) || !strings.Contains(message, "socket") {
-		t.Errorf("the event of the claim is %q", message)
-	}
+	// The metrics come first: the process exits five seconds after the event.
 	if status, metrics, err := leader.Get(t.Context(), "/metrics"); err != nil || status != http.StatusOK ||
 		!strings.Contains(metrics, fmt.Sprintf("driver_connected{driver_name=%q} 0", w.Driver.Name())) {
 		t.Errorf("the metrics do not show the lost connection: status %d, %v", status, err)
+	}
+	if message := w.Event(t, "data", "DriverNotConnected"); !strings.Contains(message, w.Driver.Name()) || !strings.Contains(message, "socket") {
+		t.Errorf("the event of the claim is %q", message)
 	}
 	if code := leader.Exits(t, time.Minute); code != 1 {
 		t.Errorf("exit code %d, want 1", code)

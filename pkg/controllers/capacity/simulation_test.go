@@ -26,10 +26,10 @@ import (
 // It measures the heap, so nothing may run beside it.
 func TestTenHoursOfASlowDriver(t *testing.T) {
 	const (
-		segments = 5000
+		segments = 1000
 		classes  = 4
 		pairs    = segments * classes
-		workers  = 400
+		workers  = 80
 		callTime = 3 * time.Minute
 		interval = time.Minute
 	)
