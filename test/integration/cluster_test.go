@@ -20,6 +20,7 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -424,13 +425,13 @@ func TestEventsAreRecorded(t *testing.T) {
 	claim := createClaim(t, c, fixture.Claim("c").Namespace(ns).For("other").Obj())
 	for _, times := range []int{3, 2} { // before and after a restart
 		ctx, cancel := context.WithCancel(t.Context())
-		events := cluster.NewEvents(ctx, c.Events)
+		writer := events.NewWriter(ctx, c.Events)
 		ended := make(chan error, 1)
-		go func() { ended <- events.Run(ctx) }()
+		go func() { ended <- writer.Run(ctx) }()
 		for range times {
-			events.Recorder("test").Event(claim, corev1.EventTypeWarning, "ProvisioningFailed", "no capacity")
+			writer.Recorder("test").Event(claim, corev1.EventTypeWarning, "ProvisioningFailed", "no capacity")
 		}
-		if err := events.Flush(ctx); err != nil {
+		if err := writer.Flush(ctx); err != nil {
 			t.Fatal(err)
 		}
 		cancel()
