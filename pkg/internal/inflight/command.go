@@ -122,7 +122,7 @@ func (o *command) driverName(ctx context.Context) (string, error) {
 	}
 	identity, d, err := o.ConnectDriver(ctx)
 	if err != nil && o.BesideSidecar {
-		return "", nil //nolint:nilerr // operations matter most while the driver is down
+		return "", nil // operations matter most while the driver is down
 	}
 	if err != nil {
 		return "", err

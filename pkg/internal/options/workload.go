@@ -61,6 +61,7 @@ func (o *Options) OfArguments(args []string, env Environment, unresolved func(st
 	flags := command.Flags()
 	s.AddFlags(flags)
 
+	known := func(value string) bool { return unresolved(value) == nil }
 	skip := func(what, value string) bool {
 		err := unresolved(value)
 		if err != nil {
@@ -69,7 +70,7 @@ func (o *Options) OfArguments(args []string, env Environment, unresolved func(st
 		return err != nil
 	}
 	err := flags.ParseAll(s.Trim(root, args), func(flag *pflag.Flag, value string) error {
-		if o.IsSet(flag.Name) && unresolved(value) != nil || skip("--"+flag.Name, value) {
+		if o.IsSet(flag.Name) && !known(value) || skip("--"+flag.Name, value) {
 			return nil
 		}
 		return flags.Set(flag.Name, value)
