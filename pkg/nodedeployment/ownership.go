@@ -167,7 +167,7 @@ func (o *Ownership) contend(ctx context.Context, claim *corev1.PersistentVolumeC
 		wait := o.Contention.Backoff(claim.UID, time.Now())
 		logger.Error(err, "Cannot become the owner of the claim, trying again", "node", o.Reader.Node, "after", wait)
 		if !apierrors.IsConflict(err) { // else another node was faster
-			o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the claim: %w", o.Reader.Node, err))) //nolint:contextcheck // a timer of the recorder has no context
+			o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the claim: %w", o.Reader.Node, err)))
 		}
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
