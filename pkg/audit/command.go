@@ -67,8 +67,9 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 		Driver: identity.Name, InTree: settings.InTree, Volumes: d, Client: clients.Core,
 		VolumeNamePrefix: settings.VolumeNamePrefix, VolumeNameUUIDLength: settings.VolumeNameUUIDLength,
 	}
+	migration := newMigration(options.NewTranslator(klog.FromContext(ctx)))
 	if a.InTree != "" {
-		a.ToCSI = options.NewTranslator(klog.FromContext(ctx)).TranslateToCSI
+		a.ToCSI = migration.toCSI
 	}
 	if o.Node.Enabled {
 		a.Reachable = func(pv *corev1.PersistentVolume) (bool, error) {
@@ -80,5 +81,6 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 		return nil, err
 	}
 	listsPublished := identity.Controller.Has(csi.ControllerServiceCapability_RPC_LIST_VOLUMES_PUBLISHED_NODES)
-	return auditAnswer{Version: query.ReportVersion, Report: report, Notes: auditNotes(report, listsPublished)}, nil
+	notes := append(migration.notes(), auditNotes(report, listsPublished)...)
+	return auditAnswer{Version: query.ReportVersion, Report: report, Notes: notes}, nil
 }
