@@ -51,13 +51,22 @@ func readManifest(path string) (manifest, error) {
 }
 
 func (m *manifest) add(document []byte) error {
-	var header metav1.TypeMeta
+	var header *metav1.List
 	if err := yaml.Unmarshal(document, &header); err != nil {
 		return err
 	}
-	switch header.Kind {
-	case "": // only comments
+	if header == nil { // only comments
 		return nil
+	}
+	switch header.Kind {
+	case "":
+		return errors.New("an object has no kind")
+	case "List":
+		var errs []error
+		for _, item := range header.Items {
+			errs = append(errs, m.add(item.Raw))
+		}
+		return errors.Join(errs...)
 	case "StorageClass":
 		if m.class != nil {
 			return errors.New("more than one StorageClass: test them one by one")

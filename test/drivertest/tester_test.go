@@ -190,12 +190,14 @@ func TestInterruptionDeletesTheVolumeOfACallInFlight(t *testing.T) {
 func TestWrongInputCreatesNothing(t *testing.T) {
 	t.Parallel()
 	for want, class := range map[string]string{
-		"has no StorageClass":         "",
-		"more than one StorageClass":  plainClass + "---\n" + plainClass,
-		"remove the Pod":              plainClass + "---\nkind: Pod",
-		`unknown field "parameter"`:   plainClass + "parameter: {}",
-		`has the provisioner "other"`: "kind: StorageClass\nprovisioner: other",
-		"add allowedTopologies":       plainClass,
+		"has no StorageClass":          "",
+		"more than one StorageClass":   plainClass + "---\n" + plainClass,
+		"remove the Pod":               plainClass + "---\nkind: Pod",
+		`unknown field "parameter"`:    plainClass + "parameter: {}",
+		`has the provisioner "other"`:  "kind: StorageClass\nprovisioner: other",
+		"has no kind":                  plainClass + "---\nstringData: {a: b}",
+		`has the provisioner "listed"`: "# a comment\n---\nkind: List\nitems: [{kind: StorageClass, provisioner: listed}]",
+		"add allowedTopologies":        plainClass,
 	} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
