@@ -136,8 +136,8 @@ func checkHeld(lease *coordinationv1.Lease, now time.Time) error {
 	overdue := now.Sub(renewed(lease)) - time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0))*time.Second
 	switch {
 	case holderOf(lease) == "", overdue > clockMargin:
-		return fmt.Errorf("%w: nobody has renewed the leader lease %s since %s; check the driver's pods",
-			ErrInactive, name, since)
+		return fmt.Errorf("%w: nobody has renewed the leader lease %s since %s; check the driver's pods, "+
+			"or delete the lease if they no longer elect a leader", ErrInactive, name, since)
 	case overdue > 0:
 		return fmt.Errorf("the leader lease %s was last renewed at %s: the sidecar has just stopped, or the clocks differ",
 			name, since)
