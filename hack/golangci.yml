@@ -439,7 +439,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/text$
         # The commands, and what they share with the sidecar, may use everything below the controllers.
         commands:
-          list-mode: lax
+          list-mode: strict
           files:
             - "**/pkg/explain/*.go"
             - "**/pkg/audit/*.go"
@@ -449,6 +449,16 @@ linters:
             - "**/pkg/internal/caches/*.go"
             - "**/pkg/internal/options/*.go"
             - "!$test"
+          allow:
+            - $gostd
+            - github.com/container-storage-interface/spec/lib/go/csi$
+            - github.com/spf13/
+            - google.golang.org/grpc/codes$
+            - google.golang.org/grpc/status$
+            - k8s.io/
+            - sigs.k8s.io/yaml$
+            - github.com/csi-sidecars/external-provisioner/deploy$
+            - github.com/csi-sidecars/external-provisioner/pkg/
           deny:
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}
         main:
