@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"strings"
 	"time"
@@ -234,6 +235,8 @@ func (o *command) checkDriver(ctx context.Context, report *Report) driver.Identi
 		defer d.Close()
 	}
 	switch has := options.CapabilitiesOf(identity, o.Gates()); {
+	case o.BesideSidecar && errors.Is(err, fs.ErrPermission): // the sidecar is the same user
+		report.add(impact{result: Failed, works: No, crashSafe: Undecided}, kind, "%v", err)
 	case err != nil:
 		report.AddObstacle(Failed, kind, "%v", err)
 	case !has.ControllerService || !has.CreateDeleteVolume:

@@ -198,3 +198,28 @@ func shippedFiles(t *testing.T) []string {
 	}
 	return files
 }
+
+func TestReadinessOfThePods(t *testing.T) {
+	t.Parallel()
+	pod := func(statuses ...corev1.ContainerStatus) corev1.Pod {
+		return corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Status: corev1.PodStatus{ContainerStatuses: statuses}}
+	}
+	ready, unready := corev1.ContainerStatus{Name: "c", Ready: true}, corev1.ContainerStatus{Name: "c"}
+	driver, noImage := corev1.ContainerStatus{Name: "driver", Ready: true}, unready
+	noImage.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}
+	const unknown = "Unknown: container c is not ready in any pod: "
+	for name, tc := range map[string]struct {
+		pods []corev1.Pod
+		want string
+	}{
+		"no kubelet has reported":  {[]corev1.Pod{pod()}, "Yes"},
+		"one of two is ready":      {[]corev1.Pod{pod(unready), pod(ready)}, "Yes"},
+		"only the driver is ready": {[]corev1.Pod{pod(driver, unready)}, unknown + "read its log in pod p, or run check there"},
+		"no image":                 {[]corev1.Pod{pod(noImage)}, unknown + "ImagePullBackOff; see the events of pod p"},
+	} {
+		r := Report{Works: Answer{Verdict: Yes}}
+		if r.checkReadiness("c", Facts{pods: tc.pods}); r.Works.String() != tc.want {
+			t.Errorf("%s: %s, want %s", name, r.Works, tc.want)
+		}
+	}
+}

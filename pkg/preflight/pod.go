@@ -38,6 +38,34 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 			w, s.OwnerLevel, highest)
 	}
 	r.checkPodSpec(s, w.String(), &w.Pod.Spec, sidecar.Container)
+	r.checkReadiness(sidecar.Container.Name, f)
+}
+
+// checkReadiness reports what a spec doesn't show, such as a missing image or a socket that cannot be opened. Pods of
+// which no kubelet has reported prove nothing.
+func (r *Report) checkReadiness(container string, f Facts) {
+	const kind = "Pod"
+	if f.podsErr != nil {
+		r.unknown(kind, f.podsErr)
+		return
+	}
+	var advice string
+	for _, pod := range f.pods {
+		for _, status := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses) {
+			switch {
+			case status.Name != container:
+			case status.Ready:
+				return
+			case status.State.Waiting != nil:
+				advice = status.State.Waiting.Reason + "; see the events of pod " + pod.Name
+			default:
+				advice = "read its log in pod " + pod.Name + ", or run check there"
+			}
+		}
+	}
+	if advice != "" {
+		r.add(undecided, kind, "container %s is not ready in any pod: %s", container, advice)
+	}
 }
 
 func hasToken(sidecar *workload.Sidecar, account *corev1.ServiceAccount) bool {

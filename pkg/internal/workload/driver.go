@@ -92,14 +92,9 @@ func (w *Workload) leads(
 
 // holders returns the names under which the pods of the workload would hold a lease.
 func (w *Workload) holders(ctx context.Context, client kubernetes.Interface) (sets.Set[string], error) {
-	pods := []corev1.Pod{*w.Pod}
-	if w.Kind != Pod {
-		selected := metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(w.Selector)}
-		list, err := client.CoreV1().Pods(w.Pod.Namespace).List(ctx, selected)
-		if err != nil {
-			return nil, err
-		}
-		pods = list.Items
+	pods, err := w.Pods(ctx, client)
+	if err != nil {
+		return nil, err
 	}
 	holders := sets.New[string]()
 	for _, pod := range pods {

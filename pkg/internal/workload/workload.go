@@ -112,3 +112,16 @@ func (w *Workload) read(ctx context.Context, client kubernetes.Interface, namesp
 	w.Pod.Name = "" // controllers ignore the name in a template
 	return nil
 }
+
+// Pods returns the pods that the workload has now.
+func (w *Workload) Pods(ctx context.Context, client kubernetes.Interface) ([]corev1.Pod, error) {
+	if w.Kind == Pod {
+		return []corev1.Pod{*w.Pod}, nil
+	}
+	selected := metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(w.Selector)}
+	list, err := client.CoreV1().Pods(w.Pod.Namespace).List(ctx, selected)
+	if err != nil {
+		return nil, fmt.Errorf("list the pods of %s: %w", w, err)
+	}
+	return list.Items, nil
+}
