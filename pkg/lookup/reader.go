@@ -69,7 +69,14 @@ func (r *Reader) Claim(ctx context.Context, namespace, name string, uid types.UI
 }
 
 func getClaim(ctx context.Context, client kubernetes.Interface, namespace, name string, uid types.UID) (*corev1.PersistentVolumeClaim, error) {
-	live, err := found(client.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, name, metav1.GetOptions{}))
+	claims := client.CoreV1().PersistentVolumeClaims(namespace)
+	live, err := found(claims.Get(ctx, name, metav1.GetOptions{}))
+	if apierrors.IsForbidden(err) { // list is granted, or the caches would not work
+		var list *corev1.PersistentVolumeClaimList
+		if list, err = claims.List(ctx, named(name)); err == nil && len(list.Items) > 0 {
+			live = &list.Items[0]
+		}
+	}
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read claim %s/%s: %w", namespace, name, err)

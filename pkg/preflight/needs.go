@@ -57,7 +57,7 @@ func (s Settings) baseNeed() need {
 		"get persistentvolumes":         {minor, "cloning fails"},
 		"patch persistentvolumes":       {minor, "a PersistentVolume that is deleted before its claim leaves its volume behind"},
 		"delete persistentvolumes":      {partial, "PersistentVolumes stay after their volumes are deleted"},
-		"get persistentvolumeclaims":    {partial, "volumes are not deleted, and cloning fails"},
+		"get persistentvolumeclaims":    noUpdates,
 		"update persistentvolumeclaims": noUpdates,
 		"list events":                   {minor, "explain does not show the last failure when it runs in the pod"},
 		"events":                        {minor, "events are lost"},

@@ -52,8 +52,6 @@ type workloadCase struct {
 
 	works, crashSafe preflight.Verdict
 	says             string
-	// keepsVolumes means that the sidecar provisions, but does not delete.
-	keepsVolumes bool
 	// fails shows what does not work in the sidecar.
 	fails func(*environment)
 }
@@ -138,12 +136,7 @@ func workloadCases() map[string]workloadCase {
 		},
 		"no right to get claims": {
 			denied: []string{"get persistentvolumeclaims"},
-			works:  partly, crashSafe: yes, says: "volumes are not deleted", keepsVolumes: true,
-			fails: func(s *environment) {
-				s.mustProvision("data")
-				s.DeleteClaim(s.t, "data")
-				s.waitForLog("Cannot delete the volume")
-			},
+			works:  yes, crashSafe: yes, says: "no get of persistentvolumeclaims",
 		},
 		"no right on Secrets": {
 			denied: []string{"secrets"}, prepare: func(s *environment) { s.createSecretClass() },
@@ -191,7 +184,7 @@ func TestCheckPredictsTheSidecar(t *testing.T) {
 				s.Claim(t, fixture.Claim("waiting").Class(s.defaultClass()))
 			}
 			s.sidecar = sidecar.Start(t, o)
-			if serves && !tc.keepsVolumes {
+			if serves {
 				s.mustServe(tc.crashSafe == preflight.Yes)
 			}
 			if tc.works != preflight.Yes {

@@ -86,6 +86,29 @@ func TestClaimIsReadFromTheAPIServer(t *testing.T) {
 	}
 }
 
+func TestClaimIsListedWithoutTheRightToGetIt(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const claims = "persistentvolumeclaims"
+		claim := fixture.Claim("c").UID("c").Obj()
+		w.refuse("get", claims, apierrors.NewForbidden(corev1.Resource(claims), "c", errors.New("no rule")))
+		w.add(released("pvc-c").BoundTo(claim).Obj())
+		w.fillAndFreeze()
+		w.add(claim)
+		w.start()
+		w.pass(time.Minute)
+		w.wantCalls(0)
+
+		accept := w.refuse("list", claims, errors.New("no connection"))
+		w.check(w.client.CoreV1().PersistentVolumeClaims("default").Delete(w.Context(), "c", metav1.DeleteOptions{}))
+		w.pass(5 * time.Minute)
+		w.wantCalls(0)
+
+		accept()
+		w.pass(10 * time.Minute)
+		w.wantCalls(1)
+	})
+}
+
 func TestFailedReadDeletesNothing(t *testing.T) {
 	t.Parallel()
 	for _, resource := range []string{"persistentvolumes", "persistentvolumeclaims"} {
