@@ -17,8 +17,10 @@ REPOSITORY ?= https://$(shell GOWORK=off $(GO) list -m)
 DIST := dist
 RELEASE = GOWORK=off $(GO) -C hack/release run . \
 	-checkout='$(CURDIR)' -dist='$(abspath $(DIST))' -version='$(VERSION)' -repository='$(REPOSITORY)'
+# A cold build is faster if the compiler collects garbage less often. Its output is the same.
+COMPILE := GOGC=$(or $(GOGC),400) $(GO) build $(TAGS)
 # Programs that are built with the same flags share their compiled dependencies.
-BUILD := CGO_ENABLED=0 $(GO) build $(TAGS) -trimpath -buildvcs=false
+BUILD := CGO_ENABLED=0 $(COMPILE) -trimpath -buildvcs=false
 # The programs that `make cluster-binaries` provides; empty for all.
 CONTROL_PLANE ?=
 # Arguments for every `go test`, such as TESTARGS='-run Delete -v'.
@@ -51,7 +53,7 @@ build: ## the static binary bin/csi-provisioner, its version stamped
 .PHONY: test
 test: build cluster-binaries ## everything that the repository can check about itself, set-up included
 	@# The unit tests compute while the others wait. What both need is compiled first, or each would compile it.
-	$(GO) build $(TAGS) -race ./pkg/... ./test/kit ./test/sidecar
+	$(COMPILE) -race ./pkg/... ./test/kit ./test/sidecar
 	@$(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries UNIT_FLAGS=-p=1 \
 		test-cluster test-unit test-release
 
