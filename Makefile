@@ -92,6 +92,7 @@ test-driver-usage:
 .PHONY: test-node
 test-node: build cluster-from-source ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root, and is no part of `make test`
 	@hack/node-binaries.sh suite
+	@$(BUILD) -ldflags '-s -w' -o bin/node/ ./test/memdriver/cmd/memdriver
 	@$(MAKE) release PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/node/dist
 	$(GO) test $(TAGS),node -race -vet=off -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
 

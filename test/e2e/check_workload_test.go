@@ -31,6 +31,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
@@ -168,10 +169,10 @@ func TestCheckPredictsTheSidecar(t *testing.T) {
 			s, ws, command, template := tc.install(t)
 			o := s.containerOptions(s.createPodOf(s.Namespace, template), 0)
 			if tc.unserved != "" {
-				ws.kubeconfig = withoutAPI(t, ws.kubeconfig, tc.unserved)
+				ws.Kubeconfig = withoutAPI(t, ws.Kubeconfig, tc.unserved)
 				o.Kubeconfig = withoutAPI(t, o.Kubeconfig, tc.unserved)
 			}
-			if !strings.Contains(ws.check(command, tc.works, tc.crashSafe), tc.says) {
+			if !strings.Contains(ws.Check(command, tc.works, tc.crashSafe), tc.says) {
 				t.Errorf("check does not say %q", tc.says)
 			}
 			leases, err := s.Client.CoordinationV1().Leases(s.Namespace).List(t.Context(), metav1.ListOptions{})
@@ -207,27 +208,27 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 		env:   []corev1.EnvVar{{Name: "TIMEOUT", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: key}}},
 		local: []deploy.Right{{Verb: "get", Group: "apps", Resource: "deployments"}},
 	}.install(t)
-	ws.check(command, unknown, unknown)
+	ws.Check(command, unknown, unknown)
 	command += " --timeout=1m"
-	ws.check(command, yes, yes)
-	ws.check(command+" --capacity-ownerref-level=3", preflight.No, yes)
+	ws.Check(command, yes, yes)
+	ws.Check(command+" --capacity-ownerref-level=3", preflight.No, yes)
 
 	// Without a workload, the namespace is that of the service account.
-	ws.values["NAME"] = "limited"
-	ws.values["CAPABILITIES"] = "CREATE_DELETE_VOLUME"
-	ws.values["ARGUMENTS"] = "--leader-election --enable-capacity"
-	ws.check(ws.command("migrate.md", "kubectl csi_provisioner check --driver"), yes, yes)
+	ws.Values["NAME"] = "limited"
+	ws.Values["CAPABILITIES"] = "CREATE_DELETE_VOLUME"
+	ws.Values["ARGUMENTS"] = "--leader-election --enable-capacity"
+	ws.Check(ws.Command("migrate.md", "kubectl csi_provisioner check --driver"), yes, yes)
 
 	// The account can check itself, but not impersonate another.
-	ws.kubeconfig = must[string](t)(s.Cluster.ServiceAccountKubeconfig(t.Context(), s.Namespace, "limited"))
-	ws.check(command, yes, yes)
+	ws.Kubeconfig = must[string](t)(s.Cluster.ServiceAccountKubeconfig(t.Context(), s.Namespace, "limited"))
+	ws.Check(command, yes, yes)
 	deployments := s.Client.AppsV1().Deployments(s.Namespace)
 	if err := cluster.Modify(t.Context(), "csi-provisioner", deployments.Get, deployments.Update, func(d *appsv1.Deployment) {
 		d.Spec.Template.Spec.ServiceAccountName = sidecar.AccountName
 	}); err != nil {
 		t.Fatal(err)
 	}
-	ws.check(command, unknown, unknown)
+	ws.Check(command, unknown, unknown)
 }
 
 // In the container, check asks the driver and takes the arguments of the running sidecar.
@@ -236,8 +237,7 @@ func TestCheckInThePod(t *testing.T) {
 	c := newOnCall(t, memdriver.Config{})
 	c.startDeployment("--operation-leases=false")
 	c.mustServe(false)
-	// The probes of the manifest name another port than the free one of this test.
-	output := c.run(docCommand{"migrate.md", "kubectl exec .* check"}, "", "--http-endpoint=:8080")
+	output := c.run(docCommand{"migrate.md", "kubectl exec .* check"}, "")
 	for _, want := range []string{
 		c.Driver.Name() + " has", "another replica takes over",
 		"Will it work? Yes", "Will it be crash-safe? No: --operation-leases=false",
@@ -249,7 +249,7 @@ func TestCheckInThePod(t *testing.T) {
 }
 
 // install creates the account and the workload, and returns the command of the manual that checks it.
-func (tc workloadCase) install(t *testing.T) (s *environment, ws *workstation, command string, template *corev1.PodTemplateSpec) {
+func (tc workloadCase) install(t *testing.T) (s *environment, ws *manual.Workstation, command string, template *corev1.PodTemplateSpec) {
 	t.Helper()
 	s = &environment{World: sidecar.NewWorld(t, cluster.Shared(t), tc.driver, "base"), t: t}
 	granted, _ := shippedRights(t, "rbac-*.yaml").without(func(r deploy.Right) bool {
@@ -289,9 +289,9 @@ func (tc workloadCase) install(t *testing.T) (s *environment, ws *workstation, c
 		adapt(&deployment.ObjectMeta, &deployment.Spec.Template)
 		cluster.Create(t, apps.Deployments(s.Namespace).Create, deployment)
 	}
-	ws = newWorkstation(t, s.World)
-	ws.values["NAME"] = object.GetName()
-	command = ws.command("migrate.md", "kubectl csi_provisioner check deploy/")
+	ws = manual.NewWorkstation(t, s.World)
+	ws.Values["NAME"] = object.GetName()
+	command = ws.Command("migrate.md", "kubectl csi_provisioner check deploy/")
 	if tc.capabilities != "" {
 		command += " --driver=" + s.Driver.Name() + " --capabilities=" + tc.capabilities
 	}

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -23,6 +24,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
@@ -74,8 +76,10 @@ func (c *onCall) startPod(template corev1.PodTemplateSpec, node string, args ...
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "csi-" + node}, Spec: template.Spec}
 	pod.Spec.NodeName, pod.Spec.TerminationGracePeriodSeconds = node, new(int64(0))
 	container := &pod.Spec.Containers[0]
+	port := must[int](t)(cluster.FreePort())
+	container.Ports[0].ContainerPort = int32(port)
 	container.Args = slices.Concat(container.Args, args,
-		[]string{"--http-endpoint=127.0.0.1:0", "--kubeconfig=" + c.Kubeconfig})
+		[]string{"--http-endpoint=127.0.0.1:" + strconv.Itoa(port), "--kubeconfig=" + c.Kubeconfig})
 	c.Pod(t, pod)
 
 	p := &sidecarPod{container: container.Name, binary: filepath.Join(t.TempDir(), "csi-provisioner"), env: []string{
@@ -118,13 +122,10 @@ func (c *onCall) startDaemon(node string, args ...string) {
 func (c *onCall) run(doc docCommand, name string, more ...string) string {
 	t := c.t
 	t.Helper()
-	page := must[[]byte](t)(os.ReadFile(filepath.Join(must[string](t)(cluster.RepoRoot()), "docs", doc.page)))
-	line := regexp.MustCompile(doc.pattern + "[^`\n]*").FindString(string(page))
-	if line == "" {
-		t.Fatalf("%s has no command %q", doc.page, doc.pattern)
-	}
-	line = strings.NewReplacer(" CLAIM_NAMESPACE", " "+c.Namespace, " NAMESPACE", " "+c.Namespace,
-		"DRIVER", c.Driver.Name(), "CLAIM", name, "LEASE", name, "/VOLUME", "/"+name).Replace(line)
+	line := manual.Command(t, doc.page, doc.pattern, manual.Values{
+		"CLAIM_NAMESPACE": c.Namespace, "NAMESPACE": c.Namespace, "DRIVER": c.Driver.Name(),
+		"CLAIM": name, "LEASE": name, "VOLUME": name,
+	})
 	binary, env := sidecar.Binary(t), c.workstation
 	if kubectl, inside, found := strings.Cut(line, " -- "); found {
 		if !strings.HasSuffix(kubectl, "-c "+c.pod.container) {

@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
@@ -92,49 +93,49 @@ func TestInstallTwoDrivers(t *testing.T) {
 	first.className = first.createSecretClass()
 	second := &environment{World: newWorld(t), t: t}
 	secondNamespace := second.Namespace + "-driver"
-	ws := newWorkstation(t, first.World)
-	ws.values["NAMESPACE"] = secondNamespace
+	ws := manual.NewWorkstation(t, first.World)
+	ws.Values["NAMESPACE"] = secondNamespace
 
-	if output := ws.run(ws.command(page, "kubectl apply -k deploy/")); strings.Contains(output, "Warning") {
+	if output := ws.Run(ws.Command(page, "kubectl apply -k deploy/")); strings.Contains(output, "Warning") {
 		t.Error("the installation prints a warning")
 	}
-	ws.save(page, "second-driver/kustomization.yaml")
-	ws.run(ws.command(page, "kubectl apply -k second"))
+	ws.Save(page, "second-driver/kustomization.yaml")
+	ws.Run(ws.Command(page, "kubectl apply -k second"))
 
-	ws.run("kubectl label namespace " + name + " pod-security.kubernetes.io/enforce=restricted")
+	ws.Run("kubectl label namespace " + name + " pod-security.kubernetes.io/enforce=restricted")
 	running := sidecar.Start(t, first.containerOptions(first.createPodOf(name, first.deploymentTemplate(name, name)), 0))
 	first.mustServe(true)
-	output := ws.check(ws.command(page, "kubectl csi_provisioner check"), preflight.Yes, preflight.Yes)
+	output := ws.Check(ws.Command(page, "kubectl csi_provisioner check"), preflight.Yes, preflight.Yes)
 	if !strings.Contains(output, first.Driver.Name()+", because one of the pods holds") || strings.Contains(output, "Without it") {
 		t.Error("want the driver of the leader lease, and no missing right")
 	}
 
 	running.Kill()
-	ws.run(ws.command(page, "kubectl delete leases"))
-	ws.run(ws.command(page, "kubectl delete -k"))
+	ws.Run(ws.Command(page, "kubectl delete leases"))
+	ws.Run(ws.Command(page, "kubectl delete -k"))
 	sidecar.Start(t, second.containerOptions(second.createPodOf(secondNamespace, second.deploymentTemplate(secondNamespace, name)), 0))
 	second.mustServe(true)
 }
 
 // swapImage checks a vendor's driver before and after swap has replaced external-provisioner.
-func swapImage(t *testing.T, install, swap func(*workstation)) {
+func swapImage(t *testing.T, install, swap func(*manual.Workstation)) {
 	t.Helper()
 	const page, name = "migrate.md", "csi-controller"
 	s := &environment{World: newWorld(t), t: t}
 	s.defaultClass()
-	ws := newWorkstation(t, s.World)
-	ws.values["NAME"] = name
-	check := ws.command(page, "kubectl csi_provisioner check deploy/")
+	ws := manual.NewWorkstation(t, s.World)
+	ws.Values["NAME"] = name
+	check := ws.Command(page, "kubectl csi_provisioner check deploy/")
 
 	install(ws)
 	waitForRights(t, s.World, name, rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
-	ws.check(check, preflight.Yes, preflight.No)
+	ws.Check(check, preflight.Yes, preflight.No)
 	before := s.deploymentTemplate(s.Namespace, name).Spec.Containers
 
-	ws.save(page, "my-driver/settings.yaml")
+	ws.Save(page, "my-driver/settings.yaml")
 	swap(ws)
 	waitForRights(t, s.World, name, shippedRights(t, "../swap/rbac.yaml"))
-	ws.check(check, preflight.Yes, preflight.Yes)
+	ws.Check(check, preflight.Yes, preflight.Yes)
 	template := s.deploymentTemplate(s.Namespace, name)
 	after := template.Spec.Containers
 	if len(after) != 2 || after[0].String() != before[0].String() {
@@ -153,13 +154,13 @@ func swapImage(t *testing.T, install, swap func(*workstation)) {
 
 func TestSwapWithKustomize(t *testing.T) {
 	t.Parallel()
-	swapImage(t, func(ws *workstation) {
+	swapImage(t, func(ws *manual.Workstation) {
 		manifests := string(must[[]byte](t)(os.ReadFile("testdata/chart/templates/driver.yaml")))
-		ws.write("my-driver/driver.yaml", strings.ReplaceAll(manifests, "{{ .Release.Namespace }}", ws.values["NAMESPACE"]))
-		ws.run("kubectl apply -f my-driver/driver.yaml")
-	}, func(ws *workstation) {
-		ws.save("migrate.md", "my-driver/kustomization.yaml")
-		ws.run(ws.command("migrate.md", "kubectl apply -k"))
+		ws.Write("my-driver/driver.yaml", strings.ReplaceAll(manifests, "{{ .Release.Namespace }}", ws.Values["NAMESPACE"]))
+		ws.Run("kubectl apply -f my-driver/driver.yaml")
+	}, func(ws *manual.Workstation) {
+		ws.Save("migrate.md", "my-driver/kustomization.yaml")
+		ws.Run(ws.Command("migrate.md", "kubectl apply -k"))
 	})
 }
 
@@ -168,13 +169,13 @@ func TestSwapWithHelm(t *testing.T) {
 	if version, _ := exec.Command("helm", "version", "--short").Output(); !strings.HasPrefix(string(version), "v4.") {
 		t.Skip("SKIPPED: Helm 4 is not installed (conda-forge package kubernetes-helm)")
 	}
-	swapImage(t, func(ws *workstation) {
-		ws.values["RELEASE"] = "driver"
-		ws.values["CHART"] = "'" + must[string](t)(filepath.Abs("testdata/chart")) + "'"
-		ws.run("helm install driver " + ws.values["CHART"] + " -n " + ws.values["NAMESPACE"])
-	}, func(ws *workstation) {
-		ws.run(ws.command("migrate.md", "helm plugin install"))
-		ws.run(ws.command("migrate.md", "helm upgrade"))
+	swapImage(t, func(ws *manual.Workstation) {
+		ws.Values["RELEASE"] = "driver"
+		ws.Values["CHART"] = "'" + must[string](t)(filepath.Abs("testdata/chart")) + "'"
+		ws.Run("helm install driver " + ws.Values["CHART"] + " -n " + ws.Values["NAMESPACE"])
+	}, func(ws *manual.Workstation) {
+		ws.Run(ws.Command("migrate.md", "helm plugin install"))
+		ws.Run(ws.Command("migrate.md", "helm upgrade"))
 	})
 }
 

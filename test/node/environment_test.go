@@ -83,7 +83,7 @@ func (s *environment) deploy(t *testing.T, args []string) {
 	pod.Containers = pod.Containers[:1]
 	pod.Containers[0].Args = append(pod.Containers[0].Args, args...)
 	pod.Containers[0].ImagePullPolicy = corev1.PullNever
-	s.importRelease(t, pod.Containers[0].Image)
+	s.node.importRelease(t, pod.Containers[0].Image)
 	pod.Volumes[0].VolumeSource = corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: filepath.Dir(s.Driver.Socket())}}
 	cluster.Create(t, s.Client.AppsV1().Deployments(s.Namespace).Create, deployment)
 	t.Cleanup(func() {
@@ -95,14 +95,14 @@ func (s *environment) deploy(t *testing.T, args []string) {
 }
 
 // importRelease gives the node the image of `make release` under a name.
-func (s *environment) importRelease(t *testing.T, name string) {
+func (n *Node) importRelease(t *testing.T, name string) {
 	t.Helper()
-	pattern := filepath.Join(s.node.binDir, "dist", "*_image.tar")
+	pattern := filepath.Join(n.binDir, "dist", "*_image.tar")
 	archives, err := filepath.Glob(pattern)
 	if err != nil || len(archives) != 1 {
 		t.Fatalf("want one %s, got %q, %v: run `make test-node`", pattern, archives, err)
 	}
-	if err := s.node.ctr(t.Context(), "images", "import", "--index-name="+name, archives[0]); err != nil {
+	if err := n.ctr(t.Context(), "images", "import", "--index-name="+name, archives[0]); err != nil {
 		t.Fatal(err)
 	}
 }

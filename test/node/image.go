@@ -15,7 +15,7 @@ import (
 	"strings"
 )
 
-// Names of images in Kubernetes' storage suite. All images here have the same files: busybox and agnhost.
+// Names of images in Kubernetes' storage suite. All images here have the same files: busybox, agnhost and memdriver.
 const (
 	// Shell is an image with a shell and busybox's tools.
 	Shell      = "registry.k8s.io/e2e-test-images/busybox:1.37.0-2"
@@ -27,16 +27,19 @@ var images = []image{
 	{name: "registry.k8s.io/e2e-test-images/nginx:1.27.0-2", Cmd: []string{"sh"}}, // A test of the suite runs a shell script in it.
 	{name: pauseImage, Entrypoint: []string{"/bin/tail", "-f", "/dev/null"}},
 	{name: "registry.k8s.io/e2e-test-images/agnhost:2.66.1", Entrypoint: []string{"/agnhost"}, Cmd: []string{"pause"}},
+	{name: "example.com/my-csi-driver:v1.0.0", Entrypoint: []string{"/memdriver"}}, // The driver of the manifests.
 }
 
-// writeImages writes the images to file as one OCI archive. They contain agnhost if it is in binDir.
+// writeImages writes the images to file as one OCI archive. They contain the programs that are in binDir.
 func writeImages(file, binDir string) error {
 	programs := map[string]string{}
-	agnhost := filepath.Join(binDir, "agnhost")
-	if _, err := os.Stat(agnhost); err == nil {
-		programs["agnhost"] = agnhost
-	} else if !errors.Is(err, os.ErrNotExist) {
-		return err
+	for _, name := range []string{"agnhost", "memdriver"} {
+		program := filepath.Join(binDir, name)
+		if _, err := os.Stat(program); err == nil {
+			programs[name] = program
+		} else if !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
 	}
 	layer, err := layer(programs)
 	if err != nil {
