@@ -4,6 +4,7 @@
 # to date stays.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source hack/build-flags.sh
 
 out=$PWD/$1 minor=$2
 shift 2
@@ -35,7 +36,7 @@ build() { # build MODULE PACKAGE...: into $out
   mkdir "$new"
   total=$(go -C "$module" list -deps "$@" | wc -l)
   # With -v, go prints the name of each package that it compiles.
-  go -C "$module" build -v -tags=grpcnotrace -ldflags "$stamped" -o "$new/" "$@" 2>&1 |
+  go -C "$module" build -v -ldflags "$stamped" -o "$new/" "$@" 2>&1 |
     awk -v total="$total" '/ / { print; next } ++n % 250 == 0 { printf "  %d of %d packages are compiled\n", n, total; fflush() }'
   [[ ! -f $new/server ]] || mv "$new/server" "$new/etcd"
   mv "$new"/* "$out/"
@@ -57,7 +58,7 @@ done
 ((${#missing[@]})) || exit 0
 
 echo "Building ${missing[*]} from source (Kubernetes $minor)."
-echo "The first time this takes about 10 minutes on two cores and 3 GB of disk; later it comes from Go's build cache."
+echo "The first time this takes 10 to 20 minutes on two cores and 3 GB of disk; later it comes from Go's build cache."
 if ((${#packages[@]})); then
   [[ $version == v$minor.* ]] || use_other_version
   build "$module" "${packages[@]}"

@@ -4,6 +4,7 @@
 # drivers. Go relinks only what is out of date.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source hack/build-flags.sh
 
 out=$PWD/bin/node
 mkdir -p "$out"
@@ -23,20 +24,19 @@ stamped="-s -w -X k8s.io/component-base/version.gitVersion=$version"
 stamped+=" -X k8s.io/component-base/version.gitMajor=$(cut -d. -f1 <<<"${version#v}")"
 stamped+=" -X k8s.io/component-base/version.gitMinor=$(cut -d. -f2 <<<"$version")"
 
-build() { # build MODULE TAGS PACKAGE...: into bin/node
-  local module=$1 tags=$2 started=$SECONDS
-  shift 2
-  go -C "$module" build -tags="$tags" -ldflags "$stamped" -o "$out/" "$@"
+build() { # build MODULE PACKAGE...: into bin/node
+  local module=$1 started=$SECONDS
+  shift
+  # The node needs only the overlayfs snapshotter of containerd.
+  go -C "$module" build -tags=grpcnotrace,no_btrfs,no_devmapper,no_zfs -ldflags "$stamped" -o "$out/" "$@"
   ((SECONDS - started < 10)) || echo "  built after $((SECONDS - started)) s: ${*##*/}"
 }
 
-[[ -x $out/kubelet ]] || echo "Building the node's programs into bin/node; the first time this takes about 10 minutes on two cores."
-# Without the tags, containerd needs the headers of btrfs.
+[[ -x $out/kubelet ]] || echo "Building the node's programs into bin/node; the first time this takes 10 to 20 minutes on two cores."
 mapfile -t tools < <(go -C hack/node list tool)
-build hack/node grpcnotrace,no_btrfs,no_devmapper,no_zfs "${tools[@]}"
-build hack/cluster grpcnotrace k8s.io/kubernetes/cmd/kubelet
+build hack/node "${tools[@]}"
+build hack/cluster k8s.io/kubernetes/cmd/kubelet
 if [[ ${1:-} == suite ]]; then
-  CGO_ENABLED=0 build hack/cluster grpcnotrace ./agnhost
-  build hack/cluster grpcnotrace github.com/onsi/ginkgo/v2/ginkgo
-  go -C hack/cluster test -c -vet=off -tags=grpcnotrace -ldflags "$stamped" -o "$out/storagesuite.test" ./storagesuite
+  build hack/cluster ./agnhost github.com/onsi/ginkgo/v2/ginkgo
+  go -C hack/cluster test -c -vet=off -ldflags "$stamped" -o "$out/storagesuite.test" ./storagesuite
 fi
