@@ -147,19 +147,22 @@ func TestCapacityFollowsClasses(t *testing.T) {
 		edit(b)
 		controlplane.Create(t, classes.Create, b.Obj())
 	}
+	// The parameters of the new class give another capacity, which tells its objects from those that are yet to go.
+	p.Add(memdriver.Rule{
+		Method: "GetCapacity",
+		When: func(call memdriver.Call) bool {
+			request, ok := call.Request.(*csi.GetCapacityRequest)
+			return ok && request.GetParameters()["version"] == "2"
+		},
+		Edit: func(proto.Message) proto.Message { return &csi.GetCapacityResponse{AvailableCapacity: 2 << 30} },
+	})
 	replace(func(b *fixture.ClassBuilder) { b.WaitForFirstConsumer() })
-	seq := len(p.Calls("GetCapacity"))
-	s.waitPublished(p, "zone=a 10Gi", "zone=b 10Gi")
-	last := p.Calls("GetCapacity")
-	request, _ := last[len(last)-1].Request.(*csi.GetCapacityRequest)
-	if len(last) == seq || request.GetParameters()["version"] != "2" {
-		t.Errorf("GetCapacity was called with the parameters %v, want those of the new class", request.GetParameters())
-	}
+	s.waitPublished(p, "zone=a 2Gi", "zone=b 2Gi")
 	replace(func(*fixture.ClassBuilder) {}) // immediate binding
 	eventually(t, "no object", func() bool { return len(s.published()) == 0 })
 	replace(func(b *fixture.ClassBuilder) { b.WaitForFirstConsumer().Provisioner("other.example.com") })
 	replace(func(b *fixture.ClassBuilder) { b.WaitForFirstConsumer() })
-	s.waitPublished(p, "zone=a 10Gi", "zone=b 10Gi")
+	s.waitPublished(p, "zone=a 2Gi", "zone=b 2Gi")
 	if err := classes.Delete(t.Context(), s.ns, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -1,5 +1,8 @@
 package integration
 
+// No test of this file is parallel. Their sources have no volume, so the controllers of any other test would release
+// them, and count the requests as their own.
+
 import (
 	"context"
 	"slices"
@@ -114,7 +117,6 @@ func (w *cloneSource) bind(claim *corev1.PersistentVolumeClaim) {
 
 // The source of a clone is deleted during the clone. It stays until the clone is bound.
 func TestSourceIsReleasedWhenItsCloneIsBound(t *testing.T) {
-	t.Parallel()
 	c := newClients(t)
 	w := newCloneSource(t, c)
 	protectClones(t, c, w.ns)
@@ -127,7 +129,6 @@ func TestSourceIsReleasedWhenItsCloneIsBound(t *testing.T) {
 
 // A source with two clones, one of another driver, stays until the first is bound and the second is deleted.
 func TestSourceWaitsForItsLastClone(t *testing.T) {
-	t.Parallel()
 	c := newClients(t)
 	w := newCloneSource(t, c)
 	protectClones(t, c, w.ns)
@@ -142,7 +143,7 @@ func TestSourceWaitsForItsLastClone(t *testing.T) {
 }
 
 // A clone in another namespace with a ReferenceGrant protects its source, too.
-func TestSourceWaitsForACloneInAnotherNamespace(t *testing.T) { //nolint:paralleltest // the controllers of other tests may not have the grant in their caches
+func TestSourceWaitsForACloneInAnotherNamespace(t *testing.T) {
 	c := newClients(t)
 	w := newCloneSource(t, c)
 	otherNamespace := newNamespace(t, c.Core)
@@ -160,7 +161,7 @@ func TestSourceWaitsForACloneInAnotherNamespace(t *testing.T) { //nolint:paralle
 }
 
 // A controller that starts after the deletion releases the source.
-func TestSourceIsReleasedAfterARestart(t *testing.T) { //nolint:paralleltest // the controllers of other tests would release the source
+func TestSourceIsReleasedAfterARestart(t *testing.T) {
 	c := newClients(t)
 	w := newCloneSource(t, c)
 	w.deleteClaim(w.source)
@@ -170,7 +171,7 @@ func TestSourceIsReleasedAfterARestart(t *testing.T) { //nolint:paralleltest // 
 }
 
 // If the claim of a clone is deleted during CreateVolume, the source stays until the call has ended.
-func TestSourceWaitsForACreateWithoutAClaim(t *testing.T) { //nolint:paralleltest // the controllers of other tests do not know the call
+func TestSourceWaitsForACreateWithoutAClaim(t *testing.T) {
 	c := newClients(t)
 	w := newCloneSource(t, c)
 	creates := &outstanding{}
@@ -193,7 +194,6 @@ func TestSourceWaitsForACreateWithoutAClaim(t *testing.T) { //nolint:paralleltes
 
 // Other finalizers stay, and so does our finalizer on a source that is not deleted.
 func TestOnlyOurFinalizerIsRemoved(t *testing.T) {
-	t.Parallel()
 	c := newClients(t)
 	w := newCloneSource(t, c)
 	protectClones(t, c, w.ns)

@@ -270,10 +270,12 @@ func TestPatchPVFinalizer(t *testing.T) {
 	if err := versioned(pv.ResourceVersion); !apierrors.IsConflict(err) {
 		t.Errorf("error %v for an old version, want a conflict", err)
 	}
-	live, err := pvs.Get(t.Context(), name, metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	var live *corev1.PersistentVolume
+	eventually(t, "kube-controller-manager has written the phase", func() bool {
+		var err error
+		live, err = pvs.Get(t.Context(), name, metav1.GetOptions{})
+		return err == nil && live.Status.Phase == corev1.VolumeAvailable
+	})
 	if err := errors.Join(versioned(live.ResourceVersion), patch(pv.UID, "example.com/third", true)); err != nil {
 		t.Error(err)
 	}

@@ -41,11 +41,15 @@ func createAndDelete(s *comparedController) {
 	s.waitEmpty()
 }
 
-// deleteDuringCreate deletes the claim while CreateVolume calls time out, and waits for two more calls.
+// deleteDuringCreate deletes the claim while CreateVolume calls time out. It waits until the controller has seen that,
+// and for two more calls.
 func deleteDuringCreate(s *comparedController) {
 	s.waitEnded("CreateVolume", 1)
 	s.deleteClaim("c")
 	eventually(s.T, "claim is deleted", func() bool { return s.getClaim("c") == nil })
+	later := s.createClaim(s.assignedClaim("later").Selector("a", "b")) // fails without a call
+	s.waitForEvent(s.ns, later.UID, "ProvisioningFailed")
+	s.deleteClaim("later")
 	s.waitStarted("CreateVolume", s.countCreates()+2)
 }
 
@@ -187,7 +191,9 @@ func TestSameBehaviourAsLibrary(t *testing.T) { //nolint:tparallel // the librar
 			theirs.runLibrary()
 			ours.startProcess(func(cfg *kit.Setup) {
 				cfg.Settings.Capabilities.Topology = b.topology
-				cfg.RetryMax = 5 * time.Minute // how long the library puts off an infeasible request
+				if slices.ContainsFunc(b.rules, func(r memdriver.Rule) bool { return r.Code == codes.InvalidArgument }) {
+					cfg.RetryMax = 5 * time.Minute // how long the library puts off an infeasible request
+				}
 			})
 			b.start(theirs)
 			b.start(ours)

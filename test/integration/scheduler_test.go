@@ -299,11 +299,14 @@ func TestVolumeFollowsTheSelectedNode(t *testing.T) {
 			})
 			claim := s.createClaim(s.claim("c").SelectedNode(s.nodeName("a")))
 			s.waitForEvent(s.ns, claim.UID, "ProvisioningFailed", "secret")
-			set := func(key, value string) {
+			annotate := func(key, value string) {
 				s.updateClaim("c", func(live *corev1.PersistentVolumeClaim) bool {
 					live.Annotations[key] = value
 					return true
 				})
+			}
+			set := func(key, value string) {
+				annotate(key, value)
 				eventually(t, "the update is cached", func() bool { return mem.caches.Claim(s.ns, "c").Annotations[key] == value })
 			}
 			tries := func() int {
@@ -316,7 +319,7 @@ func TestVolumeFollowsTheSelectedNode(t *testing.T) {
 			eventually(t, "another attempt without the secret", func() bool { return tries() > before })
 			secret := fixture.Secret(s.ns, "late", map[string]string{"user": "u"})
 			controlplane.Create(t, s.clients.Core.CoreV1().Secrets(s.ns).Create, secret)
-			set("example.com/again", "2")
+			annotate("example.com/again", "2") // the cache drops it as soon as the claim is bound
 			s.wantSegment(s.waitBound("c"), s.segment("zone", "b"))
 			calls := mem.Calls("CreateVolume")
 			if len(calls) != 1 || !maps.Equal(preferredSegment(calls[0]), s.segment("zone", "b")) {

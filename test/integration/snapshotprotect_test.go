@@ -97,8 +97,8 @@ func (w *snapshotSources) startSweeping(driver string, creates snapshotprotect.O
 }
 
 // The sweep removes our finalizer from unused snapshots, and not from those in use or of other drivers.
+// Not parallel: the controllers of any other test would release the snapshot without a content.
 func TestOrphanedProtectionIsRemoved(t *testing.T) {
-	t.Parallel()
 	w := newSnapshotSources(t, newClients(t))
 	otherNamespace, ungranted := newNamespace(t, w.clients.Core), newNamespace(t, w.clients.Core)
 	(&driverEnvironment{environment: &environment{T: t, clients: w.clients, ns: w.ns}}).grantAccess(otherNamespace)
