@@ -27,6 +27,10 @@ CONTROL_PLANE ?=
 TESTARGS ?=
 # `make verify` runs vet. The timeout, a package's, is for what hangs; it suffices on a machine that is ten times slower.
 TEST := $(GO) test $(TAGS) -race -vet=off -shuffle=on -timeout=40m
+TEST_LOG := bin/test.log
+# The logs of controllers bury a failure, so `make test` repeats its first lines at the end.
+SHOW_FAILURES := echo 'What failed, from $(TEST_LOG):'; \
+	grep -E -A3 '^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300
 # Two packages at a time, each with a control plane of its own. Their tests wait more than they compute.
 CLUSTER_TEST := $(TEST) -p=2 -parallel=4 $(TESTARGS)
 UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
@@ -55,7 +59,7 @@ test: build cluster-binaries ## everything that the repository can check about i
 	@# The unit tests compute while the others wait. What both need is compiled first, or each would compile it.
 	$(COMPILE) -race ./pkg/... ./test/kit ./test/sidecar
 	@$(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries UNIT_FLAGS=-p=1 \
-		test-cluster test-unit test-release
+		test-cluster test-unit test-release 2>&1 | tee $(TEST_LOG) || { $(SHOW_FAILURES); exit 1; }
 
 .PHONY: test-unit
 test-unit: ## the tests that need no control plane
