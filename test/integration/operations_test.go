@@ -124,6 +124,8 @@ func TestOperationLeases(t *testing.T) {
 	eventually(t, "the operation is taken over", func() bool {
 		return second.Record(t.Context(), operationOf("a"), func(error) {}).State == operations.Recovered
 	})
+	// The search calls the listener, which may be after Record has returned.
+	eventually(t, "the listener is told", func() bool { return len(second.recoveredClaims()) > 0 })
 	if got := second.recoveredClaims(); len(got) != 1 || got[0] != "a" {
 		t.Errorf("took over %v, want a", got)
 	}
@@ -146,9 +148,13 @@ func TestOperationLeases(t *testing.T) {
 	eventually(t, "the operation is recorded in another Lease", func() bool {
 		return third.Record(t.Context(), operationOf("a"), func(error) {}).State == operations.Recorded
 	})
-	third.mu.Lock()
-	reported := errors.Join(third.reported...)
-	third.mu.Unlock()
+	var reported error
+	eventually(t, "the restored Lease is reported", func() bool {
+		third.mu.Lock()
+		defer third.mu.Unlock()
+		reported = errors.Join(third.reported...)
+		return reported != nil
+	})
 	if !errors.Is(reported, operations.ErrOtherLease) || len(third.recoveredClaims()) != 0 {
 		t.Errorf("reported %v and took over %v, want it reported only", reported, third.recoveredClaims())
 	}

@@ -72,9 +72,9 @@ func TestRejectedPV(t *testing.T) {
 		g.waitForEvent(g.ns, claim.UID, "ProvisioningFailed", "cannot be saved", "rejected by the test")
 		eventually(t, "operation recorded", func() bool { return g.hasOperation(claim.Name) })
 	}
-	if got := l.metric("controller_persistentvolume_save_failed_total"); got < 2 {
-		t.Errorf("%v failures counted", got)
-	}
+	eventually(t, "both failures are counted", func() bool {
+		return l.metric("controller_persistentvolume_save_failed_total") >= 2
+	})
 	g.deleteClaim("deleted")
 	eventually(t, "the claim is deleted", func() bool { return g.getClaim("deleted") == nil })
 	g.waitEnded("DeleteVolume", 1)
