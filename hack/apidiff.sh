@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-baseline=12a6b095761a3eeba3b6cdfdf12898c00da28de3
+baseline=1bb1df49e69838d81a021cd1cbb8d4a893120c94
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"
