@@ -48,6 +48,8 @@ type Progress struct {
 	// Unattended reports that another provisioner may have served the claim, so that the volume may hold data that its
 	// user has retained. Such an operation never deletes a volume.
 	Unattended bool `json:"unattended,omitempty"`
+	// EndsAt is set once the operation has finished and its record only delays the deletion of the volume: until then.
+	EndsAt time.Time `json:"endsAt,omitzero"`
 }
 
 // Takeover describes how an operation came to this process.
