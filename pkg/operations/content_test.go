@@ -29,11 +29,19 @@ func TestStatusFormat(t *testing.T) {
 	if text, err := json.Marshal(whole); err != nil || !bytes.Equal(text, bytes.TrimSpace(golden)) {
 		t.Errorf("encoded %s, %v", text, err)
 	}
+	finished := operationStatus{Claim: "claim-uid", Progress: provisioning.Progress{RequestedAt: at, CutOff: true, EndsAt: at.Add(3 * time.Minute)}}
+	goldenFinished, err := os.ReadFile("testdata/v1-status-finished.json")
+	if text, _ := json.Marshal(finished); err != nil || !bytes.Equal(text, bytes.TrimSpace(goldenFinished)) {
+		t.Errorf("encoded %s, %v", text, err)
+	}
 	bare := operationStatus{Claim: "claim-uid", Progress: provisioning.Progress{RequestedAt: at}}
 	damaged := bare
 	damaged.Unattended = true
 	for text, want := range map[string]operationStatus{
 		string(golden): whole, "": bare, `{"claimUID":"other","replaced":true}`: bare, "{": damaged,
+		string(goldenFinished): finished,
+		// Earlier releases read a later field in the same way.
+		`{"claimUID":"claim-uid","requestedAt":"2026-01-02T03:04:05Z","later":1}`: bare,
 	} {
 		lease := &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{AcquireTime: &metav1.MicroTime{Time: at}}}
 		if text != "" {

@@ -59,8 +59,7 @@ func (s *Store) discover(ctx context.Context) {
 	for {
 		s.mu.Lock()
 		needed := s.needsSearch()
-		// The PersistentVolume of a waiting deletion may have been removed by somebody else.
-		maps.DeleteFunc(s.awaited, func(_ types.UID, a *awaited) bool { return time.Since(a.since) > deleteAfter })
+		s.forgetDeletions()
 		s.unlock()
 		wait := leaseDuration
 		if needed {
@@ -167,8 +166,11 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 	}
 }
 
-// reclaim clears the record of another process. mu is held.
+// reclaim clears the record of another process, unless it still delays a deletion. mu is held.
 func (s *Store) reclaim(slot *slot) {
+	if time.Now().Before(slot.foreign.op.Progress.EndsAt) {
+		return
+	}
 	slot.subjects, slot.foreign = []subject{subjectOf(slot.foreign.op)}, nil
 	s.schedule(slot)
 }

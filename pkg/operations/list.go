@@ -37,6 +37,18 @@ func (r Record) Since() time.Time {
 	return r.Lease.Spec.AcquireTime.Time
 }
 
+// EndsAt returns until when the record of a finished operation delays the deletion of its volume. It is zero if the
+// record does not say that its operation has finished.
+func (r Record) EndsAt() time.Time {
+	if r.Operation == nil {
+		return time.Time{}
+	}
+	return r.Operation.Progress.EndsAt
+}
+
+// Finished reports whether the record says that its operation has finished. It is never replayed then.
+func (r Record) Finished() bool { return !r.EndsAt().IsZero() }
+
 // Held reports whether a process holds the Lease and still renews it.
 func (r Record) Held(now time.Time) bool {
 	renewed := r.Lease.Spec.RenewTime

@@ -35,7 +35,7 @@ type request struct {
 func (s *Store) start(slot *slot, v verb) {
 	now := time.Now()
 	r := request{verb: v, slot: slot, lease: slot.lease, before: slot.subjects, acquired: now, sentAt: now}
-	if e := slot.entry; e != nil && v == updateLease {
+	if e := slot.wanted(now); e != nil && v == updateLease {
 		r.entry = e
 		r.subject = e.subject
 		r.content = e.content
@@ -113,6 +113,9 @@ func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	}
 	s.writes = outage{}
 	slot.subjects, slot.awaited = nil, false
+	if slot.finished != r.entry && !time.Now().Before(slot.holdUntil()) {
+		slot.finished = nil
+	}
 	if r.entry != nil {
 		slot.subjects = []subject{r.subject}
 		r.entry.stored, r.entry.storedAt = r.content, r.sentAt
@@ -189,6 +192,7 @@ func (s *Store) handleRead(logger klog.Logger, slot *slot, lease *coordinationv1
 
 // stop ends the operation in the slot if its record was removed by somebody else. mu is held.
 func (s *Store) stop(slot *slot, state State) {
+	slot.finished = nil
 	if e := slot.entry; e != nil && e.isInLease() {
 		e.state = state
 		detach(slot)

@@ -89,7 +89,7 @@ func (s *Store) due(slot *slot) verb {
 	if time.Since(s.quotaExceededAt) < deleteAfter {
 		keepFree = 0 // other programs in the namespace need Leases too
 	}
-	v, at := slot.next(keepFree)
+	v, at := slot.next(keepFree, time.Now())
 	if v == deleteLease {
 		at = later(at, s.deleteFailedAt.Add(deleteAfter))
 	}
@@ -118,6 +118,11 @@ func (s *Store) Release() {
 	for _, e := range s.entries {
 		e.content.status.LeftBy = s.cfg.Identity
 	}
+	for _, slot := range s.slots {
+		if e := slot.finished; e != nil {
+			e.content.status.LeftBy = s.cfg.Identity
+		}
+	}
 	s.scheduleAll()
 }
 
@@ -138,11 +143,11 @@ func (s *Store) flushed() bool {
 	defer s.unlock()
 	now, flushed := time.Now(), true
 	for _, slot := range s.slots {
-		switch {
+		switch e := slot.wanted(now); {
 		case s.obstacleOf(slot).failsOpen(now):
-		case slot.entry != nil:
-			flushed = flushed && slot.entry.stored == slot.entry.content
-		case len(slot.subjects) > 0 && !now.Before(slot.holdUntil):
+		case e != nil:
+			flushed = flushed && e.stored == e.content
+		case len(slot.subjects) > 0:
 			s.hurry(slot)
 			flushed = false
 		}

@@ -64,8 +64,10 @@ type slot struct {
 	// subjects has each record that the Lease may contain.
 	subjects []subject
 
-	// endedAt is when the last operation ended. Its record stays at least until holdUntil.
-	endedAt, holdUntil time.Time
+	// endedAt is when the last operation ended.
+	endedAt time.Time
+	// finished is that operation if its record stays to delay a deletion.
+	finished *entry
 	// awaited is set if somebody waits for the next write.
 	awaited bool
 
@@ -75,9 +77,25 @@ type slot struct {
 	timer      *time.Timer
 }
 
+// holdUntil returns until when the record of a finished operation stays, zero without one.
+func (s *slot) holdUntil() time.Time {
+	if s.finished == nil {
+		return time.Time{}
+	}
+	return s.finished.content.status.EndsAt
+}
+
+// wanted returns the operation, open or finished, that the Lease should contain now; nil for none.
+func (s *slot) wanted(now time.Time) *entry {
+	if now.Before(s.holdUntil()) {
+		return s.finished
+	}
+	return s.entry
+}
+
 // next returns the next request and when it is due. keepFree is how long a free Lease stays.
-func (s *slot) next(keepFree time.Duration) (verb, time.Time) {
-	retryAt := s.failure.retryAt
+func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
+	e, retryAt := s.wanted(now), s.failure.retryAt
 	switch {
 	case s.inFlight, s.foreign != nil:
 		return noRequest, time.Time{}
@@ -85,16 +103,20 @@ func (s *slot) next(keepFree time.Duration) (verb, time.Time) {
 		return getLease, retryAt
 	case s.lease == nil:
 		return createLease, retryAt
-	case s.entry != nil && s.entry.stored != s.entry.content:
+	case e != nil && e.stored != e.content:
 		return updateLease, retryAt
-	case s.entry != nil:
-		return updateLease, later(retryAt, s.entry.storedAt.Add(renewEvery))
+	case e != nil:
+		at := e.storedAt.Add(renewEvery)
+		if e == s.finished && s.holdUntil().Before(at) {
+			at = s.holdUntil()
+		}
+		return updateLease, later(retryAt, at)
 	case s.isFree():
 		return deleteLease, s.answeredAt.Add(keepFree)
 	case !s.awaited:
 		retryAt = later(retryAt, s.endedAt.Add(clearAfter))
 	}
-	return updateLease, later(retryAt, s.holdUntil)
+	return updateLease, retryAt
 }
 
 // isFree reports whether the Lease has neither a record nor a holder. A failed write is repeated even if nobody needs it
@@ -105,8 +127,7 @@ func (s *slot) isFree() bool {
 
 // isAvailable reports whether an operation can be written to the Lease now.
 func (s *slot) isAvailable(now time.Time) bool {
-	return s.entry == nil && s.foreign == nil && s.lease != nil && !s.inFlight && s.failure.err == nil &&
-		!now.Before(s.holdUntil)
+	return s.wanted(now) == nil && s.foreign == nil && s.lease != nil && !s.inFlight && s.failure.err == nil
 }
 
 func (s *slot) mayContain(claim types.UID) bool {

@@ -20,7 +20,7 @@ import (
 
 // Listener receives changes of operations. Its methods must not block; they may call the Store.
 type Listener interface {
-	// Changed is called when Stopped or Ended may return another result for the claim.
+	// Changed is called when Stopped, Ended or VolumeEnded may return another result for the claim.
 	Changed(claim types.UID)
 	// Recovered is called for an operation that another process began and that this process must finish. Its state is Recovered
 	// until End is called.
@@ -155,8 +155,8 @@ type store struct {
 	failureLogged   bool
 	// quotaExceededAt and deleteFailedAt decide when free Leases are deleted.
 	quotaExceededAt, deleteFailedAt time.Time
-	// awaited has the claims for which Ended returned false.
-	awaited map[types.UID]*awaited
+	// awaited has the claims and volume names for which VolumeEnded returned false.
+	awaited map[types.UID]map[string]*awaited
 	// send sends a request in a new goroutine. It is nil unless Run is running.
 	send  func(request)
 	calls []func() // of the listener, to be made when mu is unlocked
@@ -179,7 +179,7 @@ func New(cfg Config) (*Store, error) {
 		entries:     map[types.UID]*entry{},
 		slots:       slots{},
 		discovery:   discovery{saved: map[string]time.Time{}},
-		awaited:     map[types.UID]*awaited{},
+		awaited:     map[types.UID]map[string]*awaited{},
 	}}, nil
 }
 
@@ -396,7 +396,8 @@ type awaited struct {
 // is cleared. It does nothing if the claim has no operation.
 func (s *Store) End(claim types.UID) { s.EndAt(claim, time.Time{}) }
 
-// EndAt is End, but the record stays until that time, and Ended is false so long.
+// EndAt is End, but the record stays until that time, and Ended is false so long. The record gets the time as
+// Progress.EndsAt, and is renewed, so that an administrator can end it earlier.
 func (s *Store) EndAt(claim types.UID, holdUntil time.Time) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -418,7 +419,10 @@ func (s *Store) Withdraw(claim types.UID) {
 func (s *Store) end(e *entry, holdUntil time.Time) {
 	delete(s.entries, e.claim)
 	if slot := e.slot; slot != nil {
-		slot.holdUntil = holdUntil
+		if time.Now().Before(holdUntil) && slot.mayContain(e.claim) {
+			e.content.status.EndsAt = holdUntil
+			slot.finished = e
+		}
 		detach(slot)
 		s.schedule(slot)
 	}
@@ -453,38 +457,70 @@ func (s *Store) VolumeSaved(name string) {
 // Ended reports whether the volume of the claim may be deleted: no Lease contains its operation, from which a later
 // process would create it again, or waiting for that is given up. After false, Listener.Changed is called when the result
 // may have changed.
-func (s *Store) Ended(claim types.UID) bool {
+func (s *Store) Ended(claim types.UID) bool { return s.VolumeEnded(claim, "") }
+
+// VolumeEnded is Ended, but operations of the claim for another volume name do not count. An empty name means any.
+func (s *Store) VolumeEnded(claim types.UID, volumeName string) bool {
 	s.mu.Lock()
 	defer s.unlock()
 	now := time.Now()
 	since := now
-	if last := s.awaited[claim]; last != nil {
+	if last := s.stopAwaiting(claim, volumeName); last != nil {
 		since = last.since
-		last.timer.Stop()
-		delete(s.awaited, claim)
 	}
-	deadline := s.deletionDeadline(claim, since, now)
+	deadline := s.deletionDeadline(claim, volumeName, since, now)
 	if s.cfg.ReadOnly || !now.Before(deadline) {
 		return true
 	}
+	if s.awaited[claim] == nil {
+		s.awaited[claim] = map[string]*awaited{}
+	}
 	timer := time.AfterFunc(deadline.Sub(now), func() { s.cfg.Listener.Changed(claim) })
-	s.awaited[claim] = &awaited{since: since, timer: timer}
+	s.awaited[claim][volumeName] = &awaited{since: since, timer: timer}
 	return false
 }
 
-// deletionDeadline has the records of the claim cleared, and returns until when its deletion waits. mu is held.
-func (s *Store) deletionDeadline(claim types.UID, since, now time.Time) (deadline time.Time) {
-	switch {
+// stopAwaiting removes the wait of a deletion and returns it, nil for none. mu is held.
+func (s *Store) stopAwaiting(claim types.UID, volume string) *awaited {
+	last := s.awaited[claim][volume]
+	if last != nil {
+		last.timer.Stop()
+		if delete(s.awaited[claim], volume); len(s.awaited[claim]) == 0 {
+			delete(s.awaited, claim)
+		}
+	}
+	return last
+}
+
+// forgetDeletions removes old waits: their PersistentVolume may have been removed by somebody else. mu is held.
+func (s *Store) forgetDeletions() {
+	for claim, volumes := range s.awaited {
+		for volume, a := range volumes {
+			if time.Since(a.since) > deleteAfter {
+				s.stopAwaiting(claim, volume)
+				s.notify(claim) // if it is still there, it asks again
+			}
+		}
+	}
+}
+
+// deletionDeadline has the records of the volume cleared, and returns until when its deletion waits. mu is held.
+func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
+	matches := func(about subject) bool { return about.claim == claim && (volume == "" || about.volume == volume) }
+	switch e := s.entries[claim]; {
 	case !s.discovery.done:
 		return s.discovery.failure.deadline(since, now)
-	case s.entries[claim] != nil:
+	case e != nil && matches(e.subject):
 		return now.Add(maxWait)
 	}
 	for _, slot := range s.slots {
-		if slot.mayContain(claim) {
+		switch f := slot.foreign; {
+		case f != nil && f.op != nil && matches(subjectOf(f.op)):
+			deadline = later(deadline, f.op.Progress.EndsAt)
+		case slices.ContainsFunc(slot.subjects, matches):
 			s.hurry(slot)
-			cleared := s.obstacleOf(slot).deadline(later(since, slot.holdUntil), now)
-			deadline = later(deadline, later(cleared, slot.holdUntil))
+			cleared := s.obstacleOf(slot).deadline(later(since, slot.holdUntil()), now)
+			deadline = later(deadline, later(cleared, slot.holdUntil()))
 		}
 	}
 	return deadline
@@ -508,7 +544,7 @@ func (s *Store) Retain(name string) error {
 	var err error
 	for _, slot := range s.slots {
 		if slices.ContainsFunc(slot.subjects, func(about subject) bool { return about.volume == name && !about.retains }) {
-			slot.holdUntil = time.Time{} // there is no deletion to hold back
+			slot.finished = nil // there is no deletion to hold back
 			s.hurry(slot)
 			err = fmt.Errorf("%w: %s", errNotCleared, s.cfg.names().leaseName(slot.number))
 			if slot.failure.err != nil {
