@@ -16,7 +16,7 @@ import (
 // (block). If dir is empty, there is no content, and all methods except those that return a path do nothing.
 type content struct{ dir string }
 
-func (c content) volume(id string) string   { return filepath.Join(c.dir, "volumes", id) }
+func (c content) volume(id string) string   { return filepath.Join(c.dir, "volumes", Place(id)) }
 func (c content) snapshot(id string) string { return filepath.Join(c.dir, "snapshots", id) }
 
 // create creates the content of a new volume: empty, or a copy of its source.

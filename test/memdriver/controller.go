@@ -55,8 +55,11 @@ func (s *controller) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest)
 		if err := cfg.knowsMutable(r.GetMutableParameters()); err != nil {
 			return nil, err
 		}
-		if volume := s.volumeNamed(r.GetName()); volume != nil {
-			if what := volume.contradicts(r); what != "" {
+		if _, _, err := s.sourceOf(r); err != nil && cfg.Habits.SourceFirst {
+			return nil, err
+		}
+		if volume := s.volumeFor(cfg.Habits, r); volume != nil {
+			if what := volume.contradicts(cfg.Habits, r); what != "" {
 				return nil, status.Errorf(codes.AlreadyExists, "volume %q exists with another %s", r.GetName(), what)
 			}
 			return &csi.CreateVolumeResponse{Volume: volume.toCSI()}, nil
@@ -71,22 +74,36 @@ func (s *controller) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest)
 
 // create creates a volume for the request.
 func (s *store) create(cfg Config, r *csi.CreateVolumeRequest) (*Volume, error) {
-	bytes, err := s.sizeFor(cfg, r)
+	sourceBytes, sourceSegment, err := s.sourceOf(r)
 	if err != nil {
 		return nil, err
 	}
-	segment, err := s.place(cfg, r.GetAccessibilityRequirements(), bytes)
+	bytes, err := cfg.bounded(max(r.GetCapacityRange().GetRequiredBytes(), sourceBytes, 1), r.GetCapacityRange().GetLimitBytes())
 	if err != nil {
 		return nil, err
+	}
+	asked := r.GetAccessibilityRequirements()
+	if cfg.Habits.besideSource(r) {
+		asked = &csi.TopologyRequirement{Requisite: []*csi.Topology{{Segments: sourceSegment}}}
+	}
+	segment, err := s.place(cfg, asked, bytes)
+	if err != nil {
+		return nil, err
+	}
+	id, inDirectory := cfg.Habits.directoryID(r)
+	if !inDirectory {
+		id = s.nextID("vol")
 	}
 	volume := &Volume{
-		ID: s.nextID("vol"), Name: r.GetName(), SizeBytes: bytes, Segment: segment,
+		ID: id, Name: r.GetName(), SizeBytes: bytes, Created: time.Now(), Segment: segment,
 		Source: r.GetVolumeContentSource(), Capabilities: r.GetVolumeCapabilities(),
 		Parameters: r.GetParameters(), Mutable: maps.Clone(r.GetMutableParameters()),
 		Published: map[string]bool{},
 	}
-	if err := (content{cfg.Dir}).create(volume); err != nil {
-		return nil, err
+	if len(s.volumesAt(id)) == 0 {
+		if err := (content{cfg.Dir}).create(volume); err != nil {
+			return nil, err
+		}
 	}
 	s.volumes[volume.ID] = volume
 	if takes := cfg.Habits.LookUpThenCreate; takes > 0 {
@@ -113,26 +130,6 @@ func (c Config) knowsMutable(parameters map[string]string) error {
 		}
 	}
 	return nil
-}
-
-// sizeFor returns the size of a new volume: the requested size, at least that of its source, rounded up.
-func (s *store) sizeFor(cfg Config, r *csi.CreateVolumeRequest) (int64, error) {
-	bytes := max(r.GetCapacityRange().GetRequiredBytes(), 1)
-	switch source := r.GetVolumeContentSource().GetType().(type) {
-	case *csi.VolumeContentSource_Snapshot:
-		snapshot := s.snapshots[source.Snapshot.GetSnapshotId()]
-		if snapshot == nil {
-			return 0, status.Errorf(codes.NotFound, "no snapshot %q", source.Snapshot.GetSnapshotId())
-		}
-		bytes = max(bytes, snapshot.SizeBytes)
-	case *csi.VolumeContentSource_Volume:
-		volume := s.volumes[source.Volume.GetVolumeId()]
-		if volume == nil {
-			return 0, status.Errorf(codes.NotFound, "no volume %q", source.Volume.GetVolumeId())
-		}
-		bytes = max(bytes, volume.SizeBytes)
-	}
-	return cfg.bounded(bytes, r.GetCapacityRange().GetLimitBytes())
 }
 
 // bounded rounds a size up. It returns an error if the result exceeds limit or the maximum of the driver. A zero limit
@@ -193,17 +190,19 @@ func (s *controller) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest)
 		if r.GetVolumeId() == "" {
 			return nil, status.Error(codes.InvalidArgument, "volume id is required")
 		}
-		volume := s.volumes[r.GetVolumeId()]
-		if volume == nil {
+		erased := s.volumesAt(r.GetVolumeId())
+		if len(erased) == 0 {
 			return &csi.DeleteVolumeResponse{}, nil
 		}
-		if len(volume.Published)+len(volume.Targets) > 0 {
+		if volume := s.volumes[r.GetVolumeId()]; volume != nil && len(volume.Published)+len(volume.Targets) > 0 {
 			return nil, status.Errorf(codes.FailedPrecondition, "volume %q is published", r.GetVolumeId())
 		}
-		if err := (content{cfg.Dir}).remove(content{cfg.Dir}.volume(volume.ID)); err != nil {
+		if err := (content{cfg.Dir}).remove(content{cfg.Dir}.volume(r.GetVolumeId())); err != nil {
 			return nil, err
 		}
-		delete(s.volumes, r.GetVolumeId())
+		for _, id := range erased {
+			delete(s.volumes, id)
+		}
 		return &csi.DeleteVolumeResponse{}, nil
 	})
 }

@@ -123,7 +123,7 @@ func (s *controller) CreateSnapshot(_ context.Context, r *csi.CreateSnapshotRequ
 		}
 		snapshot := &SnapshotOf{
 			ID: s.nextID("snap"), Name: r.GetName(), VolumeID: volume.ID,
-			SizeBytes: volume.SizeBytes, Created: time.Now(),
+			SizeBytes: volume.SizeBytes, Created: time.Now(), Segment: volume.Segment,
 		}
 		at := content{cfg.Dir}
 		if err := at.copy(at.volume(volume.ID), at.snapshot(snapshot.ID)); err != nil {

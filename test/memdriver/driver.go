@@ -81,7 +81,9 @@ func (d *Driver) Start() error {
 	d.server = grpc.NewServer(grpc.UnaryInterceptor(d.intercept), grpc.WaitForHandlers(true))
 	csi.RegisterIdentityServer(d.server, &identity{d: d})
 	d.server.RegisterService(d.controllerService(), &controller{d: d})
-	csi.RegisterNodeServer(d.server, &node{d: d})
+	if !d.cfg.Habits.ControllerOnly {
+		csi.RegisterNodeServer(d.server, &node{d: d})
+	}
 	server := d.server
 	d.workers.Go(func() { _ = server.Serve(listener) })
 	return nil
@@ -126,6 +128,7 @@ func (d *Driver) Change(edit func(*Config)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	edit(&d.cfg)
+	d.notify()
 }
 
 // Add adds rules, which have priority over existing rules. remove removes them, but doesn't affect calls that already

@@ -1,6 +1,7 @@
 package memdriver
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -19,13 +20,15 @@ type Habits struct {
 	MessageBeforeError bool
 	// WrongParameters make CreateVolume fail with InvalidArgument if the request has them.
 	WrongParameters map[string]string
-	// AbortedByDefault answers Aborted instead, as if the driver was busy.
+	// AbortedByDefault answers Aborted instead, and for SoldOut, as if the driver was busy.
 	AbortedByDefault bool
+	// UnavailableByDefault answers Unavailable instead.
+	UnavailableByDefault bool
 	// AlternateAlreadyExists answers AlreadyExists instead to every second call for a name.
 	AlternateAlreadyExists bool
 	// UnreachableParameters make each CreateVolume that has them time out, like a wrong server address.
 	UnreachableParameters map[string]string
-	// SoldOut is a segment. CreateVolume fails with Unavailable if it is the most preferred one.
+	// SoldOut is a segment. CreateVolume for a new volume fails with Unavailable if it is the most preferred one.
 	SoldOut map[string]string
 	// Full is a segment. If it is the most preferred one, the first CreateVolume for a name times out, and the others
 	// fail with ResourceExhausted.
@@ -37,6 +40,32 @@ type Habits struct {
 	// LookUpThenCreate is how long the backend takes to create a volume, which is not found by its name until then. The
 	// lock on the name ends with Stop, so a call after a restart creates a second volume.
 	LookUpThenCreate time.Duration
+	// MakingTime is how long the backend works on a volume, also if the call is cut off or the driver restarts. Each
+	// CreateVolume for it waits that long. A change applies to the volumes in the making: zero finishes them.
+	MakingTime time.Duration
+	// LockWhileMaking keeps the name locked when such a call is cut off, so that further calls fail with Aborted.
+	LockWhileMaking bool
+
+	// SameSegmentOnly answers AlreadyExists if the volume of a name is not in the most preferred segment. By default
+	// it may be in any requisite one. Other parameters are AlreadyExists in both cases.
+	SameSegmentOnly bool
+	// NameOnly returns the volume of a name whatever else the request says.
+	NameOnly bool
+	// NamesPerSegment looks for a name only in the most preferred segment, so another one gets a second volume.
+	NamesPerSegment bool
+	// CopyBesideSource puts a clone or a restored snapshot into the segment of its source volume, whatever is asked for.
+	CopyBesideSource bool
+	// SourceFirst answers NotFound if the source is gone, even if the copy exists.
+	SourceFirst bool
+	// DirectoryParameter is the key of a parameter that names the directory of a volume. In its value,
+	// ${pvc.metadata.namespace}, ${pvc.metadata.name} and ${pv.metadata.name} stand for what --extra-create-metadata
+	// sends. The ID has the directory and the volume's name. DeleteVolume erases all volumes in the directory of the ID.
+	DirectoryParameter string
+
+	// AlwaysTopology announces VOLUME_ACCESSIBILITY_CONSTRAINTS also without Config.Topology, when volumes have none.
+	AlwaysTopology bool
+	// ControllerOnly serves no node service, so NodeGetInfo is Unimplemented. A change is used by the next Start.
+	ControllerOnly bool
 
 	// ListExtra are the IDs of volumes that ListVolumes has although the driver did not create them, like boot disks.
 	ListExtra []string
@@ -71,38 +100,77 @@ func (d *Driver) habitRule(call Call) Rule {
 	if idle < h.Throttle {
 		return Rule{Code: codes.Aborted, Message: "too many requests"}
 	}
-	if rule, refused := h.refusal(request, d.history.refused[call.Key]); refused {
+	exists := d.store.volumeFor(h, request) != nil
+	if rule, refused := h.refusal(request, exists, d.history.refused[call.Key]); refused {
 		d.history.refused[call.Key]++
 		return rule
 	}
-	if h.LookUpThenCreate > 0 && d.store.volumeNamed(call.Key) == nil {
+	if h.LookUpThenCreate > 0 && !exists {
 		return Rule{Lag: h.LookUpThenCreate}
 	}
-	return Rule{}
+	return Rule{awaitsVolume: h.MakingTime > 0}
 }
 
 // refusal returns how the request fails, if it does. before is the number of earlier refusals of its name.
-func (h Habits) refusal(request *csi.CreateVolumeRequest, before int) (Rule, bool) {
-	var segment map[string]string
-	if preferred := request.GetAccessibilityRequirements().GetPreferred(); len(preferred) > 0 {
-		segment = preferred[0].GetSegments()
-	}
-	wrong, full := agree(h.WrongParameters, request.GetParameters()), agree(h.Full, segment)
+func (h Habits) refusal(request *csi.CreateVolumeRequest, exists bool, before int) (Rule, bool) {
+	segment := mostPreferred(request)
+	wrong := agree(h.WrongParameters, request.GetParameters())
+	full, soldOut := !exists && agree(h.Full, segment), !exists && agree(h.SoldOut, segment)
 	switch {
 	case wrong && h.AlternateAlreadyExists && before%2 == 1:
 		return Rule{Code: codes.AlreadyExists, Message: "the name was used before"}, true
-	case wrong && h.AbortedByDefault:
-		return Rule{Code: codes.Aborted, Message: "wrong parameters"}, true
 	case wrong:
-		return Rule{Code: codes.InvalidArgument, Message: "wrong parameters"}, true
+		return Rule{Code: h.defaultCode(codes.InvalidArgument), Message: "wrong parameters"}, true
 	case agree(h.UnreachableParameters, request.GetParameters()), full && before == 0:
 		return Rule{Hang: true}, true
 	case full:
 		return Rule{Code: codes.ResourceExhausted, Message: "the segment is full"}, true
-	case agree(h.SoldOut, segment):
-		return Rule{Code: codes.Unavailable, Message: "the segment is sold out"}, true
+	case soldOut:
+		return Rule{Code: h.defaultCode(codes.Unavailable), Message: "the segment is sold out"}, true
 	}
 	return Rule{}, false
+}
+
+// defaultCode returns the code that the driver answers in place of the fitting one.
+func (h Habits) defaultCode(fitting codes.Code) codes.Code {
+	switch {
+	case h.AbortedByDefault:
+		return codes.Aborted
+	case h.UnavailableByDefault:
+		return codes.Unavailable
+	}
+	return fitting
+}
+
+// awaitVolume waits until the backend has made the volume. Without a lock it waits no longer than the caller.
+func (d *Driver) awaitVolume(ctx, life context.Context, id string) error {
+	for {
+		d.mu.Lock()
+		h, changed, volume := d.cfg.Habits, d.changed, d.store.volumes[id]
+		var left time.Duration
+		if volume != nil {
+			left = h.MakingTime - time.Since(volume.Created)
+		}
+		d.mu.Unlock()
+		if volume == nil {
+			return status.Error(codes.Internal, "the volume has vanished in the making")
+		}
+		if left <= 0 {
+			return nil
+		}
+		gaveUp := ctx.Done()
+		if h.LockWhileMaking {
+			gaveUp = nil
+		}
+		select {
+		case <-changed:
+		case <-time.After(left):
+		case <-gaveUp:
+			return status.FromContextError(ctx.Err()).Err()
+		case <-life.Done():
+			return errGoingAway
+		}
+	}
 }
 
 // listed returns what ListVolumes shows of the volumes, sorted by ID. It changes the slice.

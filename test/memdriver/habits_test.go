@@ -28,6 +28,8 @@ func TestHabitsOfCreateVolume(t *testing.T) {
 		"full":               {memdriver.Habits{Full: asked}, answers{hangs, codes.ResourceExhausted}},
 		"throttled":          {memdriver.Habits{Throttle: time.Hour}, answers{codes.OK, codes.Aborted}},
 		"no secret":          {memdriver.Habits{RequiredSecret: "token"}, answers{codes.InvalidArgument}},
+		"failed insert":      {memdriver.Habits{WrongParameters: asked, UnavailableByDefault: true}, answers{codes.Unavailable}},
+		"quota":              {memdriver.Habits{SoldOut: asked, AbortedByDefault: true}, answers{codes.Aborted}},
 		"alternating": {
 			memdriver.Habits{WrongParameters: asked, AbortedByDefault: true, AlternateAlreadyExists: true},
 			answers{codes.Aborted, codes.AlreadyExists, codes.Aborted},

@@ -38,7 +38,7 @@ func (s *identity) GetPluginCapabilities(context.Context, *csi.GetPluginCapabili
 			}},
 		})
 	}
-	if cfg.Topology != nil {
+	if cfg.Topology != nil || cfg.Habits.AlwaysTopology {
 		add(csi.PluginCapability_Service_VOLUME_ACCESSIBILITY_CONSTRAINTS)
 	}
 	return answer, nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -16,6 +17,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
+
+var errGoingAway = status.Error(codes.Unavailable, "the driver is going away")
 
 // reply is the result of a call.
 type reply struct {
@@ -99,7 +102,7 @@ func (d *Driver) begin(ctx context.Context, method string, request any) Call {
 // ruleFor returns the rule for the call and updates its count, or else that of the habits. The lock is held.
 func (d *Driver) ruleFor(call Call) Rule {
 	for _, rule := range d.rules {
-		if rule.Fresh && d.store.volumeNamed(call.Key) != nil {
+		if rule.Fresh && d.store.volumeFor(d.cfg.Habits, call.Create()) != nil {
 			continue
 		}
 		if rule.matches(call) {
@@ -146,7 +149,7 @@ func (d *Driver) perform(ctx, life context.Context, t task) reply {
 
 func (d *Driver) follow(ctx, life context.Context, t task) reply {
 	rule := t.rule
-	died := reply{err: status.Error(codes.Unavailable, "the driver is going away")}
+	died := reply{err: errGoingAway}
 	if rule.Hang {
 		select {
 		case <-ctx.Done():
@@ -162,6 +165,9 @@ func (d *Driver) follow(ctx, life context.Context, t task) reply {
 	if rule.Code == codes.OK || rule.Late {
 		done.answer, done.err = t.work()
 		d.worked(t.seq, done.err == nil && !rule.Skip)
+	}
+	if created, ok := done.answer.(*csi.CreateVolumeResponse); ok && done.err == nil && rule.awaitsVolume {
+		done.err = d.awaitVolume(ctx, life, created.GetVolume().GetVolumeId())
 	}
 	if !pause(life, rule.Lag, nil) {
 		return died

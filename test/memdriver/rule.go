@@ -42,6 +42,8 @@ type Rule struct {
 	Late bool
 	// Edit, if not nil, replaces the response of a successful call.
 	Edit func(answer proto.Message) proto.Message
+
+	awaitsVolume bool // see Habits.MakingTime
 }
 
 // Slow delays the work of all calls of the method by d.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -15,6 +17,7 @@ import (
 type Volume struct {
 	ID, Name  string
 	SizeBytes int64
+	Created   time.Time
 	// Segment is the topology segment. Nil without topology.
 	Segment map[string]string
 	// Source is the content source. Nil for an empty volume.
@@ -40,6 +43,8 @@ type SnapshotOf struct {
 	ID, Name, VolumeID string
 	SizeBytes          int64
 	Created            time.Time
+	// Segment is that of the volume.
+	Segment map[string]string
 }
 
 // store contains the volumes and snapshots. The Driver's lock guards it.
@@ -91,13 +96,36 @@ func (s *store) volumeName(id string) string {
 	return ""
 }
 
-func (s *store) volumeNamed(name string) *Volume {
+// volumeFor returns the existing volume that the driver finds for the request, or nil.
+func (s *store) volumeFor(h Habits, request *csi.CreateVolumeRequest) *Volume {
 	for _, volume := range s.volumes {
-		if volume.Name == name && !time.Now().Before(s.hiddenUntil[volume.ID]) {
+		if volume.Name != request.GetName() || time.Now().Before(s.hiddenUntil[volume.ID]) {
+			continue
+		}
+		if !h.NamesPerSegment || h.besideSource(request) || volume.inMostPreferred(request) {
 			return volume
 		}
 	}
 	return nil
+}
+
+// sourceOf returns the size and segment of the request's content source. Without one, they are zero.
+func (s *store) sourceOf(r *csi.CreateVolumeRequest) (bytes int64, segment map[string]string, err error) {
+	switch source := r.GetVolumeContentSource().GetType().(type) {
+	case *csi.VolumeContentSource_Snapshot:
+		snapshot := s.snapshots[source.Snapshot.GetSnapshotId()]
+		if snapshot == nil {
+			return 0, nil, status.Errorf(codes.NotFound, "no snapshot %q", source.Snapshot.GetSnapshotId())
+		}
+		return snapshot.SizeBytes, snapshot.Segment, nil
+	case *csi.VolumeContentSource_Volume:
+		volume := s.volumes[source.Volume.GetVolumeId()]
+		if volume == nil {
+			return 0, nil, status.Errorf(codes.NotFound, "no volume %q", source.Volume.GetVolumeId())
+		}
+		return volume.SizeBytes, volume.Segment, nil
+	}
+	return 0, nil, nil
 }
 
 func (s *store) snapshotNamed(name string) *SnapshotOf {
@@ -143,9 +171,11 @@ func (s *store) used(segment map[string]string) int64 {
 
 // contradicts returns the property of the request that the existing volume doesn't match, or an empty string if the
 // volume is a valid response.
-func (v *Volume) contradicts(request *csi.CreateVolumeRequest) string {
+func (v *Volume) contradicts(h Habits, request *csi.CreateVolumeRequest) string {
 	limit := request.GetCapacityRange().GetLimitBytes()
 	switch {
+	case h.NameOnly:
+		return ""
 	case v.SizeBytes < request.GetCapacityRange().GetRequiredBytes(), limit > 0 && v.SizeBytes > limit:
 		return "size"
 	case !maps.Equal(v.Parameters, request.GetParameters()):
@@ -156,6 +186,10 @@ func (v *Volume) contradicts(request *csi.CreateVolumeRequest) string {
 		return proto.Equal(a, b)
 	}):
 		return "capabilities"
+	case h.besideSource(request):
+		return ""
+	case h.SameSegmentOnly && !v.inMostPreferred(request):
+		return "topology"
 	}
 	requisite := request.GetAccessibilityRequirements().GetRequisite()
 	if v.Segment != nil && len(requisite) > 0 && !slices.ContainsFunc(requisite, func(t *csi.Topology) bool {
@@ -164,6 +198,25 @@ func (v *Volume) contradicts(request *csi.CreateVolumeRequest) string {
 		return "topology"
 	}
 	return ""
+}
+
+// besideSource reports whether the source decides the segment of the requested volume.
+func (h Habits) besideSource(request *csi.CreateVolumeRequest) bool {
+	return h.CopyBesideSource && request.GetVolumeContentSource() != nil
+}
+
+// mostPreferred returns the first preferred segment of the request, or nil.
+func mostPreferred(request *csi.CreateVolumeRequest) map[string]string {
+	if preferred := request.GetAccessibilityRequirements().GetPreferred(); len(preferred) > 0 {
+		return preferred[0].GetSegments()
+	}
+	return nil
+}
+
+// inMostPreferred reports whether the volume is where the request prefers it most. Without topology it is.
+func (v *Volume) inMostPreferred(request *csi.CreateVolumeRequest) bool {
+	segment := mostPreferred(request)
+	return v.Segment == nil || segment == nil || agree(v.Segment, segment)
 }
 
 // agree reports whether two segments have a common key and no key with different values.

@@ -2,19 +2,24 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
 type lockedBuffer struct {
@@ -94,6 +99,25 @@ func TestRunServesPrintsAndRecords(t *testing.T) {
 	}
 	if strings.Contains(string(text)+out.String(), "hush") {
 		t.Error("a secret was printed")
+	}
+}
+
+func TestEachHabitHasAFlag(t *testing.T) {
+	t.Parallel()
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	var habits memdriver.Habits
+	addHabitFlags(flags, &habits)
+	examples := map[string]string{"bool": "true", "duration": "1s"}
+	flags.VisitAll(func(flag *pflag.Flag) {
+		if err := flag.Value.Set(cmp.Or(examples[flag.Value.Type()], "key=value")); err != nil {
+			t.Errorf("--%s: %v", flag.Name, err)
+		}
+	})
+	fields := reflect.ValueOf(habits)
+	for i := range fields.NumField() {
+		if fields.Field(i).IsZero() {
+			t.Errorf("no flag sets %s", fields.Type().Field(i).Name)
+		}
 	}
 }
 
