@@ -31,6 +31,8 @@ type Options struct {
 	NoControllerManager bool
 	// APIServerArgs and ControllerManagerArgs are additional arguments. They override the default arguments.
 	APIServerArgs, ControllerManagerArgs []string
+	// EtcdProxy connects the API server to etcd through a proxy that counts and delays answers; see Cluster.EtcdProxy.
+	EtcdProxy bool
 	// Logf, if not nil, logs each step of Start. The format has no trailing newline.
 	Logf func(format string, args ...any)
 }
@@ -43,6 +45,7 @@ type Cluster struct {
 	removeDir bool
 	pki       *pki
 	ports     ports
+	etcdProxy *EtcdProxy // nil without Options.EtcdProxy
 	admin     *rest.Config
 	clientset *kubernetes.Clientset
 	version   *version.Version
@@ -121,6 +124,11 @@ func (c *Cluster) prepare() (err error) {
 	if c.ports, err = freePorts(); err != nil {
 		return err
 	}
+	if c.opts.EtcdProxy {
+		if c.etcdProxy, err = startEtcdProxy(c.ports.etcd); err != nil {
+			return err
+		}
+	}
 	c.admin = &rest.Config{
 		Host:            fmt.Sprintf("https://127.0.0.1:%d", c.ports.apiServer),
 		BearerToken:     c.pki.token,
@@ -159,6 +167,9 @@ func (c *Cluster) Stop() {
 		if p := c.process(name); p != nil {
 			p.Stop(0)
 		}
+	}
+	if c.etcdProxy != nil {
+		c.etcdProxy.stop()
 	}
 	if c.removeDir {
 		_ = os.RemoveAll(c.dir) // best effort: it is a temporary directory

@@ -62,8 +62,12 @@ func (c *Cluster) etcdArgs() []string {
 }
 
 func (c *Cluster) apiServerArgs() []string {
+	etcd := fmt.Sprintf("127.0.0.1:%d", c.ports.etcd)
+	if c.etcdProxy != nil {
+		etcd = c.etcdProxy.listener.Addr().String()
+	}
 	args := []string{
-		fmt.Sprintf("--etcd-servers=http://127.0.0.1:%d", c.ports.etcd),
+		"--etcd-servers=http://" + etcd,
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprintf("--secure-port=%d", c.ports.apiServer),
 		"--endpoint-reconciler-type=none", // the other reconcilers reject a loopback address
 		"--tls-cert-file=" + c.pki.certFile, "--tls-private-key-file=" + c.pki.keyFile,
