@@ -10,6 +10,8 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 func TestFirstContenderCreatesTheLease(t *testing.T) {
@@ -77,6 +79,22 @@ func TestReleasedLeaseIsAcquiredAtOnce(t *testing.T) {
 		if got := s.holder(); got != "" {
 			t.Errorf("lease is held by %q after all have stopped", got)
 		}
+	})
+}
+
+func TestAReleasedLeaseNamesItsLastHolder(t *testing.T) {
+	t.Parallel()
+	withServer(t, func(t *testing.T, s *leaseServer) {
+		startLeader(t, s).stop(t)
+		if last := s.current().Annotations[wellknown.AnnLastHolder]; last != "a" || s.holder() != "" {
+			t.Errorf("holder %q, last holder %q; want none and a", s.holder(), last)
+		}
+		b := newContender(t, s, "b").start(t)
+		within(t, time.Second, "b leads", b.leads)
+		if last, ok := s.current().Annotations[wellknown.AnnLastHolder]; ok {
+			t.Errorf("a held lease names the last holder %q", last)
+		}
+		b.stop(t)
 	})
 }
 

@@ -163,6 +163,7 @@ func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordi
 		next.Labels = map[string]string{}
 	}
 	maps.Copy(next.Labels, l.cfg.Labels)
+	delete(next.Annotations, wellknown.AnnLastHolder)
 	if until := l.predecessors().foreignUntil; !until.IsZero() {
 		annotateTime(next, wellknown.AnnForeignUntil, until)
 	}
@@ -231,6 +232,7 @@ func (l *Leader) release(ctx context.Context) {
 			lease.Spec.RenewTime = &now
 			lease.Spec.AcquireTime = &now
 			annotateTime(lease, wellknown.AnnReleasedAt, now.Time)
+			metav1.SetMetaDataAnnotation(&lease.ObjectMeta, wellknown.AnnLastHolder, l.cfg.Identity)
 			_, err = l.client.write(ctx, lease)
 		}
 		switch {
