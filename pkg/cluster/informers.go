@@ -69,6 +69,7 @@ const (
 	indexSource = "source"
 	indexVolume = "volume"
 	indexHandle = "handle"
+	indexClaim  = "claim"
 	indexNS     = "namespace"
 )
 
@@ -98,7 +99,7 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		})),
 		pvs: built(newTypedCache(core.PersistentVolumes(), CacheConfig{
 			Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: cfg.Client, Resync: cfg.Resync,
-			Trim: trim.pv, Indexers: cache.Indexers{indexHandle: trim.pvHandles},
+			Trim: trim.pv, Indexers: cache.Indexers{indexHandle: trim.pvHandles, indexClaim: trim.pvClaimNames},
 		})),
 		classes: built(newTypedCache(storage.StorageClasses(), CacheConfig{
 			Name: "storageclasses.storage.k8s.io", Example: &storagev1.StorageClass{}, Client: cfg.Client, Trim: trimClass,

@@ -64,8 +64,18 @@ func (i *Informers) PV(name string) *corev1.PersistentVolume { return asPV(get(i
 // PVsByHandle returns the PersistentVolumes with this volume handle (InformersConfig.Handle), sorted by name, with the
 // fields that PV returns.
 func (i *Informers) PVsByHandle(handle string) []*corev1.PersistentVolume {
+	return i.indexedPVs(indexHandle, handle)
+}
+
+// PVsByClaimName is PVsByHandle for the PersistentVolumes whose claimRef has this namespace and name, with any UID, and
+// whose volume handle contains the name.
+func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentVolume {
+	return i.indexedPVs(indexClaim, namespace+"/"+name)
+}
+
+func (i *Informers) indexedPVs(index, key string) []*corev1.PersistentVolume {
 	var pvs []*corev1.PersistentVolume
-	for _, obj := range byIndex(i.pvs, indexHandle, handle) {
+	for _, obj := range byIndex(i.pvs, index, key) {
 		pvs = append(pvs, asPV(obj))
 	}
 	slices.SortFunc(pvs, func(a, b *corev1.PersistentVolume) int { return strings.Compare(a.Name, b.Name) })

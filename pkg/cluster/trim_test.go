@@ -245,7 +245,7 @@ func fullPV(driver string) *corev1.PersistentVolume {
 			Name: "pvc-a1b2", UID: "u", ResourceVersion: "7",
 			Annotations: map[string]string{
 				wellknown.AnnProvisionedBy: driver, wellknown.AnnDeletionSecretName: "s", wellknown.AnnDeletionSecretNamespace: "",
-				wellknown.AnnLastApplied: "x", "users": "data",
+				wellknown.AnnDeleteDelay: "1h", wellknown.AnnLastApplied: "x", "users": "data",
 			},
 			Labels:        map[string]string{"users": "data"},
 			Finalizers:    []string{wellknown.FinalizerPV},
@@ -277,8 +277,11 @@ func TestPVs(t *testing.T) {
 	own := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: "pvc-a1b2", UID: "u", ResourceVersion: "7",
-			Annotations: map[string]string{wellknown.AnnProvisionedBy: testDriver, wellknown.AnnDeletionSecretName: "s", wellknown.AnnDeletionSecretNamespace: ""},
-			Finalizers:  []string{wellknown.FinalizerPV},
+			Annotations: map[string]string{
+				wellknown.AnnProvisionedBy: testDriver, wellknown.AnnDeletionSecretName: "s", wellknown.AnnDeletionSecretNamespace: "",
+				wellknown.AnnDeleteDelay: "1h",
+			},
+			Finalizers: []string{wellknown.FinalizerPV},
 		},
 		Spec: corev1.PersistentVolumeSpec{
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{
@@ -289,7 +292,7 @@ func TestPVs(t *testing.T) {
 			StorageClassName:              "fast",
 			NodeAffinity:                  fullPV("").Spec.NodeAffinity,
 		},
-		Status: corev1.PersistentVolumeStatus{Phase: corev1.VolumeBound},
+		Status: fullPV("").Status,
 	}
 	inTree := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnProvisionedBy: testInTree}}}
 	migrated := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnMigratedTo: testDriver}}}

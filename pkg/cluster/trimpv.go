@@ -50,7 +50,8 @@ func (t *trimmer) pv(obj any) (any, error) {
 func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 	pv.Labels, pv.OwnerReferences = nil, nil
 	pv.Annotations = t.sharedMap(pv.Annotations, wellknown.AnnProvisionedBy, wellknown.AnnMigratedTo,
-		wellknown.AnnBetaStorageClass, wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace)
+		wellknown.AnnBetaStorageClass, wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace,
+		wellknown.AnnDeleteDelay)
 	for i, finalizer := range pv.Finalizers {
 		pv.Finalizers[i] = t.shared(finalizer)
 	}
@@ -74,7 +75,10 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 			spec.ClaimRef.UID = types.UID(pv.Name[len(pv.Name)-len(ref.UID):])
 		}
 	}
-	pv.Status = corev1.PersistentVolumeStatus{Phase: corev1.PersistentVolumePhase(t.shared(string(pv.Status.Phase)))}
+	pv.Status = corev1.PersistentVolumeStatus{
+		Phase:                   corev1.PersistentVolumePhase(t.shared(string(pv.Status.Phase))),
+		LastPhaseTransitionTime: pv.Status.LastPhaseTransitionTime,
+	}
 }
 
 // sharedMap returns the entries of m with these keys, in a map that all objects with equal entries share; nil for none.
@@ -114,6 +118,18 @@ func (t *trimmer) pvHandles(obj any) ([]string, error) {
 		if handle := t.handle(pv); handle != "" {
 			return []string{handle}, nil
 		}
+	}
+	return nil, nil
+}
+
+// pvClaimNames is the index function for Informers.PVsByClaimName. Most drivers have no entry in it.
+func (t *trimmer) pvClaimNames(obj any) ([]string, error) {
+	pv, ok := obj.(*corev1.PersistentVolume)
+	if !ok || pv.Spec.ClaimRef == nil {
+		return nil, nil
+	}
+	if ref := pv.Spec.ClaimRef; ref.Name != "" && strings.Contains(t.handle(pv), ref.Name) {
+		return []string{ref.Namespace + "/" + ref.Name}, nil
 	}
 	return nil, nil
 }
