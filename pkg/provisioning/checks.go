@@ -183,8 +183,16 @@ func setMetadata(f Facts, s Settings, p *Plan) (err error) {
 	if err := volume.AddClaimMetadata(p.Request.GetParameters(), f.Claim, s.CreateMetadata); err != nil {
 		return err
 	}
-	p.Labels, p.Annotations, err = volume.CopiedToPV(f.Claim, s.CopyToPV)
-	return err
+	if p.Labels, p.Annotations, err = volume.CopiedToPV(f.Claim, s.CopyToPV); err != nil {
+		return err
+	}
+	if delay, ok := f.Class.Annotations[wellknown.AnnDeleteDelay]; ok {
+		if p.Annotations == nil {
+			p.Annotations = map[string]string{}
+		}
+		p.Annotations[wellknown.AnnDeleteDelay] = delay
+	}
+	return nil
 }
 
 func setAttributesClass(f Facts, s Settings, p *Plan) error {

@@ -32,7 +32,8 @@ type Plan struct {
 	SourceUID types.UID
 	// FSType and VACName are those of the PersistentVolume; empty for none.
 	FSType, VACName string
-	// Labels and Annotations are copied from the claim to the PersistentVolume; nil for none.
+	// Labels and Annotations are copied to the PersistentVolume: those of the claim, and the delete delay of the class.
+	// They are nil for none.
 	Labels, Annotations map[string]string
 	// SelectedNode is the selected node of the claim; empty for none.
 	SelectedNode string

@@ -95,6 +95,24 @@ func TestMakePlan(t *testing.T) {
 	}
 }
 
+// The delay is in the annotations of the plan, because these are recorded. Only the class can set it.
+func TestMakePlanCopiesTheDeleteDelay(t *testing.T) {
+	t.Parallel()
+	for _, ofClass := range []map[string]string{nil, {wellknown.AnnDeleteDelay: "24h"}, {wellknown.AnnDeleteDelay: ""}} {
+		s := validInput()
+		s.Facts.Class.Annotations = ofClass
+		s.Facts.Claim.Annotations[wellknown.AnnDeleteDelay] = "1s"
+		s.Settings.CopyToPV.Annotations = volume.Keys{wellknown.AnnDeleteDelay, "provisioner.storage.kubernetes.io/*"}
+		plan, _, err := MakePlan(s.Facts, s.Settings)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(ofClass, plan.Annotations); diff != "" {
+			t.Errorf("annotations (-want +got):\n%s", diff)
+		}
+	}
+}
+
 func TestMakePlanWithClaimMetadata(t *testing.T) {
 	t.Parallel()
 	s := validInput()

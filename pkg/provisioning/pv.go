@@ -69,7 +69,7 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 	}
 	pv := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: plan.VolumeName(), Labels: maps.Clone(plan.Labels), Annotations: pvAnnotations(plan), Finalizers: []string{wellknown.FinalizerPV},
+			Name: plan.VolumeName(), Labels: maps.Clone(plan.Labels), Annotations: pvAnnotations(plan),
 		},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:               corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI)},
@@ -93,6 +93,9 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 	}
 	if plan.Class.ReclaimPolicy != nil {
 		pv.Spec.PersistentVolumeReclaimPolicy = *plan.Class.ReclaimPolicy
+	}
+	if policy := plan.Class.ReclaimPolicy; policy == nil || *policy == corev1.PersistentVolumeReclaimDelete {
+		pv.Finalizers = []string{wellknown.FinalizerPV} // with another policy it would have to be removed again
 	}
 	if plan.VACName != "" {
 		pv.Spec.VolumeAttributesClassName = new(plan.VACName)
@@ -144,7 +147,7 @@ func AfterCleanup(volumeName string, unusable, err error) error {
 	case err == nil:
 		return unusable
 	case errors.Is(err, ErrUnattended):
-		return failed("%w; delete the volume in the storage system if it is not used: %w", unusable, err)
+		return failed("%w; delete the volume in the storage system unless a PersistentVolume has it: %w", unusable, err)
 	case errors.Is(err, ErrVolumeInUse):
 		return outcome.With(outcome.Failed, fmt.Errorf("%w; the volume is not deleted: %w", unusable, err))
 	}

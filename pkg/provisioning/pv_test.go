@@ -131,7 +131,7 @@ func TestBuildPV(t *testing.T) {
 				c.Plan.FSType, c.Plan.VACName = "xfs", "gold"
 			},
 			want: func(pv *corev1.PersistentVolume) {
-				pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+				pv.Spec.PersistentVolumeReclaimPolicy, pv.Finalizers = corev1.PersistentVolumeReclaimRetain, nil
 				pv.Spec.MountOptions, pv.Spec.CSI.FSType, pv.Spec.VolumeAttributesClassName = []string{"b", "a"}, "xfs", new("gold")
 			},
 		},

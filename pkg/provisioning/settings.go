@@ -1,6 +1,8 @@
 package provisioning
 
 import (
+	"time"
+
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -20,6 +22,8 @@ type Settings struct {
 	// volume.CheckNaming must accept them.
 	VolumeNamePrefix     string
 	VolumeNameUUIDLength int
+	// VolumeNameTemplate takes the place of the prefix if it has a text. Its Check must accept it.
+	VolumeNameTemplate volume.NameTemplate
 	// DefaultFSType is used if the StorageClass names no file system type (--default-fstype); empty for none.
 	DefaultFSType string
 	// ExtraCreateMetadata adds the names of claim and PersistentVolume to the parameters (--extra-create-metadata).
@@ -35,8 +39,10 @@ type Settings struct {
 	GrowToSourceSize bool
 	// CrossNamespace allows data sources in other namespaces (feature gate CrossNamespaceVolumeDataSource).
 	CrossNamespace bool
-	// StrictTopology, ImmediateTopology and KeepNodeTopology are the flags of these names.
-	StrictTopology, ImmediateTopology, KeepNodeTopology bool
+	// StrictTopology, ImmediateTopology, KeepNodeTopology and TopologyOptional are the flags of these names.
+	StrictTopology, ImmediateTopology, KeepNodeTopology, TopologyOptional bool
+	// DeleteDelay is how long a released volume is kept unless its StorageClass says otherwise (--delete-delay).
+	DeleteDelay time.Duration
 	// DeletionSecretNamespaces are the namespaces of the secrets for DeleteVolume (--deletion-secret-namespaces); empty allows all.
 	DeletionSecretNamespaces []string
 }

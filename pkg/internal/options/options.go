@@ -166,6 +166,8 @@ func (o *Options) validateCombinations(f *Findings) {
 	}
 	f.warnf(o.Node.Enabled &&
 		o.Election.Enabled, "--node-deployment with --leader-election: all nodes share one lease, so only one of them works: remove --leader-election")
+	f.warnf(o.IsSet("volume-name-max-length") && o.Provisioning.VolumeNameTemplate.Text == "",
+		"--volume-name-max-length has no effect without --volume-name-template")
 	f.warnf(o.IsSet("provisioning-marker-delay"),
 		"--provisioning-marker-delay has no effect: claims are not marked any more, remove it; see --operation-leases")
 }

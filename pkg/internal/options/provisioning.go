@@ -5,6 +5,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // Provisioning configures the CreateVolume requests and the PersistentVolumes.
@@ -26,6 +27,10 @@ func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 		"First part of the names of volumes and PersistentVolumes.")
 	fs.IntVar(&p.VolumeNameUUIDLength, "volume-name-uuid-length", -1,
 		"Number of hexadecimal digits of the claim's UID in these names, 1 to 32. -1 means the whole UID with its dashes.")
+	fs.StringVar(&p.VolumeNameTemplate.Text, "volume-name-template", "",
+		"A `template` with ${pvc.namespace} and ${pvc.name} that takes the place of --volume-name-prefix. It is made valid and shortened; the whole UID follows it.")
+	fs.IntVar(&p.VolumeNameTemplate.MaxLength, "volume-name-max-length", 63,
+		"Maximum number of characters of a name from --volume-name-template, 38 to 253. Never applied to --volume-name-prefix.")
 	fs.StringVar(&p.DefaultFSType, "default-fstype", "",
 		"File system `type` for StorageClasses without one. Empty means that the driver chooses.")
 	fs.BoolVar(&p.ExtraCreateMetadata, "extra-create-metadata", false,
@@ -41,7 +46,11 @@ func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&p.GrowToSourceSize, "grow-to-source-size", false,
 		"Request the size of the data source for claims that request less. If false, such claims fail.")
 	fs.BoolVar(&p.KeepNodeTopology, "keep-node-topology", false,
-		"For StorageClasses with WaitForFirstConsumer whose allowedTopologies have only some of the driver's topology keys, still prefer the whole topology of the selected node.")
+		"Check allowedTopologies against the labels of the selected node, as the scheduler does, and prefer that node's whole topology in the driver's own keys.")
+	fs.BoolVar(&p.TopologyOptional, "topology-optional", false,
+		"Request no topology if the driver is registered without any topology key and the StorageClass has no allowedTopologies. If false, such claims fail.")
+	fs.DurationVar(&p.DeleteDelay, "delete-delay", 0,
+		"How long a released volume is kept before it is deleted. The annotation "+wellknown.AnnDeleteDelay+" of a StorageClass takes precedence.")
 	fs.StringSliceVar(&p.DeletionSecretNamespaces, "deletion-secret-namespaces", nil,
 		"The only `namespaces` from which secrets for DeleteVolume are read, separated by commas. Empty means all.")
 	fs.BoolVar(&p.QuietEvents, "quiet-events", false,
@@ -60,6 +69,12 @@ func (p *Provisioning) validate(_ Environment, f *Findings) {
 	if err := volume.CheckNaming(p.VolumeNamePrefix, p.VolumeNameUUIDLength); err != nil {
 		f.Errs = append(f.Errs, err)
 	}
+	if template := p.VolumeNameTemplate; template.Text != "" {
+		if err := template.Check(p.VolumeNameUUIDLength); err != nil {
+			f.Errs = append(f.Errs, err)
+		}
+	}
+	f.notNegative("delete-delay", p.DeleteDelay)
 	f.warnf(p.VolumeNameUUIDLength > 32, "--volume-name-uuid-length=%d means 32: a UID has no more digits",
 		p.VolumeNameUUIDLength)
 	for _, namespace := range p.DeletionSecretNamespaces {

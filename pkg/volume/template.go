@@ -1,0 +1,72 @@
+package volume
+
+import (
+	"fmt"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+const (
+	placeholderNamespace = "${pvc.namespace}"
+	placeholderName      = "${pvc.name}"
+	// minTemplatedLength has room for a character of the template, a dash and the UID.
+	minTemplatedLength = uidLength + 2
+)
+
+// NameTemplate makes the names of volumes from those of their claims. The zero value means that there is no template.
+type NameTemplate struct {
+	// Text is the value of --volume-name-template, MaxLength that of --volume-name-max-length.
+	Text      string
+	MaxLength int
+}
+
+// Check returns an error if the template cannot name volumes. uuidLength is the value of --volume-name-uuid-length.
+func (t NameTemplate) Check(uuidLength int) error {
+	example := t.expand("a", "a")
+	switch {
+	case strings.ContainsAny(example, "${}"):
+		return fmt.Errorf("--volume-name-template=%q has an unknown placeholder: known are %s and %s",
+			t.Text, placeholderNamespace, placeholderName)
+	case validPart(example, len(example)) == "":
+		return fmt.Errorf("--volume-name-template=%q has no letter, digit or placeholder", t.Text)
+	case uuidLength != -1:
+		return fmt.Errorf("--volume-name-template needs the whole UID, so that a claim that is made again never gets old data: remove --volume-name-uuid-length=%d",
+			uuidLength)
+	case t.MaxLength < minTemplatedLength || t.MaxLength > validation.DNS1123SubdomainMaxLength:
+		return fmt.Errorf("--volume-name-max-length must be %d to %d, is %d: the UID at the end of a name has %d characters",
+			minTemplatedLength, validation.DNS1123SubdomainMaxLength, t.MaxLength, uidLength)
+	}
+	return nil
+}
+
+// Name returns the name of the claim's volume and PersistentVolume: the template's part, made valid and shortened, a
+// dash, and the whole UID. Check must have accepted the template. The error is for an empty UID, and its outcome is
+// Failed.
+func (t NameTemplate) Name(claim *corev1.PersistentVolumeClaim) (string, error) {
+	part := validPart(t.expand(claim.Namespace, claim.Name), t.MaxLength-len("-")-len(claim.UID))
+	return Name(part, -1, claim.UID)
+}
+
+func (t NameTemplate) expand(namespace, name string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(t.Text, placeholderNamespace, namespace), placeholderName, name)
+}
+
+// validPart returns text as a DNS subdomain of at most limit characters; empty if it has no letter and no digit.
+func validPart(text string, limit int) string {
+	part := []byte(strings.Trim(strings.Map(func(r rune) rune {
+		if isAlphanumeric(r) || r == '.' {
+			return r
+		}
+		return '-'
+	}, strings.ToLower(text)), "-."))
+	for i, c := range part {
+		if c == '.' && (!isAlphanumeric(rune(part[i-1])) || !isAlphanumeric(rune(part[i+1]))) {
+			part[i] = '-'
+		}
+	}
+	return strings.TrimRight(string(part[:max(0, min(limit, len(part)))]), "-.")
+}
+
+func isAlphanumeric(r rune) bool { return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' }
