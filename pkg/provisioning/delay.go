@@ -1,0 +1,97 @@
+package provisioning
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// ErrDelayed means that a volume is not deleted while a PersistentVolume with its data waits for its delete delay.
+var ErrDelayed = errors.New("waits for its delete delay")
+
+// DeletionDelay is the time in which the deletion of a released volume can be undone. The zero value is none.
+type DeletionDelay struct {
+	Duration time.Duration
+	// Source is the flag or the annotation that sets the delay.
+	Source string
+	// Until is the end of the wait. FromSeen reports that the PersistentVolume does not tell when it was released, so that a
+	// restart begins the wait again.
+	Until    time.Time
+	FromSeen bool
+	// Err is set if the annotation is no duration. The volume is kept until that is repaired.
+	Err error
+}
+
+// DeletionDelay returns the delay of pv; none if its volume is not to be deleted, or if pv itself is being deleted.
+// class is its StorageClass, nil if that is gone. seen is when the caller first saw the release.
+func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, seen time.Time) DeletionDelay {
+	if pv.DeletionTimestamp != nil || !volume.ShouldDelete(pv) {
+		return DeletionDelay{}
+	}
+	d := s.configuredDelay(pv, class)
+	switch released := pv.Status.LastPhaseTransitionTime; {
+	case d.Err != nil:
+	case d.Duration == 0: // whatever the clock of the API server says
+		return DeletionDelay{}
+	case released.IsZero():
+		d.Until, d.FromSeen = seen.Add(d.Duration), true
+	default:
+		d.Until = released.Add(d.Duration)
+	}
+	return d
+}
+
+func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) DeletionDelay {
+	kind, owner := "PersistentVolume", &pv.ObjectMeta
+	if class != nil {
+		kind, owner = "StorageClass", &class.ObjectMeta
+	}
+	value, annotated := owner.Annotations[wellknown.AnnDeleteDelay]
+	if !annotated {
+		return DeletionDelay{Duration: s.DeleteDelay, Source: "--delete-delay"}
+	}
+	source := fmt.Sprintf("annotation %s of %s %s", wellknown.AnnDeleteDelay, kind, owner.Name)
+	duration, err := time.ParseDuration(value)
+	if err != nil || duration < 0 {
+		return DeletionDelay{Source: source, Err: fmt.Errorf(
+			"the volume is kept: %s is %.50q, which is no duration; set it to one such as 0, 90m or 168h", source, value)}
+	}
+	return DeletionDelay{Duration: duration, Source: source}
+}
+
+// Holds reports whether the volume must not be deleted at that time.
+func (d DeletionDelay) Holds(now time.Time) bool { return d.Err != nil || now.Before(d.Until) }
+
+// String says when the volume is deleted, or why it is kept.
+func (d DeletionDelay) String() string {
+	if d.Err != nil {
+		return d.Err.Error()
+	}
+	start := "its release"
+	if d.FromSeen {
+		start = "its release was seen"
+	}
+	return fmt.Sprintf("the volume is deleted at %s, %s after %s (%s)",
+		d.Until.UTC().Format(time.RFC3339), d.Duration, start, d.Source)
+}
+
+// EventDelayed is for a volume that waits. protected reports that its PersistentVolume has the finalizer.
+func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
+	switch {
+	case d.Err != nil:
+		return EventDeleteFailed(d.Err)
+	case protected:
+		return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
+			"Delete delay: %s. To bring the data back, see \"csi-provisioner explain pv/%s\". Deleting the PersistentVolume ends the wait and deletes the volume",
+			d, pvName)}
+	}
+	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
+		"Delete delay: %s. To bring the data back, see \"csi-provisioner explain pv/%s\". Deleting the PersistentVolume would keep the volume: the finalizer cannot be added, which needs the right to patch persistentvolumes",
+		d, pvName)}
+}

@@ -1,0 +1,61 @@
+package provisioning
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+func TestDeletionDelay(t *testing.T) {
+	t.Parallel()
+	released := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
+	seen := released.Add(10 * time.Minute)
+	class := func(delay string) *storagev1.StorageClass {
+		c := fixture.Class("c").Obj()
+		c.Annotations = map[string]string{wellknown.AnnDeleteDelay: delay}
+		return c
+	}
+	noCopy := func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnDeleteDelay) }
+	// The flag says 1h, and the copy on the PersistentVolume 3h.
+	for name, tc := range map[string]struct {
+		class *storagev1.StorageClass
+		edit  func(*corev1.PersistentVolume)
+		wait  time.Duration // after released
+		says  string
+	}{
+		"flag":               {class: fixture.Class("c").Obj(), wait: time.Hour, says: "at 2026-01-02T04:00:00Z, 1h0m0s after its release (--delete-delay)"},
+		"class":              {class: class("2h"), wait: 2 * time.Hour, says: "of StorageClass c"},
+		"class without wait": {class: class("0")},
+		"class is gone":      {wait: 3 * time.Hour, says: "of PersistentVolume pv"},
+		"no copy":            {edit: noCopy, wait: time.Hour, says: "--delete-delay"},
+		"no time": {
+			edit: func(pv *corev1.PersistentVolume) { pv.Status.LastPhaseTransitionTime = nil },
+			wait: 190 * time.Minute, says: "was seen",
+		},
+		"bound":    {edit: func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeBound }},
+		"deleted":  {class: class("?"), edit: func(pv *corev1.PersistentVolume) { pv.DeletionTimestamp = &metav1.Time{Time: seen} }},
+		"days":     {class: class("7d"), wait: -1, says: `"7d", which is no duration`},
+		"empty":    {class: class(""), wait: -1, says: "no duration"},
+		"negative": {class: class("-1h"), wait: -1, says: "no duration"},
+	} {
+		pv := fixture.PV("pv").Phase(corev1.VolumeReleased).BoundTo(fixture.Claim("c").UID("u").Obj()).
+			Finalizer(wellknown.FinalizerPV).Annotation(wellknown.AnnDeleteDelay, "3h").Obj()
+		pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: released}
+		if tc.edit != nil {
+			tc.edit(pv)
+		}
+		d := Settings{DeleteDelay: time.Hour}.DeletionDelay(pv, tc.class, seen)
+		end := released.Add(tc.wait)
+		before, after := d.Holds(end.Add(-time.Second)), d.Holds(end)
+		if before != (tc.wait != 0) || after != (tc.wait < 0) || !strings.Contains(d.String(), tc.says) {
+			t.Errorf("%s: holds before %s: %v, then: %v; %s", name, end, before, after, d)
+		}
+	}
+}
