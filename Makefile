@@ -12,7 +12,7 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 BINARY := bin/csi-provisioner
 IMAGE ?= csi-provisioner:$(VERSION)
 # For `make release`: see RELEASING.md.
-PLATFORMS ?= linux/amd64,linux/arm64,darwin/arm64,windows/amd64
+PLATFORMS ?= linux/amd64,linux/arm64,linux/arm/v7,linux/ppc64le,linux/s390x,darwin/arm64,windows/amd64
 REPOSITORY ?= https://$(shell GOWORK=off $(GO) list -m)
 DIST := dist
 RELEASE = GOWORK=off $(GO) -C hack/release run . \
