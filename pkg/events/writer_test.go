@@ -518,7 +518,8 @@ func TestEventMessagesAreTruncated(t *testing.T) {
 		b.flush()
 		for _, line := range b.w.got() {
 			message := strings.TrimPrefix(line, "create ")
-			if len(message) > text.MaxEventBytes || !utf8.ValidString(message) || (message != "patch" && !strings.HasSuffix(message, "€...")) {
+			cutInMiddle := strings.Contains(message, "...") && strings.HasSuffix(message, "€")
+			if len(message) > text.MaxEventBytes || !utf8.ValidString(message) || (message != "patch" && !cutInMiddle) {
 				b.Errorf("%d bytes: %.40q", len(message), message)
 			}
 		}

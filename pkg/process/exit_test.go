@@ -60,8 +60,8 @@ func TestWriteTermination(t *testing.T) {
 	}
 	for what, tc := range map[string]struct{ message, want string }{
 		"a message replaces the one before": {"driver lost", "driver lost"},
-		"a long one is cut":                 {strings.Repeat("x", 5000), strings.Repeat("x", 4093) + "..."},
-		"no letter is cut in half":          {"x" + strings.Repeat("ü", 3000), "x" + strings.Repeat("ü", 2046) + "..."},
+		"a long one is cut":                 {strings.Repeat("x", 5000), strings.Repeat("x", 2046) + "..." + strings.Repeat("x", 2047)},
+		"no letter is cut in half":          {"x" + strings.Repeat("ü", 3000), "x" + strings.Repeat("ü", 1022) + "..." + strings.Repeat("ü", 1023)},
 	} {
 		if err := os.WriteFile(name, []byte("a much older and longer message"), 0o600); err != nil {
 			t.Fatal(err)

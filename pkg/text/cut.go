@@ -10,27 +10,42 @@ const MaxEventBytes = 1024
 
 const ellipsis = "..."
 
-// Cut returns s as valid UTF-8 of at most limit bytes. Each run of invalid bytes becomes U+FFFD. A longer string is cut between two
-// runes and ends with "..."; if limit is below three, the result is empty. A result that differs from s shares no memory with it.
+// Cut returns s as valid UTF-8 of at most limit bytes. Each run of invalid bytes becomes U+FFFD. A longer string has "..." in place
+// of its middle, because an error begins with what failed and ends with the cause. If limit is below three, the result is empty. A
+// result that differs from s shares no memory with it.
 func Cut(s string, limit int) string {
-	if len(s) <= limit && utf8.ValidString(s) {
-		return s
+	if len(s) <= limit {
+		if s = valid(s); len(s) <= limit {
+			return s
+		}
 	}
-	// Do not convert more than limit bytes: s may be very long.
-	truncated := len(s) > limit
-	if truncated {
-		s = s[:max(0, limit)]
-	}
-	s = strings.ToValidUTF8(s, string(utf8.RuneError))
-	if !truncated && len(s) <= limit {
-		return s
-	}
-	end := min(limit-len(ellipsis), len(s))
-	if end < 0 {
+	if limit < len(ellipsis) {
 		return ""
 	}
-	for end > 0 && end < len(s) && !utf8.RuneStart(s[end]) {
-		end--
+	front := (limit - len(ellipsis)) / 2
+	back := limit - len(ellipsis) - front
+	// Each end is cut before it is converted, since s may be very long, and again because a conversion may grow it.
+	return head(valid(head(s, front)), front) + ellipsis + tail(valid(tail(s, back)), back)
+}
+
+func valid(s string) string { return strings.ToValidUTF8(s, string(utf8.RuneError)) }
+
+// head returns the whole runes within the first n bytes of s.
+func head(s string, n int) string {
+	if len(s) <= n {
+		return s
 	}
-	return s[:end] + ellipsis
+	for n > 0 && !utf8.RuneStart(s[n]) {
+		n--
+	}
+	return s[:n]
+}
+
+// tail returns the whole runes within the last n bytes of s.
+func tail(s string, n int) string {
+	start := max(0, len(s)-n)
+	for start < len(s) && !utf8.RuneStart(s[start]) {
+		start++
+	}
+	return s[start:]
 }

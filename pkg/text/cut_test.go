@@ -14,12 +14,12 @@ func TestCut(t *testing.T) {
 		want  string
 	}{
 		"what is short stays":                        {"as it is", 8, "as it is"},
-		"what is long ends in an ellipsis":           {"as it was", 8, "as it..."},
-		"no rune is cut in two":                      {"aäöü€", 8, "aäö..."},
+		"what is long loses its middle":              {"failed: a b c d: cause", 15, "failed... cause"},
+		"no rune is cut in two":                      {"aäöü€", 8, "a...€"},
 		"invalid bytes are replaced":                 {"a\xff\xfeb", 8, "a\ufffdb"},
-		"what grows by a replacement is cut":         {"\xffa\xffa\xffa", 8, "\ufffda..."},
-		"a cut through a rune leaves no broken part": {"aaaa€€€", 9, "aaaa..."},
-		"invalid bytes at the cut":                   {"aaaaaa\xff\xff\xff\xff", 9, "aaaaaa..."},
+		"what grows by a replacement is cut":         {"\xffa\xffa\xffa", 10, "\ufffd...\ufffda"},
+		"a cut through a rune leaves no broken part": {"aa€€€a", 9, "aa...a"},
+		"invalid bytes at the cut":                   {"aaaaaa\xff\xff\xff\xff", 9, "aaa...\ufffd"},
 		"nothing fits":                               {"aaaa", 2, ""},
 		"a limit below zero":                         {"aaaa", -1, ""},
 		"empty":                                      {"", 0, ""},

@@ -183,8 +183,8 @@ func TestFail(t *testing.T) {
 		"an outcome":                    {outcome.With(outcome.Background, errors.New("too slow")), "too slow", "Background"},
 		"no error":                      {nil, "", "Done"},
 		"somebody else's":               {outcome.With(outcome.NotOurs, errors.New("a populator's")), "", ""},
-		"a long text":                   {errors.New(long), long[:1020] + "...", "Unchanged"},
-		"a long text, cut in a letter":  {errors.New("x" + long), "x" + long[:1020] + "...", "Unchanged"},
+		"a long text":                   {errors.New(long), long[:510] + "..." + long[:510], "Unchanged"},
+		"a long text, cut in a letter":  {errors.New("x" + long), "x" + long[:508] + "..." + long[:510], "Unchanged"},
 		"a text that is not valid UTF8": {errors.New("a\xffb"), "a\uFFFDb", "Unchanged"},
 	} {
 		t.Run(name, func(t *testing.T) {
