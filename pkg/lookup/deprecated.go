@@ -26,3 +26,10 @@ func (r *Reader) LivePVsByHandle(ctx context.Context, handle string) ([]*corev1.
 	}
 	return same, nil
 }
+
+// CheckUnused returns provisioning.ErrVolumeInUse if a PersistentVolume has the volume handle.
+//
+// Deprecated: it does not know of volumes with the same directory. Use CheckVolumeUnused.
+func (r *Reader) CheckUnused(ctx context.Context, handle string) error {
+	return r.CheckVolumeUnused(ctx, provisioning.Volume{Handle: handle})
+}

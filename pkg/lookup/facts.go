@@ -144,7 +144,14 @@ func foundSnapshot[T any](object *T, err error) (*T, error) {
 // DeletionFacts returns the objects that the deletion of the volume depends on, from the caches. unsavedPV is the name of a PersistentVolume that
 // is being created for the volume; empty for none.
 func (r *Reader) DeletionFacts(pv *corev1.PersistentVolume, unsavedPV string) provisioning.DeletionFacts {
-	f := provisioning.DeletionFacts{PV: pv, UnsavedPV: unsavedPV, Node: r.Node, NodeTopology: r.NodeTopology, SameHandle: r.PVsByHandle(r.HandleOf(pv))}
+	f := provisioning.DeletionFacts{PV: pv, UnsavedPV: unsavedPV, Node: r.Node, NodeTopology: r.NodeTopology, Volume: r.VolumeOf(pv)}
+	for _, other := range r.Sharing(f.Volume) {
+		if other.Handle == f.Volume.Handle {
+			f.SameHandle = append(f.SameHandle, other.PV)
+		} else {
+			f.SamePlace = append(f.SamePlace, other)
+		}
+	}
 	if name := volume.DeletionClass(pv); name != "" {
 		f.Class = r.Cache.Class(name)
 	}

@@ -69,6 +69,15 @@ func (r *Reader) Claim(ctx context.Context, namespace, name string, uid types.UI
 }
 
 func getClaim(ctx context.Context, client kubernetes.Interface, namespace, name string, uid types.UID) (*corev1.PersistentVolumeClaim, error) {
+	live, err := getNamedClaim(ctx, client, namespace, name)
+	if live == nil || live.UID != uid {
+		return nil, err
+	}
+	return live, nil
+}
+
+// getNamedClaim returns the claim with that name, whatever its UID; nil for none.
+func getNamedClaim(ctx context.Context, client kubernetes.Interface, namespace, name string) (*corev1.PersistentVolumeClaim, error) {
 	claims := client.CoreV1().PersistentVolumeClaims(namespace)
 	live, err := found(claims.Get(ctx, name, metav1.GetOptions{}))
 	if apierrors.IsForbidden(err) { // list is granted, or the caches would not work
@@ -77,11 +86,8 @@ func getClaim(ctx context.Context, client kubernetes.Interface, namespace, name 
 			live = &list.Items[0]
 		}
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, fmt.Errorf("read claim %s/%s: %w", namespace, name, err)
-	case live != nil && live.UID != uid:
-		return nil, nil //nolint:nilnil // nil means that the claim does not exist
 	}
 	return live, nil
 }

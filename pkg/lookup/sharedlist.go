@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/singleflight"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
@@ -44,15 +45,23 @@ func (s *sharedList) names(ctx context.Context, key string, caughtUp bool, list 
 	return slices.Clone(index[key]), err
 }
 
-// listPVs returns the PersistentVolumes of the driver by their volume handle.
+// claimKey is the key in the index of listPVs for the claims of a name. No handle has a null character.
+func claimKey(claim types.NamespacedName) string { return "\x00" + claim.String() }
+
+// listPVs returns the PersistentVolumes of the driver by their volume handle, and by their claim if that names it.
 func (r *Reader) listPVs(ctx context.Context) (nameIndex, error) {
 	index := nameIndex{}
 	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.deletionClient().CoreV1().PersistentVolumes().List) {
 		if err != nil {
 			return nil, err
 		}
-		if handle := r.HandleOf(pv); handle != "" && !r.OnOtherNode(pv) {
-			index[handle] = append(index[handle], pv.Name)
+		v := r.VolumeOf(pv)
+		if v.Handle == "" || r.OnOtherNode(pv) {
+			continue
+		}
+		index[v.Handle] = append(index[v.Handle], pv.Name)
+		if key := claimKey(v.Claim); v.NamesClaim() {
+			index[key] = append(index[key], pv.Name)
 		}
 	}
 	return index, nil

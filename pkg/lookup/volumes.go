@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
 // HandleOf returns the volume handle of pv; see provisioning.HandleOf.
@@ -56,62 +56,24 @@ func (r *Reader) CheckUnclaimed(ctx context.Context, pv *corev1.PersistentVolume
 	return r.Settings.CheckUnclaimed(pv, claim)
 }
 
-// PVsByHandle returns the cached PersistentVolumes with the volume handle. In node deployment it excludes volumes that this node cannot access:
+// PVsByHandle returns the cached PersistentVolumes with the volume handle. In node deployment it excludes those of other nodes:
 // drivers with local volumes may use the same handle on several nodes.
 func (r *Reader) PVsByHandle(handle string) []*corev1.PersistentVolume {
 	return slices.DeleteFunc(r.Cache.PVsByHandle(handle), r.OnOtherNode)
 }
 
-// OtherPVs is PVsByHandle without the one named except, and with the current objects of the API server. It knows their
-// names from the cache and, until that has caught up, from a list that all callers share.
-func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1.PersistentVolume, error) {
-	names, err := r.listedPVs.names(ctx, handle, r.Cache.CaughtUp(cluster.PVs), r.listPVs)
-	if err != nil {
-		return nil, fmt.Errorf("list PersistentVolumes with volume %q: %w", handle, err)
-	}
-	for _, pv := range r.PVsByHandle(handle) {
-		names = append(names, pv.Name)
-	}
-	slices.Sort(names)
-	var others []*corev1.PersistentVolume
-	for _, name := range slices.Compact(names) {
-		if name == except {
-			continue
-		}
-		pv, err := getPV(ctx, r.deletionClient(), name)
-		if err != nil {
-			return nil, err
-		}
-		if pv != nil && r.HandleOf(pv) == handle && !r.OnOtherNode(pv) {
-			others = append(others, pv)
-		}
-	}
-	return others, nil
-}
-
-// OnOtherNode reports whether the volume belongs to another node in node deployment: this node is known not to have access.
+// OnOtherNode is Settings.OnOtherNode for the node of this process.
 func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
-	if r.Node == "" {
-		return false
-	}
-	accessible, err := topology.Accessible(pv.Spec.NodeAffinity, r.NodeTopology)
-	return err == nil && !accessible
+	return r.Settings.OnOtherNode(pv, r.Node, r.NodeTopology)
 }
 
-// CheckUnused returns provisioning.ErrVolumeInUse if a PersistentVolume has the volume handle. Until the cache has
-// caught up, it also asks the API server; see OtherPVs.
-func (r *Reader) CheckUnused(ctx context.Context, handle string) error {
-	pvs := r.PVsByHandle(handle)
-	if len(pvs) == 0 { // the cache may be out of date
-		var err error
-		if pvs, err = r.OtherPVs(ctx, handle, ""); err != nil {
-			return err
-		}
-	}
-	if len(pvs) > 0 {
-		return provisioning.InUseBy(pvs[0].Name, handle)
-	}
-	return nil
+// Unreachable reports whether it is certain that no node can reach a volume with these topologies. The instance of a
+// node does not know the others.
+func (r *Reader) Unreachable(accessible []*csi.Topology) bool {
+	nodes, ok := r.Topologies.(interface {
+		Unreachable(accessible []*csi.Topology) bool
+	})
+	return ok && r.Node == "" && nodes.Unreachable(accessible)
 }
 
 // AttachedError means that a volume cannot be deleted because it is attached to a node.

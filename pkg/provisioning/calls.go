@@ -41,6 +41,8 @@ type Calls struct {
 	LastFinal bool
 	// since is the end of the last call that may be running.
 	since time.Time
+	// idle reports that the last answer has shown that the driver is not at work on the volume.
+	idle bool
 }
 
 // unknownCalls returns the summary of calls whose results are unknown and which may be running.
@@ -52,6 +54,7 @@ func unknownCalls(now time.Time) Calls {
 func (p Calls) after(c Call, now time.Time) Calls {
 	p.LastFinal = c.Outcome == outcome.Failed || c.Outcome == outcome.Reschedule
 	p.Unanswered = p.Unanswered || !p.LastFinal
+	p.idle = !c.MayBeRunning
 	if c.MayBeRunning {
 		p.MayBeRunning, p.since = true, now
 	}

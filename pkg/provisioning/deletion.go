@@ -25,6 +25,9 @@ type DeletionFacts struct {
 	SameHandle []*corev1.PersistentVolume
 	// UnsavedPV is the name of a PersistentVolume that is being created for the volume; empty for none.
 	UnsavedPV string
+	// Volume is the volume of PV. SamePlace has the volumes with other handles that may have its data.
+	Volume    Volume
+	SamePlace []Volume
 	// Node is the node of this process in node deployment, else empty. NodeTopology is its topology; nil if unknown.
 	Node         string
 	NodeTopology *csi.Topology
@@ -63,9 +66,7 @@ var deletionChecks = []deletionCheck{
 	{Check{"VolumeAccessible", "the volume is accessible from this node"}, checkAccessible},
 	{Check{"DriverCapable", "the driver has the required capabilities"}, checkDeletionCapabilities},
 	{Check{"SecretResolved", "the name of the deletion secret can be resolved"}, setDeletionSecret},
-	{Check{"VolumeUnshared", "no other PersistentVolume has the volume"}, func(f DeletionFacts, _ Settings, _ Translator, d *Deletion) error {
-		return d.CheckUnshared(f.SameHandle, f.UnsavedPV)
-	}},
+	{Check{"VolumeUnshared", "no other PersistentVolume has the volume"}, checkUnshared},
 }
 
 // DeletionChecks returns the checks of PlanDeletion in their order.
@@ -145,33 +146,16 @@ func setDeletionSecret(f DeletionFacts, s Settings, t Translator, d *Deletion) e
 	return nil
 }
 
-// RetainedError means that another PersistentVolume with the reclaim policy Retain has the volume. That policy decides
-// about the data, so the released PersistentVolume is removed without DeleteVolume. If it waited instead, it would
-// delete the volume as soon as the other one is removed.
-type RetainedError struct{ handle, pv string }
-
-func (e *RetainedError) Error() string {
-	return fmt.Sprintf("volume %q is also the volume of PersistentVolume %s, whose reclaim policy is Retain", e.handle, e.pv)
-}
-
-// CheckUnshared returns an error if another PersistentVolume has the same volume and is not deleted too; a *RetainedError
-// if one retains it. pvs are all PersistentVolumes with the volume, and unsavedPV is the name of one that is being
-// created; empty for none.
-func (d Deletion) CheckUnshared(pvs []*corev1.PersistentVolume, unsavedPV string) error {
-	other := unsavedPV
-	for _, pv := range pvs {
-		switch {
-		case pv.UID == d.PV.UID:
-		case pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
-			return &RetainedError{handle: d.Handle(), pv: pv.Name}
-		case !volume.ShouldDelete(pv):
-			other = pv.Name
-		}
+func checkUnshared(f DeletionFacts, _ Settings, _ Translator, d *Deletion) error {
+	doomed, others := f.Volume, slices.Clone(f.SamePlace)
+	doomed.PV, doomed.Handle = d.PV, d.Handle()
+	if f.UnsavedPV != "" {
+		others = append(others, Volume{Name: f.UnsavedPV, Handle: doomed.Handle})
 	}
-	if other == "" {
-		return nil
+	for _, pv := range f.SameHandle {
+		others = append(others, Volume{Name: pv.Name, Handle: doomed.Handle, PV: pv})
 	}
-	return fmt.Errorf("volume %q is also the volume of PersistentVolume %s and is not deleted before that one is", d.Handle(), other)
+	return CheckUnused(doomed, others)
 }
 
 // ErrClaimExists means that a PersistentVolume is in the phase Released although its claim exists.
@@ -194,6 +178,12 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 // EventDeletionWaits is for a deletion that waits for something that needs no repair.
 func EventDeletionWaits(cause error) Event {
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: cause.Error()}
+}
+
+// EventSharedPlace reports a volume that loses its PersistentVolume because it may have the data of a retained one.
+func EventSharedPlace(cause *RetainedError) Event {
+	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
+		"The PersistentVolume is removed and its volume is kept: %v. Delete the volume in the storage system unless a PersistentVolume has it or its directory", cause)}
 }
 
 // EventRetained is for a PersistentVolume that is removed without its volume.

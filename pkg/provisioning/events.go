@@ -2,10 +2,14 @@ package provisioning
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
 // Event is an event on a claim or a PersistentVolume. Type and Reason are API, and so are the messages that external-provisioner has too.
@@ -45,6 +49,10 @@ func eventSucceeded(pvName string) Event {
 // EventFailed has the unchanged error as its message.
 func EventFailed(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: err.Error()}
+}
+
+func eventCollecting(err error) Event {
+	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf("The selected node or its topology is gone. The driver may still be creating the volume there, so the request is repeated for at most an hour: %v", err)}
 }
 
 func eventInfeasible(err error) Event {
@@ -101,9 +109,20 @@ func EventAttached(err error) Event {
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: err.Error()}
 }
 
-// EventVolumeKept is for a PersistentVolume that is deleted and was never bound.
-func EventVolumeKept() Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeKept", Message: "The PersistentVolume was never bound; its finalizer is removed and its volume is kept"}
+// EventUnboundPVDeleted reports a volume whose PersistentVolume is deleted without a claim.
+func EventUnboundPVDeleted(handle string) Event {
+	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
+		"The PersistentVolume is deleted while it has no claim, so volume %q is kept. If nobody needs its data, delete it in the storage system unless a PersistentVolume has it", handle)}
+}
+
+// EventUnreachable is for a new volume that no node can reach.
+func EventUnreachable(pv *corev1.PersistentVolume, accessible []*csi.Topology) Event {
+	places := make([]string, len(accessible))
+	for i, t := range accessible {
+		places[i] = "{" + topology.SegmentOf(t.GetSegments()).String() + "}"
+	}
+	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeUnreachable", FromProvisioner: true, Secondary: true, Message: fmt.Sprintf(
+		"No node can reach volume %s, which the driver has created in %s. Pods that use the claim stay pending until a node joins there, or the claim is created again", pv.Name, strings.Join(places, ", "))}
 }
 
 // EventPVNotRemoved is for a PersistentVolume that cannot be deleted after its volume.

@@ -54,11 +54,16 @@ type (
 		// NodeGone reports that SelectedNode does not exist.
 		SelectedNode string
 		NodeGone     bool
+		// Changed reports that the content of the class is not the recorded one or, for a living claim, that of the
+		// VolumeAttributesClass or the selected node.
+		Changed bool
+
+		topology topologyState
 	}
 	// Retried: the secret and the source are ready for the call of PrepareCall.
 	Retried struct {
-		Plan     *Plan
-		Replaces bool
+		Plan              *Plan
+		Replaces, Changed bool
 	}
 	// Abandoned: the operation must end although its volume may exist.
 	Abandoned struct {
@@ -99,6 +104,8 @@ type (
 		Claim *corev1.PersistentVolumeClaim
 		// Retained reports that it was saved with Retain because the operation is unattended.
 		Retained bool
+		// Orphaned reports that it was saved for a claim that has no use for it.
+		Orphaned bool
 	}
 	// PVRefused: the API server has not accepted the PersistentVolume. Unwanted reports that the claim is deleted and the
 	// reclaim policy is Delete. Invalid reports that no retry can succeed.
@@ -160,10 +167,10 @@ type (
 		HoldUntil time.Time
 	}
 	// PrepareCall gets the secret and the source ready for a further call. Replaces reports that the request differs from
-	// the recorded one.
+	// the recorded one, and Changed that the class or the node does, so that the backoff starts again.
 	PrepareCall struct {
-		Plan     *Plan
-		Replaces bool
+		Plan              *Plan
+		Replaces, Changed bool
 	}
 	// Report tells the administrator to look for a volume: with the event, an error line and a counter.
 	Report struct {

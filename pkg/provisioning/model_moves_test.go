@@ -62,6 +62,13 @@ func (w world) userMoves(can option) {
 	can("the class is corrected", w.wanted == wrongClassPlan, repair)
 	can("the node is deleted", w.wanted == lostNodePlan, func(n *world) Input { n.nodeGone = true; return nil })
 	can("the scheduler selects a node", w.wanted == nil, repair)
+	second := func(name string, from, to successor) {
+		can(name, w.trouble == sameName && w.gone && w.successor == from, func(n *world) Input { n.successor = to; return nil })
+	}
+	second("a claim of the same name gets a volume", noSuccessor, successorUnsaved)
+	second("the second claim is bound", successorUnsaved, successorBound)
+	second("the second claim is deleted, and its volume retained", successorBound, successorRetained)
+	second("the second claim is deleted", successorBound, successorReleased)
 	can("another provisioner serves the claim, whose user retains the data", w.trouble == rollback && w.dead && w.recorded() && !w.gone,
 		func(n *world) Input {
 			n.backend, n.data = exists, true
@@ -73,7 +80,7 @@ func (w world) userMoves(can option) {
 // otherMoves are events in the storage system, and the start and end of processes.
 func (w world) otherMoves(can option) {
 	can("the storage system creates the volume", w.backend == creating, func(n *world) Input { n.backend = exists; return nil })
-	can("the storage system gives up", w.backend == creating && w.running != Action(CreateVolume{}), func(n *world) Input {
+	can("the storage system gives up", w.backend == creating && w.running != Action(CreateVolume{}) && w.trouble != replacedNode, func(n *world) Input {
 		n.backend = nothing
 		return nil
 	})
@@ -103,7 +110,9 @@ func (w world) idleMoves(can option) {
 	can("the record is cleared", w.ended, func(n *world) Input { n.lease, n.ended = record{}, false; return nil })
 	// Another controller deletes volumes, if the operation has ended.
 	can("the volume is deleted", w.pv && !w.retained && w.gone && !Outstanding(w.state) && !w.recorded(), func(n *world) Input {
-		n.backend, n.deleting = nothing, true
+		err := n.deleteVolume(pvIn("1", corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete))
+		_, kept := errors.AsType[*RetainedError](err)
+		n.deleting, n.reported = n.deleting || err == nil || kept, n.reported || kept
 		return nil
 	})
 	can("the PersistentVolume is removed", w.deleting, func(n *world) Input { n.pv, n.deleting = false, false; return nil })
@@ -132,13 +141,14 @@ func (w *world) sync() Input {
 	case open && w.pv:
 		return w.step(PVExists{Name: "v"})
 	case open && w.gone:
-		return w.step(Observed{Standing: Orphaned})
+		op, _ := OperationOf(w.state)
+		return w.step(Observed{Standing: Orphaned, Changed: op.Plan == wrongClassPlan})
 	case open && w.wanted == nil:
 		return w.step(Observed{Standing: WaitingForNode})
 	case open && w.nodeGone:
 		return w.step(Observed{SelectedNode: "lost", NodeGone: true})
 	case open:
-		return w.step(Observed{Plan: w.wanted})
+		return w.step(Observed{Plan: w.wanted, topology: topologyCurrent})
 	case w.gone, w.pv, w.wanted == nil:
 		return w.step(NotNeeded{})
 	case w.nodeGone:
@@ -170,17 +180,26 @@ func (w world) answers(can option) {
 		return func(n *world) Input {
 			in := failedCall(status.Error(code, "answer"), epoch, n.gone)
 			if !op.Calls.Unanswered && in.Call.Outcome != outcome.Background {
-				n.backend = nothing
+				n.backend, n.begun = nothing, nil
 			}
 			return n.step(in)
 		}
 	}
-	can("the driver answers OK", op.Plan == modelPlan, func(n *world) Input {
+	can("the driver answers OK", op.Plan == modelPlan || w.trouble == replacedNode && w.backend == exists, func(n *world) Input {
 		n.backend = exists
 		return n.step(Created{PV: modelPV, Handle: "h"})
 	})
 	can("the call times out", true, func(n *world) Input { return n.step(failedCall(errTimeout, epoch, n.gone)) })
+	if w.trouble == replacedNode { // its first call is cut off
+		can("the driver is busy", op.Calls.Unanswered, answer(codes.Aborted))
+		idle := w
+		idle.mayGiveUp = true
+		can("the backend is unavailable", op.Calls.Unanswered, func(n *world) Input { *n = idle; return answer(codes.Unavailable)(n) })
+		can("a final error", op.Calls.Unanswered, func(n *world) Input { *n = idle; return answer(codes.Internal)(n) })
+		return
+	}
 	can("the backend is unavailable", true, answer(codes.Unavailable))
+	can("the backend is unavailable for the lost node", op.Plan == lostNodePlan, answer(codes.Unavailable))
 	// The final error of a first call is true. That of a later one may hide the volume of an earlier call.
 	mayFail := op.Calls.Unanswered || w.backend == creating
 	can("a final error", mayFail, answer(codes.Internal))
@@ -199,7 +218,7 @@ func (w world) saves(can option) {
 		n.pv, n.retained = true, retains
 		return n.step(PVExists{Name: "v", Claim: modelClaim, Retained: retains})
 	})
-	if w.pv || w.trouble == wrongClass || w.trouble == lostNode {
+	if w.pv || w.trouble == wrongClass || w.trouble == lostNode || w.trouble == replacedNode {
 		return
 	}
 	can("the PersistentVolume is saved, and the response is lost", true, func(n *world) Input {
@@ -235,7 +254,12 @@ func (w world) results(can option) {
 	can("the class names another secret", preparing, input(Stuck{"c"}))
 
 	_, deleting := w.running.(DeleteVolume)
-	can("DeleteVolume succeeds", deleting, func(n *world) Input { n.backend = nothing; return n.step(VolumeDeleted{}) })
+	can("DeleteVolume succeeds", deleting, func(n *world) Input {
+		if n.deleteVolume(nil) != nil {
+			return n.step(VolumeDeleted{errSome})
+		}
+		return n.step(VolumeDeleted{})
+	})
 	can("DeleteVolume fails", deleting, input(VolumeDeleted{errSome}))
 
 	_, unsetting := w.running.(UnsetNode)

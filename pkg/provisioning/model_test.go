@@ -93,8 +93,24 @@ func TestModelDeletesNoData(t *testing.T) {
 		switch w := m.worlds[i]; {
 		case w.data && w.backend != exists:
 			return "retained data is deleted"
+		case w.erased:
+			return "the data of another claim is deleted"
 		case w.deleting && w.recorded():
 			return "a volume is deleted while a Lease has its operation, so that a later process would create it again"
+		}
+		return ""
+	})
+}
+
+// While the driver is at work on a volume, the loss of its node causes no request for another one. If that is given up,
+// there is a report.
+func TestModelCollectsSlowVolume(t *testing.T) {
+	inAllStates(t, func(m *model, i int) string {
+		switch w := m.worlds[i]; {
+		case w.second && !w.mayGiveUp:
+			return "a second volume is requested"
+		case w.second && !w.secondKnown && !w.reported:
+			return "a second volume is requested without a report"
 		}
 		return ""
 	})
@@ -128,8 +144,15 @@ var routine = []string{
 // Once the cause is repaired, a living claim gets its PersistentVolume, without a restart and without a day's wait. Refused
 // Leases need no repair.
 func TestModelBindsLivingClaims(t *testing.T) {
-	repaired := slices.Concat([]string{"the class is corrected", "the node is deleted", "the scheduler selects a node"}, routine)
+	repairs := []string{"the class is corrected", "the node is deleted", "the scheduler selects a node"}
 	inAllStates(t, func(m *model, i int) string {
+		repaired := slices.Concat(repairs, routine)
+		switch m.worlds[i].trouble { //nolint:exhaustive // the others need nothing more
+		case replacedNode:
+			repaired = slices.Concat([]string{"the storage system creates the volume"}, repaired)
+		case lostNode: // a driver that hangs is given an hour
+			repaired = slices.Concat(repairs, []string{"the backend is unavailable for the lost node"}, routine)
+		}
 		return m.follow(i, repaired, func(w world) bool { return w.pv || w.gone })
 	})
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
 )
 
 // The model has one claim, one driver, and one process at a time. It has all events that can happen to them, in every
@@ -30,6 +32,8 @@ type trouble string
 const (
 	wrongClass    trouble = "a wrong class"
 	lostNode      trouble = "a full or lost node"
+	replacedNode  trouble = "a slow volume whose node is replaced"
+	sameName      trouble = "a claim of the same name, whose volume has the same directory"
 	refusedPV     trouble = "a refused PersistentVolume"
 	refusedLeases trouble = "refused Leases"
 	rollback      trouble = "a rollback"
@@ -39,20 +43,65 @@ const (
 const modelTimeout = 10 * time.Second
 
 var (
-	troubles   = []trouble{wrongClass, lostNode, refusedPV, refusedLeases, rollback, interference}
+	troubles   = []trouble{wrongClass, lostNode, replacedNode, sameName, refusedPV, refusedLeases, rollback, interference}
 	epoch      = time.Unix(1e6, 0)
 	machine    = Machine{Driver: "d", RetryMax: time.Minute, CreateTimeout: func(*csi.CreateVolumeRequest) time.Duration { return modelTimeout }}
 	modelClaim = &corev1.PersistentVolumeClaim{}
 	modelPV    = &corev1.PersistentVolume{}
 	errSome    = errors.New("some")
 
-	// A healthy driver serves only modelPlan.
+	// A healthy driver serves only modelPlan, and a volume that it has begun.
 	modelPlan, wrongClassPlan, lostNodePlan = planFor("right", "n"), planFor("wrong", "n"), planFor("right", "lost")
 )
 
 func planFor(class, node string) *Plan {
 	request := &csi.CreateVolumeRequest{Name: "v", Parameters: map[string]string{"class": class, "node": node}}
+	request.AccessibilityRequirements = &csi.TopologyRequirement{
+		Preferred: []*csi.Topology{{Segments: map[string]string{"zone": "of-" + node}}},
+	}
 	return &Plan{Claim: modelClaim, ClassDigest: class, SelectedNode: node, Request: request}
+}
+
+// successor is the state of the volume of a second claim with the name of the first.
+type successor uint8
+
+const (
+	noSuccessor successor = iota
+	successorUnsaved
+	successorBound
+	successorRetained // released with Retain
+	successorReleased // released with Delete: nobody needs its data
+)
+
+// volumeNamed returns a volume of a class that names the directory after the claim. pv is nil for none.
+func volumeNamed(name string, pv *corev1.PersistentVolume) Volume {
+	return Volume{
+		Name: name, Handle: "server#ns/data#" + name, Claim: types.NamespacedName{Namespace: "ns", Name: "data"}, PV: pv,
+		Class: &storagev1.StorageClass{Parameters: map[string]string{"subDir": "${pvc.metadata.namespace}/${pvc.metadata.name}"}},
+	}
+}
+
+func pvIn(uid types.UID, phase corev1.PersistentVolumePhase, policy corev1.PersistentVolumeReclaimPolicy) *corev1.PersistentVolume {
+	pv := &corev1.PersistentVolume{}
+	pv.UID, pv.Status.Phase = uid, phase
+	pv.Spec.PersistentVolumeReclaimPolicy, pv.Spec.ClaimRef = policy, &corev1.ObjectReference{UID: uid}
+	return pv
+}
+
+var successorVolumes = map[successor][]Volume{
+	successorUnsaved:  {volumeNamed("pv-2", nil)},
+	successorBound:    {volumeNamed("pv-2", pvIn("2", corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete))},
+	successorRetained: {volumeNamed("pv-2", pvIn("2", corev1.VolumeReleased, corev1.PersistentVolumeReclaimRetain))},
+	successorReleased: {volumeNamed("pv-2", pvIn("2", corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete))},
+}
+
+// deleteVolume calls DeleteVolume if CheckUnused allows it. pv is that of the volume; nil for none.
+func (w *world) deleteVolume(pv *corev1.PersistentVolume) error {
+	err := CheckUnused(volumeNamed("pv-1", pv), successorVolumes[w.successor])
+	if err == nil {
+		w.backend, w.erased = nothing, w.erased || w.successor != noSuccessor && w.successor != successorReleased
+	}
+	return err
 }
 
 // record is the content of the Lease; zero for none.
@@ -76,6 +125,15 @@ type world struct {
 	data     bool // a user has written to the volume and retained it
 	reported bool // the administrator was told to look for the volume
 
+	successor successor
+	erased    bool // the data of the successor is lost
+
+	// These are only for replacedNode.
+	begun       *Plan // the request that the storage system works on
+	second      bool  // another request has followed it
+	secondKnown bool  // the administrator was told of that
+	mayGiveUp   bool  // a restart, an hour or an answer has ended the wait for the first volume
+
 	dead    bool
 	state   State
 	todo    [5]Action // the next actions
@@ -84,7 +142,7 @@ type world struct {
 }
 
 func newWorld(t trouble) world {
-	wanted := map[trouble]*Plan{wrongClass: wrongClassPlan, lostNode: lostNodePlan}[t]
+	wanted := map[trouble]*Plan{wrongClass: wrongClassPlan, lostNode: lostNodePlan, replacedNode: lostNodePlan}[t]
 	return world{trouble: t, wanted: cmp.Or(wanted, modelPlan), queued: true}
 }
 
@@ -100,8 +158,13 @@ func (w *world) act() {
 		w.running = next
 	case CreateVolume:
 		w.running, w.backend = next, max(w.backend, creating)
-		if op, _ := OperationOf(w.state); w.recorded() {
+		op, _ := OperationOf(w.state)
+		if w.recorded() {
 			w.lease.plan = op.Plan
+		}
+		if w.trouble == replacedNode {
+			w.second = w.second || w.begun != nil && w.begun != op.Plan
+			w.begun = op.Plan
 		}
 	case WithdrawOperation, EndOperation:
 		w.ended = w.recorded()
@@ -117,6 +180,7 @@ func (w *world) step(in Input) Input {
 	w.state = changeOperation(next, func(op *Operation) {
 		op.BusySince, op.ReportedAt, op.Blocked = time.Time{}, time.Time{}, Blocked{} // they only space calls and events
 		op.Progress.RequestedAt = epoch
+		op.Progress.ClassReplaced, op.Progress.TopologyReplaced = false, false // they only choose words
 		w.lease.cutOff = w.recorded() && op.Progress.CutOff && w.trouble == refusedPV
 	})
 	var todo []Action
@@ -128,6 +192,8 @@ func (w *world) step(in Input) Input {
 		case Report:
 			if action.Reason != ReportReplaced { // that one does not excuse the loss of the record
 				todo = append(todo, Report{})
+			} else if w.trouble == replacedNode {
+				w.secondKnown = true
 			}
 		case EndOperation:
 			todo = append(todo, EndOperation{})
@@ -173,7 +239,11 @@ func (w *world) pass(day bool) {
 	w.state = changeOperation(w.state, func(op *Operation) {
 		age(&op.Calls.since, &op.cutOffAt, &op.nodeGoneSince)
 		op.notBefore = time.Time{}
+		if day || op.collectUntil.Before(epoch.Add(maxRequestAge)) {
+			age(&op.collectUntil)
+		}
 		if day {
+			w.mayGiveUp = w.trouble == replacedNode
 			age(&op.Progress.OrphanedSince, &op.Progress.WaitingSince)
 			w.lease.expired = w.recorded() && !op.Progress.OrphanedSince.IsZero()
 		}
@@ -186,6 +256,7 @@ func (w *world) pass(day bool) {
 
 func (w *world) kill() {
 	w.dead, w.ended, w.queued = true, false, false
+	w.mayGiveUp = w.trouble == replacedNode
 	w.state, w.todo, w.running = nil, [5]Action{}, nil
 }
 

@@ -1,31 +1,21 @@
 package provisioning
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
-	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 const (
 	// maxIdle is how long an operation may be orphaned, or wait for a node.
 	maxIdle = 24 * time.Hour
-	// maxRequestAge is how long a request is repeated although a new one would differ by drift.
+	// maxRequestAge is how long a request is repeated although a new one would differ.
 	maxRequestAge = time.Hour
 	// maxTakeoverDelay bounds the wait before the operation of another pod is repeated. A driver that looks a name up and
 	// then creates it needs the time to see the volume of that pod's last call.
@@ -42,6 +32,10 @@ type Progress struct {
 	CutOff bool `json:"cutOff,omitempty"`
 	// Replaced reports that an earlier request was a different one.
 	Replaced bool `json:"replaced,omitempty"`
+	// ClassReplaced and TopologyReplaced say in what it differed, and ReplacementReported that there was a report.
+	ClassReplaced       bool `json:"classReplaced,omitempty"`
+	TopologyReplaced    bool `json:"topologyReplaced,omitempty"`
+	ReplacementReported bool `json:"replacementReported,omitempty"`
 	// WaitingSince and OrphanedSince are when the claim got that Standing; zero if it has another one.
 	WaitingSince  time.Time `json:"waitingSince,omitzero"`
 	OrphanedSince time.Time `json:"orphanedSince,omitzero"`
@@ -97,38 +91,29 @@ func StandingOf(
 	return Living
 }
 
-// Replan returns the input for an open operation whose claim lives and has a class. The volume keeps its recorded name.
-func Replan(recorded *Plan, f Facts, s Settings) Observed {
-	in := Observed{SelectedNode: f.SelectedNode, NodeGone: errors.Is(f.RequirementErr, topology.ErrNodeGone)}
-	plan, _, err := makePlan(f, s, recorded.VolumeName())
-	switch {
-	case err == nil:
-		in.Plan = plan
-	case in.NodeGone, apierrors.IsNotFound(f.VACErr), isSourceGone(f):
-	case classOrNodeChanged(recorded, newPlan(f, s)):
-		in.Err = err
-	}
-	return in
-}
-
-func isSourceGone(f Facts) bool {
-	return f.Source.Kind != source.None && f.Snapshot == nil && f.SourceClaim == nil && f.ContentErr == nil
-}
-
 // observed decides the next attempt of an open operation.
 func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Action) {
+	spacing := m.Spacing(s.Plan)
 	s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, in.Standing == Orphaned, now)
 	s.Progress.WaitingSince = since(s.Progress.WaitingSince, in.Standing == WaitingForNode, now)
 	s.nodeGoneSince = since(s.nodeGoneSince, in.NodeGone, now)
+	s.Operation = s.withTopology(in, spacing, now)
+	abandonsNode := in.NodeGone && !s.collects(now)
 	switch {
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now), hasLasted(s.Progress.WaitingSince, maxIdle, now):
 		return m.abandon(s.Operation, ReportExpired, "the claim has not needed it here for 24 hours")
+	// The request was probably wrong, and with some drivers each call for it makes other claims fail.
+	case in.Standing == Orphaned && in.Changed &&
+		(!s.Progress.CutOff || hasLasted(s.Progress.OrphanedSince, maxRequestAge, now)):
+		return m.abandon(s.Operation, ReportExpired, "the claim does not need it any more, and its StorageClass has changed")
 	case in.Standing == WaitingForNode:
 		s.BusySince = time.Time{}
 		return s, []Action{Requeue{Delay: DelayExactly, After: m.RetryMax}}
-	case hasLasted(s.nodeGoneSince, m.Spacing(s.Plan), now):
+	case in.NodeGone && in.Changed, abandonsNode && hasLasted(s.nodeGoneSince, spacing, now):
 		gone := fmt.Errorf("the selected node %q does not exist any more", in.SelectedNode)
 		return s, []Action{RecordEvent{EventFailed(gone)}, UnsetNode{in.SelectedNode}}
+	case abandonsNode: // it may come back
+		return s, []Action{Requeue{Delay: DelayExactly, After: s.nodeGoneSince.Add(spacing).Sub(now)}}
 	case now.Before(s.notBefore):
 		return s, []Action{Requeue{Delay: DelayExactly, After: s.notBefore.Sub(now)}}
 	case in.Err != nil:
@@ -137,16 +122,44 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 	return s, []Action{s.NextRequest(in.Plan, now)}
 }
 
+// withTopology returns the operation after a look at the topology of the cluster.
+func (op Operation) withTopology(in Observed, spacing time.Duration, now time.Time) Operation {
+	outdated := in.NodeGone || in.topology == topologyOutdated
+	switch {
+	case !outdated && in.topology == topologyUnknown:
+		return op
+	case !outdated:
+		op.collectUntil = time.Time{}
+	case !op.collectUntil.IsZero():
+	// A restart makes external-provisioner forget the topology, so operators use one to free such a claim.
+	case op.Recovered && !op.topologySeen:
+		op.collectUntil = now.Add(spacingsToSettle * spacing)
+	default:
+		op.collectUntil = now.Add(maxRequestAge)
+	}
+	op.topologySeen = true
+	return op
+}
+
+// collects reports whether the request is repeated even if its topology is outdated. The driver may be creating the
+// volume there: a request for another place would get AlreadyExists for ever, or a second volume.
+func (op Operation) collects(now time.Time) bool {
+	return !op.Calls.idle && !op.Plan.isLocal() && (op.collectUntil.IsZero() || now.Before(op.collectUntil))
+}
+
 // NextRequest chooses between the recorded request and that of the current plan, which is nil if none can be made.
 func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	recorded := op.Plan
 	if current == nil {
 		return PrepareCall{Plan: recorded}
 	}
-	intentChanged := classOrNodeChanged(recorded, current) ||
-		!maps.Equal(recorded.Request.GetMutableParameters(), current.Request.GetMutableParameters())
-	if intentChanged || op.Calls.LastFinal || hasLasted(op.Progress.RequestedAt, maxRequestAge, now) {
-		return PrepareCall{Plan: current, Replaces: requestsDiffer(recorded, current)}
+	changed := classOrNodeChanged(recorded, current) || attributesChanged(recorded, current)
+	renew := op.Calls.LastFinal || hasLasted(op.Progress.RequestedAt, maxRequestAge, now)
+	if isOutdated(recorded, current.Request.GetAccessibilityRequirements()) {
+		renew = !op.collects(now)
+	}
+	if changed || renew {
+		return PrepareCall{Plan: current, Replaces: requestsDiffer(recorded, current), Changed: changed}
 	}
 	kept := *recorded
 	// A Lease has only some fields of these, and only the class may choose Secrets.
@@ -155,54 +168,23 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	return PrepareCall{Plan: &kept}
 }
 
-func classOrNodeChanged(recorded, current *Plan) bool {
-	switch {
-	case recorded.SelectedNode != current.SelectedNode:
-		return true
-	case recorded.ClassDigest == "": // of an earlier release; parameters cannot change without the UID
-		return recorded.Class.UID != current.Class.UID
-	}
-	return recorded.ClassDigest != current.ClassDigest
-}
-
-// classDigest returns a hash of the content of a class.
-func classDigest(class *storagev1.StorageClass) string {
-	content := storagev1.StorageClass{
-		Provisioner: class.Provisioner, Parameters: class.Parameters, ReclaimPolicy: class.ReclaimPolicy,
-		MountOptions: class.MountOptions, AllowedTopologies: class.AllowedTopologies,
-	}
-	encoded, _ := content.Marshal() // sorts maps, and cannot fail
-	sum := sha256.Sum256(encoded)
-	return hex.EncodeToString(sum[:8])
-}
-
-// requestsDiffer reports whether the driver may take two plans for different volumes.
-func requestsDiffer(recorded, current *Plan) bool {
-	request := current.Request
-	if recorded.TopologyReduced && maps.Equal(recorded.FirstTopology(), current.FirstTopology()) {
-		request = RequestWith(request, recorded.Request.GetAccessibilityRequirements(), nil)
-	}
-	return !proto.Equal(recorded.Request, request) || !ptr.Equal(recorded.Secrets.Provisioner, current.Secrets.Provisioner)
-}
-
-// CheckReachable returns an error if the topology of the volume excludes the selected node. After a replaced request,
-// the driver may return the volume that it has made for another node.
-func CheckReachable(plan *Plan, vol *csi.Volume) error {
-	node := plan.FirstTopology()
-	includesNode := func(accessible *csi.Topology) bool {
-		for key, value := range accessible.GetSegments() {
-			if ofNode, known := node[key]; known && ofNode != value {
-				return false
-			}
+// retried begins a further call of an open operation.
+func (m Machine) retried(op Operation, in Retried, now time.Time) (State, []Action) {
+	var actions []Action
+	if p := &op.Progress; in.Replaces {
+		// Only a call that was cut off is likely to have made a volume that nobody has heard of.
+		if p.CutOff && !p.ReplacementReported {
+			p.ReplacementReported, actions = true, append(actions, m.reportReplaced(op.Plan))
 		}
-		return true
+		p.Replaced, p.RequestedAt = true, now
+		p.ClassReplaced = p.ClassReplaced || classChanged(op.Plan, in.Plan) || attributesChanged(op.Plan, in.Plan)
+		p.TopologyReplaced = p.TopologyReplaced || !maps.Equal(op.Plan.FirstTopology(), in.Plan.FirstTopology())
 	}
-	accessible := vol.GetAccessibleTopology()
-	if plan.SelectedNode == "" || len(accessible) == 0 || slices.ContainsFunc(accessible, includesNode) {
-		return nil
+	if in.Replaces || in.Changed {
+		op.collectUntil = time.Time{}
 	}
-	return failed("volume %q of an earlier request is not accessible from the selected node %q", vol.GetVolumeId(),
-		plan.SelectedNode)
+	op.Plan, op.Blocked = in.Plan, Blocked{}
+	return Creating{op}, append(actions, CreateVolume{})
 }
 
 // since returns from when on a condition has held, zero if it does not hold now.

@@ -12,16 +12,23 @@ type ReportReason string
 
 // The reasons.
 const (
-	// ReportReplaced: another request has replaced one that had no final answer.
+	// ReportReplaced: another request has replaced one whose call was cut off.
 	ReportReplaced ReportReason = "replaced"
 	// ReportFailed: an orphaned operation has ended with a final error, or its volume can get no PersistentVolume.
 	ReportFailed ReportReason = "failed"
-	// ReportExpired: an operation was orphaned or has waited for too long, or too many are orphaned.
+	// ReportExpired: an operation was orphaned or has waited for too long, its class has changed, or too many
+	// are orphaned.
 	ReportExpired ReportReason = "expired"
 	// ReportUnattended: the volume of an unattended operation is kept.
 	ReportUnattended ReportReason = "unattended"
-	// ReportUnrecorded: the process has stopped with an open operation that no Lease has.
+	// ReportUnrecorded: the process has stopped with an orphaned operation that no Lease has.
 	ReportUnrecorded ReportReason = "unrecorded"
+	// ReportRetained: the PersistentVolume of an orphaned operation stays, because its class says Retain.
+	ReportRetained ReportReason = "retained"
+	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory of a retained one.
+	ReportShared ReportReason = "shared"
+	// ReportKept: a PersistentVolume without a claim is deleted, and its volume is kept.
+	ReportKept ReportReason = "kept"
 )
 
 // ErrUnattended is why an unattended operation does not delete a volume.
@@ -32,7 +39,7 @@ func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
 	return Report{Plan: plan, Reason: reason, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"Driver %s may have a volume %q without a PersistentVolume. Look for it in the storage system and delete it there if it is not used. Its operation has ended: %s",
+			"Driver %s may have a volume %q without a PersistentVolume. Look for it in the storage system and delete it there unless a PersistentVolume has it. Its operation has ended: %s",
 			m.Driver, plan.VolumeName(), cause),
 	}}
 }
@@ -41,12 +48,12 @@ func (m Machine) reportReplaced(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportReplaced, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"The request for volume %q has changed after a call without a final answer. The volume may have the earlier parameters, or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
+			"The request for volume %q has changed after a call that was cut off. The volume may have the earlier parameters, or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
 			plan.VolumeName(), m.Driver),
 	}}
 }
 
-func (m Machine) reportRetained(plan *Plan) Report {
+func (m Machine) reportUnattended(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportUnattended, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
@@ -55,8 +62,28 @@ func (m Machine) reportRetained(plan *Plan) Report {
 	}}
 }
 
+func (m Machine) reportRetained(plan *Plan) Report {
+	return Report{Plan: plan, Reason: ReportRetained, Event: Event{
+		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
+		Message: fmt.Sprintf(
+			"PersistentVolume %s of driver %s was finished when its claim did not need it any more. It stays, because its StorageClass says Retain. To delete the volume, set spec.persistentVolumeReclaimPolicy to Delete",
+			plan.VolumeName(), m.Driver),
+	}}
+}
+
 // eventEarlierVolume is for AlreadyExists after a replaced request.
-func eventEarlierVolume(err error) Event {
+func eventEarlierVolume(p Progress, err error) Event {
+	var changed, undo string
+	switch {
+	case p.ClassReplaced && p.TopologyReplaced:
+		changed, undo = "class and topology", "Restore the StorageClass or VolumeAttributesClass as it was and add a node in the earlier topology"
+	case p.ClassReplaced:
+		changed, undo = "class", "Restore the StorageClass or VolumeAttributesClass as it was"
+	case p.TopologyReplaced:
+		changed, undo = "topology", "Have a node in the earlier topology selected for the claim"
+	default:
+		changed, undo = "parameters", "Restore the StorageClass, the flags and the metadata of the claim as they were"
+	}
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"The volume exists from an earlier request with other parameters. Restore the StorageClass as it was, or create the claim again: %v", err)}
+		"The volume exists from an earlier request, before a change of its %s. %s, or create the claim again: %v", changed, undo, err)}
 }

@@ -100,6 +100,10 @@ type Operation struct {
 	cutOffAt      time.Time // the last call was cut off
 	notBefore     time.Time // of the first call after a takeover
 	nodeGoneSince time.Time
+	collectUntil  time.Time // the end of the calls with an outdated topology
+
+	// topologySeen reports that this process has compared the topology of the request with that of the cluster.
+	topologySeen bool
 }
 
 // OperationOf returns the operation of a state, and whether it has one.
@@ -126,6 +130,13 @@ func Outstanding(s State) bool {
 	case nil, Skipped, Blocked, Beginning, AwaitingNode, Saved:
 	}
 	return false
+}
+
+// AtWork reports whether the driver may be creating the volume right now.
+func AtWork(s State) bool {
+	_, calling := s.(Creating)
+	open, isOpen := s.(Uncertain)
+	return calling || isOpen && !open.Calls.idle
 }
 
 // ClaimOf returns the last known version of the claim; nil for the state nil.

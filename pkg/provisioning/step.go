@@ -6,6 +6,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -98,8 +99,15 @@ func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 	if in.PV == "" || in.Progress.CutOff { // a process that has saved the PersistentVolume had no call running
 		op = op.cutOff(in.Takeover.CutOffAt)
 	}
-	if in.PV != "" {
-		return Saved{Claim: in.Plan.Claim, PV: in.PV}, []Action{EndOperation{m.holdUntil(op)}, ReleaseSource{in.Plan}}
+	hold, finished := m.holdUntil(op), !in.Progress.EndsAt.IsZero()
+	if finished && in.Progress.EndsAt.Before(hold) { // a restart does not prolong the wait
+		hold = in.Progress.EndsAt
+	}
+	switch {
+	case in.PV != "":
+		return Saved{Claim: in.Plan.Claim, PV: in.PV}, []Action{EndOperation{hold}, ReleaseSource{in.Plan}}
+	case finished: // somebody has removed the PersistentVolume since, and may have kept the volume
+		return nil, []Action{EndOperation{}, ReleaseSource{in.Plan}}
 	}
 	// Until the driver answers, it is assumed to be busy with an earlier call.
 	op.Calls, op.BusySince = unknownCalls(now), now
@@ -169,12 +177,14 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	case in.Deleted:
 	case in.Call.Outcome == outcome.Reschedule:
 		next = UnsetNode{op.Plan.SelectedNode}
+	case !op.collectUntil.IsZero() && op.collects(now):
+		event, next = eventCollecting(in.Err), Requeue{Delay: delayAfter(in.Err)}
 	case !op.nodeGoneSince.IsZero(): // the claim is rescheduled then, however long its backoff is
-		next = Requeue{Delay: DelayExactly, After: m.Spacing(op.Plan)}
+		next = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
 	case op.Calls.LastFinal && outcome.Slow(in.Err):
 		op.Blocked, event = m.blocked(op.Plan, in, now), eventInfeasible(in.Err)
 	case in.Call.Code == codes.AlreadyExists && op.Progress.Replaced:
-		event = eventEarlierVolume(in.Err)
+		event = eventEarlierVolume(op.Progress, in.Err)
 	default:
 		next = Requeue{Delay: delayAfter(in.Err)}
 	}
@@ -225,13 +235,7 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 	case Observed:
 		return m.observed(s, in, now)
 	case Retried:
-		var actions []Action
-		if in.Replaces {
-			actions = append(actions, m.reportReplaced(s.Plan))
-			s.Progress.Replaced, s.Progress.RequestedAt = true, now
-		}
-		s.Plan, s.Blocked = in.Plan, Blocked{}
-		return Creating(s), append(actions, CreateVolume{})
+		return m.retried(s.Operation, in, now)
 	case NodeUnset:
 		return s, afterNodeUnset(in)
 	case Abandoned:
@@ -283,7 +287,10 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 }
 
 func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
-	if in.Retained {
+	switch {
+	case in.Retained:
+		actions = append(actions, m.reportUnattended(s.Plan))
+	case in.Orphaned && s.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
 		actions = append(actions, m.reportRetained(s.Plan))
 	}
 	actions = append(actions, EndOperation{m.holdUntil(s.Operation)})

@@ -43,6 +43,9 @@ func TestStep(t *testing.T) {
 			Uncertain{Operation{Plan: modelPlan, Calls: unknownCalls(now), Recorded: true, Recovered: true, BusySince: now, Progress: Progress{Open: true}}},
 			[]string{"ReleaseSource"},
 		},
+		"a finished operation is not repeated, even without its PersistentVolume": {
+			nil, Recovered{Plan: modelPlan, Progress: Progress{CutOff: true, EndsAt: now}}, nil, []string{"EndOperation", "ReleaseSource"},
+		},
 		"a second volume of the claim is deleted": {Unsaved{Operation: op, PV: modelPV}, VolumeExtra{errSome}, Unsaved{Operation: orphaned, PV: modelPV}, []string{"RecordEvent", "DeleteVolume"}},
 		"the operation ends before the event is recorded": {
 			Unsaved{Operation: op, PV: modelPV}, PVExists{Name: "pv", Claim: modelClaim}, Saved{Claim: modelClaim, PV: "pv"}, []string{"EndOperation", "RecordEvent", "ReleaseSource"},
@@ -63,7 +66,7 @@ func TestStep(t *testing.T) {
 		},
 		"the driver is busy": {
 			Creating{unanswered}, Failed{Claim: modelClaim, Err: busy, Call: &Call{Start: now, Outcome: outcome.Background, Code: codes.Aborted}},
-			Uncertain{Operation{Plan: modelPlan, Recorded: true, Calls: Calls{Unanswered: true, since: now}, BusySince: now, Progress: Progress{Open: true}}}, []string{"RecordEvent", "Requeue"},
+			Uncertain{Operation{Plan: modelPlan, Recorded: true, Calls: Calls{Unanswered: true, since: now, idle: true}, BusySince: now, Progress: Progress{Open: true}}}, []string{"RecordEvent", "Requeue"},
 		},
 		"a stuck operation was reported less than five minutes ago": {
 			Uncertain{Operation{Plan: modelPlan, ReportedAt: now.Add(time.Second - reportStuckEvery)}}, Stuck{"c"},

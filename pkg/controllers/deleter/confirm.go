@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -20,7 +21,9 @@ var errChanged = outcome.With(outcome.NotOurs, errors.New("the PersistentVolume 
 // the PersistentVolume is the last thing that is read from the API server.
 func (c *Controller) confirm(ctx context.Context, d provisioning.Deletion) error {
 	reader := c.reader
-	if err := c.confirmUnshared(ctx, d); err != nil {
+	doomed := reader.VolumeOf(d.PV)
+	doomed.Handle = d.Handle()
+	if err := c.confirmUnshared(ctx, doomed); err != nil {
 		if _, retained := errors.AsType[*provisioning.RetainedError](err); retained {
 			return cmp.Or(c.confirmReleased(ctx, d.PV), err)
 		}
@@ -33,27 +36,33 @@ func (c *Controller) confirm(ctx context.Context, d provisioning.Deletion) error
 		return err
 	}
 	// The reads may have waited for the rate limit, and the caches have moved on.
-	if err := d.CheckUnshared(reader.PVsByHandle(d.Handle()), c.unsavedPV(d.PV)); err != nil {
+	if err := c.checkUnused(doomed, reader.Sharing(doomed)); err != nil {
 		return errors.New(err.Error()) // no RetainedError: a cache may delay a deletion, but not decide to keep the volume
 	}
 	return reader.CheckDetached(d.PV)
 }
 
 // confirmUnshared returns an error if another PersistentVolume needs the volume.
-func (c *Controller) confirmUnshared(ctx context.Context, d provisioning.Deletion) error {
-	others, err := c.reader.OtherPVs(ctx, d.Handle(), d.PV.Name)
+func (c *Controller) confirmUnshared(ctx context.Context, doomed provisioning.Volume) error {
+	others, err := c.reader.LiveSharing(ctx, doomed)
 	if err != nil {
 		return err
 	}
-	if err := d.CheckUnshared(others, c.unsavedPV(d.PV)); err != nil {
+	if err := c.checkUnused(doomed, others); err != nil {
 		return err
 	}
 	for _, other := range others { // all are released, if their phase is true
-		if err := c.reader.CheckUnclaimed(ctx, other); err != nil {
+		if err := c.reader.CheckUnclaimed(ctx, other.PV); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// checkUnused is provisioning.CheckUnused with the saved volumes and with those that are about to be saved.
+func (c *Controller) checkUnused(doomed provisioning.Volume, saved []provisioning.Volume) error {
+	upcoming := c.operations.UpcomingVolumes(doomed, doomed.PV.Spec.ClaimRef.UID)
+	return provisioning.CheckUnused(doomed, slices.Concat(saved, upcoming))
 }
 
 // confirmReleased asks the API server whether pv must still be deleted and whether its claim is gone, both at once.

@@ -51,6 +51,19 @@ type Creations interface {
 	OnOperationChange(changed func(claim types.UID))
 }
 
+// Operations is what the deleter asks of a Creations that offers it, as provisioner.Controller does.
+type Operations interface {
+	// UpcomingVolumes returns the volumes of other claims that are about to get a PersistentVolume and may have the data
+	// of v.
+	UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume
+	// VolumeEnded is OperationEnded for the operation of the claim that has this volume name.
+	VolumeEnded(claim types.UID, volumeName string) bool
+	// Retain returns an error while a Lease may have an operation that would delete the volume of pv.
+	Retain(pv *corev1.PersistentVolume) error
+	// ReportPV tells the administrator to look for the volume of pv.
+	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
+}
+
 // Config describes a Controller. All fields are required.
 type Config struct {
 	*shared.Parts
@@ -76,6 +89,7 @@ type Controller struct {
 	driver       VolumeDriver
 	withMigrated func(ctx context.Context, migrated bool) context.Context
 	creations    Creations
+	operations   Operations
 	locks        *loop.Locks
 
 	events   *events.Recorder
@@ -111,6 +125,7 @@ func New(cfg Config) (*Controller, error) {
 		driver:       cfg.Driver,
 		withMigrated: cfg.WithMigrated,
 		creations:    cfg.Creations,
+		operations:   operationsOf(cfg),
 		locks:        cfg.Locks,
 		events:       cfg.Events,
 		observer:     cfg.Observer,
@@ -233,8 +248,8 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 // queueSharing queues the released PersistentVolumes that have the volume of pv, and so wait for it. After their
 // backoff a pv that retains the volume might be gone already.
 func (c *Controller) queueSharing(pv *corev1.PersistentVolume) {
-	for _, other := range c.reader.PVsByHandle(c.reader.HandleOf(pv)) {
-		if other.Name != pv.Name && volume.ShouldDelete(other) {
+	for _, other := range c.reader.Sharing(c.reader.VolumeOf(pv)) {
+		if other.Name != pv.Name && volume.ShouldDelete(other.PV) {
 			c.queue.Add(other.Name)
 		}
 	}

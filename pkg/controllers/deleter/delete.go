@@ -84,7 +84,11 @@ func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume) lo
 		err := c.deleteVolume(ctx, pv)
 		if retained, ok := errors.AsType[*provisioning.RetainedError](err); ok {
 			c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeKept })
-			c.events.Record(pv, provisioning.EventRetained(retained))
+			if retained.SamePlace() {
+				c.operations.ReportPV(ctx, pv, provisioning.ReportShared, provisioning.EventSharedPlace(retained))
+			} else {
+				c.events.Record(pv, provisioning.EventRetained(retained))
+			}
 			klog.FromContext(ctx).Info("Removing the PersistentVolume without its volume", "reason", retained.Error())
 			return c.removeWithoutVolume(ctx, pv)
 		}
@@ -140,7 +144,7 @@ func (c *Controller) startSpan(ctx context.Context, pv *corev1.PersistentVolume)
 func (c *Controller) operationEnded(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedClaim = ref.UID }) // first: the operation may end during the call
-	if !c.creations.OperationEnded(ref.UID) {
+	if !c.operations.VolumeEnded(ref.UID, pv.Name) {
 		return false
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedClaim = "" })
@@ -178,7 +182,7 @@ type call struct {
 // prepare plans the deletion, reads its secret and confirms it.
 func (c *Controller) prepare(ctx context.Context, pv *corev1.PersistentVolume) (*call, error) {
 	facts := c.reader.DeletionFacts(pv, "")
-	facts.SameHandle = nil // confirm reads them from the API server
+	facts.SameHandle, facts.SamePlace = nil, nil // confirm reads them from the API server
 	d, _, err := provisioning.PlanDeletion(facts, c.settings, c.reader.Translator)
 	if err != nil {
 		return nil, err
@@ -188,12 +192,6 @@ func (c *Controller) prepare(ctx context.Context, pv *corev1.PersistentVolume) (
 		return nil, err
 	}
 	return next, c.confirm(ctx, d)
-}
-
-// unsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume of pv;
-// "" if there is none.
-func (c *Controller) unsavedPV(pv *corev1.PersistentVolume) string {
-	return c.creations.UnsavedPV(c.reader.HandleOf(pv), pv.Spec.ClaimRef.UID)
 }
 
 // readSecret sets the secret values of the call. If the secret does not exist or access to it is forbidden, it sets the

@@ -58,7 +58,7 @@ func TestDeletionConditions(t *testing.T) {
 					w.Errorf("finalizers %v", pv.Finalizers)
 				}
 				kept := name == "available and going, never claimed"
-				if told := len(w.eventsWith("Normal VolumeKept")); (told == 1) != kept {
+				if told := len(w.eventsWith("Warning VolumeKept", "handle-pv")); (told == 1) != kept {
 					w.Errorf("%d events that the volume is kept", told)
 				}
 			})

@@ -128,26 +128,19 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 	}
 	logger.V(2).Info("Changed the finalizer")
 	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
-		c.events.Record(pv, provisioning.EventVolumeKept())
+		c.operations.ReportPV(ctx, pv, provisioning.ReportKept, provisioning.EventUnboundPVDeleted(c.reader.HandleOf(pv)))
 	}
 	return loop.Done()
-}
-
-// retainer is implemented by Creations that record operations.
-type retainer interface {
-	// Retain returns an error while a Lease may have an operation that would delete the volume of pv.
-	Retain(pv *corev1.PersistentVolume) error
 }
 
 // recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that
 // was changed to Retain must outlive the record of its creation, from which a later process would save it again, with
 // Delete.
 func (c *Controller) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
-	creations, records := c.creations.(retainer)
-	if !records || pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true
 	}
-	err := creations.Retain(pv)
+	err := c.operations.Retain(pv)
 	if err == nil {
 		return true
 	}

@@ -442,6 +442,12 @@ func (a *apiServer) PVsByHandle(handle string) []*corev1.PersistentVolume {
 	})
 }
 
+func (a *apiServer) PVsByClaimName(namespace, name string) []*corev1.PersistentVolume {
+	return cachedAs(a, func(pv *corev1.PersistentVolume) bool {
+		return pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Namespace == namespace && pv.Spec.ClaimRef.Name == name
+	})
+}
+
 func (a *apiServer) Class(name string) *storagev1.StorageClass {
 	return first(cachedAs(a, func(class *storagev1.StorageClass) bool { return class.Name == name }))
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -78,6 +79,7 @@ type Controller struct {
 	recording        bool // new operations get a Lease
 	recovered        recoveredOperations
 	operationChanged []func(claim types.UID)
+	calledAtStop     sync.Map // the claims without a record that have had their one call after the stop
 }
 
 // New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run
@@ -187,6 +189,12 @@ func (c *Controller) ForSource(key string) bool {
 // changed. Safe for concurrent use.
 func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
 
+// VolumeEnded is OperationEnded for the operation of the claim that has this volume name. An orphaned one does not hold
+// back the PersistentVolume that its claim was bound to.
+func (c *Controller) VolumeEnded(claim types.UID, volumeName string) bool {
+	return c.operations.VolumeEnded(claim, volumeName)
+}
+
 // Retain must return nil before a PersistentVolume that was changed to Retain loses its finalizer; see
 // operations.Store.Retain. Safe for concurrent use.
 func (c *Controller) Retain(pv *corev1.PersistentVolume) error {
@@ -221,7 +229,7 @@ func (l operationListener) Recovered(op operations.Operation) {
 // Reported implements operations.Listener.
 func (l operationListener) Reported(lease *coordinationv1.Lease, reason error) {
 	l.c.leaseEvents.Eventf(lease, corev1.EventTypeWarning, "OperationNotReplayed",
-		"The CreateVolume operation in this Lease is not continued by driver %s: %v. Look for its volume in the storage system, then delete the Lease", l.c.settings.Driver, reason)
+		"The CreateVolume operation in this Lease is not continued by driver %s: %v. Look for its volume in the storage system, and delete it unless a PersistentVolume has it. Then delete the Lease", l.c.settings.Driver, reason)
 }
 
 // Waiting returns the claims that need a volume now, the oldest first. In node deployment it returns only those for

@@ -126,10 +126,8 @@ func (c *Controller) callCreate(
 		return created, failed
 	}
 	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)
-	if err == nil && op.Progress.Replaced && op.Progress.OrphanedSince.IsZero() {
-		unusable, err = resp.GetVolume().GetVolumeId(), provisioning.CheckReachable(plan, resp.GetVolume())
-	}
 	if err == nil {
+		c.warnIfUnreachable(plan, pv, resp.GetVolume().GetAccessibleTopology())
 		return provisioning.Created{PV: pv, Handle: resp.GetVolume().GetVolumeId()}, provisioning.Failed{}
 	}
 	if unusable != "" {
@@ -139,6 +137,16 @@ func (c *Controller) callCreate(
 	failed.Call.Outcome = outcome.Of(err)
 	failed.Call.MayBeRunning = failed.Call.Outcome == outcome.Background // the volume exists
 	return created, failed
+}
+
+// warnIfUnreachable tells a living claim that no node can reach its new volume. That is saved all the same: some
+// drivers always put a copy beside its source, and would do so again.
+func (c *Controller) warnIfUnreachable(plan *provisioning.Plan, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
+	if c.reader.Unreachable(accessible) && !plan.ChosenByClass(accessible) {
+		if claim := c.informers.ClaimByUID(plan.Claim.UID); !provisioning.IsOrphaned(claim) {
+			c.events.Record(claim, provisioning.EventUnreachable(pv, accessible))
+		}
+	}
 }
 
 // cleanUp deletes a volume that cannot be used, in at most cleanupTries calls.
@@ -159,22 +167,6 @@ func (c *Controller) cleanUp(
 		}
 	}
 	return err
-}
-
-// checkUnused returns an error if the volume that was created for the claim has a PersistentVolume, or another claim is
-// about to get one for it, or if that is unknown.
-func (c *Controller) checkUnused(ctx context.Context, handle string, plan *provisioning.Plan) error {
-	if name := c.states.unsavedPV(handle, plan.Claim.UID); name != "" {
-		return provisioning.InUseBy(name, handle)
-	}
-	pv, err := c.reader.PV(ctx, plan.VolumeName()) // another process may just have saved it
-	if err != nil {
-		return err
-	}
-	if c.isOwnPV(pv) && c.reader.HandleOf(pv) == handle {
-		return provisioning.InUseBy(pv.Name, handle)
-	}
-	return c.reader.CheckUnused(ctx, handle)
 }
 
 // unsetNode removes the annotation for the selected node from the claim, so that the scheduler selects a node again. It

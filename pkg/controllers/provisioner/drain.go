@@ -16,11 +16,14 @@ func (c *Controller) unfinished(work context.Context) func() []loop.Task {
 	tried := map[types.UID]bool{}
 	return func() (tasks []loop.Task) {
 		for _, uid := range c.states.where(c.mustFinish) {
-			if !tried[uid] {
-				op, _ := provisioning.OperationOf(c.states.get(uid))
-				tried[uid] = op.Recorded // the next process can try again as well
-				tasks = append(tasks, loop.Task{Key: string(uid), Do: func() { c.finish(work, uid) }})
+			state := c.states.get(uid)
+			_, unsaved := state.(provisioning.Unsaved)
+			if _, hadCall := c.calledAtStop.Load(uid); tried[uid] || hadCall && !unsaved {
+				continue
 			}
+			op, _ := provisioning.OperationOf(state)
+			tried[uid] = op.Recorded // the next process can try again as well
+			tasks = append(tasks, loop.Task{Key: string(uid), Do: func() { c.finish(work, uid) }})
 		}
 		return tasks
 	}
@@ -56,20 +59,25 @@ func (c *Controller) finish(work context.Context, uid types.UID) {
 		case unsaved:
 			return c.saveAgain(work, uid)
 		default:
-			defer c.releaseLimits(uid, loop.Done())
-			return c.syncLocked(work, uid)
+			if _, hadCall := c.calledAtStop.Load(uid); !hadCall {
+				defer c.releaseLimits(uid, loop.Done())
+				c.calledAtStop.Store(uid, true)
+				if c.syncLocked(work, uid) == loop.Wait() { // for the limit of its source
+					c.calledAtStop.Delete(uid)
+				}
+			}
 		}
 		return loop.Done()
 	})
 }
 
 // reportUnfinished logs the outstanding operations when the process ends. The next process resumes those that are
-// recorded. The volumes of the others are reported.
+// recorded, and requests the same volume for a living claim. The volumes of the others are reported.
 func (c *Controller) reportUnfinished(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	for _, uid := range c.states.where(provisioning.Outstanding) {
 		op, _ := provisioning.OperationOf(c.states.get(uid))
-		if op.Recorded {
+		if op.Recorded || op.Progress.OrphanedSince.IsZero() && !provisioning.IsOrphaned(c.informers.ClaimByUID(uid)) {
 			logger.Info("Left to the next process", "PVC", klog.KObj(op.Plan.Claim), "volume", op.Plan.VolumeName())
 			continue
 		}

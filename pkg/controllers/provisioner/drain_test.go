@@ -103,7 +103,7 @@ func TestStopFinishesUnrecordedOperation(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
 				w.api.failing(forbidLeases)
-				w.driver.answers(madeInBad, noAnswer, noAnswer)
+				w.driver.answers(madeInBad)
 				w.claim("c")
 				w.pass(100 * time.Millisecond)
 				forget(w)
@@ -151,7 +151,7 @@ func TestLongCallDoesNotDelayStopTasks(t *testing.T) {
 				if w.pv("pvc-uid-of-c") == nil {
 					t.Error("the volume has no PersistentVolume")
 				}
-				if inTime := w.pv("pvc-uid-of-long") != nil; inTime != (took < drainTime) || inTime == w.inLog("Look for a volume", `volume="pvc-uid-of-long"`) {
+				if inTime := w.pv("pvc-uid-of-long") != nil; inTime != (took < drainTime) || inTime == w.inLog("Left to the next process", `volume="pvc-uid-of-long"`) {
 					t.Errorf("the stop took %s, the other volume was saved: %v", took, inTime)
 				}
 			})
@@ -159,13 +159,14 @@ func TestLongCallDoesNotDelayStopTasks(t *testing.T) {
 	}
 }
 
-// What cannot be finished in time is left, and the log has the name of the volume.
+// An orphaned operation that cannot be finished in time is reported.
 func TestStopLogsUnfinishedOperations(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.api.failing(forbidLeases)
 		w.driver.answers(madeInBad, endless, endless)
 		w.claim("c")
 		w.pass(100 * time.Millisecond)
+		w.remove(w.live("c"))
 		if took := w.term(drainTime); took != drainTime {
 			t.Errorf("the stop took %s, want %s", took, drainTime)
 		}
@@ -335,12 +336,13 @@ func TestStopSavesWithoutSlot(t *testing.T) {
 	})
 }
 
-// After a final error, a stop does not repeat the call, and reports the volume.
+// After a final error, a stop does not repeat the call, and reports the volume of a deleted claim.
 func TestStopAfterFinalError(t *testing.T) {
 	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
 		w.driver.answers(append([]answer{noAnswer}, slices.Repeat([]answer{final}, 100)...)...)
 		w.claim("c")
 		w.pass(1600 * time.Millisecond)
+		w.remove(w.live("c"))
 		if took := w.term(drainTime); took != 0 {
 			t.Errorf("the stop took %s", took)
 		}
@@ -360,7 +362,7 @@ func TestStopWithoutPermissionToSave(t *testing.T) {
 		logged string
 	}{
 		"recorded":     {[]string{"create"}, nil, 0, "Left to the next process"},
-		"not recorded": {[]string{"create"}, forbidLeases, drainTime, "Look for a volume"},
+		"not recorded": {[]string{"create"}, forbidLeases, drainTime, "Left to the next process"},
 		"refused by a webhook": {nil, func(verb, resource, _ string) error {
 			if verb == "create" && resource == "persistentvolumes" {
 				return apierrors.NewForbidden(corev1.Resource(resource), "", errors.New("denied by a webhook"))
@@ -412,22 +414,20 @@ func TestStopSavesVolumeOfLastCall(t *testing.T) {
 	})
 }
 
-// During a stop an unanswered call is repeated every half second, not at once.
-func TestStopRetriesPeriodically(t *testing.T) {
+// During a stop an operation without a record gets one more call. The next process asks again for a living claim.
+func TestStopMakesOneMoreCall(t *testing.T) {
 	inWorld(t, func(cfg *setup) { cfg.Operations, cfg.CreateWorkers = nil, 1 }, func(t *testing.T, w *world) {
-		slow := noAnswer
-		slow.after = 700 * time.Millisecond
-		w.driver.answers(noAnswer, slow, slow, slow, answer{})
-		w.claim("c")
+		w.driver.answers(always(aborted)...)
+		w.claim("living")
+		deleted := w.claim("deleted")
 		w.pass(100 * time.Millisecond)
-		stop := time.Since(w.driver.begin)
-		w.term(drainTime)
-		var at []time.Duration
-		for _, call := range w.driver.createCalls()[1:] {
-			at = append(at, call.at-stop)
+		w.remove(deleted)
+		if took := w.term(drainTime); took > time.Second || len(w.driver.createCalls()) != 4 {
+			t.Errorf("the stop took %s, calls at %v", took, w.driver.at())
 		}
-		if diff := cmp.Diff([]time.Duration{0, time.Second, 2 * time.Second, 3 * time.Second}, at); diff != "" {
-			t.Errorf("calls at (-want +got):\n%s", diff)
+		w.reports(provisioning.ReportUnrecorded, 1)
+		if !w.inLog("Look for a volume", `volume="pvc-uid-of-deleted"`) {
+			t.Error("the report is not for the deleted claim")
 		}
 	})
 }
@@ -543,7 +543,7 @@ func TestStopLogsOperationsWithoutSlot(t *testing.T) {
 			t.Errorf("%d CreateVolume calls", n)
 		}
 		for _, volume := range []string{"pvc-uid-of-c", "pvc-uid-of-d"} {
-			if !w.inLog("Look for a volume", volume) {
+			if !w.inLog("Left to the next process", volume) {
 				t.Errorf("the log does not name the volume %s", volume)
 			}
 		}
@@ -649,7 +649,7 @@ func TestLostLeaderLease(t *testing.T) {
 		if w.pv("pvc-uid-of-answered") == nil {
 			t.Error("the PersistentVolume of the answered call was not saved")
 		}
-		if !w.inLog("Look for a volume", `volume="pvc-uid-of-open"`) {
+		if !w.inLog("Left to the next process", `volume="pvc-uid-of-open"`) {
 			t.Error("the log does not name the volume that is left open")
 		}
 	})

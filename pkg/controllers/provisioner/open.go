@@ -30,9 +30,11 @@ func (c *Controller) resumeRecovered(ctx context.Context, op operations.Operatio
 	}
 	logger := klog.FromContext(ctx)
 	if c.endsOperation(pv, claim) {
-		logger.V(2).Info("The operation of an earlier process has ended, its PersistentVolume exists", "PV", klog.KObj(pv))
 		in.PV = pv.Name
 		c.endForeignRecords(pv)
+	}
+	if in.PV != "" || !op.Progress.EndsAt.IsZero() {
+		logger.V(2).Info("The operation of an earlier process has saved its PersistentVolume", "PV", klog.KRef("", op.VolumeName))
 		c.recovered.drop(op.Claim.UID) // before the step, which releases the source if no operation needs it
 	} else {
 		logger.Info("Taking over an operation",
@@ -85,6 +87,8 @@ func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loo
 	class := c.reader.ServedClass(recorded.Class.Name)
 	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.node)}
 	switch {
+	case in.Standing == provisioning.Orphaned:
+		in.Changed = recorded.ClassChanged(class)
 	case in.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, claim, class)
 	case in.Standing == provisioning.Living && c.stillBlocked(ctx, s.Blocked, claim, class):
@@ -172,7 +176,10 @@ func (c *Controller) prepareRetry(ctx context.Context, a *attempt, call provisio
 	case err != nil:
 		return c.reportFailure(ctx, provisioning.Failed{Claim: a.claim, Err: err})
 	}
-	return provisioning.Retried{Plan: plan, Replaces: call.Replaces}
+	if call.Changed {
+		c.claims.Forget(a.claim.UID)
+	}
+	return provisioning.Retried{Plan: plan, Replaces: call.Replaces, Changed: call.Changed}
 }
 
 // withFullTopology returns the plan with its full topology requirement, if an earlier process has recorded a reduced

@@ -30,16 +30,27 @@ const pvOfC = "pvc-uid-of-c"
 
 func always(a answer) []answer { return slices.Repeat([]answer{a}, 20000) }
 
-// zones is a Topologies in which each node is a zone of its own.
-type zones struct{ gone atomic.Bool }
+// zones is a Topologies in which each node is a zone of its own. That of localNode has the name of the node. After
+// relabeled, each node is in the zone of node b.
+type zones struct{ gone, relabeled atomic.Bool }
+
+const localNode = "local"
 
 func zoneOf(node string) []*csi.Topology {
+	if node != localNode && node != "here" {
+		node = "zone-" + node
+	}
 	return []*csi.Topology{{Segments: map[string]string{"host": node}}}
 }
+
+func (z *zones) Unreachable([]*csi.Topology) bool { return z.gone.Load() }
 
 func (z *zones) Require(_ context.Context, r topology.Request) (*csi.TopologyRequirement, error) {
 	if z.gone.Load() {
 		return nil, topology.ErrNodeGone
+	}
+	if z.relabeled.Load() {
+		r.SelectedNode = "b"
 	}
 	return &csi.TopologyRequirement{Requisite: zoneOf(r.SelectedNode), Preferred: zoneOf(r.SelectedNode)}, nil
 }
@@ -108,7 +119,7 @@ func inBothProcesses(t *testing.T, edit func(*setup), test func(t *testing.T, w 
 
 func TestCorrectedClassReplacesRequestAtOnce(t *testing.T) {
 	inBothProcesses(t, nil, func(t *testing.T, w *world, meanwhile func()) {
-		w.driver.answers(always(aborted)...)
+		w.driver.answers(always(timedOut)...)
 		w.claim("c")
 		w.pass(10 * time.Minute)
 		w.cfg.Settings.VolumeNamePrefix = "other"
@@ -118,11 +129,11 @@ func TestCorrectedClassReplacesRequestAtOnce(t *testing.T) {
 		if req := w.lastRequest(); req.GetParameters()["type"] != "right" || req.GetName() != pvOfC {
 			t.Errorf("request %v, want the new parameters and the recorded name", req)
 		}
-		if len(w.events.having("Restore the StorageClass", "create the claim again", "AlreadyExists")) != 1 {
+		if len(w.events.having("change of its class.", "Restore the StorageClass", "create the claim again", "AlreadyExists")) != 1 {
 			t.Errorf("no event has the way out: %v", w.events.having())
 		}
-		if w.pass(5 * time.Minute); w.pv(pvOfC) == nil {
-			t.Error("no PersistentVolume")
+		if w.pass(time.Second); w.pv(pvOfC) == nil {
+			t.Error("no PersistentVolume after the first step of the backoff")
 		}
 		w.reports(provisioning.ReportReplaced, 1)
 	})
@@ -158,7 +169,7 @@ func TestDrift(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, withMetadata, func(t *testing.T, w *world) {
-				w.driver.answers(append([]answer{aborted}, always(tc.answer)...)...)
+				w.driver.answers(append([]answer{timedOut}, always(tc.answer)...)...)
 				w.claim("c")
 				w.pass(0)
 				w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Annotations["team"] = "red" })
@@ -183,22 +194,43 @@ func TestInvalidArgumentDelaysOpenOperation(t *testing.T) {
 	})
 }
 
-// The volume of the first request is in the wrong zone. It is deleted and requested again.
+// The driver returns the volume of the first request, which is in another zone than the new node.
 func TestOtherNodeReplacesRequest(t *testing.T) {
 	inBothProcesses(t, new(zones).use, func(t *testing.T, w *world, meanwhile func()) {
-		w.driver.answers(always(away)...)
+		w.driver.answers(always(timedOut)...)
 		w.claimOn("a")
 		meanwhile()
-		w.driver.answers(madeIn("a"), madeIn("b"))
-		if w.selectNode("b"); len(w.driver.deleteCalls()) != 1 || w.pv(pvOfC) != nil {
+		w.driver.answers(exists, madeIn("a"))
+		if w.selectNode("b"); len(w.events.having("change of its topology.", "create the claim again")) != 1 {
+			t.Errorf("no event names the change: %v", w.events.having())
+		}
+		if w.pass(time.Minute); len(w.driver.deleteCalls()) != 0 || w.pv(pvOfC) == nil {
 			t.Fatalf("deleted %v, PersistentVolume %v", w.driver.deleteCalls(), w.pv(pvOfC))
 		}
-		w.pass(time.Minute)
-		if diff := cmp.Diff(topology.Affinity(zoneOf("b")), w.pv(pvOfC).Spec.NodeAffinity); diff != "" {
+		if diff := cmp.Diff(topology.Affinity(zoneOf("a")), w.pv(pvOfC).Spec.NodeAffinity); diff != "" {
 			t.Errorf("affinity (-want +got):\n%s", diff)
 		}
 		w.reports(provisioning.ReportReplaced, 1)
 	})
+}
+
+func TestReplacementIsReportedOnceAfterCutOffCall(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		answer answer
+		want   int
+	}{"answered": {aborted, 0}, "cut off": {timedOut, 1}} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, new(zones).use, func(_ *testing.T, w *world) {
+				w.driver.answers(always(tc.answer)...)
+				w.claimOn("a")
+				w.selectNode("b")
+				w.selectNode("c")
+				w.calls(0, 0, 0)
+				w.reports(provisioning.ReportReplaced, tc.want)
+			})
+		})
+	}
 }
 
 func TestFullNodeReschedulesOpenOperation(t *testing.T) {
@@ -217,22 +249,6 @@ func TestFullNodeReschedulesOpenOperation(t *testing.T) {
 		}
 		w.calls(0, 1)
 		w.reports(provisioning.ReportExpired, 1)
-	})
-}
-
-func TestLostNodeReschedulesOpenOperation(t *testing.T) {
-	nodes := &zones{}
-	inWorld(t, nodes.use, func(t *testing.T, w *world) {
-		w.driver.answers(always(timedOut)...)
-		w.claimOn("a")
-		nodes.gone.Store(true)
-		if w.pass(10 * time.Second); volume.SelectedNode(w.live("c")) != "a" {
-			t.Error("rescheduled before the node has been gone for one spacing")
-		}
-		if w.pass(time.Second); volume.SelectedNode(w.live("c")) != "" {
-			t.Error("not rescheduled")
-		}
-		w.calls(0, 1)
 	})
 }
 

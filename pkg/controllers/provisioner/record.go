@@ -89,7 +89,7 @@ func (c *Controller) endForeignRecords(pv *corev1.PersistentVolume) {
 	}
 }
 
-// isOwnPV reports whether pv, which may be nil, has a volume of this driver that this node can access.
+// isOwnPV reports whether pv, which may be nil, has a volume of this driver that is not on another node.
 func (c *Controller) isOwnPV(pv *corev1.PersistentVolume) bool {
 	return pv != nil && c.reader.HandleOf(pv) != "" && !c.reader.OnOtherNode(pv)
 }

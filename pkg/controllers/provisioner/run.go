@@ -153,24 +153,20 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 	if old != nil && old.ResourceVersion == now.ResourceVersion {
 		return
 	}
-	for _, uid := range c.states.where(func(s provisioning.State) bool { return waitsForClass(s, now.Name) }) {
+	for _, uid := range c.states.where(func(s provisioning.State) bool { return waitsForClass(s, now) }) {
 		c.claims.Add(uid)
 	}
 }
 
-func waitsForClass(s provisioning.State, class string) bool {
-	switch s := s.(type) {
-	case provisioning.Blocked:
-	case provisioning.Skipped:
-		if s.Populator {
-			return false
-		}
-	default:
-		// An orphaned operation needs its class only to name the secret.
-		op, open := provisioning.OperationOf(s)
-		if !open || !op.Progress.OrphanedSince.IsZero() && op.ReportedAt.IsZero() {
-			return false
-		}
+func waitsForClass(s provisioning.State, class *storagev1.StorageClass) bool {
+	if volume.ClassName(provisioning.ClaimOf(s)) != class.Name {
+		return false
 	}
-	return volume.ClassName(provisioning.ClaimOf(s)) == class
+	if skipped, ok := s.(provisioning.Skipped); ok {
+		return !skipped.Populator
+	}
+	_, blocked := s.(provisioning.Blocked)
+	op, open := provisioning.OperationOf(s)
+	// An orphaned operation needs its class only to name the secret, and may end if the class has changed.
+	return blocked || open && (op.Progress.OrphanedSince.IsZero() || !op.ReportedAt.IsZero() || op.Plan.ClassChanged(class))
 }

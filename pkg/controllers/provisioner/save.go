@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -37,6 +38,7 @@ func (c *Controller) savePV(ctx context.Context, claim *corev1.PersistentVolumeC
 	if s.Retains(orphaned) {
 		pv = pv.DeepCopy()
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+		pv.Finalizers, _ = cluster.RemoveFinalizer(pv.Finalizers, wellknown.FinalizerPV)
 	}
 	if err == nil {
 		err = c.createPV(ctx, pv, orphaned)
@@ -46,7 +48,7 @@ func (c *Controller) savePV(ctx context.Context, claim *corev1.PersistentVolumeC
 	}
 	klog.FromContext(ctx).V(2).Info("Saved PersistentVolume", "PV", klog.KObj(pv))
 	in := c.saved(s)
-	in.Retained = pv != s.PV
+	in.Retained, in.Orphaned = pv != s.PV, orphaned
 	return in
 }
 
@@ -58,6 +60,11 @@ func (c *Controller) isOrphaned(ctx context.Context, s provisioning.Unsaved) (_ 
 	if s.Progress.Unattended {
 		claim, err = c.reader.Claim(ctx, known.Namespace, known.Name, known.UID)
 		return err == nil && provisioning.IsOrphaned(claim), err
+	}
+	if claim == nil { // the cache of a new leader may not have it yet
+		if claim, err = c.currentClaim(ctx, known); err != nil {
+			return false, err
+		}
 	}
 	boundToIt := claim != nil && claim.DeletionTimestamp == nil && claim.Spec.VolumeName == s.PV.Name
 	return provisioning.IsOrphaned(claim) && !boundToIt, nil
@@ -148,7 +155,7 @@ func (c *Controller) compareExisting(pv, live *corev1.PersistentVolume, orphaned
 	sameVolume := liveHandle == handle || sameClaim && (live.Spec.CSI == nil || pv.Spec.CSI == nil)
 	switch {
 	case liveHandle == "" && !sameClaim: // of another driver
-	case reader.OnOtherNode(live) && !reader.OnOtherNode(pv):
+	case reader.OnOtherNode(live) && isAccessible(pv, reader.NodeTopology):
 		return fmt.Errorf("%w: PersistentVolume %s is on another node", provisioning.ErrExtraVolume, pv.Name)
 	case sameVolume && sameClaim && !deleted:
 		return nil
@@ -164,6 +171,12 @@ func (c *Controller) compareExisting(pv, live *corev1.PersistentVolume, orphaned
 			provisioning.ErrExtraVolume, pv.Name, liveHandle, handle)
 	}
 	return fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted", pv.Name)
+}
+
+// isAccessible reports whether the node with that topology is known to reach the volume.
+func isAccessible(pv *corev1.PersistentVolume, node *csi.Topology) bool {
+	accessible, err := topology.Accessible(pv.Spec.NodeAffinity, node)
+	return err == nil && accessible
 }
 
 // isStranded reports whether a volume loses its PersistentVolume although nobody has retained it. Its claim needs
@@ -268,10 +281,4 @@ func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) 
 		return
 	}
 	c.claims.Add(uid)
-}
-
-// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with the
-// handle; "" if there is none. Safe for concurrent use.
-func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
-	return c.states.unsavedPV(handle, claim)
 }

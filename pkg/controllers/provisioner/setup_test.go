@@ -16,6 +16,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/kit"
 )
 
+var _ deleter.Operations = (*Controller)(nil)
+
 // setup configures both controllers.
 type setup = kit.Setup
 

@@ -105,16 +105,30 @@ func (s *states) hasSource(key string) bool {
 	return len(s.bySource[key]) > 0
 }
 
-// unsavedPV implements Controller.UnsavedPV.
-func (s *states) unsavedPV(handle string, claim types.UID) string {
+// upcoming returns the states of the other claims that are about to get a volume which may have the data of v.
+func (s *states) upcoming(v provisioning.Volume, claim types.UID) (found []provisioning.State) {
+	byName := v.NamesClaim()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for uid, state := range s.byUID {
-		if unsaved, ok := state.(provisioning.Unsaved); ok && uid != claim && unsaved.Handle == handle {
-			return unsaved.PV.Name
+		unsaved, isUnsaved := state.(provisioning.Unsaved)
+		if uid != claim && (isUnsaved && unsaved.Handle == v.Handle || byName && isUpcoming(state, v.Claim)) {
+			found = append(found, state)
 		}
 	}
-	return ""
+	return found
+}
+
+// isUpcoming reports whether a claim of that name is about to get a PersistentVolume, or has just got one. An open
+// operation counts only while the driver is at work for a living claim: it may fail until another volume is deleted.
+func isUpcoming(state provisioning.State, name types.NamespacedName) bool {
+	if claim := provisioning.ClaimOf(state); claim.Name != name.Name || claim.Namespace != name.Namespace {
+		return false
+	}
+	_, unsaved := state.(provisioning.Unsaved)
+	_, saved := state.(provisioning.Saved)
+	op, _ := provisioning.OperationOf(state)
+	return unsaved || saved || provisioning.AtWork(state) && op.Progress.OrphanedSince.IsZero()
 }
 
 // where returns the claims for whose state match returns true, sorted.

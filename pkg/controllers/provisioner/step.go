@@ -1,17 +1,13 @@
 package provisioner
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -82,21 +78,6 @@ func (c *Controller) execute(ctx context.Context, a *attempt, action provisionin
 		a.next = requeue(action)
 	}
 	return nil
-}
-
-// report tells the administrator to look for a volume. The event is on the Lease if the claim is gone, whose namespace
-// may be gone too.
-func (c *Controller) report(ctx context.Context, r provisioning.Report) {
-	claim := r.Plan.Claim
-	klog.FromContext(ctx).Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
-		"driver", c.settings.Driver, "volume", r.Plan.VolumeName(), "class", r.Plan.Class.Name,
-		"node", cmp.Or(c.node, r.Plan.SelectedNode), "reason", r.Reason)
-	c.metrics.reported.WithLabelValues(string(r.Reason)).Inc()
-	if lease := c.operations.LeaseOf(claim.UID); lease != nil && c.informers.ClaimByUID(claim.UID) == nil {
-		c.leaseEvents.Event(lease, r.Event.Type, r.Event.Reason, text.Cut(r.Event.Message, text.MaxEventBytes))
-		return
-	}
-	c.events.Record(claim, r.Event)
 }
 
 func requeue(r provisioning.Requeue) loop.Result {

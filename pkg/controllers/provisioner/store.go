@@ -32,6 +32,7 @@ type operationStore interface {
 	Withdraw(claim types.UID)
 	VolumeSaved(name string)
 	Ended(claim types.UID) bool
+	VolumeEnded(claim types.UID, volumeName string) bool
 	Retain(name string) error
 }
 
@@ -50,6 +51,7 @@ func (noOperationStore) EndAt(types.UID, time.Time)                   {}
 func (noOperationStore) Withdraw(types.UID)                           {}
 func (noOperationStore) VolumeSaved(string)                           {}
 func (noOperationStore) Ended(types.UID) bool                         { return true }
+func (noOperationStore) VolumeEnded(types.UID, string) bool           { return true }
 func (noOperationStore) Retain(string) error                          { return nil }
 
 func (noOperationStore) Record(context.Context, operations.Operation, func(error)) operations.Status {

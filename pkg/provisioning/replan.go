@@ -1,0 +1,127 @@
+package provisioning
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/protobuf/proto"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+)
+
+// topologyState says whether the first segment of a recorded request is still one to ask for.
+type topologyState int
+
+const (
+	topologyUnknown topologyState = iota
+	topologyCurrent
+	topologyOutdated
+)
+
+// Replan returns the input for an open operation whose claim lives and has a class. The volume keeps its recorded name.
+func Replan(recorded *Plan, f Facts, s Settings) Observed {
+	in := Observed{
+		SelectedNode: f.SelectedNode, NodeGone: errors.Is(f.RequirementErr, topology.ErrNodeGone),
+		Changed: classOrNodeChanged(recorded, newPlan(f, s)) ||
+			f.VAC != nil && !maps.Equal(recorded.Request.GetMutableParameters(), f.VAC.Parameters),
+	}
+	switch {
+	case f.RequirementErr != nil, f.TranslateErr != nil, f.SourceErr != nil: // the requirement is not known
+	case isOutdated(recorded, f.Requirement):
+		in.topology = topologyOutdated
+	default:
+		in.topology = topologyCurrent
+	}
+	plan, _, err := makePlan(f, s, recorded.VolumeName())
+	switch {
+	case err == nil:
+		in.Plan = plan
+	case in.NodeGone, apierrors.IsNotFound(f.VACErr), isSourceGone(f):
+	case in.Changed:
+		in.Err = err
+	}
+	return in
+}
+
+func isSourceGone(f Facts) bool {
+	return f.Source.Kind != source.None && f.Snapshot == nil && f.SourceClaim == nil && f.ContentErr == nil
+}
+
+// isOutdated reports whether the first segment of the recorded request is no longer that of its selected node or,
+// without one, no longer in the current requirement.
+func isOutdated(recorded *Plan, current *csi.TopologyRequirement) bool {
+	first := recorded.FirstTopology()
+	if first == nil {
+		return false
+	}
+	terms := current.GetPreferred()
+	if len(terms) == 0 {
+		terms = current.GetRequisite()
+	}
+	if recorded.SelectedNode != "" {
+		terms = terms[:min(1, len(terms))]
+	}
+	return !slices.ContainsFunc(terms, func(t *csi.Topology) bool { return maps.Equal(first, t.GetSegments()) })
+}
+
+// isLocal reports whether the request is for storage on the selected node, which goes with that node.
+func (p *Plan) isLocal() bool {
+	return p.SelectedNode != "" && slices.Contains(slices.Collect(maps.Values(p.FirstTopology())), p.SelectedNode)
+}
+
+// ClassChanged reports whether the class is known to have other content than the plan was made with. A class that is
+// gone, nil, has not changed: tools delete classes and claims together.
+func (p *Plan) ClassChanged(class *storagev1.StorageClass) bool {
+	return class != nil && p.ClassDigest != "" && p.ClassDigest != classDigest(class)
+}
+
+func classOrNodeChanged(recorded, current *Plan) bool {
+	return recorded.SelectedNode != current.SelectedNode || classChanged(recorded, current)
+}
+
+func classChanged(recorded, current *Plan) bool {
+	if recorded.ClassDigest == "" { // of an earlier release; parameters cannot change without the UID
+		return recorded.Class.UID != current.Class.UID
+	}
+	return recorded.ClassDigest != current.ClassDigest
+}
+
+func attributesChanged(recorded, current *Plan) bool {
+	return !maps.Equal(recorded.Request.GetMutableParameters(), current.Request.GetMutableParameters())
+}
+
+// classDigest returns a hash of the content of a class.
+func classDigest(class *storagev1.StorageClass) string {
+	content := storagev1.StorageClass{
+		Provisioner: class.Provisioner, Parameters: class.Parameters, ReclaimPolicy: class.ReclaimPolicy,
+		MountOptions: class.MountOptions, AllowedTopologies: class.AllowedTopologies,
+	}
+	encoded, _ := content.Marshal() // sorts maps, and cannot fail
+	sum := sha256.Sum256(encoded)
+	return hex.EncodeToString(sum[:8])
+}
+
+// requestsDiffer reports whether the driver may take two plans for different volumes.
+func requestsDiffer(recorded, current *Plan) bool {
+	request := current.Request
+	if recorded.TopologyReduced && maps.Equal(recorded.FirstTopology(), current.FirstTopology()) {
+		request = RequestWith(request, recorded.Request.GetAccessibilityRequirements(), nil)
+	}
+	return !proto.Equal(recorded.Request, request) || !ptr.Equal(recorded.Secrets.Provisioner, current.Secrets.Provisioner)
+}
+
+// ChosenByClass reports whether allowedTopologies, and no node, have put the volume into one of these topologies. A
+// class may name a zone that gets its first node only when a pod needs one.
+func (p *Plan) ChosenByClass(accessible []*csi.Topology) bool {
+	first := p.FirstTopology()
+	return p.SelectedNode == "" && len(p.Class.AllowedTopologies) > 0 &&
+		slices.ContainsFunc(accessible, func(t *csi.Topology) bool { return maps.Equal(first, t.GetSegments()) })
+}

@@ -1,0 +1,151 @@
+package provisioning
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// Volume is a volume of the driver, with what tells whose data may be in it.
+type Volume struct {
+	// Name is that of its PersistentVolume. Handle is empty until the driver has returned it.
+	Name, Handle string
+	// Claim is the claim that it is or was for; zero for none.
+	Claim types.NamespacedName
+	// Class is its StorageClass, and PV its PersistentVolume; nil if they do not exist. Read-only.
+	Class *storagev1.StorageClass
+	PV    *corev1.PersistentVolume
+}
+
+// NamesClaim reports whether the handle contains the name of the claim, outside the name of the volume. Only then can
+// a volume with another handle have the same data.
+func (v Volume) NamesClaim() bool {
+	return v.Claim.Name != "" && strings.Contains(v.Handle, v.Claim.Name) &&
+		strings.Contains(strings.ReplaceAll(v.Handle, v.Name, "\x00"), v.Claim.Name)
+}
+
+// SharesData reports whether deleting v may erase the data of other: they have the same handle, or the same directory,
+// because a class names that after the claim. The second rule is narrow on purpose: most drivers give a claim that is
+// created again a volume of its own, and the deletion of the old one must not wait.
+func (v Volume) SharesData(other Volume) bool {
+	if v.Handle == other.Handle {
+		return true
+	}
+	return v.Claim == other.Claim && v.NamesClaim() && (other.Handle == "" || other.NamesClaim()) &&
+		(mayPlaceByClaimName(v.Class) || mayPlaceByClaimName(other.Class))
+}
+
+var (
+	placeholder = regexp.MustCompile(`\$\{[^}]*\}|\{\{.*?\}\}`)
+	// These match spellings such as ${pvc.metadata.name}, {{ .PVCName }} and csi.storage.k8s.io/pvc/name.
+	ofClaimName = regexp.MustCompile(`(?i)(pvc|claim)[._/-]?(metadata\.)?name\b`)
+	ofUniqueID  = regexp.MustCompile(`(?i)(pv|volume)[._/-]?(metadata\.)?name\b|(pvc|claim)[._/-]?(metadata\.)?uid\b`)
+	// olderSecretKey matches the reserved parameters that lack the reserved prefix.
+	olderSecretKey = regexp.MustCompile(`^csi[A-Za-z]+SecretName(space)?$`)
+)
+
+// mayPlaceByClaimName reports whether the class has a parameter that is the same for all claims of one name. A class
+// that is gone may have had one.
+func mayPlaceByClaimName(class *storagev1.StorageClass) bool {
+	if class == nil {
+		return true
+	}
+	for key, value := range class.Parameters {
+		if strings.HasPrefix(key, wellknown.ReservedPrefix) || olderSecretKey.MatchString(key) {
+			continue
+		}
+		found := placeholder.FindAllString(value, -1)
+		if slices.ContainsFunc(found, ofClaimName.MatchString) && !slices.ContainsFunc(found, ofUniqueID.MatchString) {
+			return true
+		}
+	}
+	return false
+}
+
+// CheckUnused is the check before every DeleteVolume. It returns an error if one of the others may need the data of
+// the doomed volume. They may include that volume itself, and volumes that have nothing to do with it.
+//
+// The error is a *RetainedError if the volume has a PersistentVolume that must go without it, and ErrVolumeInUse if it
+// has none and its handle is another one's. After any other error the deletion waits.
+func CheckUnused(doomed Volume, others []Volume) (wait error) {
+	var retained error
+	for _, other := range others {
+		if !doomed.SharesData(other) || doomed.PV != nil && other.PV != nil && doomed.PV.UID == other.PV.UID {
+			continue
+		}
+		sameHandle := doomed.Handle == other.Handle
+		switch {
+		case doomed.PV == nil && sameHandle:
+			return InUseBy(other.Name, doomed.Handle)
+		case doomed.PV != nil && other.isRetained() && sameHandle:
+			return &RetainedError{handle: doomed.Handle, pv: other.Name}
+		case doomed.PV != nil && other.isRetained():
+			retained = &RetainedError{handle: doomed.Handle, pv: other.Name, samePlace: true}
+		case doomed.PV == nil, other.PV == nil, !volume.ShouldDelete(other.PV):
+			wait = errors.New(sharing(doomed.Handle, other.Name, !sameHandle) + " and is not deleted before that one is")
+		}
+	}
+	if retained != nil {
+		return retained
+	}
+	return wait
+}
+
+func (v Volume) isRetained() bool {
+	return v.PV != nil && v.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+}
+
+// sharing says that the volume with the handle has the data of a PersistentVolume.
+func sharing(handle, pv string, samePlace bool) string {
+	if samePlace {
+		return fmt.Sprintf("volume %q is named after its claim, so it may have the same directory as PersistentVolume %s",
+			handle, pv)
+	}
+	return fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", handle, pv)
+}
+
+// RetainedError means that another PersistentVolume with the reclaim policy Retain has the volume. That policy decides
+// about the data, so the released PersistentVolume is removed without DeleteVolume. If it waited instead, it would
+// delete the volume as soon as the other one is removed.
+type RetainedError struct {
+	handle, pv string
+	samePlace  bool
+}
+
+func (e *RetainedError) Error() string {
+	return sharing(e.handle, e.pv, e.samePlace) + ", whose reclaim policy is Retain"
+}
+
+// SamePlace reports that the other PersistentVolume has another handle, so that none will have this one.
+func (e *RetainedError) SamePlace() bool { return e.samePlace }
+
+// OnOtherNode reports whether pv belongs to another node in node deployment, where drivers may use the same handle on
+// each node. local is the topology of node; nil if unknown. Topology alone does not tell: an update of the driver may
+// change its keys.
+func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool {
+	if node == "" || s.MadeOn(pv, node) {
+		return false
+	}
+	accessible, err := topology.Accessible(pv.Spec.NodeAffinity, local)
+	return err == nil && !accessible
+}
+
+// MadeOn reports whether the instance of that node has provisioned pv. Its identity is <time>-<number>-<driver>-<node>.
+func (s Settings) MadeOn(pv *corev1.PersistentVolume, node string) bool {
+	if pv.Spec.CSI == nil {
+		return false
+	}
+	parts := strings.SplitN(pv.Spec.CSI.VolumeAttributes[wellknown.AttributeIdentity], "-", 3)
+	return len(parts) == 3 && parts[2] == s.Driver+"-"+node
+}
