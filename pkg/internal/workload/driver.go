@@ -69,8 +69,8 @@ func listDrivers(ctx context.Context, client kubernetes.Interface) (sets.Set[str
 func (w *Workload) leads(
 	ctx context.Context, client kubernetes.Interface, namespace string, drivers sets.Set[string],
 ) ([]string, error) {
-	holders, err := w.holders(ctx, client)
-	if err != nil || len(holders) == 0 {
+	pods, err := w.Pods(ctx, client)
+	if err != nil || len(pods) == 0 {
 		return nil, err
 	}
 	var led []string
@@ -82,28 +82,12 @@ func (w *Workload) leads(
 		if err != nil {
 			return nil, err
 		}
-		holder, _, _ := strings.Cut(ptr.Deref(lease.Spec.HolderIdentity, ""), "_")
-		if holder != "" && holders.Has(election.LeaseName(holder)) {
+		holder := ptr.Deref(lease.Spec.HolderIdentity, "")
+		if slices.ContainsFunc(pods, func(pod corev1.Pod) bool { return Holds(&pod, holder) }) {
 			led = append(led, driver)
 		}
 	}
 	return led, nil
-}
-
-// holders returns the names under which the pods of the workload would hold a lease.
-func (w *Workload) holders(ctx context.Context, client kubernetes.Interface) (sets.Set[string], error) {
-	pods, err := w.Pods(ctx, client)
-	if err != nil {
-		return nil, err
-	}
-	holders := sets.New[string]()
-	for _, pod := range pods {
-		holders.Insert(election.LeaseName(pod.Name))
-		if pod.Spec.HostNetwork { // external-provisioner uses the hostname
-			holders.Insert(election.LeaseName(pod.Spec.NodeName))
-		}
-	}
-	return holders, nil
 }
 
 var word = regexp.MustCompile(`[\w.-]+`)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -54,14 +55,20 @@ func Find(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, con
 
 func serviceAccount(pod *corev1.Pod) string { return cmp.Or(pod.Spec.ServiceAccountName, "default") }
 
-// Container returns the container with that name or, without a name, the one that looks most like a provisioner.
-func Container(spec *corev1.PodSpec, name string) (*corev1.Container, error) {
+// Running returns the containers that run as long as the pod does.
+func Running(spec *corev1.PodSpec) []corev1.Container {
 	all := slices.Clone(spec.Containers)
 	for _, c := range spec.InitContainers {
 		if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
 			all = append(all, c)
 		}
 	}
+	return all
+}
+
+// Container returns the container with that name or, without a name, the one that looks most like a provisioner.
+func Container(spec *corev1.PodSpec, name string) (*corev1.Container, error) {
+	all := Running(spec)
 	if name != "" {
 		i := slices.IndexFunc(all, func(c corev1.Container) bool { return c.Name == name })
 		if i < 0 {
@@ -79,13 +86,16 @@ func Container(spec *corev1.PodSpec, name string) (*corev1.Container, error) {
 	return &all[0], nil
 }
 
+// externalImage does not match nfs-subdir-external-provisioner, which has nothing to do with CSI.
+var externalImage = regexp.MustCompile(`(^|csi-)external-provisioner`)
+
 // likeness ranks containers; 0 is no provisioner. The word "provisioner" alone is not enough, because drivers and
 // proxies for metrics have it in their names too.
 func likeness(c *corev1.Container) int {
 	image := path.Base(c.Image)
 	callsDriver := strings.Contains(strings.Join(slices.Concat(c.Command, c.Args), " "), "csi-address")
 	switch {
-	case strings.Contains(image, "csi-provisioner") || strings.Contains(image, "external-provisioner"):
+	case strings.Contains(image, "csi-provisioner") || externalImage.MatchString(image):
 		return 3
 	case slices.Contains([]string{"csi-provisioner", "external-provisioner"}, c.Name):
 		return 2

@@ -42,6 +42,7 @@ func TestFindRecognizesTheContainer(t *testing.T) {
 		{spec: `containers: [{name: csi-provisioner, command: [/csi-provisioner, -a], args: [-b]}]`, want: "[-a -b]"},
 		{spec: `containers: [{name: csi-provisioner, command: [sh, -c, x]}]`, want: "starts sh"},
 		{spec: `containers: [{name: provisioner, image: csi-provisioner/driver}]`, want: "no container looks like"},
+		{spec: `containers: [{name: nfs, image: nfs-subdir-external-provisioner}]`, want: "no container looks like"},
 		{spec: two, want: "a and b both"},
 		{spec: two, container: "b", want: "found b []"},
 		{spec: two, container: "c", want: "no container c"},
