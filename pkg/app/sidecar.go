@@ -33,6 +33,8 @@ const (
 // driverAwayLimit is how long a leader waits for its driver before it exits, so that another replica can lead.
 const driverAwayLimit = 30 * time.Second
 
+var errNoElection = errors.New("this process has not been elected")
+
 // sidecar has what a run needs before it knows its driver.
 type sidecar struct {
 	options *options.Options
@@ -157,7 +159,13 @@ func (s *sidecar) driverConfig() driver.Config {
 			if leader := s.leader.Load(); leader != nil {
 				return leader.Holds()
 			}
-			return errors.New("the election has not begun")
+			return errNoElection
+		}
+		c.AwaitCall = func(ctx context.Context) error {
+			if leader := s.leader.Load(); leader != nil && leader.Leading() {
+				return leader.AwaitRenewal(ctx)
+			}
+			return errNoElection
 		}
 	}
 	if s.tracer != nil {

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -48,10 +49,10 @@ func (d *Driver) CreateTimeout(req *csi.CreateVolumeRequest) time.Duration {
 	return d.timeoutOfRequest(req).duration
 }
 
-// CreateVolume calls the driver. It blocks until the response, the timeout CreateTimeout or the end of ctx. Each error has a gRPC status.
-// Its type says where it comes from:
+// CreateVolume waits for Config.AwaitCall and calls the driver. It blocks until the response, the timeout CreateTimeout or the end of
+// ctx. Each error has a gRPC status. Its type says where it comes from:
 //   - outcome.Error with outcome.Unchanged: the request was not sent, because the driver is not connected, Config.MayCall returned
-//     an error, ctx has ended, or req cannot be encoded;
+//     an error (outcome.ErrPostponed), ctx has ended, or req cannot be encoded;
 //   - outcome.Error with CutOff: the timeout, the end of ctx or the loss of the connection ended the call. After the
 //     timeout, the text names its flag;
 //   - outcome.Error with outcome.Background, without CutOff: the driver responded, but the response cannot be read;
@@ -59,18 +60,22 @@ func (d *Driver) CreateTimeout(req *csi.CreateVolumeRequest) time.Duration {
 //
 // It does not change req.
 func (d *Driver) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
-	return send(ctx, d, d.timeoutOfRequest(req), csi.ControllerClient.CreateVolume, req)
+	return sendWhenAllowed(ctx, d, d.timeoutOfRequest(req), csi.ControllerClient.CreateVolume, req)
 }
 
-// DeleteVolume calls the driver with Timeouts.Delete. Errors are as for CreateVolume.
+// DeleteVolume calls the driver with Timeouts.Delete. Errors are as for CreateVolume. A call that had to wait for Config.AwaitCall
+// is not sent, and returns outcome.ErrPostponed: the caller must check again that nobody needs the volume.
 func (d *Driver) DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error {
 	_, err := send(ctx, d, d.timeoutOf("--delete-timeout", d.cfg.Timeouts.Delete), csi.ControllerClient.DeleteVolume, req)
+	if errors.Is(err, outcome.ErrPostponed) {
+		d.awaitCall(ctx)
+	}
 	return err
 }
 
-// GetCapacity calls the driver with Config.Timeout. Errors are as for CreateVolume.
+// GetCapacity calls the driver with Config.Timeout. It waits and fails as CreateVolume does.
 func (d *Driver) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
-	return send(ctx, d, d.defaultTimeout(), csi.ControllerClient.GetCapacity, req)
+	return sendWhenAllowed(ctx, d, d.defaultTimeout(), csi.ControllerClient.GetCapacity, req)
 }
 
 // maxListSize is the maximum size of a response to ListVolumes. A driver without paging returns all volumes at once.
@@ -110,6 +115,24 @@ func (d *Driver) acquire(ctx context.Context) (*link, error) {
 			status.Errorf(codes.Unavailable, "the CSI driver at %q is not connected, the call was not sent", d.cfg.Address))
 	}
 	return l, nil
+}
+
+// awaitCall waits for Config.AwaitCall, and reports whether that has allowed a call.
+func (d *Driver) awaitCall(ctx context.Context) bool {
+	return d.cfg.AwaitCall != nil && d.cfg.AwaitCall(ctx) == nil
+}
+
+// sendWhenAllowed is send, but waits while the call is postponed. The timeout begins after the wait.
+func sendWhenAllowed[Q, R any](ctx context.Context, d *Driver, limit timeout,
+	f func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
+) (R, error) {
+	for {
+		allowed := d.awaitCall(ctx)
+		resp, err := send(ctx, d, limit, f, req)
+		if !allowed || !errors.Is(err, outcome.ErrPostponed) {
+			return resp, err
+		}
+	}
 }
 
 // send calls a method of the controller service, unless Config.MayCall returns an error.

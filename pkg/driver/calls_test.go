@@ -258,3 +258,40 @@ func TestMayCall(t *testing.T) {
 		}
 	}
 }
+
+// A postponed call is sent after the wait, except DeleteVolume. The first permission lapses before the call is sent.
+func TestAwaitCall(t *testing.T) {
+	t.Parallel()
+	path := socketFile(t)
+	fake := newFake("d")
+	fake.listen(t, path)
+	var waits int
+	var lost error
+	d := connect(t, quiet(t), Config{
+		Address: path, Timeout: time.Minute,
+		MayCall: func() error {
+			if waits > 0 {
+				return errors.New("the lease is too old")
+			}
+			return nil
+		},
+		AwaitCall: func(context.Context) error { waits--; return lost },
+	})
+	waits = 2
+	if _, err := d.CreateVolume(quiet(t), &csi.CreateVolumeRequest{Name: "v"}); err != nil || waits != 0 || fake.count("CreateVolume") != 1 {
+		t.Errorf("CreateVolume: %v, %d waits left, sent %d times", err, waits, fake.count("CreateVolume"))
+	}
+	waits = 2
+	if _, err := d.GetCapacity(quiet(t), &csi.GetCapacityRequest{}); err != nil || waits != 0 {
+		t.Errorf("GetCapacity: %v, %d waits left", err, waits)
+	}
+	waits = 1
+	err := d.DeleteVolume(quiet(t), &csi.DeleteVolumeRequest{VolumeId: "v"})
+	if !errors.Is(err, outcome.ErrPostponed) || waits != 0 || fake.count("DeleteVolume") != 0 {
+		t.Errorf("DeleteVolume: %v, %d waits left, sent %d times; want it postponed", err, waits, fake.count("DeleteVolume"))
+	}
+	waits, lost = 10, errors.New("lost")
+	if _, err := d.CreateVolume(quiet(t), &csi.CreateVolumeRequest{Name: "v"}); !errors.Is(err, outcome.ErrPostponed) || waits != 9 {
+		t.Errorf("CreateVolume without the lease: %v, %d waits left", err, waits)
+	}
+}

@@ -32,6 +32,9 @@ type Config struct {
 	// MayCall is called immediately before each CreateVolume, DeleteVolume and GetCapacity. If it returns an error, the call is not
 	// sent. It must not block. Nil means that all calls are allowed.
 	MayCall func() error
+	// AwaitCall blocks while MayCall would refuse a call that may be allowed soon. It returns an error if the call will
+	// not be allowed, or if ctx ends. Nil means that refused calls return at once.
+	AwaitCall func(ctx context.Context) error
 	// Intercept is an interceptor for all calls. It gets their errors without secrets. Nil means none.
 	Intercept grpc.UnaryClientInterceptor
 

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -48,6 +49,8 @@ func (e *exchange) origin(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
 		return nil
+	case e.refused.Load():
+		return outcome.With(outcome.Unchanged, fmt.Errorf("%w: %w", outcome.ErrPostponed, err))
 	case !e.sent.Load():
 		return outcome.With(outcome.Unchanged, err)
 	case e.unreadable(err):

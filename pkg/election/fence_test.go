@@ -84,6 +84,102 @@ func TestCallsEndBeforeTheLeaseExpires(t *testing.T) {
 	}
 }
 
+// slowWrites is a client of the lease server whose writes take effect after some time.
+type slowWrites struct {
+	*leaseServer
+	takes atomic.Int64
+}
+
+func (s *slowWrites) Leases(string) coordinationv1client.LeaseInterface { return s }
+
+func (s *slowWrites) wait(ctx context.Context) error {
+	select {
+	case <-time.After(time.Duration(s.takes.Load())):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+func (s *slowWrites) Update(ctx context.Context, lease *coordinationv1.Lease, o metav1.UpdateOptions) (*coordinationv1.Lease, error) {
+	if err := s.wait(ctx); err != nil {
+		return nil, err
+	}
+	return s.leaseServer.Update(ctx, lease, o)
+}
+
+// Each write takes 7 s, before or after it takes effect. The leader keeps its lease against a standby, and calls wait
+// for at most the time of a write.
+func TestSlowWritesKeepTheLease(t *testing.T) {
+	t.Parallel()
+	const takes = 7 * time.Second
+	for name, client := range map[string]func(*leaseServer) coordinationv1client.LeasesGetter{
+		"the answer is late": func(s *leaseServer) coordinationv1client.LeasesGetter { return &line{leaseServer: s, late: takes} },
+		"the request is late": func(s *leaseServer) coordinationv1client.LeasesGetter {
+			slow := &slowWrites{leaseServer: s}
+			slow.takes.Store(int64(takes))
+			return slow
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			withServer(t, func(t *testing.T, s *leaseServer) {
+				s.take("", 1)
+				a := newContender(t, s, "a")
+				a.cfg.Leases = client(s)
+				a.start(t)
+				within(t, 8*time.Second, "a leads", a.leads)
+				b := newContender(t, s, "b").start(t)
+				for range 100 {
+					begin := time.Now()
+					if err := a.AwaitRenewal(t.Context()); err != nil || time.Since(begin) > takes {
+						t.Errorf("AwaitRenewal = %v after %s", err, time.Since(begin))
+					}
+					if age := time.Since(s.current().Spec.RenewTime.Time); age >= a.cfg.RenewDeadline {
+						t.Errorf("a call is allowed with a lease of %s", age)
+					}
+					time.Sleep(1300 * time.Millisecond)
+				}
+				if !a.leads() || b.leads() {
+					t.Errorf("a leads: %v, b leads: %v", a.leads(), b.leads())
+				}
+				b.stop(t)
+				a.stop(t)
+			})
+		})
+	}
+}
+
+func TestOneRenewalMayTakeTheRenewDeadline(t *testing.T) {
+	t.Parallel()
+	withServer(t, func(t *testing.T, s *leaseServer) {
+		a, slow := newContender(t, s, "a"), &slowWrites{leaseServer: s}
+		a.cfg.Leases = slow
+		a.start(t)
+		time.Sleep(time.Second)
+		slow.takes.Store(int64(9900 * time.Millisecond))
+		time.Sleep(13 * time.Second)
+		slow.takes.Store(0)
+		time.Sleep(time.Minute)
+		if !a.leads() {
+			t.Error("the lease was lost")
+		}
+		a.stop(t)
+	})
+}
+
+func TestAwaitRenewalEndsWithTheLease(t *testing.T) {
+	t.Parallel()
+	withServer(t, func(t *testing.T, s *leaseServer) {
+		a := startLeader(t, s)
+		s.freeze(true, "update")
+		time.Sleep(11 * time.Second)
+		if err := a.AwaitRenewal(t.Context()); !errors.Is(err, ErrLeaseLost) {
+			t.Errorf("AwaitRenewal = %v, want ErrLeaseLost", err)
+		}
+		<-a.done
+	})
+}
+
 // Holds returns nil from the acquisition until the renew deadline, the loss or the release of the lease, also while draining.
 func TestHolds(t *testing.T) {
 	t.Parallel()

@@ -73,7 +73,7 @@ type Leader struct {
 	leading bool          // guarded by mu
 	lost    bool          // guarded by mu: see ErrLeaseLost
 	renewed time.Time     // guarded by mu: when the last successful renewal was sent
-	signal  chan struct{} // guarded by mu: closed by the next renewal
+	signal  chan struct{} // guarded by mu: closed by the next renewal, and by the loss of the lease
 	before  predecessors  // guarded by mu: set by each attempt to acquire the lease
 }
 
@@ -152,12 +152,23 @@ func (l *Leader) holds() error {
 
 // Gate blocks until Holds returns nil. It returns an error only if ctx ends first. Call it before new work.
 func (l *Leader) Gate(ctx context.Context) error {
+	return l.await(ctx, func(error) bool { return false })
+}
+
+// AwaitRenewal is Holds for work that has begun: if the lease is too old, it waits until that is renewed or lost, or
+// until ctx ends. Call it while leading.
+func (l *Leader) AwaitRenewal(ctx context.Context) error {
+	return l.await(ctx, func(err error) bool { return errors.Is(err, ErrLeaseLost) })
+}
+
+// await returns the first result of Holds that is nil or final.
+func (l *Leader) await(ctx context.Context, final func(error) bool) error {
 	for {
 		l.mu.Lock()
 		err, signal := l.holds(), l.signal
 		l.mu.Unlock()
-		if err == nil {
-			return nil
+		if err == nil || final(err) {
+			return err
 		}
 		select {
 		case <-signal:
@@ -195,6 +206,7 @@ func (l *Leader) lose() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lost = true
+	l.wake()
 	return max(0, min(time.Until(l.renewed.Add(l.cfg.LeaseDuration)), l.cfg.LeaseDuration-l.cfg.RenewDeadline))
 }
 
@@ -203,7 +215,14 @@ func (l *Leader) lose() time.Duration {
 func (l *Leader) noteRenewal(sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.renewed = sent
+	if sent.After(l.renewed) { // the answers to two requests may overtake each other
+		l.renewed = sent
+	}
+	l.wake()
+}
+
+// wake makes await look again. The caller holds mu.
+func (l *Leader) wake() {
 	close(l.signal)
 	l.signal = make(chan struct{})
 }

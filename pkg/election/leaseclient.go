@@ -50,7 +50,7 @@ func newLeaseClient(cfg *Config, name string, leading func() bool) *leaseClient 
 func (c *leaseClient) request(ctx context.Context, verb string,
 	send func(context.Context, leaseAPI) (*coordinationv1.Lease, error),
 ) (lease *coordinationv1.Lease, err error) {
-	sending, cancel := context.WithTimeout(ctx, max(time.Second, c.cfg.RenewDeadline/2))
+	sending, cancel := context.WithTimeout(ctx, max(time.Second, c.cfg.RenewDeadline))
 	defer cancel()
 	err = loop.Guard(sending, component, func() (err error) {
 		lease, err = send(sending, c.cfg.Leases.Leases(c.cfg.Namespace))

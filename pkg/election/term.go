@@ -174,49 +174,6 @@ func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordi
 	return written, err
 }
 
-// renew renews the lease until ctx ends. It returns an error if another process holds the lease, or if it has expired.
-func (l *Leader) renew(ctx context.Context, lease *coordinationv1.Lease) error {
-	pause := l.cfg.RetryPeriod
-	for {
-		held, cancel := context.WithDeadline(ctx, l.heldUntil())
-		renewed, err := l.renewAfter(held, pause, lease)
-		cancel()
-		switch {
-		case ctx.Err() != nil:
-			return nil //nolint:nilerr // the caller has ended the renewal
-		case !time.Now().Before(l.heldUntil()):
-			return fmt.Errorf("%w: not renewed for %s", ErrLeaseLost, l.cfg.LeaseDuration)
-		case err == nil:
-			lease, pause = renewed, l.cfg.RetryPeriod
-			continue
-		}
-		// A short pause keeps the lease even if the API server becomes available only shortly before it expires.
-		pause = min(time.Second, l.cfg.RetryPeriod/5)
-		if !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err) && !apierrors.IsNotFound(err) {
-			continue
-		}
-		slowRenewals.WithLabelValues(l.name).Inc()
-		if live, err := l.client.get(ctx); err == nil {
-			if holder := holderOf(live); holder != "" && holder != l.cfg.Identity {
-				return fmt.Errorf("%w: %s holds it", ErrLeaseLost, holder)
-			}
-			lease = live
-		}
-	}
-}
-
-// renewAfter renews the lease after a pause.
-func (l *Leader) renewAfter(
-	ctx context.Context, pause time.Duration, lease *coordinationv1.Lease,
-) (*coordinationv1.Lease, error) {
-	select {
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case <-time.After(pause):
-		return l.hold(ctx, lease)
-	}
-}
-
 // release clears the holder of the lease if it is this process. It retries after a conflict, which a renewal that was
 // in flight can cause.
 func (l *Leader) release(ctx context.Context) {
