@@ -29,8 +29,13 @@ type OwnerConfig struct {
 	Level int
 }
 
-// ownerTimeout bounds the retries of Owner.
-const ownerTimeout = time.Minute
+const (
+	// ownerTimeout bounds the retries of Owner.
+	ownerTimeout = time.Minute
+	// ownerRefusals is how many refusals of one read are retried, in about three seconds: an API server that is starting
+	// refuses everything, and a RoleBinding may be younger than the pod.
+	ownerRefusals = 4
+)
 
 // Owner returns a reference to the owner of the capacity objects: the pod, or the object that is Level controller references
 // above it; nil if Level is negative. It blocks for at most a minute, while it retries temporary errors. The error shows the
@@ -85,10 +90,15 @@ func (w *ownerWalk) read(ctx context.Context, ref metav1.OwnerReference) (*metav
 	}
 	var object *metav1.PartialObjectMetadata
 	var last error
+	refusals := 0
 	backoff := wait.Backoff{Steps: 10, Duration: 200 * time.Millisecond, Factor: 2, Cap: 5 * time.Second, Jitter: 0.1}
 	err = backoff.DelayFunc().Until(ctx, true, true, func(ctx context.Context) (bool, error) {
 		object, last = w.readOnce(ctx, gv, ref)
-		if last == nil || permanent(last) {
+		refused := apierrors.IsForbidden(last) || apierrors.IsUnauthorized(last)
+		if refused {
+			refusals++
+		}
+		if last == nil || permanent(last) || refusals > ownerRefusals {
 			return true, last
 		}
 		klog.FromContext(ctx).Info("Cannot read owner, retrying", "kind", ref.Kind, "name", ref.Name, "reason", last.Error())
@@ -99,7 +109,7 @@ func (w *ownerWalk) read(ctx context.Context, ref metav1.OwnerReference) (*metav
 		return object, nil
 	case last == nil:
 		err = context.Cause(ctx)
-	case !permanent(last):
+	case ctx.Err() != nil:
 		err = fmt.Errorf("%w (%w)", last, context.Cause(ctx))
 	}
 	return nil, fmt.Errorf("fetch %s %s %q in namespace %q: %w", ref.APIVersion, ref.Kind, ref.Name, w.cfg.Namespace, err)
@@ -125,6 +135,6 @@ func (w *ownerWalk) readOnce(ctx context.Context, gv schema.GroupVersion, ref me
 
 // permanent reports whether retrying is useless.
 func permanent(err error) bool {
-	return meta.IsNoMatchError(err) || apierrors.IsNotFound(err) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) ||
+	return meta.IsNoMatchError(err) || apierrors.IsNotFound(err) ||
 		apierrors.IsBadRequest(err) || apierrors.IsInvalid(err) || apierrors.IsMethodNotSupported(err)
 }

@@ -109,7 +109,7 @@ func TestOwner(t *testing.T) {
 	}
 }
 
-// Owner retries temporary errors for a minute, and returns permanent ones at once.
+// Owner retries temporary errors for a minute and refusals for some seconds, and returns permanent ones at once.
 func TestOwnerRetriesTemporaryErrors(t *testing.T) {
 	t.Parallel()
 	pods := schema.GroupResource{Resource: "pods"}
@@ -121,7 +121,8 @@ func TestOwnerRetriesTemporaryErrors(t *testing.T) {
 	}{
 		"the API server comes back":    {errors.New("connection refused"), 3, "", 2 * time.Second},
 		"the API server stays away":    {apierrors.NewServiceUnavailable("down"), 1000, "given up after 1m0s", time.Minute},
-		"a right that is missing":      {apierrors.NewForbidden(pods, "deployed", nil), 1000, "grant the verb get on pods in namespace", 0},
+		"a right that is missing":      {apierrors.NewForbidden(pods, "deployed", nil), 1000, "grant the verb get on pods in namespace", 4 * time.Second},
+		"the API server is starting":   {apierrors.NewForbidden(pods, "deployed", nil), 1, "", 300 * time.Millisecond},
 		"a pod that is another's name": {apierrors.NewNotFound(pods, "deployed"), 1000, "not found", 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -68,7 +68,8 @@ type Config struct {
 	// Spread is the longest random delay before the first sweep, for the many instances of node deployment. Zero: no
 	// delay.
 	Spread time.Duration
-	// Recheck is the interval of the checks whether the API server serves VolumeSnapshots. Default: 3 minutes.
+	// Recheck is the interval of the checks whether VolumeSnapshots are served and may be listed. Default: 3 minutes, or
+	// Interval if that is shorter.
 	Recheck time.Duration
 }
 
@@ -82,17 +83,17 @@ func New(cfg Config) (*Controller, error) {
 		return nil, errors.New("snapshotprotect: Claims, Client, Snapshots, Discovery, Driver and an Interval above zero are required")
 	}
 	if cfg.Recheck <= 0 {
-		cfg.Recheck = 3 * time.Minute
+		cfg.Recheck = min(3*time.Minute, cfg.Interval)
 	}
 	return &Controller{cfg: cfg}, nil
 }
 
-// Run waits until the API server serves VolumeSnapshots, then sweeps until stop ends, and finishes the current snapshot
-// with work. If it has no permission to list snapshots, it logs that and returns early.
+// Run waits until VolumeSnapshots are served and may be listed, then sweeps until stop ends, and finishes the current
+// snapshot with work.
 func (c *Controller) Run(stop, work context.Context) error {
 	logger := klog.LoggerWithName(klog.FromContext(work), component)
 	stop, work = klog.NewContext(stop, logger), klog.NewContext(work, logger)
-	if !c.waitForAPI(stop) || !c.mayList(stop) {
+	if !c.waitForAPI(stop) || !c.waitForRight(stop) {
 		return nil
 	}
 	logger.Info("Sweeping snapshots for orphaned finalizers", "interval", c.cfg.Interval)
@@ -128,14 +129,18 @@ func (c *Controller) waitForAPI(ctx context.Context) bool {
 	}) == nil
 }
 
-// mayList returns false if the API server forbids to list snapshots: the ClusterRoles of older releases lack the
-// permission.
-func (c *Controller) mayList(ctx context.Context) bool {
-	_, err := c.cfg.Snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1})
-	if apierrors.IsForbidden(err) {
-		klog.FromContext(ctx).Info("Snapshots are not swept: grant the verbs list and update on volumesnapshots.snapshot.storage.k8s.io and restart",
-			"reason", err.Error())
-		return false
-	}
-	return true // sweep reports other errors
+// waitForRight returns true once the list of snapshots is not forbidden, and false if ctx ends before. The ClusterRoles
+// of older releases lack the right, and an API server that is starting refuses everything.
+func (c *Controller) waitForRight(ctx context.Context) bool {
+	logged := false
+	return wait.PollUntilContextCancel(ctx, c.cfg.Recheck, true, func(ctx context.Context) (bool, error) {
+		_, err := c.cfg.Snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1})
+		forbidden := apierrors.IsForbidden(err) // sweep reports other errors
+		if forbidden && !logged {
+			klog.FromContext(ctx).Info("Snapshots are not swept: grant the verbs list and update on volumesnapshots.snapshot.storage.k8s.io",
+				"reason", err.Error(), "recheck", c.cfg.Recheck)
+			logged = true
+		}
+		return !forbidden, nil
+	}) == nil
 }

@@ -112,19 +112,26 @@ func TestWaitForAPI(t *testing.T) {
 	})
 }
 
-// If the list of snapshots is forbidden, there is one log line and no further request.
+// While the list of snapshots is forbidden, there is one log line. The sweeps begin when the right is granted.
 func TestListForbidden(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{}
+		w := &world{snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)}}
 		c := w.controller(t)
-		fail(&w.snap.Fake, "list", "volumesnapshots", apierrors.NewForbidden(schema.GroupResource{Resource: "volumesnapshots"}, "", nil))
+		forbidden := error(apierrors.NewForbidden(schema.GroupResource{Resource: "volumesnapshots"}, "", nil))
+		failure := failing(&w.snap.Fake, "list", "volumesnapshots")
+		failure.Store(&forbidden)
 		end := run(t, c)
-		time.Sleep(time.Hour)
-		if got := requests(&w.snap.Fake)["list volumesnapshots"]; got != 1 {
-			t.Errorf("%d requests, want 1", got)
+		time.Sleep(10 * time.Minute)
+		if got := requests(&w.snap.Fake)["list volumesnapshots"]; got != 4 {
+			t.Errorf("%d requests in ten minutes, want one in three", got)
 		}
-		if log := end(); strings.Count(log, "volumesnapshots.snapshot.storage.k8s.io") != 1 || strings.Count(log, "\n") != 1 {
+		failure.Store(nil)
+		time.Sleep(3 * time.Minute)
+		if got := w.stripped(t); len(got) != 1 {
+			t.Errorf("stripped %v after the right was granted, want one", got)
+		}
+		if log := end(); strings.Count(log, "volumesnapshots.snapshot.storage.k8s.io") != 1 || strings.Contains(log, "could not be swept") {
 			t.Errorf("log: %s", log)
 		}
 	})
