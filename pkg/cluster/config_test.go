@@ -2,14 +2,22 @@ package cluster
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/go-logr/logr/funcr"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 )
 
@@ -137,6 +145,63 @@ func TestNamespace(t *testing.T) {
 			got, err := Namespace(t.Context(), Address{Kubeconfigs: tc.kubeconfigs})
 			if got != tc.want || (err == nil) != (tc.want != "") {
 				t.Errorf("%q, %v, want %q", got, err, tc.want)
+			}
+		})
+	}
+}
+
+// A kubeconfig with the auth-provider oidc works as in kubectl: an expired token is refreshed, and saved in the file.
+func TestOIDCKubeconfig(t *testing.T) {
+	t.Parallel()
+	token := func(expires time.Time) string {
+		return "e30." + base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"exp": %d}`, expires.Unix())) + ".e30"
+	}
+	valid := token(time.Now().Add(24 * time.Hour))
+	for name, stored := range map[string]string{"valid": valid, "expired": token(time.Unix(1, 0))} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // also the issuer
+				w.Header().Set("Content-Type", "application/json")
+				switch {
+				case r.URL.Path == "/.well-known/openid-configuration":
+					_ = json.NewEncoder(w).Encode(map[string]string{"token_endpoint": "https://" + r.Host + "/token"})
+				case r.URL.Path == "/token":
+					_ = json.NewEncoder(w).Encode(map[string]string{"access_token": "unused", "id_token": valid})
+				case r.Header.Get("Authorization") == "Bearer "+valid:
+					fmt.Fprint(w, `{"kind": "PersistentVolumeList", "apiVersion": "v1"}`)
+				default:
+					w.WriteHeader(http.StatusUnauthorized)
+				}
+			}))
+			defer server.Close()
+			ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+			file := filepath.Join(t.TempDir(), "kubeconfig")
+			if err := os.WriteFile(file, fmt.Appendf(nil, `
+current-context: c
+contexts: [{name: c, context: {cluster: c, user: u}}]
+clusters: [{name: c, cluster: {server: %[1]q, certificate-authority-data: %[2]q}}]
+users:
+- name: u
+  user:
+    auth-provider:
+      name: oidc
+      config: {idp-issuer-url: %[1]q, idp-certificate-authority-data: %[2]q, client-id: %[3]s, id-token: %[4]q, refresh-token: r}
+`, server.URL, base64.StdEncoding.EncodeToString(ca), rand.Text()+"x", stored), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			config, err := RESTConfig(t.Context(), Address{Kubeconfigs: []string{file}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			clients, err := NewClients(config, ClientConfig{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := clients.Core.CoreV1().PersistentVolumes().List(t.Context(), metav1.ListOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			if saved, err := os.ReadFile(file); err != nil || !strings.Contains(string(saved), valid) {
+				t.Errorf("the kubeconfig does not have the valid token (%v):\n%s", err, saved)
 			}
 		})
 	}
