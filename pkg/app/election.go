@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -39,8 +40,12 @@ func (b *builder) runAsLeader(ctx context.Context, all controllers) error {
 	return nil
 }
 
-// gate blocks while no new work may start: the driver is not connected, or the leader lease may have expired.
+// gate blocks while no new work may start: a cache was ahead of the API server, the leader lease may have expired, or
+// the driver is not connected.
 func (b *builder) gate(ctx context.Context) error {
+	if err := b.informers.Gate(ctx); err != nil {
+		return err
+	}
 	if leader := b.leader.Load(); leader != nil {
 		if err := leader.Gate(ctx); err != nil {
 			return err
@@ -49,12 +54,16 @@ func (b *builder) gate(ctx context.Context) error {
 	return b.driver.Gate(ctx)
 }
 
-// mayCall returns an error if a call of the driver would not be sent.
+// mayCall returns an error if a call of the driver would not be sent. One that waits for a renewal of the leader
+// lease is sent.
 func (b *builder) mayCall() error {
 	if err := checkConnected(b.driver); err != nil {
 		return err
 	}
-	return b.driver.MayCall()
+	if err := b.driver.MayCall(); errors.Is(err, election.ErrLeaseLost) {
+		return err
+	}
+	return nil
 }
 
 // leaderConfig describes the leader lease. A standby does not contend for it while its driver is not connected.

@@ -42,6 +42,9 @@ type CacheConfig struct {
 	Indexers cache.Indexers
 	// Resync is the resync period. Default: no resync.
 	Resync time.Duration
+	// FromWatchCache lists from the watch cache of the API server, which spares etcd when each node has this cache. Such
+	// a list has no pages, and the first may be old. Default: consistent lists.
+	FromWatchCache bool
 }
 
 // Cache is a shared informer that also records the last error of its watch. Its methods may be called concurrently.
@@ -56,8 +59,13 @@ type Cache struct {
 	// onAhead is called when the cache is ahead of the API server. Nil means that this is not checked.
 	onAhead func(error)
 
+	fromWatchCache bool
+
 	catchUp    catchUp
-	justListed atomic.Bool // the next watch continues a list
+	listedAny  atomic.Bool                     // a list with anyVersion has filled the cache
+	distrusted atomic.Bool                     // the cache was ahead of the API server, and has not listed since
+	watcher    atomic.Pointer[watch.Interface] // the last watch
+	justListed atomic.Bool                     // the next watch continues a list
 
 	mu             sync.Mutex
 	logger         klog.Logger
@@ -74,9 +82,9 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 	if cfg.Trim == nil {
 		cfg.Trim = dropManagedFields
 	}
-	c := &Cache{name: cfg.Name, list: cfg.List, watch: cfg.Watch}
+	c := &Cache{name: cfg.Name, list: cfg.List, watch: cfg.Watch, fromWatchCache: cfg.FromWatchCache}
 	c.trim = c.guardTrim(cfg.Trim)
-	lw := &cache.ListWatch{ListWithContextFunc: c.listInPages, WatchFuncWithContext: c.startWatch}
+	lw := &cache.ListWatch{ListWithContextFunc: c.listAll, WatchFuncWithContext: c.startWatch}
 	c.SharedIndexInformer = cache.NewSharedIndexInformerWithOptions(
 		cache.ToListWatcherWithWatchListSemantics(lw, cfg.Client), cfg.Example,
 		cache.SharedIndexInformerOptions{ResyncPeriod: cfg.Resync, Indexers: c.guardIndexers(cfg.Indexers),

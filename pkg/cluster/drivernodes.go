@@ -34,7 +34,7 @@ func NewDriverNodes(client kubernetes.Interface, driver string) (*DriverNodes, e
 		return slices.ContainsFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
 	}
 	c, err := newTypedCache(client.StorageV1().CSINodes(), CacheConfig{
-		Name: "csinodes.storage.k8s.io", Example: &storagev1.CSINode{}, Client: client,
+		Name: "csinodes.storage.k8s.io", Example: &storagev1.CSINode{}, Client: client, FromWatchCache: true,
 		Trim: func(obj any) (any, error) {
 			node, ok := obj.(*storagev1.CSINode)
 			if !ok {

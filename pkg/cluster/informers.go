@@ -43,8 +43,10 @@ type InformersConfig struct {
 	// OptionalAttachments watches them without Attachments too, as long as they may be read.
 	OptionalAttachments bool
 	// NoStandby says that the process works from its start, without waiting for a leader lease. Then the caches have
-	// caught up when they are in sync, because consistent reads fill them.
+	// caught up when they are in sync, if consistent reads have filled them.
 	NoStandby bool
+	// FromWatchCache is CacheConfig.FromWatchCache for all caches; for node deployment.
+	FromWatchCache bool
 	// Gateway also watches ReferenceGrants with this client; for the feature gate CrossNamespaceVolumeDataSource. Nil: no.
 	Gateway gatewayclient.GatewayV1beta1Interface
 	// Resync is the resync period of claims and PersistentVolumes. Default: 15 minutes.
@@ -87,7 +89,9 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	core, storage := cfg.Client.CoreV1(), cfg.Client.StorageV1()
 	var errs []error
 	built := func(c *Cache, err error) *Cache {
-		errs = append(errs, err)
+		if errs = append(errs, err); err == nil {
+			c.fromWatchCache = cfg.FromWatchCache
+		}
 		return c
 	}
 	i := &Informers{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -13,21 +14,39 @@ import (
 	"k8s.io/client-go/tools/pager"
 )
 
-// listInPages fills the cache from an API server without streaming lists. It trims each page before it asks for the
-// next, so that the whole list is never in memory. The list is a consistent read, whatever version the reflector asks
-// for: with the version "0" the API server ignores the size of a page.
-func (c *Cache) listInPages(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
-	if err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil {
+// anyVersion asks for whatever the watch cache of the API server has.
+const anyVersion = "0"
+
+// listAll fills the cache from an API server without streaming lists.
+func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list runtime.Object, err error) {
+	version := options.ResourceVersion
+	if err := c.checkNotAhead(ctx, version); err != nil {
 		return nil, err
 	}
-	pages := pager.ListPager{PageSize: pageSize, PageFn: c.trimmedPage}
-	list, _, err := pages.List(ctx, metav1.ListOptions{})
+	// The reflector asks for anyVersion first, then for nothing older than it has, and for no version if that fails.
+	if c.fromWatchCache && version != "" {
+		list, err = c.trimmedPage(ctx, metav1.ListOptions{ResourceVersion: version}) // a limit may send it to etcd
+	} else {
+		list, err = c.listInPages(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
+	if c.fromWatchCache && version == anyVersion {
+		c.listedAny.Store(true)
+	}
 	c.granted()
+	c.distrusted.Store(false)
 	c.justListed.Store(true)
 	return list, nil
+}
+
+// listInPages trims each page before it asks for the next, so that the whole list is never in memory. The list is a
+// consistent read: with anyVersion the API server ignores the size of a page.
+func (c *Cache) listInPages(ctx context.Context) (runtime.Object, error) {
+	pages := pager.ListPager{PageSize: pageSize, PageFn: c.trimmedPage}
+	list, _, err := pages.List(ctx, metav1.ListOptions{})
+	return list, err
 }
 
 // trimmedPage returns one page, with items of the type *trimmedItem.
@@ -89,6 +108,13 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 		return nil, relistAfterOutage(options, err)
 	}
 	c.granted()
+	c.watcher.Store(&w) // first, so that distrust either stops this watch or is seen below
+	if options.SendInitialEvents != nil {
+		c.distrusted.Store(false)
+	} else if c.distrusted.Load() {
+		w.Stop()
+		return nil, apierrors.NewResourceExpired("the cache was ahead of the API server") // the reflector lists again
+	}
 	return w, nil
 }
 

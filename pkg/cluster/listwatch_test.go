@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,7 +31,10 @@ type oldServer struct {
 	expirePage       bool  // the next continued list fails
 	sent             int64
 	mostUntrimmed    int64
-	watcher          *watch.FakeWatcher
+	watcher          *watch.RaceFreeFakeWatcher
+	// cached is the version of the watch cache, which answers lists with a version. If it is set, the informers use it.
+	cached int
+	lists  []string // the versions that lists asked for, without the reads of the current version
 }
 
 func (*oldServer) IsWatchListSemanticsUnSupported() bool { return true }
@@ -43,6 +47,12 @@ func (s *oldServer) List(_ context.Context, o metav1.ListOptions) (runtime.Objec
 		return nil, apierrors.NewResourceExpired("compacted")
 	}
 	list := &corev1.PersistentVolumeList{ListMeta: metav1.ListMeta{ResourceVersion: strconv.Itoa(s.version)}}
+	if o.Limit != 1 {
+		s.lists = append(s.lists, o.ResourceVersion)
+	}
+	if o.ResourceVersion != "" {
+		list.ResourceVersion = strconv.Itoa(s.cached)
+	}
 	from, _ := strconv.Atoi(o.Continue)
 	to := s.volumes
 	if next := from + int(o.Limit); o.Limit > 0 && o.ResourceVersion != "0" && next < to {
@@ -59,7 +69,7 @@ func (s *oldServer) List(_ context.Context, o metav1.ListOptions) (runtime.Objec
 func (s *oldServer) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.watcher = watch.NewFake()
+	s.watcher = watch.NewRaceFreeFake()
 	return s.watcher, s.err
 }
 
@@ -76,7 +86,7 @@ func (s *oldServer) informers(t *testing.T, optional bool) *Informers {
 	t.Helper()
 	trim := newTrimmer(testDriver, "")
 	c, err := newTypedCache(s, CacheConfig{
-		Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: s,
+		Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: s, FromWatchCache: s.cached != 0,
 		Trim: func(obj any) (any, error) {
 			s.trimmed.Add(1)
 			return trim.pv(obj)
@@ -85,7 +95,7 @@ func (s *oldServer) informers(t *testing.T, optional bool) *Informers {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := &Informers{pvs: c, ahead: make(chan error, 1)}
+	i := &Informers{claims: c, pvs: c, classes: c, ahead: make(chan error, 1)}
 	c.onAhead, c.optional = i.reportAhead, optional
 	go c.RunWithContext(t.Context())
 	time.Sleep(time.Minute)
@@ -131,6 +141,68 @@ func TestCacheAheadOfTheServer(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The version of the API server steps back for some seconds. Work waits, and the cache lists again: a restored etcd
+// would have reached the version with other changes.
+func TestServerIsBehindForAMoment(t *testing.T) {
+	t.Parallel()
+	for name, happens := range map[string]func(context.Context, *oldServer, *Informers){
+		"takeover":       func(ctx context.Context, _ *oldServer, i *Informers) { go i.pvs.readVersion(ctx) },
+		"the watch ends": func(_ context.Context, s *oldServer, _ *Informers) { s.watcher.Stop() },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &oldServer{version: 10, volumes: 2}
+			i := s.informers(t, false)
+			i.noStandby = true
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			s.change(time.Second, func() {
+				s.version = 9
+				happens(ctx, s, i)
+			})
+			behind, over := context.WithTimeout(ctx, 8500*time.Millisecond)
+			defer over()
+			if i.Gate(behind) == nil || i.CaughtUp(PVs) {
+				t.Errorf("%s: the cache is used while the server is behind", name)
+			}
+			s.change(0, func() { s.version, s.volumes = 11, 1 })
+			if err := i.Gate(ctx); err != nil {
+				t.Errorf("%s: work does not go on: %v", name, err)
+			}
+			if err := i.Supervise(ctx); err != nil || i.PV("pv-1") != nil || !i.CaughtUp(PVs) {
+				t.Errorf("%s: error %v, old object %v, caught up %v", name, err, i.PV("pv-1"), i.CaughtUp(PVs))
+			}
+		})
+	}
+}
+
+// The first list from the watch cache may be old, so the cache has to catch up. Later ones are not older than the cache.
+func TestListsFromTheWatchCache(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := &oldServer{version: 10, cached: 7, volumes: 2 * pageSize}
+		i := s.informers(t, false)
+		i.noStandby = true
+		i.CatchUp(t.Context())
+		if i.CaughtUp(PVs) {
+			t.Error("it has caught up with an old list")
+		}
+		s.change(time.Second, func() { s.watcher.Modify(atVersion(10)) })
+		if !i.CaughtUp(PVs) {
+			t.Error("it has not caught up with the version of the API server")
+		}
+		s.change(time.Second, func() {
+			s.err = syscall.ECONNREFUSED
+			s.watcher.Stop()
+		})
+		s.change(time.Minute, func() { s.err, s.version, s.cached = nil, 11, 11 })
+		s.change(0, func() {
+			if want := []string{"0", "10"}; !slices.Equal(s.lists, want) {
+				t.Errorf("lists with the versions %q, want %q", s.lists, want)
+			}
+		})
+	})
 }
 
 // etcd is restored during an outage, and has passed the version of the cache when the watch connects again.

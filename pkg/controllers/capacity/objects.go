@@ -45,6 +45,8 @@ func NewObjects(cfg ObjectsConfig) (*Objects, error) {
 	client := cfg.Client.StorageV1().CSIStorageCapacities(cfg.Namespace)
 	cache, err := cluster.NewCache(cluster.CacheConfig{
 		Name: ResourceName, Client: cfg.Client, Example: &storagev1.CSIStorageCapacity{},
+		// To select the objects of one node, etcd would send those of all nodes.
+		FromWatchCache: cfg.ManagedBy != ManagedBy(""),
 		List: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			options.LabelSelector = selector
 			return client.List(ctx, options)

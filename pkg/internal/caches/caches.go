@@ -84,6 +84,7 @@ func informersConfig(
 		Attachments:         settings.Capabilities.PublishUnpublish,
 		OptionalAttachments: !o.Node.Enabled, // too expensive on every node
 		NoStandby:           !o.Election.Enabled,
+		FromWatchCache:      o.Node.Enabled,
 		LastApplied:         settings.CreateMetadata.Annotations.Has(wellknown.AnnLastApplied),
 	}
 	if translator != nil {

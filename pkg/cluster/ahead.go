@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/klog/v2"
+)
+
+const (
+	// behindLimit is how long the API server may be behind a cache. Behind a load balancer, the revision of kine can
+	// step back for a second.
+	behindLimit = 10 * time.Second
+	// gatePoll is how often a closed Gate looks at the caches.
+	gatePoll = 50 * time.Millisecond
+)
+
+// currentVersion returns the current resource version of the API server. seen is one that the cache had before the call.
+// Versions only grow, so if that one is higher, it waits for the API server. After behindLimit it calls onAhead.
+func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error) {
+	var behindSince time.Time
+	for {
+		asked := time.Now()
+		list, err := c.list(ctx, metav1.ListOptions{Limit: 1}) // without a version, a consistent read
+		if err != nil {
+			return "", err
+		}
+		accessor, err := meta.ListAccessor(list)
+		if err != nil {
+			return "", fmt.Errorf("list of %s: %w", c.name, err)
+		}
+		current := accessor.GetResourceVersion()
+		if order, err := resourceversion.CompareResourceVersion(seen, current); err != nil || order <= 0 {
+			return current, nil //nolint:nilerr // versions that cannot be compared prove nothing
+		}
+		c.distrust()
+		if behindSince.IsZero() {
+			behindSince = time.Now()
+			klog.FromContext(ctx).Info("The API server is behind a cache, work waits for it",
+				"resource", c.name, "cached", seen, "server", current, "timeout", behindLimit)
+		}
+		if asked.Sub(behindSince) >= behindLimit {
+			err := fmt.Errorf("the cache of %s is ahead of the API server (resource version %s, the server has %s): "+
+				"etcd was probably restored from a backup, and the process must start again", c.name, seen, current)
+			c.onAhead(err)
+			return "", err
+		}
+		select {
+		case <-ctx.Done():
+			return "", context.Cause(ctx)
+		case <-time.After(catchUpRetry):
+		}
+	}
+}
+
+// distrust makes the cache list again. That is needed even if the API server reaches its version, because a restored
+// etcd does so with other changes.
+func (c *Cache) distrust() {
+	c.distrusted.Store(true)
+	if running := c.watcher.Load(); running != nil {
+		(*running).Stop()
+	}
+}
+
+// checkNotAhead returns an error unless the API server has reached the version from which a list or watch continues.
+func (c *Cache) checkNotAhead(ctx context.Context, version string) error {
+	if c.onAhead == nil || version == "" || version == anyVersion {
+		return nil
+	}
+	_, err := c.currentVersion(ctx, version)
+	return err
+}
+
+// Gate blocks while a cache that was ahead of the API server has not listed again. It returns an error only if ctx ends
+// first. It is a loop.Config.Gate.
+func (i *Informers) Gate(ctx context.Context) error {
+	if i.trusted() {
+		return nil
+	}
+	return wait.PollUntilContextCancel(ctx, gatePoll, false, func(context.Context) (bool, error) { return i.trusted(), nil })
+}
+
+func (i *Informers) trusted() bool {
+	return !slices.ContainsFunc(i.builtIn(), func(c *Cache) bool { return c.distrusted.Load() && !c.forbidden() })
+}
+
+// reportAhead ends Supervise with the first error.
+func (i *Informers) reportAhead(err error) {
+	select {
+	case i.ahead <- err:
+	default:
+	}
+}
+
+// Supervise returns an error when a cache has been ahead of the API server for ten seconds, and nil when ctx ends. This is
+// checked by CatchUp and whenever a watch is resumed. After an error nothing in memory can be trusted: the process must exit.
+func (i *Informers) Supervise(ctx context.Context) error {
+	select {
+	case err := <-i.ahead:
+		return err
+	case <-ctx.Done():
+		return nil
+	}
+}
