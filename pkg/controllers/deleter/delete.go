@@ -225,6 +225,9 @@ func (c *Controller) readSecret(ctx context.Context, call *call) error {
 
 // handleVolumeError reports why the volume was not deleted and returns when to try again.
 func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
+	if errors.Is(err, outcome.ErrPostponed) { // the leader lease was too old; the next attempt confirms the deletion again
+		return loop.RequeueAfter(0)
+	}
 	trace.Fail(ctx, err)
 	_, attached := errors.AsType[*lookup.AttachedError](err)
 	switch {

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -61,6 +62,33 @@ func TestDeletionConditions(t *testing.T) {
 				if told := len(w.eventsWith("Warning VolumeKept", "handle-pv")); (told == 1) != kept {
 					w.Errorf("%d events that the volume is kept", told)
 				}
+			})
+		})
+	}
+}
+
+// A call that waited for the leader lease is no failure. The deletion is confirmed again, without a backoff.
+func TestPostponedDeletion(t *testing.T) {
+	t.Parallel()
+	for policy, wantCalls := range map[corev1.PersistentVolumeReclaimPolicy]int{
+		corev1.PersistentVolumeReclaimDelete: 2, corev1.PersistentVolumeReclaimRetain: 1,
+	} {
+		t.Run(string(policy), func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.answer = func(string) error {
+					if len(w.called()) > 1 {
+						return nil
+					}
+					time.Sleep(4 * time.Second)
+					return outcome.With(outcome.Unchanged, outcome.ErrPostponed)
+				}
+				w.add(released("pv").Obj())
+				w.fillAndFreeze()
+				w.start()
+				w.update(released("pv").Policy(policy).Obj())
+				w.pass(4 * time.Second)
+				w.wantCalls(wantCalls)
+				w.wantEvents(0, "Warning")
 			})
 		})
 	}

@@ -72,6 +72,9 @@ func (c *Controller) createVolume(ctx context.Context, a *attempt) provisioning.
 		}
 	}
 	created, failed := c.callCreate(c.withMigrated(ctx, op.Plan.Translated), op, cluster.SecretValues(a.secret))
+	if failed.Call == nil && op.Recorded && errors.Is(failed.Err, outcome.ErrPostponed) {
+		return provisioning.Withdrawn{} // the leader lease is lost, and the next leader has the record
+	}
 	if failed.Err != nil {
 		failed.Claim = claim
 		if a.secret != nil {
@@ -158,15 +161,28 @@ func (c *Controller) cleanUp(
 	}
 	var err error
 	for range cleanupTries {
-		if err := c.checkUnused(ctx, handle, op.Plan); err != nil {
-			return err
-		}
-		err = c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: handle, Secrets: secrets})
-		if err == nil || ctx.Err() != nil {
+		var called bool
+		if called, err = c.deleteUnused(ctx, op.Plan, handle, secrets); err == nil || !called || ctx.Err() != nil {
 			return err
 		}
 	}
 	return err
+}
+
+// deleteUnused deletes a volume that was created for the plan, unless it is in use. called is false if that check
+// fails. The check is repeated after a wait for the leader lease.
+func (c *Controller) deleteUnused(
+	ctx context.Context, plan *provisioning.Plan, handle string, secrets map[string]string,
+) (called bool, err error) {
+	for {
+		if err := c.checkUnused(ctx, handle, plan); err != nil {
+			return false, err
+		}
+		err := c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: handle, Secrets: secrets})
+		if !errors.Is(err, outcome.ErrPostponed) || ctx.Err() != nil || c.mayCall() != nil {
+			return true, err
+		}
+	}
 }
 
 // unsetNode removes the annotation for the selected node from the claim, so that the scheduler selects a node again. It

@@ -207,12 +207,7 @@ func (c *Controller) deleteUnsaved(
 	}
 	secret, err := c.readSecret(ctx, s.Plan)
 	if err == nil {
-		err = c.checkUnused(ctx, s.Handle, s.Plan)
-	}
-	if err == nil {
-		err = c.driver.DeleteVolume(c.withMigrated(ctx, s.Plan.Translated), &csi.DeleteVolumeRequest{
-			VolumeId: s.Handle, Secrets: cluster.SecretValues(secret),
-		})
+		_, err = c.deleteUnused(c.withMigrated(ctx, s.Plan.Translated), s.Plan, s.Handle, cluster.SecretValues(secret))
 	}
 	switch {
 	case errors.Is(err, provisioning.ErrVolumeInUse):
