@@ -43,8 +43,10 @@ func (b *builder) runAsLeader(ctx context.Context, all controllers) error {
 // gate blocks while no new work may start: a cache was ahead of the API server, the leader lease may have expired, or
 // the driver is not connected.
 func (b *builder) gate(ctx context.Context) error {
-	if err := b.informers.Gate(ctx); err != nil {
-		return err
+	if b.informers != nil {
+		if err := b.informers.Gate(ctx); err != nil {
+			return err
+		}
 	}
 	if leader := b.leader.Load(); leader != nil {
 		if err := leader.Gate(ctx); err != nil {

@@ -16,6 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
@@ -123,6 +124,10 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
+	}
+	if client, _ := core.RESTClient().(*rest.RESTClient); client != nil { // a fake clientset has none
+		i.claims.reader = &listReader{client, "persistentvolumeclaims", &corev1.PersistentVolumeClaim{}}
+		i.pvs.reader = &listReader{client, "persistentvolumes", &corev1.PersistentVolume{}}
 	}
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments

@@ -25,7 +25,7 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list r
 	}
 	// The reflector asks for anyVersion first, then for nothing older than it has, and for no version if that fails.
 	if c.fromWatchCache && version != "" {
-		list, err = c.trimmedPage(ctx, metav1.ListOptions{ResourceVersion: version}) // a limit may send it to etcd
+		list, err = c.listFromWatchCache(ctx, version)
 	} else {
 		list, err = c.listInPages(ctx)
 	}
@@ -39,6 +39,15 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list r
 	c.distrusted.Store(false)
 	c.justListed.Store(true)
 	return list, nil
+}
+
+// listFromWatchCache sets no limit, with which the API server may read from etcd.
+func (c *Cache) listFromWatchCache(ctx context.Context, version string) (runtime.Object, error) {
+	options := metav1.ListOptions{ResourceVersion: version}
+	if c.reader != nil {
+		return c.reader.list(ctx, c, options)
+	}
+	return c.trimmedPage(ctx, options)
 }
 
 // listInPages trims each page before it asks for the next, so that the whole list is never in memory. The list is a
@@ -55,6 +64,10 @@ func (c *Cache) trimmedPage(ctx context.Context, options metav1.ListOptions) (ru
 	if err != nil {
 		return nil, err
 	}
+	return c.trimList(page)
+}
+
+func (c *Cache) trimList(page runtime.Object) (runtime.Object, error) {
 	position, err := meta.ListAccessor(page)
 	if err != nil {
 		return nil, err
@@ -62,12 +75,14 @@ func (c *Cache) trimmedPage(ctx context.Context, options metav1.ListOptions) (ru
 	trimmed := &internalversion.List{
 		ListMeta: metav1.ListMeta{ResourceVersion: position.GetResourceVersion(), Continue: position.GetContinue()},
 	}
-	err = meta.EachListItemWithAlloc(page, func(item runtime.Object) error {
-		stored, err := c.trim(item)
-		trimmed.Items = append(trimmed.Items, &trimmedItem{stored: stored})
-		return err
-	})
+	err = meta.EachListItemWithAlloc(page, func(item runtime.Object) error { return c.addTrimmed(trimmed, item) })
 	return trimmed, err
+}
+
+func (c *Cache) addTrimmed(list *internalversion.List, item runtime.Object) error {
+	stored, err := c.trim(item)
+	list.Items = append(list.Items, &trimmedItem{stored: stored})
+	return err
 }
 
 // trimmedItem carries a trimmed object, which need not be a runtime.Object, through the reflector to transform.

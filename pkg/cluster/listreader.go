@@ -1,0 +1,131 @@
+package cluster
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+
+	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/rest"
+)
+
+// protobufMagic begins each answer in protobuf. A runtime.Unknown follows, which wraps the list.
+const protobufMagic = "k8s\x00"
+
+// Numbers of protobuf fields: of the list in runtime.Unknown, and of the parts of every list.
+const (
+	fieldWrapped  = 2
+	fieldListMeta = 1
+	fieldItem     = 2
+)
+
+// protobufObject is an object of a built-in resource.
+type protobufObject interface {
+	runtime.Object
+	Unmarshal(data []byte) error
+}
+
+// listReader lists a resource without pages, and trims each object as it arrives. Decoded at once, 5,000 volumes with
+// their claims would take 100 MiB.
+type listReader struct {
+	client   rest.Interface
+	resource string
+	example  protobufObject
+}
+
+// list returns what Cache.trimmedPage would.
+func (l *listReader) list(ctx context.Context, c *Cache, options metav1.ListOptions) (runtime.Object, error) {
+	body, err := l.client.Get().Resource(l.resource).VersionedParams(&options, scheme.ParameterCodec).Stream(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = body.Close() }()
+	list, err := l.read(c, bufio.NewReader(body))
+	if err != nil {
+		return nil, fmt.Errorf("read the list of %s: %w", l.resource, err)
+	}
+	return list, nil
+}
+
+func (l *listReader) read(c *Cache, body *bufio.Reader) (runtime.Object, error) {
+	if magic, _ := body.Peek(len(protobufMagic)); string(magic) != protobufMagic { // a proxy may answer in JSON
+		data, err := io.ReadAll(body)
+		if err != nil {
+			return nil, err
+		}
+		whole, err := runtime.Decode(scheme.Codecs.UniversalDeserializer(), data)
+		if err != nil {
+			return nil, err
+		}
+		return c.trimList(whole)
+	}
+	_, _ = body.Discard(len(protobufMagic)) // it is in the buffer
+	list := &internalversion.List{}
+	var data bytes.Buffer
+	err := eachField(body, func(number uint64, wrapped io.Reader) error {
+		if number != fieldWrapped {
+			return nil
+		}
+		return eachField(bufio.NewReader(wrapped), func(number uint64, value io.Reader) error {
+			data.Reset()
+			if _, err := data.ReadFrom(value); err != nil {
+				return err
+			}
+			switch number {
+			case fieldListMeta:
+				return list.ListMeta.Unmarshal(data.Bytes())
+			case fieldItem:
+				item := l.example.DeepCopyObject().(protobufObject) //nolint:forcetypeassert // a copy has the same type
+				if err := item.Unmarshal(data.Bytes()); err != nil {
+					return err
+				}
+				return c.addTrimmed(list, item)
+			}
+			return nil
+		})
+	})
+	if err == nil && list.ResourceVersion == "" {
+		err = io.ErrUnexpectedEOF // it must not be taken for an empty list
+	}
+	return list, err
+}
+
+// eachField calls read with each field of a protobuf message whose fields all have a length. A message that ends
+// within a field is an error.
+func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) error) error {
+	const typeBits, typeWithLength = 3, 2
+	for {
+		tag, err := binary.ReadUvarint(message)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		length, err := binary.ReadUvarint(message)
+		if err != nil {
+			return fmt.Errorf("length of a field: %s", err.Error()) // not wrapped: io.EOF is the regular end of a watch
+		}
+		if tag&(1<<typeBits-1) != typeWithLength || length > math.MaxInt64 {
+			return fmt.Errorf("unexpected protobuf tag %d with length %d", tag, length)
+		}
+		value := &io.LimitedReader{R: message, N: int64(length)}
+		if err := read(tag>>typeBits, value); err != nil {
+			return err
+		}
+		if _, err := io.Copy(io.Discard, value); err != nil {
+			return err
+		}
+		if value.N > 0 {
+			return io.ErrUnexpectedEOF
+		}
+	}
+}
