@@ -60,6 +60,10 @@ type Clients struct {
 	SnapshotPolls snapclientset.Interface
 	// Gateway is for ReferenceGrants.
 	Gateway gatewayclient.GatewayV1beta1Interface
+
+	// SharesElectionPriority is set for a service account of kube-system. Kubernetes puts its gets, creates and updates of any
+	// Lease on the priority level of the control plane's leader elections, where requests queue and are not refused.
+	SharesElectionPriority bool
 }
 
 // backgroundLimits has no flag.
@@ -76,7 +80,7 @@ func deletionLimits(core Limits) Limits {
 // operationLimits allow a record for each PersistentVolume that the core client can create, beside all renewals.
 func operationLimits(core Limits) Limits {
 	const (
-		writesPerRecord = 3   // to create, fill and clear a Lease
+		writesPerRecord = 3   // to create, clear and delete a Lease
 		renewals        = 100 // per second, the most that the store of operations sends
 	)
 	if core.QPS < 0 {
@@ -111,7 +115,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		return intercept(&client, claims.send)
 	}
 	unlimited := Limits{QPS: -1}
-	c := &Clients{}
+	c := &Clients{SharesElectionPriority: isSystemAccount(cfg)}
 	for _, client := range []struct {
 		name   string
 		into   *kubernetes.Interface

@@ -46,6 +46,8 @@ type api struct {
 	uids     int
 	requests []string // "verb name"
 	latency  time.Duration
+	// clockOffset is how far the clock of the API server is ahead.
+	clockOffset time.Duration
 	// fail returns the fault of a request; nil means none.
 	fail func(verb, name string) fault
 }
@@ -156,6 +158,7 @@ func (a *api) put(lease *coordinationv1.Lease) {
 	lease.ResourceVersion = strconv.Itoa(a.version)
 	if lease.UID == "" {
 		a.uids++
+		lease.CreationTimestamp = metav1.NewTime(time.Now().Add(a.clockOffset))
 		lease.UID = types.UID(fmt.Sprintf("%08d-0000-0000-0000-000000000000", a.uids))
 	}
 	a.objects[lease.Name] = lease
@@ -187,7 +190,7 @@ func (a *api) content() map[string]string {
 			content[name] = ""
 			continue
 		}
-		op, err := Decode(text, lease.UID)
+		op, err := operationIn(lease)
 		if err != nil {
 			content[name] = "?"
 			continue

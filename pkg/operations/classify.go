@@ -58,7 +58,10 @@ func (c *Config) classify(lease *coordinationv1.Lease, now, since time.Time) (le
 // isUntaken reports whether no other process has written the Lease since the known version, which may be nil. Renewals and
 // changes by users do not count.
 func (c *Config) isUntaken(known, live *coordinationv1.Lease) bool {
-	if known == nil || known.UID != live.UID {
+	if known == nil { // the answer to a create may have been lost
+		return holderOf(live) == c.Identity
+	}
+	if known.UID != live.UID {
 		return false
 	}
 	sameOperation := known.Annotations[wellknown.AnnOperation] == live.Annotations[wellknown.AnnOperation]
@@ -89,7 +92,7 @@ func (c *Config) takeOver(op Operation, lease *coordinationv1.Lease, now time.Ti
 
 // decode returns the operation in the Lease, or an error if it cannot be replayed.
 func (n names) decode(lease *coordinationv1.Lease) (Operation, error) {
-	op, err := Decode(lease.Annotations[wellknown.AnnOperation], lease.UID)
+	op, err := operationIn(lease)
 	switch {
 	case err != nil:
 		return Operation{}, err

@@ -18,6 +18,9 @@ import (
 // placeholderUID is as long as the UIDs of an API server.
 const placeholderUID = types.UID("00000000-0000-0000-0000-000000000000")
 
+// maxCreateDelay is the longest time between renewTime and the creation of a Lease that is no copy.
+const maxCreateDelay = time.Minute
+
 // content is what a Lease says about an operation. The zero value is that of a free Lease.
 type content struct {
 	// operation is the JSON of the operation, with placeholderUID as the UID of the Lease.
@@ -82,6 +85,35 @@ func (c *Config) fill(lease *coordinationv1.Lease, with content, acquired, now t
 		lease.Spec.HolderIdentity = new(c.Identity)
 	}
 	return nil
+}
+
+// isAsCreated reports whether the Lease was created when its content was written, unlike a copy from a backup.
+func isAsCreated(lease *coordinationv1.Lease) bool {
+	renewed := lease.Spec.RenewTime
+	return renewed != nil && lease.CreationTimestamp.Sub(renewed.Time).Abs() <= maxCreateDelay
+}
+
+// recordedUID returns the UID that the record in the Lease must name. The first record of a Lease names none.
+func recordedUID(lease *coordinationv1.Lease) types.UID {
+	var h header
+	if isAsCreated(lease) && json.Unmarshal([]byte(lease.Annotations[wellknown.AnnOperation]), &h) == nil && h.LeaseUID == "" {
+		return ""
+	}
+	return lease.UID
+}
+
+// operationIn decodes the record in the Lease.
+func operationIn(lease *coordinationv1.Lease) (Operation, error) {
+	return Decode(lease.Annotations[wellknown.AnnOperation], recordedUID(lease))
+}
+
+// withPlaceholder returns the record in the Lease as content has it.
+func withPlaceholder(lease *coordinationv1.Lease) string {
+	text := lease.Annotations[wellknown.AnnOperation]
+	if uid := recordedUID(lease); uid != "" {
+		return strings.Replace(text, string(uid), string(placeholderUID), 1)
+	}
+	return strings.Replace(text, `"leaseUID":""`, `"leaseUID":"`+string(placeholderUID)+`"`, 1)
 }
 
 // holderOf returns the holderIdentity, empty for none.

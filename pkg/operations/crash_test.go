@@ -34,7 +34,7 @@ func (p *process) poll(claim types.UID) Status {
 	if e == nil {
 		return p.Begin(operation(string(claim)))
 	}
-	status, _ := p.advance(e, true, e.since)
+	status, _ := p.advance(e, true, time.Now())
 	return status
 }
 

@@ -28,7 +28,7 @@ type Rights interface {
 // Deprecated: Use Record, which waits.
 func (s *Store) Begin(op Operation) Status {
 	e, added := s.put(op, true)
-	result, _ := s.advance(e, true, e.since)
+	result, _ := s.advance(e, true, time.Now())
 	if added && result.State == Waiting {
 		go func() {
 			changed := func(error) { s.cfg.Listener.Changed(op.Claim.UID) }
@@ -51,6 +51,7 @@ func (s *Store) Check(ctx context.Context, claim types.UID) error {
 	}
 	r := request{verb: getLease, slot: e.slot, before: e.slot.subjects, sentAt: time.Now()}
 	r.slot.inFlight = true
+	s.pace.started(r.sentAt)
 	s.unlock()
 	lease, err := s.do(ctx, r)
 	s.handle(klog.FromContext(ctx), r, lease, err)

@@ -5,10 +5,10 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
@@ -58,11 +58,11 @@ func (s *Store) IsReady() bool {
 func (s *Store) discover(ctx context.Context) {
 	for {
 		s.mu.Lock()
-		needed := s.needsSearch()
+		needed, byName := s.needsSearch(), s.discovery.byName
 		s.forgetDeletions()
 		s.unlock()
 		wait := leaseDuration
-		if needed {
+		if needed || byName && s.mayList(ctx) {
 			wait = s.search(ctx)
 		}
 		select {
@@ -71,6 +71,14 @@ func (s *Store) discover(ctx context.Context) {
 		case <-time.After(wait):
 		}
 	}
+}
+
+// mayList reports whether a list of Leases succeeds. An API server that starts refuses it for a moment.
+func (s *Store) mayList(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_, err := s.cfg.Leases.List(ctx, metav1.ListOptions{LabelSelector: s.cfg.names().selector(), Limit: 1})
+	return err == nil
 }
 
 // needsSearch reports whether other processes may have records. A leader and the instance of a node are alone once the
@@ -90,9 +98,12 @@ func (s *Store) search(ctx context.Context) time.Duration {
 	defer s.unlock()
 	d, wait := &s.discovery, leaseDuration
 	if err == nil {
+		if !d.done {
+			s.pace.lateAt = time.Time{} // claims have waited for the search, not for writes
+		}
+		d.byName = byName
 		s.update(logger, leases, start)
 		d.done = true
-		d.byName = byName
 		d.failure = outage{}
 	} else {
 		logger.V(2).Info("Cannot read the Leases of operations, trying again", "err", err)
@@ -100,12 +111,10 @@ func (s *Store) search(ctx context.Context) time.Duration {
 		wait = time.Until(d.failure.retryAt)
 	}
 	s.logHealth(logger)
-	if d.done || d.failure.failsOpen(time.Now()) {
+	if d.done || d.failure.outlasts(maxWait, time.Now()) {
 		s.calls = append(s.calls, s.markReady)
 	}
-	for _, e := range s.entries {
-		signal(e.changed)
-	}
+	s.wakeCalls()
 	for claim := range s.awaited {
 		s.notify(claim)
 	}
@@ -193,7 +202,7 @@ func (s *Store) adopt(slot *slot) {
 		return
 	}
 	e := s.entryOf(&op)
-	text := strings.Replace(slot.lease.Annotations[wellknown.AnnOperation], string(slot.lease.UID), string(placeholderUID), 1)
+	text := withPlaceholder(slot.lease)
 	e.state, e.slot = Recovered, slot
 	e.content = content{operation: text, status: statusOf(&op)}
 	e.stored = content{operation: text}

@@ -108,7 +108,7 @@ func newRecord(lease *coordinationv1.Lease, decode func(*coordinationv1.Lease) (
 
 // decodeAny decodes the operation of any driver and node. Only the operation names them: labels may have hashes.
 func decodeAny(lease *coordinationv1.Lease) (Operation, error) {
-	op, err := Decode(lease.Annotations[wellknown.AnnOperation], lease.UID)
+	op, err := operationIn(lease)
 	if err != nil {
 		return Operation{}, err
 	}

@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// maxWait is how long a call or a deletion waits for an API server that gives no definite answer about a Lease.
-	maxWait = 30 * time.Second
+	// recordWait is how long a call waits for its record, and maxWait how long a deletion waits for the clearing of one,
+	// if the API server gives no definite answer.
+	recordWait, maxWait = 5 * time.Second, 30 * time.Second
 	// retryStart and retryMax bound the exponential backoff after failed requests.
 	retryStart, retryMax = 250 * time.Millisecond, 30 * time.Second
 	// outageExpiry ends an outage that no failure confirms any more. It is longer than a retry with its delay.
@@ -23,7 +24,7 @@ const (
 
 var (
 	errLimit    = fmt.Errorf("all %d Leases for operations are in use", maxLeases)
-	errNoAnswer = fmt.Errorf("the Lease was not written within %s", maxWait)
+	errNoAnswer = fmt.Errorf("the Lease was not written within %s", recordWait)
 )
 
 // outage is a series of failed requests of one kind. All claims share it, so that they wait for it once and not each.
@@ -57,19 +58,24 @@ func (o *outage) cause(now time.Time) error {
 	return o.err
 }
 
-// deadline returns when a wait that began at start must end.
-func (o *outage) deadline(start, now time.Time) time.Time {
+// deadline returns when a wait that began at start must end, if it may take that long.
+func (o *outage) deadline(start, now time.Time, longest time.Duration) time.Time {
 	switch err := o.cause(now); {
 	case refused(err):
 		return now
 	case err != nil && o.since.Before(start):
 		start = o.since
 	}
-	return start.Add(maxWait)
+	return start.Add(longest)
 }
 
-// failsOpen reports whether nobody waits for these requests any more.
-func (o *outage) failsOpen(now time.Time) bool { return !now.Before(o.deadline(now, now)) }
+// outlasts reports whether waits of that length for these requests have ended.
+func (o *outage) outlasts(wait time.Duration, now time.Time) bool {
+	return !now.Before(o.deadline(now, now, wait))
+}
+
+// failsOpen reports whether no call waits for these requests any more.
+func (o *outage) failsOpen(now time.Time) bool { return o.outlasts(recordWait, now) }
 
 // refused reports whether the API server has definitely refused a request: for rights, a quota, admission, its size or
 // a missing namespace.

@@ -20,7 +20,7 @@ var (
 	errPolicy = apierrors.NewInvalid(coordinationv1.SchemeGroupVersion.WithKind("Lease").GroupKind(), slot0, nil)
 )
 
-// A refusal delays no claim. Other failures delay the first by 30 seconds. Recording resumes by itself.
+// A refusal delays no claim. Other failures delay the first by five seconds. Recording resumes by itself.
 func TestFailOpen(t *testing.T) {
 	for name, tc := range map[string]struct {
 		err   error
@@ -29,14 +29,13 @@ func TestFailOpen(t *testing.T) {
 	}{
 		"no rights":          {errRights, "list get create update", 0},
 		"no right to create": {errRights, "create", 0},
-		"no right to update": {errRights, "update", 0},
 		"a quota":            {errQuota, "create", 0},
 		"a policy":           {errPolicy, "create update", 0},
 		"no namespace":       {apierrors.NewNotFound(corev1.Resource("namespaces"), "n"), "create", 0},
-		"too large":          {apierrors.NewRequestEntityTooLargeError("limit"), "update", 0},
-		"no API server":      {errAway, "list get create update", maxWait},
-		"429":                {apierrors.NewTooManyRequests("later", 1), "update", maxWait},
-		"500":                {apierrors.NewInternalError(errors.New("webhook")), "create update", maxWait},
+		"too large":          {apierrors.NewRequestEntityTooLargeError("limit"), "create update", 0},
+		"no API server":      {errAway, "list get create update", recordWait},
+		"429":                {apierrors.NewTooManyRequests("later", 1), "create update", recordWait},
+		"500":                {apierrors.NewInternalError(errors.New("webhook")), "create update", recordWait},
 	} {
 		inBubble(t, name, func(t *testing.T, a *api) {
 			a.failVerbs(tc.err, strings.Fields(tc.verbs)...)
@@ -47,7 +46,8 @@ func TestFailOpen(t *testing.T) {
 				if waited += took; got.State != Unprotected || !errors.Is(got.Err, tc.err) {
 					t.Fatalf("claim %d: %+v, want Unprotected with the cause", i, got)
 				}
-				if p.End(types.UID(fmt.Sprint(i))); !p.Ended(types.UID(fmt.Sprint(i))) {
+				p.End(types.UID(fmt.Sprint(i)))
+				if mayWait := tc.wait > 0 && i < int(maxWait/time.Second); !p.Ended(types.UID(fmt.Sprint(i))) && !mayWait {
 					t.Fatalf("the deletion for claim %d waits", i)
 				}
 				pass(time.Second)
@@ -87,7 +87,7 @@ func TestRequestsThatHang(t *testing.T) {
 		p := start(t, a, "me", nil)
 		p.begin("saved")
 		a.setLatency(time.Hour)
-		for i, want := range []time.Duration{maxWait, 0, 0} {
+		for i, want := range []time.Duration{recordWait, 0, 0} {
 			if got, took := p.record(fmt.Sprint(i)); got.State != Unprotected || took != want {
 				t.Errorf("claim %d: %+v after %s, want Unprotected after %s", i, got, took, want)
 			}

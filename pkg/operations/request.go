@@ -22,7 +22,7 @@ type request struct {
 	verb  verb
 	slot  *slot
 	lease *coordinationv1.Lease
-	// entry is the operation that an update writes, with its subject and content at that time; nil if it clears the Lease.
+	// entry is the operation that a create or update writes, with its subject and content at that time; nil if it clears the Lease.
 	entry   *entry
 	subject subject
 	content content
@@ -31,11 +31,18 @@ type request struct {
 	acquired, sentAt time.Time
 }
 
-// start sends a request for the slot. mu is held.
+// start sends a request for the slot, or has the slot wait for its turn. mu is held.
 func (s *Store) start(slot *slot, v verb) {
 	now := time.Now()
+	if v.isPaced() {
+		if !s.pace.hasRoom(now) {
+			s.pace.push(slot)
+			return
+		}
+		s.pace.started(now)
+	}
 	r := request{verb: v, slot: slot, lease: slot.lease, before: slot.subjects, acquired: now, sentAt: now}
-	if e := slot.wanted(now); e != nil && v == updateLease {
+	if e := slot.wanted(now); e != nil && (v == createLease || v == updateLease) {
 		r.entry = e
 		r.subject = e.subject
 		r.content = e.content
@@ -80,6 +87,9 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 	defer s.unlock()
 	slot := r.slot
 	slot.inFlight, slot.answeredAt = false, time.Now()
+	if r.verb.isPaced() {
+		s.pace.answered(r.sentAt, slot.answeredAt, err)
+	}
 	for _, about := range slot.subjects {
 		s.wakeDeletion(about.claim)
 	}
@@ -101,23 +111,29 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 	}
 	signal(s.answered)
 	s.logHealth(logger)
+	s.startWaiting()
 	s.schedule(slot)
 }
 
 func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	slot := r.slot
 	slot.lease, slot.failure = lease, outage{}
+	s.pace.written(slot, r.sentAt, slot.answeredAt)
 	if r.verb == createLease {
 		s.creates = outage{}
-		return
+	} else {
+		s.writes = outage{}
 	}
-	s.writes = outage{}
 	slot.subjects, slot.awaited = nil, false
 	if slot.finished != r.entry && !time.Now().Before(slot.holdUntil()) {
 		slot.finished = nil
 	}
-	if r.entry != nil {
-		slot.subjects = []subject{r.subject}
+	if r.entry == nil {
+		return
+	}
+	slot.subjects = []subject{r.subject}
+	// If the clocks differ, a later process would take the first record for a copy. The next write adds the UID.
+	if r.verb != createLease || isAsCreated(lease) {
 		r.entry.stored, r.entry.storedAt = r.content, r.sentAt
 	}
 }
@@ -140,6 +156,8 @@ func (s *Store) handleFailure(r request, err error) {
 	slot.failure.retryAt = later(slot.failure.retryAt, shared.retryAt)
 	if refused(err) {
 		slot.subjects = r.before
+		// Admission may refuse a create before it would show that an earlier one has arrived.
+		slot.stale = slot.stale || slot.lease == nil && len(slot.subjects) > 0
 	}
 	if slot.lease == nil && shared.failsOpen(now) {
 		s.giveUpCreating(slot)
@@ -151,9 +169,11 @@ func (s *Store) handleFailure(r request, err error) {
 }
 
 // giveUpCreating lets the operation look for a free Lease. One slot keeps trying, to notice the end of the outage.
+// So does each whose record may have arrived.
 func (s *Store) giveUpCreating(failed *slot) {
 	detach(failed)
-	if s.slots.find(func(other *slot) bool { return other != failed && other.lease == nil && other.entry == nil }) != nil {
+	keepsTrying := func(other *slot) bool { return other != failed && other.lease == nil && other.entry == nil }
+	if len(failed.subjects) == 0 && s.slots.find(keepsTrying) != nil {
 		delete(s.slots, failed.number)
 	}
 }
@@ -163,7 +183,11 @@ func (s *Store) handleGone(slot *slot) {
 	slot.lease = nil
 	slot.stale = false
 	slot.subjects = nil
-	if slot.entry == nil {
+	switch {
+	case slot.entry != nil:
+	case slot.failure.err != nil && s.creates.failsOpen(slot.answeredAt):
+		s.giveUpCreating(slot)
+	default:
 		delete(s.slots, slot.number)
 	}
 }

@@ -12,9 +12,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// backgroundQPS limits the requests that nobody waits for, so that they do not delay first records. It is enough to renew
-// maxLeases.
-const backgroundQPS = 100
+const (
+	// backgroundQPS limits the requests that nobody waits for, so that they do not delay first records. It is enough to
+	// renew maxLeases.
+	backgroundQPS = 100
+	// deleteAtStop limits the time for which a stop, and so the next leader, waits for the deletion of free Leases.
+	deleteAtStop = time.Second
+)
 
 // Run takes over the operations of earlier processes and writes the Leases until ctx ends. It returns when the last
 // request has ended. It may be called once.
@@ -62,12 +66,24 @@ func (s *Store) sendInBackground(ctx context.Context) {
 
 // schedule must be called after each change of a slot. It sees to its next request. mu is held.
 func (s *Store) schedule(slot *slot) {
+	if slot.isNeedless() && s.slots[slot.number] == slot {
+		delete(s.slots, slot.number)
+	}
 	switch v := s.due(slot); {
 	case v == noRequest:
 	case !slot.awaited:
 		s.background.Add(slot)
 	default:
 		s.start(slot, v)
+	}
+}
+
+// startWaiting starts the requests whose turn has come, if they are still needed. mu is held.
+func (s *Store) startWaiting() {
+	for slot := s.pace.pop(time.Now()); slot != nil; slot = s.pace.pop(time.Now()) {
+		if v := s.due(slot); v != noRequest {
+			s.start(slot, v)
+		}
 	}
 }
 
@@ -85,17 +101,22 @@ func (s *Store) hurry(slot *slot) {
 
 // due returns the request that the slot needs now. For a later one it sets the slot's timer. mu is held.
 func (s *Store) due(slot *slot) verb {
-	keepFree := deleteAfter
-	if time.Since(s.quotaExceededAt) < deleteAfter {
+	now, keepFree := time.Now(), deleteAfter
+	if s.stopping || now.Sub(s.quotaExceededAt) < deleteAfter {
 		keepFree = 0 // other programs in the namespace need Leases too
 	}
-	v, at := slot.next(keepFree, time.Now())
-	if v == deleteLease {
+	v, at := slot.next(keepFree, now)
+	switch {
+	case v != deleteLease, s.stopping:
+	case slot == s.pace.probe && s.pace.isLate(now):
+		v, at = updateLease, slot.answeredAt.Add(retryMax)
+	default:
 		at = later(at, s.deleteFailedAt.Add(deleteAfter))
 	}
 	switch wait := time.Until(at); {
 	case v == noRequest, s.send == nil, s.slots[slot.number] != slot:
 	case v == deleteLease && s.discovery.byName: // a search by name ends at a large gap
+	case v == deleteLease && s.stopping && !slot.awaited: // it has had its one attempt
 	case wait <= 0:
 		return v
 	case slot.timer != nil:
@@ -115,6 +136,7 @@ func (s *Store) due(slot *slot) verb {
 func (s *Store) Release() {
 	s.mu.Lock()
 	defer s.unlock()
+	s.released = true
 	for _, e := range s.entries {
 		e.content.status.LeftBy = s.cfg.Identity
 	}
@@ -127,15 +149,49 @@ func (s *Store) Release() {
 }
 
 // Flush waits until the Leases contain what they should, or until ctx ends. It does not wait for writes that are refused.
-// It needs Run and may be called once.
+// After Release it then deletes the free Leases. It needs Run and may be called once.
 func (s *Store) Flush(ctx context.Context) {
-	for !s.flushed() {
+	if !s.awaitAnswers(ctx, s.flushed) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, deleteAtStop)
+	defer cancel()
+	if s.deleteFree() {
+		s.awaitAnswers(ctx, s.deleted)
+	}
+}
+
+// awaitAnswers returns true when done does, and false if ctx ends first.
+func (s *Store) awaitAnswers(ctx context.Context, done func() bool) bool {
+	for !done() {
 		select {
 		case <-s.answered:
 		case <-ctx.Done():
-			return
+			return false
 		}
 	}
+	return true
+}
+
+// deleteFree starts the deletions of a stop, and reports whether this is one. Their preconditions keep a Lease that another
+// process has begun to use. A process that is about to use one creates it again.
+func (s *Store) deleteFree() bool {
+	s.mu.Lock()
+	defer s.unlock()
+	s.stopping = s.released
+	for _, slot := range s.slots {
+		if s.stopping && slot.foreign == nil && slot.isFree() {
+			s.hurry(slot)
+			slot.awaited = false
+		}
+	}
+	return s.stopping
+}
+
+func (s *Store) deleted() bool {
+	s.mu.Lock()
+	defer s.unlock()
+	return s.slots.find(func(slot *slot) bool { return slot.inFlight && slot.isFree() }) == nil
 }
 
 func (s *Store) flushed() bool {
@@ -165,6 +221,8 @@ func (s *Store) health() error {
 		return s.writes.err
 	case s.creates.failsOpen(now):
 		return s.creates.err
+	case s.pace.isLate(now):
+		return errNoAnswer
 	case len(s.slots) >= maxLeases && len(s.entries) >= maxLeases:
 		return errLimit
 	}

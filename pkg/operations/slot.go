@@ -28,10 +28,13 @@ type verb string
 const (
 	noRequest   verb = ""
 	getLease    verb = "get"
-	createLease verb = "create" // without an operation, because an operation contains the UID of its Lease
+	createLease verb = "create" // its record cannot name the UID of the Lease yet
 	updateLease verb = "update" // records, renews or clears
 	deleteLease verb = "delete"
 )
+
+// isPaced reports whether the API server may queue such requests with those of leader elections.
+func (v verb) isPaced() bool { return v != deleteLease }
 
 // subject identifies what a record is about.
 type subject struct {
@@ -71,6 +74,7 @@ type slot struct {
 	// awaited is set if somebody waits for the next write.
 	awaited bool
 
+	queued     bool // in pace.waiting
 	inFlight   bool
 	answeredAt time.Time // of the last request
 	failure    outage
@@ -123,6 +127,11 @@ func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
 // any more, because its success ends the outage.
 func (s *slot) isFree() bool {
 	return s.entry == nil && len(s.subjects) == 0 && s.failure.err == nil && s.lease != nil && holderOf(s.lease) == ""
+}
+
+// isNeedless reports whether the Lease does not exist and nothing needs it any more.
+func (s *slot) isNeedless() bool {
+	return s.lease == nil && s.entry == nil && len(s.subjects) == 0 && !s.inFlight && s.failure.err == nil
 }
 
 // isAvailable reports whether an operation can be written to the Lease now.

@@ -51,6 +51,9 @@ type Config struct {
 	SamePod func(holder string) bool
 	// ReadOnly disables recording (--operation-leases=false). Operations of earlier processes are still taken over.
 	ReadOnly bool
+	// SharesElectionPriority is set if the API server queues the requests for Leases together with the leader elections of
+	// the control plane. Few are then sent at a time, unless the answers are quick.
+	SharesElectionPriority bool
 	// Labels are additional labels for the Leases. Nil means none.
 	Labels map[string]string
 	// Listener receives changes.
@@ -153,6 +156,9 @@ type store struct {
 	// creates and writes are apart because a quota refuses new Leases while the existing ones can be used.
 	creates, writes outage
 	failureLogged   bool
+	pace            pace
+	// released is set by Release. stopping is set once free Leases are of no more use.
+	released, stopping bool
 	// quotaExceededAt and deleteFailedAt decide when free Leases are deleted.
 	quotaExceededAt, deleteFailedAt time.Time
 	// awaited has the claims and volume names for which VolumeEnded returned false.
@@ -178,6 +184,7 @@ func New(cfg Config) (*Store, error) {
 		stopped:     make(chan struct{}),
 		entries:     map[types.UID]*entry{},
 		slots:       slots{},
+		pace:        pace{always: cfg.SharesElectionPriority},
 		discovery:   discovery{saved: map[string]time.Time{}},
 		awaited:     map[types.UID]map[string]*awaited{},
 	}}, nil
@@ -267,11 +274,16 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 	if obstacle == nil {
 		return s.proceed(e, errLimit), now
 	}
-	if deadline = obstacle.deadline(start, now); !now.Before(deadline) {
-		return s.proceed(e, cmp.Or(obstacle.cause(now), errNoAnswer)), now
+	if now.Sub(start) >= recordWait && !s.pace.isLate(now) {
+		s.pace.missed(now)
+		s.wakeCalls()
 	}
-	if e.slot != nil {
-		s.hurry(e.slot)
+	deadline = obstacle.deadline(start, now, recordWait)
+	if e.slot != nil && now.Before(deadline) {
+		s.hurry(e.slot) // a late record still protects a long call
+	}
+	if !now.Before(deadline) || s.pace.isLate(now) {
+		return s.proceed(e, cmp.Or(obstacle.cause(now), errNoAnswer)), now
 	}
 	return Status{State: Waiting, Err: obstacle.cause(now)}, deadline
 }
@@ -359,6 +371,13 @@ func (s *Store) LeaseOf(claim types.UID) *coordinationv1.Lease {
 		return e.slot.lease
 	}
 	return nil
+}
+
+// wakeCalls lets all that wait for a record look again. mu is held.
+func (s *Store) wakeCalls() {
+	for _, e := range s.entries {
+		signal(e.changed)
+	}
 }
 
 // notify calls Listener.Changed when mu is unlocked.
@@ -509,7 +528,7 @@ func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time
 	matches := func(about subject) bool { return about.claim == claim && (volume == "" || about.volume == volume) }
 	switch e := s.entries[claim]; {
 	case !s.discovery.done:
-		return s.discovery.failure.deadline(since, now)
+		return s.discovery.failure.deadline(since, now, maxWait)
 	case e != nil && matches(e.subject):
 		return now.Add(maxWait)
 	}
@@ -519,7 +538,7 @@ func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time
 			deadline = later(deadline, f.op.Progress.EndsAt)
 		case slices.ContainsFunc(slot.subjects, matches):
 			s.hurry(slot)
-			cleared := s.obstacleOf(slot).deadline(later(since, slot.holdUntil()), now)
+			cleared := s.obstacleOf(slot).deadline(later(since, slot.holdUntil()), now, maxWait)
 			deadline = later(deadline, later(cleared, slot.holdUntil()))
 		}
 	}

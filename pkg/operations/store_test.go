@@ -48,8 +48,8 @@ func TestOneOperation(t *testing.T) {
 		if lease := a.objects[slot0]; holderOf(lease) != "" || leaseSeconds(lease) <= 0 {
 			t.Errorf("spec of a free Lease: %+v", lease.Spec)
 		}
-		if got := a.counts(); got["create"] != 1 || got["update"] != 2 || got["get"] != 0 {
-			t.Errorf("requests: %v, want one create, and two updates", got)
+		if got := a.counts(); got["create"] != 1 || got["update"] != 1 || got["get"] != 0 {
+			t.Errorf("requests: %v, want one create that records, and one update that clears", got)
 		}
 	})
 }
@@ -112,6 +112,9 @@ func TestLostResponse(t *testing.T) {
 		for _, done := range []bool{true, false} {
 			t.Run(fmt.Sprint(verb, " done=", done), func(t *testing.T) {
 				withProcess(t, func(t *testing.T, a *api, p *process) {
+					if verb == "update" {
+						p.leaveFree("earlier")
+					}
 					synctest.Wait()
 					lose := true
 					a.setFail(func(v, _ string) fault {
@@ -143,12 +146,7 @@ func TestLostResponse(t *testing.T) {
 func TestEndAfterLostResponse(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		synctest.Wait()
-		a.setFail(func(verb, _ string) fault {
-			if verb == "create" {
-				return fault{}
-			}
-			return fault{err: errAway, done: true}
-		})
+		a.setFail(func(string, string) fault { return fault{err: errAway, done: true} })
 		p.want("a", Waiting)
 		synctest.Wait()
 		p.End("a")
@@ -169,7 +167,7 @@ func TestEndAfterLostResponse(t *testing.T) {
 func TestConflictOnBegin(t *testing.T) {
 	withAPI(t, func(t *testing.T, a *api) {
 		p := start(t, a, "me", withoutElection)
-		synctest.Wait()
+		p.leaveFree("earlier")
 		stolen := false
 		a.setFail(func(verb, name string) fault {
 			if verb != "update" || name != slot0 || stolen {

@@ -63,6 +63,7 @@ func TestTakeOverKeepsText(t *testing.T) {
 	withAPI(t, func(t *testing.T, a *api) {
 		old := start(t, a, "old", nil)
 		old.begin("a")
+		pass(renewEvery) // adds the UID
 		old.stop()
 		spaced := strings.Replace(a.objects[slot0].Annotations[wellknown.AnnOperation], `"driver"`, ` "driver"`, 1)
 		a.change(slot0, func(l *coordinationv1.Lease) { l.Annotations[wellknown.AnnOperation] = spaced })
@@ -200,6 +201,7 @@ func TestReported(t *testing.T) {
 			withAPI(t, func(t *testing.T, a *api) {
 				old := start(t, a, "old", nil)
 				old.begin("a")
+				pass(renewEvery) // adds the UID
 				old.stop()
 				a.change(slot0, tc.change)
 				version := a.objects[slot0].ResourceVersion

@@ -131,6 +131,14 @@ func (p *process) begin(uid string) {
 	}
 }
 
+// leaveFree leaves a free Lease behind.
+func (p *process) leaveFree(uid string) {
+	p.t.Helper()
+	p.begin(uid)
+	p.End(types.UID(uid))
+	pass(2 * clearAfter)
+}
+
 // record calls Record, and returns how long it has waited.
 func (p *process) record(uid string) (Status, time.Duration) {
 	start := time.Now()
