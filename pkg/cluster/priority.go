@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
@@ -12,12 +13,16 @@ import (
 const (
 	// slowRenewal is the time after which a renewal is taken to wait in a queue of the API server.
 	slowRenewal = 2 * time.Second
+	// fewOthers is the number of other requests that cannot be why a renewal is slow. If all renewals are slow, a pause
+	// for each would leave little time for claims.
+	fewOthers = 8
 	// maxRenewalPause lasts, with the default flags, until the attempt after a slow renewal has had two seconds. If that
 	// fails too, other requests were not the cause.
 	maxRenewalPause = 6 * time.Second
 )
 
-// renewalPriority pauses all other requests while the renewal of the leader lease is refused with 429 or slow.
+// renewalPriority pauses all other requests while the renewal of the leader lease is refused with 429, or is
+// slow beside many of them.
 //
 // To API Priority and Fairness the requests of a service account are one flow. Where that has few seats, the workers
 // would keep them all occupied during a burst, and the process would lose its lease to its own requests.
@@ -26,6 +31,8 @@ type renewalPriority struct {
 	// resumed is closed at the end of the pause. It stays until a renewal is answered, so that there is one pause only.
 	resumed <-chan struct{}
 	resume  context.CancelFunc
+
+	others atomic.Int32 // requests that wait for their response
 }
 
 // renew sends a request of leader election.
@@ -36,7 +43,9 @@ func (p *renewalPriority) renew(next http.RoundTripper, r *http.Request) (*http.
 	paused := make(chan struct{})
 	slow := time.AfterFunc(slowRenewal, func() {
 		defer close(paused)
-		p.pause()
+		if p.others.Load() > fewOthers {
+			p.pause()
+		}
 	})
 	response, err := next.RoundTrip(r)
 	if !slow.Stop() {
@@ -66,6 +75,8 @@ func (p *renewalPriority) yield(next http.RoundTripper, r *http.Request) (*http.
 			return nil, context.Cause(r.Context())
 		}
 	}
+	p.others.Add(1)
+	defer p.others.Add(-1)
 	return next.RoundTrip(r)
 }
 

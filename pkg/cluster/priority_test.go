@@ -117,6 +117,26 @@ func TestPauseForRenewalEnds(t *testing.T) {
 	}
 }
 
+func TestSlowRenewalAlonePausesNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		clients := clientsServedBy(t, func(r *http.Request) int {
+			if strings.HasSuffix(r.URL.Path, "leader") {
+				time.Sleep(7 * time.Second)
+			}
+			return http.StatusOK
+		})
+		var renewal sync.WaitGroup
+		defer renewal.Wait()
+		renewal.Go(func() { _ = updateLease(t.Context(), clients.Lease, "leader", time.Minute) })
+		time.Sleep(slowRenewal + time.Second)
+		sent := time.Now()
+		if err := updateLease(t.Context(), clients.Core, "other", time.Minute); err != nil || time.Since(sent) != 0 {
+			t.Errorf("another request took %s, error %v; want no wait", time.Since(sent), err)
+		}
+	})
+}
+
 func TestEventsYieldToBursts(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
