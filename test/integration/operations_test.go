@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
@@ -116,8 +117,11 @@ func TestOperationLeases(t *testing.T) {
 	if err != nil || len(list.Items) != 2 {
 		t.Fatalf("%d Leases, %v; want 2", len(list.Items), err)
 	}
-	if managed := list.Items[0].ManagedFields; len(managed) > 0 {
-		t.Errorf("the API server tracks the managed fields of a Lease: %v", managed)
+	if managed := list.Items[1].ManagedFields; len(managed) > 0 {
+		t.Errorf("the API server tracks the managed fields of an updated Lease: %v", managed)
+	}
+	if record := list.Items[0].Annotations[wellknown.AnnOperation]; strings.Contains(record, string(list.Items[0].UID)) {
+		t.Errorf("the first record has taken a second write: %s", record)
 	}
 
 	second := startRecorder(t, ns, "second")
