@@ -8,25 +8,28 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
 // scenario is a situation in which users wait for their volumes.
 type scenario struct {
-	name string
-	size int // claims or volumes, before -scale
-	play func(ctx context.Context, s *stage, size int) error
+	name  string
+	size  int // claims or volumes, before -scale
+	play  func(ctx context.Context, s *stage, size int) error
+	plane cluster.Options
 }
 
 var scenarios = selection{
-	{"single", 20, playSingle},
-	{"burst", 300, playBurst},
-	{"hung", 300, playHung},
-	{"neighbor", 600, playNeighbor},
-	{"outage", 100, playOutage(codes.Internal)},
-	{"unavailable", 100, playOutage(codes.Unavailable)},
-	{"backlog", 200, playBacklog},
-	{"attached", 10_000, playAttached},
+	{name: "single", size: 20, play: playSingle},
+	{name: "burst", size: 300, play: playBurst},
+	{name: "hung", size: 300, play: playHung},
+	{name: "neighbor", size: 600, play: playNeighbor},
+	{name: "outage", size: 100, play: playOutage(codes.Internal)},
+	{name: "unavailable", size: 100, play: playOutage(codes.Unavailable)},
+	{name: "backlog", size: 200, play: playBacklog},
+	{name: "attached", size: 10_000, play: playAttached},
+	{name: "slow-etcd", size: 300, play: playSlowEtcd, plane: smallPlane},
 }
 
 const createVolume = "CreateVolume"

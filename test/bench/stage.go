@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ type figure struct {
 
 // play runs the scenario with the program, and returns its figures.
 func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure, error) {
-	w, err := startWorld(ctx, b.rtt)
+	w, err := startWorld(ctx, b.rtt, sc.plane)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +103,7 @@ func (s *stage) noteCost() error {
 
 // start starts the program with leader election and its default rate limits.
 func (s *stage) start(ctx context.Context, args ...string) error {
-	i, err := s.launch(append(args, "--leader-election", "--leader-election-namespace="+namespace)...)
+	i, err := s.launch(append([]string{"--leader-election", "--leader-election-namespace=" + namespace}, args...)...)
 	if err != nil {
 		return err
 	}
@@ -144,6 +145,7 @@ type tenant struct {
 	namespace, class string
 	claims           int
 	interval         time.Duration // between two claims
+	writers          int           // that create claims concurrently; 0 means the default
 
 	sent []time.Time // set by submit
 }
@@ -159,7 +161,7 @@ func (s *stage) submit(ctx context.Context, t *tenant) error {
 	}
 	t.sent = make([]time.Time, t.claims)
 	began := time.Now()
-	return parallel(t.claims, func(i int) error {
+	return parallelBy(cmp.Or(t.writers, writers), t.claims, func(i int) error {
 		if err := sleep(ctx, time.Until(began.Add(time.Duration(i)*t.interval))); err != nil {
 			return err
 		}

@@ -55,7 +55,7 @@ const caseLimit = 15 * time.Minute
 
 // sweep measures all sizes on a new control plane. With two programs, the results are those of the last round.
 func (b *bench) sweep(ctx context.Context, s sweep) ([]result, []comparison, error) {
-	w, err := startWorld(ctx, b.rtt)
+	w, err := startWorld(ctx, b.rtt, cluster.Options{})
 	if err != nil {
 		return nil, nil, err
 	}

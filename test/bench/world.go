@@ -43,8 +43,8 @@ type world struct {
 }
 
 // startWorld starts a control plane with the StorageClasses, and a proxy with that round-trip time.
-func startWorld(ctx context.Context, rtt time.Duration) (*world, error) {
-	c, err := cluster.Start(ctx, cluster.Options{})
+func startWorld(ctx context.Context, rtt time.Duration, options cluster.Options) (*world, error) {
+	c, err := cluster.Start(ctx, options)
 	if err != nil {
 		return nil, err
 	}
@@ -171,13 +171,16 @@ func (w *world) createNode(ctx context.Context, name string) error {
 }
 
 // parallel calls do for 0 to n-1 concurrently. After the first error, it starts no further calls and returns the error.
-func parallel(n int, do func(i int) error) error {
+func parallel(n int, do func(i int) error) error { return parallelBy(writers, n, do) }
+
+// parallelBy is parallel with that many concurrent calls.
+func parallelBy(workers, n int, do func(i int) error) error {
 	var (
 		next    atomic.Int64
 		failure atomic.Pointer[error]
 		running sync.WaitGroup
 	)
-	for range min(n, writers) {
+	for range min(n, workers) {
 		running.Go(func() {
 			for failure.Load() == nil {
 				i := int(next.Add(1)) - 1

@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+)
+
+const (
+	etcdDelay = 1200 * time.Millisecond
+	// renewEvery is the retry period of kube-controller-manager and kube-scheduler.
+	renewEvery = 2 * time.Second
+)
+
+// smallPlane has a quarter of the default seats, and an etcd that can be delayed.
+var smallPlane = cluster.Options{
+	EtcdProxy:     true,
+	APIServerArgs: []string{"--max-requests-inflight=100", "--max-mutating-requests-inflight=50"},
+}
+
+// playSlowEtcd creates all claims at once while etcd answers late. The program has a service account of kube-system, so its
+// requests for Leases share the seats of another client, which stands for the leader elections of the control plane.
+func playSlowEtcd(ctx context.Context, s *stage, size int) error {
+	if err := s.leadInKubeSystem(ctx); err != nil {
+		return err
+	}
+	other, err := s.systemAccount(ctx, "other")
+	if err != nil {
+		return err
+	}
+	leases, name := s.cluster.Client().CoordinationV1().Leases(metav1.NamespaceSystem), election.LeaseName(driverName)
+	before, err := leases.Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+
+	s.cluster.EtcdProxy().SetDelay(etcdDelay)
+	var slowest time.Duration
+	served, renewed := make(chan struct{}), make(chan error, 1)
+	go func() {
+		var err error
+		slowest, err = renewUntil(ctx, other, served)
+		renewed <- err
+	}()
+	crowd := crowdOf(size)
+	crowd.writers = size // each create takes as long as etcd
+	err = s.measure(ctx, crowd)
+	end := time.Now()
+	if err == nil {
+		err = sleep(ctx, 5*renewEvery) // Leases are cleared after the burst
+	}
+	close(served)
+	if err := errors.Join(err, <-renewed); err != nil {
+		return err
+	}
+	s.cluster.EtcdProxy().SetDelay(0)
+
+	after, err := leases.Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	kept := 0.0
+	if s.program[0].process.Running() && after.Spec.AcquireTime.Equal(before.Spec.AcquireTime) {
+		kept = 1
+	}
+	s.note("all served after, s", end.Sub(slices.MinFunc(crowd.sent, time.Time.Compare)).Seconds())
+	s.note("slowest renewal of another client, s", slowest.Seconds())
+	s.note("leader lease kept (1 or 0)", kept)
+	return nil
+}
+
+// leadInKubeSystem starts the program with a service account of kube-system.
+func (s *stage) leadInKubeSystem(ctx context.Context) error {
+	account, err := s.systemAccount(ctx, "provisioner")
+	if err != nil {
+		return err
+	}
+	kubeconfig, err := clientcmd.LoadFromFile(s.proxy.kubeconfig)
+	if err != nil {
+		return err
+	}
+	for _, user := range kubeconfig.AuthInfos {
+		user.Token = account.BearerToken
+	}
+	if err := clientcmd.WriteToFile(*kubeconfig, s.proxy.kubeconfig); err != nil {
+		return err
+	}
+	return s.warmUp(ctx, "--leader-election-namespace="+metav1.NamespaceSystem)
+}
+
+// systemAccount creates a service account of kube-system with all rights. Unlike the administrator, it is subject to API
+// Priority and Fairness.
+func (s *stage) systemAccount(ctx context.Context, name string) (*rest.Config, error) {
+	client, meta := s.cluster.Client(), metav1.ObjectMeta{Name: name}
+	accounts := client.CoreV1().ServiceAccounts(metav1.NamespaceSystem)
+	if _, err := accounts.Create(ctx, &corev1.ServiceAccount{ObjectMeta: meta}, metav1.CreateOptions{}); err != nil {
+		return nil, err
+	}
+	if _, err := client.RbacV1().ClusterRoleBindings().Create(ctx, &rbacv1.ClusterRoleBinding{
+		ObjectMeta: meta,
+		RoleRef:    rbacv1.RoleRef{Kind: "ClusterRole", Name: "cluster-admin"},
+		Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: metav1.NamespaceSystem, Name: name}},
+	}, metav1.CreateOptions{}); err != nil {
+		return nil, err
+	}
+	file, err := s.cluster.ServiceAccountKubeconfig(ctx, metav1.NamespaceSystem, name)
+	if err != nil {
+		return nil, err
+	}
+	return clientcmd.BuildConfigFromFlags("", file)
+}
+
+// renewUntil renews a Lease until done is closed, and returns the time of the slowest renewal.
+func renewUntil(ctx context.Context, account *rest.Config, done <-chan struct{}) (slowest time.Duration, _ error) {
+	client, err := kubernetes.NewForConfig(account)
+	if err != nil {
+		return 0, err
+	}
+	leases := client.CoordinationV1().Leases(metav1.NamespaceSystem)
+	lease, err := leases.Create(ctx, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "other"}}, metav1.CreateOptions{})
+	for tick := time.Tick(renewEvery); err == nil; {
+		sent := metav1.NowMicro()
+		lease.Spec.RenewTime = &sent
+		lease, err = leases.Update(ctx, lease, metav1.UpdateOptions{})
+		slowest = max(slowest, time.Since(sent.Time))
+		select {
+		case <-done:
+			return slowest, err
+		case <-tick:
+		}
+	}
+	return 0, fmt.Errorf("write the Lease of the other client: %w", err)
+}
