@@ -26,6 +26,7 @@ func (r *Reader) Facts(ctx context.Context, claim *corev1.PersistentVolumeClaim,
 		f.VAC, f.VACErr = r.readAttributesClass(ctx, *name)
 	}
 	r.readTopology(ctx, &f, where)
+	_ = r.readReach(ctx, &f) // it is only for messages
 	return f
 }
 
@@ -87,24 +88,30 @@ func notServed(err error) bool {
 }
 
 func (r *Reader) readTopology(ctx context.Context, f *provisioning.Facts, where provisioning.Placement) {
-	if r.Topologies != nil && f.TranslateErr == nil {
-		f.Requirement, f.RequirementErr = r.Topologies.Require(ctx, r.Settings.TopologyRequest(f.Claim, f.Translated, where))
+	if r.Topologies == nil || f.TranslateErr != nil {
+		return
 	}
+	request := r.Settings.TopologyRequest(f.Claim, f.Translated, where)
+	if f.SourcePV != nil {
+		request.Near = f.SourcePV.Spec.NodeAffinity
+	}
+	f.Requirement, f.RequirementErr = r.Topologies.Require(ctx, request)
 }
 
-// readSource reads the data source if it needs no ReferenceGrant or has one.
-func (r *Reader) readSource(ctx context.Context, f *provisioning.Facts) {
-	if f.Source.NeedsGrant(f.Claim.Namespace) {
-		grants, err := r.Cache.Grants(f.Source.Namespace)
-		if err != nil {
-			f.GrantErr = err
-			return
-		}
-		if !source.Granted(f.Source, f.Claim.Namespace, grants) {
-			return
-		}
+// isGranted reports whether the data source needs no ReferenceGrant or has one.
+func (r *Reader) isGranted(f *provisioning.Facts) (bool, error) {
+	if !f.Source.NeedsGrant(f.Claim.Namespace) {
+		return true, nil
 	}
-	f.Granted = true
+	grants, err := r.Cache.Grants(f.Source.Namespace)
+	return err == nil && source.Granted(f.Source, f.Claim.Namespace, grants), err
+}
+
+// readSource reads the data source if it may be used.
+func (r *Reader) readSource(ctx context.Context, f *provisioning.Facts) {
+	if f.Granted, f.GrantErr = r.isGranted(f); !f.Granted {
+		return
+	}
 	switch f.Source.Kind {
 	case source.None, source.Populator:
 	case source.Snapshot:
@@ -130,6 +137,19 @@ func (r *Reader) readSourceClaim(ctx context.Context, f *provisioning.Facts) {
 	}
 	if f.SourceClaim != nil && f.SourceClaim.Spec.VolumeName != "" {
 		f.SourcePV, f.ContentErr = found(r.Client.CoreV1().PersistentVolumes().Get(ctx, f.SourceClaim.Spec.VolumeName, metav1.GetOptions{}))
+	}
+	r.translateSource(f)
+}
+
+// translateSource replaces a PersistentVolume of an in-tree plugin with its CSI form.
+func (r *Reader) translateSource(f *provisioning.Facts) {
+	pv := f.SourcePV
+	if pv == nil || pv.Spec.CSI != nil || r.Translator == nil || !r.Translator.IsMigratable(pv) {
+		return
+	}
+	var err error
+	if f.SourcePV, err = r.Translator.TranslateToCSI(pv); err != nil {
+		f.SourcePV, f.ContentErr = nil, fmt.Errorf("translate it to CSI: %w", err)
 	}
 }
 

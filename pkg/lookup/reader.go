@@ -1,6 +1,7 @@
 package lookup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -113,13 +114,28 @@ func getPV(ctx context.Context, client kubernetes.Interface, name string) (*core
 	return live, nil
 }
 
-// ExistingPV returns the cached PersistentVolume with the name of the claim's volume; nil for none. It may be for another claim.
+// earlierNames is implemented by a Cache that finds the PersistentVolumes that Settings.HasEarlierName selects.
+type earlierNames interface {
+	PVOfClaim(claim types.UID) *corev1.PersistentVolume
+}
+
+// ExistingPV returns the cached PersistentVolume with the name of the claim's volume; nil for none. It may be for another claim. If the flags
+// for names have changed since a PersistentVolume was saved for the claim, it returns that one.
 func (r *Reader) ExistingPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
-	name, err := r.Settings.VolumeName(claim.UID)
+	name, err := r.Settings.ClaimVolumeName(claim)
 	if err != nil {
 		return nil
 	}
-	return r.Cache.PV(name)
+	return r.orEarlier(r.Cache.PV(name), claim.UID)
+}
+
+// orEarlier returns pv, which may be nil, unless only a PersistentVolume with an earlier name is for the claim.
+func (r *Reader) orEarlier(pv *corev1.PersistentVolume, claim types.UID) *corev1.PersistentVolume {
+	cache, ok := r.Cache.(earlierNames)
+	if !ok || pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim {
+		return pv
+	}
+	return cmp.Or(cache.PVOfClaim(claim), pv)
 }
 
 // Current returns the current versions of the claim and of the PersistentVolume with the name of its volume; nil if they do not exist. It reads
@@ -139,12 +155,12 @@ func (r *Reader) Current(ctx context.Context, claim *corev1.PersistentVolumeClai
 	if r.Cache.CaughtUp(cluster.PVs) {
 		return claim, r.ExistingPV(claim), nil
 	}
-	name, err := r.Settings.VolumeName(claim.UID)
+	name, err := r.Settings.ClaimVolumeName(claim)
 	if err != nil {
 		return claim, nil, nil //nolint:nilerr // no PersistentVolume can have the name; MakePlan returns the error
 	}
 	pv, err := r.PV(ctx, name)
-	return claim, pv, err
+	return claim, r.orEarlier(pv, claim.UID), err
 }
 
 // named returns the options to list the one object with that name.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/cache"
 )
 
 // refusalMemory is how long a node remembers that it gave a claim back, after its last wait for that claim. Forget
@@ -32,6 +33,9 @@ type Contention struct {
 	mu       sync.Mutex
 	claims   map[types.UID]attempt // guarded by mu
 	refusals map[types.UID]refusal // guarded by mu
+	searches map[types.UID]search  // guarded by mu
+	// taken has the UIDs of the claims with a data source that some node has had.
+	taken *cache.Expiring
 }
 
 // refusal records that this node gave a claim back.
@@ -58,7 +62,10 @@ func NewContention(cfg ContentionConfig) (*Contention, error) {
 	if cfg.Base < 0 || cfg.Max < 0 {
 		return nil, errors.New("contention: Base and Max must not be below zero")
 	}
-	return &Contention{cfg: cfg, claims: map[types.UID]attempt{}, refusals: map[types.UID]refusal{}}, nil
+	return &Contention{
+		cfg: cfg, claims: map[types.UID]attempt{}, refusals: map[types.UID]refusal{}, searches: map[types.UID]search{},
+		taken: cache.NewExpiring(),
+	}, nil
 }
 
 // Wait returns how long to wait before this node may try to become the owner of the claim; zero: it may now. A claim that is new
@@ -127,6 +134,7 @@ func (c *Contention) Forget(uid types.UID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.claims, uid)
+	delete(c.searches, uid)
 }
 
 func (c *Contention) attempt(tries int, now time.Time) attempt {

@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -110,9 +111,13 @@ func (o *Ownership) Own(ctx context.Context, claim *corev1.PersistentVolumeClaim
 	decision, unreachable := o.Decide(ctx, claim, class)
 	switch decision {
 	case Owned:
-		o.Contention.Forget(claim.UID)
+		o.Taken(claim)
 		return true, false, loop.Done()
 	case Ignored:
+		if errors.Is(unreachable, topology.ErrLabelsUnread) {
+			klog.FromContext(ctx).Error(unreachable, "Cannot check the allowed topologies of the class, trying again")
+			return false, false, loop.Requeue()
+		}
 		if unreachable != nil {
 			klog.FromContext(ctx).V(4).Info("The allowed topologies of the class exclude this node", "err", unreachable)
 		}
@@ -120,7 +125,7 @@ func (o *Ownership) Own(ctx context.Context, claim *corev1.PersistentVolumeClaim
 		return false, true, loop.Done()
 	case Contend:
 	}
-	if wait := o.wait(claim.UID, class); wait > 0 {
+	if wait := o.wait(ctx, claim, class); wait > 0 {
 		return false, false, loop.RequeueAfter(wait)
 	}
 	return false, false, o.contend(ctx, claim, class)
@@ -136,14 +141,26 @@ func (o *Ownership) GaveBack(claim types.UID) {
 func (o *Ownership) Forget(claim types.UID) { o.Contention.Forget(claim) }
 
 // wait returns how long to wait before this node may try to become the owner of the claim.
-func (o *Ownership) wait(uid types.UID, class *storagev1.StorageClass) time.Duration {
+func (o *Ownership) wait(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) time.Duration {
+	uid := claim.UID
 	var order Order
+	if o.Contention.Has(uid) {
+		return o.Contention.Wait(uid, time.Now(), order)
+	}
 	// With allowedTopologies the wait is random: a node does not know which others the class admits.
-	if o.Peers != nil && len(class.AllowedTopologies) == 0 && !o.Contention.Has(uid) {
+	if o.Peers != nil && len(class.AllowedTopologies) == 0 {
 		if !o.Peers.Ready() {
 			return peersPoll
 		}
 		order = OrderOf(uid, o.Reader.Node, o.Peers.Nodes())
+	}
+	if hasSource(claim) {
+		reading, cancel := loop.UntilStop(ctx, 0)
+		defer cancel()
+		var wait time.Duration
+		if wait, order = o.sourceTurn(reading, claim, order); wait > 0 {
+			return wait
+		}
 	}
 	return o.Contention.Wait(uid, time.Now(), order)
 }

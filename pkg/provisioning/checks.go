@@ -79,7 +79,7 @@ func checkSelector(f Facts, _ Settings, _ *Plan) error {
 }
 
 func setName(f Facts, s Settings, p *Plan) error {
-	name, err := s.VolumeName(f.Claim.UID)
+	name, err := s.ClaimVolumeName(f.Claim)
 	if err != nil {
 		return err
 	}

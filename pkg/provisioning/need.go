@@ -29,7 +29,7 @@ type Candidate struct {
 	Claim *corev1.PersistentVolumeClaim
 	// Class is the StorageClass of the claim; nil if it does not exist.
 	Class *storagev1.StorageClass
-	// ExistingPV is the PersistentVolume with the name of the claim's volume; nil for none.
+	// ExistingPV is the PersistentVolume with the name of the claim's volume, or with one that earlier flags gave it; nil for none.
 	ExistingPV *corev1.PersistentVolume
 }
 

@@ -30,6 +30,8 @@ type Plan struct {
 	// Source is the data source; zero for none. It gets a finalizer before the call. SourceUID is its UID.
 	Source    source.Reference
 	SourceUID types.UID
+	// SourcePlace says where the data source is. It is not recorded.
+	SourcePlace SourcePlace
 	// FSType and VACName are those of the PersistentVolume; empty for none.
 	FSType, VACName string
 	// Labels and Annotations are copied to the PersistentVolume: those of the claim, and the delete delay of the class.
@@ -116,13 +118,15 @@ type Facts struct {
 	// Granted reports that a ReferenceGrant allows the use of Source, or that none is needed.
 	Granted  bool
 	GrantErr error
-	// Snapshot and Content are set for a snapshot source, SourceClaim and SourcePV for a clone. ContentErr is the first
-	// error of their requests.
+	// Snapshot and Content are set for a snapshot source, SourceClaim and SourcePV, in its CSI form, for a clone.
+	// ContentErr is the first error of their requests.
 	Snapshot    *snapv1.VolumeSnapshot
 	Content     *snapv1.VolumeSnapshotContent
 	SourceClaim *corev1.PersistentVolumeClaim
 	SourcePV    *corev1.PersistentVolume
 	ContentErr  error
+	// SourceOutOfReach reports that SelectedNode is known not to satisfy the node affinity of SourcePV.
+	SourceOutOfReach bool
 	// VACEnabled reports that the feature gate VolumeAttributesClass is enabled. VAC is the claim's VolumeAttributesClass.
 	VACEnabled bool
 	VAC        *storagev1.VolumeAttributesClass
@@ -130,7 +134,8 @@ type Facts struct {
 	// Requirement is the topology requirement; nil for none.
 	Requirement    *csi.TopologyRequirement
 	RequirementErr error
-	// ExistingPV is the PersistentVolume with the name of the claim's volume. It may be for another claim.
+	// ExistingPV is the PersistentVolume with the name of the claim's volume, or with one that earlier flags gave it. It
+	// may be for another claim.
 	ExistingPV *corev1.PersistentVolume
 	// Outstanding reports that an earlier CreateVolume call for this claim may still be running.
 	Outstanding bool
@@ -165,6 +170,8 @@ var planChecks = []planCheck{
 		ReasonRefused, setVolumeCapabilities},
 	{Check{"SizeKnown", "the requested size is known"}, ReasonRefused, setSize},
 	{Check{"DataSourceReady", "the data source, if any, is ready"}, ReasonSource, setContentSource},
+	{Check{"DataSourceLocated", "it is known where the data source, if any, can be reached from"}, ReasonSource,
+		setSourcePlace},
 	{Check{"TopologySatisfied", "the accessibility requirements can be computed"}, ReasonTopology, setTopology},
 	{Check{"SecretsResolved", "the names of the secrets can be resolved"}, ReasonRefused, setSecrets},
 	{Check{"ParametersValid", "the parameters of the StorageClass are valid"}, ReasonRefused, setParameters},

@@ -5,7 +5,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -70,11 +69,6 @@ func (s Settings) Serves(provisioner string) bool {
 	return provisioner != "" && (provisioner == s.Driver || provisioner == s.InTree)
 }
 
-// VolumeName returns the name of the volume, and of the PersistentVolume, for the claim with this UID. The outcome of an error is Failed.
-func (s Settings) VolumeName(claimUID types.UID) (string, error) {
-	return volume.Name(s.VolumeNamePrefix, s.VolumeNameUUIDLength, claimUID)
-}
-
 // Placement is the selected node of a claim, with what is known from an earlier operation.
 type Placement struct {
 	// Node is the selected node; empty for none.
@@ -96,5 +90,6 @@ func (s Settings) TopologyRequest(claim *corev1.PersistentVolumeClaim, class *st
 		Strict:            s.StrictTopology,
 		Immediate:         s.ImmediateTopology,
 		KeepNodeTopology:  s.KeepNodeTopology,
+		Optional:          s.TopologyOptional,
 	}
 }

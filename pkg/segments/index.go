@@ -44,9 +44,13 @@ type Index struct {
 	csiNodesSynced bool
 	// synced is set when the initial lists are complete and the handlers have been called for them.
 	synced bool
-	// watched are the label keys that the current watch of Nodes keeps, read those of the last complete list; nil before
-	// the first.
-	watched, read map[string]bool
+	// watched are the driver's keys that the current watch of Nodes keeps the labels of, and wanted further keys that
+	// requests need. read are the keys of the last complete list; nil before the first. These maps are never changed.
+	watched, wanted, read map[string]bool
+	// listed is closed and replaced after each complete list of Nodes.
+	listed chan struct{}
+	// own is the node of NewFixed; nil in any other index.
+	own *ownNode
 	// failed maps a resource to the error of its last request, if that failed.
 	failed map[string]error
 }
@@ -60,7 +64,9 @@ func New(cfg Config) (*Index, error) {
 }
 
 func newIndex(cfg Config) *Index {
-	return &Index{cfg: cfg, newKeys: make(chan struct{}, 1), table: newTable(), failed: map[string]error{}}
+	return &Index{
+		cfg: cfg, newKeys: make(chan struct{}, 1), listed: make(chan struct{}), table: newTable(), failed: map[string]error{},
+	}
 }
 
 // HasSynced reports whether the initial lists are complete and all handlers have been called for them. It never becomes
@@ -104,10 +110,7 @@ func (x *Index) change(f func()) {
 	f()
 	registered := x.table.registeredKeys()
 	if x.csiNodesSynced && !hasAll(x.watched, registered) {
-		select {
-		case x.newKeys <- struct{}{}:
-		default:
-		}
+		x.listAgain()
 	}
 	if complete := x.csiNodesSynced && hasAll(x.read, registered); !complete && !x.synced {
 		return
@@ -121,22 +124,38 @@ func (x *Index) change(f func()) {
 	x.synced = true
 }
 
+// listAgain makes the watch of Nodes start over with all keys. mu is held.
+func (x *Index) listAgain() {
+	select {
+	case x.newKeys <- struct{}{}:
+	default:
+	}
+}
+
+// withKeys returns a new set that has these keys too.
+func withKeys(set map[string]bool, keys []string) map[string]bool {
+	all := make(map[string]bool, len(set)+len(keys))
+	maps.Copy(all, set)
+	for _, key := range keys {
+		all[key] = true
+	}
+	return all
+}
+
 // hasAll reports whether labels, which is nil before the first list, has all keys.
 func hasAll(labels map[string]bool, keys []string) bool {
 	return labels != nil && !slices.ContainsFunc(keys, func(key string) bool { return !labels[key] })
 }
 
 // NewFixed returns an index for node deployment, which has only the node whose driver reports local as its topology;
-// nil: the segment without pairs. It has synced, never changes, and must not be run. For any other node Require returns
+// nil: the segment without pairs. It has synced, its segment never changes, and it must not be run. For any other node Require returns
 // topology.ErrNodeGone.
 func NewFixed(node string, local *csi.Topology) *Index {
 	x := newIndex(Config{})
 	segment := topology.SegmentOf(local.GetSegments())
 	keys := slices.Sorted(maps.Keys(segment.Map()))
-	x.read = map[string]bool{}
-	for _, key := range keys {
-		x.read[key] = true
-	}
+	x.own = &ownNode{name: node, segment: segment}
+	x.read = withKeys(nil, keys)
 	x.watched, x.csiNodesSynced = x.read, true
 	x.change(func() {
 		x.table.setNode(node, true, segment)

@@ -21,11 +21,17 @@ var errNotSynced = errors.New("the caches of Nodes and CSINodes have not synced 
 // that the node does not exist; after any other error a later call may succeed. If ctx ends, the error is its cause.
 func (x *Index) Require(ctx context.Context, r topology.Request) (*csi.TopologyRequirement, error) {
 	var selected topology.Member
+	var err error
 	if r.SelectedNode != "" {
-		var err error
-		if selected, err = x.member(ctx, r.SelectedNode); err != nil {
-			return nil, err
+		selected, err = x.member(ctx, r.SelectedNode)
+		if keys := r.LabelKeys(selected.Keys); err == nil && len(keys) > 0 && (len(selected.Keys) > 0 || r.Hint != nil) {
+			selected, err = x.labeledMember(ctx, r.SelectedNode, keys)
 		}
+	} else if r.Near != nil {
+		err = x.needLabels(ctx, topology.AffinityKeys(r.Near))
+	}
+	if err != nil {
+		return nil, err
 	}
 	return x.require(r, selected)
 }
@@ -45,6 +51,9 @@ func (x *Index) require(r topology.Request, selected topology.Member) (*csi.Topo
 		return nil, err
 	}
 	facts.Expansions = &x.expansions
+	if r.Near != nil {
+		facts.NodeLabels = x.nodeLabels
+	}
 	return topology.Require(r, facts)
 }
 
@@ -55,7 +64,10 @@ func (x *Index) facts(r topology.Request, m topology.Member) (topology.Facts, er
 		}
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		return x.withTerms(topology.Facts{Keys: x.table.registeredKeys()}, x.table.allTerms)
+		return x.withTerms(topology.Facts{Keys: x.table.registeredKeys(), Keyless: x.table.keyless()}, x.table.allTerms)
+	}
+	if m.Keyless() && r.Hint == nil {
+		return topology.Facts{Keyless: true}, nil
 	}
 	var err error
 	facts := topology.Facts{Keys: m.Keys}
@@ -65,13 +77,23 @@ func (x *Index) facts(r topology.Request, m topology.Member) (topology.Facts, er
 			return topology.Facts{}, err
 		}
 		facts = hinted
+	} else if len(r.LabelKeys(m.Keys)) > 0 { // a hint was checked when it was recorded
+		if err := m.CheckAllowed(r.SelectedNode, r.AllowedTopologies); err != nil {
+			return topology.Facts{}, err
+		}
 	}
+	facts.Admitted = len(r.LabelKeys(facts.Keys)) > 0
 	if !r.NeedsTerms() {
 		return facts, nil
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.withTerms(facts, func() *topology.Terms { return x.table.termsOf(facts.Keys) })
+	return x.withTerms(facts, func() *topology.Terms {
+		if facts.Admitted {
+			return x.table.admittedTerms(facts.Keys, r.AllowedTopologies)
+		}
+		return x.table.termsOf(facts.Keys)
+	})
 }
 
 // withTerms adds the terms once the labels for facts.Keys have been read. mu is held.

@@ -35,8 +35,8 @@ func (x *Index) Run(ctx context.Context) {
 	running.Wait()
 }
 
-// watchNodes watches Nodes and keeps only the labels that are topology keys of the driver. It therefore lists them again when the
-// driver registers a new key, which happens when the driver is installed.
+// watchNodes watches Nodes and keeps only the labels that are topology keys of the driver, or that a request has needed. It
+// therefore lists them again for each new key, which is rare.
 func (x *Index) watchNodes(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	x.waitForNewKeys(ctx)
@@ -62,21 +62,16 @@ func (x *Index) waitForNewKeys(ctx context.Context) {
 	}
 }
 
-// watchNewKeys adds the registered keys to watched and returns the result.
+// watchNewKeys adds the registered keys to watched and returns them with the wanted ones.
 func (x *Index) watchNewKeys() map[string]bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	watched := map[string]bool{}
-	maps.Copy(watched, x.watched)
-	for _, key := range x.table.registeredKeys() {
-		watched[key] = true
-	}
-	x.watched = watched
+	x.watched = withKeys(x.watched, x.table.registeredKeys())
 	select {
 	case <-x.newKeys: // these keys are now watched
 	default:
 	}
-	return watched
+	return withKeys(x.watched, slices.Collect(maps.Keys(x.wanted)))
 }
 
 // Live reads a node from the API server: its CSINode and, if that exists, the Node. An object that does not exist is no error.
@@ -103,10 +98,10 @@ func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) 
 		return m, fmt.Errorf("read node %q: %w", node, err)
 	}
 	x.mu.Lock()
-	watched := x.watched
+	watched, wanted := x.watched, x.wanted
 	x.mu.Unlock()
 	m.NodeExists = true
-	m.Labels = topology.Restrict(object.Labels, func(key string) bool { return watched[key] || slices.Contains(m.Keys, key) })
+	m.Labels = topology.Restrict(object.Labels, func(key string) bool { return watched[key] || wanted[key] || slices.Contains(m.Keys, key) })
 	return m, nil
 }
 

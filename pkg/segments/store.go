@@ -89,7 +89,10 @@ func (x *Index) nodeStore(keys map[string]bool) cache.TransformingStore {
 		},
 		unset:  func(name string) { x.table.setNode(name, false, topology.Segment{}) },
 		exists: func(n record) bool { return n.nodeExists },
-		listed: func() { x.read = keys },
+		listed: func() {
+			close(x.listed)
+			x.read, x.listed = keys, make(chan struct{})
+		},
 		trim: func(n *metav1.PartialObjectMetadata) any {
 			return &metav1.PartialObjectMetadata{TypeMeta: n.TypeMeta, ObjectMeta: metav1.ObjectMeta{
 				Name: n.Name, ResourceVersion: n.ResourceVersion, Labels: topology.Restrict(n.Labels, known).Map(),

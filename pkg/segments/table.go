@@ -2,8 +2,11 @@ package segments
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
@@ -22,7 +25,19 @@ type table struct {
 	version int
 	// all has a term for each segment.
 	all termList
+	// admitted holds recent results of admittedTerms.
+	admitted []*admittedList
 }
+
+// admittedList has the terms of the nodes whose labels satisfy allowed.
+type admittedList struct {
+	keys    []string
+	allowed []corev1.TopologySelectorTerm
+	terms   termList
+}
+
+// maxAdmitted bounds table.admitted.
+const maxAdmitted = 16
 
 // record is what is known of the Node and the CSINode of one name.
 type record struct {
@@ -173,18 +188,40 @@ func (t *table) termsOf(keys []string) *topology.Terms {
 		if ok && len(t.sets) == 1 {
 			return t.segments
 		}
-		found := map[topology.Segment]int{}
-		for _, node := range t.nodes {
-			if node.set == nil || node.set != set && !containsAll(node.set.keys, keys) {
-				continue
-			}
-			if term, ok := node.labels.Project(keys); ok {
-				found[term]++
-			}
-		}
-		return found
+		return t.project(keys, func(topology.Segment) bool { return true })
 	})
 }
+
+// admittedTerms is termsOf for the nodes whose labels satisfy allowed. The content of allowed must never change.
+func (t *table) admittedTerms(keys []string, allowed []corev1.TopologySelectorTerm) *topology.Terms {
+	at := slices.IndexFunc(t.admitted, func(l *admittedList) bool {
+		return slices.Equal(l.keys, keys) && reflect.DeepEqual(l.allowed, allowed)
+	})
+	if at < 0 {
+		at = 0
+		t.admitted = slices.Insert(t.admitted[:min(len(t.admitted), maxAdmitted-1)], at, &admittedList{keys: keys, allowed: allowed})
+	}
+	return t.update(&t.admitted[at].terms, func() map[topology.Segment]int {
+		return t.project(keys, func(labels topology.Segment) bool { return labels.AllowedBy(allowed) })
+	})
+}
+
+// project counts the segments of keys on the selected nodes where the driver registered all of them.
+func (t *table) project(keys []string, selected func(labels topology.Segment) bool) map[topology.Segment]int {
+	found := map[topology.Segment]int{}
+	for _, node := range t.nodes {
+		if node.set == nil || !containsAll(node.set.keys, keys) || !selected(node.labels) {
+			continue
+		}
+		if term, ok := node.labels.Project(keys); ok {
+			found[term]++
+		}
+	}
+	return found
+}
+
+// keyless reports whether the driver is registered on some node, and has topology keys on none.
+func (t *table) keyless() bool { return len(t.sets) == 0 && t.segments[topology.Segment{}] > 0 }
 
 // update updates a list and returns it. Without added or removed terms the result is the same object, else it shares the terms that
 // stay with the old one: requests in flight hold that.

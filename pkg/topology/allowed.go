@@ -63,6 +63,25 @@ func satisfies(segment Segment, allowed []corev1.TopologySelectorTerm) bool {
 	})
 }
 
+// AllowedBy reports whether the labels of a node satisfy allowedTopologies, as the scheduler decides it.
+func (s Segment) AllowedBy(allowed []corev1.TopologySelectorTerm) bool { return satisfies(s, allowed) }
+
+// otherKeys returns the keys in allowed that are not among known, sorted.
+func otherKeys(allowed []corev1.TopologySelectorTerm, known []string) []string {
+	var keys []string
+	for _, entry := range allowed {
+		for _, e := range entry.MatchLabelExpressions {
+			if !slices.Contains(known, e.Key) {
+				keys = append(keys, e.Key)
+			}
+		}
+	}
+	if keys == nil {
+		return nil
+	}
+	return KeySet(keys)
+}
+
 // isEmptyTopology reports whether allowed expands to no segment.
 func isEmptyTopology(allowed []corev1.TopologySelectorTerm) bool {
 	return !slices.ContainsFunc(allowed, func(entry corev1.TopologySelectorTerm) bool { return len(effective(entry)) > 0 })

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 // Member is a node and the registration of the driver on it. The zero value is a node that does not exist.
@@ -33,11 +35,14 @@ func (m Member) Select(node string) (Segment, error) {
 	if !m.CSINodeExists {
 		return Segment{}, fmt.Errorf("read CSINode %q of the selected node: not found: %w", node, ErrNodeGone)
 	}
-	if !m.Registered || len(m.Keys) == 0 {
-		return Segment{}, fmt.Errorf("no topology key found on CSINode %q: the driver is not registered there or has none", node)
+	if !m.Registered {
+		return Segment{}, fmt.Errorf("no topology key found on CSINode %q: the driver is not registered there: check that its node plugin runs", node)
 	}
 	if !m.NodeExists {
 		return Segment{}, fmt.Errorf("read the selected node %q with topology keys [%s]: not found: %w", node, strings.Join(m.Keys, " "), ErrNodeGone)
+	}
+	if len(m.Keys) == 0 {
+		return Segment{}, checkKeyless(Request{SelectedNode: node})
 	}
 	segment, ok := m.Labels.Project(m.Keys)
 	if !ok {
@@ -45,6 +50,19 @@ func (m Member) Select(node string) (Segment, error) {
 			node, m.Labels, strings.Join(m.Keys, " "))
 	}
 	return segment, nil
+}
+
+// Keyless reports whether the node exists and the driver is registered there without any topology key.
+func (m Member) Keyless() bool { return m.NodeExists && m.Registered && len(m.Keys) == 0 }
+
+// CheckAllowed returns an error unless the labels of the selected node satisfy allowedTopologies.
+func (m Member) CheckAllowed(node string, allowed []corev1.TopologySelectorTerm) error {
+	if m.Labels.AllowedBy(allowed) {
+		return nil
+	}
+	keys := otherKeys(allowed, nil)
+	labels := Restrict(m.Labels.Map(), func(key string) bool { return slices.Contains(keys, key) })
+	return fmt.Errorf("the labels {%s} of the selected node %q are not in allowedTopologies %s", labels, node, describe(allowed))
 }
 
 // KeySet returns keys sorted and without duplicates, in a new slice; nil if there are none.

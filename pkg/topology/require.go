@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"strconv"
 	"strings"
 
@@ -34,12 +35,27 @@ type Request struct {
 	// (--immediate-topology).
 	Immediate bool
 	// KeepNodeTopology sends, for a selected node, the segments of the cluster that satisfy allowedTopologies, in place of
-	// allowedTopologies: the first preferred term is then the complete segment of the node (--keep-node-topology). It has
-	// no effect with Strict.
+	// allowedTopologies: the first preferred term is then the complete segment of the node (--keep-node-topology). It also
+	// lets allowedTopologies name any label of the nodes; see LabelKeys.
 	KeepNodeTopology bool
-	// Hint is the topology of SelectedNode from an earlier process. It is used, restricted to the keys of the driver, if
-	// the node does not exist. Nil: that is an error.
+	// Optional requires nothing of a driver that is registered without keys, unless there are allowedTopologies
+	// (--topology-optional).
+	Optional bool
+	// Near is the node affinity of a clone's source; nil: none. Without a selected node, the terms that it can be reached
+	// from are preferred.
+	Near *corev1.VolumeNodeAffinity
+	// Hint is the first preferred term from an earlier process. It is used, restricted to the keys of the driver, if
+	// SelectedNode does not exist; nil: that is an error. Without a selected node it stays the first.
 	Hint map[string]string
+}
+
+// LabelKeys returns the keys of allowedTopologies that only the labels of Nodes can answer, because they are not among
+// the driver's keys on the selected node. It is empty unless there is one, and KeepNodeTopology is set.
+func (r Request) LabelKeys(driverKeys []string) []string {
+	if !r.KeepNodeTopology || r.SelectedNode == "" {
+		return nil
+	}
+	return otherKeys(r.AllowedTopologies, driverKeys)
 }
 
 // NeedsTerms reports whether Require uses Facts.Terms for this request.
@@ -66,11 +82,24 @@ type Facts struct {
 	Terms *Terms
 	// Expansions caches the terms of allowedTopologies. Nil: no cache.
 	Expansions *Expansions
+	// Keyless says that the driver is registered without keys: on the selected node, or else wherever it is registered.
+	Keyless bool
+	// Admitted says that Node and Terms are of nodes whose labels satisfy allowedTopologies; see Request.LabelKeys.
+	Admitted bool
+	// NodeLabels returns the labels of the driver's nodes, with the keys of Request.Near. Nil: they are not known.
+	NodeLabels func() []Segment
 }
 
-// Require returns the accessibility requirement for a request; nil: none. Preferred is always a rotation of requisite.
-// The result shares its terms with others and must not be changed.
+// Require returns the accessibility requirement for a request; nil: none. Preferred has the terms of requisite, and is
+// a rotation of it unless Near or Hint moves some to the front. The result shares its terms with others and must not be
+// changed.
 func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
+	if f.Keyless && (r.SelectedNode != "" || r.NeedsTerms()) {
+		return nil, checkKeyless(r)
+	}
+	if f.Admitted {
+		r.AllowedTopologies = nil
+	}
 	if r.SelectedNode != "" {
 		return requireNode(r, f)
 	}
@@ -81,15 +110,37 @@ func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
 	if err != nil || terms.Len() == 0 {
 		return nil, err
 	}
-	return terms.requirement(spread(r.ClaimName, string(r.ClaimUID), terms.Len())), nil
+	requirement := terms.requirement(spread(r.ClaimName, string(r.ClaimUID), terms.Len()))
+	if r.Near != nil {
+		requirement.Preferred = nearFirst(requirement.GetPreferred(), r.Near, f.NodeLabels)
+	}
+	if r.Hint != nil {
+		requirement.Preferred, _ = toFront(requirement.GetPreferred(), func(term map[string]string) bool { return maps.Equal(term, r.Hint) })
+	}
+	return requirement, nil
+}
+
+// checkKeyless returns nil if a driver that is registered without keys needs no requirement.
+func checkKeyless(r Request) error {
+	problem := "no available topology found: no node has registered the driver with a topology key"
+	if r.SelectedNode != "" {
+		problem = fmt.Sprintf("no topology key found on CSINode %q: the driver is registered there without any", r.SelectedNode)
+	}
+	switch {
+	case len(r.AllowedTopologies) > 0:
+		return fmt.Errorf("%s, and --topology-optional does not apply to a StorageClass with allowedTopologies", problem)
+	case !r.Optional:
+		return fmt.Errorf("%s; if its volumes can be reached from all nodes, set --topology-optional", problem)
+	}
+	return nil
 }
 
 // requireNode is Require for a claim with a selected node.
 func requireNode(r Request, f Facts) (*csi.TopologyRequirement, error) {
 	if r.Strict {
 		if len(r.AllowedTopologies) > 0 && !satisfies(f.Node, r.AllowedTopologies) {
-			return nil, fmt.Errorf("topology {%s} of the selected node %q is not in allowedTopologies %s",
-				f.Node, r.SelectedNode, describe(r.AllowedTopologies))
+			return nil, fmt.Errorf("topology {%s} of the selected node %q is not in allowedTopologies %s%s",
+				f.Node, r.SelectedNode, describe(r.AllowedTopologies), adviseLabels(r, f))
 		}
 		return NewTerms([]Segment{f.Node}).requirement(0), nil
 	}
@@ -99,10 +150,18 @@ func requireNode(r Request, f Facts) (*csi.TopologyRequirement, error) {
 	}
 	first := terms.firstIn(f.Node)
 	if first < 0 {
-		return nil, fmt.Errorf("topology {%s} of the selected node %q is not in the requisite topology %s",
-			f.Node, r.SelectedNode, terms.describe())
+		return nil, fmt.Errorf("topology {%s} of the selected node %q is not in the requisite topology %s%s",
+			f.Node, r.SelectedNode, terms.describe(), adviseLabels(r, f))
 	}
 	return terms.requirement(first), nil
+}
+
+// adviseLabels returns the end of an error about allowedTopologies that name other keys than those of the driver.
+func adviseLabels(r Request, f Facts) string {
+	if r.KeepNodeTopology || len(otherKeys(r.AllowedTopologies, f.Keys)) == 0 {
+		return ""
+	}
+	return "; to check allowedTopologies against the labels of the node, set --keep-node-topology"
 }
 
 // requisite returns the terms of the requirement. They are empty only if allowedTopologies expand to no segment.

@@ -47,3 +47,27 @@ func Name(prefix string, uuidLength int, uid types.UID) (string, error) {
 	digits := strings.ReplaceAll(string(uid), "-", "")
 	return prefix + "-" + digits[:min(uuidLength, len(digits))], nil
 }
+
+// NamedAfter reports whether some value of the flags for names gives this name to the volume of the claim with that UID.
+// Fewer than 8 digits of the UID may be chance, and do not count.
+func NamedAfter(name string, uid types.UID) bool {
+	const leastDigits = 8
+	if uid == "" {
+		return false
+	}
+	if before, found := strings.CutSuffix(name, string(uid)); found {
+		return strings.HasSuffix(before, "-")
+	}
+	dash := strings.LastIndexByte(name, '-')
+	digits := name[dash+1:]
+	return dash > 0 && len(digits) >= leastDigits && strings.HasPrefix(strings.ReplaceAll(string(uid), "-", ""), digits)
+}
+
+// UIDIn returns the whole UID at the end of a volume's name; empty for none.
+func UIDIn(name string) types.UID {
+	uid := name[max(0, len(name)-uidLength):]
+	if len(uid) == len(name) || !strings.HasSuffix(name, "-"+uid) || strings.Count(uid, "-") != uidLength-uidDigits {
+		return ""
+	}
+	return types.UID(uid)
+}

@@ -42,6 +42,9 @@ const AnnLastApplied = corev1.LastAppliedConfigAnnotation
 // AnnAllowVolumeModeChange on a VolumeSnapshotContent lets a restore change the volume mode.
 const AnnAllowVolumeModeChange = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
 
+// LabelSnapshotNode on a VolumeSnapshotContent is the node that has the snapshot. Written by the snapshot controller.
+const LabelSnapshotNode = "snapshot.storage.kubernetes.io/managed-by"
+
 // Finalizers that we place and remove.
 const (
 	// FinalizerPV keeps a PersistentVolume until its volume is deleted.

@@ -49,6 +49,11 @@ type Ownership interface {
 	Forget(claim types.UID)
 }
 
+// takenListener is implemented by an Ownership that must know of each claim that another node has.
+type takenListener interface {
+	Taken(claim *corev1.PersistentVolumeClaim)
+}
+
 // Config describes a Controller. All fields are required unless they say otherwise.
 type Config struct {
 	*shared.Parts

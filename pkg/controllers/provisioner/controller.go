@@ -138,6 +138,7 @@ func newController(cfg Config) (c *Controller, err error) {
 	c.causes = causes.New(causes.Config{
 		Reader:    cfg.Reader,
 		Snapshots: cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
+		Client:    cfg.Background,
 		Waits:     func(claim types.UID) bool { return !provisioning.IsOrphaned(cfg.Informers.ClaimByUID(claim)) },
 		Wake:      c.claims.Add,
 	})

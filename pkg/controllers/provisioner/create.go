@@ -125,7 +125,7 @@ func (c *Controller) callCreate(
 		MayBeRunning: outcome.MayBeRunning(err), CutOff: classified && known.CutOff,
 	}
 	if err != nil {
-		failed.Err = outcome.With(failed.Call.Outcome, err)
+		failed.Err = outcome.With(failed.Call.Outcome, plan.WithSourceNote(err))
 		return created, failed
 	}
 	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)

@@ -80,7 +80,9 @@ func (c *Controller) syncFormerMarker(
 func (c *Controller) recordMarked(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker,
 ) (loop.Result, bool) {
-	volumeName, _ := c.settings.VolumeName(claim.UID)
+	settings := c.settings
+	settings.VolumeNameTemplate = volume.NameTemplate{} // pre-releases had none
+	volumeName, _ := settings.ClaimVolumeName(claim)
 	class := c.cache.Class(volume.ClassName(claim))
 	if class == nil {
 		cause := fmt.Sprintf("StorageClass %q does not exist", volume.ClassName(claim))
@@ -88,7 +90,7 @@ func (c *Controller) recordMarked(
 		return loop.Done(), true
 	}
 	facts := c.reader.Facts(ctx, claim, class, provisioning.Placement{Node: m.Node, Outstanding: true})
-	plan, _, err := provisioning.MakePlan(facts, c.settings)
+	plan, _, err := provisioning.MakePlan(facts, settings)
 	switch {
 	case err != nil && facts.Unread():
 		klog.FromContext(ctx).Info("Cannot resume the operation of a pre-release, trying again",

@@ -15,10 +15,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
-	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -86,17 +84,14 @@ func TestGetCapacityWithoutClaimMetadata(t *testing.T) {
 	})
 }
 
-// A node without capacity reads neither the snapshot nor the VolumeAttributesClass for GetCapacity. Only the node that takes the claim
-// needs them.
+// A node without capacity reads neither the snapshot nor the VolumeAttributesClass for GetCapacity. It reads the snapshot and its
+// content once, to know where they are.
 func TestGetCapacityReadsNoSource(t *testing.T) {
 	capacity := &asked{of: full{}}
-	snapshots := &snapfake.Clientset{}
-	snapshots.AddReactor("*", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
-		return true, nil, errors.New("the snapshot cannot be read")
-	})
+	var snapshots *snapfake.Clientset
 	edit := func(cfg *setup) {
 		onNode(cfg)
-		cfg.Node.Driver, cfg.Snapshots = capacity, snapshots
+		cfg.Node.Driver, snapshots = capacity, withSnapshot(cfg)
 		cfg.VACEnabled = func() bool { return true }
 	}
 	inWorld(t, edit, func(t *testing.T, w *world) {
@@ -113,8 +108,8 @@ func TestGetCapacityReadsNoSource(t *testing.T) {
 		if len(capacity.parameters) < 2 {
 			t.Errorf("asked for capacity %d times, want again and again", len(capacity.parameters))
 		}
-		if got := len(snapshots.Actions()) + int(read.Load()); got != 0 {
-			t.Errorf("%d requests about snapshots and attributes, want none", got)
+		if got := len(snapshots.Actions()) + int(read.Load()); got != 2 {
+			t.Errorf("%d requests about snapshots and attributes, want 2", got)
 		}
 		if live := w.live("c"); live.Annotations[wellknown.AnnSelectedNode] != "" {
 			t.Errorf("a full node took the claim: %v", live.Annotations)

@@ -115,6 +115,9 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 		return false
 	}
 	c.ownership.Forget(claim.UID)
+	if owner, ok := c.ownership.(takenListener); ok {
+		owner.Taken(claim)
+	}
 	c.metrics.ignored(claim, provisioning.IgnoredNode)
 	return true
 }

@@ -122,7 +122,10 @@ func (c *Controller) claimSpan(
 	if c.tracer == nil {
 		return ctx, nil
 	}
-	pvName, _ := c.settings.VolumeName(claim.UID)
+	pvName, _ := c.settings.ClaimVolumeName(claim)
+	if op, open := provisioning.OperationOf(c.states.get(claim.UID)); open {
+		pvName = op.Plan.VolumeName() // the flags may have changed since
+	}
 	return c.tracer.Start(ctx, name, trace.Subject{
 		UID: string(claim.UID), Namespace: claim.Namespace, Claim: claim.Name, PV: pvName, Class: volume.ClassName(claim),
 		Driver: c.settings.Driver,

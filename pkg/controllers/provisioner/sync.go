@@ -276,7 +276,7 @@ func (c *Controller) withVolumeLock(
 	return next
 }
 
-// lockName returns the name of the claim's volume, or the UID if no name can be made from it.
+// lockName returns the lock of the claim's volume, which depends on the UID alone; see Settings.LockNames.
 func (c *Controller) lockName(uid types.UID) string {
 	name, err := c.settings.VolumeName(uid)
 	if err != nil {

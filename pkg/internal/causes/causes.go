@@ -12,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
 	"k8s.io/utils/ptr"
 
@@ -22,7 +23,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// readTimeout keeps a request without an answer from blocking the polls of other snapshots.
+// readTimeout keeps a request without an answer from blocking the polls of other objects.
 const readTimeout = 10 * time.Second
 
 // Config describes a Waker. All fields are required.
@@ -31,6 +32,8 @@ type Config struct {
 	Reader *lookup.Reader
 	// Snapshots reads snapshots. Its rate limit paces the polls, and should not be that of provisioning.
 	Snapshots snapclientset.Interface
+	// Client reads VolumeAttributesClasses. The same holds for its rate limit.
+	Client kubernetes.Interface
 	// Waits reports whether a claim still waits for a volume. Others are forgotten.
 	Waits func(claim types.UID) bool
 	// Wake queues a claim.
@@ -46,12 +49,14 @@ type cachedTopologies interface {
 type Waker struct {
 	cfg Config
 	// Causes in the caches have their own poller, so that they never wait for a request.
-	cached, snapshots *poller
+	cached, snapshots, attributes *poller
 }
 
 // New returns a Waker. It wakes no claim before Run.
 func New(cfg Config) *Waker {
-	return &Waker{cfg: cfg, cached: newPoller(cfg, cachePace), snapshots: newPoller(cfg, requestPace)}
+	return &Waker{
+		cfg: cfg, cached: newPoller(cfg, cachePace), snapshots: newPoller(cfg, requestPace), attributes: newPoller(cfg, requestPace),
+	}
 }
 
 // Run polls until ctx ends.
@@ -59,6 +64,7 @@ func (w *Waker) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	running.Go(func() { loop.Restart(ctx, "causes", w.cached.run) })
 	running.Go(func() { loop.Restart(ctx, "causes", w.snapshots.run) })
+	running.Go(func() { loop.Restart(ctx, "causes", w.attributes.run) })
 	running.Wait()
 }
 
@@ -69,12 +75,15 @@ func (w *Waker) Run(ctx context.Context) {
 func (w *Waker) Observe(f provisioning.Facts, err error) {
 	w.cached.forget(f.Claim.UID)
 	w.snapshots.forget(f.Claim.UID)
+	w.attributes.forget(f.Claim.UID)
 	if err == nil {
 		return
 	}
 	switch reason := provisioning.ReasonOf(err); {
 	case reason == provisioning.ReasonTopology:
 		w.awaitTopology(f)
+	case reason == provisioning.ReasonAttributes && (f.VACErr == nil || apierrors.IsNotFound(f.VACErr)):
+		w.awaitAttributesClass(f.Claim) // it is missing, or of another driver
 	case reason != provisioning.ReasonSource, f.SourceErr != nil:
 	case !f.Granted:
 		w.awaitGrant(f.Claim, f.Source)
@@ -118,6 +127,16 @@ func (w *Waker) awaitSnapshot(claim *corev1.PersistentVolumeClaim, ref source.Re
 			klog.FromContext(ctx).V(5).Info("Cannot poll the snapshot", "VolumeSnapshot", klog.KRef(ref.Namespace, ref.Name), "err", err)
 		}
 		return ready
+	})
+}
+
+func (w *Waker) awaitAttributesClass(claim *corev1.PersistentVolumeClaim) {
+	name := ptr.Deref(claim.Spec.VolumeAttributesClassName, "")
+	w.attributes.await(claim.UID, key{class: name}, func(ctx context.Context) bool {
+		ctx, cancel := context.WithTimeout(ctx, readTimeout)
+		defer cancel()
+		class, err := w.cfg.Client.StorageV1().VolumeAttributesClasses().Get(ctx, name, metav1.GetOptions{})
+		return err == nil && class.DriverName == w.cfg.Reader.Settings.Driver // the retries of the claim report errors
 	})
 }
 

@@ -33,7 +33,7 @@ type key struct {
 	source source.Reference
 	// grantee is the namespace that needs a ReferenceGrant for the source.
 	grantee string
-	// These identify a topology requirement.
+	// These identify a topology requirement; class alone a VolumeAttributesClass.
 	node, class, classVersion string
 }
 

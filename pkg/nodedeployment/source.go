@@ -1,0 +1,100 @@
+package nodedeployment
+
+import (
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+const (
+	// SourcePriority is how long only the node of a claim's data source may take the claim.
+	SourcePriority = time.Minute
+	// The pauses between attempts to locate a source grow within these bounds. The longest one lets the source's node
+	// notice well within SourcePriority.
+	minLocatePause, maxLocatePause = time.Second, SourcePriority / 2
+)
+
+// search is what this node knows about the data source of a claim without a selected node.
+type search struct {
+	// began is the first attempt to locate the source, and located the one that succeeded; zero before.
+	began, located time.Time
+	place          provisioning.SourcePlace
+	// failure is the message of the last attempt that failed.
+	failure string
+}
+
+// turn returns how long this node leaves the claim to others or, if that is over, its place among them. usual is its
+// place for a claim without a source. givenBack says that some node has had the claim.
+func (s search) turn(now time.Time, usual Order, givenBack bool) (time.Duration, Order) {
+	switch {
+	case s.located.IsZero():
+		return min(max(now.Sub(s.began)/4, minLocatePause), maxLocatePause), usual
+	case s.place.Where == "":
+		return 0, usual
+	case !s.place.OutOfReach:
+		return 0, Order{Of: 1}
+	case !givenBack:
+		return max(0, s.located.Add(SourcePriority).Sub(now)), usual
+	case usual.Of == 0:
+		return 0, usual
+	}
+	return 0, Order{Place: usual.Place + 1, Of: usual.Of + 1} // it may not have been the source's node that gave it back
+}
+
+func hasSource(claim *corev1.PersistentVolumeClaim) bool {
+	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
+}
+
+// Taken records that a node is selected for the claim. If it gives the claim back, this one does not wait for the node
+// of the data source any more.
+func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
+	if o.ImmediateBinding && hasSource(claim) {
+		o.Contention.taken.Set(claim.UID, struct{}{}, refusalMemory)
+	}
+	o.Contention.Forget(claim.UID)
+}
+
+// sourceTurn is search.turn for a claim with a data source. No node takes the claim before the source is located: most
+// likely it would be the wrong one, and keep the claim for good.
+func (o *Ownership) sourceTurn(ctx context.Context, claim *corev1.PersistentVolumeClaim, usual Order) (time.Duration, Order) {
+	s := o.Contention.searchOf(claim.UID, time.Now())
+	if s.located.IsZero() {
+		var err error
+		if s.place, err = o.Reader.LocateSource(ctx, claim); err == nil {
+			s.located = time.Now()
+			klog.FromContext(ctx).V(4).Info("Located the data source", "where", s.place.Where, "outOfReach", s.place.OutOfReach)
+		} else if err.Error() != s.failure && ctx.Err() == nil {
+			s.failure = err.Error()
+			if usual.Place == 0 { // one node speaks for all
+				o.Events.Record(claim, provisioning.EventFailed(err))
+			}
+		}
+		o.Contention.updateSearch(claim.UID, s)
+	}
+	_, givenBack := o.Contention.taken.Get(claim.UID)
+	return s.turn(time.Now(), usual, givenBack)
+}
+
+// searchOf returns the search for the source of a claim, and begins one if there is none.
+func (c *Contention) searchOf(uid types.UID, now time.Time) search {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.searches[uid]; !ok {
+		c.searches[uid] = search{began: now}
+	}
+	return c.searches[uid]
+}
+
+// updateSearch stores s, unless the claim was forgotten meanwhile.
+func (c *Contention) updateSearch(uid types.UID, s search) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.searches[uid]; ok {
+		c.searches[uid] = s
+	}
+}

@@ -1,0 +1,60 @@
+package provisioning
+
+import (
+	"fmt"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// SourcePlace says where a data source is. The zero value means that it is not bound to a place, or that there is none.
+type SourcePlace struct {
+	// Where is a phrase such as `on node "a"`.
+	Where string
+	// OutOfReach reports that the selected node is known not to reach the source.
+	OutOfReach bool
+}
+
+// SourcePlace returns where the data source is: within the node affinity of the PersistentVolume to clone, or on the node
+// that the content of the snapshot names.
+func (f Facts) SourcePlace() SourcePlace {
+	if f.SourcePV != nil {
+		if where := topology.DescribeAffinity(f.SourcePV.Spec.NodeAffinity); where != "" {
+			return SourcePlace{Where: "in " + where, OutOfReach: f.SourceOutOfReach}
+		}
+	}
+	if f.Content != nil {
+		if node := f.Content.Labels[wellknown.LabelSnapshotNode]; node != "" {
+			return SourcePlace{Where: fmt.Sprintf("on node %q", node), OutOfReach: f.SelectedNode != "" && f.SelectedNode != node}
+		}
+	}
+	return SourcePlace{}
+}
+
+// setSourcePlace never fails: some drivers can copy from one place to another.
+func setSourcePlace(f Facts, _ Settings, p *Plan) error {
+	p.SourcePlace = f.SourcePlace()
+	return nil
+}
+
+// SourceNote says where the data source is, and what to do if the selected node cannot reach it; empty if it is not
+// bound to a place.
+func (p *Plan) SourceNote() string {
+	if p.SourcePlace.Where == "" {
+		return ""
+	}
+	note := fmt.Sprintf("the data source %s %s/%s is %s", p.Source.KindName, p.Source.Namespace, p.Source.Name, p.SourcePlace.Where)
+	if !p.SourcePlace.OutOfReach {
+		return note
+	}
+	return fmt.Sprintf("%s, which the selected node %q cannot reach: if the driver cannot copy that far, let the pod run there, and remove the annotation %s from the claim",
+		note, p.SelectedNode, wellknown.AnnSelectedNode)
+}
+
+// WithSourceNote returns the error of the driver, with SourceNote if the selected node cannot reach the data source.
+func (p *Plan) WithSourceNote(err error) error {
+	if !p.SourcePlace.OutOfReach {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, p.SourceNote())
+}

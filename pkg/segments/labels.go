@@ -1,0 +1,136 @@
+package segments
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/metadata"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+)
+
+// The index keeps only the labels that are topology keys of the driver. This file adds those that allowedTopologies or
+// the node affinity of a source name.
+
+const (
+	// labelsTimeout bounds the wait of one request for labels.
+	labelsTimeout = 10 * time.Second
+	// ownLabelsMaxAge is how long an index of NewFixed uses the labels of its Node.
+	ownLabelsMaxAge = 30 * time.Second
+)
+
+// ownNode is the only node of an index in node deployment. Its Node is not watched, and read only for other labels than
+// those of segment.
+type ownNode struct {
+	name    string
+	segment topology.Segment
+	client  metadata.Interface // nil: there are no other labels
+
+	mu     sync.Mutex // held during the request, which concurrent claims share
+	readAt time.Time
+}
+
+// ReadLabelsWith lets an index of NewFixed get its Node, if a request needs other labels than the driver's topology. It
+// must be called before the index is used, and returns it.
+func (x *Index) ReadLabelsWith(client metadata.Interface) *Index {
+	x.own.client = client
+	return x
+}
+
+// Reaches reports whether the node can reach a volume with that affinity. After an error that is not known.
+func (x *Index) Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error) {
+	m, err := x.labeledMember(ctx, node, topology.AffinityKeys(affinity))
+	if err == nil && !m.NodeExists {
+		err = fmt.Errorf("read node %q: %w", node, topology.ErrNodeGone)
+	}
+	return err == nil && m.Reaches(node, affinity), err
+}
+
+// labeledMember is member with the labels that have these keys.
+func (x *Index) labeledMember(ctx context.Context, node string, keys []string) (topology.Member, error) {
+	if err := x.needLabels(ctx, keys); err != nil {
+		return topology.Member{}, err
+	}
+	return x.member(ctx, node)
+}
+
+// needLabels returns when the table has the labels with these keys. They are kept from then on.
+func (x *Index) needLabels(ctx context.Context, keys []string) error {
+	ctx, cancel := context.WithTimeout(ctx, labelsTimeout)
+	defer cancel()
+	read := x.awaitLabels
+	if x.own != nil {
+		read = x.readOwnLabels
+	}
+	if err := read(ctx, keys); err != nil {
+		return fmt.Errorf("%w with the keys %v: %w", topology.ErrLabelsUnread, keys, err)
+	}
+	return nil
+}
+
+// awaitLabels adds the keys to the watch of Nodes, and waits for its list.
+func (x *Index) awaitLabels(ctx context.Context, keys []string) error {
+	for {
+		x.mu.Lock()
+		complete, listed := hasAll(x.read, keys), x.listed
+		if !complete && !hasAll(x.wanted, keys) {
+			x.wanted = withKeys(x.wanted, keys)
+			x.listAgain()
+		}
+		x.mu.Unlock()
+		if complete {
+			return nil
+		}
+		select {
+		case <-listed:
+		case <-ctx.Done():
+			return errors.Join(context.Cause(ctx), x.LastError())
+		}
+	}
+}
+
+// readOwnLabels gets the Node, unless the driver's topology has the keys or its labels are recent.
+func (x *Index) readOwnLabels(ctx context.Context, keys []string) error {
+	own := x.own
+	if _, ofDriver := own.segment.Project(keys); ofDriver || own.client == nil {
+		return nil
+	}
+	own.mu.Lock()
+	defer own.mu.Unlock()
+	if time.Since(own.readAt) < ownLabelsMaxAge {
+		return nil
+	}
+	node, err := own.client.Resource(nodesResource).Get(ctx, own.name, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	own.readAt = time.Now()
+	labels := own.segment.Map()
+	for key, value := range node.Labels {
+		if _, ofDriver := labels[key]; !ofDriver {
+			labels[key] = value
+		}
+	}
+	x.change(func() { x.table.setNode(own.name, true, topology.SegmentOf(labels)) })
+	return nil
+}
+
+// nodeLabels returns the different sets of labels of the driver's nodes.
+func (x *Index) nodeLabels() []topology.Segment {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	found := map[topology.Segment]bool{}
+	for _, node := range x.table.nodes {
+		if node.nodeExists && node.registered {
+			found[node.labels] = true
+		}
+	}
+	return slices.Collect(maps.Keys(found))
+}

@@ -1,0 +1,93 @@
+package topology
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+)
+
+// ErrLabelsUnread is in the chain of an error if labels of Nodes that are no keys of the driver could not be read.
+var ErrLabelsUnread = errors.New("cannot read the labels of Nodes")
+
+// AffinityKeys returns the label keys of a node affinity, sorted.
+func AffinityKeys(affinity *corev1.VolumeNodeAffinity) []string {
+	var keys []string
+	for _, term := range affinityTerms(affinity) {
+		for _, e := range term.MatchExpressions {
+			keys = append(keys, e.Key)
+		}
+	}
+	return KeySet(keys)
+}
+
+// DescribeAffinity returns where a volume with this node affinity is, for messages; empty if it is everywhere.
+func DescribeAffinity(affinity *corev1.VolumeNodeAffinity) string {
+	return strings.Join(listed(affinityTerms(affinity), func(term corev1.NodeSelectorTerm) string {
+		var parts []string
+		for _, e := range slices.Concat(term.MatchExpressions, term.MatchFields) {
+			values := strings.Join(listed(e.Values, func(value string) string { return value }), ",")
+			if e.Operator == corev1.NodeSelectorOpIn && len(e.Values) == 1 {
+				parts = append(parts, e.Key+"="+values)
+			} else {
+				parts = append(parts, fmt.Sprintf("%s %s (%s)", e.Key, strings.ToLower(string(e.Operator)), values))
+			}
+		}
+		return "{" + strings.Join(parts, ",") + "}"
+	}), " or ")
+}
+
+func affinityTerms(affinity *corev1.VolumeNodeAffinity) []corev1.NodeSelectorTerm {
+	if affinity == nil || affinity.Required == nil {
+		return nil
+	}
+	return affinity.Required.NodeSelectorTerms
+}
+
+// Reaches reports whether this node, which has that name, can reach a volume with the node affinity.
+func (m Member) Reaches(node string, affinity *corev1.VolumeNodeAffinity) bool {
+	return reachedFrom(affinity, node)(m.Labels.Map())
+}
+
+// reachedFrom returns a function that reports whether labels satisfy the affinity. node is empty if it is not known.
+func reachedFrom(affinity *corev1.VolumeNodeAffinity, node string) func(labels map[string]string) bool {
+	if len(affinityTerms(affinity)) == 0 {
+		return func(map[string]string) bool { return true }
+	}
+	selector := nodeaffinity.NewLazyErrorNodeSelector(affinity.Required)
+	return func(labels map[string]string) bool {
+		matches, _ := selector.Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node, Labels: labels}}) // an invalid term matches nothing
+		return matches
+	}
+}
+
+// nearFirst moves the terms to the front that a volume with the affinity can be reached from. If no term has the keys to
+// tell, these are the terms of the nodes that can reach it. nodeLabels may be nil.
+func nearFirst(terms []*csi.Topology, affinity *corev1.VolumeNodeAffinity, nodeLabels func() []Segment) []*csi.Topology {
+	reaches := reachedFrom(affinity, "")
+	if sorted, found := toFront(terms, reaches); found || nodeLabels == nil {
+		return sorted
+	}
+	near := slices.DeleteFunc(nodeLabels(), func(node Segment) bool { return !reaches(node.Map()) })
+	sorted, _ := toFront(terms, func(term map[string]string) bool { return slices.ContainsFunc(near, SegmentOf(term).In) })
+	return sorted
+}
+
+// toFront returns a new list that begins with the selected terms, and whether there are any. Both parts keep their order.
+func toFront(terms []*csi.Topology, selected func(term map[string]string) bool) (sorted []*csi.Topology, found bool) {
+	sorted = make([]*csi.Topology, 0, len(terms))
+	var rest []*csi.Topology
+	for _, term := range terms {
+		if selected(term.GetSegments()) {
+			sorted = append(sorted, term)
+		} else {
+			rest = append(rest, term)
+		}
+	}
+	return append(sorted, rest...), len(sorted) > 0
+}
