@@ -1,5 +1,5 @@
-# For drivers with the capability VOLUME_ACCESSIBILITY_CONSTRAINTS, and for --enable-capacity with any driver. Not used with
-# --node-deployment.
+# For drivers with the capability VOLUME_ACCESSIBILITY_CONSTRAINTS, and for --enable-capacity with any driver. With
+# --node-deployment only get on nodes is used, and only for labels that are no topology keys of the driver.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -85,6 +85,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 		Informers:     b.informers,
 		Driver:        b.driver,
 		LeaseEvents:   b.recorder(),
+		Pod:           b.pod(),
 		Operations:    b.operationsConfig(),
 		SnapshotPolls: b.clients.SnapshotPolls,
 		Ownership:     ownership,
@@ -192,9 +193,7 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 		Away:     b.driver.Away,
 		Waiting:  provision.Waiting,
 		Recorder: b.recorder(),
-		Pod: &corev1.ObjectReference{
-			APIVersion: "v1", Kind: "Pod", Namespace: b.options.PodNamespace(), Name: b.holder.Pod(),
-		},
+		Pod:      b.pod(),
 	})
 	if err != nil {
 		return nil, err
@@ -245,6 +244,11 @@ func (b *builder) grants() source.Grants {
 		return nil
 	}
 	return b.informers.Grants
+}
+
+// pod returns a reference to the pod of this process, for events.
+func (b *builder) pod() *corev1.ObjectReference {
+	return &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: b.options.PodNamespace(), Name: b.holder.Pod()}
 }
 
 // recorder returns the recorder of events about claims.

@@ -59,8 +59,10 @@ type Config struct {
 	*shared.Parts
 	Informers Informers
 	Driver    VolumeDriver
-	// LeaseEvents records events on the Leases of operations.
+	// LeaseEvents records events on the Leases of operations, and on Pod.
 	LeaseEvents record.EventRecorder
+	// Pod, optional, is that of this process. It gets a copy of each report about a PersistentVolume.
+	Pod *corev1.ObjectReference
 	// Operations configures how operations are recorded; New sets its Listener. If it is nil, operations are not recorded,
 	// and a process that is killed during a call may leave a volume without a PersistentVolume.
 	Operations *operations.Config

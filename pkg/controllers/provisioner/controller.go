@@ -51,6 +51,7 @@ type Controller struct {
 
 	events      *events.Recorder
 	leaseEvents record.EventRecorder
+	pod         *corev1.ObjectReference // nil if it is not known
 	observer    shared.Observer
 	tracer      *trace.Tracer // nil without traces
 
@@ -109,6 +110,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		translator:   cfg.Reader.Translator,
 		events:       cfg.Events,
 		leaseEvents:  cfg.LeaseEvents,
+		pod:          cfg.Pod,
 		observer:     cfg.Observer,
 		tracer:       cfg.Tracer,
 		node:         cfg.Reader.Node,

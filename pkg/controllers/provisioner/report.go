@@ -31,6 +31,10 @@ func (c *Controller) ReportPV(
 ) {
 	c.logReport(ctx, provisioning.Report{Reason: reason, Event: event}, pv.Name, pv.Spec.StorageClassName, "")
 	c.events.Record(pv, event)
+	if c.pod != nil { // pv is about to vanish, and kubectl describe with it
+		message := "PersistentVolume " + pv.Name + ": " + event.Message
+		c.leaseEvents.Event(c.pod, event.Type, event.Reason, text.Cut(message, text.MaxEventBytes))
+	}
 }
 
 // logReport logs and counts a report.
