@@ -170,6 +170,8 @@ func (o *Options) OperationsConfig(clients *cluster.Clients, driverName string) 
 		Exclusive: o.Election.Enabled,
 		ReadOnly:  !o.Work.OperationLeases,
 		Labels:    o.Election.Labels,
+
+		SharesElectionPriority: clients.SharesElectionPriority,
 	}
 }
 
