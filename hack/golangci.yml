@@ -133,7 +133,6 @@ linters:
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/component-helpers/
-            - sigs.k8s.io/sig-storage-lib-external-provisioner/v13/util$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/secret$
             - github.com/csi-sidecars/external-provisioner/pkg/source$

@@ -8,7 +8,6 @@ import (
 	"github.com/kubernetes-csi/csi-lib-utils/accessmodes"
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
-	"sigs.k8s.io/sig-storage-lib-external-provisioner/v13/util"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -53,7 +52,7 @@ func OwnedClaim(claim *corev1.PersistentVolumeClaim, driver, inTree string) bool
 
 // IsBlock reports whether the claim requests a block volume.
 func IsBlock(claim *corev1.PersistentVolumeClaim) bool {
-	return util.CheckPersistentVolumeClaimModeBlock(claim)
+	return claim.Spec.VolumeMode != nil && *claim.Spec.VolumeMode == corev1.PersistentVolumeBlock
 }
 
 // Capabilities returns one volume capability for each access mode of the claim, in the same order. fsType may be empty.
