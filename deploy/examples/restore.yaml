@@ -1,0 +1,16 @@
+# The VolumeSnapshot nightly must exist.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: restored
+  namespace: team-a
+spec:
+  storageClassName: example-now
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests:
+      storage: 1Gi
+  dataSource:
+    apiGroup: snapshot.storage.k8s.io
+    kind: VolumeSnapshot
+    name: nightly
