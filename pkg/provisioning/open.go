@@ -164,7 +164,7 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	kept := *recorded
 	// A Lease has only some fields of these, and only the class may choose Secrets.
 	kept.Claim, kept.Class, kept.VAC = current.Claim, current.Class, current.VAC
-	kept.Secrets = current.Secrets
+	kept.Secrets, kept.SourcePlace = current.Secrets, current.SourcePlace
 	return PrepareCall{Plan: &kept}
 }
 
