@@ -110,10 +110,15 @@ func (m *manifest) allowedSegment() map[string]string {
 	return segment
 }
 
+func (m *manifest) bindsLate() bool {
+	mode := m.class.VolumeBindingMode
+	return mode != nil && *mode == storagev1.VolumeBindingWaitForFirstConsumer
+}
+
 // newClaim returns a claim for a new, empty volume. With late binding it has a node, as if it was scheduled.
 func (m *manifest) newClaim(name, node string) *corev1.PersistentVolumeClaim {
 	b := fixture.BareClaim(name).Namespace(m.claim.Namespace).Class(m.class.Name).Modes(m.claim.Spec.AccessModes...)
-	if mode := m.class.VolumeBindingMode; mode != nil && *mode == storagev1.VolumeBindingWaitForFirstConsumer {
+	if m.bindsLate() {
 		b.SelectedNode(node)
 	}
 	claim := b.Obj()

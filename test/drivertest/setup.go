@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -40,7 +42,7 @@ func (t *tester) inspectDriver(ctx context.Context) error {
 	return nil
 }
 
-// findSegment returns where the volumes are to be created, or nil if the driver has no topology.
+// findSegment returns where the volumes are to be created, or nil if the driver or the class has no topology.
 func (t *tester) findSegment(ctx context.Context) (map[string]string, error) {
 	plugin, err := csi.NewIdentityClient(t.driver).GetPluginCapabilities(ctx, &csi.GetPluginCapabilitiesRequest{})
 	if err != nil {
@@ -54,11 +56,32 @@ func (t *tester) findSegment(ctx context.Context) (map[string]string, error) {
 	if segment := t.manifest.allowedSegment(); segment != nil {
 		return segment, nil
 	}
-	node, err := csi.NewNodeClient(t.driver).NodeGetInfo(ctx, &csi.NodeGetInfoRequest{})
+	segment, err := t.nodeSegment(ctx)
+	if err == nil && segment == nil {
+		t.Logf("the requests have no topology; if the driver needs one, add allowedTopologies to the class")
+	}
+	return segment, err
+}
+
+// nodeSegment returns the topology of the driver's node for a class with late binding, else nil. A process that serves
+// only the controller service is not asked for it.
+func (t *tester) nodeSegment(ctx context.Context) (map[string]string, error) {
+	if !t.manifest.bindsLate() {
+		return nil, nil
+	}
+	client := csi.NewNodeClient(t.driver)
+	var node *csi.NodeGetInfoResponse
+	_, err := client.NodeGetCapabilities(ctx, &csi.NodeGetCapabilitiesRequest{})
+	if err == nil {
+		node, err = client.NodeGetInfo(ctx, &csi.NodeGetInfoRequest{})
+	}
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return nil, fmt.Errorf("the node service gives no topology; add allowedTopologies to the class: %w", err)
+	}
 	if segment := node.GetAccessibleTopology().GetSegments(); len(segment) > 0 {
 		return segment, nil
 	}
-	return nil, errors.Join(errors.New("NodeGetInfo gives no topology: add allowedTopologies to the class"), err)
+	return nil, nil
 }
 
 // start starts the control plane with the user's objects, the proxy and csi-provisioner.
@@ -115,6 +138,9 @@ func (t *tester) startSidecar() error {
 		"--csi-address=" + t.socket(), "--kubeconfig=" + t.cluster.Kubeconfig(), "--master=",
 		"--leader-election-namespace=" + t.namespace(),
 	})
+	if t.segment == nil {
+		args = append(args, "--feature-gates=Topology=false") // for a driver that announces it anyway
+	}
 	process, err := cluster.StartProcess(cluster.Command{
 		Name: "csi-provisioner", Path: t.binary, Args: args, LogFile: filepath.Join(t.dir, "csi-provisioner.log"),
 		Env: []string{"KUBECONFIG=" + t.cluster.Kubeconfig()},

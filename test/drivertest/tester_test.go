@@ -122,9 +122,11 @@ func (e *environment) mustFail(ctx context.Context, t *testing.T) {
 	fmt.Fprintln(&e.output, err)
 }
 
+// Like Ceph's, the driver announces topology, and the class uses none.
 func TestIdempotentDriverPasses(t *testing.T) {
 	t.Parallel()
-	e := newEnvironment(t, plainClass, memdriver.Habits{})
+	e := newEnvironment(t, plainClass, memdriver.Habits{AlwaysTopology: true})
+	e.mock.Change(func(cfg *memdriver.Config) { cfg.Topology = nil })
 	// Other tests are using what the two old targets would replace.
 	command := exec.CommandContext(t.Context(), "make", "--old-file=build", "--old-file=cluster-binaries",
 		"test-driver", "CSI_ADDRESS=unix://"+e.address, "CLASS="+e.classFile, "ARGS="+quick)
@@ -135,6 +137,25 @@ func TestIdempotentDriverPasses(t *testing.T) {
 		t.Error(err)
 	}
 	e.check(t, `^This test creates 6 REAL volumes of 1Gi(.*is killed.*starts again){5}.*PASSED`)
+	if calls := e.mock.Calls("NodeGetInfo"); len(calls) > 0 {
+		t.Errorf("calls %v", calls)
+	}
+}
+
+func TestLateBindingAsksOnlyANodeServiceForItsTopology(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[codes.Code]int{codes.OK: 1, codes.Unimplemented: 0} {
+		e := newEnvironment(t, fullClass, memdriver.Habits{})
+		e.mock.Add(memdriver.Fail("NodeGetCapabilities", code, 0))
+		var err error
+		if e.manifest, err = readManifest(e.classFile); err != nil {
+			t.Fatal(err)
+		}
+		segment, err := e.findSegment(t.Context())
+		if calls := e.mock.Calls("NodeGetInfo"); err != nil || len(segment) != want || len(calls) != want {
+			t.Errorf("%s: segment %v, error %v, calls %v", code, segment, err, calls)
+		}
+	}
 }
 
 func TestDriverThatCreatesANameTwiceIsCaught(t *testing.T) {
@@ -197,12 +218,12 @@ func TestWrongInputCreatesNothing(t *testing.T) {
 		`has the provisioner "other"`:  "kind: StorageClass\nprovisioner: other",
 		"has no kind":                  plainClass + "---\nstringData: {a: b}",
 		`has the provisioner "listed"`: "# a comment\n---\nkind: List\nitems: [{kind: StorageClass, provisioner: listed}]",
-		"add allowedTopologies":        plainClass,
+		"add allowedTopologies":        fullClass,
 	} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
 			e := newEnvironment(t, class, memdriver.Habits{})
-			e.mock.Add(memdriver.Fail("NodeGetInfo", codes.Unimplemented, 0))
+			e.mock.Add(memdriver.Fail("NodeGetInfo", codes.Internal, 0))
 			e.mustFail(t.Context(), t)
 			e.check(t, want)
 		})
