@@ -8,6 +8,8 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -119,7 +121,8 @@ func (o *command) checkCommandLine(ctx context.Context, report *Report) error {
 		env.Namespace, env.PodName, env.NodeName = settings.CapacityNamespace, "any", "any"
 	}
 	checkArguments(o.Options, report)
-	checkCluster(ctx, report, clients.Core, clients.Core, settings)
+	settings.beside = o.BesideSidecar
+	checkCluster(ctx, report, clients.Core, clients, settings)
 	return nil
 }
 
@@ -153,15 +156,23 @@ func (o *command) checkWorkload(ctx context.Context, report *Report) error {
 		report.Add(OK, "Driver", "%s, because %s", name, evidence)
 	}
 
-	account, err := o.accountClient(ctx, clients.Core, sidecar)
+	account, err := o.accountClients(ctx, clients, sidecar)
 	if err != nil {
 		return err
 	}
 	settings := settingsOf(opts, identity)
 	settings.Workload, settings.Sidecar = w, sidecar
+	settings.changed = slices.ContainsFunc(o.Given(), changesSidecar.MatchString)
+	if o.IsSet("csi-address") || len(sidecar.Env.Missing) > 0 || sidecar.Env.Unresolved(strings.Join(sidecar.Args, " ")) != nil {
+		settings.socket = "" // not that of the container, or not known
+	}
 	checkCluster(ctx, report, clients.Core, account, settings)
 	return nil
 }
+
+// changesSidecar matches the flags on which depends what running pods prove.
+var changesSidecar = regexp.MustCompile(
+	`^--(leader-election|http-endpoint|metrics-address|feature-gates|node-deployment|\w+-topology|topology-)`)
 
 func (o *command) readWorkload(ctx context.Context, client kubernetes.Interface) (*workload.Workload, error) {
 	namespace, err := cluster.Namespace(ctx, o.Address())
@@ -193,21 +204,17 @@ func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *op
 	return opts.Options, !opts.OwnKubeconfig
 }
 
-// accountClient returns a client with the rights of the sidecar's service account.
-func (o *command) accountClient(
-	ctx context.Context, own kubernetes.Interface, sidecar *workload.Sidecar,
-) (kubernetes.Interface, error) {
+// accountClients returns clients with the rights of the sidecar's service account.
+func (o *command) accountClients(
+	ctx context.Context, own *cluster.Clients, sidecar *workload.Sidecar,
+) (*cluster.Clients, error) {
 	user := serviceAccountPrefix + sidecar.Namespace + ":" + sidecar.ServiceAccount
-	if User(ctx, own) == user {
+	if User(ctx, own.Core) == user {
 		return own, nil // impersonating oneself needs a right too
 	}
 	impersonating := *o.Options
 	impersonating.Connection.As = user
-	clients, err := query.ReadOnlyClients(ctx, &impersonating)
-	if err != nil {
-		return nil, err
-	}
-	return clients.Core, nil
+	return query.ReadOnlyClients(ctx, &impersonating)
 }
 
 func checkArguments(o *options.Options, report *Report) {
@@ -249,14 +256,15 @@ func (o *command) checkDriver(ctx context.Context, report *Report) driver.Identi
 }
 
 func checkCluster(
-	ctx context.Context, report *Report, client, account kubernetes.Interface, s Settings,
+	ctx context.Context, report *Report, client kubernetes.Interface, account *cluster.Clients, s Settings,
 ) {
 	report.Driver = s.Driver
-	facts, err := ReadAs(ctx, client, account, s)
+	facts, err := ReadAs(ctx, client, account.Core, s)
 	if err != nil {
 		report.AddObstacle(Failed, "APIServer", "%v", err)
 		return
 	}
+	facts.missingSecrets = missingSecrets(ctx, account.Metadata, classesOf(s.Driver, facts.Classes))
 	report.Evaluate(s, facts)
 }
 
@@ -294,6 +302,10 @@ func settingsOf(o *options.Options, identity driver.Identity) Settings {
 		PodNamespace: o.PodNamespace(),
 		Port:         port,
 		DrainTimeout: o.Work.DrainTimeout,
+
+		noImmediateTopology: !o.Provisioning.ImmediateTopology,
+		topologyOptional:    o.Provisioning.TopologyOptional,
+		socket:              o.Connection.CSIAddress,
 	}
 }
 

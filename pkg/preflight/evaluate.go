@@ -18,7 +18,7 @@ func (r *Report) Evaluate(s Settings, f Facts) {
 	r.checkKinds(s, f)
 	if s.Driver != "" {
 		r.checkCSIDriver(s, f)
-		r.checkNodes(s, f)
+		r.checkClasses(s, f)
 		r.checkLease(s, f)
 	} else {
 		r.add(undecided, "Driver", "the leader lease and Secrets are not checked without the driver's name: give --driver")
@@ -113,18 +113,6 @@ func (r *Report) checkCSIDriver(s Settings, f Facts) {
 	}
 }
 
-func (r *Report) checkNodes(s Settings, f Facts) {
-	const kind = "CSINodes"
-	switch {
-	case f.NodesErr != nil:
-		r.unknown(kind, f.NodesErr)
-	case f.Nodes == 0:
-		r.Add(Warning, kind, "the driver %s is registered on no node: no pod can use its volumes, and with topology none is provisioned", s.Driver)
-	default:
-		r.Add(OK, kind, "the driver is registered on %d nodes", f.Nodes)
-	}
-}
-
 func (r *Report) checkLease(s Settings, f Facts) {
 	const kind = "LeaderLease"
 	lease, without, elects := s.election()
@@ -135,6 +123,9 @@ func (r *Report) checkLease(s Settings, f Facts) {
 	case f.LeaseErr != nil && !apierrors.IsNotFound(f.LeaseErr):
 		r.unknown(kind, f.LeaseErr)
 	case s.Node && !s.LeaderElection: // an instance on each node
+	case holder == "" && s.LeaderElection && s.hasHadTimeToLead(f):
+		r.add(undecided, kind, "a pod is ready, but nobody holds Lease %s/%s: it may wait for its driver, "+
+			"or serve another one; read its log", s.Namespace, lease)
 	case holder == "":
 		r.Add(OK, kind, "Lease %s/%s is not held", s.Namespace, lease)
 	case s.LeaderElection:

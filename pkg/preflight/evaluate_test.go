@@ -30,11 +30,21 @@ func healthy() (Settings, Facts) {
 	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("http")}}}
 	return s, Facts{
 		User: "system:serviceaccount:ns:sa", Rights: []Rights{{need: s.baseNeed()}}, Nodes: 2,
+		Classes:   []storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "c"}, Provisioner: "d"}},
 		CSIDriver: &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{StorageCapacity: &yes}}, Lease: &coordinationv1.Lease{},
 		Pod: &corev1.Pod{Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace, Containers: []corev1.Container{{
 			Name: "csi-provisioner", Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: 8080}}, LivenessProbe: probe, ReadinessProbe: probe,
 		}}}},
 	}
+}
+
+func healthyWorkload() (Settings, Facts) {
+	s, f := healthy()
+	s.Workload = &workload.Workload{Pod: f.Pod}
+	s.Sidecar = &workload.Sidecar{Pod: f.Pod, Container: &f.Pod.Spec.Containers[0], Env: &workload.Environment{}}
+	f.Pod.Name, f.Pod.Status.ContainerStatuses = "p", []corev1.ContainerStatus{{Name: "csi-provisioner", Ready: true}}
+	f.pods = []corev1.Pod{*f.Pod}
+	return s, f
 }
 
 // Each case breaks one thing, and one check reports it.
@@ -59,7 +69,7 @@ func TestEvaluate(t *testing.T) {
 		"kinds that are unknown":   {func(_ *Settings, f *Facts) { f.KindsErr = errors.New("away") }, Check{"CustomResources", Unknown, "away"}},
 		"no CSIDriver":             {func(_ *Settings, f *Facts) { f.CSIDriverErr = missing }, Check{"CSIDriver", Warning, "no CSIDriver object d"}},
 		"capacity for nobody":      {func(_ *Settings, f *Facts) { f.CSIDriver.Spec.StorageCapacity = nil }, Check{"CSIDriver", Warning, "spec.storageCapacity"}},
-		"no nodes":                 {func(_ *Settings, f *Facts) { f.Nodes = 0 }, Check{"CSINodes", Warning, "on no node"}},
+		"no nodes":                 {func(s *Settings, f *Facts) { s.Topology, f.Nodes = true, 0 }, Check{"CSINodes", Failed, "on no node"}},
 		"a leader beside":          {func(s *Settings, f *Facts) { s.LeaderElection = false; f.Lease.Spec.HolderIdentity = &holder }, Check{"LeaderLease", Failed, "old_1 holds Lease ns/d"}},
 		"a lease that is unknown":  {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("no right") }, Check{"LeaderLease", Unknown, "no right"}},
 		"a short grace period":     {func(s *Settings, _ *Facts) { s.DrainTimeout = time.Minute }, Check{"Pod", Warning, "set it to 70"}},
@@ -175,12 +185,32 @@ func TestAnswers(t *testing.T) {
 		}, Yes, Yes},
 		"probes of another container": {func(s *Settings, f *Facts) {
 			s.Port = ""
-			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Ports: []corev1.ContainerPort{{ContainerPort: 8080}}})
+			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Name: "livenessprobe", Ports: []corev1.ContainerPort{{ContainerPort: 8080}}})
+		}, Yes, Yes},
+		"pods cannot be read":  {func(_ *Settings, f *Facts) { f.podsErr = errors.New("no right") }, Undecided, Yes},
+		"nodes cannot be read": {func(s *Settings, f *Facts) { s.Topology, f.NodesErr = true, errors.New("no right") }, Undecided, Yes},
+		"capacity cannot be read": {func(s *Settings, f *Facts) {
+			s.Capacity, f.capacityErr = false, errors.New("no right")
+			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)
+		}, Undecided, Yes},
+		"a class of the in-tree plugin": {func(s *Settings, f *Facts) {
+			s.Driver, f.Classes[0].Provisioner = "ebs.csi.aws.com", "kubernetes.io/aws-ebs"
+		}, Yes, Yes},
+		"a ready standby beside a leader that is not": {func(_ *Settings, f *Facts) {
+			leader := f.pods[0].DeepCopy()
+			leader.Name, leader.Status.ContainerStatuses[0].Ready = "leader", false
+			f.pods, f.Lease.Spec.HolderIdentity = append(f.pods, *leader), new("leader")
+		}, Undecided, Yes},
+		"a new port with hostNetwork": {func(s *Settings, f *Facts) { s.changed, f.Pod.Spec.HostNetwork = true, true }, Undecided, Yes},
+		"a new port in the arguments of another container": {func(s *Settings, f *Facts) {
+			s.changed = true
+			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Name: "d", Args: []string{"--metricsport", "8080"}})
+		}, Undecided, Yes},
+		"a socket below another name of /run": {func(s *Settings, _ *Facts) {
+			s.socket, s.Sidecar.Container.VolumeMounts = "unix:///var/run/csi/socket", []corev1.VolumeMount{{MountPath: "/run/csi/"}}
 		}, Yes, Yes},
 	} {
-		s, f := healthy()
-		s.Workload = &workload.Workload{Pod: f.Pod}
-		s.Sidecar = &workload.Sidecar{Pod: f.Pod, Container: &f.Pod.Spec.Containers[0], Env: &workload.Environment{}}
+		s, f := healthyWorkload()
 		tc.change(&s, &f)
 		var r Report
 		r.Evaluate(s, f)
@@ -199,27 +229,16 @@ func shippedFiles(t *testing.T) []string {
 	return files
 }
 
-func TestReadinessOfThePods(t *testing.T) {
+// external-provisioner does not serve /readyz, so the probe would keep its pod from becoming ready.
+func TestReadyzIsAdvisedOnlyForThisProgram(t *testing.T) {
 	t.Parallel()
-	pod := func(statuses ...corev1.ContainerStatus) corev1.Pod {
-		return corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Status: corev1.PodStatus{ContainerStatuses: statuses}}
-	}
-	ready, unready := corev1.ContainerStatus{Name: "c", Ready: true}, corev1.ContainerStatus{Name: "c"}
-	driver, noImage := corev1.ContainerStatus{Name: "driver", Ready: true}, unready
-	noImage.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}
-	const unknown = "Unknown: container c is not ready in any pod: "
-	for name, tc := range map[string]struct {
-		pods []corev1.Pod
-		want string
-	}{
-		"no kubelet has reported":  {[]corev1.Pod{pod()}, "Yes"},
-		"one of two is ready":      {[]corev1.Pod{pod(unready), pod(ready)}, "Yes"},
-		"only the driver is ready": {[]corev1.Pod{pod(driver, unready)}, unknown + "read its log in pod p, or run check there"},
-		"no image":                 {[]corev1.Pod{pod(noImage)}, unknown + "ImagePullBackOff; see the events of pod p"},
-	} {
-		r := Report{Works: Answer{Verdict: Yes}}
-		if r.checkReadiness("c", Facts{pods: tc.pods}); r.Works.String() != tc.want {
-			t.Errorf("%s: %s, want %s", name, r.Works, tc.want)
+	for holder, want := range map[string]bool{"": false, "p": false, "other_0123456789abcdef": false, "p_0123456789abcdef": true} {
+		s, f := healthyWorkload()
+		s.Sidecar.Container.ReadinessProbe, f.Lease.Spec.HolderIdentity = nil, &holder
+		var r Report
+		r.Evaluate(s, f)
+		if got := slices.ContainsFunc(r.Checks, func(c Check) bool { return strings.Contains(c.Message, "/readyz") }); got != want {
+			t.Errorf("holder %q: advised is %t, want %t", holder, got, want)
 		}
 	}
 }

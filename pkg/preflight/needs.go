@@ -84,7 +84,7 @@ func (s Settings) driverNeeds(f Facts) (all []need) {
 	if (s.Topology || s.Capacity) && !s.Node {
 		without := noVolumes
 		if s.CapabilitiesUnknown && !s.Capacity {
-			without = ifDriverHas("VOLUME_ACCESSIBILITY_CONSTRAINTS", f.NodesErr == nil && f.Nodes > 0 && !f.nodeTopology)
+			without = ifDriverHas("VOLUME_ACCESSIBILITY_CONSTRAINTS", f.keyless)
 		}
 		all = append(all, need{
 			file: "rbac-topology.yaml", kind: clusterRole, without: without,
@@ -181,6 +181,15 @@ const perClaim = "depends-on-claim"
 
 var token = regexp.MustCompile(`\$\{[^}]*\}`)
 
+// forAnyClaim returns the parameters of a class with perClaim in place of each token.
+func forAnyClaim(templates map[string]string) map[string]string {
+	parameters := map[string]string{}
+	for key, value := range templates {
+		parameters[key] = token.ReplaceAllString(value, perClaim)
+	}
+	return parameters
+}
+
 // secretNeeds returns a need for each provisioner Secret that classes of the driver name, as narrow as they allow.
 func secretNeeds(driver string, classes []storagev1.StorageClass) (all []need) {
 	for _, class := range classes {
@@ -196,11 +205,7 @@ func secretNeeds(driver string, classes []storagev1.StorageClass) (all []need) {
 }
 
 func secretNeed(class *storagev1.StorageClass) (need, bool) {
-	parameters := map[string]string{}
-	for key, value := range class.Parameters {
-		parameters[key] = token.ReplaceAllString(value, perClaim)
-	}
-	ref, err := secret.Resolve(secret.Provisioner, parameters, secret.Names{})
+	ref, err := secret.Resolve(secret.Provisioner, forAnyClaim(class.Parameters), secret.Names{})
 	if err != nil || ref == nil {
 		return need{}, false // no right helps a class that is wrong
 	}

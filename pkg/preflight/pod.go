@@ -1,6 +1,9 @@
 package preflight
 
 import (
+	"cmp"
+	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,7 +32,7 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 	}
 	switch replicas := ptr.Deref(w.Replicas, 1); {
 	case replicas == 0:
-		r.Add(Warning, kind, "%s has no replicas: nothing is provisioned until it is scaled up", w)
+		r.Add(Failed, kind, "%s has no replicas: nothing is provisioned until it is scaled up", w)
 	case (replicas > 1 || w.Kind == workload.DaemonSet) && !s.LeaderElection && !s.Node:
 		r.Add(Warning, kind, "all pods of %s work on the same claims: add --leader-election", w)
 	}
@@ -37,35 +40,26 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 		r.Add(Failed, kind, "the pods of %s have no owner at level %d, so the process exits: set --capacity-ownerref-level=%d",
 			w, s.OwnerLevel, highest)
 	}
-	r.checkPodSpec(s, w.String(), &w.Pod.Spec, sidecar.Container)
-	r.checkReadiness(sidecar.Container.Name, f)
+	if !sharesSocket(sidecar.Container, s.socket) {
+		r.Add(Failed, kind, "no volume of container %s has the socket %s, so it cannot reach the driver: "+
+			"correct --csi-address or the volumeMounts", sidecar.Container.Name, s.socket)
+	}
+	r.checkPodSpec(s, f, w.String(), &w.Pod.Spec, sidecar.Container)
+	if ptr.Deref(w.Replicas, 1) > 0 {
+		r.checkReadiness(s, f)
+	}
 }
 
-// checkReadiness reports what a spec doesn't show, such as a missing image or a socket that cannot be opened. Pods of
-// which no kubelet has reported prove nothing.
-func (r *Report) checkReadiness(container string, f Facts) {
-	const kind = "Pod"
-	if f.podsErr != nil {
-		r.unknown(kind, f.podsErr)
-		return
+// sharesSocket is false if the address is a path outside of all volumes of the container.
+func sharesSocket(c *corev1.Container, address string) bool {
+	socket := strings.TrimPrefix(address, "unix:")
+	// In most images /var/run is a link to /run.
+	dir := func(name string) string {
+		return strings.TrimPrefix(strings.TrimSuffix(path.Clean(name), "/")+"/", "/var")
 	}
-	var advice string
-	for _, pod := range f.pods {
-		for _, status := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses) {
-			switch {
-			case status.Name != container:
-			case status.Ready:
-				return
-			case status.State.Waiting != nil:
-				advice = status.State.Waiting.Reason + "; see the events of pod " + pod.Name
-			default:
-				advice = "read its log in pod " + pod.Name + ", or run check there"
-			}
-		}
-	}
-	if advice != "" {
-		r.add(undecided, kind, "container %s is not ready in any pod: %s", container, advice)
-	}
+	return !path.IsAbs(socket) || slices.ContainsFunc(c.VolumeMounts, func(mount corev1.VolumeMount) bool {
+		return strings.HasPrefix(dir(socket), dir("/"+mount.MountPath))
+	})
 }
 
 func hasToken(sidecar *workload.Sidecar, account *corev1.ServiceAccount) bool {
@@ -87,13 +81,13 @@ func (r *Report) checkPod(s Settings, f Facts) {
 		r.Add(Unknown, kind, "pod %s: %v: its probes are not checked", s.Pod, err)
 		return
 	}
-	r.checkPodSpec(s, "pod "+s.Pod, &f.Pod.Spec, container)
+	r.checkPodSpec(s, f, "pod "+s.Pod, &f.Pod.Spec, container)
 }
 
 // graceMargin is the time that a pod needs to stop in addition to --shutdown-drain-timeout.
 const graceMargin = 10 * time.Second
 
-func (r *Report) checkPodSpec(s Settings, owner string, spec *corev1.PodSpec, c *corev1.Container) {
+func (r *Report) checkPodSpec(s Settings, f Facts, owner string, spec *corev1.PodSpec, c *corev1.Container) {
 	const kind = "Pod"
 	before := len(r.Checks)
 	needed := int64((s.DrainTimeout + graceMargin) / time.Second)
@@ -113,27 +107,69 @@ func (r *Report) checkPodSpec(s Settings, owner string, spec *corev1.PodSpec, c 
 		if p.probe == nil || p.probe.HTTPGet == nil {
 			continue
 		}
-		if port := portOf(c, p.probe.HTTPGet.Port); port != s.Port && !otherListens(spec, c, port) {
+		if port := portOf(c, p.probe.HTTPGet.Port); port != s.Port && otherContainer(spec, c, port, declares) == "" {
 			r.add(p.impact, kind, "the %s of container %s uses port %s, where csi-provisioner does not listen: "+
 				"add --http-endpoint=:%s", p.name, c.Name, port, port)
 		}
 	}
-	if c.ReadinessProbe == nil {
+	r.checkPort(s, f, spec, c)
+	if c.ReadinessProbe == nil && s.servesReadyz(f) {
 		r.Add(Warning, kind, "container %s has no readinessProbe: add one with /readyz of --http-endpoint, "+
 			"which fails while the driver or a cache is not ready", c.Name)
 	}
 	if len(r.Checks) == before {
-		r.Add(OK, kind, "grace period and probes of %s fit", owner)
+		r.Add(OK, kind, "grace period, port and probes of %s fit", owner)
 	}
 }
 
-// otherListens reports whether another container than c declares the port.
-func otherListens(spec *corev1.PodSpec, c *corev1.Container, port string) bool {
-	return slices.ContainsFunc(spec.Containers, func(other corev1.Container) bool {
-		return other.Name != c.Name && slices.ContainsFunc(other.Ports, func(p corev1.ContainerPort) bool {
-			return strconv.Itoa(int(p.ContainerPort)) == port
-		})
+// checkPort checks that the sidecar can listen on its port. Of two containers that try, one exits again and again.
+func (r *Report) checkPort(s Settings, f Facts, spec *corev1.PodSpec, c *corev1.Container) {
+	const kind, remedy = "Pod", "give --http-endpoint a port of its own"
+	if s.Port == "" || s.Port == "0" {
+		return
+	}
+	declared, named := otherContainer(spec, c, s.Port, declares), otherContainer(spec, c, s.Port, listensOn)
+	runs := !s.changed && s.state(f).Stage == workload.Ready
+	switch {
+	case declared != "" && s.beside:
+		r.Add(Warning, kind, "container %s declares port %s of the sidecar: %s", declared, s.Port, remedy)
+	case declared != "" && runs:
+		r.add(undecided, kind, "container %s declares port %s too. If it listens there, one of the two fails: %s",
+			declared, s.Port, remedy)
+	case declared != "":
+		r.add(fatal, kind, "container %s declares port %s too, so one of the two cannot listen: %s", declared, s.Port, remedy)
+	case runs || s.beside:
+	case named != "":
+		r.add(undecided, kind, "by its arguments, container %s listens on port %s too: %s", named, s.Port, remedy)
+	case spec.HostNetwork && s.changed:
+		r.add(undecided, kind, "with hostNetwork, port %s must be free on the node, which cannot be seen from here", s.Port)
+	}
+}
+
+// otherContainer returns the name of a container other than c that has the port, else "".
+func otherContainer(
+	spec *corev1.PodSpec, c *corev1.Container, port string, has func(*corev1.Container, string) bool,
+) string {
+	for _, other := range workload.Running(spec) {
+		if other.Name != c.Name && has(&other, port) {
+			return other.Name
+		}
+	}
+	return ""
+}
+
+func declares(c *corev1.Container, port string) bool {
+	return slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool {
+		return strconv.Itoa(int(p.ContainerPort)) == port && cmp.Or(p.Protocol, corev1.ProtocolTCP) == corev1.ProtocolTCP
 	})
+}
+
+// localPort matches an argument with a local address or a port, as in --http-endpoint=:8080 or --metricsport 8080.
+var localPort = regexp.MustCompile(`(?i)(?:[= ](?:0\.0\.0\.0|127\.0\.0\.1|localhost|\[::\]|\$\(\w+\))?:|port[= ])(\d+)`)
+
+func listensOn(c *corev1.Container, port string) bool {
+	matches := localPort.FindAllStringSubmatch(strings.Join(slices.Concat(c.Command, c.Args), " "), -1)
+	return slices.ContainsFunc(matches, func(match []string) bool { return match[1] == port })
 }
 
 // portOf returns the number of a port, which may be given by its name in the container.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -13,6 +12,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -42,8 +42,17 @@ type Facts struct {
 	PodErr   error
 
 	now time.Time
-	// nodeTopology reports whether the driver is registered with topology keys on a node.
-	nodeTopology bool
+	// keyless means that the driver is registered, but nowhere with topology keys.
+	keyless bool
+	// unlabeled has the driver's topology keys if no Node has them as labels.
+	unlabeled string
+	// servedWithoutTopology means that the pods of the workload have shown that the driver needs no topology of nodes.
+	servedWithoutTopology bool
+	// withCapacity has the classes with a CSIStorageCapacity object. It is read only if the sidecar publishes none.
+	withCapacity sets.Set[string]
+	capacityErr  error
+	// missingSecrets has the provisioner Secrets that do not exist, by the names of their classes.
+	missingSecrets map[string]string
 	// account is the service account of a workload.
 	account    *corev1.ServiceAccount
 	accountErr error
@@ -88,6 +97,7 @@ func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Setting
 	} else if s.Pod != "" {
 		f.Pod, f.PodErr = client.CoreV1().Pods(s.PodNamespace).Get(ctx, s.Pod, metav1.GetOptions{})
 	}
+	f.readForClasses(ctx, client, s)
 
 	f.User = User(ctx, account)
 	for _, n := range s.needs(f) {
@@ -119,20 +129,6 @@ func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
 	f.NoSnapshots = lacks("snapshot.storage.k8s.io/v1", "VolumeSnapshot")
 	f.NoGrants = lacks("gateway.networking.k8s.io/v1beta1", "ReferenceGrant")
 	f.NoAttributesClasses = lacks("storage.k8s.io/v1", "VolumeAttributesClass")
-}
-
-// readNodes counts the nodes on which the driver is registered.
-func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, driver string) error {
-	for node, err := range cluster.Items[storagev1.CSINode](ctx, client.StorageV1().CSINodes().List) {
-		if err != nil {
-			return err
-		}
-		if i := slices.IndexFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver }); i >= 0 {
-			f.Nodes++
-			f.nodeTopology = f.nodeTopology || len(node.Spec.Drivers[i].TopologyKeys) > 0
-		}
-	}
-	return nil
 }
 
 // tryLease creates a Lease in a dry run. This shows what rights do not: a missing or terminating namespace, a quota,

@@ -33,6 +33,15 @@ type Settings struct {
 	// Workload and its Sidecar are where the settings come from, in place of Pod; nil for a command line.
 	Workload *workload.Workload
 	Sidecar  *workload.Sidecar
+
+	// noImmediateTopology is --immediate-topology=false, and topologyOptional is --topology-optional.
+	noImmediateTopology, topologyOptional bool
+	// socket is --csi-address.
+	socket string
+	// changed means that the command line overrides arguments of the workload, so its pods prove nothing about them.
+	changed bool
+	// beside means that check runs in the container of a running sidecar.
+	beside bool
 }
 
 // election returns the name of the lease that the sidecar contends for, and what happens if it cannot. The name is

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -48,6 +49,13 @@ type workloadCase struct {
 	// unserved matches the paths that the API server does not have.
 	unserved string
 	prepare  func(*environment)
+	// class is the first class of the driver; a plain one if nil.
+	class *fixture.ClassBuilder
+	// pod changes the pod spec, and process the options with which the sidecar is started.
+	pod     func(*corev1.PodSpec)
+	process func(*environment, *sidecar.Options)
+	// flags are added to the command.
+	flags string
 	// capabilities are given to check, with the name of the driver.
 	capabilities string
 
@@ -163,18 +171,21 @@ func workloadCases() map[string]workloadCase {
 // The command in the manual predicts what the sidecar of a workload then does.
 func TestCheckPredictsTheSidecar(t *testing.T) {
 	t.Parallel()
-	for name, tc := range workloadCases() {
+	cases := workloadCases()
+	maps.Copy(cases, obstacleCases())
+	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, ws, command, template := tc.install(t)
-			o := s.containerOptions(s.createPodOf(s.Namespace, template), 0)
+			o := s.containerOptions(s.createReadyPodOf(s.Namespace, template), 0)
+			if tc.process != nil {
+				tc.process(s, &o)
+			}
 			if tc.unserved != "" {
 				ws.Kubeconfig = withoutAPI(t, ws.Kubeconfig, tc.unserved)
 				o.Kubeconfig = withoutAPI(t, o.Kubeconfig, tc.unserved)
 			}
-			if !strings.Contains(ws.Check(command, tc.works, tc.crashSafe), tc.says) {
-				t.Errorf("check does not say %q", tc.says)
-			}
+			wantOutput(t, ws.Check(command+tc.flags, tc.works, tc.crashSafe), tc.says)
 			leases, err := s.Client.CoordinationV1().Leases(s.Namespace).List(t.Context(), metav1.ListOptions{})
 			if err != nil || len(leases.Items) > 0 {
 				t.Errorf("check has created Leases: %v, %v", leases, err)
@@ -203,11 +214,12 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	t.Parallel()
 	const yes, unknown = preflight.Yes, preflight.Undecided
 	key := &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: "hidden"}, Key: "key"}
-	s, ws, command, _ := workloadCase{
+	s, ws, command, template := workloadCase{
 		manifest: "deployment-capacity.yaml", args: []string{"--timeout=$(TIMEOUT)"},
 		env:   []corev1.EnvVar{{Name: "TIMEOUT", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: key}}},
-		local: []deploy.Right{{Verb: "get", Group: "apps", Resource: "deployments"}},
+		local: []deploy.Right{{Verb: "get", Group: "apps", Resource: "deployments"}, {Verb: "list", Resource: "pods"}},
 	}.install(t)
+	s.createReadyPodOf(s.Namespace, template)
 	ws.Check(command, unknown, unknown)
 	command += " --timeout=1m"
 	ws.Check(command, yes, yes)
@@ -257,7 +269,7 @@ func (tc workloadCase) install(t *testing.T) (s *environment, ws *manual.Worksta
 	})
 	granted.own = append(granted.own, tc.local...)
 	createLimitedAccount(t, s.World, granted)
-	s.className = s.Class(t, fixture.Class("plain"))
+	s.className = s.Class(t, cmp.Or(tc.class, fixture.Class("plain")))
 	if tc.prepare != nil {
 		tc.prepare(s)
 	}
@@ -266,9 +278,13 @@ func (tc workloadCase) install(t *testing.T) (s *environment, ws *manual.Worksta
 		meta.Namespace, template = s.Namespace, shipped
 		template.Spec.ServiceAccountName = "limited"
 		provisioner, driver := &template.Spec.Containers[0], &template.Spec.Containers[1]
-		provisioner.Args = append(provisioner.Args, tc.args...)
+		// Without topology for the plain class, the answer does not depend on the driver's capabilities.
+		provisioner.Args = slices.Concat(provisioner.Args, []string{"--immediate-topology=false"}, tc.args)
 		provisioner.Env = append(provisioner.Env, tc.env...)
 		driver.Args = append(driver.Args, "--drivername="+s.Driver.Name())
+		if tc.pod != nil {
+			tc.pod(&template.Spec)
+		}
 	}
 	apps, kind := s.Client.AppsV1(), "deploy/"
 	objects := deploy.Objects(t, cmp.Or(tc.manifest, "deployment.yaml"))

@@ -1,0 +1,102 @@
+package preflight
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/metadata"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// readNodes reads on which nodes the driver is registered, and whether one of them has a topology.
+func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, driver string) error {
+	keySets := sets.New[string]()
+	for node, err := range cluster.Items[storagev1.CSINode](ctx, client.StorageV1().CSINodes().List) {
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver }); i >= 0 {
+			f.Nodes++
+			keySets.Insert(strings.Join(topology.KeySet(node.Spec.Drivers[i].TopologyKeys), ","))
+		}
+	}
+	keySets.Delete("")
+	f.keyless = f.Nodes > 0 && len(keySets) == 0
+	for keys := range keySets {
+		labeled, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: keys, Limit: 1})
+		if err != nil || len(labeled.Items) > 0 {
+			return err
+		}
+	}
+	f.unlabeled = strings.Join(sets.List(keySets), " or ")
+	return nil
+}
+
+// readForClasses reads what only some classes depend on.
+func (f *Facts) readForClasses(ctx context.Context, client kubernetes.Interface, s Settings) {
+	if s.lacksCapacity(*f) {
+		f.withCapacity = sets.New[string]()
+		list := client.StorageV1().CSIStorageCapacities(metav1.NamespaceAll).List
+		for capacity, err := range cluster.Items[storagev1.CSIStorageCapacity](ctx, list) {
+			if f.capacityErr = err; err != nil {
+				break
+			}
+			f.withCapacity.Insert(capacity.StorageClassName)
+		}
+	}
+	if s.CapabilitiesUnknown && !s.changed && len(f.pods) > 0 && (f.Nodes == 0 || f.keyless) {
+		f.servedWithoutTopology = f.findVolumeWithoutTopology(ctx, client, s)
+	}
+}
+
+// findVolumeWithoutTopology looks for a volume that a driver with topology would not have got from these pods. Older
+// volumes prove nothing, because an upgrade of the driver or the sidecar can switch topology on.
+func (f *Facts) findVolumeWithoutTopology(ctx context.Context, client kubernetes.Interface, s Settings) bool {
+	classes := sets.New[string]()
+	for _, class := range classesOf(s.Driver, f.Classes) {
+		if s.needsTopology(&class) {
+			classes.Insert(class.Name)
+		}
+	}
+	if len(classes) == 0 {
+		return false
+	}
+	oldest := slices.MinFunc(f.pods, func(a, b corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
+	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, client.CoreV1().PersistentVolumes().List) {
+		if err != nil {
+			return false // and the answer stays unknown
+		}
+		if pv.Annotations[wellknown.AnnProvisionedBy] == s.Driver && classes.Has(pv.Spec.StorageClassName) &&
+			pv.Spec.NodeAffinity == nil && !pv.CreationTimestamp.Before(&oldest.CreationTimestamp) {
+			return true
+		}
+	}
+	return false
+}
+
+// missingSecrets returns the provisioner Secrets that do not exist, by the names of their classes. It reads only their
+// metadata. If the sidecar may not read them, the review of its rights says so.
+func missingSecrets(ctx context.Context, account metadata.Interface, classes []storagev1.StorageClass) map[string]string {
+	secrets := account.Resource(corev1.SchemeGroupVersion.WithResource("secrets"))
+	missing := map[string]string{}
+	for _, class := range classes {
+		n, named := secretNeed(&class)
+		if !named || n.namespace == "" || n.object == "" {
+			continue
+		}
+		if _, err := secrets.Namespace(n.namespace).Get(ctx, n.object, metav1.GetOptions{}); apierrors.IsNotFound(err) {
+			missing[class.Name] = n.namespace + "/" + n.object
+		}
+	}
+	return missing
+}
