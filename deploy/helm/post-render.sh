@@ -1,15 +1,39 @@
 #!/bin/sh
-# A post-renderer for Helm that applies the component ../swap to the chart of a driver. See docs/migrate.md.
+# Applies the component ../swap to the manifests on standard input, and refuses a result that would break the driver.
+# It is a post-renderer for Helm, and a filter for other manifests. See docs/migrate.md.
 set -eu
-settings=${1:?name the file with the ConfigMap csi-provisioner-swap in --post-renderer-args}
-
+here=$(dirname "$0")
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 cat >"$dir/chart.yaml"
-cp "$settings" "$dir/settings.yaml"
-cp -R "$(dirname "$0")/../swap" "$dir/swap"
-cat >"$dir/kustomization.yaml" <<EOF
-resources: [chart.yaml, settings.yaml]
-components: [swap]
-EOF
-kubectl kustomize "$dir"
+
+# facts prints a line for each fact of the objects in a file. It needs no cluster.
+facts() {
+	kubectl annotate --local --overwrite -f "$1" read=true -o go-template-file="$here/facts.tmpl"
+}
+
+swap() {
+	if [ ! -f "${1:-}" ]; then
+		echo "no settings file '${1:-}': name the file with the ConfigMap csi-provisioner-swap in --post-renderer-args" >&2
+		return 1
+	fi
+	cp "$1" "$dir/settings.yaml" &&
+		cp -R "$here/../swap" "$dir/swap" &&
+		printf 'resources: [chart.yaml, settings.yaml]\ncomponents: [swap]\n' >"$dir/kustomization.yaml" &&
+		kubectl kustomize "$dir" >"$dir/swapped.yaml" &&
+		facts "$dir/settings.yaml" >"$dir/settings" &&
+		facts "$dir/chart.yaml" >"$dir/before" &&
+		facts "$dir/swapped.yaml" >"$dir/after" &&
+		awk -f "$here/refuse.awk" "$dir/settings" swapped=0 "$dir/before" swapped=1 "$dir/after" >&2
+}
+
+if swap "$@" 2>"$dir/errors"; then
+	cat "$dir/swapped.yaml"
+elif [ "${HELM_PLUGIN_NAME:-}" = csi-provisioner ]; then
+	# Helm 4 discards what a plugin that fails has printed. But it quotes output that is no object, and fails too.
+	printf '|\n  csi-provisioner was not swapped in:\n'
+	sed 's/^/  /' "$dir/errors"
+else
+	cat "$dir/errors" >&2
+	exit 1
+fi

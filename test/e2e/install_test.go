@@ -2,9 +2,6 @@ package e2e
 
 import (
 	"context"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -17,7 +14,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -30,6 +26,29 @@ func (s *environment) createPodOf(namespace string, template *corev1.PodTemplate
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{GenerateName: "sidecar-", Labels: template.Labels}, Spec: template.Spec}
 	pod.Spec.SchedulerName = "none"
 	return cluster.Create(s.t, s.Client.CoreV1().Pods(namespace).Create, pod)
+}
+
+// createReadyPodOf is createPodOf with the status that a kubelet reports if all containers are ready.
+func (s *environment) createReadyPodOf(namespace string, template *corev1.PodTemplateSpec) *corev1.Pod {
+	s.t.Helper()
+	pod := s.createPodOf(namespace, template)
+	s.reportContainers(pod, func(status *corev1.ContainerStatus) { status.Ready = true })
+	return pod
+}
+
+// reportContainers writes the status of each container, as a kubelet would.
+func (s *environment) reportContainers(pod *corev1.Pod, fill func(*corev1.ContainerStatus)) {
+	s.t.Helper()
+	pods := s.Client.CoreV1().Pods(pod.Namespace)
+	if err := cluster.Modify(s.t.Context(), pod.Name, pods.Get, pods.UpdateStatus, func(live *corev1.Pod) {
+		live.Status.ContainerStatuses = make([]corev1.ContainerStatus, len(live.Spec.Containers))
+		for i, c := range live.Spec.Containers {
+			live.Status.ContainerStatuses[i].Name = c.Name
+			fill(&live.Status.ContainerStatuses[i])
+		}
+	}); err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 // containerOptions returns the options with which a kubelet would start a container, but for its socket and port.
@@ -103,8 +122,9 @@ func TestInstallTwoDrivers(t *testing.T) {
 	ws.Run(ws.Command(page, "kubectl apply -k second"))
 
 	ws.Run("kubectl label namespace " + name + " pod-security.kubernetes.io/enforce=restricted")
-	running := sidecar.Start(t, first.containerOptions(first.createPodOf(name, first.deploymentTemplate(name, name)), 0))
+	running := sidecar.Start(t, first.containerOptions(first.createReadyPodOf(name, first.deploymentTemplate(name, name)), 0))
 	first.mustServe(true)
+	first.mustProvision("shows-that-no-topology-is-needed")
 	output := ws.Check(ws.Command(page, "kubectl csi_provisioner check"), preflight.Yes, preflight.Yes)
 	if !strings.Contains(output, first.Driver.Name()+", because one of the pods holds") || strings.Contains(output, "Without it") {
 		t.Error("want the driver of the leader lease, and no missing right")
@@ -115,68 +135,6 @@ func TestInstallTwoDrivers(t *testing.T) {
 	ws.Run(ws.Command(page, "kubectl delete -k"))
 	sidecar.Start(t, second.containerOptions(second.createPodOf(secondNamespace, second.deploymentTemplate(secondNamespace, name)), 0))
 	second.mustServe(true)
-}
-
-// swapImage checks a vendor's driver before and after swap has replaced external-provisioner.
-func swapImage(t *testing.T, install, swap func(*manual.Workstation)) {
-	t.Helper()
-	const page, name = "migrate.md", "csi-controller"
-	s := &environment{World: newWorld(t), t: t}
-	s.defaultClass()
-	ws := manual.NewWorkstation(t, s.World)
-	ws.Values["NAME"] = name
-	check := ws.Command(page, "kubectl csi_provisioner check deploy/")
-
-	install(ws)
-	waitForRights(t, s.World, name, rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
-	ws.Check(check, preflight.Yes, preflight.No)
-	before := s.deploymentTemplate(s.Namespace, name).Spec.Containers
-
-	ws.Save(page, "my-driver/settings.yaml")
-	swap(ws)
-	waitForRights(t, s.World, name, shippedRights(t, "../swap/rbac.yaml"))
-	ws.Check(check, preflight.Yes, preflight.Yes)
-	template := s.deploymentTemplate(s.Namespace, name)
-	after := template.Spec.Containers
-	if len(after) != 2 || after[0].String() != before[0].String() {
-		t.Fatalf("other containers have changed: %v", after)
-	}
-	if c := after[1]; c.Image != "example.com/csi-provisioner:v1.0.0" || c.ReadinessProbe == nil ||
-		!slices.Equal(c.Args, append(before[1].Args, "--http-endpoint=:8080")) {
-		t.Fatalf("container %v", c)
-	}
-	running := sidecar.Start(t, s.containerOptions(s.createPodOf(s.Namespace, template), 1))
-	s.mustServe(true)
-	if status, body, err := running.Get(t.Context(), after[1].ReadinessProbe.HTTPGet.Path); status != 200 {
-		t.Errorf("readiness probe: %d %s, %v", status, body, err)
-	}
-}
-
-func TestSwapWithKustomize(t *testing.T) {
-	t.Parallel()
-	swapImage(t, func(ws *manual.Workstation) {
-		manifests := string(must[[]byte](t)(os.ReadFile("testdata/chart/templates/driver.yaml")))
-		ws.Write("my-driver/driver.yaml", strings.ReplaceAll(manifests, "{{ .Release.Namespace }}", ws.Values["NAMESPACE"]))
-		ws.Run("kubectl apply -f my-driver/driver.yaml")
-	}, func(ws *manual.Workstation) {
-		ws.Save("migrate.md", "my-driver/kustomization.yaml")
-		ws.Run(ws.Command("migrate.md", "kubectl apply -k"))
-	})
-}
-
-func TestSwapWithHelm(t *testing.T) {
-	t.Parallel()
-	if version, _ := exec.Command("helm", "version", "--short").Output(); !strings.HasPrefix(string(version), "v4.") {
-		t.Skip("SKIPPED: Helm 4 is not installed (conda-forge package kubernetes-helm)")
-	}
-	swapImage(t, func(ws *manual.Workstation) {
-		ws.Values["RELEASE"] = "driver"
-		ws.Values["CHART"] = "'" + must[string](t)(filepath.Abs("testdata/chart")) + "'"
-		ws.Run("helm install driver " + ws.Values["CHART"] + " -n " + ws.Values["NAMESPACE"])
-	}, func(ws *manual.Workstation) {
-		ws.Run(ws.Command("migrate.md", "helm plugin install"))
-		ws.Run(ws.Command("migrate.md", "helm upgrade"))
-	})
 }
 
 // The alert for a missing leader has a series also from a replica that never gets as far as the election.

@@ -31,10 +31,13 @@ spec:
       - name: disk-provisioner
         image: example.com/driver:v1
         args: ["--drivername={{ .Release.Namespace }}.csi.example.com"]
+        volumeMounts: [{name: socket, mountPath: /csi}]
       - name: external-provisioner
         image: example.com/sig-storage/csi-provisioner:v6.3.0
-        args: ["--csi-address=$(ADDRESS)", --feature-gates=Topology=true, --timeout, 1m]
+        args: ["--csi-address=$(ADDRESS)", --feature-gates=Topology=true, --immediate-topology=false, --timeout, 1m]
         env: [{name: ADDRESS, value: /csi/csi.sock}]
+        volumeMounts: [{name: socket, mountPath: /csi}]
+      volumes: [{name: socket, emptyDir: {}}]
 ---
 apiVersion: apps/v1
 kind: DaemonSet

@@ -1,0 +1,66 @@
+# Reads the lines of facts.tmpl for the settings, and for the manifests before and after the swap. Prints why the swap
+# would break the driver, and then exits with 1. A container is named "Kind/workload container".
+
+function refuse(why) { print why; refused = 1 }
+
+# Whether an argument or a variable, given the argument before it, makes a program listen on the port.
+function listens(before, word) {
+	return word ~ ("(^|=)(0\\.0\\.0\\.0|127\\.0\\.0\\.1|localhost|\\[::\\]|\\$\\([A-Za-z_]+\\))?:" port "$") ||
+		tolower(before "=" word) ~ ("port=" port "$")
+}
+
+$1 == "setting" { setting[$2] = $3; port = setting["port"] }
+$1 == "workload" { workload = $2; stopsFirst[workload] = workload !~ /^Deployment/ }
+$1 == "strategy" { stopsFirst[workload] = $2 == "Recreate" }
+$1 == "hostNetwork" { hostNetwork[workload] = 1 }
+$1 == "container" { container = workload " " $2; owner[container] = workload; word = "" }
+$1 == "container" && !swapped { image[container] = $3 }
+$1 == "container" && swapped && $3 == setting["image"] { sidecar[container] = 1; sidecars[workload]++ }
+$1 == "program" { program[container] = $2 }
+$1 == "word" {
+	before = word
+	word = substr($0, 7, length($0) - 7)
+	if (word ~ /csi-address/) callsDriver[container] = 1
+	if (!swapped && listens(before, word)) uses[container] = 1
+}
+$1 == "port" && $2 == "TCP" && !swapped {
+	if ($3 == port) uses[container] = 1
+	if ($4 == port) hostPort[container] = 1
+}
+$1 == "probe" && $2 ~ /^[0-9]+$/ && $2 != port { otherProbe[container] = $2 }
+
+function checkContainer(c) {
+	if (sidecars[owner[c]] > 1 || c ~ / provisioner$/ && image[c] !~ /csi-provisioner/ && !(c in callsDriver))
+		refuse(c " may not be external-provisioner: change the patterns in deploy/swap/steps/find.yaml")
+	if (c in program && program[c] != "\"/csi-provisioner\"")
+		refuse(c " starts " program[c] ", but the image has only /csi-provisioner: remove its command")
+}
+
+function checkPort(c,    w, other, wayOut) {
+	w = owner[c]
+	wayOut = ": choose another port in the settings, or none"
+	for (other in uses)
+		if (other != c && (owner[other] == w || w in hostNetwork && owner[other] in hostNetwork))
+			refuse(c " cannot listen on port " port ", which " other " uses" wayOut)
+	for (other in hostPort)
+		if (owner[other] != w && w in hostNetwork)
+			refuse(c " cannot listen on port " port ", which is a hostPort of " other wayOut)
+	if (c in otherProbe)
+		refuse(c " has a probe on port " otherProbe[c] ": choose that port in the settings, or none")
+	if (w in hostNetwork && stopsFirst[w] && !(c in uses) && setting["portIsFreeOnNodes"] != "true")
+		refuse(w " has hostNetwork and stops its pods before new ones start, so the driver is down if a node uses port " \
+			port ": add portIsFreeOnNodes: \"true\" to the settings, or remove the port")
+}
+
+END {
+	if (port != "" && (port !~ /^[1-9][0-9]*$/ || port + 0 > 65535))
+		refuse("the port " port " of the settings is no number from 1 to 65535")
+	for (c in sidecar) {
+		found = 1
+		checkContainer(c)
+		if (port != "") checkPort(c)
+	}
+	if (!found)
+		refuse("no container has the name or the image of external-provisioner: add yours to deploy/swap/steps/find.yaml")
+	exit refused
+}

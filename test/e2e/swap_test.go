@@ -1,0 +1,281 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"sigs.k8s.io/yaml"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/deploy"
+	"github.com/csi-sidecars/external-provisioner/test/manual"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+const migrationPage, swappedImage = "migrate.md", "example.com/csi-provisioner:v1.0.0"
+
+// swapCase is a chart in testdata/swap. Its workload "controller" has the sidecar as its first container.
+type swapCase struct {
+	chart string
+	// port and more are added to the settings of the manual.
+	port int32
+	more string
+	// args are those of the sidecar after a swap with a port, if the port is not just appended.
+	args    []string
+	refused string
+}
+
+var swapCases = []swapCase{
+	{chart: "collision"},
+	{chart: "collision", port: 9811},
+	{chart: "collision", port: 8080, refused: "port 8080, which Deployment/controller liveness-prometheus uses"},
+	{chart: "collision", port: 8081, refused: "port 8081, which Deployment/controller driver uses"},
+	{chart: "host-network"},
+	{chart: "host-network", port: 9811},
+	{chart: "host-network", port: 8080, refused: "port 8080, which DaemonSet/node driver uses"},
+	{chart: "recreate"},
+	{chart: "recreate", port: 9811, refused: "stops its pods before new ones start"},
+	{chart: "recreate", port: 9811, more: `portIsFreeOnNodes: "true"`},
+	{chart: "second-deployment"},
+	{chart: "second-deployment", port: 8080},
+	{chart: "by-image"},
+	{chart: "by-image", port: 8080},
+	{chart: "by-image", port: 80800, refused: "no number from 1 to 65535"},
+	{chart: "two-words"},
+	{chart: "two-words", port: 8080, args: []string{"--http-endpoint", ":8080", "--timeout", "1m", "--http-endpoint=:8080"}},
+	{chart: "two-words", port: 9811, refused: "has a probe on port 8080"},
+	{chart: "script", refused: `starts "sh"`},
+	{chart: "other-program", refused: "may not be external-provisioner"},
+	{chart: "no-sidecar", refused: "no container has the name or the image"},
+}
+
+// prepare writes the chart and the settings, and returns the manifests of the chart.
+func (tc swapCase) prepare(t *testing.T, ws *manual.Workstation) string {
+	t.Helper()
+	manifests := string(must[[]byte](t)(os.ReadFile("testdata/swap/" + tc.chart + ".yaml")))
+	ws.Write("my-driver/driver.yaml", manifests)
+	ws.Write("chart/templates/driver.yaml", manifests)
+	ws.Write("chart/Chart.yaml", "{apiVersion: v2, name: driver, version: 1.0.0}")
+	settings := manual.Command(t, migrationPage, "# my-driver/settings.yaml[^`]*", ws.Values) + "  " + tc.more + "\n"
+	if tc.port != 0 {
+		settings += `  port: "` + strconv.Itoa(int(tc.port)) + `"`
+	}
+	ws.Write("my-driver/settings.yaml", settings)
+	return manifests
+}
+
+// compare checks that the swap has changed what the case asks for, and nothing else.
+func (tc swapCase) compare(t *testing.T, before, after string) {
+	t.Helper()
+	want, got := workloadsIn(t, before), workloadsIn(t, after)
+	pod := want["controller"].Spec.Template
+	c := &pod.Spec.Containers[0]
+	c.Image = swappedImage
+	if tc.port != 0 {
+		if c.Args = append(c.Args, "--http-endpoint=:"+strconv.Itoa(int(tc.port))); tc.args != nil {
+			c.Args = tc.args
+		}
+		if len(c.Ports) == 0 {
+			c.Ports = []corev1.ContainerPort{{Name: "csi-provisioner", ContainerPort: tc.port}}
+		}
+		c.Ports[0].Protocol = corev1.ProtocolTCP
+		get := &corev1.HTTPGetAction{Path: "/readyz", Port: intstr.FromInt32(tc.port)}
+		c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: get}, PeriodSeconds: 5, TimeoutSeconds: 5}
+		if ports := scrapedPorts(t, got["controller"].Spec.Template); !slices.Equal(ports, []int32{tc.port}) {
+			t.Errorf("the PodMonitor finds the ports %v", ports)
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("workloads (-want +got):\n%s", diff)
+	}
+	wantOutput(t, after, "name: csi-provisioner-leases:csi-controller")
+}
+
+type anyWorkload struct {
+	Metadata metav1.ObjectMeta
+	Spec     struct {
+		Strategy struct{ Type string }
+		Template *corev1.PodTemplateSpec
+	}
+}
+
+func workloadsIn(t *testing.T, manifests string) map[string]anyWorkload {
+	t.Helper()
+	all := map[string]anyWorkload{}
+	for document := range strings.SplitSeq(manifests, "\n---\n") {
+		var w anyWorkload
+		if err := yaml.Unmarshal([]byte(document), &w); err != nil {
+			t.Fatal(err)
+		}
+		if w.Spec.Template != nil {
+			all[w.Metadata.Name] = w
+		}
+	}
+	return all
+}
+
+// scrapedPorts returns the ports of a pod that the PodMonitor for swapped sidecars keeps, by the rules of Prometheus.
+func scrapedPorts(t *testing.T, pod *corev1.PodTemplateSpec) (ports []int32) {
+	t.Helper()
+	type relabeling struct {
+		Action, Regex string
+		SourceLabels  []string
+	}
+	var monitor struct {
+		Spec struct {
+			Selector            metav1.LabelSelector
+			PodMetricsEndpoints [1]struct{ Relabelings []relabeling }
+		}
+	}
+	if err := yaml.Unmarshal(deploy.Objects(t, "../monitoring/podmonitor.yaml")[1].Text, &monitor); err != nil {
+		t.Fatal(err)
+	}
+	if !must[labels.Selector](t)(metav1.LabelSelectorAsSelector(&monitor.Spec.Selector)).Matches(labels.Set(pod.Labels)) {
+		return nil
+	}
+	for _, c := range pod.Spec.Containers {
+		for _, port := range c.Ports {
+			const prefix = "__meta_kubernetes_pod_container_"
+			target := strings.NewReplacer(
+				prefix+"image", c.Image, prefix+"port_name", port.Name, prefix+"port_number", strconv.Itoa(int(port.ContainerPort)))
+			if !slices.ContainsFunc(monitor.Spec.PodMetricsEndpoints[0].Relabelings, func(r relabeling) bool {
+				matches := regexp.MustCompile("^(?:" + r.Regex + ")$").MatchString(target.Replace(strings.Join(r.SourceLabels, ";")))
+				return matches != (r.Action == "keep")
+			}) {
+				ports = append(ports, port.ContainerPort)
+			}
+		}
+	}
+	return ports
+}
+
+// swapCharts runs a command that prints the swapped manifests for each of the cases.
+func swapCharts(t *testing.T, cases []swapCase, command func(*manual.Workstation) string) {
+	t.Helper()
+	w := newWorld(t)
+	for _, tc := range cases {
+		t.Run(tc.chart+"/"+strconv.Itoa(int(tc.port)), func(t *testing.T) {
+			t.Parallel()
+			ws := manual.NewWorkstation(t, w)
+			before := tc.prepare(t, ws)
+			code, after := ws.Try(command(ws))
+			if tc.refused != "" {
+				if wantOutput(t, after, tc.refused); code == 0 || strings.Contains(after, "apiVersion") {
+					t.Errorf("exit code %d, want an error and no manifests", code)
+				}
+				return
+			}
+			tc.compare(t, before, after)
+			ws.Write("swapped.yaml", after)
+			ws.Run("kubectl apply --server-side --dry-run=server -f swapped.yaml -n " + w.Namespace)
+		})
+	}
+}
+
+func TestSwapOfCharts(t *testing.T) {
+	t.Parallel()
+	swapCharts(t, swapCases, func(ws *manual.Workstation) string {
+		filter, _, _ := strings.Cut(ws.Command(migrationPage, "deploy/helm/post-render.sh my"), "|")
+		return filter
+	})
+}
+
+func requireHelm(t *testing.T) {
+	t.Helper()
+	if version, _ := exec.Command("helm", "version", "--short").Output(); !strings.HasPrefix(string(version), "v4.") {
+		t.Skip("SKIPPED: Helm 4 is not installed (conda-forge package kubernetes-helm)")
+	}
+}
+
+// Helm 4 shows why a swap is refused, although it discards the errors of plugins.
+func TestSwapOfChartsWithHelm(t *testing.T) {
+	t.Parallel()
+	requireHelm(t)
+	swapCharts(t, swapCases, func(ws *manual.Workstation) string {
+		ws.Run(ws.Command(migrationPage, "helm plugin install"))
+		return "helm template chart " + ws.Command(migrationPage, "--post-renderer csi")
+	})
+}
+
+// swapImage checks a vendor's driver before and after swap has replaced external-provisioner, and after the rollback
+// with the command that matches restore.
+func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore string) {
+	t.Helper()
+	const name = "csi-controller"
+	s := &environment{World: newWorld(t), t: t}
+	s.defaultClass()
+	ws := manual.NewWorkstation(t, s.World)
+	ws.Values["NAME"] = name
+	check := ws.Command(migrationPage, "kubectl csi_provisioner check deploy/")
+
+	install(ws)
+	waitForRights(t, s.World, name, rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
+	before := s.deploymentTemplate(s.Namespace, name)
+	s.createReadyPodOf(s.Namespace, before)
+	if strings.Contains(ws.Check(check, preflight.Yes, preflight.No), "/readyz") {
+		t.Error("check advises a path that external-provisioner does not serve")
+	}
+	ws.Check(ws.Command(migrationPage, "kubectl csi_provisioner check .* --http-endpoint"), preflight.Yes, preflight.No)
+
+	// These are also the settings of releases in which the port was required.
+	ws.Write("my-driver/settings.yaml", ws.Command(migrationPage, "# my-driver/settings.yaml[^`]*")+`  port: "8080"`)
+	swap(ws)
+	waitForRights(t, s.World, name, shippedRights(t, "../swap/rbac.yaml"))
+	ws.Check(check, preflight.Yes, preflight.Yes)
+	template := s.deploymentTemplate(s.Namespace, name)
+	c := template.Spec.Containers[1]
+	if c.Image != swappedImage || !slices.Equal(scrapedPorts(t, template), []int32{8080}) {
+		t.Fatalf("container %v", c)
+	}
+	running := sidecar.Start(t, s.containerOptions(s.createPodOf(s.Namespace, template), 1))
+	s.mustServe(true)
+	if status, body, err := running.Get(t.Context(), c.ReadinessProbe.HTTPGet.Path); status != 200 {
+		t.Errorf("readiness probe: %d %s, %v", status, body, err)
+	}
+
+	ws.Run(ws.Command(migrationPage, "kubectl get pv (?:.*\\|\n)*"))
+	ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner operations"))
+	ws.Run(ws.Command(migrationPage, restore))
+	running.Kill()
+	if diff := cmp.Diff(before, s.deploymentTemplate(s.Namespace, name)); diff != "" {
+		t.Errorf("after the rollback (-want +got):\n%s", diff)
+	}
+	wantOutput(t, ws.Run(ws.Command(migrationPage, "kubectl delete leases")), "deleted")
+}
+
+func TestSwapWithKustomize(t *testing.T) {
+	t.Parallel()
+	swapImage(t, func(ws *manual.Workstation) {
+		manifests := string(must[[]byte](t)(os.ReadFile("testdata/chart/templates/driver.yaml")))
+		ws.Write("my-driver/driver.yaml", strings.ReplaceAll(manifests, "{{ .Release.Namespace }}", ws.Values["NAMESPACE"]))
+		ws.Values["MANIFESTS"] = "my-driver/driver.yaml"
+		ws.Run("kubectl apply -f my-driver/driver.yaml")
+	}, func(ws *manual.Workstation) {
+		ws.Save(migrationPage, "my-driver/kustomization.yaml")
+		ws.Run(ws.Command(migrationPage, "kubectl apply -k"))
+	}, "kubectl apply -f .* # those")
+}
+
+func TestSwapWithHelm(t *testing.T) {
+	t.Parallel()
+	requireHelm(t)
+	swapImage(t, func(ws *manual.Workstation) {
+		ws.Values["RELEASE"] = "driver"
+		ws.Values["CHART"] = "'" + must[string](t)(filepath.Abs("testdata/chart")) + "'"
+		ws.Run("helm install driver " + ws.Values["CHART"] + " -n " + ws.Values["NAMESPACE"])
+	}, func(ws *manual.Workstation) {
+		ws.Run(ws.Command(migrationPage, "helm plugin install"))
+		ws.Run(ws.Command(migrationPage, "helm upgrade"))
+	}, "helm upgrade .* --reuse-values #")
+}

@@ -1,0 +1,11 @@
+# There is nothing to swap.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: controller}
+spec:
+  selector: {matchLabels: {app: controller}}
+  template:
+    metadata: {labels: {app: controller}}
+    spec:
+      containers:
+      - {name: driver, image: vendor/driver}
