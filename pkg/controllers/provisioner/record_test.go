@@ -47,7 +47,7 @@ func TestAppliedClaimDuringTakeover(t *testing.T) {
 		w.start()
 		w.pass(time.Minute)
 		w.calls(0) // at once, and not again as if the claim had changed
-		if got := w.api.wrote("update leases"); got != 2 {
+		if got := w.api.wrote("create leases") + w.api.wrote("update leases"); got != 2 {
 			t.Errorf("%d writes of Leases, want one that records and one that clears", got)
 		}
 	})

@@ -415,7 +415,7 @@ func TestLeaseFromBackupIsReported(t *testing.T) {
 	})
 }
 
-// The call waits for the record, for at most 30 seconds. An event on the claim says why it waits.
+// The call waits for the record, for at most five seconds. An event on the claim says why it waits.
 func TestNoCallBeforeOperationIsRecorded(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.pass(time.Second)
@@ -426,7 +426,7 @@ func TestNoCallBeforeOperationIsRecorded(t *testing.T) {
 			return nil
 		})
 		w.claim("c")
-		w.pass(29 * time.Second)
+		w.pass(4 * time.Second)
 		w.calls([]int(nil)...)
 		if got := w.events.having("Warning ProvisioningFailed", "record the operation", "etcd is slow"); len(got) != 1 {
 			t.Errorf("events: %v", w.events.having())

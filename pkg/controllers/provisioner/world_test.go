@@ -317,6 +317,9 @@ func (w *world) leaseOf(name string) *coordinationv1.Lease {
 			continue
 		}
 		op, err := operations.Decode(lease.Annotations[wellknown.AnnOperation], lease.UID)
+		if err != nil { // the first record of a Lease names no UID
+			op, err = operations.Decode(lease.Annotations[wellknown.AnnOperation], "")
+		}
 		if err != nil {
 			w.Fatal(err)
 		}
