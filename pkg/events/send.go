@@ -16,8 +16,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// correlatorCacheSize is the size of the caches of the correlator, as in client-go.
-const correlatorCacheSize = 4096
+const (
+	// correlatorCacheSize is the size of the caches of the correlator, as in client-go.
+	correlatorCacheSize = 4096
+	// reasonSucceeded is that of the last event of a claim. The correlator would keep a kilobyte for each, and push out
+	// the events that do repeat.
+	reasonSucceeded = "ProvisioningSucceeded"
+)
 
 // sender turns an event into requests to the API server. It may be used concurrently.
 type sender struct {
@@ -25,15 +30,13 @@ type sender struct {
 	correlator *record.EventCorrelator
 }
 
-// newCorrelator returns the correlator of client-go. To save memory, it stores a hash instead of the message of an
-// event in the keys for similar events.
+// newCorrelator returns the correlator of client-go. To save memory, its keys for similar events are hashes.
 func newCorrelator() *record.EventCorrelator {
 	return record.NewEventCorrelatorWithOptions(record.CorrelatorOptions{
 		LRUCacheSize: correlatorCacheSize,
 		KeyFunc: func(event *corev1.Event) (aggregate, local string) {
 			aggregate, local = record.EventAggregatorByReasonFunc(event)
-			sum := sha256.Sum256([]byte(local))
-			return aggregate, string(sum[:])
+			return hashed(aggregate), hashed(local)
 		},
 		MessageFunc: func(event *corev1.Event) string {
 			return text.Cut(record.EventAggregatorByReasonMessageFunc(event), text.MaxEventBytes)
@@ -41,8 +44,17 @@ func newCorrelator() *record.EventCorrelator {
 	})
 }
 
+func hashed(key string) string {
+	sum := sha256.Sum256([]byte(key))
+	return string(sum[:16])
+}
+
 // write sends the event, unless the correlator drops it because there are too many of its kind.
 func (s sender) write(ctx context.Context, p *pending) error {
+	if p.event.Reason == reasonSucceeded {
+		_, err := s.send(ctx, &record.EventCorrelateResult{Event: p.event})
+		return err
+	}
 	if p.correlated == nil {
 		result, err := s.correlator.EventCorrelate(p.event)
 		if err != nil {
@@ -70,7 +82,7 @@ func (s sender) send(ctx context.Context, result *record.EventCorrelateResult) (
 		}
 	}
 	// It is the first one, or the existing one has expired.
-	event := result.Event.DeepCopy()
+	event := new(*result.Event)
 	event.ResourceVersion = ""
 	written, err := events.CreateWithEventNamespaceWithContext(ctx, event)
 	if apierrors.IsAlreadyExists(err) {

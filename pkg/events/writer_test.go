@@ -491,6 +491,25 @@ func holdsNoOtherUp(t *testing.T, refusal error) {
 	})
 }
 
+// The correlator does not know the last event of a claim. If that repeats, the existing one is counted all the same.
+func TestRepeatedSuccessIsCounted(t *testing.T) {
+	t.Parallel()
+	eventTest(t, func(n int) error {
+		if n == 2 {
+			return apierrors.NewAlreadyExists(corev1.Resource("events"), "c")
+		}
+		return nil
+	}, func(b bubble) {
+		for range 2 {
+			b.events.QuietRecorder("us").Event(eventClaim("c"), corev1.EventTypeNormal, reasonSucceeded, "done")
+		}
+		b.flush()
+		if got, want := strings.Join(b.w.got(), ", "), "create done, patch time, patch count 3"; got != want {
+			b.Errorf("requests: %s; want %s", got, want)
+		}
+	})
+}
+
 // The spam filter works for each of thousands of objects.
 func TestEventSpamFilterOfManyObjects(t *testing.T) {
 	t.Parallel()
