@@ -35,6 +35,9 @@ func setUpRuntime(logger klog.Logger, o *options.Options) {
 	// A privileged container sees the cgroups of the whole node. FromCgroup finds its own among them.
 	setUpMemory(logger, o.Environment, memlimit.FromCgroup)
 	setUpProcs(logger, o.Environment, o.Connection.SetMaxProcs)
+	if !o.HTTP.Pprof {
+		runtime.MemProfileRate = 0 // nobody can read the heap profile, whose table takes a megabyte
+	}
 }
 
 // setUpMemory sets GOGC and GOMEMLIMIT unless the environment does.
