@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -16,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -152,6 +154,26 @@ func TestLeaderWithoutDriver(t *testing.T) {
 	}
 	leader.Says(t, "the driver has been unavailable for 30s", shortTimeout)
 	waitForHolder(t, w, "")
+}
+
+// A graceful stop deletes the Leases of operations that have ended.
+func TestStopLeavesOnlyTheLeaderLease(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	leader := startCandidate(t, w, "first")
+	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
+	w.Bound(t, "data")
+	leases := w.Client.CoordinationV1().Leases(w.Namespace)
+	// A stop that has to clear the record first may run out of time on a busy machine.
+	sidecar.Eventually(t, "the Lease of the operation is free", func(ctx context.Context) (bool, error) {
+		lease, err := leases.Get(ctx, leaseName(w)+"-op-0", metav1.GetOptions{})
+		return err == nil && lease.Annotations[wellknown.AnnOperation] == "", nil
+	})
+	stopCleanly(t, leader)
+	sidecar.Eventually(t, "one Lease is left", func(ctx context.Context) (bool, error) {
+		list, err := leases.List(ctx, metav1.ListOptions{})
+		return err == nil && len(list.Items) == 1, err
+	})
 }
 
 // takeLease sets "other-holder" as the holder of the lease for an hour.
