@@ -106,6 +106,9 @@ const (
 	// maxEventYield is the wait of each event after that. The writers then send about as many as the default rate limit
 	// allows.
 	maxEventYield = 300 * time.Millisecond
+	// While more than fewOthers writes for claims run and they are slow, an event would take the seat of one of them for
+	// long. It then waits for the time of yieldedWrites, at most maxSlowEventYield.
+	yieldedWrites, maxSlowEventYield = 5, 10 * time.Second
 )
 
 // claimPriority shortens the wait of the claims in a burst. Their responses are not batched, and events are delayed:
@@ -115,6 +118,7 @@ type claimPriority struct {
 
 	mu       sync.Mutex
 	inFlight int
+	took     time.Duration // the last write
 	began    time.Time     // of the burst
 	calm     chan struct{} // closed at the end of the burst; nil outside of one
 }
@@ -127,20 +131,25 @@ func (p *claimPriority) send(next http.RoundTripper, r *http.Request) (*http.Res
 	}
 	resume := p.batcher.Suspend()
 	defer resume()
-	p.add(1)
-	defer p.add(-1)
+	p.begin()
+	defer p.end(time.Now())
 	return next.RoundTrip(r)
 }
 
-func (p *claimPriority) add(delta int) {
+func (p *claimPriority) begin() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inFlight += delta
-	switch {
-	case p.calm == nil && p.inFlight >= burstRequests:
+	if p.inFlight++; p.calm == nil && p.inFlight >= burstRequests {
 		p.began = time.Now()
 		p.calm = make(chan struct{})
-	case p.calm != nil && p.inFlight == 0:
+	}
+}
+
+func (p *claimPriority) end(sent time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.took = time.Since(sent)
+	if p.inFlight--; p.calm != nil && p.inFlight == 0 {
 		close(p.calm)
 		p.calm = nil
 	}
@@ -149,12 +158,15 @@ func (p *claimPriority) add(delta int) {
 // yield sends an event.
 func (p *claimPriority) yield(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	p.mu.Lock()
-	calm, began := p.calm, p.began
+	calm, wait := p.calm, max(claimsHeadStart-time.Since(p.began), maxEventYield)
+	if p.inFlight > fewOthers {
+		wait = max(wait, min(yieldedWrites*p.took, maxSlowEventYield))
+	}
 	p.mu.Unlock()
 	if calm != nil {
 		select {
 		case <-calm:
-		case <-time.After(max(claimsHeadStart-time.Since(began), maxEventYield)):
+		case <-time.After(wait):
 		case <-r.Context().Done():
 			return nil, context.Cause(r.Context())
 		}

@@ -147,6 +147,8 @@ func TestEventsYieldToBursts(t *testing.T) {
 		"short burst":     {writes: burstRequests, take: time.Second, want: time.Second},
 		"long burst":      {writes: burstRequests, take: time.Minute, want: claimsHeadStart},
 		"late in a burst": {writes: burstRequests, take: time.Minute, eventAfter: 10 * time.Second, want: maxEventYield},
+		// Writes beyond maxWrites follow in further rounds.
+		"slow writes": {writes: 10 * maxWrites, take: time.Second, eventAfter: 1500 * time.Millisecond, want: yieldedWrites * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
