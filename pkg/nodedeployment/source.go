@@ -17,6 +17,8 @@ const (
 	// The pauses between attempts to locate a source grow within these bounds. The longest one lets the source's node
 	// notice well within SourcePriority.
 	minLocatePause, maxLocatePause = time.Second, SourcePriority / 2
+	// reportingNodes is how many nodes say that a source cannot be located. The first may be down.
+	reportingNodes = 2
 )
 
 // search is what this node knows about the data source of a claim without a selected node.
@@ -70,7 +72,7 @@ func (o *Ownership) sourceTurn(ctx context.Context, claim *corev1.PersistentVolu
 			klog.FromContext(ctx).V(4).Info("Located the data source", "where", s.place.Where, "outOfReach", s.place.OutOfReach)
 		} else if err.Error() != s.failure && ctx.Err() == nil {
 			s.failure = err.Error()
-			if usual.Place == 0 { // one node speaks for all
+			if usual.Place < reportingNodes {
 				o.Events.Record(claim, provisioning.EventFailed(err))
 			}
 		}
