@@ -34,7 +34,7 @@ func (r *Reader) LocateSource(ctx context.Context, claim *corev1.PersistentVolum
 	f := provisioning.Facts{Claim: claim, SelectedNode: r.Node}
 	f.Source, f.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
 	if hasPlace := f.Source.Kind == source.Snapshot || f.Source.Kind == source.Claim && r.Topologies != nil; !hasPlace || f.SourceErr != nil {
-		return provisioning.SourcePlace{}, nil // the owner reports an invalid reference
+		return provisioning.SourcePlace{}, nil //nolint:nilerr // the owner reports an invalid reference
 	}
 	if err := r.readPlace(ctx, &f); err != nil {
 		return provisioning.SourcePlace{}, fmt.Errorf("no node takes the claim until it is known where its data source %s %s/%s is: %w",

@@ -118,7 +118,7 @@ func (x *Index) readOwnLabels(ctx context.Context, keys []string) error {
 			labels[key] = value
 		}
 	}
-	x.change(func() { x.table.setNode(own.name, true, topology.SegmentOf(labels)) })
+	x.change(func() { x.table.setNode(own.name, true, topology.SegmentOf(labels)) }) //nolint:contextcheck // handlers have none
 	return nil
 }
 
