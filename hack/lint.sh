@@ -19,7 +19,7 @@ tool logcheck -tags grpcnotrace -config hack/logcheck.conf -check-contextual -ch
 
 if command -v shellcheck >/dev/null; then
   echo "shellcheck"
-  shellcheck .ci/run hack/*.sh || status=1
+  shellcheck .ci/run hack/*.sh deploy/*/*.sh || status=1
 else
   echo "SKIPPED shellcheck: it is not installed"
 fi

@@ -10,7 +10,7 @@ read -r -a suites <<<"${SUITES:-e2e integration cluster}" # the longest first
 export out=$PWD/bin/versions
 export CGO_ENABLED=0 KUBE_CACHE_MUTATION_DETECTOR=true
 
-# shellcheck disable=SC2317 # xargs calls it
+# shellcheck disable=SC2317,SC2329 # xargs calls it
 run() { # run FLAG... SUITE VERSION
   local suite=${*: -2:1} version=${*: -1} result=ok
   local log=$out/$version/$suite.log

@@ -17,12 +17,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # `make release` shows that the code compiles for macOS and Windows.
+        # `make release` shows that the code compiles for all platforms.
         target: [verify, test, test-versions, release]
     steps:
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
+        fetch-depth: 0 # The Go API is compared with an earlier commit.
     - uses: actions/setup-go@v6
       with:
         go-version: 1.26.x
@@ -30,4 +31,11 @@ jobs:
         # The jobs would share one cache key, so only the slowest uses it.
         cache: ${{ matrix.target == 'test' }}
         cache-dependency-path: "**/go.sum"
+    - name: Install promtool, without which the alerts are not tested
+      if: matrix.target == 'verify' || matrix.target == 'test'
+      run: |
+        sudo apt-get update
+        sudo apt-get install --yes --no-install-recommends prometheus
+        sudo systemctl stop prometheus
+        promtool --version
     - run: make ${{ matrix.target }}

@@ -117,7 +117,20 @@ func (r *release) sbom(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	renameStdlib(bom)
 	var b bytes.Buffer
 	err = cyclonedx.NewBOMEncoder(&b, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(bom)
 	return b.Bytes(), err
+}
+
+// renameStdlib gives Go's standard library the name and the package URL under which vulnerability databases have it. The
+// generator calls it "std", for which scanners find nothing. The bom-ref is only an identifier, and stays.
+func renameStdlib(bom *cyclonedx.BOM) {
+	for i, c := range *bom.Components {
+		if c.Name == "std" {
+			version, _, _ := strings.Cut(strings.TrimPrefix(c.Version, "go"), "-") // without experiments
+			c.Name, c.PackageURL = "stdlib", "pkg:golang/stdlib@"+version
+			(*bom.Components)[i] = c
+		}
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -210,8 +211,11 @@ func TestFilesOfARelease(t *testing.T) {
 		for _, component := range *bom.Components {
 			names = append(names, filepath.Base(component.Name))
 		}
-		if want := []string{"library", "std"}; !slices.Equal(names, want) {
-			t.Errorf("components: want %q, got %q", want, names)
+		if want := []string{"library", "stdlib"}; !slices.Equal(names, want) {
+			t.Fatalf("components: want %q, got %q", want, names)
+		}
+		if got := (*bom.Components)[1].PackageURL; !regexp.MustCompile(`^pkg:golang/stdlib@1\.\d+`).MatchString(got) {
+			t.Errorf("scanners do not know Go as %s", got)
 		}
 	})
 }
@@ -274,5 +278,19 @@ func TestInvalidArguments(t *testing.T) {
 	} {
 		_, err := checkout(t.TempDir()).run(t, strings.Fields(args)...)
 		wantError(t, err, want)
+	}
+}
+
+// The workflows run `make release` without PLATFORMS.
+func TestDefaultImageHasThePlatformsOfExternalProvisioner(t *testing.T) {
+	makefile, err := os.ReadFile("../../Makefile")
+	check(t, err)
+	_, rest, _ := strings.Cut(string(makefile), "\nPLATFORMS ?= ")
+	list, _, _ := strings.Cut(rest, "\n")
+	all := newCheckout(t).build(t, list)
+	for _, arch := range []string{"amd64", "arm64", "armv7", "ppc64le", "s390x"} {
+		if all["csi-provisioner_v1.2.3_linux_"+arch+".tar.gz"] == nil {
+			t.Errorf("PLATFORMS %q has no Linux on %s", list, arch)
+		}
 	}
 }
