@@ -20,7 +20,8 @@ import (
 type metrics struct {
 	libmetrics.Metrics
 	// labels limits the number of series, since users choose the label values.
-	labels *series.Bounds
+	labels  *series.Bounds
+	failing *failing
 
 	saveFailed     prometheus.Counter
 	extraVolumes   prometheus.Counter
@@ -37,6 +38,7 @@ var endToEndBuckets = []float64{1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 18
 func newMetrics(cfg Config, states *states) (*metrics, error) {
 	m := &metrics{
 		Metrics: libmetrics.New("controller"),
+		failing: &failing{claim: cfg.Informers.ClaimByUID, state: states.get, byUID: map[types.UID]failure{}},
 		saveFailed: prometheus.NewCounter(prometheus.CounterOpts{
 			Subsystem: "controller", Name: "persistentvolume_save_failed_total",
 			Help: "Failed attempts to save the PersistentVolume of a created volume.",
@@ -82,9 +84,16 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 			return op.Calls.Unanswered
 		})))
 	})
+	claimsFailing := m.labels.Gauge("persistentvolumeclaim_provision_failing",
+		"Claims without a volume whose last attempt has failed, by StorageClass.",
+		func() []string { return m.failing.classes(false) })
+	savesFailing := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Subsystem: "controller", Name: "persistentvolume_save_failing",
+		Help: "Created volumes whose PersistentVolume could not be saved so far.",
+	}, func() float64 { return float64(len(m.failing.classes(true))) })
 	for _, collector := range []prometheus.Collector{
 		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal,
-		m.PersistentVolumeClaimProvisionDurationSeconds,
+		m.PersistentVolumeClaimProvisionDurationSeconds, claimsFailing, savesFailing,
 		m.saveFailed, m.extraVolumes, m.reported, outstanding, m.endToEnd, m.attemptsFailed, m.claimsIgnored,
 	} {
 		if err := cfg.Registerer.Register(collector); err != nil {
@@ -102,6 +111,7 @@ func newReported() *prometheus.CounterVec {
 	for _, reason := range []provisioning.ReportReason{
 		provisioning.ReportReplaced, provisioning.ReportFailed, provisioning.ReportExpired,
 		provisioning.ReportUnattended, provisioning.ReportUnrecorded,
+		provisioning.ReportRetained, provisioning.ReportShared, provisioning.ReportKept,
 	} {
 		reported.WithLabelValues(string(reason)) // exported with value 0
 	}
@@ -121,6 +131,7 @@ func labelsOf(claim *corev1.PersistentVolumeClaim) series.Labels {
 }
 
 func (m *metrics) provisioned(claim *corev1.PersistentVolumeClaim, took time.Duration) {
+	m.failing.remove(claim.UID)
 	m.labels.Count(claim.UID, labelsOf(claim), func(l series.Labels) {
 		m.PersistentVolumeClaimProvisionTotal.WithLabelValues(l.Class, l.Source).Inc()
 		m.PersistentVolumeClaimProvisionDurationSeconds.WithLabelValues(l.Class, l.Source).Observe(took.Seconds())
@@ -136,6 +147,7 @@ func (m *metrics) provisionFailed(claim *corev1.PersistentVolumeClaim) {
 // attemptFailed counts a failed attempt by reason. provisionFailed counts by the rules of external-provisioner, which
 // differ.
 func (m *metrics) attemptFailed(claim *corev1.PersistentVolumeClaim, reason provisioning.FailureReason) {
+	m.failing.add(claim, reason)
 	m.labels.CountClass(volume.ClassName(claim), func(class string) {
 		m.attemptsFailed.WithLabelValues(class, string(reason)).Inc()
 	})
@@ -143,6 +155,7 @@ func (m *metrics) attemptFailed(claim *corev1.PersistentVolumeClaim, reason prov
 
 // ignored counts a claim that was processed without an attempt.
 func (m *metrics) ignored(claim *corev1.PersistentVolumeClaim, reason provisioning.IgnoreReason) {
+	m.failing.remove(claim.UID)
 	m.labels.CountClass(volume.ClassName(claim), func(class string) {
 		m.claimsIgnored.WithLabelValues(class, string(reason)).Inc()
 	})
