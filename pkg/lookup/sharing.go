@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -25,6 +26,8 @@ func (r *Reader) VolumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
 	v := provisioning.Volume{
 		Name: pv.Name, Handle: r.HandleOf(pv), PV: pv, Class: r.Cache.Class(storagehelpers.GetPersistentVolumeClass(pv)),
 	}
+	now := time.Now()
+	v.Delayed = r.Settings.DeletionDelay(pv, v.Class, now).Holds(now)
 	if ref := pv.Spec.ClaimRef; ref != nil {
 		v.Claim = types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
 	}

@@ -25,7 +25,8 @@ type DeletionFacts struct {
 	SameHandle []*corev1.PersistentVolume
 	// UnsavedPV is the name of a PersistentVolume that is being created for the volume; empty for none.
 	UnsavedPV string
-	// Volume is the volume of PV. SamePlace has the volumes with other handles that may have its data.
+	// Volume is the volume of PV. SamePlace has the volumes with other handles that may have its data, and those with
+	// its handle that are Delayed.
 	Volume    Volume
 	SamePlace []Volume
 	// Node is the node of this process in node deployment, else empty. NodeTopology is its topology; nil if unknown.

@@ -26,6 +26,8 @@ type Volume struct {
 	// Class is its StorageClass, and PV its PersistentVolume; nil if they do not exist. Read-only.
 	Class *storagev1.StorageClass
 	PV    *corev1.PersistentVolume
+	// Delayed reports that PV waits for its delete delay.
+	Delayed bool
 }
 
 // NamesClaim reports whether the handle contains the name of the claim, outside the name of the volume. Only then can
@@ -94,6 +96,8 @@ func CheckUnused(doomed Volume, others []Volume) (wait error) {
 			retained = &RetainedError{handle: doomed.Handle, pv: other.Name, samePlace: true}
 		case doomed.PV == nil, other.PV == nil, !volume.ShouldDelete(other.PV):
 			wait = errors.New(sharing(doomed.Handle, other.Name, !sameHandle) + " and is not deleted before that one is")
+		case other.Delayed && wait == nil:
+			wait = fmt.Errorf("%s, which %w", sharing(doomed.Handle, other.Name, !sameHandle), ErrDelayed)
 		}
 	}
 	if retained != nil {

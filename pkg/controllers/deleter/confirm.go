@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -25,15 +27,20 @@ func (c *Controller) confirm(ctx context.Context, d provisioning.Deletion) error
 	doomed.Handle = d.Handle()
 	if err := c.confirmUnshared(ctx, doomed); err != nil {
 		if _, retained := errors.AsType[*provisioning.RetainedError](err); retained {
-			return cmp.Or(c.confirmReleased(ctx, d.PV), err)
+			_, changed := c.confirmReleased(ctx, d.PV)
+			return cmp.Or(changed, err)
 		}
 		return err
 	}
 	if err := reader.CheckDetachedLive(ctx, d.PV); err != nil {
 		return err
 	}
-	if err := c.confirmReleased(ctx, d.PV); err != nil {
+	live, err := c.confirmReleased(ctx, d.PV)
+	if err != nil {
 		return err
+	}
+	if c.delayOf(live).Holds(time.Now()) {
+		return fmt.Errorf("the volume %w", provisioning.ErrDelayed)
 	}
 	// The reads may have waited for the rate limit, and the caches have moved on.
 	if err := c.checkUnused(doomed, reader.Sharing(doomed)); err != nil {
@@ -62,11 +69,12 @@ func (c *Controller) confirmUnshared(ctx context.Context, doomed provisioning.Vo
 // checkUnused is provisioning.CheckUnused with the saved volumes and with those that are about to be saved.
 func (c *Controller) checkUnused(doomed provisioning.Volume, saved []provisioning.Volume) error {
 	upcoming := c.operations.UpcomingVolumes(doomed, doomed.PV.Spec.ClaimRef.UID)
-	return provisioning.CheckUnused(doomed, slices.Concat(saved, upcoming))
+	return provisioning.CheckUnused(doomed, slices.Concat(c.withDelays(saved), upcoming))
 }
 
 // confirmReleased asks the API server whether pv must still be deleted and whether its claim is gone, both at once.
-func (c *Controller) confirmReleased(ctx context.Context, pv *corev1.PersistentVolume) error {
+// It returns the current version of pv.
+func (c *Controller) confirmReleased(ctx context.Context, pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error) {
 	reader := c.reader
 	unclaimed := make(chan error, 1)
 	go func() {
@@ -76,11 +84,11 @@ func (c *Controller) confirmReleased(ctx context.Context, pv *corev1.PersistentV
 	claimErr := <-unclaimed
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case !c.sameDeletion(pv, live), !c.sameDeletion(pv, reader.CachedPV(pv)): // the claim may have taken longer
-		return errChanged
+		return nil, errChanged
 	}
-	return claimErr
+	return live, claimErr
 }
 
 // sameDeletion reports whether now, which is nil if it is gone, asks for the deletion that was planned.

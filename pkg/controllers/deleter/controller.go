@@ -97,6 +97,8 @@ type Controller struct {
 	tracer   *trace.Tracer
 	metrics  *metrics
 
+	earlierEvents earlierEvents
+
 	states states
 	queue  *loop.Loop[string] // names of PersistentVolumes to delete
 	// finalizerQueue has the names of PersistentVolumes whose finalizer has to be added or removed. It has its own workers
@@ -132,7 +134,7 @@ func New(cfg Config) (*Controller, error) {
 		tracer:       cfg.Tracer,
 	}
 	var err error
-	if c.metrics, err = newMetrics(cfg.Registerer, c.cache.Class); err != nil {
+	if c.metrics, err = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
@@ -186,11 +188,7 @@ func (c *Controller) Len() int { return len(c.states.where(func(state) bool { re
 // Run deletes volumes until stop ends. Then it takes no new keys, tries once more to remove the PersistentVolumes of
 // deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
 func (c *Controller) Run(stop, work context.Context) error {
-	_, errClass := c.informers.OnClass(func(old, now *storagev1.StorageClass) {
-		if now == nil {
-			c.metrics.labels.ForgetClass(old.Name)
-		}
-	})
+	_, errClass := c.informers.OnClass(c.onClass)
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
 	_, errPV := c.informers.OnPV(c.onPV)
 	if err := errors.Join(errClass, errAttachment, errPV); err != nil {
@@ -232,12 +230,15 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	if now.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
 		c.queueSharing(now)
 	}
+	if c.reader.HandleOf(now) != "" { // also if another provisioner deletes it: ours may share its volume
+		c.noteRelease(old, now)
+	}
 	if !c.settings.OursPV(now) {
 		return
 	}
 	elsewhere := now.Spec.CSI != nil && c.reader.OnOtherNode(now)
 	resync := old == now // must not shorten a delay
-	if volume.ShouldDelete(now) && !elsewhere && (!resync || !c.states.get(now.UID).backingOff) {
+	if s := c.states.get(now.UID); volume.ShouldDelete(now) && !elsewhere && (!resync || !s.backingOff && !s.hasTimer) {
 		c.queue.Add(now.Name)
 	}
 	if volume.NeededFinalizerChange(now) != volume.KeepFinalizer {

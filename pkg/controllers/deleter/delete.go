@@ -43,6 +43,9 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	if !volume.ShouldDelete(pv) {
 		return loop.Done()
 	}
+	if next, waits := c.awaitDelay(ctx, pv); waits {
+		return next
+	}
 	release, ok := c.locks.Try(func() { c.queue.Add(name) }, c.lockNames(pv)...)
 	if !ok {
 		return c.await(ctx, pv, errLocked)
@@ -66,7 +69,7 @@ func (c *Controller) lockNames(pv *corev1.PersistentVolume) []string {
 
 // delete deletes the volume, once, and then the PersistentVolume. The caller holds the lock of the volume.
 func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
-	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
+	s := c.states.get(pv.UID)
 	// The state is dropped after pv has left the cache. So s is complete if the cache still has pv after s was read.
 	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
 		return loop.Done()
@@ -113,7 +116,7 @@ func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume) lo
 func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	ctx, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
-	if err := c.confirmReleased(ctx, pv); err != nil {
+	if _, err := c.confirmReleased(ctx, pv); err != nil {
 		return c.handleVolumeError(ctx, pv, err)
 	}
 	if err := c.removePV(ctx, pv, c.states.get(pv.UID)); err != nil {
@@ -235,13 +238,16 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 		klog.FromContext(ctx).V(4).Info("Not deleting", "reason", err.Error())
 		return loop.Done()
 	case attached:
+		c.setStanding(pv, inProgress)
 		c.reportWait(ctx, pv, provisioning.EventAttached(err))
-	case errors.Is(err, provisioning.ErrClaimExists):
+	case errors.Is(err, provisioning.ErrClaimExists), errors.Is(err, provisioning.ErrDelayed):
+		c.setStanding(pv, inProgress)
 		c.reportWait(ctx, pv, provisioning.EventDeletionWaits(err))
 	default:
 		klog.FromContext(ctx).Error(err, "Cannot delete the volume",
 			"class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
 		c.metrics.failed(pv)
+		c.setStanding(pv, failing)
 		c.events.Record(pv, provisioning.EventDeleteFailed(err))
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })

@@ -71,7 +71,7 @@ func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume) 
 func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	trace.Fail(ctx, err)
 	reported, denied := c.states.get(pv.UID).removalDenied, errors.Is(err, cluster.ErrNotGranted)
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.removalDenied = denied })
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.removalDenied, s.standing = denied, failing })
 	if !denied || !reported {
 		c.metrics.failed(pv)
 		klog.FromContext(ctx).Error(err, "Deleted the volume, but cannot remove its PersistentVolume, trying again")
@@ -84,22 +84,49 @@ func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVol
 }
 
 // syncFinalizer adds the protection finalizer to the PersistentVolume with that name or removes it, as
-// volume.NeededFinalizerChange decides. The request has the resource version of the cached object. It fails if the
-// object has changed, for instance its reclaim policy, and the next sync decides again.
+// volume.NeededFinalizerChange or its delete delay decides. The request has the resource version of the cached object.
+// It fails if the object has changed, for instance its reclaim policy, and the next sync decides again.
 func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result {
 	pv := c.cache.PV(name)
 	if pv == nil || !c.settings.OursPV(pv) {
 		return loop.Done()
 	}
+	defer c.forgetDeleted(pv)
+	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
+	if delay := c.delayOf(pv); delay.Holds(time.Now()) {
+		return c.protectDelayed(ctx, pv, delay)
+	}
 	change := volume.NeededFinalizerChange(pv)
 	if change == volume.KeepFinalizer {
 		return loop.Done()
 	}
-	defer c.forgetDeleted(pv)
-	logger := klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv), "change", change.String())
-	if !c.recordCleared(logger, pv) {
+	if !c.recordCleared(klog.FromContext(ctx), pv) {
 		return loop.Requeue()
 	}
+	next, _ := c.changeFinalizer(ctx, pv, change)
+	return next
+}
+
+// protectDelayed gives a PersistentVolume that waits for its delete delay the finalizer, so that deleting it deletes the
+// volume, and then its event.
+func (c *Controller) protectDelayed(
+	ctx context.Context, pv *corev1.PersistentVolume, delay provisioning.DeletionDelay,
+) (next loop.Result) {
+	var err error
+	if !slices.Contains(pv.Finalizers, wellknown.FinalizerPV) {
+		next, err = c.changeFinalizer(ctx, pv, volume.AddFinalizer)
+	}
+	if err == nil || apierrors.IsForbidden(err) || errors.Is(err, cluster.ErrNotGranted) {
+		c.announceDelay(ctx, pv, delay, err == nil)
+	}
+	return next
+}
+
+// changeFinalizer returns the result for the key, and why the finalizer is unchanged, which is already reported.
+func (c *Controller) changeFinalizer(
+	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange,
+) (loop.Result, error) {
+	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
 	err := c.pvFinalizers.Write(ctx, c.background, cluster.FinalizerPatch{
 		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, Finalizer: wellknown.FinalizerPV,
 		Remove: change == volume.RemoveFinalizer,
@@ -107,7 +134,7 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 	deleted := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
 	switch {
 	case errors.Is(err, cluster.ErrGone):
-		return loop.Done()
+		return loop.Done(), err
 	case errors.Is(err, cluster.ErrNotGranted):
 		reported := c.states.get(pv.UID).denialReported
 		c.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied, s.denialReported = true, reported || deleted })
@@ -115,13 +142,13 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
 			c.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
 		}
-		return loop.Wait()
+		return loop.Wait(), err
 	case apierrors.IsConflict(err):
 		logger.V(4).Info("The PersistentVolume has changed, trying again", "err", err)
-		return loop.Requeue()
+		return loop.Requeue(), err
 	case err != nil:
 		logger.Error(err, "Cannot change the finalizer, trying again")
-		return loop.Requeue()
+		return loop.Requeue(), err
 	}
 	if c.states.get(pv.UID).finalizerDenied {
 		c.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied = false })
@@ -130,7 +157,7 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		c.operations.ReportPV(ctx, pv, provisioning.ReportKept, provisioning.EventUnboundPVDeleted(c.reader.HandleOf(pv)))
 	}
-	return loop.Done()
+	return loop.Done(), nil
 }
 
 // recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that

@@ -11,6 +11,7 @@ import (
 	libmetrics "sigs.k8s.io/sig-storage-lib-external-provisioner/v13/controller/metrics"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/series"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // metrics has the metrics of sig-storage-lib-external-provisioner about deletions.
@@ -19,7 +20,10 @@ type metrics struct {
 	labels *series.Bounds
 }
 
-func newMetrics(registerer prometheus.Registerer, class func(string) *storagev1.StorageClass) (*metrics, error) {
+// newMetrics registers the metrics. classesOf returns the class of each PersistentVolume with a standing.
+func newMetrics(
+	registerer prometheus.Registerer, class func(string) *storagev1.StorageClass, classesOf func(standing) []string,
+) (*metrics, error) {
 	m := &metrics{Metrics: libmetrics.New("controller")}
 	m.labels = series.New(series.Config{
 		ClassExists: func(name string) bool { return class(name) != nil },
@@ -35,7 +39,27 @@ func newMetrics(registerer prometheus.Registerer, class func(string) *storagev1.
 		registerer.Register(m.PersistentVolumeDeleteTotal),
 		registerer.Register(m.PersistentVolumeDeleteFailedTotal),
 		registerer.Register(m.PersistentVolumeDeleteDurationSeconds),
+		registerer.Register(m.labels.Gauge("persistentvolume_delete_failing",
+			"Released PersistentVolumes whose last attempt has failed, or whose delete delay is no duration, by StorageClass.",
+			func() []string { return classesOf(failing) })),
+		registerer.Register(m.labels.Gauge("persistentvolume_delete_delayed",
+			"Released PersistentVolumes that wait for a delete delay, by StorageClass.",
+			func() []string { return classesOf(delayed) })),
 	)
+}
+
+func (c *Controller) setStanding(pv *corev1.PersistentVolume, to standing) {
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing = to })
+}
+
+// classesOf returns the class of each PersistentVolume with that standing whose volume is still to be deleted.
+func (c *Controller) classesOf(want standing) (classes []string) {
+	for _, name := range c.states.where(func(s state) bool { return s.standing == want && s.object != finalizerRemoved }) {
+		if pv := c.cache.PV(name); pv != nil && volume.ShouldDelete(pv) {
+			classes = append(classes, pv.Spec.StorageClassName)
+		}
+	}
+	return classes
 }
 
 func (m *metrics) deleted(pv *corev1.PersistentVolume, took time.Duration) {

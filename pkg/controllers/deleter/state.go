@@ -23,12 +23,30 @@ type state struct {
 	reportedWait string
 	// backingOff is set while the next attempt waits for its delay after an error.
 	backingOff bool
+	standing   standing
+	// class is the StorageClass, whose changes may change the delete delay.
+	class string
+
+	// releaseSeen is when this process saw the release. foundReleased is set if it never saw the object before that.
+	releaseSeen   time.Time
+	foundReleased bool
+	// hasTimer is set while the queue has a timer for the end of the delete delay.
+	hasTimer bool
 
 	// finalizerDenied is set while a missing permission prevents syncFinalizer from changing the finalizer. denialReported
 	// is set once an event says so.
 	finalizerDenied bool
 	denialReported  bool
 }
+
+// standing is how the gauges count a released PersistentVolume.
+type standing int
+
+const (
+	inProgress standing = iota // also while it waits for something that needs no repair
+	delayed
+	failing
+)
 
 // volumeState is what has become of the volume. It changes at most once.
 type volumeState int

@@ -13,9 +13,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 // component is the controller's name in the metric of panics.
@@ -39,7 +41,19 @@ type Cache interface {
 	AttachmentsOf(pvName string) []*storagev1.VolumeAttachment
 }
 
-var _ Cache = (*cluster.Informers)(nil)
+// classCache is a Cache that has StorageClasses.
+type classCache interface {
+	Cache
+	Class(name string) *storagev1.StorageClass
+}
+
+var _ classCache = (*cluster.Informers)(nil)
+
+// releasedPV is a PersistentVolume for which needsNode is true, with the time when that was first seen.
+type releasedPV struct {
+	pv   *corev1.PersistentVolume
+	seen time.Time
+}
 
 // Config describes a Controller. All fields are required unless they say otherwise.
 type Config struct {
@@ -59,6 +73,9 @@ type Config struct {
 	ClaimGrace time.Duration
 	// VolumeGrace is how long a node must have been gone before its PersistentVolumes are deleted. Default: five minutes.
 	VolumeGrace time.Duration
+	// DeleteDelay is provisioning.Settings.DeleteDelay. A PersistentVolume is left alone while it waits for its delay; its
+	// StorageClass counts if Cache has the method Class of *cluster.Informers. Default: none.
+	DeleteDelay time.Duration
 }
 
 // Controller cleans up after nodes. Use New to create one.
@@ -69,7 +86,7 @@ type Controller struct {
 
 	mu     sync.Mutex
 	claims map[types.UID]*corev1.PersistentVolumeClaim // with a selected node; guarded by mu
-	pvs    map[types.UID]*corev1.PersistentVolume      // for which needsNode is true; guarded by mu
+	pvs    map[types.UID]releasedPV                    // guarded by mu
 
 	histories histories
 }
@@ -87,7 +104,7 @@ func New(cfg Config) (*Controller, error) {
 	cfg.VolumeGrace = cmp.Or(cfg.VolumeGrace, defaultVolumeGrace)
 	return &Controller{
 		cfg: cfg, names: names{driver: cfg.Driver, inTree: cfg.InTree},
-		claims: map[types.UID]*corev1.PersistentVolumeClaim{}, pvs: map[types.UID]*corev1.PersistentVolume{},
+		claims: map[types.UID]*corev1.PersistentVolumeClaim{}, pvs: map[types.UID]releasedPV{},
 	}, nil
 }
 
@@ -116,12 +133,25 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	seen := time.Now()
 	if old != nil {
+		if known, ok := c.pvs[old.UID]; ok && now != nil && now.UID == old.UID {
+			seen = known.seen
+		}
 		delete(c.pvs, old.UID)
 	}
 	if now != nil && needsNode(now, c.names) {
-		c.pvs[now.UID] = now
+		c.pvs[now.UID] = releasedPV{now, seen}
 	}
+}
+
+// isDelayed reports whether the PersistentVolume waits for its delete delay.
+func (c *Controller) isDelayed(r releasedPV) bool {
+	var class *storagev1.StorageClass
+	if classes, ok := c.cfg.Cache.(classCache); ok {
+		class = classes.Class(storagehelpers.GetPersistentVolumeClass(r.pv))
+	}
+	return provisioning.Settings{DeleteDelay: c.cfg.DeleteDelay}.DeletionDelay(r.pv, class, r.seen).Holds(time.Now())
 }
 
 // Run cleans up until stop ends; an object whose clean-up has begun is then finished with work. Only one instance may

@@ -50,7 +50,7 @@ func (c *Controller) round(stop, work context.Context) {
 	}
 	r.writes = maxPerRound
 	for _, pv := range snapshot(c, c.pvs) {
-		if stop.Err() == nil {
+		if stop.Err() == nil && !c.isDelayed(pv) {
 			failures.Add(loop.Guard(work, component, func() error { return r.pv(work, pv) }))
 		}
 	}
@@ -131,7 +131,8 @@ func (c *Controller) removeSelectedNode(ctx context.Context, claim *corev1.Persi
 }
 
 // pv checks one PersistentVolume. The error says that nodes cannot be read.
-func (r *round) pv(ctx context.Context, pv *corev1.PersistentVolume) error {
+func (r *round) pv(ctx context.Context, found releasedPV) error {
+	pv := found.pv
 	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
 	queries, err := queriesFor(pv, r.cfg.Driver)
 	if err != nil {
@@ -142,14 +143,14 @@ func (r *round) pv(ctx context.Context, pv *corev1.PersistentVolume) error {
 	if err != nil || state == serving {
 		return err
 	}
-	if err := r.removePV(ctx, pv); err != nil {
+	if err := r.removePV(ctx, pv, found.seen); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot remove the PersistentVolume of nodes that are gone, trying again")
 	}
 	return nil
 }
 
 // removePV deletes a PersistentVolume without deleting its volume, and records an event.
-func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume) error {
+func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, seen time.Time) error {
 	volumes := c.cfg.Client.CoreV1().PersistentVolumes()
 	live, err := volumes.Get(ctx, pv.Name, metav1.GetOptions{})
 	switch {
@@ -157,7 +158,8 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume) 
 		return nil
 	case err != nil:
 		return fmt.Errorf("read PersistentVolume: %w", err)
-	case live.UID != pv.UID || !needsNode(live, c.names) || len(c.cfg.Cache.AttachmentsOf(pv.Name)) > 0:
+	case live.UID != pv.UID || !needsNode(live, c.names) || len(c.cfg.Cache.AttachmentsOf(pv.Name)) > 0,
+		c.isDelayed(releasedPV{live, seen}):
 		return nil
 	}
 	if live.DeletionTimestamp == nil {

@@ -1,0 +1,67 @@
+package deleter
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// eventTTL is how long the API server keeps an event by default.
+const eventTTL = time.Hour
+
+// announceDelay records when the volume will be deleted, unless an earlier process has. It is silent about a release
+// that is older than any event can be: a restart would else cost a request for each volume that waits.
+func (c *Controller) announceDelay(
+	ctx context.Context, pv *corev1.PersistentVolume, delay provisioning.DeletionDelay, protected bool,
+) {
+	if delay.Err != nil {
+		return // awaitDelay has warned
+	}
+	event := provisioning.EventDelayed(pv.Name, delay, protected)
+	if s := c.states.get(pv.UID); s.foundReleased && s.reportedWait == "" && !delay.FromSeen {
+		released := delay.Until.Add(-delay.Duration)
+		if s.releaseSeen.Sub(released) > eventTTL || c.earlierEvents.has(ctx, c.background, pv.UID, event) {
+			c.states.update(pv.UID, pv.Name, func(s *state) { s.reportedWait = event.Message })
+		}
+	}
+	c.reportWait(ctx, pv, event)
+}
+
+// earlierEvents has the events about waiting deletions that existed at the first call of has. Safe for concurrent use.
+type earlierEvents struct {
+	list  sync.Once
+	found map[sentEvent]bool
+}
+
+type sentEvent struct {
+	pv      types.UID
+	message string
+}
+
+// has returns false if the events cannot be listed: a repeated event does no harm.
+func (e *earlierEvents) has(ctx context.Context, client kubernetes.Interface, pv types.UID, event provisioning.Event) bool {
+	e.list.Do(func() {
+		e.found = map[sentEvent]bool{}
+		ofReason := func(ctx context.Context, options metav1.ListOptions) (*corev1.EventList, error) {
+			options.FieldSelector = "reason=" + event.Reason
+			return client.CoreV1().Events(metav1.NamespaceDefault).List(ctx, options)
+		}
+		for sent, err := range cluster.Items[corev1.Event](ctx, ofReason) {
+			if err != nil {
+				klog.FromContext(ctx).V(2).Info("Cannot list events, those about delete delays may be repeated", "err", err)
+				return
+			}
+			e.found[sentEvent{sent.InvolvedObject.UID, sent.Message}] = true
+		}
+	})
+	return e.found[sentEvent{pv, event.Message}]
+}
