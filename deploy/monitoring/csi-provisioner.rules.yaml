@@ -20,20 +20,17 @@ groups:
     annotations:
       summary: Claims have been waiting for a csi-provisioner worker for ten minutes.
       description: '{{ $value }} claims wait in {{ $labels.namespace }}/{{ $labels.pod }} for driver {{ $labels.driver_name }}.'
-      runbook: 'Check with `/readyz` of the pod whether the driver is connected. If it is, all workers are busy: check the duration of CreateVolume calls on the dashboard. If the calls are slow and the driver can handle more of them, raise `--worker-threads`. If they are fast, raise `--kube-api-qps`.'
+      runbook: 'Run `csi-provisioner status` to see whether the pods are ready. If they are, all workers are busy: check the duration of CreateVolume calls on the dashboard. If the calls are slow and the driver can handle more of them, raise `--worker-threads`. If they are fast, raise `--kube-api-qps`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimswaitforaworker
   - alert: CSIProvisionerClaimsFail
-    expr: |
-      sum by (namespace, job, class) (increase(controller_persistentvolumeclaim_attempts_failed_total[30m])) > 3
-      unless
-      sum by (namespace, job, class) (increase(controller_persistentvolumeclaim_end_to_end_seconds_count[30m])) > 0
+    expr: sum by (namespace, job, class) (controller_persistentvolumeclaim_provision_failing) > 0
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: Provisioning fails for all claims of a StorageClass.
-      description: 'StorageClass "{{ $labels.class }}": {{ printf "%.0f" $value }} failed attempts and no new volume in 30 minutes.'
-      runbook: 'The events of the pending claims of the class show the cause: run `kubectl describe pvc`. The label `reason` of `controller_persistentvolumeclaim_attempts_failed_total` shows how often each cause occurs.'
+      summary: Claims of a StorageClass get no volume, because their last attempt has failed.
+      description: '{{ $value }} claims of {{ or $labels.class "a StorageClass that does not exist" }}.'
+      runbook: 'Run `csi-provisioner explain -A`: it names the cause for each waiting claim. The alert ends when the claims have their volumes or are deleted.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimsfail
   - alert: CSIProvisionerVolumesAreLate
     expr: histogram_quantile(0.9, sum by (namespace, job, class, le) (rate(controller_persistentvolumeclaim_end_to_end_seconds_bucket[30m]))) > 600
@@ -43,7 +40,7 @@ groups:
     annotations:
       summary: One in ten claims of a StorageClass waits more than ten minutes for its volume.
       description: 'StorageClass "{{ $labels.class }}": {{ $value | humanizeDuration }} from claim to PersistentVolume.'
-      runbook: 'Check the dashboard for failed attempts, slow calls to the driver and a long queue of claims. A driver that copies data may need that long.'
+      runbook: 'Run `csi-provisioner status` to see what waits now, and why. Check the dashboard for failed attempts, slow calls to the driver and a long queue of claims. A driver that copies data may need that long.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarelate
   - alert: CSIProvisionerWorkerStuck
     expr: |
@@ -55,21 +52,18 @@ groups:
     annotations:
       summary: A csi-provisioner worker has been processing one object for more than five minutes.
       description: 'Queue {{ $labels.name }} of {{ $labels.namespace }}/{{ $labels.pod }}, driver {{ $labels.driver_name }}: {{ $value | humanizeDuration }}.'
-      runbook: 'Calls to the driver end at their deadline: `--timeout`, `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`. If these are shorter than five minutes, check the API server.'
+      runbook: 'Run `csi-provisioner status` to see what waits now, and why. Calls to the driver end at their deadline: `--timeout`, `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`. If these are shorter than five minutes, check the API server.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerworkerstuck
   # Deletion
   - alert: CSIProvisionerVolumesAreNotDeleted
-    expr: |
-      sum by (namespace, job, class) (increase(controller_persistentvolume_delete_failed_total[30m])) > 3
-      unless
-      sum by (namespace, job, class) (increase(controller_persistentvolume_delete_total[30m])) > 0
+    expr: sum by (namespace, job, class) (controller_persistentvolume_delete_failing) > 0
     for: 15m
     labels:
       severity: warning
     annotations:
-      summary: Deletion fails for all volumes of a StorageClass.
-      description: 'StorageClass "{{ $labels.class }}": {{ printf "%.0f" $value }} failed attempts and no deleted volume in 30 minutes.'
-      runbook: 'The events of the released PersistentVolumes show the cause: run `kubectl describe pv`.'
+      summary: Released volumes of a StorageClass are not deleted, because their last attempt has failed.
+      description: '{{ $value }} PersistentVolumes of {{ or $labels.class "a StorageClass that does not exist" }}.'
+      runbook: 'Run `csi-provisioner explain -A`: it names the cause for each stuck PersistentVolume. A volume that waits for its delete delay does not count, but one whose delay is no duration does.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarenotdeleted
   # CSI driver
   - alert: CSIProvisionerDriverFails
@@ -84,7 +78,7 @@ groups:
     annotations:
       summary: More than half of the calls to a CSI driver fail.
       description: '{{ $value | humanizePercentage }} of the {{ $labels.method_name }} calls to {{ $labels.driver_name }} fail.'
-      runbook: 'Check the log of the driver, and the status codes on the dashboard.'
+      runbook: 'Run `csi-provisioner explain -A` for the driver''s answers. Then check the log of the driver, and the status codes on the dashboard.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdriverfails
   - alert: CSIProvisionerDriverTimesOut
     expr: |
@@ -98,7 +92,7 @@ groups:
     annotations:
       summary: More than a fifth of the calls to a CSI driver exceed their deadline.
       description: '{{ $value | humanizePercentage }} of the {{ $labels.method_name }} calls to {{ $labels.driver_name }} time out.'
-      runbook: 'No volume is lost: each call is repeated. To avoid the repetitions, raise `--timeout`, or the deadline for this kind of call: `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`.'
+      runbook: 'Run `csi-provisioner status` to see what waits now, and why. No volume is lost: each call is repeated. To avoid the repetitions, raise `--timeout`, or the deadline for this kind of call: `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdrivertimesout
   - alert: CSIProvisionerDriverNotConnected
     expr: driver_connected == 0
@@ -108,7 +102,7 @@ groups:
     annotations:
       summary: A csi-provisioner is not connected to its CSI driver, so it creates and deletes no volumes.
       description: '{{ $labels.namespace }}/{{ $labels.pod }} is not connected to {{ $labels.driver_name }}.'
-      runbook: 'Check that the driver''s container runs, creates the socket and answers Probe. The log of csi-provisioner and the `DriverNotConnected` events of waiting claims show the cause. The driver''s name is `unknown-driver` if the process has not connected since it started.'
+      runbook: 'Run `csi-provisioner status` for the state of the pods. Check that the driver''s container runs, creates the socket and answers Probe. The log of csi-provisioner and the `DriverNotConnected` events of waiting claims show the cause. The driver''s name is `unknown-driver` if the process has not connected since it started.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdrivernotconnected
   - alert: CSIProvisionerNotStarted
     expr: driver_connected == 1 unless on (job, instance) workqueue_depth{name="claims"}
@@ -118,7 +112,7 @@ groups:
     annotations:
       summary: A csi-provisioner is connected to its driver, but its controllers have not started.
       description: '{{ $labels.namespace }}/{{ $labels.pod }} has not started to work for {{ $labels.driver_name }}.'
-      runbook: 'Check its log. With `--enable-capacity`, it first reads its pod and the owners of the pod from the API server, and exits if that fails for one minute.'
+      runbook: 'Run `csi-provisioner status` for the state of the pods. Check the log of the one that the alert names. With `--enable-capacity`, it first reads its pod and the owners of the pod from the API server, and exits if that fails for one minute.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernotstarted
   # Orphaned volumes
   - alert: CSIProvisionerUnansweredCreates
@@ -129,7 +123,7 @@ groups:
     annotations:
       summary: The outcome of CreateVolume calls has been unknown for half an hour.
       description: '{{ $value }} volumes may exist without a PersistentVolume.'
-      runbook: 'The calls are repeated while the claims exist, and for at most 24 hours after that. The events of the claims show the cause. `csi-provisioner operations` lists the operations; see docs/crash-safety.md.'
+      runbook: 'Run `csi-provisioner status`: it groups the open operations by cause, and `csi-provisioner operations` lists them. The calls are repeated while the claims exist, and for at most 24 hours after that; see docs/crash-safety.md.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerunansweredcreates
   - alert: CSIProvisionerOperationsNotRecorded
     expr: min by (namespace, job) (controller_operation_leases_enabled) == 0
@@ -139,7 +133,7 @@ groups:
     annotations:
       summary: CreateVolume operations are not recorded in Leases. If csi-provisioner is killed during a call, the volume may be orphaned.
       description: 'Operations in {{ $labels.namespace }} are not recorded.'
-      runbook: 'The log line `Operations cannot be recorded` has the cause: a quota, a policy, a missing namespace, or missing rights. The sidecar needs get, create and update on `leases.coordination.k8s.io` in its namespace. With `--operation-leases=false`, silence this alert.'
+      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE` for missing rights. The log line `Operations cannot be recorded` has the cause: a quota, a policy, a missing namespace, or missing rights. The sidecar needs get, create and update on `leases.coordination.k8s.io` in its namespace. With `--operation-leases=false`, silence this alert.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotrecorded
   - alert: CSIProvisionerOperationsNotReplayed
     expr: max by (namespace, job) (controller_operations_reported) > 0
@@ -149,27 +143,46 @@ groups:
     annotations:
       summary: A Lease records a CreateVolume operation that cannot be resumed, because it was restored from a backup or written by another version.
       description: '{{ $value }} Leases in {{ $labels.namespace }}.'
-      runbook: 'List the operations with `csi-provisioner operations`. Look for each volume in the storage system, then delete the Lease.'
+      runbook: 'Run `csi-provisioner status`, then `csi-provisioner operations` for the names of the volumes. Look for each in the storage system, and delete it there unless a PersistentVolume has it or somebody needs its data. Then delete the Lease.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotreplayed
   - alert: CSIProvisionerVolumesReported
     # The second term is for reports that a new process makes before it is first scraped.
-    expr: sum by (namespace, job, reason) (increase(controller_volumes_reported_total[1h]) > 0 or (controller_volumes_reported_total unless controller_volumes_reported_total offset 1h)) > 0
+    expr: |
+      sum by (namespace, job, reason) (
+        increase(controller_volumes_reported_total{reason!="replaced"}[1h]) > 0
+        or
+        (controller_volumes_reported_total{reason!="replaced"} unless last_over_time(controller_volumes_reported_total[1h] offset 1h))
+      ) > 0
     labels:
       severity: warning
     annotations:
       summary: A volume may exist in the storage system without a PersistentVolume, or was kept because it may hold data.
       description: 'Volumes were reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'The log lines `Look for a volume in the storage system` name driver, volume, class and node. Delete such a volume only if no PersistentVolume has its handle and nobody needs its data. docs/crash-safety.md explains each reason.'
+      runbook: 'Run `csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name driver, volume, class and node. Delete such a volume, unless a PersistentVolume has it or somebody needs its data. docs/crash-safety.md explains each reason.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesreported
+  - alert: CSIProvisionerRequestReplaced
+    expr: |
+      sum by (namespace, job, reason) (
+        increase(controller_volumes_reported_total{reason="replaced"}[1h]) > 0
+        or
+        (controller_volumes_reported_total{reason="replaced"} unless last_over_time(controller_volumes_reported_total[1h] offset 1h))
+      ) > 0
+    labels:
+      severity: info
+    annotations:
+      summary: A CreateVolume request was replaced after a call had been cut off, so the driver may have made a second volume.
+      description: 'Requests were replaced in {{ $labels.namespace }}.'
+      runbook: 'Run `csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name the volume. Most drivers keep one volume for a name, and then nothing is to do. If there is a second one, wait until the claim is bound or gone. Then delete that volume, unless a PersistentVolume has it.'
+      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrequestreplaced
   - alert: CSIProvisionerVolumesAreNotSaved
-    expr: sum by (namespace, job) (increase(controller_persistentvolume_save_failed_total[10m])) > 0
+    expr: sum by (namespace, job) (controller_persistentvolume_save_failing) > 0
     for: 10m
     labels:
       severity: critical
     annotations:
       summary: Volumes are created, but the API server rejects their PersistentVolumes.
-      description: '{{ printf "%.0f" $value }} failed attempts in ten minutes.'
-      runbook: 'The events of the claims contain the API server''s answer. Common causes are an admission webhook and a quota.'
+      description: '{{ $value }} volumes have no PersistentVolume.'
+      runbook: 'Run `csi-provisioner explain -A`: it shows the API server''s answer for each claim. Common causes are an admission webhook and a quota.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarenotsaved
   # Storage capacity
   - alert: CSIProvisionerCapacityMissing
@@ -180,7 +193,7 @@ groups:
     annotations:
       summary: CSIStorageCapacity objects are missing, so the scheduler does not use the capacity of some nodes.
       description: '{{ $value }} objects should exist.'
-      runbook: 'GetCapacity fails, or the API server rejects the objects: check the log. With many nodes, raise `--kube-api-capacity-qps`.'
+      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE` for missing rights. GetCapacity fails, or the API server rejects the objects: check the log. With many nodes, raise `--kube-api-capacity-qps`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacitymissing
   - alert: CSIProvisionerCapacityStale
     expr: |
@@ -193,7 +206,7 @@ groups:
     annotations:
       summary: No GetCapacity call has succeeded for half an hour, so the scheduler uses outdated capacity.
       description: 'The CSIStorageCapacity objects of {{ $labels.namespace }}/{{ $labels.instance }} are outdated.'
-      runbook: 'Check the status codes of GetCapacity on the dashboard, and `/readyz` of the pod. If `--capacity-poll-interval` is longer than half an hour, adapt this alert.'
+      runbook: 'Run `csi-provisioner status` to find the leader. Check the status codes of GetCapacity on the dashboard, and `/readyz` of the pod. If `--capacity-poll-interval` is longer than half an hour, adapt this alert.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacitystale
   - alert: CSIProvisionerCapacityObsolete
     expr: csistoragecapacities_obsolete > 0
@@ -203,7 +216,7 @@ groups:
     annotations:
       summary: Obsolete CSIStorageCapacity objects are not deleted.
       description: '{{ $value }} objects.'
-      runbook: 'Check the log, and the permission to delete `csistoragecapacities`.'
+      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE` for missing rights. The sidecar needs the verb delete on `csistoragecapacities`. Its log has other causes.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacityobsolete
   # Leader election
   - alert: CSIProvisionerNoLeader
@@ -219,45 +232,59 @@ groups:
     annotations:
       summary: No csi-provisioner replica holds the leader lease, so no volumes are created or deleted.
       description: 'Lease {{ $labels.name }} in {{ $labels.namespace }}.'
-      runbook: '`/readyz` and the logs of the replicas show the cause, such as a missing permission or a driver that does not answer.'
+      runbook: 'Run `csi-provisioner status` for the state of the pods. `/readyz` and the logs of the replicas show the cause, such as a missing permission or a driver that does not answer.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernoleader
   - alert: CSIProvisionerTwoLeaders
-    expr: sum by (namespace, job, name) (leader_election_master_status) > 1
+    # external-provisioner leaves the name empty, so that the leaders of its drivers cannot be told apart.
+    expr: sum by (namespace, job, name) (leader_election_master_status{name!=""}) > 1
     for: 2m
     labels:
       severity: critical
     annotations:
       summary: More than one csi-provisioner replica reports being leader.
       description: 'Lease {{ $labels.name }} in {{ $labels.namespace }}: {{ $value }} leaders.'
-      runbook: 'Check the logs of these replicas. A leader that cannot reach the API server stops before its lease expires. Replicas of older versions on the same host may share an identity.'
+      runbook: 'Run `csi-provisioner status` for the holder of the lease. Check the logs of all replicas that report being leader. A leader that cannot reach the API server stops before its lease expires. Replicas of older versions on the same host may share an identity.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionertwoleaders
   # Process
   - alert: CSIProvisionerDown
-    expr: max by (namespace, job) (up{job=~".*csi-provisioner.*"}) == 0
+    # A target that is down does not name its driver. The name of its pod, without the generated end, names its workload.
+    expr: |
+      max by (namespace, job, workload) (
+        label_replace(up{job=~".*csi-provisioner.*"}, "workload", "$1", "pod", "(.+?)(-[bcdfghjklmnpqrstvwxz2456789]{6,10})?-([a-z0-9]{5}|[0-9]+)")
+      ) == 0
     for: 5m
     labels:
       severity: critical
     annotations:
-      summary: No csi-provisioner replica in a namespace answers Prometheus.
-      description: 'All targets of job {{ $labels.job }} in {{ $labels.namespace }} are down.'
-      runbook: 'If the containers exit, `kubectl describe pod` shows why. If they run, check `--http-endpoint` and NetworkPolicies.'
+      summary: No replica of a csi-provisioner workload answers Prometheus.
+      description: 'All targets of {{ or $labels.workload $labels.job }} in {{ $labels.namespace }} are down.'
+      runbook: 'Run `csi-provisioner status`: it shows the ready pods of each driver. If the containers exit, `kubectl describe pod` shows why. If they run, check `--http-endpoint` and NetworkPolicies.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdown
   - alert: CSIProvisionerAbsent
-    # absent() alone would miss the loss of one driver among several.
+    # The first term is for a namespace without targets. The second is for one driver among several, unless
+    # CSIProvisionerDown fires; the metric of calls finds a driver that runs external-provisioner again.
     expr: |
       (
         group by (namespace, job) (last_over_time(up{job=~".*csi-provisioner.*"}[1d]))
         unless
         group by (namespace, job) (up{job=~".*csi-provisioner.*"})
       )
+      or
+      (
+        group by (namespace, job, driver_name) (last_over_time(driver_connected{job=~".*csi-provisioner.*", driver_name!="unknown-driver"}[1d]))
+        unless on (namespace, job, driver_name) (driver_connected or csi_sidecar_operations_seconds_count)
+        and on (namespace, job) min by (namespace, job) (max by (namespace, job, workload) (
+          label_replace(up{job=~".*csi-provisioner.*"}, "workload", "$1", "pod", "(.+?)(-[bcdfghjklmnpqrstvwxz2456789]{6,10})?-([a-z0-9]{5}|[0-9]+)")
+        )) == 1
+      )
       or on () absent(up{job=~".*csi-provisioner.*"})
     for: 5m
     labels:
       severity: critical
     annotations:
-      summary: Prometheus finds no csi-provisioner at all, or none in a namespace that had one within a day.
-      description: 'There is no target in {{ or $labels.namespace "any namespace" }}.'
-      runbook: 'Check that the workload has running pods: its events show why they are not created or scheduled. If it has, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After you remove a driver, silence this alert for a day.'
+      summary: Prometheus finds no csi-provisioner at all, or none for a namespace or a driver that had one within a day.
+      description: 'There is no target{{ with $labels.driver_name }} for driver {{ . }}{{ end }} in {{ or $labels.namespace "any namespace" }}.'
+      runbook: 'Run `csi-provisioner status`: it shows the workload and the ready pods of each driver. Without pods, the events of the workload show why. If they run and reach their driver, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After you remove a driver, silence this alert for a day.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerabsent
   - alert: CSIProvisionerRestarts
     expr: changes(process_start_time_seconds{job=~".*csi-provisioner.*"}[1h]) > 3
@@ -266,7 +293,7 @@ groups:
     annotations:
       summary: A csi-provisioner restarts repeatedly.
       description: '{{ $labels.namespace }}/{{ $labels.pod }}: {{ $value }} restarts in an hour.'
-      runbook: 'The termination message of the container shows the cause: run `kubectl describe pod`.'
+      runbook: 'Run `csi-provisioner status` for the state of the pods. The termination message of the container shows the cause: run `kubectl describe pod`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrestarts
   - alert: CSIProvisionerPanics
     # The series of a component does not exist before its first panic, so increase() misses that one.
@@ -279,7 +306,7 @@ groups:
     annotations:
       summary: A bug in csi-provisioner prevents an object from being processed.
       description: '{{ printf "%.0f" $value }} panics in component {{ $labels.component }} in an hour. All other objects are processed.'
-      runbook: 'Search the log for "Panic recovered". The line names the object and contains the stack trace: report it as a bug.'
+      runbook: 'Run `csi-provisioner status -o yaml`, and keep the output for the report. Search the log for "Panic recovered". The line names the object and contains the stack trace: report it as a bug.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerpanics
 # These alerts need kube-state-metrics.
 - name: csi-provisioner-kube-state
@@ -292,7 +319,7 @@ groups:
     annotations:
       summary: A csi-provisioner is not ready.
       description: '{{ $labels.namespace }}/{{ $labels.pod }}.'
-      runbook: '`/readyz` of the pod shows whether the driver or a cache is missing. If a permission is missing, the log names it.'
+      runbook: 'Run `csi-provisioner status` for the state of the pods. `/readyz` of the pod shows whether the driver or a cache is missing. If a permission is missing, the log names it.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernotready
   - alert: CSIProvisionerClaimPending
     expr: |
@@ -305,5 +332,5 @@ groups:
     annotations:
       summary: A claim has been pending for an hour.
       description: '{{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }}.'
-      runbook: 'Check the events of the claim. With `WaitForFirstConsumer`, a claim stays pending until a pod uses it.'
+      runbook: 'Run `csi-provisioner explain -n NAMESPACE CLAIM`. With `WaitForFirstConsumer`, a claim stays pending until a pod uses it.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimpending

@@ -56,7 +56,9 @@ type Panel struct {
 	Description string `json:"description"`
 	Type        string `json:"type"`
 	Targets     []struct {
-		Expr string `json:"expr"`
+		Expr    string `json:"expr"`
+		Legend  string `json:"legendFormat"`
+		Instant bool   `json:"instant"`
 	} `json:"targets"`
 	GridPos struct{ H, W, X, Y int } `json:"gridPos"`
 }

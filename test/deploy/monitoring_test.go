@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -49,6 +51,23 @@ func TestAlertAnnotations(t *testing.T) {
 	}
 }
 
+func TestRunbooks(t *testing.T) {
+	t.Parallel()
+	firstStep := regexp.MustCompile("^Run `csi-provisioner (status|explain|check)\\b")
+	deletesVolume := regexp.MustCompile(`(?i)delete (it|(a|the|that|such a) volume)\b[^.]*`)
+	for _, rule := range deploy.Rules(t) {
+		runbook := rule.Annotations["runbook"]
+		if !firstStep.MatchString(runbook) {
+			t.Errorf("the runbook of %s does not begin with status, explain or check", rule.Alert)
+		}
+		for _, advice := range deletesVolume.FindAllString(runbook, -1) {
+			if !strings.Contains(advice, "unless a PersistentVolume has it") {
+				t.Errorf("the runbook of %s may cost data: %q", rule.Alert, advice)
+			}
+		}
+	}
+}
+
 func TestDashboardPanels(t *testing.T) {
 	t.Parallel()
 	dashboard := deploy.ReadDashboard(t)
@@ -74,27 +93,79 @@ func TestDashboardPanels(t *testing.T) {
 	}
 }
 
-// promtool checks the rules and runs their unit tests. Each alert has a test.
-func TestAlertRules(t *testing.T) {
+// Each series of a panel has its own legend, and no tile shows the last value of a pod that is gone.
+func TestDashboardTellsSeriesApart(t *testing.T) {
 	t.Parallel()
-	promtool, err := exec.LookPath("promtool")
+	grouping := regexp.MustCompile(`\bby \(([^)]*)\)`)
+	for _, panel := range deploy.ReadDashboard(t).Panels {
+		for _, target := range panel.Targets {
+			if panel.Type == "stat" && !target.Instant {
+				t.Errorf("tile %q has no instant query", panel.Title)
+			}
+			by := []string{"instance"}
+			if match := grouping.FindStringSubmatch(target.Expr); match != nil {
+				by = strings.Split(match[1], ", ")
+			} else if strings.HasPrefix(target.Expr, "sum(") {
+				continue
+			}
+			for _, label := range by {
+				if label != "le" && !strings.Contains(target.Legend, "{{"+label+"}}") {
+					t.Errorf("the legend %q of panel %q lacks the label %s", target.Legend, panel.Title, label)
+				}
+			}
+		}
+	}
+}
+
+func promtool(t *testing.T, args ...string) {
+	t.Helper()
+	path, err := exec.LookPath("promtool")
 	if err != nil {
 		t.Skip("SKIPPED: promtool is not installed (Debian package prometheus)")
 	}
+	if out, err := exec.CommandContext(t.Context(), path, args...).CombinedOutput(); err != nil {
+		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+}
+
+// runCases runs unit tests of promtool.
+func runCases(t *testing.T, cases []byte) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "test.yaml")
+	if err := os.WriteFile(file, cases, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	promtool(t, "test", "rules", file)
+}
+
+func TestDashboardQueries(t *testing.T) {
+	t.Parallel()
+	cases, err := os.ReadFile("testdata/dashboard.test.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	variables := strings.NewReplacer("$namespace", "n", "$job", "csi-provisioner", "$__rate_interval", "4m")
+	all := "- name: all queries are valid\n  interval: 1m\n  promql_expr_test:\n"
+	for _, panel := range deploy.ReadDashboard(t).Panels {
+		for _, target := range panel.Targets {
+			expr := "expr: " + strconv.Quote(variables.Replace(target.Expr)) + "\n"
+			cases = bytes.ReplaceAll(cases, []byte("expr: PANEL "+panel.Title+"\n"), []byte(expr))
+			all += "  - " + expr
+		}
+	}
+	runCases(t, append(cases, all...))
+}
+
+// promtool checks the rules and runs their unit tests. Each alert has a test.
+func TestAlertRules(t *testing.T) {
+	t.Parallel()
 	rules := deploy.Path(t, "monitoring", deploy.RulesFile)
 	cases, err := os.ReadFile("testdata/rules.test.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(t.TempDir(), "rules.test.yaml")
-	if err := os.WriteFile(file, bytes.Replace(cases, []byte("RULES"), []byte(rules), 1), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, args := range [][]string{{"check", "rules", rules}, {"test", "rules", file}} {
-		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
-			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
-	}
+	promtool(t, "check", "rules", rules)
+	runCases(t, bytes.Replace(cases, []byte("RULES"), []byte(rules), 1))
 	for _, rule := range deploy.Rules(t) {
 		if !bytes.Contains(cases, []byte(rule.Alert)) {
 			t.Errorf("no test has the alert %s", rule.Alert)

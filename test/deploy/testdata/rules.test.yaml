@@ -13,14 +13,14 @@ tests:
   - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", namespace="n", class="c", source="none", le="600"}', values: '0+19x60'}
   - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", namespace="n", class="c", source="none", le="1200"}', values: '0+20x60'}
   - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", namespace="n", class="c", source="none", le="+Inf"}', values: '0+20x60'}
-  - {series: 'controller_persistentvolumeclaim_attempts_failed_total{job="csi-provisioner", namespace="n", class="c", reason="DriverError"}', values: '0+1x60'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", namespace="n", class="c"}', values: '0+0x44 1+0x15'}
   - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", instance="a", namespace="n", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="OK"}', values: '0+2x60'}
   - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", instance="a", namespace="n", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="Internal"}', values: '0+1x60'}
   - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", instance="a", namespace="n", driver_name="d", method_name="/csi.v1.Controller/GetCapacity", grpc_status_code="OK"}', values: '0+5x60'}
   - {series: 'csistoragecapacities_desired_goal{job="csi-provisioner", instance="a", namespace="n"}', values: '3+0x60'}
   - {series: 'csistoragecapacities_desired_current{job="csi-provisioner", instance="a", namespace="n"}', values: '3+0x60'}
   - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n"}', values: '0 1 1 0+0x60'}
-  - {series: 'controller_persistentvolume_save_failed_total{job="csi-provisioner", namespace="n"}', values: '0+0x60'}
+  - {series: 'controller_persistentvolume_save_failing{job="csi-provisioner", namespace="n"}', values: '0+0x60'}
   - {series: 'controller_operation_leases_enabled{job="csi-provisioner", namespace="n"}', values: '1+0x60'}
   - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", reason="failed"}', values: '0+0x60'}
   - {series: 'controller_operations_reported{job="csi-provisioner", namespace="n"}', values: '0+0x60'}
@@ -39,11 +39,11 @@ tests:
   input_series:
   - {series: 'up{job="csi-provisioner", instance="a", namespace="n"}', values: '1+0x60'}
   - {series: 'workqueue_depth{job="csi-provisioner", instance="a", namespace="n", pod="p", name="claims"}', values: '5+0x60'}
-  - {series: 'controller_persistentvolumeclaim_attempts_failed_total{job="csi-provisioner", instance="a", namespace="n", pod="p", class="c", reason="DriverError"}', values: '0+1x60'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", instance="a", namespace="n", pod="p", class="c"}', values: '1+0x60'}
   - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", instance="a", namespace="n", pod="p", class="slow", source="clone", le="600"}', values: '0+8x60'}
   - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", instance="a", namespace="n", pod="p", class="slow", source="clone", le="1200"}', values: '0+10x60'}
   - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", instance="a", namespace="n", pod="p", class="slow", source="clone", le="+Inf"}', values: '0+10x60'}
-  - {series: 'controller_persistentvolume_delete_failed_total{job="csi-provisioner", instance="a", namespace="n", pod="p", class="c"}', values: '0+1x60'}
+  - {series: 'controller_persistentvolume_delete_failing{job="csi-provisioner", instance="a", namespace="n", pod="p", class="c"}', values: '1+0x60'}
   - {series: 'workqueue_longest_running_processor_seconds{job="csi-provisioner", instance="a", namespace="n", pod="p", name="claims"}', values: '0+60x60'}
   - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", instance="a", namespace="n", pod="p", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="OK"}', values: '0+1x60'}
   - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", instance="a", namespace="n", pod="p", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0+3x60'}
@@ -57,7 +57,7 @@ tests:
   - {series: 'controller_volumes_reported_total{job="csi-provisioner", instance="a", namespace="n", reason="failed"}', values: '0+0x30 1+0x30'}
   - {series: 'controller_volumes_reported_total{job="csi-provisioner", instance="b", namespace="n", reason="unattended"}', values: '_x30 1+0x30'}
   - {series: 'controller_operations_reported{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '1+0x60'}
-  - {series: 'controller_persistentvolume_save_failed_total{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '0+1x60'}
+  - {series: 'controller_persistentvolume_save_failing{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '1+0x60'}
   - {series: 'csistoragecapacities_desired_goal{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '3+0x60'}
   - {series: 'csistoragecapacities_desired_current{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '2+0x60'}
   - {series: 'csistoragecapacities_obsolete{job="csi-provisioner", instance="a", namespace="n", pod="p"}', values: '1+0x60'}
@@ -127,3 +127,107 @@ tests:
     eval_time: 20m
     exp_samples:
     - {labels: '{alertname="CSIProvisionerAbsent"}', value: 1}
+
+- name: two drivers in one namespace and job, and the pods of one are down
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="nfs-7d9c8b6f54-x2x4z", pod="nfs-7d9c8b6f54-x2x4z"}', values: '1+0x30'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="nfs-7d9c8b6f54-x2x4z", pod="nfs-7d9c8b6f54-x2x4z", driver_name="nfs"}', values: '1+0x30'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="nfs-7d9c8b6f54-x2x4z", pod="nfs-7d9c8b6f54-x2x4z", name="claims"}', values: '0+0x30'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="nfs-5f6b7c9d8-k8m2p", pod="nfs-5f6b7c9d8-k8m2p"}', values: '0+0x30'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="smb-6c5d4b7f9d-q7w8r", pod="smb-6c5d4b7f9d-q7w8r"}', values: '1 1 0+0x28'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="smb-6c5d4b7f9d-q7w8r", pod="smb-6c5d4b7f9d-q7w8r", driver_name="smb"}', values: '1 1 stale'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="smb-6c5d4b7f9d-q7w8r", pod="smb-6c5d4b7f9d-q7w8r", name="claims"}', values: '0 0 stale'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="smb-6c5d4b7f9d-t5v6b", pod="smb-6c5d4b7f9d-t5v6b"}', values: '0+0x30'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="never-started-0", pod="never-started-0"}', values: '0+0x30'}
+  promql_expr_test:
+  - expr: count by (alertname, workload) (ALERTS{alertstate="firing"})
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerDown", workload="smb"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerDown", workload="never-started"}', value: 1}
+
+- name: two drivers in one namespace and job, and the pods of one are gone
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0"}', values: '1+0x30'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0", driver_name="nfs"}', values: '1+0x30'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0", name="claims"}', values: '0+0x30'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="smb-0", pod="smb-0"}', values: '1 1 stale'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="smb-0", pod="smb-0", driver_name="smb"}', values: '1 1 stale'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="smb-0", pod="smb-0", name="claims"}', values: '0 0 stale'}
+  promql_expr_test:
+  - expr: count by (alertname, driver_name) (ALERTS{alertstate="firing"})
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerAbsent", driver_name="smb"}', value: 1}
+
+- name: one of two drivers was rolled back, and two sidecars of external-provisioner lead
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="smb-6c5d4b7f9d-q7w8r", pod="smb-6c5d4b7f9d-q7w8r"}', values: '1 1 stale'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="smb-6c5d4b7f9d-q7w8r", pod="smb-6c5d4b7f9d-q7w8r", driver_name="smb"}', values: '1 1 stale'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="smb-6c5d4b7f9d-q7w8r", pod="smb-6c5d4b7f9d-q7w8r", name="claims"}', values: '0 0 stale'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="smb-5f6b7c9d8-k8m2p", pod="smb-5f6b7c9d8-k8m2p"}', values: '1+0x30'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0"}', values: '1+0x30'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="smb-5f6b7c9d8-k8m2p", driver_name="smb", method_name="/csi.v1.Controller/ControllerGetCapabilities"}', values: '1+0x30'}
+  - {series: 'leader_election_master_status{job="csi-provisioner", namespace="n", instance="smb-5f6b7c9d8-k8m2p"}', values: '1+0x30'}
+  - {series: 'leader_election_master_status{job="csi-provisioner", namespace="n", instance="nfs-0"}', values: '1+0x30'}
+  promql_expr_test:
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 20m
+    exp_samples: []
+
+- name: a deletion and a refused claim fail for two hours with few attempts, while others of their class succeed
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n"}', values: '1+0x130'}
+  - {series: 'controller_persistentvolume_delete_failing{job="csi-provisioner", namespace="n", class="c"}', values: '1+0x119 0+0x10'}
+  - {series: 'controller_persistentvolume_delete_failed_total{job="csi-provisioner", namespace="n", class="c"}', values: '11+0x59 12+0x70'}
+  - {series: 'controller_persistentvolume_delete_total{job="csi-provisioner", namespace="n", class="c"}', values: '0+1x130'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", namespace="n", class="c"}', values: '1+0x119 0+0x10'}
+  - {series: 'controller_persistentvolumeclaim_attempts_failed_total{job="csi-provisioner", namespace="n", class="c", reason="InvalidRequest"}', values: '1+0x130'}
+  promql_expr_test:
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 16m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerClaimsFail"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerVolumesAreNotDeleted"}', value: 1}
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 119m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerClaimsFail"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerVolumesAreNotDeleted"}', value: 1}
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 120m
+    exp_samples: []
+
+- name: saving fails for two minutes, and volumes wait for their delete delay
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n"}', values: '1+0x130'}
+  - {series: 'controller_persistentvolume_save_failed_total{job="csi-provisioner", namespace="n"}', values: '0 5 9 12+0x30'}
+  - {series: 'controller_persistentvolume_save_failing{job="csi-provisioner", namespace="n"}', values: '0 1 1 0+0x30'}
+  - {series: 'controller_persistentvolume_delete_delayed{job="csi-provisioner", namespace="n", class="c"}', values: '100+0x30'}
+  promql_expr_test:
+  - expr: count_over_time(ALERTS{alertstate="firing"}[30m])
+    eval_time: 30m
+    exp_samples: []
+
+- name: a replaced request is for information, other reports warn
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n"}', values: '1+0x130'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", reason="replaced"}', values: '0 0 1+0x130'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", reason="retained"}', values: '0 0 1+0x130'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", reason="shared"}', values: '0 0 1+0x130'}
+  promql_expr_test:
+  - expr: count by (alertname, reason, severity) (ALERTS{alertstate="firing"})
+    eval_time: 10m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerRequestReplaced", reason="replaced", severity="info"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerVolumesReported", reason="retained", severity="warning"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerVolumesReported", reason="shared", severity="warning"}', value: 1}
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 70m
+    exp_samples: []
