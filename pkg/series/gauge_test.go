@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
-
 )
 
 func TestGaugeHasOnlyClassesThatExist(t *testing.T) {
