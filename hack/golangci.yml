@@ -355,6 +355,7 @@ linters:
             - k8s.io/apimachinery/pkg/
             - k8s.io/client-go/
             - k8s.io/component-helpers/storage/ephemeral$
+            - k8s.io/component-helpers/storage/volume$
             - k8s.io/klog/v2$
             - k8s.io/utils/ptr$
             - sigs.k8s.io/gateway-api/

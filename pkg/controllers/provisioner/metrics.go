@@ -75,6 +75,20 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 	if cfg.Registerer == nil {
 		return m, nil
 	}
+	for _, collector := range append(m.gauges(states),
+		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal,
+		m.PersistentVolumeClaimProvisionDurationSeconds,
+		m.saveFailed, m.extraVolumes, m.reported, m.endToEnd, m.attemptsFailed, m.claimsIgnored,
+	) {
+		if err := cfg.Registerer.Register(collector); err != nil {
+			return nil, err
+		}
+	}
+	return m, nil
+}
+
+// gauges returns the metrics that are counted at each scrape.
+func (m *metrics) gauges(states *states) []prometheus.Collector {
 	outstanding := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller", Name: "unanswered_creates",
 		Help: "CreateVolume operations with unknown result: a volume may exist in the storage system.",
@@ -91,16 +105,7 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 		Subsystem: "controller", Name: "persistentvolume_save_failing",
 		Help: "Created volumes whose PersistentVolume could not be saved so far.",
 	}, func() float64 { return float64(len(m.failing.classes(true))) })
-	for _, collector := range []prometheus.Collector{
-		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal,
-		m.PersistentVolumeClaimProvisionDurationSeconds, claimsFailing, savesFailing,
-		m.saveFailed, m.extraVolumes, m.reported, outstanding, m.endToEnd, m.attemptsFailed, m.claimsIgnored,
-	} {
-		if err := cfg.Registerer.Register(collector); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	return []prometheus.Collector{outstanding, claimsFailing, savesFailing}
 }
 
 func newReported() *prometheus.CounterVec {
