@@ -170,7 +170,7 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 	}
 	// A claim that got another volume while this one was created for it has never used it, and never can.
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
-	if name, err := s.VolumeName(claim.UID); err == nil && name == pv.Name && boundElsewhere {
+	if boundElsewhere && s.NamedForItsClaim(pv) {
 		return nil
 	}
 	return fmt.Errorf("%w: PersistentVolume %s refers to claim %s/%s", ErrClaimExists, pv.Name, claim.Namespace, claim.Name)

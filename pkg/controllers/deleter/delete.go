@@ -46,25 +46,13 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	if next, waits := c.awaitDelay(ctx, pv); waits {
 		return next
 	}
-	release, ok := c.locks.Try(func() { c.queue.Add(name) }, c.lockNames(pv)...)
+	release, ok := c.locks.Try(func() { c.queue.Add(name) }, c.settings.LockNames(pv)...)
 	if !ok {
 		return c.await(ctx, pv, errLocked)
 	}
 	defer release()
 	c.creations.PVExists(ctx, pv)
 	return c.delete(ctx, pv)
-}
-
-// lockNames returns the volume names to lock. The name of pv differs from the name of its claim's volume if the flags
-// that define names have changed since pv was created.
-func (c *Controller) lockNames(pv *corev1.PersistentVolume) []string {
-	names := []string{pv.Name}
-	if ref := pv.Spec.ClaimRef; ref != nil && ref.UID != "" {
-		if name, err := c.settings.VolumeName(ref.UID); err == nil && name != pv.Name {
-			names = append(names, name)
-		}
-	}
-	return names
 }
 
 // delete deletes the volume, once, and then the PersistentVolume. The caller holds the lock of the volume.
