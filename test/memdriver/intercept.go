@@ -3,6 +3,7 @@ package memdriver
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -141,6 +142,9 @@ func (d *Driver) perform(ctx, life context.Context, t task) reply {
 	})
 	select {
 	case done := <-answered:
+		if errors.Is(done.err, errGoingAway) {
+			<-ctx.Done() // a killed driver sends no status: Stop breaks the connection first
+		}
 		return done
 	case <-ctx.Done():
 		return reply{err: status.FromContextError(ctx.Err()).Err()}
