@@ -2,23 +2,17 @@ package chaos
 
 import (
 	"net/http"
-	"strings"
 
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
-// isWrite reports whether the request changes an object that provisioning depends on. Events and access reviews do not count, and
-// of Leases only those of operations.
+// isWrite reports whether the request changes an object that provisioning depends on. Events and access reviews do not count.
+// All Leases do, also their creation, which can carry a record: the tests that ask run without leader election.
 func isWrite(r *http.Request) bool {
 	switch r.Method {
 	case http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete:
-		switch resourceOf(r) {
-		case "events", "selfsubjectaccessreviews":
-			return false
-		case "leases":
-			return strings.Contains(r.URL.Path, "-op-")
-		}
-		return true
+		resource := resourceOf(r)
+		return resource != "events" && resource != "selfsubjectaccessreviews"
 	}
 	return false
 }
