@@ -36,7 +36,7 @@ CLUSTER_TEST := $(TEST) -p=2 -parallel=4 $(TESTARGS)
 UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/cluster/...
 # Packages start in the order of their first mention, so the longest come first.
-E2E = ./test/e2e ./test/chaos \
+E2E = ./test/e2e ./test/chaos ./test/duel \
 	$$($(GO) list $(TAGS) ./test/... | grep -v -E '/test/(bench|cluster|fixture|integration|memdriver|node)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days.

@@ -1,0 +1,171 @@
+package duel
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+)
+
+// useVolumes writes to the volume of each bound claim, and fails the test if anything that was written is gone.
+func (s *stage) useVolumes() {
+	handles := map[string]string{}
+	for name, claim := range s.living {
+		if pv := s.seen.boundPV(claim); pv != nil {
+			handles[name] = pv.Spec.CSI.VolumeHandle
+		}
+	}
+	exists := map[string]bool{}
+	for _, volume := range s.Driver.Volumes() {
+		exists[volume.ID] = true
+	}
+	for name, handle := range handles {
+		// A DeleteVolume that was sent before the claim's first call may overtake it in the driver. No data is there yet.
+		if !exists[handle] && s.backend.habits.DirectoryParameter != "" || s.data[handle] != "" {
+			continue
+		}
+		s.note("claim %s writes to %s", name, handle)
+		s.data[handle] = s.living[name].UID
+	}
+	for handle := range s.data {
+		if !exists[handle] {
+			s.t.Fatalf("DATA LOST: volume %s is gone", handle)
+		}
+	}
+}
+
+// countVolumes fails the test if the driver has made too many volumes for one claim.
+func (s *stage) countVolumes() {
+	most := 1
+	if s.backend.habits.NamesPerSegment && s.mayReplaceRequest() {
+		most = len(s.nodes)
+	}
+	count := func(name, id string) {
+		if id != "" && !slices.Contains(s.made[name], id) {
+			s.made[name] = append(s.made[name], id)
+		}
+		if len(s.made[name]) > most && !s.wentUnrecorded() {
+			s.t.Fatalf("TOO MANY VOLUMES: %v for %s, want at most %d", s.made[name], name, most)
+		}
+	}
+	for _, volume := range s.Driver.Volumes() {
+		count(volume.Name, volume.ID)
+	}
+	for _, call := range s.Driver.Calls("CreateVolume") { // those that were deleted between two looks
+		count(call.Key, call.VolumeID())
+	}
+}
+
+// callsFor returns the calls of CreateVolume for the claim.
+func (s *stage) callsFor(claim *corev1.PersistentVolumeClaim) []memdriver.Call {
+	return slices.DeleteFunc(s.Driver.Calls("CreateVolume"), func(call memdriver.Call) bool { return call.Key != volumeName(claim) })
+}
+
+// notRequested lists the living claims of which the driver has not heard.
+func (s *stage) notRequested() (left []string) {
+	for name, claim := range s.living {
+		if len(s.callsFor(claim)) == 0 {
+			left = append(left, "NOT SERVED: no call for claim "+name)
+		}
+	}
+	return left
+}
+
+// unserved lists the living claims that are not bound. Users take the way out that an event names.
+func (s *stage) unserved() (left []string) {
+	const wayOut = "create the claim again"
+	for _, name := range slices.Sorted(maps.Keys(s.living)) {
+		claim := s.living[name]
+		if s.seen.boundPV(claim) != nil {
+			continue
+		}
+		left = append(left, "NOT SERVED: claim "+name+" is not bound")
+		if s.blockedByEarlierVolume(claim) && (s.mayReplaceRequest() && s.seen.warned(claim.UID, wayOut) || s.wentUnrecorded()) {
+			s.note("claim %s is told to %s", name, wayOut)
+			s.renewClaim(name)
+		}
+	}
+	return left
+}
+
+// blockedByEarlierVolume reports whether the driver has refused the last, valid request because it has another volume
+// of that name.
+func (s *stage) blockedByEarlierVolume(claim *corev1.PersistentVolumeClaim) bool {
+	calls := slices.DeleteFunc(s.callsFor(claim), func(call memdriver.Call) bool { return !call.Ended() })
+	if len(calls) == 0 {
+		return false
+	}
+	last := calls[len(calls)-1]
+	return last.Code == codes.AlreadyExists && last.Create().GetParameters()[tierKey] == s.tier
+}
+
+// unsettled lists the operations and deletions that the sidecar still has to finish.
+func (s *stage) unsettled() (left []string) {
+	// An orphaned request that can never succeed may be repeated for hours.
+	hopeless := []string{mistyped}
+	if s.backend.reach == oneNode {
+		for _, n := range s.nodes[:s.gone] {
+			hopeless = append(hopeless, fmt.Sprintf(`"selectedNode":%q`, n.name))
+		}
+	}
+	for _, record := range s.seen.records(s.Namespace) {
+		if !slices.ContainsFunc(hopeless, func(mark string) bool { return strings.Contains(record, mark) }) {
+			left = append(left, "an operation does not end: "+record)
+		}
+	}
+	for _, pv := range s.seen.pvsOf(s.Driver.Name()) {
+		namesake := s.living[pv.Spec.ClaimRef.Name]
+		switch {
+		case s.retain, namesake != nil && namesake.UID == pv.Spec.ClaimRef.UID:
+		case namesake != nil && s.backend.habits.DirectoryParameter != "" && s.seen.warned(pv.UID, volumeName(namesake)):
+			// It waits for the claim that has its directory now.
+		default:
+			left = append(left, fmt.Sprintf("PersistentVolume %s is %s, and is not deleted", pv.Name, pv.Status.Phase))
+		}
+	}
+	return left
+}
+
+// leaked lists the volumes that neither Kubernetes nor the administrator knows of.
+func (s *stage) leaked() (left []string) {
+	known := map[string]bool{}
+	for _, pv := range s.seen.pvsOf(s.Driver.Name()) {
+		known[memdriver.Place(pv.Spec.CSI.VolumeHandle)] = true
+	}
+	for _, volume := range s.Driver.Volumes() {
+		if known[memdriver.Place(volume.ID)] || s.onGoneNode(volume) {
+			continue
+		}
+		if !s.logged("Look for a volume in the storage system", volume.Name) && !s.wentUnrecorded() {
+			left = append(left, fmt.Sprintf("LEAKED: volume %s (%s) has no PersistentVolume and no report", volume.ID, volume.Name))
+		}
+	}
+	return left
+}
+
+// onGoneNode reports whether the volume was a local disk of a node that has left.
+func (s *stage) onGoneNode(volume memdriver.Volume) bool {
+	return s.backend.reach == oneNode &&
+		slices.ContainsFunc(s.nodes[:s.gone], func(n node) bool { return maps.Equal(volume.Segment, s.segmentOf(n)) })
+}
+
+// wentUnrecorded reports whether a sidecar has warned that it goes on without records, as it does when a loaded API
+// server takes seconds for a write. A restart may then lose a request, but still no data.
+func (s *stage) wentUnrecorded() bool { return s.logged("Operations cannot be recorded", "") }
+
+// logged reports whether a sidecar has logged the message with the detail.
+func (s *stage) logged(message, detail string) bool {
+	for _, process := range s.sidecars {
+		for line := range strings.Lines(process.Log()) {
+			if strings.Contains(line, message) && strings.Contains(line, detail) {
+				return true
+			}
+		}
+	}
+	return false
+}
