@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
@@ -17,15 +14,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // forgetWord is the word after "operations" that ends operations.
 const forgetWord = "forget"
 
 const operationsHelp = `csi-provisioner operations lists the CreateVolume operations that are in flight or were left unfinished, as
-Leases record them, on all nodes. "operations forget LEASE" ends one by hand: look for its volume in the storage
-system first, and remove it there.
+Leases record them, on all nodes. "operations forget LEASE" ends one by hand, and says whether its volume may be
+left in the storage system. An operation whose PersistentVolume exists is Finished: its record only delays a deletion.
 
 Usage: csi-provisioner operations [flags]
        csi-provisioner operations forget [flags] LEASE...
@@ -101,9 +97,20 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 		Version: query.ReportVersion, Driver: name, Namespace: search.Namespace, Operations: []operationReport{},
 		AllNamespaces: found.Scope == locate.Cluster && o.namespace == "", Notes: notes,
 	}
+	addOperations(ctx, &report, clients, records)
+	return report, nil
+}
+
+// addOperations looks up the PersistentVolumes and the last answers of the records.
+func addOperations(ctx context.Context, report *operationsReport, clients *cluster.Clients, records []operations.Record) {
 	for _, record := range records {
-		r := operationReportOf(record, time.Now())
-		if op := record.Operation; op != nil {
+		saved, unseen := locate.IsSaved(ctx, clients.Caches, locate.Described(record))
+		r := operationReportOf(record, saved, time.Now())
+		if r.PersistentVolumeUnknown = unseen != nil; unseen != nil && !slices.ContainsFunc(report.Operations, isUnknown) {
+			report.Notes = append(report.Notes,
+				fmt.Sprintf("Whether PersistentVolumes exist is unknown, so that operations may have finished: %v.", unseen))
+		}
+		if op := record.Operation; op != nil && r.State != operationFinished {
 			failure, err := explain.LastFailure(ctx, clients.Core, op.Claim.Namespace, op.Claim.UID)
 			r.LastAnswerUnknown = err != nil
 			if failure != nil {
@@ -112,8 +119,9 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 		}
 		report.Operations = append(report.Operations, r)
 	}
-	return report, nil
 }
+
+func isUnknown(r operationReport) bool { return r.PersistentVolumeUnknown }
 
 // driverName returns the driver whose operations are meant, "" for all.
 func (o *command) driverName(ctx context.Context) (string, error) {
@@ -149,49 +157,4 @@ func (o *command) narrow(found locate.Operations) (records []operations.Record, 
 		notes = append(notes, fmt.Sprintf("Further operations are unknown: %v.", err))
 	}
 	return records, notes
-}
-
-// forgotten has a line for each operation that was ended by hand.
-type forgotten []string
-
-// WriteTable implements query.Answer.
-func (f forgotten) WriteTable(w io.Writer, _ bool) { fmt.Fprintln(w, strings.Join(f, "\n")) }
-
-// forget ends the operations in the named Leases. It stops at the first error.
-func forget(
-	ctx context.Context, search locate.Search, records []operations.Record, names []string,
-) (query.Answer, error) {
-	var ended forgotten
-	for _, name := range names {
-		record, err := recordNamed(records, name, search.Namespace)
-		if err != nil {
-			return ended, err
-		}
-		lease := record.Lease.DeepCopy()
-		lease.Annotations[wellknown.AnnForgetOperation] = "true"
-		if _, err := search.Client.CoordinationV1().Leases(lease.Namespace).Update(ctx, lease, metav1.UpdateOptions{}); err != nil {
-			return ended, fmt.Errorf("annotate Lease %s: %w", name, err)
-		}
-		volume := "the volume that it names"
-		if op := record.Operation; op != nil {
-			volume = fmt.Sprintf("volume %q of claim %s/%s", op.VolumeName, op.Claim.Namespace, op.Claim.Name)
-		}
-		ended = append(ended, fmt.Sprintf("Lease %s: the sidecar ends the operation within 30 seconds. "+
-			"If the driver has created %s, delete it in the storage system: Kubernetes does not know of it.", name, volume))
-	}
-	return ended, nil
-}
-
-// recordNamed returns the operation in the Lease of that name: the one in the namespace, else the only one.
-func recordNamed(records []operations.Record, name, namespace string) (operations.Record, error) {
-	named := slices.DeleteFunc(slices.Clone(records), func(r operations.Record) bool { return r.Lease.Name != name })
-	switch i := slices.IndexFunc(named, func(r operations.Record) bool { return r.Lease.Namespace == namespace }); {
-	case i >= 0:
-		return named[i], nil
-	case len(named) == 1:
-		return named[0], nil
-	case len(named) > 1:
-		return operations.Record{}, fmt.Errorf("several namespaces have an operation in a Lease %s: give --namespace", name)
-	}
-	return operations.Record{}, fmt.Errorf("no Lease %s has an operation: see \"csi-provisioner operations\"", name)
 }

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
@@ -18,6 +20,7 @@ const (
 	operationHeld      = "InFlight"    // a process holds the Lease
 	operationLeft      = "Left"        // no process holds and renews the Lease
 	operationForgotten = "Forgotten"   // ended by hand, not yet processed by the sidecar
+	operationFinished  = "Finished"    // the record only delays the deletion of the volume
 	operationBroken    = "NotReplayed" // it cannot be parsed, or belongs into another Lease
 )
 
@@ -51,36 +54,47 @@ type operationReport struct {
 	LastAnswerUnknown bool `json:"lastAnswerUnknown,omitempty"`
 	// Problem is why the operation is not continued.
 	Problem string `json:"problem,omitempty"`
+	// PersistentVolume has the volume of the operation. PersistentVolumeUnknown is set if that cannot be looked up.
+	PersistentVolume        string `json:"persistentVolume,omitempty"`
+	PersistentVolumeUnknown bool   `json:"persistentVolumeUnknown,omitempty"`
+	// EndsAt is when a finished operation stops delaying the deletion, if its record says so.
+	EndsAt time.Time `json:"endsAt,omitzero"`
 }
 
-func operationReportOf(record operations.Record, now time.Time) operationReport {
-	r := operationReport{Lease: record.Lease.Name, Namespace: record.Lease.Namespace, State: operationLeft}
+// operationReportOf describes a record. saved is whether a PersistentVolume has its volume.
+func operationReportOf(record operations.Record, saved bool, now time.Time) operationReport {
+	r := operationReport{Lease: record.Lease.Name, Namespace: record.Lease.Namespace, State: operationLeft, EndsAt: record.EndsAt()}
 	if record.Lease.Spec.HolderIdentity != nil {
 		r.Holder = *record.Lease.Spec.HolderIdentity
 	}
 	if since := record.Since(); !since.IsZero() {
 		r.AgeSeconds = int64(now.Sub(since) / time.Second)
 	}
-	if op := record.Operation; op != nil {
+	if op := locate.Described(record); op.VolumeName != "" {
 		r.Claim, r.ClaimUID = op.Claim.Namespace+"/"+op.Claim.Name, string(op.Claim.UID)
 		r.Driver, r.Volume, r.Node = op.Driver, op.VolumeName, op.Node
+	}
+	if saved {
+		r.PersistentVolume = r.Volume
 	}
 	switch {
 	case record.Err != nil:
 		r.State, r.Problem = operationBroken, record.Err.Error()
 	case record.Forgotten:
 		r.State = operationForgotten
+	case saved, record.Finished():
+		r.State = operationFinished
 	case record.Held(now):
 		r.State = operationHeld
 	}
 	return r
 }
 
-// maxAnswerBytes limits the column LAST ANSWER.
+// maxAnswerBytes limits the column LAST ANSWER, unless the table is wide.
 const maxAnswerBytes = 80
 
 // WriteTable implements query.Answer.
-func (r operationsReport) WriteTable(w io.Writer, _ bool) {
+func (r operationsReport) WriteTable(w io.Writer, wide bool) {
 	if len(r.Operations) == 0 {
 		fmt.Fprintln(w, r.noOperation())
 	} else {
@@ -88,9 +102,9 @@ func (r operationsReport) WriteTable(w io.Writer, _ bool) {
 	}
 	for _, op := range r.Operations {
 		age := duration.HumanDuration(time.Duration(op.AgeSeconds) * time.Second)
-		last := query.OrNone(text.Cut(cmp.Or(op.Problem, op.LastAnswer), maxAnswerBytes))
-		if op.LastAnswerUnknown {
-			last = "<unknown>"
+		last := strings.Join(strings.Fields(op.outcome()), " ")
+		if !wide {
+			last = text.Cut(last, maxAnswerBytes)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 			op.Lease, op.State, age, query.OrNone(op.Claim), query.OrNone(op.Volume), op.Namespace, query.OrNone(op.Node), last)
@@ -98,6 +112,21 @@ func (r operationsReport) WriteTable(w io.Writer, _ bool) {
 	for _, note := range r.Notes {
 		query.WriteWrapped(w, "", note)
 	}
+}
+
+// outcome returns the column LAST ANSWER.
+func (op operationReport) outcome() string {
+	switch {
+	case op.Problem != "" && op.PersistentVolume != "":
+		return "its PersistentVolume exists; " + op.Problem
+	case op.State == operationFinished && !op.EndsAt.IsZero():
+		return "OK; the record delays a deletion until " + op.EndsAt.UTC().Format(time.RFC3339)
+	case op.State == operationFinished:
+		return "OK; its PersistentVolume exists"
+	case op.LastAnswerUnknown:
+		return "<unknown>"
+	}
+	return query.OrNone(cmp.Or(op.Problem, op.LastAnswer))
 }
 
 // noOperation says where no operation was found.
