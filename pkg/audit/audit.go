@@ -247,9 +247,9 @@ func missing(pv *corev1.PersistentVolume, id string) PersistentVolume {
 }
 
 // readClaims counts the unbound claims of the driver, and names the one that a volume is being provisioned for, where
-// the volume's ID contains its name.
+// the volume's ID contains its name or the claim's UID.
 func (a *auditor) readClaims(ctx context.Context) error {
-	unbound := map[string]string{} // volume name → claim
+	unbound, byUID := map[string]string{}, map[string]string{} // volume name or UID → claim
 	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, a.cfg.Client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List) {
 		if err != nil {
 			return fmt.Errorf("list PersistentVolumeClaims: %w", err)
@@ -263,10 +263,11 @@ func (a *auditor) readClaims(ctx context.Context) error {
 		}
 		a.report.UnboundClaims++
 		unbound[name] = claim.Namespace + "/" + claim.Name
+		byUID[string(claim.UID)] = unbound[name]
 	}
 	for i := range a.report.Unaccounted {
 		v := &a.report.Unaccounted[i]
-		v.Claim = claimIn(v.ID, a.cfg.VolumeNamePrefix, unbound)
+		v.Claim = cmp.Or(claimIn(v.ID, a.cfg.VolumeNamePrefix, unbound), claimByUID(v.ID, byUID))
 	}
 	return nil
 }

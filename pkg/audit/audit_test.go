@@ -385,3 +385,14 @@ func TestRunSurvivesBrokenPaging(t *testing.T) {
 		})
 	}
 }
+
+func TestClaimByUID(t *testing.T) {
+	t.Parallel()
+	const uid = "0a1b2c3d-0000-4000-8000-0123456789ab"
+	claims := map[string]string{uid: "ns/a"}
+	for id, want := range map[string]string{"ffffffff-0000-4000-8000-0123456789ab/ns-a-" + uid + "#1": "ns/a", "ns-a-" + uid[:30]: ""} {
+		if got := claimByUID(id, claims); got != want {
+			t.Errorf("%q: claim %q, want %q", id, got, want)
+		}
+	}
+}

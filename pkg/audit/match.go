@@ -2,6 +2,7 @@ package audit
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -50,6 +51,19 @@ func claimIn(id, prefix string, claims map[string]string) string {
 		}
 		at += next
 		if claim, ok := claims[id[at:at+length]]; ok {
+			return claim
+		}
+	}
+	return ""
+}
+
+var uuid = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+
+// claimByUID returns the claim whose UID the ID contains, "" for none. Names from --volume-name-template, or from
+// earlier flags, have only that in common.
+func claimByUID(id string, claims map[string]string) string {
+	for _, uid := range uuid.FindAllString(id, -1) {
+		if claim, ok := claims[uid]; ok {
 			return claim
 		}
 	}
