@@ -54,6 +54,13 @@ func (o *Base) ConnectDriver(ctx context.Context) (driver.Identity, *driver.Driv
 	return driver.Identity{}, nil, err
 }
 
+// controllerCapabilities are the numbers by name, with one that drivers still announce although CSI has dropped its name.
+var controllerCapabilities = func() map[string]int32 {
+	all := maps.Clone(csi.ControllerServiceCapability_RPC_Type_value)
+	all["VOLUME_CONDITION"] = 11
+	return all
+}()
+
 // IdentityOf returns the identity of a driver with these plugin and controller capabilities. The error for unknown ones
 // lists the known.
 func IdentityOf(name string, capabilities []string) (driver.Identity, error) {
@@ -61,7 +68,7 @@ func IdentityOf(name string, capabilities []string) (driver.Identity, error) {
 	var unknown []string
 	for _, capability := range capabilities {
 		capability = strings.TrimSpace(capability)
-		if value, ok := csi.ControllerServiceCapability_RPC_Type_value[capability]; ok && value != 0 {
+		if value := controllerCapabilities[capability]; value != 0 {
 			id.Controller[csi.ControllerServiceCapability_RPC_Type(value)] = struct{}{}
 			id.Plugin[csi.PluginCapability_Service_CONTROLLER_SERVICE] = struct{}{}
 		} else if value, ok := csi.PluginCapability_Service_Type_value[capability]; ok && value != 0 {
@@ -79,7 +86,7 @@ func IdentityOf(name string, capabilities []string) (driver.Identity, error) {
 
 // knownCapabilities returns the names of all capabilities, sorted.
 func knownCapabilities() []string {
-	names := append(slices.Collect(maps.Keys(csi.ControllerServiceCapability_RPC_Type_value)),
+	names := append(slices.Collect(maps.Keys(controllerCapabilities)),
 		slices.Collect(maps.Keys(csi.PluginCapability_Service_Type_value))...)
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "UNKNOWN" })
@@ -89,11 +96,20 @@ func knownCapabilities() []string {
 func CapabilityNames(id driver.Identity) []string {
 	names := []string{}
 	for c := range id.Plugin {
-		names = append(names, c.String())
+		names = append(names, capabilityName("plugin", csi.PluginCapability_Service_Type_value, int32(c)))
 	}
 	for c := range id.Controller {
-		names = append(names, c.String())
+		names = append(names, capabilityName("controller", controllerCapabilities, int32(c)))
 	}
 	slices.Sort(names)
 	return names
+}
+
+func capabilityName(kind string, known map[string]int32, number int32) string {
+	for name, value := range known {
+		if value == number {
+			return name
+		}
+	}
+	return fmt.Sprintf("unknown %s capability %d", kind, number)
 }

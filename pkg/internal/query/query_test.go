@@ -30,3 +30,13 @@ func TestCommandsOnlyRead(t *testing.T) {
 		t.Errorf("requests %q came through", seen)
 	}
 }
+
+func TestCapabilitiesWithoutANameInTheSpecification(t *testing.T) {
+	t.Parallel()
+	id, err := IdentityOf("d", []string{"VOLUME_CONDITION"})
+	id.Controller[42] = struct{}{}
+	want := []string{"CONTROLLER_SERVICE", "VOLUME_CONDITION", "unknown controller capability 42"}
+	if got := CapabilityNames(id); err != nil || !id.Controller.Has(11) || !slices.Equal(got, want) {
+		t.Errorf("%q, %v", got, err)
+	}
+}
