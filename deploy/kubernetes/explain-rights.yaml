@@ -1,4 +1,4 @@
-# Permissions for `csi-provisioner explain`. Bind this ClusterRole to users who are not administrators. It grants no writes and
+# Permissions for `csi-provisioner status` and `explain`. Bind this ClusterRole to users who are not administrators. It grants no writes and
 # no access to secrets. The sidecar does not need it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -41,4 +41,11 @@ rules:
 # To find the sidecar and operations in flight, also for `csi-provisioner operations`.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
+  verbs: [list]
+# To tell why a driver has no active sidecar.
+- apiGroups: [apps]
+  resources: [deployments, statefulsets, daemonsets]
+  verbs: [list]
+- apiGroups: [storage.k8s.io]
+  resources: [csidrivers]
   verbs: [list]

@@ -15,6 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -31,12 +33,15 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 	if err != nil {
 		return nil, err
 	}
-	e := &ClaimExplanation{Claim: claim}
+	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{node: volume.SelectedNode(claim)}}
 	if err := x.explainClaim(ctx, e); err != nil {
 		return nil, err
 	}
 	x.observeClaim(ctx, e)
 	x.observeSidecar(&e.Explanation, e.record)
+	if e.Plan != nil && e.Answer != AnswerRefuse && e.Answer != AnswerNoDriver {
+		x.noteCall(e)
+	}
 	x.conclude(&e.Explanation)
 	if s := x.Surroundings; s != nil && s.OthersErr != nil { // the status does not depend on them
 		e.doubt("NoOperation", s.OthersErr.Error())
@@ -53,9 +58,10 @@ func (x *Explainer) explainClaim(ctx context.Context, e *ClaimExplanation) error
 		case op == nil, op.Claim.UID != e.Claim.UID:
 		case x.isCurrent(record, e.Claim) && (e.record == nil || op.Node == volume.SelectedNode(e.Claim)):
 			e.record = &record
+		case x.isFinished(record):
 		default:
-			strays = append(strays, describe(record))
-			e.notef("An earlier operation may have left a volume: see %s.", describe(record))
+			strays = append(strays, waits.Where(record))
+			e.tellf("An earlier operation may have left a volume: see %s.", waits.Where(record))
 		}
 	}
 	if e.record != nil {
@@ -101,6 +107,12 @@ func (x *Explainer) records(ctx context.Context) ([]operations.Record, error) {
 	return nil, nil
 }
 
+// isFinished reports whether the operation of a record has finished.
+func (x *Explainer) isFinished(record operations.Record) bool {
+	op := record.Operation
+	return record.Finished() || locate.HasVolume(x.Reader.Cache.PV(op.VolumeName), op, nil)
+}
+
 // isCurrent reports whether the claim waits for the operation. It does not if the claim has moved to another node, or
 // the sidecar to another namespace.
 func (x *Explainer) isCurrent(record operations.Record, claim *corev1.PersistentVolumeClaim) bool {
@@ -109,15 +121,6 @@ func (x *Explainer) isCurrent(record operations.Record, claim *corev1.Persistent
 		return false
 	}
 	return !record.Forgotten && (node == x.Reader.Node || node == volume.SelectedNode(claim))
-}
-
-// describe says where an operation is recorded.
-func describe(record operations.Record) string {
-	lease := "Lease " + record.Lease.Namespace + "/" + record.Lease.Name
-	if node := record.Operation.Node; node != "" {
-		return lease + " of node " + node
-	}
-	return lease
 }
 
 // explainNew explains a claim without an operation in flight.
@@ -160,7 +163,7 @@ func (x *Explainer) explainNode(ctx context.Context, e *ClaimExplanation, class 
 			return nil
 		}
 		e.setResults(stageNode, 2, "")
-		e.notef("No node is selected. After a delay this node calls GetCapacity, and sets itself as the selected node of the claim if the capacity is sufficient and no other node was faster.")
+		e.tellf("No node is selected. After a delay this node calls GetCapacity, and sets itself as the selected node of the claim if the capacity is sufficient and no other node was faster.")
 		return x.explainPlan(ctx, e, class, here, AnswerContend)
 	case nodedeployment.Ignored:
 	}
@@ -186,13 +189,14 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 	e.setResults(stageOperation, 1, "")
 	e.addStage(stageResume, provisioning.Check{Type: "NoPersistentVolume", Statement: "the volume has no PersistentVolume yet"},
 		provisioning.Check{Type: "SecretsUnchanged", Statement: "the StorageClass names the same secrets as when the operation started"})
-	e.notef("The operation is recorded in %s. It ends with the driver's answer, with the PersistentVolume, or with %q.",
-		describe(*e.record), "csi-provisioner operations forget")
 	e.Answer = AnswerNothing
-	if pv := x.Reader.ProvisionedPV(e.Claim); pv != nil {
-		e.setResults(stageResume, 0, fmt.Sprintf("PersistentVolume %s exists; the operation ends", pv.Name))
+	if x.isFinished(*e.record) {
+		e.setResults(stageResume, 0, fmt.Sprintf("PersistentVolume %s was saved, and the operation has finished", op.VolumeName))
+		e.notef("The operation has finished, and %s.", waits.OfFinished(*e.record, time.Now()).Cause)
 		return
 	}
+	e.tellf("The operation is recorded in %s. It ends with the driver's answer, with the PersistentVolume, or with %q.",
+		waits.Where(*e.record), "csi-provisioner operations forget")
 	plan := x.nextPlan(ctx, e, op)
 	if plan == nil {
 		e.setResults(stageResume, 2, "")
@@ -201,12 +205,11 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 	if cause := x.Reader.Settings.SecretsChanged(plan, x.Reader.Cache.Class(plan.Class.Name), e.Claim, x.Reader.Translator); cause != "" {
 		e.setResults(stageResume, 1, cause)
 		e.Answer = AnswerRefuse
-		e.notef("The operation of an earlier process continues when the StorageClass names these secrets again. Otherwise look for the volume in the storage system, and end the operation with \"csi-provisioner operations forget\".")
+		e.tellf("The operation of an earlier process continues when the StorageClass names these secrets again. Otherwise end it with \"csi-provisioner operations forget\", which says what to do about its volume.")
 		return
 	}
 	e.setResults(stageResume, 2, "")
 	e.Answer, e.Plan, e.SourceProtected = AnswerResume, plan, true
-	x.noteCall(e)
 }
 
 // nextPlan returns the plan for the next call of an open operation, nil if there is no call. The last answer of the driver is
@@ -218,7 +221,11 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 	case standing == provisioning.WaitingForNode:
 		e.Cause = "the driver is not called until a node that this sidecar serves is selected for the claim"
 		return nil
-	case standing == provisioning.Orphaned, class == nil, op.Node != x.Reader.Node:
+	case standing == provisioning.Orphaned:
+		e.tellf("The claim does not need the volume any more. The call is repeated so that no volume is leaked; " +
+			"if the StorageClass has changed, the operation ends with a report.")
+		return recorded.Plan
+	case class == nil, op.Node != x.Reader.Node:
 		return recorded.Plan
 	}
 	facts := x.Reader.Facts(ctx, e.Claim, class, provisioning.Placement{Node: volume.SelectedNode(e.Claim), Outstanding: true})
@@ -230,9 +237,10 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 		e.Cause = fmt.Sprintf("the StorageClass or the selected node has changed, and no new request can be made: %v", observed.Err)
 		return nil
 	case observed.NodeGone:
-		e.notef("The selected node does not exist. If it stays away, the claim is given back to the scheduler.")
+		e.tellf("The selected node does not exist. The request is repeated while the driver is at work, " +
+			"for at most an hour; otherwise the claim is given back to the scheduler.")
 	case call.Replaces:
-		e.notef("This request differs from the recorded one and replaces it.")
+		e.tellf("This request differs from the recorded one and replaces it.")
 	}
 	return call.Plan
 }
@@ -265,7 +273,6 @@ func (x *Explainer) explainPlan(ctx context.Context, e *ClaimExplanation, class 
 	case f.Snapshot != nil:
 		e.SourceProtected = slices.Contains(f.Snapshot.Finalizers, e.SourceFinalizer)
 	}
-	x.noteCall(e)
 	return nil
 }
 

@@ -17,12 +17,12 @@ identity, with --node-deployment for its node and, where nodes contend for a cla
 
 Usage: csi-provisioner explain [flags] NAME | pvc/NAME | NAMESPACE/NAME    a PersistentVolumeClaim
        csi-provisioner explain [flags] pv/NAME                             a PersistentVolume
-       csi-provisioner explain [flags] -A                                  all claims that wait for a volume
+       csi-provisioner explain [flags] -A                                  all claims and PersistentVolumes that wait
 
 As kubectl-csi_provisioner in the PATH it is a kubectl plugin: kubectl csi_provisioner explain NAME.
 
 It finds the sidecar and its arguments: in the sidecar's container by the running process, elsewhere by the
-driver's Leases. What it cannot see is unknown. All flags of csi-provisioner are accepted, and win over those
+driver's Leases and pods. What it cannot see is unknown. All flags of csi-provisioner are accepted, and win over those
 that it finds.
 
 As in kubectl, --kubeconfig has precedence over KUBECONFIG. Without these and --master it uses the service
@@ -37,7 +37,7 @@ type command struct {
 	claim     string
 	namespace string
 	pv        string
-	all       bool // unbound claims of all namespaces
+	all       bool // all objects that wait
 }
 
 // NewCommand returns the command explain of csi-provisioner. Only package app can use it.
@@ -49,7 +49,7 @@ func NewCommand(o *options.Options) query.Command {
 	e.Own.StringVarP(&e.namespace, "namespace", "n", "",
 		"The claim's `namespace`. Empty means that of the kubeconfig's context.")
 	e.Own.BoolVarP(&e.all, "all-namespaces", "A", false,
-		"Explain all unbound claims, one line each. With a socket or --driver, only those of that driver.")
+		"Explain all unbound and terminating claims and all pending deletions, one line each. With a socket or --driver, only those of that driver.")
 	e.Own.StringVar(&e.pv, "pv", "", "Explain the deletion of this PersistentVolume instead of a claim.")
 	e.AddDriver()
 	e.AddCapabilities()
@@ -61,12 +61,12 @@ func NewCommand(o *options.Options) query.Command {
 func (o *command) ValidateArgs(f *options.Findings) {
 	switch {
 	case o.all && (o.pv != "" || o.namespace != "" || len(o.Args) > 0):
-		f.Errorf("--all-namespaces explains all claims that are not bound: name no object and no namespace")
+		f.Errorf("--all-namespaces explains all objects that wait: name no object and no namespace")
 	case o.all:
 	case o.pv != "" && len(o.Args) > 0:
 		f.Errorf("explain either claim %s or --pv %s, not both", o.Args[0], o.pv)
 	case o.pv == "" && len(o.Args) == 0:
-		f.Errorf("name a claim to explain, or a PersistentVolume as pv/NAME; -A explains all claims that are not bound")
+		f.Errorf("name a claim to explain, or a PersistentVolume as pv/NAME; -A explains all that wait")
 	case len(o.Args) > 1:
 		f.Errorf("explain one claim at a time, not %q", o.Args)
 	case len(o.Args) == 1:

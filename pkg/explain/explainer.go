@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -49,7 +50,10 @@ type Surroundings struct {
 	// OthersErr is why Records may lack the operations of other sidecars, although it has all of this one.
 	OthersErr error
 
-	// pods are those of the namespace that was read last.
-	pods          *corev1.PodList
-	podsNamespace string
+	// health wins over Running and Cause: it has the state of the pods, in node deployment of the one on that node. Nil
+	// if they were not read.
+	health func(node string) locate.Health
+	// kubectl begins the commands that are printed; empty for the plain one.
+	kubectl string
+	pods    podCache
 }

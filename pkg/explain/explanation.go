@@ -32,10 +32,13 @@ const (
 	AnswerNothing Answer = "nothing"
 	// AnswerDelete: DeleteVolume is called.
 	AnswerDelete Answer = "delete"
-	// AnswerWait: DeleteVolume is called when the volume is detached.
+	// AnswerWait: DeleteVolume is called when the volume is detached, its delete delay is over, and its record is cleared.
 	AnswerWait Answer = "wait"
 	// AnswerNoDriver: nothing is done until the driver is connected.
 	AnswerNoDriver Answer = "noDriver"
+
+	// answerUnknown: the caller may not read what the controller reads.
+	answerUnknown Answer = "unknown"
 )
 
 // Result is the result of a check. The values are API.
@@ -80,6 +83,9 @@ type Explanation struct {
 	LastFailure *Failure
 	// Notes are sentences about what happens before and after the call, and what else may keep the object waiting.
 	Notes []string
+
+	node string   // the selected node of a claim
+	told []string // the Notes that are about this object, not about the ordinary course of things
 }
 
 // Failure is the newest Warning event of an object.
@@ -151,6 +157,12 @@ func (e *Explanation) firstCause(result Result) string {
 // failed reports whether the check of that type failed.
 func (e *Explanation) failed(checkType string) bool {
 	return slices.ContainsFunc(e.Checks, func(c Check) bool { return c.Type == checkType && c.Result == CheckFailed })
+}
+
+// tellf adds a note that the short output has too.
+func (e *Explanation) tellf(format string, args ...any) {
+	e.notef(format, args...)
+	e.told = append(e.told, e.Notes[len(e.Notes)-1])
 }
 
 func (e *Explanation) notef(format string, args ...any) {

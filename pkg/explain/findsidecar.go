@@ -1,7 +1,6 @@
 package explain
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +15,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // driverOfObject returns the driver of the claim or PersistentVolume to explain.
@@ -61,34 +59,64 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, 
 	if q.BesideSidecar || q.identity != nil { // with a socket or --capabilities the caller gives the arguments
 		return s, q.Options
 	}
-	if err != nil {
-		s.Assumed = append(s.Assumed, "defaults for the sidecar's arguments")
-		return s, q.Options
+	var deployed *locate.Deployed
+	if err == nil {
+		deployed, err = q.observeLeader(ctx, s, search, sidecar)
+	} else {
+		deployed, err = q.observePods(ctx, s, name)
 	}
-	opts, err := q.optionsOfPod(ctx, search, sidecar)
-	if err != nil {
-		s.Assumed = append(s.Assumed, fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err))
-	}
-	return s, cmp.Or(opts, q.Options)
+	return s, q.optionsOf(deployed, err, s)
 }
 
-// optionsOfPod returns the options of the sidecar as far as its pod tells them, nil if not at all.
-func (q *inquiry) optionsOfPod(
-	ctx context.Context, search locate.Search, holder locate.Sidecar,
-) (*options.Options, error) {
+// observeLeader adds the state of the pod that holds a Lease, and returns its sidecar.
+func (q *inquiry) observeLeader(ctx context.Context, s *Surroundings, search locate.Search, holder locate.Sidecar) (*locate.Deployed, error) {
 	pod, err := search.Pod(ctx, holder)
 	if err != nil {
 		return nil, err
 	}
-	sidecar, err := workload.Find(ctx, q.api.Core, pod, "")
+	deployed, err := locate.Survey{Client: q.api.Caches, Caller: q.Options}.Inspect(ctx, pod)
 	if err != nil {
 		return nil, err
 	}
-	opts, err := q.OfSidecar(sidecar)
-	if err != nil {
-		return nil, err
+	health := deployed.LeaderHealth(pod)
+	s.health = func(string) locate.Health { return health }
+	return deployed, nil
+}
+
+// observePods adds what the pods of the cluster tell about a driver without a leader, and returns its sidecar.
+func (q *inquiry) observePods(ctx context.Context, s *Surroundings, name string) (*locate.Deployed, error) {
+	if name == locate.NoDriver {
+		return nil, errors.New("the object has no driver")
 	}
-	return opts.Options, errors.Join(opts.Unresolved...)
+	if q.inventory == nil {
+		q.inventory = locate.Survey{Client: q.api.Caches, Caller: q.Options}.Read(ctx)
+	}
+	inventory := q.inventory
+	inventory.Assign(name)
+	sidecars := inventory.SidecarsOf(name)
+	if inventory.LeasesErr == nil || len(sidecars) > 0 { // else the lease that was read by name tells more
+		s.health = func(node string) locate.Health { return inventory.Health(name, node, s.Records, time.Now()) }
+	}
+	if len(sidecars) != 1 {
+		return nil, errors.New("no single workload is known to serve the driver")
+	}
+	return sidecars[0], nil
+}
+
+// optionsOf returns the options of a sidecar, which is nil because of err, and adds what is assumed for them.
+func (q *inquiry) optionsOf(deployed *locate.Deployed, err error, s *Surroundings) *options.Options {
+	opts := q.Options
+	if deployed != nil {
+		err = deployed.OptionsErr
+	}
+	if deployed != nil && deployed.Options != nil {
+		opts = deployed.Options.Options
+		opts.Node.Enabled, opts.Environment.NodeName = q.Node.Enabled, q.Environment.NodeName // the caller selects a node
+	}
+	if err != nil {
+		s.Assumed = append(s.Assumed, fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err))
+	}
+	return opts
 }
 
 // assumeIdentity returns the identity of a driver that cannot be asked. It can do what an object may need, and has

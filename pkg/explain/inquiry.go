@@ -8,11 +8,13 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
@@ -32,6 +34,8 @@ type inquiry struct {
 	// connection is nil without a socket. driverErr is why a socket does not answer.
 	connection *driver.Driver
 	driverErr  error
+	// inventory is read when a driver has no leader; nil before.
+	inventory *locate.Inventory
 }
 
 // Answer implements query.Command.
@@ -56,7 +60,11 @@ func (o *command) Answer(ctx context.Context) (_ query.Answer, err error) {
 	if o.all {
 		return q.explainAll(ctx)
 	}
-	return q.explainOne(ctx)
+	answer, err := q.explainOne(ctx)
+	if apierrors.IsForbidden(err) && o.claim != "" && q.identity == nil && !o.BesideSidecar {
+		return q.explainLimited(ctx, err)
+	}
+	return answer, err
 }
 
 // askDriver gets the identity of the driver where that is possible.
@@ -89,14 +97,17 @@ func (q *inquiry) explainOne(ctx context.Context) (query.Answer, error) {
 	}
 	defer s.close()
 	if q.pv != "" {
-		s.report.Volume, err = s.explainer.PersistentVolume(ctx, q.pv)
-	} else {
-		s.report.Claim, err = s.explainer.Claim(ctx, q.namespace, q.claim)
+		return orNothing(s.explain(ctx, "", q.pv))
 	}
+	return orNothing(s.explain(ctx, q.namespace, q.claim))
+}
+
+// orNothing returns no answer with an error.
+func orNothing(report reportJSON, err error) (query.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.report.json()
+	return report, nil
 }
 
 // driverView explains the objects of one driver until it is closed.
@@ -106,9 +117,24 @@ type driverView struct {
 	close     func()
 }
 
+// explain explains a claim or, without a namespace, a PersistentVolume.
+func (v *driverView) explain(ctx context.Context, namespace, name string) (_ reportJSON, err error) {
+	report := v.report
+	if namespace == "" {
+		report.Volume, err = v.explainer.PersistentVolume(ctx, name)
+	} else {
+		report.Claim, err = v.explainer.Claim(ctx, namespace, name)
+	}
+	if err != nil {
+		return reportJSON{}, err
+	}
+	return report.json()
+}
+
 // open finds the sidecar of a driver and fills the caches as the sidecar does.
 func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
 	surroundings, opts := q.findSidecar(ctx, name)
+	surroundings.kubectl = "kubectl" + q.SameCluster()
 	opts.Capacity.Enabled = false // it does not affect the answer, and needs further caches
 	view := &driverView{report: explainReport{Driver: driver.Identity{Name: name}, Node: opts.NodeName()}}
 	identity := q.identity

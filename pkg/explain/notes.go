@@ -16,16 +16,18 @@ func (x *Explainer) noteNotNeeded(e *ClaimExplanation, need provisioning.Need) {
 		e.notef("It is tried again after %s, then with exponential backoff, at most %s, and when the StorageClass is created.", x.RetryStart, x.RetryMax)
 		return
 	}
-	e.notef("The claim is evaluated again when it changes.")
+	if e.Claim.Spec.VolumeName == "" && e.Claim.DeletionTimestamp == nil {
+		e.notef("The claim is evaluated again when it changes.")
+	}
 }
 
 // noteFailed adds what follows an attempt that ends with err before the driver is called.
 func (x *Explainer) noteFailed(e *ClaimExplanation, err error) {
 	switch {
 	case outcome.Of(err) == outcome.NotOurs:
-		e.notef("A populator is expected to provision the claim. The claim gets one event about that.")
+		e.tellf("A populator is expected to provision the claim. The claim gets one event about that.")
 	case outcome.Of(err) == outcome.Reschedule && e.Claim.Annotations[wellknown.AnnSelectedNode] != "":
-		e.notef("The claim gets an event with the cause, and its selected node is removed, so that the scheduler selects one again.")
+		e.tellf("The claim gets an event with the cause, and its selected node is removed, so that the scheduler selects one again.")
 	default:
 		e.notef("The claim gets an event with the cause. It is tried again after %s, then with exponential backoff, at most %s, and when the claim changes.", x.RetryStart, x.RetryMax)
 	}

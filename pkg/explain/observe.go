@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -16,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -43,24 +43,11 @@ func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
 // observeBinding adds why a claim that names its PersistentVolume is not bound to it.
 func (x *Explainer) observeBinding(e *ClaimExplanation) {
 	name := e.Claim.Spec.VolumeName
-	switch pv := x.Reader.Cache.PV(name); {
-	case e.Claim.Status.Phase == corev1.ClaimBound:
+	if e.Claim.Status.Phase == corev1.ClaimBound {
 		e.Status, e.Cause = StatusIdle, "it is bound to PersistentVolume "+name
-	case pv == nil:
-		e.Cause = fmt.Sprintf("PersistentVolume %s, which spec.volumeName names, does not exist, and no volume is "+
-			"provisioned for such a claim: create the PersistentVolume, or the claim again without volumeName", name)
-	case isReserved(pv, e.Claim):
-		e.Cause = fmt.Sprintf("PersistentVolume %s, which spec.volumeName names, is reserved for another or an earlier claim %s/%s",
-			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
-	default:
-		e.Cause = fmt.Sprintf("kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names", name)
+		return
 	}
-}
-
-// isReserved reports whether the claimRef of pv excludes the claim.
-func isReserved(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
-	ref := pv.Spec.ClaimRef
-	return ref != nil && (ref.Namespace != claim.Namespace || ref.Name != claim.Name || ref.UID != "" && ref.UID != claim.UID)
+	e.Cause = waits.Binding(e.Claim, x.Reader.Cache.PV(name)).Cause
 }
 
 // observeTopology checks whether a node with the driver is in the requested topology. A driver may create a volume where no such node
@@ -86,11 +73,11 @@ func (x *Explainer) observeTopology(e *ClaimExplanation) {
 func (x *Explainer) observeFailure(ctx context.Context, e *Explanation, object metav1.Object) {
 	failure, err := LastFailure(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
 	if err != nil {
-		e.addObserved("NoFailure", "the last attempt has not failed", CheckUnknown, unreadable("list events", err))
+		e.addObserved("NoFailure", "the last attempt has not failed", CheckUnknown, waits.Unreadable("list events", err))
 		return
 	}
-	if e.LastFailure = failure; failure != nil && e.Answer != AnswerNothing {
-		e.notef("The last failure is from %s. Failures are retried with exponential backoff: the next attempt comes at most %s after the last.", failure.Last.UTC().Format(time.RFC3339), x.RetryMax)
+	if e.LastFailure = failure; failure.ofAttempt() && e.Answer != AnswerNothing && e.Answer != AnswerWait {
+		e.notef("Failures are retried with exponential backoff: the next attempt comes at most %s after the last.", x.RetryMax)
 	}
 }
 
@@ -104,34 +91,14 @@ func LastFailure(ctx context.Context, client kubernetes.Interface, namespace str
 	if err != nil {
 		return nil, err
 	}
-	var newest *Failure
+	var newest *waits.Failure
 	for i := range list.Items {
-		event := &list.Items[i]
-		last, count := event.LastTimestamp.Time, event.Count
-		if event.Series != nil {
-			last, count = event.Series.LastObservedTime.Time, event.Series.Count
-		}
-		if last.IsZero() {
-			last = event.EventTime.Time
-		}
-		failure := &Failure{Reason: event.Reason, Message: event.Message, Count: max(1, count), Last: last}
-		if newest == nil || failure.outranks(newest) {
-			newest = failure
-		}
+		newest = newest.Newer(&list.Items[i])
 	}
-	return newest, nil
+	return (*Failure)(newest), nil
 }
 
-// ofAttempt reports whether the warning is about a failed attempt. Those about the record of an operation are not.
-func (f *Failure) ofAttempt() bool { return f != nil && !strings.HasPrefix(f.Reason, "Operation") }
-
-// outranks prefers failed attempts, then the newer warning.
-func (f *Failure) outranks(other *Failure) bool {
-	if f.ofAttempt() != other.ofAttempt() {
-		return f.ofAttempt()
-	}
-	return f.Last.After(other.Last)
-}
+func (f *Failure) ofAttempt() bool { return (*waits.Failure)(f).OfAttempt() }
 
 // observeSecret checks whether the provisioner secret exists. It does not read its contents.
 func (x *Explainer) observeSecret(ctx context.Context, e *ClaimExplanation) {
@@ -173,12 +140,4 @@ func (x *Explainer) exhaustedQuotas(ctx context.Context, namespace string) []str
 	}
 	slices.Sort(exhausted)
 	return exhausted
-}
-
-// unreadable returns the cause of an object that cannot be read: which right is missing, or err.
-func unreadable(verb string, err error) string {
-	if apierrors.IsForbidden(err) {
-		return "insufficient permissions to " + verb + ": run explain as a user with the ClusterRole of explain-rights.yaml"
-	}
-	return err.Error()
 }

@@ -44,6 +44,9 @@ type (
 		PersistentVolume *reportPV         `json:"persistentVolume,omitempty"`
 		Finalizers       []reportFinalizer `json:"finalizers,omitempty"`
 		Notes            []string          `json:"notes,omitempty"`
+		Undo             []string          `json:"undo,omitempty"`
+
+		told []string // the notes of the short table
 	}
 	reportObject struct {
 		Kind      string    `json:"kind"`
@@ -123,6 +126,7 @@ func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
 	e := r.Volume
 	j.Object = reportObject{Kind: "PersistentVolume", Name: e.PV.Name, UID: e.PV.UID}
 	j.setExplanation(e.Explanation)
+	j.Undo = e.undo
 	action := map[volume.FinalizerChange]string{volume.AddFinalizer: "add", volume.RemoveFinalizer: "remove"}[e.Finalizer]
 	if action != "" {
 		j.Finalizers = append(j.Finalizers, reportFinalizer{
@@ -137,7 +141,7 @@ func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
 
 // setExplanation sets the fields that all explanations have. Object must be set.
 func (j *reportJSON) setExplanation(e Explanation) {
-	j.Answer, j.Notes = e.Answer, e.Notes
+	j.Answer, j.Notes, j.told = e.Answer, e.Notes, e.told
 	j.Status, j.StatusCause = e.Status, e.Cause
 	j.Summary = j.summary()
 	j.Checks = make([]reportCheck, 0, len(e.Checks))
@@ -157,7 +161,7 @@ func (j *reportJSON) summary() string {
 	switch j.Status {
 	case StatusIdle:
 		return fmt.Sprintf("%s waits for nothing: %s", j.Object, j.StatusCause)
-	case StatusBlocked, StatusFailing:
+	case StatusBlocked, StatusFailing, StatusWaiting:
 		return fmt.Sprintf("%s is %s: %s", j.Object, j.Status, j.StatusCause)
 	case StatusInProgress:
 		return fmt.Sprintf("%s is in progress: the sidecar of driver %s is active, and no failure is recorded.",

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
@@ -18,6 +20,8 @@ const (
 	StatusIdle Status = "idle"
 	// StatusInProgress: a sidecar runs, and nothing is in its way.
 	StatusInProgress Status = "inProgress"
+	// StatusWaiting: the deletion of a volume waits for a time, as intended.
+	StatusWaiting Status = "waiting"
 	// StatusFailing: the last attempt has failed.
 	StatusFailing Status = "failing"
 	// StatusBlocked: the object waits until the cause is removed.
@@ -38,34 +42,45 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 		e.addObserved("DriverConnected", "the driver is connected", CheckFailed, s.DriverErr.Error())
 		e.doubt("DriverCapable", "the driver cannot be asked for its capabilities")
 	}
-	running, cause := x.running(record)
+	running, cause := x.running(e, record)
 	e.addObserved("SidecarRunning", "a sidecar of the driver is active", running, cause)
 	switch {
 	case running == CheckFailed:
 		e.Cause = cmp.Or(e.Cause, cause)
 	case s.Pod != "":
-		e.notef("The sidecar runs in pod %s.", s.Pod)
+		e.tellf("The sidecar runs in pod %s.", s.Pod)
 	case record != nil && record.Held(time.Now()):
-		e.notef("The sidecar that holds the operation is %s.", *record.Lease.Spec.HolderIdentity)
+		e.tellf("The sidecar that holds the operation is %s.", *record.Lease.Spec.HolderIdentity)
 	}
 	if len(s.Assumed) > 0 {
 		e.doubt("DriverCapable", "the driver was not asked for its capabilities: run explain in the sidecar's container")
-		e.notef("The checks and the request assume %s.", strings.Join(s.Assumed, ", and "))
 	}
 }
 
 // running returns whether the responsible sidecar is active. The Lease of an operation tells that for any node.
-func (x *Explainer) running(record *operations.Record) (_ Result, cause string) {
+func (x *Explainer) running(e *Explanation, record *operations.Record) (_ Result, cause string) {
 	s := x.Surroundings
-	switch {
-	case record == nil:
-	case record.Held(time.Now()) && s.Running != CheckFailed:
-		return CheckPassed, ""
-	case s.Running == CheckUnknown, record.Operation.Node != x.Reader.Node:
-		return CheckFailed, "no sidecar works on its operation in " + describe(*record)
+	running, cause := s.Running, s.Cause
+	if s.health != nil {
+		h := s.health(e.node)
+		running, cause = results[h.State], h.Cause
+		if h.Kubectl != "" {
+			e.tellf("Next: %s %s", s.kubectl, h.Kubectl)
+		} else if h.Check != "" {
+			e.tellf("\"csi-provisioner %s\" lists all missing rights.", h.Check)
+		}
 	}
-	return s.Running, s.Cause
+	switch {
+	case record == nil, running == CheckFailed:
+	case record.Held(time.Now()):
+		return CheckPassed, ""
+	case running == CheckUnknown, record.Operation.Node != x.Reader.Node:
+		return CheckFailed, "no sidecar works on its operation in " + waits.Where(*record)
+	}
+	return running, cause
 }
+
+var results = map[locate.State]Result{locate.Active: CheckPassed, locate.Unknown: CheckUnknown, locate.Down: CheckFailed}
 
 // conclude sets the status and the cause, as far as an observation has not.
 func (x *Explainer) conclude(e *Explanation) {
@@ -86,6 +101,13 @@ func (x *Explainer) conclude(e *Explanation) {
 		e.Status, e.Cause = StatusUnknown, cmp.Or(e.causeOf("SidecarRunning"), unknown)
 	default:
 		e.Status = StatusInProgress
+	}
+	note := e.notef
+	if e.Status == StatusUnknown {
+		note = e.tellf
+	}
+	if assumed && e.Answer != AnswerNothing {
+		note("The checks and the request assume %s.", strings.Join(x.Surroundings.Assumed, ", and "))
 	}
 }
 

@@ -2,6 +2,7 @@ package explain
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -24,25 +25,29 @@ var statuses = map[Result]string{
 func (j reportJSON) WriteTable(w io.Writer, wide bool) {
 	query.WriteWrapped(w, "", j.Summary)
 	if f := j.LastFailure; f != nil && (wide || j.Status != StatusIdle) {
-		line := fmt.Sprintf("Last failure (%d times, last %s ago): %s",
-			f.Count, duration.HumanDuration(time.Since(f.Last)), f.Reason)
+		line := fmt.Sprintf("Last failure (%s, last %s ago): %s",
+			query.Count(int(f.Count), "time", "times"), duration.HumanDuration(time.Since(f.Last)), f.Reason)
 		if f.Message != j.StatusCause {
 			line += ": " + f.Message
 		}
 		query.WriteWrapped(w, "", line)
 	}
-	if j.Status == StatusIdle && !wide {
-		return
+	if wide || j.Status != StatusIdle {
+		j.writeChecks(w, wide)
 	}
-	j.writeChecks(w, wide)
+	notes := j.told
 	if wide {
 		j.writeDetails(w)
+		notes = j.Notes
 	}
-	if len(j.Notes) > 0 && (wide || j.Answer != AnswerCreate) {
+	if len(notes) > 0 {
 		fmt.Fprintln(w, "\nNotes")
-		for _, note := range j.Notes {
-			query.WriteWrapped(w, "  ", note)
-		}
+	}
+	for _, note := range notes {
+		query.WriteWrapped(w, "  ", note)
+	}
+	if len(j.Undo) > 0 {
+		fmt.Fprintf(w, "\nTo bring the data back to a claim of the old name:\n  %s\n", strings.Join(j.Undo, "\n  "))
 	}
 }
 
@@ -60,26 +65,34 @@ func (j reportJSON) writeDetails(w io.Writer) {
 	}
 }
 
-// writeChecks prints the checks as conditions; unless wide only those that are not met.
+// writeChecks prints the checks as conditions; unless wide only those that add to the summary. A condition that is not
+// met shows its cause: its name would read as a statement.
 func (j reportJSON) writeChecks(w io.Writer, wide bool) {
-	met, header := 0, "\nCONDITION\tSTATUS\tMEANING\n"
+	met, header := 0, "\nCONDITION\tSTATUS\tMESSAGE\n"
 	for _, check := range j.Checks {
 		if check.Result == CheckPassed {
 			met++
 		}
-		if !wide && check.Result != CheckFailed && check.Result != CheckUnknown {
-			continue
+		if wide || j.isNews(check) {
+			message := strings.Join(strings.Fields(cmp.Or(check.Cause, check.Name)), " ")
+			fmt.Fprintf(w, "%s%s\t%s\t%s\n", header, check.Type, statuses[check.Result], message)
+			header = ""
 		}
-		meaning := check.Name
-		if check.Cause != "" && !strings.Contains(j.StatusCause, check.Cause) {
-			meaning += " (" + check.Cause + ")"
-		}
-		fmt.Fprintf(w, "%s%s\t%s\t%s\n", header, check.Type, statuses[check.Result], meaning)
-		header = ""
 	}
-	if !wide {
-		fmt.Fprintf(w, "\n%d conditions are met; -o wide shows them, and the request.\n", met)
+	if !wide && j.Call != nil && j.Status != StatusBlocked {
+		fmt.Fprintf(w, "\n%s met; -o wide shows all, and the request.\n", query.Count(met, "condition is", "conditions are"))
 	}
+}
+
+// isNews reports whether a check tells something that the summary does not.
+func (j reportJSON) isNews(check reportCheck) bool {
+	switch {
+	case check.Cause == "", strings.Contains(j.StatusCause, check.Cause):
+		return false
+	case check.Result == CheckFailed: // the summary has the reason why a claim is not the sidecar's turn
+		return check.Stage != stageEligibility || j.Answer != AnswerNothing
+	}
+	return j.Status == StatusUnknown || check.Stage == stageCluster && check.Type != "SecretExists"
 }
 
 func writeCall(w io.Writer, call *reportCall) {

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -26,6 +30,9 @@ type VolumeExplanation struct {
 	Request *csi.DeleteVolumeRequest
 	// Secret is read for the call; nil for none.
 	Secret *corev1.SecretReference
+
+	record *operations.Record // that delays the deletion; nil for none
+	undo   []string           // commands that bring the data back
 }
 
 // PersistentVolume explains whether the volume of a PersistentVolume would be deleted now. It has the limits and errors of Claim.
@@ -35,36 +42,57 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 		return nil, fmt.Errorf("PersistentVolume %s: %w", name, ErrNoObject)
 	}
 	e := &VolumeExplanation{PV: pv, Explanation: Explanation{Answer: AnswerNothing}}
+	records, unseen := x.records(ctx)
+	if record, found := waits.RecordOf(pv, records); found {
+		e.record = &record
+	}
 	x.explainVolume(e)
+	if unseen != nil {
+		e.doubt(checkRecordCleared, unseen.Error())
+	}
+	if e.failed(checkDelayOver) { // no sidecar is needed until then
+		return e, x.addUndo(ctx, e)
+	}
 	x.observeFailure(ctx, &e.Explanation, pv)
 	switch {
-	case e.Answer == AnswerWait:
+	case e.failed("VolumeDetached"):
 		x.observeDetach(ctx, e)
 	case e.failed("DriverMatches"):
 		e.Status = StatusUnknown
-	case e.Answer == AnswerNothing && pv.DeletionTimestamp == nil && !volume.ShouldDelete(pv):
+	case e.Answer == AnswerNothing && !waits.VolumeWaits(pv):
 		e.Status = StatusIdle
 	}
-	x.observeSidecar(&e.Explanation, nil)
+	x.observeSidecar(&e.Explanation, e.record)
+	switch {
+	case e.failed(checkRecordCleared) && e.Cause == "": // a sidecar is there to clear it
+		e.Status = StatusWaiting
+	case e.record != nil && !e.failed(checkRecordCleared):
+		e.tellf("The operation has finished, but %s.", waits.OfFinished(*e.record, time.Now()).Cause)
+	}
 	x.conclude(&e.Explanation)
 	return e, nil
 }
 
+// checkRecordCleared is the type of a check.
+const checkRecordCleared = "RecordCleared"
+
 // observeDetach adds the error of a failed detach. The cache does not keep the status of VolumeAttachments, and the
 // sidecar's role may only list them.
 func (x *Explainer) observeDetach(ctx context.Context, e *VolumeExplanation) {
+	var attachments []*storagev1.VolumeAttachment
 	for _, cached := range x.Reader.Cache.AttachmentsOf(e.PV.Name) {
 		named := metav1.SingleObject(metav1.ObjectMeta{Name: cached.Name})
 		live, err := x.Reader.Client.StorageV1().VolumeAttachments().List(ctx, named)
 		if err != nil {
-			e.addObserved("NoDetachError", "no detach has failed", CheckUnknown, unreadable("list volumeattachments", err))
+			e.addObserved("NoDetachError", "no detach has failed", CheckUnknown, waits.Unreadable("list volumeattachments", err))
 			return
 		}
-		if len(live.Items) > 0 && live.Items[0].Status.DetachError != nil {
-			e.Cause = fmt.Sprintf("the volume cannot be detached from node %s (VolumeAttachment %s): %s",
-				cached.Spec.NodeName, cached.Name, live.Items[0].Status.DetachError.Message)
-			return
+		if len(live.Items) > 0 {
+			attachments = append(attachments, &live.Items[0])
 		}
+	}
+	if w, _ := waits.Detach(attachments); w.Level == waits.Blocked {
+		e.Cause = w.Cause
 	}
 }
 
@@ -76,7 +104,9 @@ func (x *Explainer) explainVolume(e *VolumeExplanation) {
 	for _, check := range checks {
 		e.addStage(stageEligibility, provisioning.Check{Type: check.Type, Statement: check.Name})
 	}
-	e.addStage(stageEligibility, provisioning.Check{Type: "ClaimDeleted", Statement: "its claim does not exist any more"})
+	e.addStage(stageEligibility, provisioning.Check{Type: "ClaimDeleted", Statement: "its claim does not exist any more"},
+		provisioning.Check{Type: checkDelayOver, Statement: "it has no delete delay, or that is over"},
+		provisioning.Check{Type: checkRecordCleared, Statement: "no record of its CreateVolume call delays the deletion"})
 	e.addStage(stageRequest, append(provisioning.DeletionChecks(), provisioning.Check{Type: "VolumeDetached", Statement: "the volume is attached to no node"})...)
 	if !x.Reader.Settings.OursPV(pv) {
 		e.setResults(stageEligibility, 0, x.otherOwner(pv))
@@ -88,7 +118,6 @@ func (x *Explainer) explainVolume(e *VolumeExplanation) {
 	for i, check := range checks {
 		if !check.Passes(pv) {
 			e.setResults(stageEligibility, 1+i, check.Cause(pv))
-			e.notef("The PersistentVolume is evaluated again when it changes.")
 			return
 		}
 	}
@@ -97,7 +126,18 @@ func (x *Explainer) explainVolume(e *VolumeExplanation) {
 		e.notef("The PersistentVolume is evaluated again when it changes, and with exponential backoff, at most %s.", x.RetryMax)
 		return
 	}
-	e.setResults(stageEligibility, 2+len(checks), "")
+	if cause := x.explainDelay(e); cause != "" {
+		e.setResults(stageEligibility, 2+len(checks), cause)
+		return
+	}
+	if e.record != nil {
+		e.setResults(stageEligibility, 3+len(checks), waits.OfFinished(*e.record, time.Now()).Cause)
+		e.Answer = AnswerWait
+		e.tellf("\"csi-provisioner operations forget -n %s %s\" ends the wait; a call that still runs may then leak the volume.",
+ e.record.Lease.Namespace, e.record.Lease.Name)
+		return
+	}
+	e.setResults(stageEligibility, 4+len(checks), "")
 	x.explainCall(e)
 }
 
@@ -121,7 +161,9 @@ func (x *Explainer) explainCall(e *VolumeExplanation) {
 	if err != nil {
 		e.setResults(stageRequest, passed, err.Error())
 		if _, retained := errors.AsType[*provisioning.RetainedError](err); retained {
-			e.notef("The PersistentVolume is removed without a call of the driver, and gets an event. The volume is kept.")
+			e.tellf("The PersistentVolume is removed without a call of the driver, and gets an event. The volume is kept.")
+		} else if errors.Is(err, provisioning.ErrDelayed) {
+			e.Answer, e.Status = AnswerWait, StatusWaiting
 		} else if outcome.Of(err) == outcome.NotOurs {
 			e.Status = StatusUnknown // another node's
 		} else {
@@ -131,13 +173,13 @@ func (x *Explainer) explainCall(e *VolumeExplanation) {
 		return
 	}
 	if d.Note != "" {
-		e.notef("No secret: %s.", d.Note)
+		e.tellf("No secret: %s.", d.Note)
 	}
 	if d.Warning != nil {
-		e.notef("The PersistentVolume gets an event: %v.", d.Warning)
+		e.tellf("The PersistentVolume gets an event: %v.", d.Warning)
 	}
 	switch {
-	case x.Reader.Settings.Capabilities.PublishUnpublish:
+	case x.Reader.Settings.Capabilities.PublishUnpublish, x.Surroundings != nil && len(x.Surroundings.Assumed) > 0:
 	case x.Reader.Node != "":
 		e.notef("VolumeAttachments are not checked: the driver lacks PUBLISH_UNPUBLISH_VOLUME.")
 	default:

@@ -14,26 +14,31 @@ import (
 	"k8s.io/client-go/kubernetes"
 	csitranslation "k8s.io/csi-translation-lib"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// noDriver stands for the driver of an object that is missing or names none, such as a claim without a StorageClass.
-const noDriver = "<none>"
+// NoDriver stands for the driver of an object that is missing or names none, such as a claim without a StorageClass.
+const NoDriver = "<none>"
 
 // DriverOfVolume returns the driver of a PersistentVolume, or a name that no driver has.
 func DriverOfVolume(ctx context.Context, client kubernetes.Interface, name string) (string, error) {
 	pv, err := client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
-		return noDriver, nil
+		return NoDriver, nil
 	case err != nil:
 		return "", fmt.Errorf("read PersistentVolume %s: %w", name, err)
-	case pv.Spec.CSI != nil:
-		return pv.Spec.CSI.Driver, nil
 	}
-	return driverOfProvisioner(pv.Annotations[wellknown.AnnProvisionedBy]), nil
+	return VolumeDriver(pv), nil
+}
+
+// VolumeDriver returns the driver of a PersistentVolume, or NoDriver.
+func VolumeDriver(pv *corev1.PersistentVolume) string {
+	if pv.Spec.CSI != nil {
+		return pv.Spec.CSI.Driver
+	}
+	return driverOfProvisioner(pv.Annotations[wellknown.AnnProvisionedBy])
 }
 
 // DriverOfClaim returns the driver of a claim, or a name that no driver has.
@@ -41,66 +46,79 @@ func DriverOfClaim(ctx context.Context, client kubernetes.Interface, namespace, 
 	claim, err := client.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, name, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
-		return noDriver, nil
+		return NoDriver, nil
 	case err != nil:
 		return "", fmt.Errorf("read claim %s/%s: %w", namespace, name, err)
 	}
-	classes, err := readProvisioners(ctx, client)
-	return classes.driverOf(claim), err
+	classes, err := readClasses(ctx, client)
+	return classes.DriverOf(claim), err
 }
 
-// Claim names a claim and its driver.
-type Claim struct {
+// Object names a claim or, without a namespace, a PersistentVolume, and its driver.
+type Object struct {
 	Namespace, Name, Driver string
 	created                 time.Time
 }
 
-// UnboundClaims returns the claims of a driver that are not bound, the oldest first. An empty driver means all drivers.
-// Unlike the caches of a sidecar, it knows the driver of claims that wait for a node.
-func UnboundClaims(ctx context.Context, client kubernetes.Interface, driver string) ([]Claim, error) {
-	classes, err := readProvisioners(ctx, client)
+// Claims returns the wanted claims of a driver, the oldest first. An empty driver means all drivers. Unlike the caches of
+// a sidecar, it knows the driver of claims that wait for a node.
+func Claims(
+	ctx context.Context, client kubernetes.Interface, driver string, wanted func(*corev1.PersistentVolumeClaim) bool,
+) ([]Object, error) {
+	classes, err := readClasses(ctx, client)
 	if err != nil {
 		return nil, err
 	}
-	var claims []Claim
-	list := client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List
-	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, list) {
-		if err != nil {
-			return nil, fmt.Errorf("list claims: %w", err)
+	var found []Object
+	claims := client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll)
+	err = Each(ctx, Query{Resource: "persistentvolumeclaims"}, claims.List, func(claim *corev1.PersistentVolumeClaim) {
+		if wanted(claim) {
+			found = append(found, Object{claim.Namespace, claim.Name, classes.DriverOf(claim), claim.CreationTimestamp.Time})
 		}
-		if claim.Status.Phase == corev1.ClaimBound {
-			continue
-		}
-		if name := classes.driverOf(claim); driver == "" || driver == name {
-			claims = append(claims, Claim{claim.Namespace, claim.Name, name, claim.CreationTimestamp.Time})
-		}
-	}
-	slices.SortStableFunc(claims, func(a, b Claim) int { return a.created.Compare(b.created) })
-	return claims, nil
+	})
+	return oldestOf(driver, found), err
 }
 
-// provisioners are those of the StorageClasses, by the name of the class.
-type provisioners map[string]string
-
-func readProvisioners(ctx context.Context, client kubernetes.Interface) (provisioners, error) {
-	all := provisioners{}
-	for class, err := range cluster.Items[storagev1.StorageClass](ctx, client.StorageV1().StorageClasses().List) {
-		if err != nil {
-			return nil, fmt.Errorf("list StorageClasses: %w", err)
+// Volumes is Claims for the PersistentVolumes that have a driver.
+func Volumes(
+	ctx context.Context, client kubernetes.Interface, driver string, wanted func(*corev1.PersistentVolume) bool,
+) ([]Object, error) {
+	var found []Object
+	err := Each(ctx, Query{Resource: "persistentvolumes"}, client.CoreV1().PersistentVolumes().List, func(pv *corev1.PersistentVolume) {
+		if wanted(pv) && VolumeDriver(pv) != NoDriver {
+			found = append(found, Object{"", pv.Name, VolumeDriver(pv), pv.CreationTimestamp.Time})
 		}
-		all[class.Name] = class.Provisioner
-	}
-	return all, nil
+	})
+	return oldestOf(driver, found), err
 }
 
-// driverOf returns the driver of a claim. Until a node is selected, only its class may name one.
-func (p provisioners) driverOf(claim *corev1.PersistentVolumeClaim) string {
-	return driverOfProvisioner(cmp.Or(volume.Provisioner(claim), p[volume.ClassName(claim)]))
+func oldestOf(driver string, all []Object) []Object {
+	all = slices.DeleteFunc(all, func(o Object) bool { return driver != "" && o.Driver != driver })
+	slices.SortStableFunc(all, func(a, b Object) int { return a.created.Compare(b.created) })
+	return all
+}
+
+// Classes are the StorageClasses by name.
+type Classes map[string]*storagev1.StorageClass
+
+func readClasses(ctx context.Context, client kubernetes.Interface) (Classes, error) {
+	all := Classes{}
+	return all, Each(ctx, Query{Resource: "storageclasses"}, client.StorageV1().StorageClasses().List,
+		func(class *storagev1.StorageClass) { all[class.Name] = class })
+}
+
+// DriverOf returns the driver of a claim, or NoDriver. Until a node is selected, only its class may name one.
+func (c Classes) DriverOf(claim *corev1.PersistentVolumeClaim) string {
+	provisioner := volume.Provisioner(claim)
+	if class := c[volume.ClassName(claim)]; class != nil {
+		provisioner = cmp.Or(provisioner, class.Provisioner)
+	}
+	return driverOfProvisioner(provisioner)
 }
 
 func driverOfProvisioner(provisioner string) string {
 	if name, err := csitranslation.New().GetCSINameFromInTreeName(provisioner); err == nil {
 		return name
 	}
-	return cmp.Or(provisioner, noDriver)
+	return cmp.Or(provisioner, NoDriver)
 }

@@ -78,8 +78,17 @@ func (s Search) Operations(ctx context.Context) (Operations, error) {
 	return Operations{Records: records, Scope: scope}, nil
 }
 
-// ErrInactive means that the leader lease shows that no sidecar works.
-var ErrInactive = errors.New("no sidecar is active")
+var (
+	// ErrInactive means that the leader lease shows that no sidecar works.
+	ErrInactive = errors.New("no sidecar is active")
+
+	errNoLeases    = errors.New("no Lease shows a sidecar")
+	errJustExpired = errors.New("the sidecar has just stopped, or the clocks differ")
+)
+
+func errNoLease(driver string) error {
+	return fmt.Errorf("%w of driver %s: none runs, or it has no leader election", errNoLeases, driver)
+}
 
 // clockMargin is the tolerated difference between our clock and that of the sidecar.
 const clockMargin = 30 * time.Second
@@ -91,6 +100,11 @@ type Sidecar struct{ LeaseNamespace, PodName string }
 // than ErrInactive says why it is unknown whether one runs.
 func (s Search) Sidecar(ctx context.Context, records []operations.Record, now time.Time) (Sidecar, error) {
 	lease, err := s.leaderLease(ctx)
+	return activeSidecar(lease, err, records, now)
+}
+
+// activeSidecar is Search.Sidecar for the leader lease, which is nil because of err.
+func activeSidecar(lease *coordinationv1.Lease, err error, records []operations.Record, now time.Time) (Sidecar, error) {
 	if err == nil {
 		if err = checkHeld(lease, now); err == nil {
 			return sidecarOf(lease), nil
@@ -110,7 +124,7 @@ func leftByLeader(record, leader *coordinationv1.Lease) bool {
 	return leader != nil && (holderOf(record) == holderOf(leader) || renewed(record).Before(renewed(leader)))
 }
 
-// leaderLease returns the leader lease that was renewed last: an earlier installation may have left another one.
+// leaderLease reads the leader lease.
 func (s Search) leaderLease(ctx context.Context) (*coordinationv1.Lease, error) {
 	name, leases := election.LeaseName(s.Driver), s.Client.CoordinationV1().Leases
 	list, err := leases(metav1.NamespaceAll).List(ctx, named(name))
@@ -123,11 +137,29 @@ func (s Search) leaderLease(ctx context.Context) (*coordinationv1.Lease, error) 
 	case err != nil:
 		return nil, fmt.Errorf("look for the leader lease %s: %w", name, err)
 	case len(list.Items) == 0:
-		return nil, fmt.Errorf("no Lease shows a sidecar of driver %s: none runs, or it has no leader election; "+
-			"check the driver's pods, and run explain in the sidecar's container", s.Driver)
+		return nil, errNoLease(s.Driver)
 	}
-	newest := slices.MaxFunc(list.Items, func(a, b coordinationv1.Lease) int { return renewed(&a).Compare(renewed(&b)) })
-	return &newest, nil
+	var all []*coordinationv1.Lease
+	for i := range list.Items {
+		all = append(all, &list.Items[i])
+	}
+	return newest(all), nil
+}
+
+// newest returns the leader lease that was renewed last, nil for none: an earlier installation may have left another.
+func newest(leases []*coordinationv1.Lease) *coordinationv1.Lease {
+	if len(leases) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(leases, func(a, b *coordinationv1.Lease) int { return renewed(a).Compare(renewed(b)) })
+}
+
+// Leader returns the holderIdentity of a leader lease, "" if it is nil, released or expired.
+func Leader(lease *coordinationv1.Lease, now time.Time) string {
+	if lease == nil || checkHeld(lease, now) != nil {
+		return ""
+	}
+	return holderOf(lease)
 }
 
 // checkHeld returns an error unless the leader lease has a holder who renews it.
@@ -136,11 +168,13 @@ func checkHeld(lease *coordinationv1.Lease, now time.Time) error {
 	overdue := now.Sub(renewed(lease)) - time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0))*time.Second
 	switch {
 	case holderOf(lease) == "", overdue > clockMargin:
-		return fmt.Errorf("%w: nobody has renewed the leader lease %s since %s; check the driver's pods, "+
-			"or delete the lease if they no longer elect a leader", ErrInactive, name, since)
+		last := ""
+		if pod, _, _ := strings.Cut(LastHolder(lease), "_"); pod != "" {
+			last = ", when " + pod + " held it"
+		}
+		return fmt.Errorf("%w: nobody has renewed the leader lease %s since %s%s; check the driver's pods", ErrInactive, name, since, last)
 	case overdue > 0:
-		return fmt.Errorf("the leader lease %s was last renewed at %s: the sidecar has just stopped, or the clocks differ",
-			name, since)
+		return fmt.Errorf("the leader lease %s was last renewed at %s: %w", name, since, errJustExpired)
 	}
 	return nil
 }

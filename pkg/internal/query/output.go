@@ -84,6 +84,14 @@ func wrap(text string, width int) []string {
 	return append(lines, line)
 }
 
+// Count returns the number with the singular or the plural.
+func Count(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
 // OrNone returns s, or what kubectl prints for an empty cell.
 func OrNone(s string) string {
 	if s == "" {

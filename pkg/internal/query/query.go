@@ -24,6 +24,7 @@ import (
 type Base struct {
 	*options.Options
 	Name, Short, Long string
+	Program           string // as the user has called it
 	Args              []string
 	Output            string
 	Wait              time.Duration
@@ -118,12 +119,12 @@ func ReadOnlyClients(ctx context.Context, o *options.Options) (*cluster.Clients,
 	return o.Clients(config)
 }
 
-// readOnly refuses all requests to the API server but reads, dry runs and reviews of the own user and rights.
+// readOnly refuses all requests to the API server but reads, dry runs and reviews of users and rights.
 type readOnly struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
 func (r readOnly) RoundTrip(request *http.Request) (*http.Response, error) {
-	reviews := []string{"selfsubjectreviews", "selfsubjectaccessreviews"}
+	reviews := []string{"selfsubjectreviews", "selfsubjectaccessreviews", "subjectaccessreviews"}
 	dryRun := request.URL.Query().Get("dryRun") == "All"
 	if request.Method != http.MethodGet && !dryRun && !slices.Contains(reviews, path.Base(request.URL.Path)) {
 		return nil, fmt.Errorf("%s %s: this command only reads", request.Method, request.URL.Path)

@@ -1,0 +1,77 @@
+package explain
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// checkDelayOver is the type of a check.
+const checkDelayOver = "DeleteDelayOver"
+
+// explainDelay returns why the delete delay holds the volume, "" if it does not.
+func (x *Explainer) explainDelay(e *VolumeExplanation) string {
+	delay := x.Reader.DeletionDelay(e.PV)
+	if !delay.Holds(time.Now()) {
+		return ""
+	}
+	e.Answer, e.Status, e.Cause = AnswerWait, StatusWaiting, delay.String()
+	if delay.Err != nil {
+		e.Status = StatusBlocked
+	} else if delay.FromSeen {
+		e.tellf("The PersistentVolume does not tell when it was released. The sidecar counts from when it saw that, " +
+			"so the volume may be deleted earlier: its event has the time.")
+	}
+	return e.Cause
+}
+
+// addUndo adds the commands that bring the data of a waiting volume back.
+func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation) error {
+	pv, err := x.Reader.LivePV(ctx, e.PV) // the cache lacks size and modes
+	if err != nil || pv == nil || pv.Spec.ClaimRef == nil {
+		return err
+	}
+	ref := pv.Spec.ClaimRef
+	if other := x.Reader.Cache.Claim(ref.Namespace, ref.Name); other != nil && other.Spec.VolumeName != "" {
+		e.tellf("A new claim %s/%s exists, with PersistentVolume %s. The first command keeps this volume; "+
+			"the last one works only after that claim is deleted.", ref.Namespace, ref.Name, other.Spec.VolumeName)
+	}
+	e.undo, err = undoCommands(cmp.Or(cmp.Or(x.Surroundings, &Surroundings{}).kubectl, "kubectl"), pv)
+	return err
+}
+
+// undoCommands returns the commands that bind a released PersistentVolume to a new claim of the old name. The first one
+// ends the countdown, and keeps the volume reserved for that name.
+func undoCommands(kubectl string, pv *corev1.PersistentVolume) ([]string, error) {
+	ref, class := pv.Spec.ClaimRef, storagehelpers.GetPersistentVolumeClass(pv)
+	manifest, err := json.Marshal(struct {
+		metav1.TypeMeta
+		Metadata metav1.ObjectMeta                `json:"metadata"`
+		Spec     corev1.PersistentVolumeClaimSpec `json:"spec"`
+	}{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: wellknown.KindClaim},
+		Metadata: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name},
+		Spec: corev1.PersistentVolumeClaimSpec{
+			VolumeName: pv.Name, StorageClassName: &class, VolumeAttributesClassName: pv.Spec.VolumeAttributesClassName,
+			AccessModes: pv.Spec.AccessModes, VolumeMode: pv.Spec.VolumeMode,
+			Resources: corev1.VolumeResourceRequirements{Requests: pv.Spec.Capacity},
+		},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("print a claim for PersistentVolume %s: %w", pv.Name, err)
+	}
+	return []string{
+		fmt.Sprintf(`%s patch pv %s --type=merge -p '{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'`, kubectl, pv.Name),
+		fmt.Sprintf("%[1]s get namespace %[2]s || %[1]s create namespace %[2]s", kubectl, query.Quote(ref.Namespace)),
+		fmt.Sprintf("echo %s | %s create -f -", query.Quote(string(manifest)), kubectl),
+	}, nil
+}

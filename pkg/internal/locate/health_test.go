@@ -1,0 +1,140 @@
+package locate
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+// running returns a Deployment with leader election, whose pod runs on node "n".
+func running(name string) *Deployed {
+	spec := corev1.PodSpec{NodeName: "n", Containers: []corev1.Container{{Name: "csi-provisioner"}, {Name: "plugin"}, {Name: "csi-attacher"}}}
+	d := newDeployed(workload.Of(workload.Deployment, metav1.ObjectMeta{Namespace: "ns", Name: name},
+		corev1.PodTemplateSpec{Spec: spec}, nil, new(int32(1))))
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name + "-5d8f7c6b9d-x2x7q"}, Spec: spec}
+	for _, c := range spec.Containers {
+		pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses,
+			corev1.ContainerStatus{Name: c.Name, Ready: true, State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}})
+	}
+	d.Pods, d.Options = []*corev1.Pod{pod}, &options.Sidecar{Options: options.New(options.Environment{PodNamespace: "ns"})}
+	d.Options.Election.Enabled = true
+	return d
+}
+
+func crash(d *Deployed, container int) {
+	status := &d.Pods[0].Status.ContainerStatuses[container]
+	status.Ready, status.State = false, corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Message: "first\nlast"}}
+}
+
+func TestHealth(t *testing.T) {
+	t.Parallel()
+	const holder = "a-5d8f7c6b9d-x2x7q_0123456789abcdef"
+	lead := func(inv *Inventory, age time.Duration) {
+		inv.Leases = []*coordinationv1.Lease{lease("ns", holder, age)}
+	}
+	for name, tc := range map[string]struct {
+		change       func(inv *Inventory, d *Deployed)
+		driver, node string
+		want         string // state, reason and cause begin so
+	}{
+		"a leader":                {change: func(inv *Inventory, _ *Deployed) { lead(inv, 0) }, want: "active"},
+		"a leader without driver": {change: func(inv *Inventory, d *Deployed) { lead(inv, 0); crash(d, 1) }, want: "down DriverDown"},
+		"a crashed attacher":      {change: func(inv *Inventory, d *Deployed) { lead(inv, 0); crash(d, 2) }, want: "active"},
+		"the driver comes first":  {change: func(_ *Inventory, d *Deployed) { crash(d, 0); crash(d, 1) }, want: "down DriverDown"},
+		"a crashed sidecar": {
+			change: func(_ *Inventory, d *Deployed) { crash(d, 0) },
+			want:   "down SidecarDown the sidecar is down: container csi-provisioner of pod a-5d8f7c6b9d-x2x7q does not run (exit code 1): last",
+		},
+		"a pod that does not lead": {change: func(*Inventory, *Deployed) {}, want: "down NoLeader pod a-"},
+		"a late clock":             {change: func(inv *Inventory, _ *Deployed) { lead(inv, 20*time.Second) }, want: "unknown"},
+		"no rights on Leases":      {change: func(_ *Inventory, d *Deployed) { d.Rights = &Rights{DeniedLeases: []string{"x"}} }, want: "down MissingRights"},
+		"Leases cannot be read": {change: func(inv *Inventory, d *Deployed) {
+			inv.LeasesErr, d.Pod.Spec.Containers[1].Args = errors.New("no"), []string{"d"}
+		}, want: "unknown"},
+		"the lease of an earlier election": {change: func(inv *Inventory, d *Deployed) {
+			lead(inv, time.Hour)
+			d.Options.Election.Enabled, d.Rights = false, &Rights{}
+		}, want: "active"},
+		"no election, probe or review": {change: func(_ *Inventory, d *Deployed) { d.Options.Election.Enabled = false }, want: "unknown"},
+		"a node without a pod": {node: "m", want: "down PodDown Deployment ns/a has no pod on node m", change: func(_ *Inventory, d *Deployed) {
+			d.Options.Election.Enabled, d.Options.Node.Enabled, d.Rights = false, true, &Rights{}
+		}},
+		"two workloads without pods, told apart by the last holder": {change: func(inv *Inventory, d *Deployed) {
+			other := running("a-b")
+			d.Pods, d.Replicas, other.Pods = nil, new(int32(0)), nil
+			inv.Sidecars, inv.Leases = []*Deployed{other, d}, []*coordinationv1.Lease{lease("ns", "", time.Hour)}
+			inv.Leases[0].Annotations = map[string]string{wellknown.AnnLastHolder: holder}
+		}, want: "down NoReplicas Deployment ns/a has"},
+		"a misspelt name": {driver: "b", change: func(*Inventory, *Deployed) {}, want: "down NotInstalled no driver b is installed"},
+		"a misspelt name of the only class, without CSIDriver": {driver: "b", want: "down NotInstalled", change: func(inv *Inventory, _ *Deployed) {
+			lead(inv, 0)
+			inv.Registered, inv.Classes = sets.New[string](), Classes{"c": fixture.Class("c").Provisioner("b").Obj()}
+		}},
+		"a name that unseen pods may have": {driver: "b", change: func(inv *Inventory, _ *Deployed) { inv.PodsErr = errors.New("no") }, want: "unknown"},
+		"no CSI driver":                    {driver: "example.com/nfs", change: func(*Inventory, *Deployed) {}, want: "unknown"},
+	} {
+		d := running("a")
+		inv := &Inventory{Sidecars: []*Deployed{d}, Registered: sets.New("d"), Classes: Classes{"c": fixture.Class("c").Provisioner("d").Obj()}}
+		tc.change(inv, d)
+		if tc.driver == "" {
+			tc.driver = "d"
+		}
+		inv.Assign(tc.driver)
+		h := inv.Health(tc.driver, tc.node, nil, now)
+		if got := string(h.State) + " " + h.Reason + " " + h.Cause; !strings.HasPrefix(got, tc.want) || strings.Contains(got, "delete") {
+			t.Errorf("%s: %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+func TestHasVolume(t *testing.T) {
+	t.Parallel()
+	at := func(node string) *csi.Topology { return &csi.Topology{Segments: map[string]string{"node": node}} }
+	for name, tc := range map[string]struct {
+		driver, madeOn, reachableFrom string
+		current                       *csi.Topology
+		want                          bool
+	}{
+		"of its node":                     {"d", "a", "a", nil, true},
+		"of another driver":               {"other", "a", "a", nil, false},
+		"of another node":                 {"d", "b", "b", at("a"), false},
+		"made here with earlier topology": {"d", "a", "earlier", at("a"), true},
+		"reachable when it was recorded":  {"d", "b", "a", at("later"), true},
+		"reachable now":                   {"d", "b", "later", at("later"), true},
+	} {
+		pv := fixture.PV("v").Driver(tc.driver).Obj()
+		pv.Spec.CSI.VolumeAttributes = map[string]string{wellknown.AttributeIdentity: "1-2-d-" + tc.madeOn}
+		pv.Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
+			MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "node", Operator: corev1.NodeSelectorOpIn, Values: []string{tc.reachableFrom}}},
+		}}}}
+		op := &operations.Operation{Driver: "d", Node: "a", VolumeName: "v", Request: &csi.CreateVolumeRequest{
+			AccessibilityRequirements: &csi.TopologyRequirement{Preferred: []*csi.Topology{at("a")}},
+		}}
+		if got := HasVolume(pv, op, tc.current); got != tc.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+// A copy from a backup is not replayed, and most likely has a PersistentVolume by now.
+func TestDescribedReadsARecordThatIsNotReplayed(t *testing.T) {
+	t.Parallel()
+	copied := lease("ns", "", 0)
+	copied.Annotations = map[string]string{wellknown.AnnOperation: `{"version":99,"driver":"d","volumeName":"v"}`}
+	if op := Described(operations.Record{Lease: copied, Err: errors.New("a copy")}); !HasVolume(fixture.PV("v").Driver("d").Obj(), op, nil) {
+		t.Errorf("operation %+v", op)
+	}
+}

@@ -1,0 +1,147 @@
+package locate
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	appsv1 "k8s.io/api/apps/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+)
+
+// Inventory is what a cluster shows of its drivers and their sidecars. With an error, the field before it may lack
+// objects.
+type Inventory struct {
+	// Sidecars are sorted by namespace and name.
+	Sidecars              []*Deployed
+	PodsErr, WorkloadsErr error
+	// Leases are all but those of nodes.
+	Leases     []*coordinationv1.Lease
+	LeasesErr  error
+	Classes    Classes
+	ClassesErr error
+	// Registered are the drivers of CSIDriver and CSINode objects.
+	Registered    sets.Set[string]
+	RegisteredErr error
+}
+
+// Err joins the errors of all lists.
+func (inv *Inventory) Err() error {
+	return errors.Join(inv.PodsErr, inv.WorkloadsErr, inv.LeasesErr, inv.ClassesErr, inv.RegisteredErr)
+}
+
+// Survey reads an Inventory, with one list for each kind of object and a few requests for each sidecar.
+type Survey struct {
+	Client kubernetes.Interface
+	// Caller has the flags that win over those of the sidecars.
+	Caller *options.Options
+	// Fallback is the namespace that is read where all may not be.
+	Fallback string
+	// OnPod gets each pod of the cluster, so that they are listed only once; nil for none.
+	OnPod func(*corev1.Pod)
+}
+
+// Read returns the inventory. Call Assign next.
+func (s Survey) Read(ctx context.Context) *Inventory {
+	inv := &Inventory{}
+	var pods []*corev1.Pod
+	var workloads []*workload.Workload
+	var reading sync.WaitGroup
+	reading.Go(func() { pods, inv.PodsErr = s.pods(ctx) })
+	reading.Go(func() { workloads, inv.WorkloadsErr = s.workloads(ctx) })
+	reading.Go(func() { inv.Classes, inv.ClassesErr = readClasses(ctx, s.Client) })
+	reading.Go(func() { inv.Registered, inv.RegisteredErr = s.registered(ctx) })
+	reading.Go(func() {
+		q := Query{Resource: "leases", Fields: "metadata.namespace!=" + corev1.NamespaceNodeLease, Fallback: s.Fallback}
+		inv.LeasesErr = EachIn(ctx, q, s.Client.CoordinationV1().Leases, func(lease *coordinationv1.Lease) {
+			inv.Leases = append(inv.Leases, lease)
+		})
+	})
+	reading.Wait()
+	inv.Sidecars = withPods(workloads, pods)
+	for _, d := range inv.Sidecars {
+		reading.Go(func() { s.inspect(ctx, d) })
+	}
+	reading.Wait()
+	return inv
+}
+
+func hasSidecar(spec *corev1.PodSpec) bool {
+	_, err := workload.Container(spec, "")
+	return err == nil
+}
+
+// pods returns those with a sidecar.
+func (s Survey) pods(ctx context.Context) (pods []*corev1.Pod, _ error) {
+	err := EachIn(ctx, Query{Resource: "pods", Fallback: s.Fallback}, s.Client.CoreV1().Pods, func(pod *corev1.Pod) {
+		if s.OnPod != nil {
+			s.OnPod(pod)
+		}
+		if hasSidecar(&pod.Spec) {
+			pods = append(pods, pod.DeepCopy()) // or its whole page stays in memory
+		}
+	})
+	return pods, err
+}
+
+// workloads returns those with a sidecar.
+func (s Survey) workloads(ctx context.Context) (all []*workload.Workload, _ error) {
+	add := func(w *workload.Workload) {
+		if hasSidecar(&w.Pod.Spec) {
+			all = append(all, w)
+		}
+	}
+	apps := s.Client.AppsV1()
+	err := errors.Join(
+		EachIn(ctx, Query{Resource: "deployments", Fallback: s.Fallback}, apps.Deployments, func(o *appsv1.Deployment) {
+			add(workload.Of(workload.Deployment, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas))
+		}),
+		EachIn(ctx, Query{Resource: "statefulsets", Fallback: s.Fallback}, apps.StatefulSets, func(o *appsv1.StatefulSet) {
+			add(workload.Of(workload.StatefulSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas))
+		}),
+		EachIn(ctx, Query{Resource: "daemonsets", Fallback: s.Fallback}, apps.DaemonSets, func(o *appsv1.DaemonSet) {
+			add(workload.Of(workload.DaemonSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, nil))
+		}),
+	)
+	return all, err
+}
+
+func (s Survey) registered(ctx context.Context) (sets.Set[string], error) {
+	names, storage := sets.New[string](), s.Client.StorageV1()
+	return names, errors.Join(
+		Each(ctx, Query{Resource: "csidrivers"}, storage.CSIDrivers().List, func(d *storagev1.CSIDriver) { names.Insert(d.Name) }),
+		Each(ctx, Query{Resource: "csinodes"}, storage.CSINodes().List, func(node *storagev1.CSINode) {
+			for _, d := range node.Spec.Drivers {
+				names.Insert(d.Name)
+			}
+		}),
+	)
+}
+
+// withPods gives each workload its pods. The other pods get the workload that they tell of.
+func withPods(workloads []*workload.Workload, pods []*corev1.Pod) []*Deployed {
+	var all []*Deployed
+	for _, w := range workloads {
+		all = append(all, newDeployed(w))
+	}
+	for _, pod := range pods {
+		i := slices.IndexFunc(all, func(d *Deployed) bool { return d.Has(pod) })
+		if i < 0 {
+			i, all = len(all), append(all, newDeployed(workload.OfPod(pod)))
+		}
+		all[i].Pods = append(all[i].Pods, pod)
+	}
+	slices.SortFunc(all, func(a, b *Deployed) int {
+		return strings.Compare(a.Pod.Namespace+" "+a.Name, b.Pod.Namespace+" "+b.Name)
+	})
+	return all
+}

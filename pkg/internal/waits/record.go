@@ -1,0 +1,67 @@
+package waits
+
+import (
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// Where says where an operation is recorded.
+func Where(record operations.Record) string {
+	lease := "Lease " + record.Lease.Namespace + "/" + record.Lease.Name
+	if op := record.Operation; op != nil && op.Node != "" {
+		return lease + " of node " + op.Node
+	}
+	return lease
+}
+
+// OfFinished returns how a record delays the deletion of the PersistentVolume that has its volume.
+func OfFinished(record operations.Record, now time.Time) Wait {
+	const reason, delays = "Recorded", "the record of its CreateVolume call in %s delays a deletion %s"
+	end := record.EndsAt()
+	switch {
+	case record.Forgotten:
+		return waitf(Passing, reason, delays, Where(record), "until the sidecar notices that it was forgotten")
+	case end.IsZero(): // as in earlier releases
+		return waitf(Passing, reason, delays, Where(record), "for at most three minutes while a sidecar runs")
+	case end.Before(now):
+		return waitf(Passing, reason, delays, Where(record), "until a sidecar clears it, which was due at "+Time(end))
+	}
+	return waitf(Intended, reason, delays, Where(record), "until "+Time(end)+", because a call that was cut off may still run")
+}
+
+// Time formats the time at which a wait ends.
+func Time(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// OperationFacts are what can be seen of an operation that has not finished.
+type OperationFacts struct {
+	Record operations.Record
+	Attempts
+	// Claim is nil if it is gone, or if ClaimErr is set.
+	Claim    *corev1.PersistentVolumeClaim
+	ClaimErr error
+}
+
+// OfOperation returns why an operation has not finished.
+func OfOperation(f OperationFacts, now time.Time) Wait {
+	w := f.outlook()
+	switch {
+	case f.Record.Err != nil:
+		return waitf(Blocked, "NotReplayed", "the record is not replayed: %v", f.Record.Err)
+	case f.Sidecar.Level == Blocked:
+		return w
+	case f.Record.Forgotten:
+		return Wait{Passing, "Forgotten", "it was ended by hand, and the sidecar has not noticed yet"}
+	case !f.Record.Held(now):
+		return Wait{Passing, "Left", "no sidecar has taken it over"}
+	case f.ClaimErr == nil && provisioning.IsOrphaned(f.Claim):
+		w.Cause = "its claim does not need the volume any more, and the call is repeated so that none is leaked: " + w.Cause
+		w.Reason = "Orphaned"
+	case !f.Record.Operation.Progress.Open: // a failure of its claim is that of an earlier operation
+		return Wait{Passing, "InProgress", "the driver has not answered the first call"}
+	}
+	return w
+}

@@ -1,0 +1,148 @@
+package waits
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/component-helpers/storage/ephemeral"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// Users are what may use a claim. With an error, the field before it may lack some.
+type Users struct {
+	// Pods use the claim; see Uses.
+	Pods    []*corev1.Pod
+	PodsErr error
+	// Clones have the claim as their data source.
+	Clones []*corev1.PersistentVolumeClaim
+	// Records may be those of other claims too.
+	Records    []operations.Record
+	RecordsErr error
+}
+
+// Uses reports whether a pod of the claim's namespace uses it, by its name or as a generic ephemeral volume.
+func Uses(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
+		return ClaimName(pod, &v) == claim.Name && (v.Ephemeral == nil || ephemeral.VolumeIsForPod(pod, claim) == nil)
+	})
+}
+
+// ClaimName returns the name of the claim behind a volume of the pod, "" for none.
+func ClaimName(pod *corev1.Pod, v *corev1.Volume) string {
+	switch {
+	case v.Ephemeral != nil:
+		return ephemeral.VolumeClaimName(pod, v)
+	case v.PersistentVolumeClaim != nil:
+		return v.PersistentVolumeClaim.ClaimName
+	}
+	return ""
+}
+
+// Scheduling returns why no node is selected for a claim that waits for its first pod.
+func Scheduling(u Users) Wait {
+	var all []Wait
+	for _, pod := range u.Pods {
+		if pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
+			all = append(all, whyNoNode(pod))
+		}
+	}
+	switch {
+	case len(all) > 0:
+		return join(all)
+	case u.PodsErr != nil:
+		return Wait{Intended, "Unknown", "its StorageClass waits for the first pod: " + Unreadable("list pods", u.PodsErr)}
+	}
+	return Wait{Intended, "NoPod", "no pod uses the claim, and its StorageClass waits for the first pod"}
+}
+
+// whyNoNode returns why the scheduler has selected no node for the claims of a pod.
+func whyNoNode(pod *corev1.Pod) Wait {
+	const reason = "PodNotScheduled"
+	if pod.Spec.NodeName != "" {
+		return waitf(Blocked, reason, "pod %s bypasses the scheduler with spec.nodeName, so that no node is ever selected "+
+			"for the claim: use a nodeSelector for %s instead", pod.Name, corev1.LabelHostname)
+	}
+	for _, condition := range pod.Status.Conditions {
+		if condition.Type == corev1.PodScheduled && condition.Status == corev1.ConditionFalse {
+			level := Blocked
+			if condition.Reason == corev1.PodReasonSchedulingGated {
+				level = Intended
+			}
+			return waitf(level, reason, "pod %s cannot be scheduled: %s", pod.Name, condition.Message)
+		}
+	}
+	return waitf(Passing, reason, "pod %s waits for scheduler %q", pod.Name, pod.Spec.SchedulerName)
+}
+
+// Finalizers returns what the finalizers of a claim that is being deleted wait for.
+func Finalizers(claim *corev1.PersistentVolumeClaim, u Users) Wait {
+	var all []Wait
+	for _, finalizer := range claim.Finalizers {
+		w := Wait{Passing, "Finalizer", "another controller has to release it"}
+		switch finalizer {
+		case wellknown.FinalizerCloneSource:
+			w = heldByClones(claim, u)
+		case "kubernetes.io/pvc-protection":
+			w = heldByPods(u)
+		}
+		w.Cause += " (finalizer " + finalizer + ")"
+		all = append(all, w)
+	}
+	if len(all) == 0 {
+		return Wait{Passing, "Finalizer", "it has no finalizer, and is about to be removed"}
+	}
+	return join(all)
+}
+
+func heldByClones(claim *corev1.PersistentVolumeClaim, u Users) Wait {
+	const reason = "CloneSource"
+	var clones, orphans []string
+	for _, clone := range u.Clones {
+		if source.Pending(clone) {
+			clones = append(clones, clone.Namespace+"/"+clone.Name)
+		}
+	}
+	for _, record := range u.Records {
+		if op := record.Operation; op != nil && !record.Finished() && !record.Forgotten &&
+			op.Source.Kind == wellknown.KindClaim && op.Source.Namespace == claim.Namespace && op.Source.Name == claim.Name {
+			orphans = append(orphans, op.Claim.Namespace+"/"+op.Claim.Name+" in "+Where(record))
+		}
+	}
+	const limit = "within --retry-interval-max of the deletion"
+	switch {
+	case len(clones) > 0:
+		return Wait{Passing, reason, "it is the source of the pending claim " + Enumerate(clones, ", ")}
+	case len(orphans) > 0:
+		return waitf(Passing, reason, "the driver may still be copying it for the orphaned clone %s: a running sidecar "+
+			"releases it when that operation ends, at the latest %s", Enumerate(orphans, ", "), limit)
+	case u.RecordsErr != nil:
+		return waitf(Unknown, reason, "no clone is pending, but whether an orphaned one is being copied is unknown: "+
+			"a running sidecar releases it %s", limit)
+	}
+	return Wait{Passing, reason, "no clone is pending, so that a running sidecar releases it " + limit}
+}
+
+func heldByPods(u Users) Wait {
+	const reason = "InUse"
+	level := Passing
+	var holders []string
+	for _, pod := range u.Pods {
+		if pod.Spec.NodeName == "" { // only scheduled pods hold a claim, also when they have completed
+			continue
+		}
+		holders = append(holders, pod.Name+" on node "+pod.Spec.NodeName)
+		if pod.DeletionTimestamp == nil {
+			level = Blocked
+		}
+	}
+	switch {
+	case len(holders) > 0:
+		return Wait{level, reason, "it stays until the deletion of pod " + Enumerate(holders, ", ")}
+	case u.PodsErr != nil:
+		return Wait{Unknown, reason, "which pod uses it is unknown: " + Unreadable("list pods", u.PodsErr)}
+	}
+	return Wait{Passing, reason, "no pod uses it, but kube-controller-manager has not released it"}
+}

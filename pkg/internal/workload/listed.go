@@ -1,0 +1,68 @@
+package workload
+
+import (
+	"regexp"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// Of returns the workload for an object that the caller has read.
+func Of(kind Kind, meta metav1.ObjectMeta, template corev1.PodTemplateSpec, selector *metav1.LabelSelector, replicas *int32) *Workload {
+	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	pod.Namespace, pod.Name = meta.Namespace, ""
+	return &Workload{Ref: Ref{kind, meta.Name}, Pod: pod, Selector: selector, Replicas: replicas, meta: meta}
+}
+
+// OfPod returns the workload of a pod as far as the pod tells, without selector and replicas.
+func OfPod(pod *corev1.Pod) *Workload {
+	w := &Workload{Ref: Ref{Pod, pod.Name}, Pod: pod, meta: pod.ObjectMeta}
+	owner := metav1.GetControllerOfNoCopy(pod)
+	if owner == nil {
+		return w
+	}
+	if name, hashed := strings.CutSuffix(owner.Name, "-"+pod.Labels["pod-template-hash"]); hashed && owner.Kind == "ReplicaSet" {
+		w.Ref = Ref{Deployment, name}
+	} else if kind := Kind(owner.Kind); kind == StatefulSet || kind == DaemonSet {
+		w.Ref = Ref{kind, owner.Name}
+	}
+	return w
+}
+
+// Has reports whether the pod is one of the workload.
+func (w *Workload) Has(pod *corev1.Pod) bool {
+	if pod.Namespace != w.Pod.Namespace {
+		return false
+	}
+	if ref := OfPod(pod).Ref; ref.Kind != Pod || w.Selector == nil { // the selectors of a chart's workloads may overlap
+		return ref == w.Ref
+	}
+	selector, err := metav1.LabelSelectorAsSelector(w.Selector)
+	return err == nil && selector.Matches(labels.Set(pod.Labels))
+}
+
+// podSuffixes match what controllers add to the name of a workload.
+var podSuffixes = map[Kind]*regexp.Regexp{
+	Deployment:  regexp.MustCompile(`^-[a-z0-9]{5,10}-[a-z0-9]{5}$`),
+	StatefulSet: regexp.MustCompile(`^-\d+$`),
+	DaemonSet:   regexp.MustCompile(`^-[a-z0-9]{5}$`),
+	Pod:         regexp.MustCompile(`^$`),
+}
+
+// Held reports whether the holderIdentity of a lease looks like that of a pod of the workload, which may be gone.
+func (w *Workload) Held(identity string) bool {
+	pod, _, _ := strings.Cut(identity, "_")
+	suffix, found := strings.CutPrefix(pod, strings.ReplaceAll(w.Name, ".", "-"))
+	return found && podSuffixes[w.Kind].MatchString(suffix)
+}
+
+// Names returns the drivers that the pod spec names.
+func (w *Workload) Names(drivers sets.Set[string]) sets.Set[string] {
+	return drivers.Intersection(words(&w.Pod.Spec))
+}
+
+// Arg returns the workload as an argument of kubectl.
+func (r Ref) Arg() string { return strings.ToLower(string(r.Kind)) + "/" + r.Name }
