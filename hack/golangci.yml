@@ -303,11 +303,31 @@ linters:
           allow:
             - $gostd
             - k8s.io/
+            - github.com/container-storage-interface/spec/lib/go/csi$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/election$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/options$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/workload$
+            - github.com/csi-sidecars/external-provisioner/pkg/lookup$
             - github.com/csi-sidecars/external-provisioner/pkg/operations$
+            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/volume$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+        waits:
+          list-mode: strict
+          files: ["**/pkg/internal/waits/*.go", "!$test"]
+          allow:
+            - $gostd
+            - k8s.io/api/
+            - k8s.io/apimachinery/pkg/
+            - k8s.io/component-helpers/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/locate$
+            - github.com/csi-sidecars/external-provisioner/pkg/operations$
+            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
+            - github.com/csi-sidecars/external-provisioner/pkg/source$
+            - github.com/csi-sidecars/external-provisioner/pkg/volume$
+            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+          deny: *impureWithContext
         workload:
           list-mode: strict
           files: ["**/pkg/internal/workload/*.go", "!$test"]
@@ -445,6 +465,7 @@ linters:
             - "**/pkg/audit/*.go"
             - "**/pkg/preflight/*.go"
             - "**/pkg/internal/inflight/*.go"
+            - "**/pkg/internal/status/*.go"
             - "**/pkg/internal/query/*.go"
             - "**/pkg/internal/caches/*.go"
             - "**/pkg/internal/options/*.go"

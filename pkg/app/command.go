@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,6 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/inflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/status"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
@@ -90,8 +92,14 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 		&cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 			Run: func(*cobra.Command, []string) { p.printVersion() }},
 	)
-	for _, q := range []query.Command{explain.NewCommand(o), preflight.NewCommand(o), inflight.NewCommand(o), audit.NewCommand(o)} {
+	if isPlugin(p.args[0]) { // on a workstation, a sidecar would serve whatever cluster kubectl points at
+		root.Run = func(*cobra.Command, []string) { p.pluginHelp(root, o) }
+	}
+	for _, q := range []query.Command{
+		status.NewCommand(o), explain.NewCommand(o), preflight.NewCommand(o), inflight.NewCommand(o), audit.NewCommand(o),
+	} {
 		shared := q.Shared()
+		shared.Program = displayName(p.args[0])
 		command := &cobra.Command{Use: shared.Name, Short: shared.Short, Long: shared.Long, Args: cobra.ArbitraryArgs,
 			Run: func(_ *cobra.Command, args []string) {
 				if shared.Args = args; o.Connection.ShowVersion {
@@ -105,6 +113,17 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 		root.AddCommand(command)
 	}
 	return root
+}
+
+// pluginHelp is what the plugin of kubectl does without a command.
+func (p *program) pluginHelp(root *cobra.Command, o *options.Options) {
+	if o.Connection.ShowVersion {
+		p.printVersion()
+		return
+	}
+	fmt.Fprintf(p.stdout, "Diagnose the provisioning of CSI volumes. Begin with status.\n\nUsage: %s COMMAND [flags]\n", root.DisplayName())
+	writeCommands(p.stdout, root, options.RunCommand)
+	fmt.Fprintf(p.stdout, "\nThe flags of a command: %s COMMAND --help\n", root.DisplayName())
 }
 
 func (p *program) printVersion() { fmt.Fprintf(p.stdout, "%s %s\n", p.args[0], p.version) }
@@ -137,9 +156,9 @@ func writeHelp(w io.Writer, command *cobra.Command, o *options.Options) {
 	fmt.Fprintln(w, "\nThe other flags: csi-provisioner --help")
 }
 
-func writeCommands(w io.Writer, command *cobra.Command) {
+func writeCommands(w io.Writer, command *cobra.Command, except ...string) {
 	for _, sub := range command.Commands() {
-		if sub.IsAvailableCommand() || sub.Name() == "help" {
+		if (sub.IsAvailableCommand() || sub.Name() == "help") && !slices.Contains(except, sub.Name()) {
 			fmt.Fprintf(w, "  %-12s%s\n", sub.Name(), sub.Short)
 		}
 	}

@@ -156,6 +156,18 @@ func TestNameOfThePlugin(t *testing.T) {
 	}
 }
 
+// Without a command, the plugin would serve the cluster that kubectl points at.
+func TestThePluginStartsNoSidecar(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]string{nil, {"--kubeconfig=/some/cluster", "-v=2"}} {
+		var stdout strings.Builder
+		p := program{args: append([]string{"/usr/bin/kubectl-csi_provisioner"}, args...), stdout: &stdout, getenv: func(string) string { return "" }}
+		if code := p.main(); code != exitOK || !strings.Contains(stdout.String(), "Usage: kubectl csi_provisioner COMMAND") { // p.run is nil
+			t.Errorf("%q: exit %d, %s", args, code, &stdout)
+		}
+	}
+}
+
 func TestHelpIsAsRecorded(t *testing.T) {
 	t.Parallel()
 	golden.Compare(t, "testdata/help.golden", start(t, "fail", nil, "--help").wait(t).stdout)

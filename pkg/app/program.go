@@ -104,3 +104,6 @@ func displayName(file string) string {
 	}
 	return name
 }
+
+// isPlugin reports whether the program was called as a plugin of kubectl.
+func isPlugin(file string) bool { return strings.HasPrefix(displayName(file), "kubectl ") }

@@ -52,6 +52,7 @@ type sidecarPod struct {
 	*cluster.Process
 	container, binary string
 	env               []string
+	command           cluster.Command
 }
 
 func newOnCall(t *testing.T, driver memdriver.Config) *onCall {
@@ -94,7 +95,17 @@ func (c *onCall) startPod(template corev1.PodTemplateSpec, node string, args ...
 	for _, arg := range container.Args {
 		command.Args = append(command.Args, strings.ReplaceAll(arg, "$(ADDRESS)", c.Driver.Socket()))
 	}
-	p.Process = must[*cluster.Process](t)(cluster.StartProcess(command))
+	p.command, c.pod = command, p
+	c.restartPod()
+}
+
+// restartPod starts the container of the sidecar, which does not run.
+func (c *onCall) restartPod() {
+	t := c.t
+	t.Helper()
+	c.pod.command.LogFile += ".next"
+	p := must[*cluster.Process](t)(cluster.StartProcess(c.pod.command))
+	c.pod.Process = p
 	t.Cleanup(func() {
 		if p.Stop(0); t.Failed() {
 			t.Log(p.Log())
@@ -103,7 +114,6 @@ func (c *onCall) startPod(template corev1.PodTemplateSpec, node string, args ...
 	sidecar.Eventually(t, "the sidecar has started", func(context.Context) (bool, error) {
 		return strings.Contains(p.Log(), "Connected to the CSI driver"), nil
 	})
-	c.pod = p
 }
 
 func (c *onCall) startDeployment(args ...string) {
@@ -160,6 +170,14 @@ func (c *onCall) explains(claim string, parts ...string) {
 	c.t.Helper()
 	c.prints(explainClaimDoc, claim, parts...)
 	c.prints(explainInPodDoc, claim, parts...)
+}
+
+// register creates a CSIDriver object.
+func (s *environment) register(driver string) {
+	s.t.Helper()
+	drivers := s.Client.StorageV1().CSIDrivers()
+	cluster.Create(s.t, drivers.Create, &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driver}})
+	s.cleanUp(func(ctx context.Context) error { return drivers.Delete(ctx, driver, metav1.DeleteOptions{}) })
 }
 
 // pendingClaim creates a claim and waits until kube-controller-manager has set its provisioner.
@@ -261,6 +279,9 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 func TestDocumentedExplainFindsTheSidecar(t *testing.T) {
 	t.Parallel()
 	c := newOnCall(t, memdriver.Config{})
+	c.register(c.Driver.Name())
+	c.register("second." + c.Driver.Name()) // or the workload of another test could only be that of the first
+	c.createForeignClass("second." + c.Driver.Name())
 	first := c.pendingClaim(fixture.Claim("first").Class(c.defaultClass()))
 	c.prints(explainClaimDoc, "first", "/first waits, and the cause is unknown: no Lease shows a sidecar")
 	c.prints(explainTrialDoc, "first", "the cause is unknown", "disk-"+string(first.UID))
@@ -307,6 +328,9 @@ func TestDocumentedExplainShowsAFailedDetach(t *testing.T) {
 		return err == nil && pv.Status.Phase == corev1.VolumeReleased, err
 	})
 	c.prints(explainVolumeDoc, name, "is blocked: the volume cannot be detached from node some-node", "the device is busy")
+	if got := c.run(explainAllDoc, "", "--driver="+c.Driver.Name()); !strings.Contains(got, "pv/"+name+" blocked the volume cannot") {
+		t.Error("-A lacks the PersistentVolume")
+	}
 }
 
 // Not parallel: the command explains the oldest claims of the whole cluster.

@@ -1,0 +1,237 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// driver has the objects of one driver, or of locate.NoDriver.
+type driver struct {
+	*snapshot
+	view
+	name    string
+	volumes int
+	// waitingClaims and waitingPVs are those that wait, recorded the operations.
+	waitingClaims []*corev1.PersistentVolumeClaim
+	waitingPVs    []*corev1.PersistentVolume
+	recorded      []operations.Record
+	// provisioned has the PersistentVolumes by the UID of their claim, clones the waiting claims by source.Key.
+	provisioned map[types.UID]*corev1.PersistentVolume
+	clones      map[string][]*corev1.PersistentVolumeClaim
+	healths     map[string]locate.Health // by node
+}
+
+type drivers map[string]*driver
+
+// of returns the driver, and adds it if it is new.
+func (all drivers) of(name string, s *snapshot, v view) *driver {
+	if all[name] == nil {
+		all[name] = &driver{
+			snapshot: s, view: v, name: name, provisioned: map[types.UID]*corev1.PersistentVolume{},
+			clones: map[string][]*corev1.PersistentVolumeClaim{}, healths: map[string]locate.Health{},
+		}
+	}
+	return all[name]
+}
+
+// sortByDriver gives each object to its driver.
+func sortByDriver(s *snapshot, v view) drivers {
+	all := drivers{}
+	for _, pv := range s.pvs {
+		d := all.of(locate.VolumeDriver(pv), s, v)
+		d.volumes++
+		if ref := pv.Spec.ClaimRef; ref != nil {
+			d.provisioned[ref.UID] = pv
+		}
+		if waits.VolumeWaits(pv) {
+			d.waitingPVs = append(d.waitingPVs, pv)
+		}
+	}
+	for _, claim := range s.claims {
+		if !waits.ClaimWaits(claim) {
+			continue
+		}
+		name := s.Classes.DriverOf(claim)
+		if pv := s.pvs[claim.Spec.VolumeName]; pv != nil {
+			name = locate.VolumeDriver(pv)
+		}
+		d, key := all.of(name, s, v), source.Key(claim)
+		d.waitingClaims, d.clones[key] = append(d.waitingClaims, claim), append(d.clones[key], claim)
+	}
+	for _, record := range s.records {
+		d := all.of(cmp.Or(locate.Described(record).Driver, locate.NoDriver), s, v)
+		d.recorded = append(d.recorded, record)
+	}
+	return all
+}
+
+// isRelevant leaves out drivers that provision nothing, such as those that only mount.
+func (d *driver) isRelevant() bool {
+	return len(d.waitingClaims)+len(d.waitingPVs)+len(d.recorded)+len(d.SidecarsOf(d.name)) > 0 ||
+		d.name != locate.NoDriver && (d.LeaderLease(d.name) != nil || d.volumes > 0)
+}
+
+func (d *driver) report() driverReport {
+	r := driverReport{Volumes: d.volumes}
+	if d.name != locate.NoDriver {
+		r.Name, r.Sidecar = d.name, d.sidecarReport()
+	}
+	var pending, terminating []waiter
+	for _, claim := range d.waitingClaims {
+		if claim.DeletionTimestamp == nil {
+			pending = append(pending, d.claimWaiter(claim))
+		} else {
+			terminating = append(terminating, d.claimWaiter(claim))
+		}
+	}
+	r.WaitingClaims = group(pending, d.claimsErr != nil, d.now)
+	r.TerminatingClaims = group(terminating, d.claimsErr != nil, d.now)
+	r.Deletions = group(d.deletions(r.Sidecar != nil && r.Sidecar.Program == programOriginal), d.pvsErr != nil, d.now)
+	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
+	r.Next = r.next(d.health(""), d.view)
+	return r
+}
+
+// health returns the state of the sidecar that serves the node, "" for any.
+func (d *driver) health(node string) locate.Health {
+	if d.name == locate.NoDriver {
+		return locate.Health{State: locate.Unknown, Cause: "no driver is known to serve it"}
+	}
+	if _, known := d.healths[node]; !known {
+		if node != "" && !slices.ContainsFunc(d.SidecarsOf(d.name), (*locate.Deployed).PerNode) {
+			d.healths[node] = d.health("")
+		} else {
+			d.healths[node] = d.Health(d.name, node, d.recorded, d.now)
+		}
+	}
+	return d.healths[node]
+}
+
+// attempts returns what is known about the work on the object with that UID.
+func (d *driver) attempts(uid types.UID, node string) waits.Attempts {
+	a := waits.Attempts{Failure: d.failures[uid], EventsErr: d.eventsErr}
+	switch h := d.health(node); h.State {
+	case locate.Down:
+		a.Sidecar = waits.Wait{Level: waits.Blocked, Reason: h.Reason, Cause: h.Cause}
+	case locate.Unknown:
+		a.Sidecar = waits.Wait{Level: waits.Unknown, Reason: "Unknown", Cause: h.Cause}
+	case locate.Active:
+	}
+	return a
+}
+
+func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
+	key := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
+	f := waits.ClaimFacts{
+		Claim: claim, Driver: d.name, Attempts: d.attempts(claim.UID, volume.SelectedNode(claim)),
+		Class: d.Classes[volume.ClassName(claim)], ClassErr: d.ClassesErr, PV: d.provisioned[claim.UID], PVErr: d.pvsErr,
+		Users: waits.Users{
+			Pods:    slices.DeleteFunc(slices.Clone(d.pods[key]), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }),
+			PodsErr: d.PodsErr, Clones: d.clones[source.ClaimKey(claim.Namespace, claim.Name)], Records: d.recorded, RecordsErr: d.recordsErr,
+		},
+	}
+	if claim.Spec.VolumeName != "" {
+		f.PV = d.pvs[claim.Spec.VolumeName]
+	}
+	// A claim may have waited for its first pod for months.
+	since := latest(claim.CreationTimestamp.Time, cluster.NodeSelected(claim), timeOf(claim.DeletionTimestamp))
+	return waiter{
+		Wait: waits.OfClaim(f), name: key.String(), since: since, words: []string{claim.Namespace, claim.Name},
+		next: fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name),
+	}
+}
+
+// deletions returns the PersistentVolumes that wait. external-provisioner knows no delete delay.
+func (d *driver) deletions(original bool) []waiter {
+	var settings provisioning.Settings
+	sidecars := d.SidecarsOf(d.name)
+	flagsSeen := len(sidecars) > 0 && sidecars[0].Options != nil
+	if flagsSeen {
+		settings = sidecars[0].Options.Provisioning.Settings
+	}
+	delays, holders := map[string]provisioning.DeletionDelay{}, map[types.NamespacedName][]provisioning.Volume{}
+	for _, pv := range d.waitingPVs {
+		v := d.volumeOf(pv)
+		if !original {
+			delays[pv.Name] = settings.DeletionDelay(pv, v.Class, d.now)
+		}
+		if delays[pv.Name].Holds(d.now) {
+			byHandle := types.NamespacedName{Name: v.Handle}
+			holders[byHandle], holders[v.Claim] = append(holders[byHandle], v), append(holders[v.Claim], v)
+		}
+	}
+	var all []waiter
+	for _, pv := range d.waitingPVs {
+		v := d.volumeOf(pv)
+		f := waits.VolumeFacts{
+			PV: pv, Attempts: d.attempts(pv.UID, ""), Claim: d.claims[v.Claim], Attachments: d.attachments[pv.Name],
+			Records: d.recorded, Delay: delays[pv.Name], FlagsUnseen: !flagsSeen && !original,
+		}
+		if !f.Delay.Holds(d.now) && v.Handle != "" {
+			others := slices.Concat(holders[types.NamespacedName{Name: v.Handle}], holders[v.Claim])
+			if i := slices.IndexFunc(others, v.SharesData); i >= 0 {
+				f.SharedWith = others[i].Name
+			}
+		}
+		since := latest(pv.CreationTimestamp.Time, timeOf(pv.Status.LastPhaseTransitionTime), timeOf(pv.DeletionTimestamp))
+		if !f.Delay.Holds(d.now) {
+			since = latest(since, f.Delay.Until)
+		}
+		all = append(all, waiter{
+			Wait: waits.OfVolume(f, d.now), name: "pv/" + pv.Name, next: "explain pv/" + pv.Name, since: since,
+			words: []string{pv.Name, v.Handle, v.Claim.Namespace, v.Claim.Name},
+		})
+	}
+	return all
+}
+
+func (d *driver) volumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
+	v := provisioning.Volume{Name: pv.Name, Handle: provisioning.CSIHandle(pv), Class: d.Classes[storagehelpers.GetPersistentVolumeClass(pv)], PV: pv}
+	if ref := pv.Spec.ClaimRef; ref != nil {
+		v.Claim = types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+	}
+	return v
+}
+
+// operations returns those that have not finished.
+func (d *driver) operations() []waiter {
+	var all []waiter
+	for _, record := range d.recorded {
+		op := locate.Described(record)
+		if record.Err == nil && (record.Finished() || locate.HasVolume(d.pvs[op.VolumeName], op, nil)) {
+			continue
+		}
+		key := types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}
+		f := waits.OperationFacts{Record: record, Attempts: d.attempts(op.Claim.UID, op.Node), ClaimErr: d.claimsErr}
+		if claim := d.claims[key]; claim != nil && claim.UID == op.Claim.UID {
+			f.Claim = claim
+		}
+		name := key.String()
+		if key.Name == "" {
+			name = "lease/" + record.Lease.Name
+		}
+		all = append(all, waiter{
+			Wait: waits.OfOperation(f, d.now), name: name, words: []string{key.Namespace, key.Name},
+			since: cmp.Or(record.Since(), record.Lease.CreationTimestamp.Time),
+			next:  "operations -o wide -n " + query.Quote(record.Lease.Namespace),
+		})
+	}
+	return all
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -1,0 +1,123 @@
+package status
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+const name = "d"
+
+var now = time.Unix(1_800_000_000, 0)
+
+// healthy returns a cluster whose driver has a leader, and the classes "fast" and "late".
+func healthy() *snapshot {
+	s := newSnapshot()
+	s.Inventory = &locate.Inventory{Registered: sets.New(name), Classes: locate.Classes{
+		"fast": fixture.Class("fast").Provisioner(name).Obj(),
+		"late": fixture.Class("late").Provisioner(name).WaitForFirstConsumer().Obj(),
+	}}
+	s.Leases = []*coordinationv1.Lease{{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{
+		HolderIdentity: new("pod_0123456789abcdef"), LeaseDurationSeconds: new(int32(15)), RenewTime: &metav1.MicroTime{Time: now},
+	}}}
+	return s
+}
+
+func (s *snapshot) claim(b *fixture.ClaimBuilder, age time.Duration) {
+	claim := b.Obj()
+	claim.CreationTimestamp.Time = now.Add(-age)
+	s.addClaim(claim)
+}
+
+func (s *snapshot) fails(claim, message string) {
+	s.claim(fixture.Claim(claim).UID(claim).Class("fast").For(name), time.Second)
+	event := &corev1.Event{Reason: "ProvisioningFailed", Message: message}
+	event.InvolvedObject.UID = fixture.Claim(claim).UID(claim).Obj().UID
+	s.addWarning(event)
+}
+
+func (s *snapshot) released(pvName, delay string, age time.Duration) {
+	pv := fixture.PV(pvName).Handle("h").ProvisionedBy(name).BoundTo(fixture.Claim(pvName).UID("gone").Obj()).
+		Phase(corev1.VolumeReleased).Annotation(wellknown.AnnDeleteDelay, delay).Obj()
+	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: now.Add(-age)}
+	s.addPV(pv)
+}
+
+func (s *snapshot) record(volume string, age time.Duration) {
+	lease := s.Leases[0].DeepCopy()
+	lease.Spec.AcquireTime = &metav1.MicroTime{Time: now.Add(-age)}
+	op := &operations.Operation{Driver: name, VolumeName: volume, Claim: operations.Object{Namespace: "ns", Name: "gone"}}
+	s.records = append(s.records, operations.Record{Lease: lease, Operation: op})
+}
+
+func refused(resource string) error {
+	return &locate.ListError{Resource: resource, Err: apierrors.NewForbidden(corev1.Resource(resource), "", errors.New("no"))}
+}
+
+func TestJudge(t *testing.T) {
+	t.Parallel()
+	plain := func() *fixture.ClaimBuilder { return fixture.Claim("c").UID("c").Class("fast").For(name) }
+	for title, tc := range map[string]struct {
+		change  func(s *snapshot)
+		verdict string
+		want    string // matches the table, with single blanks
+	}{
+		"an idle leader":              {func(*snapshot) {}, verdictOK, "active, leader pod .* Crash-safe likely"},
+		"the original":                {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = new("pod") }, verdictOK, "external-provisioner .* Crash-safe no"},
+		"a new claim":                 {func(s *snapshot) { s.claim(plain(), time.Minute) }, verdictOK, "1 waiting InProgress"},
+		"an old claim":                {func(s *snapshot) { s.claim(plain(), time.Hour) }, verdictStuck, "Next p explain -n default c --context=x"},
+		"no pod for a year":           {func(s *snapshot) { s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour) }, verdictOK, "1 waiting NoPod"},
+		"a populator":                 {func(s *snapshot) { s.claim(plain().From("example.com", "Image", "i"), time.Hour) }, verdictOK, "1 waiting Populator"},
+		"no class":                    {func(s *snapshot) { s.claim(fixture.Claim("c").Class("nosuch"), 0) }, verdictStuck, "Without a driver .* NoStorageClass"},
+		"no leader":                   {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = nil; s.claim(plain(), 0) }, verdictStuck, "1 stuck NoLeader"},
+		"a delay":                     {func(s *snapshot) { s.released("a", "24h", time.Hour) }, verdictOK, "1 waiting DeleteDelay"},
+		"a delay that has just ended": {func(s *snapshot) { s.released("a", "59m", time.Hour) }, verdictOK, `1 waiting InProgress, oldest pv/a \(60s\)`},
+		"a delay that is over":        {func(s *snapshot) { s.released("a", "1m", time.Hour) }, verdictStuck, "Next p explain pv/a"},
+		"a delay that is none":        {func(s *snapshot) { s.released("a", "7d", 0) }, verdictStuck, "InvalidDeleteDelay"},
+		"the delay of another":        {func(s *snapshot) { s.released("a", "24h", 0); s.released("b", "1m", time.Hour) }, verdictOK, "PersistentVolume a has its data"},
+		"an orphan":                   {func(s *snapshot) { s.record("a", time.Hour) }, verdictStuck, "1 stuck Orphaned, oldest ns/gone"},
+		"a finished operation":        {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "late$"},
+		"no right to see claims":      {func(s *snapshot) { s.claimsErr = refused("persistentvolumeclaims") }, verdictUnknown, "Waiting claims unknown"},
+		"no right to see events":      {func(s *snapshot) { s.eventsErr = refused("events"); s.claim(plain(), 0) }, verdictOK, "as far as can be seen.* 1 waiting Unknown"},
+		"no right to see Leases":      {func(s *snapshot) { s.Leases, s.LeasesErr = nil, refused("leases"); s.claim(plain(), 0) }, verdictOK, "Sidecar unknown"},
+		"the same error with other names and IDs": {func(s *snapshot) {
+			s.fails("a", "claim a: quota exceeded (request 4f21-93ab-77c1)")
+			s.fails("b", "claim b: quota exceeded (request 0a5e-1203-bb09)")
+			s.fails("c", "type gp9 is unknown")
+			s.fails("e", "type gp8 is unknown")
+		}, verdictStuck, `4, stuck: 4 2 stuck .* quota .* 1 stuck .* gp9 .* 1 stuck .* gp8`},
+	} {
+		s := healthy()
+		tc.change(s)
+		r := judge(s, view{program: "p", sameCluster: " --context=x", now: now})
+		var table strings.Builder
+		r.WriteTable(&table, false)
+		if r.Verdict != tc.verdict || !regexp.MustCompile(tc.want).MatchString(strings.Join(strings.Fields(table.String()), " ")) {
+			t.Errorf("%s: want %s and %q, got %s:\n%s", title, tc.verdict, tc.want, r.Verdict, &table)
+		}
+	}
+}
+
+func TestVersionOf(t *testing.T) {
+	t.Parallel()
+	for image, want := range map[string]string{
+		"host:5000/p:v1": "v1", "host:5000/p": "latest", "p:v1@sha256:abc": "v1", "p@sha256:0123456789abcdef": "sha256:0123456789ab",
+	} {
+		if got := versionOf(image); got != want {
+			t.Errorf("%s: %q, want %q", image, got, want)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package status
+
+import (
+	"time"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+)
+
+// The verdicts about a cluster. The values are API.
+const (
+	verdictOK      = "ok"
+	verdictStuck   = "stuck"
+	verdictUnknown = "unknown" // claims or PersistentVolumes cannot be read
+)
+
+// The JSON output. Its names are API; docs/troubleshooting.md explains them. It has no arguments and no variables of
+// containers, which may hold secrets.
+type (
+	report struct {
+		Version       int            `json:"version"`
+		Time          time.Time      `json:"time"`
+		ClientVersion string         `json:"clientVersion"`
+		ServerVersion string         `json:"serverVersion"`
+		Verdict       string         `json:"verdict"`
+		Summary       string         `json:"summary"`
+		Drivers       []driverReport `json:"drivers"`
+		// Unknown says what could not be read.
+		Unknown []string `json:"unknown,omitempty"`
+	}
+	driverReport struct {
+		// Name is empty for a sidecar whose driver is unknown, and for objects without a driver, which have no Sidecar.
+		Name              string         `json:"name"`
+		Sidecar           *sidecarReport `json:"sidecar,omitempty"`
+		Volumes           int            `json:"volumes"`
+		WaitingClaims     waiting        `json:"waitingClaims"`
+		Deletions         waiting        `json:"deletions"`
+		TerminatingClaims waiting        `json:"terminatingClaims"`
+		Operations        waiting        `json:"operations"`
+		Next              string         `json:"next,omitempty"`
+	}
+	sidecarReport struct {
+		State          locate.State     `json:"state"`
+		Reason         string           `json:"reason,omitempty"`
+		Cause          string           `json:"cause,omitempty"`
+		Workloads      []workloadReport `json:"workloads"`
+		Leader         string           `json:"leader,omitempty"`
+		Program        string           `json:"program"`
+		Version        string           `json:"version"`
+		CrashSafe      string           `json:"crashSafe"`
+		CrashSafeCause string           `json:"crashSafeCause,omitempty"`
+	}
+	workloadReport struct {
+		Kind      string `json:"kind"`
+		Namespace string `json:"namespace"`
+		Name      string `json:"name"`
+		// Pods is the number of replicas or, without one, of pods. ReadyPods is nil if the pods cannot be read.
+		Pods      int      `json:"pods"`
+		ReadyPods *int     `json:"readyPods,omitempty"`
+		Images    []string `json:"images"`
+		// Problems are those of the first few pods that are not ready.
+		Problems []string `json:"problems,omitempty"`
+	}
+	// waiting are the objects of one kind that wait.
+	waiting struct {
+		Count int `json:"count"`
+		Stuck int `json:"stuck"`
+		// Incomplete is set if not all objects can be read.
+		Incomplete bool    `json:"incomplete,omitempty"`
+		Causes     []cause `json:"causes,omitempty"`
+	}
+	// cause are the objects that wait for the same thing. Cause is the text for the oldest.
+	cause struct {
+		Reason        string `json:"reason"`
+		Cause         string `json:"cause"`
+		Count         int    `json:"count"`
+		Stuck         bool   `json:"stuck"`
+		Oldest        string `json:"oldest"`
+		OldestSeconds int64  `json:"oldestSeconds"`
+
+		next string // the arguments of the command that tells more
+	}
+)
+
+// list is a kind of objects that wait.
+type list struct {
+	title, one, many string
+	*waiting
+}
+
+// lists returns the kinds in the order in which they are printed, and chosen for the next command.
+func (d *driverReport) lists() []list {
+	return []list{
+		{"Waiting claims", "claim", "claims", &d.WaitingClaims},
+		{"Deletions", "deletion", "deletions", &d.Deletions},
+		{"Terminating claims", "terminating claim", "terminating claims", &d.TerminatingClaims},
+		{"Open operations", "operation", "operations", &d.Operations},
+	}
+}
+
+// isBroken reports whether the sidecar is meant to run, and does not work.
+func (s *sidecarReport) isBroken() bool {
+	return s != nil && s.State == locate.Down && len(s.Workloads) > 0 && s.Reason != locate.ReasonNoReplicas
+}

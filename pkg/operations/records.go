@@ -1,0 +1,18 @@
+package operations
+
+import (
+	coordinationv1 "k8s.io/api/coordination/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// RecordsOf is ListByLabel for Leases that the caller has read, in their order.
+func RecordsOf(leases []*coordinationv1.Lease) []Record {
+	var records []Record
+	for _, lease := range leases {
+		if _, ours := lease.Labels[wellknown.LabelOperationsOf]; ours && lease.Annotations[wellknown.AnnOperation] != "" {
+			records = append(records, newRecord(lease, decodeAny))
+		}
+	}
+	return records
+}

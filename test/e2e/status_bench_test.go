@@ -1,0 +1,85 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// BenchmarkStatus runs status on a cluster with 10,000 bound volumes and 1,000 failing claims, and again when each
+// volume has a pod. Filling the cluster takes minutes.
+func BenchmarkStatus(b *testing.B) {
+	const volumes, waiting, driver, namespace = 10_000, 1_000, "big.csi.example.com", metav1.NamespaceDefault
+	c := cluster.StartForTest(b, cluster.Options{NoControllerManager: true})
+	core, ctx, create := c.Client().CoreV1(), b.Context(), metav1.CreateOptions{}
+	claims := core.PersistentVolumeClaims(namespace)
+	cluster.Create(b, c.Client().StorageV1().StorageClasses().Create, fixture.Class("big").Provisioner(driver).Obj())
+	fill(b, volumes, func(name string) error {
+		claim, err := claims.Create(ctx, fixture.Claim(name).Class("big").For(driver).Volume(name).Obj(), create)
+		if err != nil {
+			return err
+		}
+		claim.Status.Phase = corev1.ClaimBound
+		if _, err := claims.UpdateStatus(ctx, claim, metav1.UpdateOptions{}); err != nil {
+			return err
+		}
+		_, err = core.PersistentVolumes().Create(ctx, fixture.PV(name).Class("big").ProvisionedBy(driver).BoundTo(claim).Obj(), create)
+		return err
+	})
+	fill(b, waiting, func(name string) error {
+		claim, err := claims.Create(ctx, fixture.Claim("waiting-"+name).Class("big").For(driver).Obj(), create)
+		if err == nil {
+			_, err = core.Events(namespace).Create(ctx, failure(namespace, claim.Name, claim.UID, "no space for pvc-"+string(claim.UID)), create)
+		}
+		return err
+	})
+	measure := func(b *testing.B) {
+		binary := sidecar.Binary(b)
+		var stdout, log bytes.Buffer
+		for b.Loop() {
+			stdout.Reset()
+			log.Reset()
+			status := exec.CommandContext(ctx, binary, "status", "--kubeconfig="+c.Kubeconfig(), "-v=6")
+			status.Stdout, status.Stderr = &stdout, &log
+			if err := status.Run(); !strings.Contains(stdout.String(), "1000 stuck") || !strings.Contains(stdout.String(), "10000 PersistentVolumes") {
+				b.Fatalf("%v: %s%s", err, &stdout, &log)
+			}
+		}
+		b.ReportMetric(float64(len(responseLine.FindAllString(log.String(), -1))), "requests/op")
+	}
+	b.Run("volumes", measure)
+	b.Run("pods", func(b *testing.B) {
+		cluster.Create(b, core.ServiceAccounts(namespace).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "default"}})
+		fill(b, volumes, func(name string) error {
+			_, err := core.Pods(namespace).Create(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
+				NodeName: "node", Containers: []corev1.Container{{Name: "a", Image: "none"}},
+				Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource(name)}},
+			}}, create)
+			return err
+		})
+		measure(b)
+	})
+}
+
+// fill calls create with n names, several at a time.
+func fill(b *testing.B, n int, create func(name string) error) {
+	b.Helper()
+	var group errgroup.Group
+	group.SetLimit(32)
+	for i := range n {
+		group.Go(func() error { return create(fmt.Sprintf("v-%d", i)) })
+	}
+	if err := group.Wait(); err != nil {
+		b.Fatal(err)
+	}
+}

@@ -1,0 +1,189 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/deploy"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/manual"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// installed is a driver with a Deployment and one pod. There is no kubelet: the test sets the status of the pod.
+type installed struct{ *onCall }
+
+const controllerPod = "controller-5d8f7c6b9d-x2x7q"
+
+// install creates the objects of a driver whose sidecar has that image and service account.
+func install(t *testing.T, c *cluster.Cluster, driver memdriver.Config, image, account string) *installed {
+	t.Helper()
+	s := &environment{t: t, World: sidecar.NewWorld(t, c, driver)}
+	s.register(driver.Name)
+	if account != sidecar.AccountName {
+		cluster.Create(t, s.Client.CoreV1().ServiceAccounts(s.Namespace).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: account}})
+	}
+	d := deploy.Decode[appsv1.Deployment](t, deploy.Objects(t, "deployment.yaml")[0])
+	d.Namespace, d.Name, d.Spec.Replicas = s.Namespace, "controller", new(int32(1))
+	d.Spec.Template.Spec.ServiceAccountName, d.Spec.Template.Spec.Containers[0].Image = account, image
+	cluster.Create(t, s.Client.AppsV1().Deployments(s.Namespace).Create, d)
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: controllerPod, Labels: d.Spec.Template.Labels}, Spec: d.Spec.Template.Spec}
+	pod.Spec.NodeName = "node-1"
+	s.Pod(t, pod)
+	return &installed{&onCall{environment: s}}
+}
+
+var (
+	runs    = corev1.ContainerStatus{Ready: true, State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}}
+	unready = corev1.ContainerStatus{State: runs.State}
+	crashes = corev1.ContainerStatus{
+		RestartCount: 7, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}},
+		LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Error", ExitCode: 2, Message: secretValue}},
+	}
+)
+
+// report sets the states of the containers, as a kubelet does.
+func (in *installed) report(ofSidecar, ofDriver corev1.ContainerStatus) {
+	in.t.Helper()
+	ofSidecar.Name, ofDriver.Name = "csi-provisioner", "driver"
+	pods := in.Client.CoreV1().Pods(in.Namespace)
+	if err := cluster.Modify(in.t.Context(), controllerPod, pods.Get, pods.UpdateStatus, func(pod *corev1.Pod) {
+		pod.Status.Phase, pod.Status.ContainerStatuses = corev1.PodRunning, []corev1.ContainerStatus{ofSidecar, ofDriver}
+	}); err != nil {
+		in.t.Fatal(err)
+	}
+}
+
+// statusShows runs status as the docs print it until it has the exit code and all patterns, and returns its output.
+// White space in the output counts as one blank.
+func statusShows(t *testing.T, ws *manual.Workstation, flags string, code int, patterns ...string) (output string) {
+	t.Helper()
+	sidecar.Eventually(t, fmt.Sprintf("status exits with %d and shows %q", code, patterns), func(context.Context) (bool, error) {
+		var got int
+		got, output = ws.Try(ws.Command("troubleshooting.md", "kubectl csi_provisioner status") + flags)
+		flat := strings.Join(strings.Fields(output), " ")
+		return got == code && !slices.ContainsFunc(patterns, func(p string) bool { return !regexp.MustCompile(p).MatchString(flat) }), nil
+	})
+	return output
+}
+
+var nextCommand = regexp.MustCompile(`(?m)^  Next +(.*)$`)
+
+// The test has a cluster of its own, because status shows all of it. Its phases build on each other.
+func TestDocumentedStatus(t *testing.T) {
+	t.Parallel()
+	c := cluster.StartForTest(t, cluster.Options{})
+	wrong := map[string]string{"type": "wrong"}
+	block := install(t, c, memdriver.Config{Name: "block.csi.example.com", Habits: memdriver.Habits{WrongParameters: wrong}},
+		"example.com/csi-provisioner:v1.1.0", sidecar.AccountName)
+	block.report(runs, runs)
+	o := block.Options("--leader-election", "--leader-election-lease-duration=5m", "--leader-election-renew-deadline=4m")
+	o.Env = append(o.Env, "POD_NAME="+controllerPod)
+	sidecar.Start(t, o)
+	cluster.Create(t, block.Client.CoreV1().Secrets(block.Namespace).Create, fixture.Secret(block.Namespace, "login", map[string]string{"password": secretValue}))
+	class := block.Class(t, fixture.Class("fast").
+		Parameter("csi.storage.k8s.io/secret-name", "login").Parameter("csi.storage.k8s.io/secret-namespace", block.Namespace))
+	for _, name := range []string{"logs", "cache"} {
+		block.Claim(t, fixture.Claim(name).Class(class))
+		block.Bound(t, name)
+	}
+	block.Claim(t, fixture.Claim("spare").Class(block.Class(t, fixture.Class("late").WaitForFirstConsumer())))
+
+	admin, support := manual.NewWorkstation(t, block.World), manual.NewWorkstation(t, block.World)
+	support.Kubeconfig = createLimitedAccount(t, block.World, shippedRights(t, explainRights))
+	block.workstation = []string{"KUBERNETES_SERVICE_HOST=", "KUBECONFIG=" + support.Kubeconfig}
+	healthy := statusShows(t, support, "", 0, `^Nothing is stuck\. `, "active, leader "+controllerPod, "pods ready: 1 of 1",
+		"csi-provisioner v1.1.0", "Crash-safe yes", "1 waiting NoPod")
+	if strings.Contains(healthy, "Unknown") || nextCommand.MatchString(healthy) {
+		t.Error("a healthy cluster needs no command, and the shipped role sees all")
+	}
+
+	// Three troubles of the first driver, a second driver that is down, and a class that names neither.
+	refused := block.Class(t, fixture.Class("wrong").Parameters(wrong))
+	for i := range 3 {
+		block.Claim(t, fixture.Claim(fmt.Sprintf("data-db-%d", i)).Class(refused))
+	}
+	block.Driver.Add(memdriver.Rule{Method: "DeleteVolume", Code: codes.FailedPrecondition, Message: "the volume has snapshots"})
+	block.DeleteClaim(t, "cache")
+	block.userPod("web-0", "node-1", claimSource("logs"))
+	block.DeleteClaim(t, "logs")
+	files := install(t, c, memdriver.Config{Name: "files.csi.example.com"}, "registry.k8s.io/sig-storage/csi-provisioner:v5.3.0", "no-rights")
+	files.workstation = block.workstation
+	files.report(unready, crashes)
+	files.pendingClaim(fixture.Claim("share").Class(files.defaultClass()))
+	typo := cluster.Create(t, block.Client.StorageV1().StorageClasses().Create,
+		&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "typo"}, Provisioner: "blokc.csi.example.com"})
+	block.pendingClaim(fixture.Claim("scratch").Class(typo.Name))
+
+	const installedDrivers = "installed are block.csi.example.com, files.csi.example.com"
+	const driverDown = `the driver is down: container driver of pod ` + controllerPod + ` does not run`
+	troubles := statusShows(t, support, "", 1, `^Stuck: 1 sidecar, 5 claims, 1 deletion, 1 terminating claim\.`,
+		`3 stuck ProvisioningFailed, oldest \S+/data-db-0 .*wrong parameters`,
+		`1 stuck VolumeFailedDelete, oldest pv/pvc-.* the volume has snapshots`,
+		`1 stuck InUse, oldest \S+/logs .* pod web-0 on node node-1`,
+		`no driver blokc.csi.example.com is installed.* `+installedDrivers,
+		driverDown, "pods ready: 0 of 1", "external-provisioner v5.3.0 Crash-safe no",
+		`Next kubectl logs -n `+files.Namespace+` `+controllerPod+` -c driver --previous`)
+	if next := support.Run(nextCommand.FindStringSubmatch(troubles)[1]); !strings.Contains(next, "/data-db-0 is failing") {
+		t.Error("the next command does not explain the oldest claim")
+	}
+	block.prints(explainClaimDoc, "scratch", "/scratch is blocked: no driver blokc.csi.example.com is installed", installedDrivers)
+	files.prints(explainClaimDoc, "share", "/share is blocked: "+driverDown, "-c driver --previous")
+
+	admin.Try(admin.Command("troubleshooting.md", "kubectl csi_provisioner status -o yaml"))
+	attachment := admin.Run("cat status.yaml")
+	var parsed struct {
+		Verdict string
+		Drivers []struct{ WaitingClaims struct{ Count, Stuck int } }
+	}
+	if err := yaml.Unmarshal([]byte(attachment), &parsed); err != nil || parsed.Verdict != "stuck" || len(parsed.Drivers) != 3 ||
+		parsed.Drivers[0].WaitingClaims.Count != 4 || strings.Contains(attachment, secretValue) {
+		t.Errorf("the attachment has a secret, or is not complete: %+v, %v", parsed, err)
+	}
+
+	requests := func() int {
+		_, _, log := runCommand(t, sidecar.Options{Kubeconfig: c.Kubeconfig()}, "status", "-v=6")
+		return len(requestsOf(t, log))
+	}
+	before := requests()
+	for i := range 20 {
+		block.Claim(t, fixture.Claim(fmt.Sprintf("more-%d", i)).Class(refused))
+	}
+	if after := requests(); before == 0 || after != before {
+		t.Errorf("%d requests before, and %d with more claims", before, after)
+	}
+
+	// The driver runs again. Only an administrator may review the rights of its sidecar.
+	files.report(unready, runs)
+	files.prints(explainClaimDoc, "share", "/share is blocked: the sidecar probably lacks rights")
+	only := " --driver=" + files.Driver.Name()
+	statusShows(t, admin, only, 1, "service account "+files.Namespace+"/no-rights may not list persistentvolumeclaims",
+		"Next kubectl csi_provisioner check -n "+files.Namespace+" deployment/controller")
+
+	admin.Run("kubectl scale -n " + files.Namespace + " deployment/controller --replicas=0")
+	admin.Run("kubectl delete pod -n " + files.Namespace + " " + controllerPod + " --force")
+	files.prints(explainClaimDoc, "share", "/share is blocked: Deployment "+files.Namespace+"/controller has zero replicas")
+	admin.Run(nextCommand.FindStringSubmatch(statusShows(t, support, only, 1, `^Stuck: 1 claim\.`, "zero replicas"))[1])
+	statusShows(t, support, only, 1, "/controller has no pod")
+
+	// The driver of the leader dies.
+	block.report(unready, crashes)
+	block.prints(explainClaimDoc, "data-db-0", "/data-db-0 is blocked: "+driverDown)
+
+	nobody := manual.NewWorkstation(t, files.World)
+	nobody.Kubeconfig = createLimitedAccount(t, files.World, rights{})
+	statusShows(t, nobody, "", 1, "^Whether something is stuck is unknown", "insufficient permissions to list all persistentvolumeclaims")
+}
