@@ -134,7 +134,7 @@ func (x *Explainer) explainVolume(e *VolumeExplanation) {
 		e.setResults(stageEligibility, 3+len(checks), waits.OfFinished(*e.record, time.Now()).Cause)
 		e.Answer = AnswerWait
 		e.tellf("\"csi-provisioner operations forget -n %s %s\" ends the wait; a call that still runs may then leak the volume.",
- e.record.Lease.Namespace, e.record.Lease.Name)
+			e.record.Lease.Namespace, e.record.Lease.Name)
 		return
 	}
 	e.setResults(stageEligibility, 4+len(checks), "")
