@@ -156,15 +156,7 @@ func (x *Explainer) explainNode(ctx context.Context, e *ClaimExplanation, class 
 		e.setResults(stageNode, 2, "")
 		return x.explainPlan(ctx, e, class, here, AnswerCreate)
 	case nodedeployment.Contend:
-		if !x.Ownership.HasCapacity(ctx, e.Claim, class) {
-			e.setResults(stageNode, 1, "GetCapacity returns less than the claim requests")
-			e.Answer = AnswerNothing
-			e.notef("The node calls GetCapacity again with backoff.")
-			return nil
-		}
-		e.setResults(stageNode, 2, "")
-		e.tellf("No node is selected. After a delay this node calls GetCapacity, and sets itself as the selected node of the claim if the capacity is sufficient and no other node was faster.")
-		return x.explainPlan(ctx, e, class, here, AnswerContend)
+		return x.explainContention(ctx, e, class)
 	case nodedeployment.Ignored:
 	}
 	e.Answer = AnswerNothing
@@ -181,6 +173,27 @@ func (x *Explainer) explainNode(ctx context.Context, e *ClaimExplanation, class 
 		e.setResults(stageNode, 0, "no node is selected, and nodes do not contend for the claims of its StorageClass")
 	}
 	return nil
+}
+
+// explainContention explains a claim for which the nodes contend.
+func (x *Explainer) explainContention(ctx context.Context, e *ClaimExplanation, class *storagev1.StorageClass) error {
+	switch err := x.noteSourcePlace(ctx, e); {
+	case unread(err):
+		return err
+	case err != nil:
+		e.setResults(stageNode, 0, err.Error())
+		e.Answer = AnswerNothing
+		return nil
+	}
+	if !x.Ownership.HasCapacity(ctx, e.Claim, class) {
+		e.setResults(stageNode, 1, "GetCapacity returns less than the claim requests")
+		e.Answer = AnswerNothing
+		e.notef("The node calls GetCapacity again with backoff.")
+		return nil
+	}
+	e.setResults(stageNode, 2, "")
+	e.tellf("No node is selected. After a delay this node calls GetCapacity, and sets itself as the selected node of the claim if the capacity is sufficient and no other node was faster.")
+	return x.explainPlan(ctx, e, class, x.Reader.Node, AnswerContend)
 }
 
 // explainResume explains a claim with an operation in flight.

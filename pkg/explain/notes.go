@@ -1,10 +1,12 @@
 package explain
 
 import (
+	"context"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -31,11 +33,31 @@ func (x *Explainer) noteFailed(e *ClaimExplanation, err error) {
 	default:
 		e.notef("The claim gets an event with the cause. It is tried again after %s, then with exponential backoff, at most %s, and when the claim changes.", x.RetryStart, x.RetryMax)
 	}
+	if provisioning.ReasonOf(err) == provisioning.ReasonAttributes {
+		e.tellf("It is tried again within seconds when its VolumeAttributesClass appears.")
+	}
+}
+
+// noteSourcePlace adds which node tries first for a claim with a data source.
+func (x *Explainer) noteSourcePlace(ctx context.Context, e *ClaimExplanation) error {
+	place, err := x.Reader.LocateSource(ctx, e.Claim)
+	switch {
+	case err != nil:
+	case place.OutOfReach:
+		e.tellf("The data source is %s. This node tries only after that one has given the claim back, or has not taken it for %s.",
+			place.Where, nodedeployment.SourcePriority)
+	case place.Where != "":
+		e.tellf("The data source is on this node, which tries before all others.")
+	}
+	return err
 }
 
 // noteCall adds what happens before and after the call of CreateVolume.
 func (x *Explainer) noteCall(e *ClaimExplanation) {
 	plan := e.Plan
+	if note := plan.SourceNote(); note != "" {
+		e.tellf("Placement: %s.", note)
+	}
 	if e.SourceFinalizer != "" && !e.SourceProtected {
 		e.notef("Before the call, %s %s/%s gets the finalizer %s.", plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, e.SourceFinalizer)
 	}

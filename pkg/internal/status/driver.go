@@ -164,33 +164,20 @@ func (d *driver) deletions(original bool) []waiter {
 	if flagsSeen {
 		settings = sidecars[0].Options.Provisioning.Settings
 	}
-	delays, holders := map[string]provisioning.DeletionDelay{}, map[types.NamespacedName][]provisioning.Volume{}
-	for _, pv := range d.waitingPVs {
-		v := d.volumeOf(pv)
-		if !original {
-			delays[pv.Name] = settings.DeletionDelay(pv, v.Class, d.now)
-		}
-		if delays[pv.Name].Holds(d.now) {
-			byHandle := types.NamespacedName{Name: v.Handle}
-			holders[byHandle], holders[v.Claim] = append(holders[byHandle], v), append(holders[v.Claim], v)
-		}
+	var delays delays
+	if !original {
+		delays = d.delays(settings)
 	}
 	var all []waiter
 	for _, pv := range d.waitingPVs {
 		v := d.volumeOf(pv)
 		f := waits.VolumeFacts{
 			PV: pv, Attempts: d.attempts(pv.UID, ""), Claim: d.claims[v.Claim], Attachments: d.attachments[pv.Name],
-			Records: d.recorded, Delay: delays[pv.Name], FlagsUnseen: !flagsSeen && !original,
-		}
-		if !f.Delay.Holds(d.now) && v.Handle != "" {
-			others := slices.Concat(holders[types.NamespacedName{Name: v.Handle}], holders[v.Claim])
-			if i := slices.IndexFunc(others, v.SharesData); i >= 0 {
-				f.SharedWith = others[i].Name
-			}
+			Records: d.recorded, Delay: delays.byPV[pv.Name], FlagsUnseen: !flagsSeen && !original,
 		}
 		since := latest(pv.CreationTimestamp.Time, timeOf(pv.Status.LastPhaseTransitionTime), timeOf(pv.DeletionTimestamp))
 		if !f.Delay.Holds(d.now) {
-			since = latest(since, f.Delay.Until)
+			since, f.SharedWith = latest(since, f.Delay.Until), delays.holderOf(v)
 		}
 		all = append(all, waiter{
 			Wait: waits.OfVolume(f, d.now), name: "pv/" + pv.Name, next: "explain pv/" + pv.Name, since: since,
@@ -198,6 +185,37 @@ func (d *driver) deletions(original bool) []waiter {
 		})
 	}
 	return all
+}
+
+// delays are the delete delays of the PersistentVolumes that wait. byHandle and byClaim have those that are not over.
+type delays struct {
+	byPV     map[string]provisioning.DeletionDelay
+	byHandle map[string][]provisioning.Volume
+	byClaim  map[types.NamespacedName][]provisioning.Volume
+}
+
+func (d *driver) delays(settings provisioning.Settings) delays {
+	all := delays{
+		byPV: map[string]provisioning.DeletionDelay{}, byHandle: map[string][]provisioning.Volume{},
+		byClaim: map[types.NamespacedName][]provisioning.Volume{},
+	}
+	for _, pv := range d.waitingPVs {
+		v := d.volumeOf(pv)
+		if all.byPV[pv.Name] = settings.DeletionDelay(pv, v.Class, d.now); all.byPV[pv.Name].Holds(d.now) && v.Handle != "" {
+			all.byHandle[v.Handle] = append(all.byHandle[v.Handle], v)
+			all.byClaim[v.Claim] = append(all.byClaim[v.Claim], v)
+		}
+	}
+	return all
+}
+
+// holderOf returns a PersistentVolume that has the data of v and waits for its delay, "" for none.
+func (all delays) holderOf(v provisioning.Volume) string {
+	others := slices.Concat(all.byHandle[v.Handle], all.byClaim[v.Claim])
+	if i := slices.IndexFunc(others, v.SharesData); i >= 0 {
+		return others[i].Name
+	}
+	return ""
 }
 
 func (d *driver) volumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
