@@ -1,0 +1,57 @@
+package e2e
+
+import (
+	"context"
+	"regexp"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/manual"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
+	t.Parallel()
+	c := newOnCall(t, memdriver.Config{})
+	c.startDeployment("--delete-delay=24h")
+	app := *c.World
+	app.Namespace = c.createNamespace()
+	app.Claim(t, fixture.Claim("data").Class(c.defaultClass()).Size("3Gi").Block().Modes(corev1.ReadWriteMany))
+	old, pv := app.Bound(t, "data")
+	ws := manual.NewWorkstation(t, c.World)
+	ws.Values["VOLUME"] = pv.Name
+	ws.Run("kubectl delete --wait=false namespace " + app.Namespace)
+	sidecar.Eventually(t, "the namespace is gone", func(ctx context.Context) (bool, error) {
+		_, err := c.Client.CoreV1().Namespaces().Get(ctx, app.Namespace, metav1.GetOptions{})
+		return apierrors.IsNotFound(err), sidecar.IgnoreNotFound(err)
+	})
+	c.waitForRelease(pv.Name)
+
+	only := "--driver=" + c.Driver.Name()
+	statusShows(t, ws, " "+only, 0, "^Nothing is stuck", "1 waiting DeleteDelay")
+	if all := c.run(explainAllDoc, "", only); !strings.Contains(all, "no deletion is stuck") || !strings.Contains(all, "1 released volume waits") {
+		t.Error("-A takes the wait for a failure")
+	}
+	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is deleted at ", "24h0m0s after its release")
+
+	explained := ws.Run(strings.Replace(ws.Command(explainVolumeDoc.page, explainVolumeDoc.pattern), "csi-provisioner", "kubectl csi_provisioner", 1))
+	commands := regexp.MustCompile(`(?m)^  (.*kubectl .*)$`).FindAllStringSubmatch(explained, -1)
+	if len(commands) != 3 {
+		t.Fatalf("commands %q", commands)
+	}
+	for _, command := range commands {
+		ws.Run(command[1])
+	}
+	if claim, again := app.Bound(t, "data"); claim.UID == old.UID || again.UID != pv.UID {
+		t.Errorf("claim %s has PersistentVolume %s", claim.UID, again.Name)
+	}
+	if calls, volumes := c.Driver.Calls("DeleteVolume"), c.Driver.Volumes(); len(calls) > 0 || len(volumes) != 1 {
+		t.Errorf("calls %v, volumes %v", calls, volumes)
+	}
+}
