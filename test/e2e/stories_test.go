@@ -85,6 +85,34 @@ func TestBoundVolumeSurvivesANewTopologyKey(t *testing.T) {
 	s.onlyVolume("data")
 }
 
+// After a call that was cut off, the record of a bound volume stays for three minutes.
+func TestRecordOfABoundVolumeIsShownAsFinished(t *testing.T) {
+	t.Parallel()
+	s := withDriver(t, memdriver.Config{Habits: memdriver.Habits{MakingTime: time.Hour}})
+	o, socket := s.inOnePod("--timeout=1m"), "--csi-address="+s.Driver.Socket()
+	first := sidecar.Start(t, o)
+	pv := s.bindAfterCutOff(fixture.Claim("data").Class(s.Class(t, fixture.Class("c"))))
+	listed := runOperations(t, o, socket)
+	if len(listed) != 1 || listed[0].State != "Finished" || listed[0].Volume != pv.Name {
+		t.Fatalf("operations %+v, want that of %s as Finished", listed, pv.Name)
+	}
+	for _, args := range [][]string{{socket}, {socket, "forget", listed[0].Lease}} {
+		code, stdout, stderr := runCommand(t, o, "operations", args...)
+		said := strings.ToLower(stdout + stderr)
+		if code != 0 || !strings.Contains(said, "finished") || !strings.Contains(said, pv.Name) || strings.Contains(said, "delete it") {
+			t.Errorf("%v: exit code %d; want the volume as finished, and no advice to delete it: %s%s", args[1:], code, stdout, stderr)
+		}
+	}
+
+	// A running process would take until its next renewal to notice.
+	first.Kill()
+	sidecar.Start(t, o)
+	s.waitWithoutDeletion("the record ends", func(context.Context) (bool, error) { return s.countRecords() == 0, nil })
+	s.onlyVolume("data")
+	s.DeleteClaim(t, "data")
+	s.Empty(t)
+}
+
 // An autoscaler removes the selected node while the driver makes the volume in its zone.
 func TestVolumeInTheMakingIsCollected(t *testing.T) {
 	t.Parallel()
