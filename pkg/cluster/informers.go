@@ -132,6 +132,12 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments
 	}
+	i.superviseAll()
+	return i, nil
+}
+
+// superviseAll makes Supervise and WaitForSync look at the caches.
+func (i *Informers) superviseAll() {
 	for _, c := range i.builtIn() {
 		c.onAhead = i.reportAhead
 		ready := c.HasSynced
@@ -143,7 +149,6 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if i.grants != nil { // without them only claims with a source in another namespace fail
 		i.Require(i.grants.name, i.grants.tried, i.grants.LastError)
 	}
-	return i, nil
 }
 
 // builtIn returns the caches of built-in resources: all but the ReferenceGrants.

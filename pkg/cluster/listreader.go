@@ -79,17 +79,7 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (runtime.Object, error) 
 			if _, err := data.ReadFrom(value); err != nil {
 				return err
 			}
-			switch number {
-			case fieldListMeta:
-				return list.ListMeta.Unmarshal(data.Bytes())
-			case fieldItem:
-				item := l.example.DeepCopyObject().(protobufObject) //nolint:forcetypeassert // a copy has the same type
-				if err := item.Unmarshal(data.Bytes()); err != nil {
-					return err
-				}
-				return c.addTrimmed(list, item)
-			}
-			return nil
+			return l.addField(c, list, number, data.Bytes())
 		})
 	})
 	if err == nil && list.ResourceVersion == "" {
@@ -98,27 +88,30 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (runtime.Object, error) 
 	return list, err
 }
 
+// addField decodes a field of the list. It keeps no reference to data.
+func (l *listReader) addField(c *Cache, list *internalversion.List, number uint64, data []byte) error {
+	switch number {
+	case fieldListMeta:
+		return list.ListMeta.Unmarshal(data)
+	case fieldItem:
+		item := l.example.DeepCopyObject().(protobufObject) //nolint:forcetypeassert // a copy has the same type
+		if err := item.Unmarshal(data); err != nil {
+			return err
+		}
+		return c.addTrimmed(list, item)
+	}
+	return nil
+}
+
 // eachField calls read with each field of a protobuf message whose fields all have a length. A message that ends
 // within a field is an error.
 func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) error) error {
-	const typeBits, typeWithLength = 3, 2
 	for {
-		tag, err := binary.ReadUvarint(message)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
+		number, value, err := nextField(message)
+		if value == nil {
 			return err
 		}
-		length, err := binary.ReadUvarint(message)
-		if err != nil {
-			return fmt.Errorf("length of a field: %s", err.Error()) // not wrapped: io.EOF is the regular end of a watch
-		}
-		if tag&(1<<typeBits-1) != typeWithLength || length > math.MaxInt64 {
-			return fmt.Errorf("unexpected protobuf tag %d with length %d", tag, length)
-		}
-		value := &io.LimitedReader{R: message, N: int64(length)}
-		if err := read(tag>>typeBits, value); err != nil {
+		if err := read(number, value); err != nil {
 			return err
 		}
 		if _, err := io.Copy(io.Discard, value); err != nil {
@@ -128,4 +121,26 @@ func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) 
 			return io.ErrUnexpectedEOF
 		}
 	}
+}
+
+// nextField begins to read a field. value is nil at the end of the message, and with an error.
+func nextField(message *bufio.Reader) (number uint64, value *io.LimitedReader, err error) {
+	const typeBits, typeWithLength = 3, 2
+	tag, err := binary.ReadUvarint(message)
+	if errors.Is(err, io.EOF) {
+		return 0, nil, nil
+	}
+	if err != nil {
+		return 0, nil, err
+	}
+	length, err := binary.ReadUvarint(message)
+	switch {
+	case errors.Is(err, io.EOF):
+		return 0, nil, io.ErrUnexpectedEOF
+	case err != nil:
+		return 0, nil, err
+	case tag&(1<<typeBits-1) != typeWithLength || length > math.MaxInt64:
+		return 0, nil, fmt.Errorf("unexpected protobuf tag %d with length %d", tag, length)
+	}
+	return tag >> typeBits, &io.LimitedReader{R: message, N: int64(length)}, nil
 }

@@ -176,7 +176,9 @@ func TestAwaitRenewalEndsWithTheLease(t *testing.T) {
 		if err := a.AwaitRenewal(t.Context()); !errors.Is(err, ErrLeaseLost) {
 			t.Errorf("AwaitRenewal = %v, want ErrLeaseLost", err)
 		}
-		<-a.done
+		if err := <-a.done; !errors.Is(err, ErrLeaseLost) {
+			t.Errorf("Run = %v, want ErrLeaseLost", err)
+		}
 	})
 }
 

@@ -30,7 +30,7 @@ func BenchmarkStartOfNodes(b *testing.B) {
 		var started []*sidecar.Sidecar
 		for n := range nodes {
 			o := w.Options("--node-deployment")
-			o.Env = []string{fmt.Sprint("NODE_NAME=node-", n)}
+			o.Env = []string{fmt.Sprint("NODE_NAME=node-", n), "GOGC="}
 			started = append(started, sidecar.Start(b, o))
 		}
 		for _, s := range started {
@@ -46,7 +46,7 @@ func BenchmarkStartOfNodes(b *testing.B) {
 	b.ReportMetric(sent, "etcd-MiB/op")
 	b.ReportMetric(peak/mib, "peak-MiB")
 	if sent >= 1 {
-		b.Errorf("etcd has sent %.1f MiB, want less than 1", sent)
+		b.Errorf("etcd has sent %.1f MiB, want less than 1; the peak memory is %.0f MiB", sent, peak/mib)
 	}
 }
 
