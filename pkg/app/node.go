@@ -60,7 +60,7 @@ func (b *builder) addNodeCleanup() error {
 	}
 	nodes, err := nodecleanup.New(nodecleanup.Config{
 		Cache: b.informers, Client: b.clients.Background, Recorder: b.events.Recorder(wellknown.EventComponent),
-		Driver: b.settings.Driver, InTree: b.settings.InTree,
+		Driver: b.settings.Driver, InTree: b.settings.InTree, DeleteDelay: b.settings.DeleteDelay,
 	})
 	if err != nil {
 		return err

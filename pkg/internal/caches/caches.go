@@ -42,10 +42,14 @@ func New(ctx context.Context, o *options.Options, clients *cluster.Clients, iden
 		return nil, err
 	}
 
+	if err := informers.IndexPVsByClaim(settings.HasEarlierName); err != nil {
+		return nil, err
+	}
+
 	var index *segments.Index
 	switch {
 	case o.Node.Enabled:
-		index = segments.NewFixed(o.NodeName(), identity.Node.GetAccessibleTopology())
+		index = segments.NewFixed(o.NodeName(), identity.Node.GetAccessibleTopology()).ReadLabelsWith(clients.Metadata)
 	case settings.Capabilities.Topology, o.Capacity.Enabled:
 		index, err = segments.New(segments.Config{Driver: identity.Name, Client: clients.Core, Metadata: clients.Metadata})
 		if err != nil {
