@@ -166,7 +166,7 @@ func foundSnapshot[T any](object *T, err error) (*T, error) {
 func (r *Reader) DeletionFacts(pv *corev1.PersistentVolume, unsavedPV string) provisioning.DeletionFacts {
 	f := provisioning.DeletionFacts{PV: pv, UnsavedPV: unsavedPV, Node: r.Node, NodeTopology: r.NodeTopology, Volume: r.VolumeOf(pv)}
 	for _, other := range r.Sharing(f.Volume) {
-		if other.Handle == f.Volume.Handle {
+		if other.Handle == f.Volume.Handle && !other.Delayed {
 			f.SameHandle = append(f.SameHandle, other.PV)
 		} else {
 			f.SamePlace = append(f.SamePlace, other)
