@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -248,7 +249,9 @@ func (b *builder) grants() source.Grants {
 
 // pod returns a reference to the pod of this process, for events.
 func (b *builder) pod() *corev1.ObjectReference {
-	return &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: b.options.PodNamespace(), Name: b.holder.Pod()}
+	env := &b.options.Environment
+	namespace := cmp.Or(env.PodNamespace, env.AccountNamespace, env.Namespace, b.options.PodNamespace())
+	return &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: namespace, Name: b.holder.Pod()}
 }
 
 // recorder returns the recorder of events about claims.
