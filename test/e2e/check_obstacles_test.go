@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -83,6 +84,10 @@ func obstacleCases() map[string]workloadCase {
 		"a node without keys, and the driver may have topology": {
 			driver: announcing, args: immediate, prepare: withoutKeys,
 			works: unknown, crashSafe: yes, says: "without topology keys, which is a fault if", fails: claimFails("topology"),
+		},
+		"a node without keys, and optional topology": {
+			driver: announcing, args: append(immediate, "--topology-optional"), prepare: withoutKeys,
+			works: yes, crashSafe: yes, says: "registered on 1 of the nodes",
 		},
 		"the only class has a wrong parameter": {
 			class: fixture.Class("wrong").Parameter(wellknown.ReservedPrefix+"fs-type", "xfs"),
@@ -187,4 +192,13 @@ func TestCheckFollowsThePods(t *testing.T) {
 
 	ws.Run("kubectl delete storageclass " + s.defaultClass())
 	wantOutput(t, ws.Check(command+" --driver="+s.Driver.Name(), preflight.Undecided, preflight.Yes), "no StorageClass has the provisioner")
+}
+
+func TestCheckNamesCapabilitiesOfOtherVersions(t *testing.T) {
+	t.Parallel()
+	capabilities := []csi.ControllerServiceCapability_RPC_Type{memdriver.CreateDelete, 11, 42}
+	s, o := newExplainEnvironment(t, explainCase{driver: memdriver.Config{Capabilities: capabilities}})
+	_, report := runCheck(t, o, "--csi-address="+s.Driver.Socket())
+	wantCheck(t, report, preflight.OK, "Driver", "VOLUME_CONDITION")
+	wantCheck(t, report, preflight.OK, "Driver", "unknown controller capability 42")
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
@@ -278,4 +280,48 @@ func TestSwapWithHelm(t *testing.T) {
 		ws.Run(ws.Command(migrationPage, "helm plugin install"))
 		ws.Run(ws.Command(migrationPage, "helm upgrade"))
 	}, "helm upgrade .* --reuse-values #")
+}
+
+// After the first step of a rollback, a provisioner without a delay keeps the volumes that have waited.
+func TestRollbackKeepsWaitingVolumes(t *testing.T) {
+	t.Parallel()
+	s, other := &environment{World: newWorld(t), t: t}, &environment{World: newWorld(t), t: t}
+	read := func(ctx context.Context, name string) *corev1.PersistentVolume {
+		return must[*corev1.PersistentVolume](t)(s.Client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{}))
+	}
+	provision := func(s *environment, claim string, release bool) string {
+		s.Claim(t, fixture.Claim(claim).Class(s.defaultClass()))
+		_, pv := s.Bound(t, claim)
+		if release {
+			s.DeleteClaim(t, claim)
+			sidecar.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
+				return read(ctx, pv.Name).Status.Phase == corev1.VolumeReleased, nil
+			})
+		}
+		return pv.Name
+	}
+	s.sidecar = sidecar.Start(t, s.Options("--delete-delay=1h"))
+	sidecar.Start(t, other.Options("--delete-delay=1h"))
+	want := map[string]corev1.PersistentVolumeReclaimPolicy{
+		provision(s, "first", true): "Retain", provision(s, "second", true): "Retain",
+		provision(s, "bound", false): "Delete", provision(other, "foreign", true): "Delete",
+	}
+
+	ws := manual.NewWorkstation(t, s.World)
+	ws.Run(ws.Command(migrationPage, "kubectl get pv (?:.*\\|\n)*"))
+	for name, policy := range want {
+		if pv := read(t.Context(), name); pv.Spec.PersistentVolumeReclaimPolicy != policy {
+			t.Errorf("the volume of claim %s has the policy %s", pv.Spec.ClaimRef.Name, pv.Spec.PersistentVolumeReclaimPolicy)
+		}
+	}
+	s.sidecar.Kill()
+	sidecar.Start(t, s.Options())
+	s.DeleteClaim(t, "bound")
+	sidecar.Eventually(t, "only the retained volumes are left", func(ctx context.Context) (bool, error) {
+		names, err := s.PVs(ctx)
+		return len(names) == 2, err
+	})
+	if left := s.Driver.Volumes(); len(left) != 2 {
+		t.Errorf("the driver has %v", left)
+	}
 }
