@@ -82,7 +82,7 @@ const (
 	// AnnOperationStatus has what is known about the course of the operation, as JSON.
 	AnnOperationStatus = "provisioner.storage.kubernetes.io/operation-status"
 	// AnnForgetOperation ends the operation if set to "true". A volume that it may have created must be deleted by
-	// hand.
+	// hand, unless a PersistentVolume has it.
 	AnnForgetOperation = "provisioner.storage.kubernetes.io/forget"
 	// LabelOperationsOf is the driver whose operations the Lease is for: its name or, if that is no label value, a hash.
 	LabelOperationsOf = "provisioner.storage.kubernetes.io/operations-of"
