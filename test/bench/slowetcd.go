@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"syscall"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -31,7 +31,7 @@ var smallPlane = cluster.Options{
 	APIServerArgs: []string{"--max-requests-inflight=100", "--max-mutating-requests-inflight=50"},
 }
 
-// playSlowEtcd creates all claims at once while etcd answers late. The program has a service account of kube-system, so its
+// playSlowEtcd shows the program all claims at once while etcd answers late. The program has a service account of kube-system, so its
 // requests for Leases share the seats of another client, which stands for the leader elections of the control plane.
 func playSlowEtcd(ctx context.Context, s *stage, size int) error {
 	if err := s.leadInKubeSystem(ctx); err != nil {
@@ -47,7 +47,11 @@ func playSlowEtcd(ctx context.Context, s *stage, size int) error {
 		return err
 	}
 
-	s.cluster.EtcdProxy().SetDelay(etcdDelay)
+	crowd := crowdOf(size)
+	if err := s.submitUnseen(ctx, crowd); err != nil {
+		return err
+	}
+	began := time.Now()
 	var slowest time.Duration
 	served, renewed := make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -55,10 +59,8 @@ func playSlowEtcd(ctx context.Context, s *stage, size int) error {
 		slowest, err = renewUntil(ctx, other, served)
 		renewed <- err
 	}()
-	crowd := crowdOf(size)
-	crowd.writers = size // each create takes as long as etcd
-	err = s.measure(ctx, crowd)
-	end := time.Now()
+	_, err = s.waitsOf(ctx, crowd)
+	took := time.Since(began)
 	if err == nil {
 		err = sleep(ctx, 5*renewEvery) // Leases are cleared after the burst
 	}
@@ -76,10 +78,22 @@ func playSlowEtcd(ctx context.Context, s *stage, size int) error {
 	if s.program[0].process.Running() && after.Spec.AcquireTime.Equal(before.Spec.AcquireTime) {
 		kept = 1
 	}
-	s.note("all served after, s", end.Sub(slices.MinFunc(crowd.sent, time.Time.Compare)).Seconds())
+	s.note("all served after, s", took.Seconds())
 	s.note("slowest renewal of another client, s", slowest.Seconds())
 	s.note("leader lease kept (1 or 0)", kept)
 	return nil
+}
+
+// submitUnseen creates the claims while the program is suspended, and delays etcd before it resumes. With the delay, the
+// administrator would need a seat for each claim, and the API server would take those from all others for 20 s.
+func (s *stage) submitUnseen(ctx context.Context, t *tenant) error {
+	process := s.program[0].process
+	if err := process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	err := s.submit(ctx, t)
+	s.cluster.EtcdProxy().SetDelay(etcdDelay)
+	return errors.Join(err, process.Signal(syscall.SIGCONT))
 }
 
 // leadInKubeSystem starts the program with a service account of kube-system.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -145,7 +144,6 @@ type tenant struct {
 	namespace, class string
 	claims           int
 	interval         time.Duration // between two claims
-	writers          int           // that create claims concurrently; 0 means the default
 
 	sent []time.Time // set by submit
 }
@@ -161,7 +159,7 @@ func (s *stage) submit(ctx context.Context, t *tenant) error {
 	}
 	t.sent = make([]time.Time, t.claims)
 	began := time.Now()
-	return parallelBy(cmp.Or(t.writers, writers), t.claims, func(i int) error {
+	return parallel(t.claims, func(i int) error {
 		if err := sleep(ctx, time.Until(began.Add(time.Duration(i)*t.interval))); err != nil {
 			return err
 		}

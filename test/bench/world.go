@@ -171,16 +171,13 @@ func (w *world) createNode(ctx context.Context, name string) error {
 }
 
 // parallel calls do for 0 to n-1 concurrently. After the first error, it starts no further calls and returns the error.
-func parallel(n int, do func(i int) error) error { return parallelBy(writers, n, do) }
-
-// parallelBy is parallel with that many concurrent calls.
-func parallelBy(workers, n int, do func(i int) error) error {
+func parallel(n int, do func(i int) error) error {
 	var (
 		next    atomic.Int64
 		failure atomic.Pointer[error]
 		running sync.WaitGroup
 	)
-	for range min(n, workers) {
+	for range min(n, writers) {
 		running.Go(func() {
 			for failure.Load() == nil {
 				i := int(next.Add(1)) - 1
