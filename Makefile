@@ -28,6 +28,7 @@ TESTARGS ?=
 # `make verify` runs vet. The timeout, a package's, is for what hangs; it suffices on a machine that is ten times slower.
 TEST := $(GO) test $(TAGS) -race -vet=off -shuffle=on -timeout=40m
 TEST_LOG := bin/test.log
+ALREADY_BUILT := --old-file=build --old-file=cluster-binaries
 # The logs of controllers bury a failure, so `make test` repeats its first lines at the end.
 SHOW_FAILURES := echo 'What failed, from $(TEST_LOG):'; \
 	grep -E -A3 '^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300
@@ -36,11 +37,11 @@ CLUSTER_TEST := $(TEST) -p=2 -parallel=4 $(TESTARGS)
 UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/cluster/...
 # Packages start in the order of their first mention, so the longest come first.
-E2E = ./test/e2e ./test/chaos ./test/duel \
-	$$($(GO) list $(TAGS) ./test/... | grep -v -E '/test/(bench|cluster|fixture|integration|memdriver|node)(/|$$)')
+E2E = ./test/e2e ./test/duel \
+	$$($(GO) list $(TAGS) ./test/... | grep -v -E '/test/(bench|chaos|cluster|fixture|integration|memdriver|node)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days.
-test-cluster test-integration test-e2e: export KUBE_CACHE_MUTATION_DETECTOR := true
+test-cluster test-integration test-e2e test-chaos: export KUBE_CACHE_MUTATION_DETECTOR := true
 
 .PHONY: help
 help: ## list the targets (the default)
@@ -58,8 +59,11 @@ build: ## the static binary bin/csi-provisioner, its version stamped
 test: build cluster-binaries ## everything that the repository can check about itself, set-up included
 	@# The unit tests compute while the others wait. What both need is compiled first, or each would compile it.
 	$(COMPILE) -race ./pkg/... ./test/kit ./test/sidecar
-	@$(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries UNIT_FLAGS=-p=1 \
-		test-cluster test-unit test-release 2>&1 | tee $(TEST_LOG) || { $(SHOW_FAILURES); exit 1; }
+	@# The chaos tests run alone: on a starved machine the sidecar rightly gives up its lease, or goes on without a record.
+	@{ status=0; \
+		$(MAKE) --jobs=2 --keep-going $(ALREADY_BUILT) UNIT_FLAGS=-p=1 test-cluster test-unit test-release || status=1; \
+		$(MAKE) $(ALREADY_BUILT) test-chaos && exit $$status; \
+	} 2>&1 | tee $(TEST_LOG) || { $(SHOW_FAILURES); exit 1; }
 
 .PHONY: test-unit
 test-unit: ## the tests that need no control plane
@@ -80,6 +84,10 @@ test-integration: cluster-binaries ## controllers against a real API server and 
 .PHONY: test-e2e
 test-e2e: build cluster-binaries ## the built binary with the shipped rights on a real control plane, and all other tests
 	$(CLUSTER_TEST) $(E2E)
+
+.PHONY: test-chaos
+test-chaos: build cluster-binaries ## the built binary, killed and frozen at every step
+	$(CLUSTER_TEST) ./test/chaos
 
 .PHONY: test-versions
 test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34 and 1.37; VERSIONS= chooses

@@ -37,7 +37,7 @@ func TestFrozenLeaderMakesNoMoreCalls(t *testing.T) {
 	t.Parallel()
 	freezes := setting(t, freezesVariable, 2, strconv.Atoi)
 	s := newEnvironment(t, cluster.Shared(t), memdriver.Config{},
-		"--leader-election", "--leader-election-lease-duration=6s", "--leader-election-renew-deadline=5s", "--leader-election-retry-period=500ms",
+		"--leader-election", "--leader-election-lease-duration=12s", "--leader-election-renew-deadline=10s", "--leader-election-retry-period=500ms",
 		"--worker-threads="+strconv.Itoa(freezeWorkers), "--kube-api-qps=-1", "--vmodule=exchange=6")
 	s.Driver.Add(memdriver.Slow("CreateVolume", 30*time.Millisecond), memdriver.Slow("DeleteVolume", 30*time.Millisecond))
 	class := s.Class(t, fixture.Class("c"))
