@@ -31,6 +31,9 @@ type ClientConfig struct {
 	Capacity Limits
 	// Events limits the client Events. Default: Provisioning, but at least 20 QPS with a burst of 100.
 	Events Limits
+	// OperationsConnection gives the client Operations a connection of its own. In a burst, the writes of Leases and of
+	// PersistentVolumes together exceed the streams of one, and each request beyond them dials another.
+	OperationsConnection bool
 }
 
 // Clients are clients for the API server, by purpose. Each has its own rate limiter. They may be used concurrently.
@@ -106,13 +109,19 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	if err != nil {
 		return nil, fmt.Errorf("HTTP client: %w", err)
 	}
+	leases := direct
+	if clients.OperationsConnection {
+		if leases, err = newHTTPClient(cfg, clients.Version, batcher); err != nil {
+			return nil, fmt.Errorf("HTTP client for operations: %w", err)
+		}
+	}
 	var renewals renewalPriority
 	shared := intercept(direct, renewals.yield)
 	claims := claimPriority{batcher: batcher}
-	writeLimited := func() *http.Client {
-		client := *shared
-		client.Transport = limitWrites(shared.Transport)
-		return intercept(&client, claims.send)
+	writeLimited := func(connection *http.Client) *http.Client {
+		client := intercept(connection, renewals.yield)
+		client.Transport = limitWrites(client.Transport)
+		return intercept(client, claims.send)
 	}
 	unlimited := Limits{QPS: -1}
 	c := &Clients{SharesElectionPriority: isSystemAccount(cfg)}
@@ -122,10 +131,10 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		limits Limits
 		http   *http.Client
 	}{
-		{"core", &c.Core, clients.Provisioning, writeLimited()},
+		{"core", &c.Core, clients.Provisioning, writeLimited(direct)},
 		{"event", &c.Events, clients.Events, intercept(shared, claims.yield)},
 		{"lease", &c.Lease, unlimited, intercept(direct, renewals.renew)},
-		{"operations", &c.Operations, operationLimits(clients.Provisioning), writeLimited()},
+		{"operations", &c.Operations, operationLimits(clients.Provisioning), writeLimited(leases)},
 		{"deletion", &c.Deletion, deletionLimits(clients.Provisioning), shared},
 		{"cache", &c.Caches, unlimited, shared},
 		{"background", &c.Background, backgroundLimits, shared},
@@ -155,7 +164,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	return c, nil
 }
 
-// newHTTPClient returns the HTTP client of all clients, so that they share one connection.
+// newHTTPClient returns an HTTP client with a connection of its own.
 func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher) (*http.Client, error) {
 	c := rest.CopyConfig(cfg)
 	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s/%s)", cmp.Or(version, "unknown"), goruntime.GOOS, goruntime.GOARCH)

@@ -73,24 +73,28 @@ func TestClientsShareOneConnection(t *testing.T) {
 	server.EnableHTTP2 = true
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	var connections atomic.Int32
-	clients, err := NewClients(&rest.Config{
-		Host: server.URL, TLSClientConfig: rest.TLSClientConfig{Insecure: true},
-		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			connections.Add(1)
-			return (&net.Dialer{}).DialContext(ctx, network, address)
-		},
-	}, ClientConfig{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, client := range []kubernetes.Interface{clients.Core, clients.Events, clients.Lease, clients.Background, clients.Capacity} {
-		if _, err := client.CoreV1().Secrets("a").Get(t.Context(), "b", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
-			t.Fatalf("error %v, want NotFound", err)
+	for own, want := range map[bool]int32{false: 1, true: 2} {
+		var connections atomic.Int32
+		clients, err := NewClients(&rest.Config{
+			Host: server.URL, TLSClientConfig: rest.TLSClientConfig{Insecure: true},
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				connections.Add(1)
+				return (&net.Dialer{}).DialContext(ctx, network, address)
+			},
+		}, ClientConfig{OperationsConnection: own})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if got := connections.Load(); got != 1 {
-		t.Errorf("%d connections, want 1", got)
+		for _, client := range []kubernetes.Interface{
+			clients.Core, clients.Events, clients.Lease, clients.Background, clients.Capacity, clients.Operations,
+		} {
+			if _, err := client.CoreV1().Secrets("a").Get(t.Context(), "b", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+				t.Fatalf("error %v, want NotFound", err)
+			}
+		}
+		if got := connections.Load(); got != want {
+			t.Errorf("OperationsConnection %t: %d connections, want %d", own, got, want)
+		}
 	}
 }
 

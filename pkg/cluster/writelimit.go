@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// maxWrites is the highest number of concurrent writes of one client. The clients share one HTTP/2 connection, on which
+// maxWrites is the highest number of concurrent writes of one client. Clients share an HTTP/2 connection, on which
 // the API server accepts 100 concurrent requests. For more than that the transport opens connections, and each TLS handshake
 // costs more than the request. The rest is for reads, watches and events.
 const maxWrites = 64

@@ -62,7 +62,10 @@ func (s *Store) discover(ctx context.Context) {
 		s.forgetDeletions()
 		s.unlock()
 		wait := leaseDuration
-		if needed || byName && s.mayList(ctx) {
+		if !needed && (byName || s.cfg.KeepsConnection && !s.cfg.ReadOnly) {
+			needed = s.mayList(ctx) && byName
+		}
+		if needed {
 			wait = s.search(ctx)
 		}
 		select {

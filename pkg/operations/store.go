@@ -54,6 +54,9 @@ type Config struct {
 	// SharesElectionPriority is set if the API server queues the requests for Leases together with the leader elections of
 	// the control plane. Few are then sent at a time, unless the answers are quick.
 	SharesElectionPriority bool
+	// KeepsConnection is set if nothing else uses the connection of Leases. The Store then sends a request each minute:
+	// an idle connection is closed after 90 seconds, and the next claim would wait for a handshake.
+	KeepsConnection bool
 	// Labels are additional labels for the Leases. Nil means none.
 	Labels map[string]string
 	// Listener receives changes.

@@ -142,9 +142,15 @@ func (o *Options) Tracer(ctx context.Context) (*trace.Tracer, error) {
 	return trace.New(ctx, cfg)
 }
 
+// hasOperationsConnection reports whether Leases of operations have their own connection. Nodes are many, and have no
+// large bursts.
+func (o *Options) hasOperationsConnection() bool { return !o.Node.Enabled }
+
 // Clients returns the clients of the API server, each with its rate limit.
 func (o *Options) Clients(config *rest.Config) (*cluster.Clients, error) {
-	c := cluster.ClientConfig{Version: o.Version, Provisioning: o.provisioningLimits()}
+	c := cluster.ClientConfig{
+		Version: o.Version, Provisioning: o.provisioningLimits(), OperationsConnection: o.hasOperationsConnection(),
+	}
 	if o.Capacity.Enabled {
 		c.Capacity = o.capacityLimits()
 	}
@@ -172,6 +178,7 @@ func (o *Options) OperationsConfig(clients *cluster.Clients, driverName string) 
 		Labels:    o.Election.Labels,
 
 		SharesElectionPriority: clients.SharesElectionPriority,
+		KeepsConnection:        o.hasOperationsConnection(),
 	}
 }
 
