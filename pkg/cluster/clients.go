@@ -144,24 +144,31 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 			return nil, fmt.Errorf("%s client: %w", client.name, err)
 		}
 	}
-	// The API server serves custom resources only as JSON.
+	if err := c.addJSONClients(cfg, clients.Provisioning, shared); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// addJSONClients sets the clients for metadata and for custom resources, which the API server serves only as JSON.
+func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, shared *http.Client) (err error) {
 	json := func() *rest.Config {
-		return limited(cfg, clients.Provisioning, runtime.ContentTypeJSON)
+		return limited(cfg, limits, runtime.ContentTypeJSON)
 	}
 	if c.Metadata, err = metadata.NewForConfigAndClient(json(), shared); err != nil {
-		return nil, fmt.Errorf("metadata client: %w", err)
+		return fmt.Errorf("metadata client: %w", err)
 	}
 	if c.Snapshot, err = snapclientset.NewForConfigAndClient(json(), shared); err != nil {
-		return nil, fmt.Errorf("snapshot client: %w", err)
+		return fmt.Errorf("snapshot client: %w", err)
 	}
 	polls := limited(cfg, snapshotPollLimits, runtime.ContentTypeJSON)
 	if c.SnapshotPolls, err = snapclientset.NewForConfigAndClient(polls, shared); err != nil {
-		return nil, fmt.Errorf("snapshot poll client: %w", err)
+		return fmt.Errorf("snapshot poll client: %w", err)
 	}
 	if c.Gateway, err = gatewayclient.NewForConfigAndClient(json(), shared); err != nil {
-		return nil, fmt.Errorf("gateway client: %w", err)
+		return fmt.Errorf("gateway client: %w", err)
 	}
-	return c, nil
+	return nil
 }
 
 // newHTTPClient returns an HTTP client with a connection of its own.
