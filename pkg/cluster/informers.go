@@ -13,7 +13,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -22,6 +21,7 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -301,7 +301,7 @@ func (s *syncConditions) Refused() error {
 		if c.synced() {
 			continue
 		}
-		if err := c.lastError(); apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
+		if err := c.lastError(); apierr.Denied(err) {
 			errs = append(errs, fmt.Errorf("%s: %w (%s)", c.name, err, advice(c.name, err)))
 		}
 	}

@@ -15,6 +15,8 @@ import (
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/metadata"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
 // OwnerConfig configures Owner.
@@ -94,8 +96,7 @@ func (w *ownerWalk) read(ctx context.Context, ref metav1.OwnerReference) (*metav
 	backoff := wait.Backoff{Steps: 10, Duration: 200 * time.Millisecond, Factor: 2, Cap: 5 * time.Second, Jitter: 0.1}
 	err = backoff.DelayFunc().Until(ctx, true, true, func(ctx context.Context) (bool, error) {
 		object, last = w.readOnce(ctx, gv, ref)
-		refused := apierrors.IsForbidden(last) || apierrors.IsUnauthorized(last)
-		if refused {
+		if apierr.Denied(last) {
 			refusals++
 		}
 		if last == nil || permanent(last) || refusals > ownerRefusals {
@@ -133,8 +134,7 @@ func (w *ownerWalk) readOnce(ctx context.Context, gv schema.GroupVersion, ref me
 	return object, err
 }
 
-// permanent reports whether retrying is useless.
+// permanent reports whether retrying is useless. Rights that were applied together with the pod may still be on their way.
 func permanent(err error) bool {
-	return meta.IsNoMatchError(err) || apierrors.IsNotFound(err) ||
-		apierrors.IsBadRequest(err) || apierrors.IsInvalid(err) || apierrors.IsMethodNotSupported(err)
+	return meta.IsNoMatchError(err) || apierr.Refused(err) && !apierr.Denied(err)
 }

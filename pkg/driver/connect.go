@@ -12,6 +12,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
 // probeInterval is the interval of Probe calls while the driver is not ready.
@@ -53,7 +55,7 @@ func dialUnix(ctx context.Context, path string) (net.Conn, error) {
 // was connected before also after temporary errors, because that driver has just restarted. It returns other errors.
 func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Identity, error) {
 	known := d.identity.Name != ""
-	for redial := firstRedial; ; redial = min(2*redial, maxRedial) {
+	for failures := 0; ; failures++ {
 		l, err := d.open(ctx)
 		if err == nil {
 			var identity Identity
@@ -69,7 +71,7 @@ func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Iden
 			wait.report(ctx, err)
 		}
 		select {
-		case <-time.After(redial):
+		case <-time.After(backoff.Delay(firstRedial, maxRedial, failures)):
 		case <-ctx.Done():
 			return nil, Identity{}, wait.ended(ctx)
 		}

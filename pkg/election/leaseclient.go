@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
@@ -103,9 +103,10 @@ func (c *leaseClient) write(ctx context.Context, lease *coordinationv1.Lease) (*
 	})
 }
 
-// noteAnswer stores the result of a request.
+// noteAnswer stores the result of a request for Ready. Bad credentials count, too: nothing is given up for them, and a
+// process that never had good ones must not look ready.
 func (c *leaseClient) noteAnswer(verb string, err error) {
-	if err != nil && !isRefusal(err) {
+	if err != nil && !apierr.Refused(err) && !apierr.Denied(err) {
 		return
 	}
 	c.mu.Lock()
@@ -115,20 +116,6 @@ func (c *leaseClient) noteAnswer(verb string, err error) {
 	}
 	if verb != "get" {
 		c.unwritable = err
-	}
-}
-
-// isRefusal reports whether the API server has rejected a request for a reason that does not pass by itself.
-func isRefusal(err error) bool {
-	rejected, ok := errors.AsType[*apierrors.StatusError](err)
-	if !ok {
-		return false
-	}
-	switch code := rejected.Status().Code; code {
-	case http.StatusRequestTimeout, http.StatusConflict, http.StatusTooManyRequests:
-		return false
-	default:
-		return code >= http.StatusBadRequest && code < http.StatusInternalServerError
 	}
 }
 

@@ -16,6 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/klog/v2"
 	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
 // observation is the lease as last read or reported by the watch.
@@ -171,8 +173,8 @@ func (s *standby) wait(ctx context.Context, before string, failed bool) {
 }
 
 const (
-	// watchRetry and watchRefused are the average pauses after a watch has ended and after it was forbidden.
-	watchRetry, watchRefused = time.Second, time.Minute
+	// watchRetry and watchDenied are the average pauses after a watch has ended and after it was denied.
+	watchRetry, watchDenied = time.Second, time.Minute
 	// watchSeconds is the shortest timeout of a watch; the longest is twice that.
 	watchSeconds = 300
 )
@@ -186,8 +188,10 @@ func (s *standby) watch(ctx context.Context) {
 		s.setWatched(false)
 		pause := watchRetry
 		if err != nil && ctx.Err() == nil {
-			if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
-				pause = watchRefused
+			if apierr.Denied(err) {
+				pause = watchDenied
+			}
+			if apierrors.IsForbidden(err) {
 				s.logWatch.Do(func() {
 					logger.Info("The leader lease may not be watched and is polled instead; add the rule", "reason", err.Error(),
 						"namespace", s.cfg.Namespace, "rule", leaseRule)

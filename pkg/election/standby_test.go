@@ -287,7 +287,7 @@ func TestWatchesAreSpread(t *testing.T) {
 		"they are denied": {func(s *leaseServer) {
 			s.deny(apierrors.NewForbidden(leaseResource, "", nil), "watch")
 			s.breakWatches()
-		}, watchRefused / 2, watchRefused * 3 / 2},
+		}, watchDenied / 2, watchDenied * 3 / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -14,6 +14,8 @@ import (
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
@@ -103,19 +105,19 @@ func (w *Writer) add(event *corev1.Event) {
 // work writes events until ctx ends. It pauses while the API server does not respond, so that the number of requests
 // in an outage does not grow with the backlog.
 func (w *Writer) work(ctx context.Context, queue workqueue.TypedRateLimitingInterface[objectKey]) {
-	var pause time.Duration
+	failures := 0
 	for {
 		key, shutDown := queue.Get()
 		if shutDown || ctx.Err() != nil {
 			return
 		}
 		if err := w.writeOldest(ctx, queue, key); !isOutage(err) {
-			pause = 0
+			failures = 0
 			continue
 		}
-		pause = min(max(2*pause, retryStart), retryMax)
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff.Delay(retryStart, retryMax, failures)):
+			failures++
 		case <-ctx.Done():
 		}
 	}
@@ -146,8 +148,8 @@ func (w *Writer) writeOldest(
 // since the attempt before. So no event is dropped because the API server is unavailable.
 func (w *Writer) shouldRetry(p *pending, err error) bool {
 	logger := w.loggerOf(p.event)
-	if refused(err) {
-		if apierrors.IsAlreadyExists(err) || apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
+	if apierr.Refused(err) {
+		if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 			logger = logger.V(5)
 		}
 		logger.Info("API server refuses event", "err", err)
@@ -173,16 +175,5 @@ func (w *Writer) loggerOf(event *corev1.Event) klog.Logger {
 // isOutage reports whether err means that the API server has not responded.
 func isOutage(err error) bool {
 	_, panicked := errors.AsType[*loop.PanicError](err)
-	_, responded := errors.AsType[*apierrors.StatusError](err)
-	return err != nil && !responded && !panicked
-}
-
-// refused reports whether err is a response of the API server that makes retrying useless. Unauthorized is retriable,
-// because the client reads the token again after the kubelet has rotated it.
-func refused(err error) bool {
-	if _, answered := errors.AsType[*apierrors.StatusError](err); !answered {
-		return false
-	}
-	return !apierrors.IsTooManyRequests(err) && !apierrors.IsServiceUnavailable(err) && !apierrors.IsInternalError(err) &&
-		!apierrors.IsServerTimeout(err) && !apierrors.IsTimeout(err) && !apierrors.IsUnauthorized(err)
+	return err != nil && !apierr.Answered(err) && !panicked
 }

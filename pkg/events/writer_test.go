@@ -261,6 +261,7 @@ func TestRetriableResponses(t *testing.T) {
 		"unavailable":           {apierrors.NewServiceUnavailable("later"), true, false},
 		"internal":              {apierrors.NewInternalError(errors.New("etcd")), true, false},
 		"unauthorized":          {apierrors.NewUnauthorized("the token has expired"), true, false},
+		"conflict":              {apierrors.NewConflict(corev1.Resource("events"), "e", errors.New("modified")), true, false},
 		"no answer":             {errors.New("connection reset"), true, false},
 	} {
 		t.Run(name, func(t *testing.T) {

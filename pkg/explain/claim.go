@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
@@ -305,9 +306,8 @@ func unread(err error) bool {
 	if err == nil || apierrors.IsNotFound(err) {
 		return false
 	}
-	_, refused := errors.AsType[*apierrors.StatusError](err)
 	_, unreachable := errors.AsType[*url.Error](err)
-	return refused || unreachable || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	return apierr.Answered(err) || unreachable || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
 // sourceFinalizer returns our finalizer on sources of that kind, "" for none.

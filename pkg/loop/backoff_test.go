@@ -96,7 +96,7 @@ func TestBackoffLimit(t *testing.T) {
 
 func TestEveryDelayHasJitter(t *testing.T) {
 	t.Parallel()
-	b := backoff{start: time.Second, limit: math.MaxInt64, factor: 2}
+	b := growth{start: time.Second, limit: math.MaxInt64, factor: 2}
 	for _, mean := range []float64{1, 64, math.Inf(1)} {
 		delays := []time.Duration{b.delay(mean), b.delay(mean), b.delay(mean)}
 		if slices.Min(delays) < b.start || slices.Min(delays) == slices.Max(delays) {
@@ -108,8 +108,8 @@ func TestEveryDelayHasJitter(t *testing.T) {
 func TestRateLimitersShareTheirState(t *testing.T) {
 	t.Parallel()
 	shared := newRetries[string]()
-	fast := rateLimiter[string]{shared, backoff{start: time.Second, limit: time.Hour, factor: 2}}
-	slow := rateLimiter[string]{shared, backoff{start: time.Second, limit: time.Hour, factor: 1.5}}
+	fast := rateLimiter[string]{shared, growth{start: time.Second, limit: time.Hour, factor: 2}}
+	slow := rateLimiter[string]{shared, growth{start: time.Second, limit: time.Hour, factor: 1.5}}
 	fast.When("a")
 	slow.When("a")
 	if got := fast.NumRequeues("a"); got != 2 {

@@ -69,12 +69,12 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 		Name:  cfg.Name,
 		Queue: workqueue.NewTypedWithConfig(workqueue.TypedQueueConfig[K]{Name: cfg.Name, Queue: l.fair}),
 	})
-	limitedBy := func(b backoff) workqueue.TypedRateLimitingInterface[K] {
+	limitedBy := func(g growth) workqueue.TypedRateLimitingInterface[K] {
 		config := workqueue.TypedRateLimitingQueueConfig[K]{DelayingQueue: delaying}
-		return workqueue.NewTypedRateLimitingQueueWithConfig[K](rateLimiter[K]{l.retries, b}, config)
+		return workqueue.NewTypedRateLimitingQueueWithConfig[K](rateLimiter[K]{l.retries, g}, config)
 	}
-	l.queue = limitedBy(backoff{start: cfg.RetryStart, limit: cfg.RetryMax, factor: 2})
-	l.busy = limitedBy(backoff{start: cfg.RetryStart, limit: cfg.BusyMax, factor: 1.5})
+	l.queue = limitedBy(growth{start: cfg.RetryStart, limit: cfg.RetryMax, factor: 2})
+	l.busy = limitedBy(growth{start: cfg.RetryStart, limit: cfg.BusyMax, factor: 1.5})
 	return l, nil
 }
 

@@ -22,7 +22,7 @@ type retries[K comparable] struct {
 // failure is the state of a key from its first failure until it is done.
 type failure[K comparable] struct {
 	requeues int
-	mean     float64 // see backoff.grow
+	mean     float64 // see growth.grow
 	// The current delay ends at due. A wake-up does not end it before earliest.
 	earliest, due time.Time
 	phase         phase
@@ -130,18 +130,18 @@ func (r *retries[K]) passOn(key K) []wakeUp[K] {
 
 // backOff returns the delay after a failed pass. A key that was woken in vain waits for the rest of its delay, and is
 // not woken again meanwhile.
-func (r *retries[K]) backOff(key K, b backoff) time.Duration {
+func (r *retries[K]) backOff(key K, g growth) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.failureOf(key)
 	f.requeues++
 	now := time.Now()
 	if f.early && f.due.After(now) {
-		return max(f.due.Sub(now), min(b.start, b.limit))
+		return max(f.due.Sub(now), min(g.start, g.limit))
 	}
-	f.mean = b.grow(f.mean)
-	delay := b.delay(f.mean)
-	f.earliest = now.Add(min(b.start, delay))
+	f.mean = g.grow(f.mean)
+	delay := g.delay(f.mean)
+	f.earliest = now.Add(min(g.start, delay))
 	f.due = now.Add(delay)
 	if f.backend != nil {
 		f.phase = sleeping

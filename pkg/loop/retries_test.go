@@ -59,7 +59,7 @@ func newSleepers(t *testing.T, process Process[string], prefixes ...string) *sle
 			return process(ctx, key)
 		}
 		for range 15 {
-			s.retries.backOff(key, backoff{start: time.Second, limit: time.Hour, factor: 2})
+			s.retries.backOff(key, growth{start: time.Second, limit: time.Hour, factor: 2})
 		}
 		switch flowByName(key).Namespace {
 		case "aborted":

@@ -5,6 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
 // Register registers the metrics.
@@ -64,7 +66,7 @@ func unprotectedReason(cause error) string {
 		return "too_large"
 	case errors.Is(cause, errLimit):
 		return "limit"
-	case refused(cause):
+	case apierr.Refused(cause):
 		return "denied"
 	}
 	return "unavailable"

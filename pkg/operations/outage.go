@@ -1,15 +1,15 @@
 package operations
 
 import (
-	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
 const (
@@ -40,12 +40,12 @@ func (o *outage) fail(err error, sent, now time.Time) {
 	if o.cause(sent) == nil {
 		*o = outage{since: sent}
 	}
-	if refused(err) && !refused(o.err) { // an API server that starts refuses everything for a moment
+	if apierr.Refused(err) && !apierr.Refused(o.err) { // an API server that starts refuses everything for a moment
 		o.failures, o.retryAt = 0, time.Time{}
 	}
 	o.err, o.last = err, now
 	if !now.Before(o.retryAt) { // concurrent requests count as one
-		o.retryAt = now.Add(min(retryStart<<min(o.failures, 10), retryMax))
+		o.retryAt = now.Add(backoff.Delay(retryStart, retryMax, o.failures))
 		o.failures++
 	}
 }
@@ -61,7 +61,7 @@ func (o *outage) cause(now time.Time) error {
 // deadline returns when a wait that began at start must end, if it may take that long.
 func (o *outage) deadline(start, now time.Time, longest time.Duration) time.Time {
 	switch err := o.cause(now); {
-	case refused(err):
+	case apierr.Refused(err):
 		return now
 	case err != nil && o.since.Before(start):
 		start = o.since
@@ -76,21 +76,6 @@ func (o *outage) outlasts(wait time.Duration, now time.Time) bool {
 
 // failsOpen reports whether no call waits for these requests any more.
 func (o *outage) failsOpen(now time.Time) bool { return o.outlasts(recordWait, now) }
-
-// refused reports whether the API server has definitely refused a request: for rights, a quota, admission, its size or
-// a missing namespace.
-func refused(err error) bool {
-	var answer apierrors.APIStatus
-	if !errors.As(err, &answer) {
-		return false
-	}
-	switch code := answer.Status().Code; code {
-	case http.StatusUnauthorized, http.StatusRequestTimeout, http.StatusConflict, http.StatusTooManyRequests:
-		return false
-	default:
-		return code >= http.StatusBadRequest && code < http.StatusInternalServerError
-	}
-}
 
 // Only the message tells the causes of a 403 apart. All of them fail open, whatever it says.
 

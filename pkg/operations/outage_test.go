@@ -34,6 +34,7 @@ func TestFailOpen(t *testing.T) {
 		"no namespace":       {apierrors.NewNotFound(corev1.Resource("namespaces"), "n"), "create", 0},
 		"too large":          {apierrors.NewRequestEntityTooLargeError("limit"), "create update", 0},
 		"no API server":      {errAway, "list get create update", recordWait},
+		"401":                {apierrors.NewUnauthorized("the token has expired"), "create update", recordWait},
 		"429":                {apierrors.NewTooManyRequests("later", 1), "create update", recordWait},
 		"500":                {apierrors.NewInternalError(errors.New("webhook")), "create update", recordWait},
 	} {

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -154,7 +155,7 @@ func (s *Store) handleFailure(r request, err error) {
 	}
 	shared.fail(err, r.sentAt, now)
 	slot.failure.retryAt = later(slot.failure.retryAt, shared.retryAt)
-	if refused(err) {
+	if apierr.Refused(err) {
 		slot.subjects = r.before
 		// Admission may refuse a create before it would show that an earlier one has arrived.
 		slot.stale = slot.stale || slot.lease == nil && len(slot.subjects) > 0

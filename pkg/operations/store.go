@@ -15,6 +15,7 @@ import (
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -318,7 +319,7 @@ func (s *Store) place(e *entry, now time.Time) *outage {
 // obstacleOf returns the state of the requests that the slot depends on. mu is held.
 func (s *Store) obstacleOf(slot *slot) *outage {
 	switch {
-	case refused(slot.failure.err): // admission may refuse single Leases
+	case apierr.Refused(slot.failure.err): // admission may refuse single Leases
 		return &slot.failure
 	case slot.lease == nil:
 		return &s.creates
@@ -466,7 +467,7 @@ func detach(slot *slot) {
 func (s *Store) VolumeSaved(name string) {
 	s.mu.Lock()
 	defer s.unlock()
-	if !s.cfg.Exclusive && s.needsSearch() && !refused(s.discovery.failure.err) {
+	if !s.cfg.Exclusive && s.needsSearch() && !apierr.Refused(s.discovery.failure.err) {
 		s.discovery.saved[name] = time.Now()
 	}
 	for _, slot := range s.slots {
@@ -560,7 +561,7 @@ func (s *Store) wakeDeletion(claim types.UID) {
 func (s *Store) Retain(name string) error {
 	s.mu.Lock()
 	defer s.unlock()
-	if d := &s.discovery; !d.done && !refused(d.failure.err) {
+	if d := &s.discovery; !d.done && !apierr.Refused(d.failure.err) {
 		return errors.Join(errors.New("the Leases of operations are not read yet"), d.failure.err)
 	}
 	var err error

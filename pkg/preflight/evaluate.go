@@ -7,6 +7,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
 // Evaluate adds the checks of the facts for a sidecar with these settings, and gives the two answers.
@@ -40,7 +42,7 @@ func (r *Report) checkNewLeases(s Settings, f Facts) {
 		case apierrors.IsNotFound(f.namespaceErr) || apierrors.IsNotFound(err):
 			r.add(without.impact, kind, "namespace %s does not exist, so %s: create it, or set --leader-election-namespace",
 				s.Namespace, without.text)
-		case apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err):
+		case apierr.Refused(err):
 			r.add(without.impact, kind, "new Leases are refused in namespace %s, so %s: %v", s.Namespace, without.text, err)
 		case err != nil && !apierrors.IsAlreadyExists(err):
 			r.add(without.unproven(), kind, "create a Lease in namespace %s in a dry run: %v", s.Namespace, err)

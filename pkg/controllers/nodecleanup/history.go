@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
 // candidate is an object that may have to be cleaned up.
@@ -24,7 +26,7 @@ type history struct {
 	state  nodeState
 	since  time.Time // when the node entered the state; zero while it serves
 	failed int       // number of failed reads since the last successful one
-	pause  int       // rounds until the next read of a node that serves
+	served int       // number of reads in a row that found the node serving
 	next   time.Time // earliest time of the next read
 	seen   bool      // the candidate exists in this round
 }
@@ -41,18 +43,18 @@ func (h *history) record(state nodeState, err error, now time.Time, interval tim
 		return 0
 	case state == serving:
 		// The pause doubles each time, so that objects of healthy nodes cause few requests.
-		h.pause = min(max(2, 2*h.pause), maxPause)
+		h.served++
 		h.state = serving
 		h.since = time.Time{}
 		h.failed = 0
-		h.next = now.Add(time.Duration(h.pause) * interval)
+		h.next = now.Add(backoff.Delay(interval, maxPause*interval, h.served))
 		return 0
 	case state != h.state:
 		h.since = now
 	}
 	h.state = state
 	h.failed = 0
-	h.pause = 0
+	h.served = 0
 	h.next = time.Time{}
 	return now.Sub(h.since)
 }

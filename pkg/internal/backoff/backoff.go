@@ -1,0 +1,19 @@
+package backoff
+
+import (
+	"math"
+	"time"
+)
+
+// Delay returns start, doubled n times, and at most limit. n may be as large as an int.
+func Delay(start, limit time.Duration, n int) time.Duration {
+	return Scale(start, limit, math.Ldexp(1, min(n, 64)))
+}
+
+// Scale returns a multiple of start, at most limit. The multiple may be infinite.
+func Scale(start, limit time.Duration, multiple float64) time.Duration {
+	if scaled := multiple * float64(start); scaled < float64(limit) {
+		return time.Duration(scaled)
+	}
+	return limit
+}
