@@ -8,6 +8,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/cache"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
 // refusalMemory is how long a node remembers that it gave a claim back, after its last wait for that claim. Forget
@@ -143,15 +145,5 @@ func (c *Contention) attempt(tries int, now time.Time) attempt {
 
 // delay returns the wait after a number of tries: base, doubled for each of them and at most limit, less the part random of base.
 func delay(base, limit time.Duration, tries int, random float64) time.Duration {
-	wait := min(base, limit)
-	for range tries {
-		if wait >= limit || wait <= 0 {
-			break
-		}
-		wait = min(wait*2, limit)
-		if wait < 0 { // an overflow
-			wait = limit
-		}
-	}
-	return max(0, wait-time.Duration(random*float64(base)))
+	return max(0, backoff.Delay(base, limit, tries)-time.Duration(random*float64(base)))
 }

@@ -220,7 +220,7 @@ func changeOperation(s State, change func(*Operation)) State {
 		return s
 	case Unsaved:
 		change(&s.Operation)
-		s.deleteDelay = 0
+		s.failedDeletes = 0
 		return s
 	case nil, Skipped, Blocked, Beginning, AwaitingNode, Saved:
 	}

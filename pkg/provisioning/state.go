@@ -50,8 +50,8 @@ type Unsaved struct {
 	// RefusedSince is when the API server first refused PV after the claim was deleted; zero for never.
 	RefusedSince time.Time
 
-	// deleteDelay is the delay after the last failed DeleteVolume.
-	deleteDelay time.Duration
+	// failedDeletes counts the failed DeleteVolume calls.
+	failedDeletes int
 }
 
 // Retains reports whether the PersistentVolume is saved with Retain, whatever its class says.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -272,8 +273,9 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)
 	case VolumeDeleted:
 		if in.Err != nil {
-			s.deleteDelay = min(max(2*s.deleteDelay, time.Second), m.RetryMax)
-			return s, []Action{Requeue{Delay: DelayExactly, After: s.deleteDelay}}
+			delay := backoff.Delay(time.Second, m.RetryMax, s.failedDeletes)
+			s.failedDeletes++
+			return s, []Action{Requeue{Delay: DelayExactly, After: delay}}
 		}
 		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
 	case Abandoned:

@@ -13,6 +13,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
@@ -114,7 +115,8 @@ func (c *Controller) saved(s provisioning.Unsaved) provisioning.PVExists {
 // its volume: the claim is deleted according to the API server, and the reclaim policy is Delete. It returns false if
 // err is temporary or the PersistentVolume exists.
 func (c *Controller) isUnwanted(ctx context.Context, s provisioning.Unsaved, err error) bool {
-	if !apierrors.IsInvalid(err) && !apierrors.IsForbidden(err) && !apierrors.IsBadRequest(err) ||
+	// A 404 for a create comes from something in front of the API server, which would also report the claim as gone.
+	if !apierr.Refused(err) || apierrors.IsNotFound(err) ||
 		s.PV.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
 		return false
 	}
