@@ -12,8 +12,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-      containers:
-      - name: csi-provisioner # stays first, as the default of kubectl logs and exec
+      initContainers: # with restartPolicy Always, so that the driver stops after csi-provisioner
       - name: driver
         image: example.com/my-csi-driver:v1.0.0
         args:

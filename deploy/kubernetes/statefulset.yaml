@@ -24,6 +24,24 @@ spec:
       serviceAccountName: csi-provisioner
       # At least 10 s above --shutdown-drain-timeout (20s), so that calls in flight can finish.
       terminationGracePeriodSeconds: 40
+      initContainers:
+      # Replace this container with your driver. It must create the socket in the shared volume. As an init container with
+      # restartPolicy Always, it runs as long as the pod and stops after csi-provisioner, so that calls in flight can finish.
+      - name: driver
+        image: example.com/my-csi-driver:v1.0.0
+        restartPolicy: Always
+        args:
+        - --endpoint=unix:///csi/csi.sock
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities:
+            drop: [ALL]
+          seccompProfile:
+            type: RuntimeDefault
+        volumeMounts:
+        - name: socket-dir
+          mountPath: /csi
       containers:
       - name: csi-provisioner
         image: example.com/csi-provisioner:v1.0.0
@@ -72,21 +90,6 @@ spec:
           # the settings above with:
           # privileged: true
         terminationMessagePolicy: FallbackToLogsOnError
-        volumeMounts:
-        - name: socket-dir
-          mountPath: /csi
-      # Replace this container with your driver. It must create the socket in the shared volume.
-      - name: driver
-        image: example.com/my-csi-driver:v1.0.0
-        args:
-        - --endpoint=unix:///csi/csi.sock
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities:
-            drop: [ALL]
-          seccompProfile:
-            type: RuntimeDefault
         volumeMounts:
         - name: socket-dir
           mountPath: /csi
