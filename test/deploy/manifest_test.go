@@ -80,6 +80,18 @@ func TestContainerSecurityAndResources(t *testing.T) {
 	}
 }
 
+// A kubelet stops init containers that keep running after all others, so calls in flight can finish.
+func TestTheDriverStopsLast(t *testing.T) {
+	t.Parallel()
+	for _, w := range workloads(t) {
+		first := w.pod.Spec.InitContainers
+		if len(w.pod.Spec.Containers) != 1 || len(first) != 1 || first[0].Name != "driver" ||
+			!cmp.Equal(first[0].RestartPolicy, new(corev1.ContainerRestartPolicyAlways)) {
+			t.Errorf("%s: the driver is not an init container with restartPolicy Always", w.file)
+		}
+	}
+}
+
 func TestGracePeriodAndProbes(t *testing.T) {
 	t.Parallel()
 	for _, w := range workloads(t) {

@@ -43,7 +43,7 @@ func obstacleCases() map[string]workloadCase {
 	immediate := []string{"--immediate-topology"}
 	noTopology := claimFails("no available topology")
 	withoutKeys := func(s *environment) { s.createNode(s.Namespace, map[string]string{}) }
-	samePort := func(pod *corev1.PodSpec) { pod.Containers[1].Ports = []corev1.ContainerPort{{ContainerPort: 8080}} }
+	samePort := func(pod *corev1.PodSpec) { pod.InitContainers[0].Ports = []corev1.ContainerPort{{ContainerPort: 8080}} }
 	takePort := func(s *environment, o *sidecar.Options) {
 		driver := must[net.Listener](s.t)(net.Listen("tcp", "127.0.0.1:0"))
 		s.t.Cleanup(func() { _ = driver.Close() })

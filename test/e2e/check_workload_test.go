@@ -277,7 +277,7 @@ func (tc workloadCase) install(t *testing.T) (s *environment, ws *manual.Worksta
 	adapt := func(meta *metav1.ObjectMeta, shipped *corev1.PodTemplateSpec) {
 		meta.Namespace, template = s.Namespace, shipped
 		template.Spec.ServiceAccountName = "limited"
-		provisioner, driver := &template.Spec.Containers[0], &template.Spec.Containers[1]
+		provisioner, driver := &template.Spec.Containers[0], &template.Spec.InitContainers[0]
 		// Without topology for the plain class, the answer does not depend on the driver's capabilities.
 		provisioner.Args = slices.Concat(provisioner.Args, []string{"--immediate-topology=false"}, tc.args)
 		provisioner.Env = append(provisioner.Env, tc.env...)

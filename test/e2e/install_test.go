@@ -40,12 +40,17 @@ func (s *environment) createReadyPodOf(namespace string, template *corev1.PodTem
 func (s *environment) reportContainers(pod *corev1.Pod, fill func(*corev1.ContainerStatus)) {
 	s.t.Helper()
 	pods := s.Client.CoreV1().Pods(pod.Namespace)
-	if err := cluster.Modify(s.t.Context(), pod.Name, pods.Get, pods.UpdateStatus, func(live *corev1.Pod) {
-		live.Status.ContainerStatuses = make([]corev1.ContainerStatus, len(live.Spec.Containers))
-		for i, c := range live.Spec.Containers {
-			live.Status.ContainerStatuses[i].Name = c.Name
-			fill(&live.Status.ContainerStatuses[i])
+	statuses := func(containers []corev1.Container) []corev1.ContainerStatus {
+		all := make([]corev1.ContainerStatus, len(containers))
+		for i, c := range containers {
+			all[i].Name = c.Name
+			fill(&all[i])
 		}
+		return all
+	}
+	if err := cluster.Modify(s.t.Context(), pod.Name, pods.Get, pods.UpdateStatus, func(live *corev1.Pod) {
+		live.Status.InitContainerStatuses = statuses(live.Spec.InitContainers)
+		live.Status.ContainerStatuses = statuses(live.Spec.Containers)
 	}); err != nil {
 		s.t.Fatal(err)
 	}

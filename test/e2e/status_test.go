@@ -61,7 +61,8 @@ func (in *installed) report(ofSidecar, ofDriver corev1.ContainerStatus) {
 	ofSidecar.Name, ofDriver.Name = "csi-provisioner", "driver"
 	pods := in.Client.CoreV1().Pods(in.Namespace)
 	if err := cluster.Modify(in.t.Context(), controllerPod, pods.Get, pods.UpdateStatus, func(pod *corev1.Pod) {
-		pod.Status.Phase, pod.Status.ContainerStatuses = corev1.PodRunning, []corev1.ContainerStatus{ofSidecar, ofDriver}
+		pod.Status.Phase, pod.Status.ContainerStatuses = corev1.PodRunning, []corev1.ContainerStatus{ofSidecar}
+		pod.Status.InitContainerStatuses = []corev1.ContainerStatus{ofDriver}
 	}); err != nil {
 		in.t.Fatal(err)
 	}

@@ -80,7 +80,7 @@ func (s *environment) deploy(t *testing.T, args []string) {
 	}
 	deployment.Namespace = s.Namespace
 	pod := &deployment.Spec.Template.Spec
-	pod.Containers = pod.Containers[:1]
+	pod.InitContainers = nil // the driver runs in this process
 	pod.Containers[0].Args = append(pod.Containers[0].Args, args...)
 	pod.Containers[0].ImagePullPolicy = corev1.PullNever
 	s.node.importRelease(t, pod.Containers[0].Image)
