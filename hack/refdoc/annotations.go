@@ -7,7 +7,11 @@ import (
 	"strings"
 )
 
-var identifier = regexp.MustCompile(`\w+`)
+var (
+	identifier = regexp.MustCompile(`\w+`)
+	// whereItIs matches a comment such as "on a claim is the node" or "on a claim lets", once it has lost its subject.
+	whereItIs = regexp.MustCompile(`^(on .*?) (?:is |(lets ))`)
+)
 
 // annotationsPage returns the page of annotations, finalizers, labels and class parameters, from the constants of
 // pkg/wellknown. A constant without a comment shares that of the one before.
@@ -75,6 +79,6 @@ func meaning(c constant) string {
 	if !found || strings.HasPrefix(text, "and ") {
 		return c.doc
 	}
-	text = strings.TrimPrefix(text, "is ")
+	text = whereItIs.ReplaceAllString(strings.TrimPrefix(text, "is "), "$1: $2")
 	return strings.ToUpper(text[:1]) + text[1:]
 }

@@ -5,11 +5,34 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
+	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 )
+
+// event is an event as the source makes it. The message has … for each variable part.
+type event struct{ Reason, Type, Message string }
+
+// meanings explain the events, by reason and type.
+var meanings = map[string]string{
+	"DriverNotConnected Warning":   "The driver has been away for 25 s. Beyond 100 waiting claims, the sidecar's pod gets their number.",
+	"NodeGone Warning":             "[Node clean-up](../topology-and-capacity.md#clean-up-after-lost-nodes) has rescheduled a claim, or removed a PersistentVolume.",
+	"NodeWithoutDriver Warning":    "Node clean-up has rescheduled a claim whose node has no driver.",
+	"OperationForgotten Warning":   "An operation was [ended by hand](../crash-safety.md#end-an-operation-by-hand). Its volume may remain.",
+	"OperationNotRecorded Warning": "The driver is called [without a Lease](../crash-safety.md#when-leases-cant-be-written), so a crash can leak the volume.",
+	"OperationNotReplayed Warning": "A Lease is from a backup or can't be read. [Look for its volume](../crash-safety.md#list-operations).",
+	"Provisioning Normal":          "An attempt begins or goes on, or the claim is left to a populator.",
+	"ProvisioningFailed Warning": "An attempt has failed and is [retried](../tuning.md#retries), or a volume " +
+		"[may be left behind](../crash-safety.md#reports).",
+	"ProvisioningSucceeded Normal": "The volume and its PersistentVolume exist.",
+	"VolumeDelete Normal":          "A deletion [waits](../deletion.md), for example for its delay or a detach.",
+	"VolumeFailedDelete Warning":   "A deletion has [failed](../deletion.md#failures) and is retried, or goes on without its Secret.",
+	"VolumeKept Normal":            "Another PersistentVolume has the volume. Nothing is to do.",
+	"VolumeKept Warning":           "The volume [stays](../deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
+	"VolumeUnreachable Warning":    "Pods that use the claim stay pending until a node joins there, or the claim is created again.",
+}
 
 // eventsPage returns the page of events. It finds literals of provisioning.Event, and calls of Event and Eventf of a recorder. A reason that
 // cannot be resolved to a constant is an error.
@@ -19,7 +42,7 @@ func eventsPage(root string) (string, error) {
 		return "", err
 	}
 	folders = append(folders, filepath.Join(root, "pkg", "provisioning"))
-	var rows []string
+	var events []event
 	for _, folder := range folders {
 		files, err := parseFolder(folder)
 		if err != nil {
@@ -34,21 +57,41 @@ func eventsPage(root string) (string, error) {
 			if err != nil {
 				return "", fmt.Errorf("%s: %w", folder, err)
 			}
-			rows = append(rows, found...)
+			events = append(events, found...)
 		}
 	}
-	if len(rows) == 0 {
-		return "", errors.New("there are no events")
-	}
-	slices.Sort(rows)
+	rows, err := eventRows(events, meanings)
 	return "# Events\n\n" + generated +
-		"Reasons are API. `…` stands for a variable part; a message that is only `…` is the text of an error, for example of the driver.\n\n" +
-		"| Reason | Type | Message |\n|---|---|---|\n" + strings.Join(slices.Compact(rows), ""), nil
+		"Reasons are API. `…` stands for a variable part; alone, it is the text of an error, for example of the driver.\n\n" +
+		"| Reason | Type | Meaning | Messages begin with |\n|---|---|---|---|\n" + rows, err
 }
 
-// eventsOf returns a table row for each event in a file.
-func eventsOf(file *ast.File, known map[string]string) ([]string, error) {
-	var rows []string
+// firstClause matches enough of a message to recognize it. The rest is its cause and the way out.
+var firstClause = regexp.MustCompile(`^.*?([.:;] |, (so|which) |$)`)
+
+// eventRows returns a table row for each reason and type. An event without a meaning is an error, and so is the reverse.
+func eventRows(events []event, meaningOf map[string]string) (string, error) {
+	messages := map[string][]string{}
+	for _, e := range events {
+		key, match := e.Reason+" "+e.Type, firstClause.FindStringSubmatch(cell(e.Message))
+		messages[key] = append(messages[key], strings.TrimSuffix(match[0], match[1]))
+	}
+	found, explained := slices.Sorted(maps.Keys(messages)), slices.Sorted(maps.Keys(meaningOf))
+	if !slices.Equal(found, explained) {
+		return "", fmt.Errorf("the source has the events %q, but meanings in hack/refdoc/events.go has %q", found, explained)
+	}
+	var b strings.Builder
+	for _, key := range found {
+		reason, kind, _ := strings.Cut(key, " ")
+		slices.Sort(messages[key])
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", reason, kind, meaningOf[key], strings.Join(slices.Compact(messages[key]), "<br>"))
+	}
+	return b.String(), nil
+}
+
+// eventsOf returns the events in a file.
+func eventsOf(file *ast.File, known map[string]string) ([]event, error) {
+	var events []event
 	var errs []error
 	for _, decl := range file.Decls {
 		function, ok := decl.(*ast.FuncDecl)
@@ -65,12 +108,12 @@ func eventsOf(file *ast.File, known map[string]string) ([]string, error) {
 				errs = append(errs, fmt.Errorf("cannot resolve the reason of an event in %s", function.Name.Name))
 			}
 			for _, r := range reasons {
-				rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", r, kind.Sel.Name[len("EventType"):], cell(template(message, function.Body, known))))
+				events = append(events, event{r, kind.Sel.Name[len("EventType"):], template(message, function.Body, known)})
 			}
 			return true
 		})
 	}
-	return rows, errors.Join(errs...)
+	return events, errors.Join(errs...)
 }
 
 // eventAt returns type, reason and message of the event that node creates. kind is nil if it creates none.

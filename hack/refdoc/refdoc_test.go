@@ -63,7 +63,7 @@ func TestEventsAreFoundWhereTheyAreMade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"| `Failed` | Warning | x …: … |\n", "| `One` | Normal | hello |\n", "| `Two` | Normal | hello |\n"}
+	want := []event{{"Failed", "Warning", "x …: …"}, {"One", "Normal", "hello"}, {"Two", "Normal", "hello"}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("rows (-want +got):\n%s", diff)
 	}
