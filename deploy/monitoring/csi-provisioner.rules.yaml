@@ -20,7 +20,7 @@ groups:
     annotations:
       summary: Claims have been waiting for a csi-provisioner worker for ten minutes.
       description: '{{ $value }} claims wait in {{ $labels.namespace }}/{{ $labels.pod }} for driver {{ $labels.driver_name }}.'
-      runbook: 'Run `csi-provisioner status` to see whether the pods are ready. If they are, all workers are busy: check the duration of CreateVolume calls on the dashboard. If the calls are slow and the driver can handle more of them, raise `--worker-threads`. If they are fast, raise `--kube-api-qps`.'
+      runbook: 'Run `csi-provisioner status`. If the pods are ready, all workers are busy. If the dashboard shows slow CreateVolume calls and the driver can handle more, raise `--worker-threads`. If they are fast, raise `--kube-api-qps`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimswaitforaworker
   - alert: CSIProvisionerClaimsFail
     expr: sum by (namespace, job, class) (controller_persistentvolumeclaim_provision_failing) > 0
@@ -30,7 +30,7 @@ groups:
     annotations:
       summary: Claims of a StorageClass get no volume, because their last attempt has failed.
       description: '{{ $value }} claims of {{ or $labels.class "a StorageClass that does not exist" }}.'
-      runbook: 'Run `csi-provisioner explain -A`: it names the cause for each waiting claim. The alert ends when the claims have their volumes or are deleted.'
+      runbook: 'Run `csi-provisioner explain -A` for the causes. The alert ends when the claims have their volumes or are deleted.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimsfail
   - alert: CSIProvisionerVolumesAreLate
     expr: histogram_quantile(0.9, sum by (namespace, job, class, le) (rate(controller_persistentvolumeclaim_end_to_end_seconds_bucket[30m]))) > 600
@@ -40,7 +40,7 @@ groups:
     annotations:
       summary: One in ten claims of a StorageClass waits more than ten minutes for its volume.
       description: 'StorageClass "{{ $labels.class }}": {{ $value | humanizeDuration }} from claim to PersistentVolume.'
-      runbook: 'Run `csi-provisioner status` to see what waits now, and why. Check the dashboard for failed attempts, slow calls to the driver and a long queue of claims. A driver that copies data may need that long.'
+      runbook: 'Run `csi-provisioner status`. Check the dashboard for failed attempts, slow calls and a long queue. A driver that copies data may need that long.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarelate
   - alert: CSIProvisionerWorkerStuck
     expr: |
@@ -52,7 +52,7 @@ groups:
     annotations:
       summary: A csi-provisioner worker has been processing one object for more than five minutes.
       description: 'Queue {{ $labels.name }} of {{ $labels.namespace }}/{{ $labels.pod }}, driver {{ $labels.driver_name }}: {{ $value | humanizeDuration }}.'
-      runbook: 'Run `csi-provisioner status` to see what waits now, and why. Calls to the driver end at their deadline: `--timeout`, `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`. If these are shorter than five minutes, check the API server.'
+      runbook: 'Run `csi-provisioner status`. If `--timeout` and the other deadlines of calls are shorter than five minutes, check the API server.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerworkerstuck
   # Deletion
   - alert: CSIProvisionerVolumesAreNotDeleted
@@ -63,7 +63,7 @@ groups:
     annotations:
       summary: Released volumes of a StorageClass are not deleted, because their last attempt has failed.
       description: '{{ $value }} PersistentVolumes of {{ or $labels.class "a StorageClass that does not exist" }}.'
-      runbook: 'Run `csi-provisioner explain -A`: it names the cause for each stuck PersistentVolume. A volume that waits for its delete delay does not count, but one whose delay is no duration does.'
+      runbook: 'Run `csi-provisioner explain -A` for the causes. A volume that waits for its delete delay does not count, but one whose delay is no duration does.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarenotdeleted
   # CSI driver
   - alert: CSIProvisionerDriverFails
@@ -92,7 +92,7 @@ groups:
     annotations:
       summary: More than a fifth of the calls to a CSI driver exceed their deadline.
       description: '{{ $value | humanizePercentage }} of the {{ $labels.method_name }} calls to {{ $labels.driver_name }} time out.'
-      runbook: 'Run `csi-provisioner status` to see what waits now, and why. No volume is lost: each call is repeated. To avoid the repetitions, raise `--timeout`, or the deadline for this kind of call: `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`.'
+      runbook: 'Run `csi-provisioner status`. No volume is lost: each call is repeated. To avoid that, raise `--timeout`, `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdrivertimesout
   - alert: CSIProvisionerDriverNotConnected
     expr: driver_connected == 0
@@ -102,7 +102,7 @@ groups:
     annotations:
       summary: A csi-provisioner is not connected to its CSI driver, so it creates and deletes no volumes.
       description: '{{ $labels.namespace }}/{{ $labels.pod }} is not connected to {{ $labels.driver_name }}.'
-      runbook: 'Run `csi-provisioner status` for the state of the pods. Check that the driver''s container runs, creates the socket and answers Probe. The log of csi-provisioner and the `DriverNotConnected` events of waiting claims show the cause. The driver''s name is `unknown-driver` if the process has not connected since it started.'
+      runbook: 'Run `csi-provisioner status`. Check that the driver''s container runs, creates the socket and answers Probe. The log of csi-provisioner and the `DriverNotConnected` events of waiting claims show the cause. The driver''s name is `unknown-driver` if the process has not connected since it started.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdrivernotconnected
   - alert: CSIProvisionerNotStarted
     expr: driver_connected == 1 unless on (job, instance) workqueue_depth{name="claims"}
@@ -112,7 +112,7 @@ groups:
     annotations:
       summary: A csi-provisioner is connected to its driver, but its controllers have not started.
       description: '{{ $labels.namespace }}/{{ $labels.pod }} has not started to work for {{ $labels.driver_name }}.'
-      runbook: 'Run `csi-provisioner status` for the state of the pods. Check the log of the one that the alert names. With `--enable-capacity`, it first reads its pod and the owners of the pod from the API server, and exits if that fails for one minute.'
+      runbook: 'Run `csi-provisioner status`, and read the log of the pod. With `--enable-capacity`, it first reads the owners of its pod, and exits if that fails for a minute.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernotstarted
   # Orphaned volumes
   - alert: CSIProvisionerUnansweredCreates
@@ -123,7 +123,7 @@ groups:
     annotations:
       summary: The outcome of CreateVolume calls has been unknown for half an hour.
       description: '{{ $value }} volumes may exist without a PersistentVolume.'
-      runbook: 'Run `csi-provisioner status`: it groups the open operations by cause, and `csi-provisioner operations` lists them. The calls are repeated while the claims exist, and for at most 24 hours after that; see docs/crash-safety.md.'
+      runbook: 'Run `csi-provisioner status` for the causes, and `csi-provisioner operations` for a list. The calls are repeated while the claims exist, and for at most 24 hours after that; see docs/crash-safety.md.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerunansweredcreates
   - alert: CSIProvisionerOperationsNotRecorded
     expr: min by (namespace, job) (controller_operation_leases_enabled) == 0
@@ -133,7 +133,7 @@ groups:
     annotations:
       summary: CreateVolume operations are not recorded in Leases. If csi-provisioner is killed during a call, the volume may be orphaned.
       description: 'Operations in {{ $labels.namespace }} are not recorded.'
-      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE` for missing rights. The log line `Operations cannot be recorded` has the cause: a quota, a policy, a missing namespace, or missing rights. The sidecar needs get, create and update on `leases.coordination.k8s.io` in its namespace. With `--operation-leases=false`, silence this alert.'
+      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE`. The sidecar needs get, create and update on Leases in its namespace. The log line `Operations cannot be recorded` has other causes: a quota, a policy or a missing namespace. With `--operation-leases=false`, silence this alert.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotrecorded
   - alert: CSIProvisionerOperationsNotReplayed
     expr: max by (namespace, job) (controller_operations_reported) > 0
@@ -170,7 +170,7 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: A CreateVolume request was replaced after a call had been cut off, so the driver may have made a second volume.
+      summary: A CreateVolume request was replaced after a call that got no answer, so the driver may have made a second volume.
       description: 'Requests were replaced in {{ $labels.namespace }}.'
       runbook: 'Run `csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name the volume. Most drivers keep one volume for a name, and then nothing is to do. If there is a second one, wait until the claim is bound or gone. Then delete that volume, unless a PersistentVolume has it.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrequestreplaced
@@ -216,7 +216,7 @@ groups:
     annotations:
       summary: Obsolete CSIStorageCapacity objects are not deleted.
       description: '{{ $value }} objects.'
-      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE` for missing rights. The sidecar needs the verb delete on `csistoragecapacities`. Its log has other causes.'
+      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE`. The sidecar needs the verb delete on `csistoragecapacities`. Its log has other causes.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacityobsolete
   # Leader election
   - alert: CSIProvisionerNoLeader
@@ -232,7 +232,7 @@ groups:
     annotations:
       summary: No csi-provisioner replica holds the leader lease, so no volumes are created or deleted.
       description: 'Lease {{ $labels.name }} in {{ $labels.namespace }}.'
-      runbook: 'Run `csi-provisioner status` for the state of the pods. `/readyz` and the logs of the replicas show the cause, such as a missing permission or a driver that does not answer.'
+      runbook: 'Run `csi-provisioner status`. `/readyz` and the logs of the replicas show the cause, such as a missing permission or a driver that does not answer.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernoleader
   - alert: CSIProvisionerTwoLeaders
     # external-provisioner leaves the name empty, so that the leaders of its drivers cannot be told apart.
@@ -243,7 +243,7 @@ groups:
     annotations:
       summary: More than one csi-provisioner replica reports being leader.
       description: 'Lease {{ $labels.name }} in {{ $labels.namespace }}: {{ $value }} leaders.'
-      runbook: 'Run `csi-provisioner status` for the holder of the lease. Check the logs of all replicas that report being leader. A leader that cannot reach the API server stops before its lease expires. Replicas of older versions on the same host may share an identity.'
+      runbook: 'Run `csi-provisioner status` for the holder of the lease. Check the logs of the others. A leader that cannot reach the API server stops before its lease expires. Replicas of external-provisioner on the same host may share an identity.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionertwoleaders
   # Process
   - alert: CSIProvisionerDown
@@ -258,7 +258,7 @@ groups:
     annotations:
       summary: No replica of a csi-provisioner workload answers Prometheus.
       description: 'All targets of {{ or $labels.workload $labels.job }} in {{ $labels.namespace }} are down.'
-      runbook: 'Run `csi-provisioner status`: it shows the ready pods of each driver. If the containers exit, `kubectl describe pod` shows why. If they run, check `--http-endpoint` and NetworkPolicies.'
+      runbook: 'Run `csi-provisioner status`. If the containers exit, `kubectl describe pod` shows why. If they run, check `--http-endpoint` and NetworkPolicies.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdown
   - alert: CSIProvisionerAbsent
     # The first term is for a namespace without targets. The second is for one driver among several, unless
@@ -284,7 +284,7 @@ groups:
     annotations:
       summary: Prometheus finds no csi-provisioner at all, or none for a namespace or a driver that had one within a day.
       description: 'There is no target{{ with $labels.driver_name }} for driver {{ . }}{{ end }} in {{ or $labels.namespace "any namespace" }}.'
-      runbook: 'Run `csi-provisioner status`: it shows the workload and the ready pods of each driver. Without pods, the events of the workload show why. If they run and reach their driver, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After you remove a driver, silence this alert for a day.'
+      runbook: 'Run `csi-provisioner status`. Without pods, the events of the workload show why. If they run and reach their driver, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After you remove a driver, silence this alert for a day.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerabsent
   - alert: CSIProvisionerRestarts
     expr: changes(process_start_time_seconds{job=~".*csi-provisioner.*"}[1h]) > 3
@@ -293,7 +293,7 @@ groups:
     annotations:
       summary: A csi-provisioner restarts repeatedly.
       description: '{{ $labels.namespace }}/{{ $labels.pod }}: {{ $value }} restarts in an hour.'
-      runbook: 'Run `csi-provisioner status` for the state of the pods. The termination message of the container shows the cause: run `kubectl describe pod`.'
+      runbook: 'Run `csi-provisioner status`. `kubectl describe pod` shows the cause in the termination message.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrestarts
   - alert: CSIProvisionerPanics
     # The series of a component does not exist before its first panic, so increase() misses that one.
@@ -306,7 +306,7 @@ groups:
     annotations:
       summary: A bug in csi-provisioner prevents an object from being processed.
       description: '{{ printf "%.0f" $value }} panics in component {{ $labels.component }} in an hour. All other objects are processed.'
-      runbook: 'Run `csi-provisioner status -o yaml`, and keep the output for the report. Search the log for "Panic recovered". The line names the object and contains the stack trace: report it as a bug.'
+      runbook: 'Run `csi-provisioner status -o yaml`. Report a bug with its output and the log line "Panic recovered", which has the object and the stack trace.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerpanics
 # These alerts need kube-state-metrics.
 - name: csi-provisioner-kube-state
@@ -319,7 +319,7 @@ groups:
     annotations:
       summary: A csi-provisioner is not ready.
       description: '{{ $labels.namespace }}/{{ $labels.pod }}.'
-      runbook: 'Run `csi-provisioner status` for the state of the pods. `/readyz` of the pod shows whether the driver or a cache is missing. If a permission is missing, the log names it.'
+      runbook: 'Run `csi-provisioner status`. `/readyz` of the pod shows whether the driver or a cache is missing. The log names missing rights.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernotready
   - alert: CSIProvisionerClaimPending
     expr: |

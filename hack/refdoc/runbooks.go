@@ -32,7 +32,8 @@ func runbooksPage(root string) (string, error) {
 	}
 	var b strings.Builder
 	b.WriteString("# Runbooks\n\n" + generated +
-		"What to do when an alert fires. The [rules](../deploy/monitoring/csi-provisioner.rules.yaml) have the expressions.\n")
+		"What to do when an alert fires. The [rules](../deploy/monitoring/csi-provisioner.rules.yaml) have the expressions. " +
+		"On a workstation, run `csi-provisioner` as [the kubectl plugin](troubleshooting.md#get-the-kubectl-plugin).\n")
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			if rule.Alert == "" {
