@@ -2,7 +2,6 @@
 version: "2"
 
 run:
-  build-tags: [grpcnotrace]
   relative-path-mode: gitroot # The same paths in the module hack/release.
   timeout: 15m
 
@@ -83,6 +82,14 @@ linters:
             - {pkg: os/exec, desc: this package does no I/O}
             - {pkg: os/signal, desc: this package does no I/O}
             - {pkg: path/filepath, desc: this package does no I/O}
+        leaf-backoff:
+          list-mode: strict
+          files: ["**/pkg/internal/backoff/*.go", "!$test"]
+          allow: [$gostd]
+        leaf-apierr:
+          list-mode: strict
+          files: ["**/pkg/internal/apierr/*.go", "!$test"]
+          allow: [$gostd, k8s.io/apimachinery/pkg/api/errors$]
         leaf-outcome:
           list-mode: strict
           files: ["**/pkg/outcome/*.go", "!$test"]
@@ -152,6 +159,7 @@ linters:
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/klog/v2$ # names of objects
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/secret$
             - github.com/csi-sidecars/external-provisioner/pkg/source$
@@ -187,6 +195,7 @@ linters:
             - k8s.io/client-go/util/workqueue$
             - k8s.io/klog/v2$
             - k8s.io/utils/clock$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/jitter$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
         engine-readbatch:
@@ -211,6 +220,7 @@ linters:
             - k8s.io/apimachinery/pkg/util/sets$
             - k8s.io/component-base/metrics$
             - k8s.io/klog/v2$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         edge-cluster:
@@ -223,6 +233,7 @@ linters:
             - k8s.io/
             - github.com/kubernetes-csi/external-snapshotter/client/v8/
             - sigs.k8s.io/gateway-api/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
             - github.com/csi-sidecars/external-provisioner/pkg/events$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
@@ -246,6 +257,8 @@ linters:
             - k8s.io/client-go/util/flowcontrol$
             - k8s.io/client-go/util/workqueue$
             - k8s.io/klog/v2$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/nodesweep$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
@@ -379,6 +392,8 @@ linters:
             - k8s.io/klog/v2$
             - k8s.io/utils/ptr$
             - sigs.k8s.io/gateway-api/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/events$
             - github.com/csi-sidecars/external-provisioner/pkg/lookup$
@@ -413,6 +428,8 @@ linters:
             - k8s.io/utils/
             - sigs.k8s.io/gateway-api/
             - sigs.k8s.io/sig-storage-lib-external-provisioner/v13/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$
             - github.com/csi-sidecars/external-provisioner/pkg/events$
@@ -440,6 +457,7 @@ linters:
             - $gostd
             - golang.org/x/time/rate$
             - k8s.io/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         process:
