@@ -66,7 +66,11 @@ func (d *demo) runPod(ctx context.Context, name, command string, claims ...strin
 		return err
 	}
 	d.logf("pod %s ran for %d ms: %s", name, time.Since(begin).Milliseconds(), command)
-	output, err := pods.GetLogs(name, &corev1.PodLogOptions{}).DoRaw(ctx)
+	var output []byte
+	err = d.provisioner.WaitReady(limited, func(ctx context.Context) (err error) { // kubelet may refuse at first
+		output, err = pods.GetLogs(name, &corev1.PodLogOptions{}).DoRaw(ctx)
+		return err
+	})
 	for line := range strings.Lines(string(output)) {
 		d.println("  %s", line)
 	}

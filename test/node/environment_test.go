@@ -165,11 +165,23 @@ func (s *environment) runPod(t *testing.T, pod *corev1.Pod) string {
 	t.Helper()
 	s.Pod(t, pod)
 	s.waitForPod(t, pod.Name)
-	output, err := s.Client.CoreV1().Pods(s.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{}).DoRaw(t.Context())
+	return s.waitForLog(t, pod.Name, func(string) bool { return true })
+}
+
+// waitForLog returns the log of a pod as soon as done accepts it. No error is final: kubelet refuses the request until it
+// knows that the container has started.
+func (s *environment) waitForLog(t *testing.T, name string, done func(log string) bool) string {
+	t.Helper()
+	var log []byte
+	var refusal error
+	err := cluster.Poll(t.Context(), sidecar.Patience, func(ctx context.Context) (bool, error) {
+		log, refusal = s.Client.CoreV1().Pods(s.Namespace).GetLogs(name, &corev1.PodLogOptions{}).DoRaw(ctx)
+		return refusal == nil && done(string(log)), nil
+	})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("wait for the log of pod %s: %v; the last answer is %q, %v", name, err, log, refusal)
 	}
-	return string(output)
+	return string(log)
 }
 
 func (s *environment) waitForPod(t *testing.T, name string) {
@@ -177,7 +189,7 @@ func (s *environment) waitForPod(t *testing.T, name string) {
 	sidecar.Eventually(t, "pod "+name+" has succeeded", func(ctx context.Context) (bool, error) {
 		pod, err := s.Client.CoreV1().Pods(s.Namespace).Get(ctx, name, metav1.GetOptions{})
 		if err == nil && pod.Status.Phase == corev1.PodFailed {
-			err = errors.New(pod.Status.ContainerStatuses[0].State.String())
+			err = fmt.Errorf("it has failed: %s %v", pod.Status.Message, pod.Status.ContainerStatuses)
 		}
 		return err == nil && pod.Status.Phase == corev1.PodSucceeded, err
 	})

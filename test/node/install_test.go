@@ -130,11 +130,11 @@ func TestInstallWithASocketOfAGroup(t *testing.T) {
 func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 	i := install(t, "restricted", driverContainer, otherUser)
 	shell, pods := i.shell, i.Client.CoreV1().Pods(installed)
-	sidecar.Eventually(t, "both sidecars log the cause", func(ctx context.Context) (bool, error) {
+	sidecar.Eventually(t, "both pods run, and their sidecars log the cause", func(ctx context.Context) (bool, error) {
 		list, err := pods.List(ctx, metav1.ListOptions{})
 		return err == nil && len(list.Items) == 2 && !slices.ContainsFunc(list.Items, func(pod corev1.Pod) bool {
 			log, err := pods.GetLogs(pod.Name, &corev1.PodLogOptions{Container: installed}).DoRaw(ctx)
-			return err != nil || !strings.Contains(string(log), "permission denied")
+			return err != nil || pod.Status.Phase != corev1.PodRunning || !strings.Contains(string(log), "permission denied")
 		}), err
 	})
 	outside := shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.Undecided, preflight.Yes)

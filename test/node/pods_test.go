@@ -163,22 +163,16 @@ func expansion(t *testing.T, s *environment) {
 		claim, err := claims.Get(ctx, "raw", metav1.GetOptions{})
 		return err == nil && claim.Status.Capacity.Storage().Cmp(want) == 0, err
 	})
-	sidecar.Eventually(t, "the pod has a larger device", func(ctx context.Context) (bool, error) {
-		output, err := s.Client.CoreV1().Pods(s.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{}).DoRaw(ctx)
-		return string(output) == "larger\n", err
-	})
+	s.waitForLog(t, pod.Name, func(log string) bool { return log == "larger\n" })
 }
 
 // drainedNode evicts a pod from the node, as `kubectl drain` does. The next pod can read its data.
 func drainedNode(t *testing.T, s *environment) {
 	s.Claim(t, fixture.Claim("data").Class(s.late).Size("5Mi"))
 	pods := s.Client.CoreV1().Pods(s.Namespace)
-	s.Pod(t, Pod("first", "echo kept > /data/file; trap exit TERM; while :; do sleep 1; done", "data"))
+	s.Pod(t, Pod("first", "echo kept > /data/file; trap exit TERM; echo written; while :; do sleep 1; done", "data"))
 	s.Bound(t, "data")
-	sidecar.Eventually(t, "the pod runs", func(ctx context.Context) (bool, error) {
-		pod, err := pods.Get(ctx, "first", metav1.GetOptions{})
-		return err == nil && pod.Status.Phase == corev1.PodRunning, err
-	})
+	s.waitForLog(t, "first", func(log string) bool { return log == "written\n" })
 	s.cordon(t, true)
 	eviction := &policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: "first", Namespace: s.Namespace}}
 	if err := pods.EvictV1(t.Context(), eviction); err != nil {
