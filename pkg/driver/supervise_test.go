@@ -44,9 +44,6 @@ func TestSuperviseReconnects(t *testing.T) {
 	begin := time.Now()
 	server.Stop()
 	eventually(t, "the loss is in the log", func() bool { return len(log.lines("Lost the connection")) == 1 })
-	if took := time.Since(begin); took > time.Second {
-		t.Errorf("noticed after %s, want within a second", took)
-	}
 	if d.Ready() {
 		t.Error("ready while the driver is dead")
 	}
@@ -82,6 +79,24 @@ func TestSuperviseReconnects(t *testing.T) {
 		t.Errorf("Supervise ended: %v", err)
 	default:
 	}
+}
+
+func TestSuperviseNoticesALossWithinASecond(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var w wire
+		server := newFake("d").serve(t, w.listen())
+		ctx, log := withLogs(t)
+		d := connect(t, ctx, Config{Address: "/mem", Timeout: time.Minute, dial: w.dial})
+		supervising(t, ctx, d)
+		server.Stop()
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if got := len(log.lines("Lost the connection")); got != 1 {
+			t.Errorf("%d lines about the loss, want 1:\n%s", got, log.text())
+		}
+		d.Close()
+	})
 }
 
 func TestSuperviseOtherIdentity(t *testing.T) {

@@ -21,8 +21,9 @@ type callRecorder struct {
 
 // recordedCall is one call.
 type recordedCall struct {
-	method string
-	at     time.Time
+	method  string
+	request string // encoded
+	at      time.Time
 }
 
 // newCallRecorder starts a proxy for the driver's socket and stops it when the test ends.
@@ -47,7 +48,7 @@ func newCallRecorder(t *testing.T, driver string) *callRecorder {
 func (r *callRecorder) forward(ctx context.Context, call csiproxy.Call) ([]byte, error) {
 	if call.Method == "CreateVolume" || call.Method == "DeleteVolume" {
 		r.mu.Lock()
-		r.calls = append(r.calls, recordedCall{call.Method, time.Now()})
+		r.calls = append(r.calls, recordedCall{call.Method, string(call.Request), time.Now()})
 		r.mu.Unlock()
 	}
 	return call.Forward(ctx)

@@ -32,7 +32,7 @@ type replica struct {
 }
 
 // A leader is paused with SIGSTOP for longer than its lease, another replica takes over, and the first one continues. Only calls
-// that had passed their check of the lease before the pause may still reach the driver, immediately. No volume leaks.
+// that had passed their check of the lease before the pause may still reach the driver. No volume leaks.
 func TestFrozenLeaderMakesNoMoreCalls(t *testing.T) {
 	t.Parallel()
 	freezes := setting(t, freezesVariable, 2, strconv.Atoi)
@@ -49,7 +49,8 @@ func TestFrozenLeaderMakesNoMoreCalls(t *testing.T) {
 		next.Says(t, "Standing by", settleTimeout)
 		loading, stopLoad := context.WithCancel(t.Context())
 		var load sync.WaitGroup
-		load.Go(func() { s.createLoad(loading, run, class) })
+		var claims []createdClaim
+		load.Go(func() { claims = s.createLoad(loading, run, class) })
 		// Each run pauses the leader at another point between two renewals, with calls in flight.
 		calls := len(leader.recorder.since(time.Time{}))
 		sidecar.Eventually(t, "the leader calls the driver", func(context.Context) (bool, error) {
@@ -59,6 +60,7 @@ func TestFrozenLeaderMakesNoMoreCalls(t *testing.T) {
 			t.Fatal(err)
 		}
 		holder = s.waitForOtherLeader(t, holder)
+		replaced := time.Now()
 		sidecar.Eventually(t, "the next leader calls the driver", func(context.Context) (bool, error) {
 			return len(next.recorder.since(time.Time{})) >= 10, nil
 		})
@@ -69,9 +71,10 @@ func TestFrozenLeaderMakesNoMoreCalls(t *testing.T) {
 		if code := leader.Exits(t, settleTimeout); code != 1 {
 			t.Errorf("the leader of run %d ended with %d, want 1", run, code)
 		}
-		leader.checkCalls(t, run, resumed)
 		stopLoad()
 		load.Wait()
+		leader.checkCalls(t, run, resumed)
+		leader.checkNoNewWork(t, run, resumed, slices.DeleteFunc(claims, func(c createdClaim) bool { return c.after.Before(replaced) }))
 		leader = next
 	}
 	s.waitSettled(t, "the last run")
@@ -92,11 +95,6 @@ func (r replica) checkCalls(t *testing.T, run int, resumed time.Time) {
 	if len(late) > 2*freezeWorkers {
 		t.Errorf("run %d: %d calls after SIGCONT, want no more than workers, %d", run, len(late), 2*freezeWorkers)
 	}
-	for _, call := range late {
-		if after := call.at.Sub(resumed); after > time.Second {
-			t.Errorf("run %d: %s %s after SIGCONT, want none later than 1s", run, call.method, after)
-		}
-	}
 	if len(calls) > len(checks) {
 		t.Errorf("run %d: %d calls and %d checks of the lease, want one before each call", run, len(calls), len(checks))
 	}
@@ -104,6 +102,22 @@ func (r replica) checkCalls(t *testing.T, run int, resumed time.Time) {
 	passed := slices.DeleteFunc(checks, func(at time.Time) bool { return !at.After(resumed) })
 	if len(passed) > len(late) {
 		t.Errorf("run %d: %d checks of the lease were passed after SIGCONT, and %d calls came", run, len(passed), len(late))
+	}
+}
+
+// checkNoNewWork checks that a former leader has repeated no call since it continued, and has made none for the claims
+// that were created after another took over. Neither can have passed a check of the lease before the pause.
+func (r replica) checkNoNewWork(t *testing.T, run int, resumed time.Time, newClaims []createdClaim) {
+	t.Helper()
+	seen := map[string]bool{}
+	for _, call := range r.recorder.since(resumed) {
+		if seen[call.method+call.request] {
+			t.Errorf("run %d: %s was repeated after SIGCONT: %q", run, call.method, call.request)
+		}
+		seen[call.method+call.request] = true
+		if slices.ContainsFunc(newClaims, func(c createdClaim) bool { return strings.Contains(call.request, c.uid) }) {
+			t.Errorf("run %d: %s for a claim that was created during the pause or later: %q", run, call.method, call.request)
+		}
 	}
 }
 
@@ -142,8 +156,14 @@ func (s *environment) waitForOtherLeader(t *testing.T, holder string) string {
 	return now
 }
 
+// createdClaim is a claim of createLoad.
+type createdClaim struct {
+	uid   string
+	after time.Time // when it did not exist yet
+}
+
 // createLoad creates and deletes claims until ctx ends, and then deletes the remaining ones.
-func (s *environment) createLoad(ctx context.Context, run int, class string) {
+func (s *environment) createLoad(ctx context.Context, run int, class string) (created []createdClaim) {
 	const most = 20 // claims at a time
 	claims := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace)
 	name := func(i int) string { return fmt.Sprintf("frozen-%d-%d", run, i) }
@@ -153,7 +173,10 @@ func (s *environment) createLoad(ctx context.Context, run int, class string) {
 	i := 0
 	for ; ctx.Err() == nil; i++ {
 		claim := fixture.Claim(name(i)).Class(class).Size("1Mi").Namespace(s.Namespace).Obj()
-		_, _ = claims.Create(ctx, claim, metav1.CreateOptions{})
+		begin := time.Now()
+		if claim, err := claims.Create(ctx, claim, metav1.CreateOptions{}); err == nil {
+			created = append(created, createdClaim{string(claim.UID), begin})
+		}
 		if i >= most {
 			remove(i - most)
 		}
@@ -165,4 +188,5 @@ func (s *environment) createLoad(ctx context.Context, run int, class string) {
 	for left := max(0, i-most); left < i; left++ {
 		remove(left)
 	}
+	return created
 }

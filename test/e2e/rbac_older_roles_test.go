@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -40,7 +39,7 @@ func TestRolesOfOlderReleases(t *testing.T) {
 			for verb := range strings.FieldsSeq(tc.verbs) {
 				granted.cluster = append(granted.cluster, deploy.Right{Resource: "persistentvolumes", Verb: verb})
 			}
-			s := newEnvironment(t, p, granted)
+			s := newEnvironment(t, p, granted, "--shutdown-drain-timeout=24h") // A stop that waits for the removal never ends.
 			s.mustProvision("data")
 			_, pv := s.Bound(t, "data")
 			if got := slices.Contains(pv.Finalizers, wellknown.FinalizerPV); got != tc.finalizer {
@@ -57,11 +56,7 @@ func TestRolesOfOlderReleases(t *testing.T) {
 				t.Errorf("calls of DeleteVolume for %q, want one for each of two volumes", ids)
 			}
 			s.waitForLog(tc.wantLog)
-			begin := time.Now()
 			stopCleanly(t, s.sidecar)
-			if took := time.Since(begin); took > 5*time.Second { // a stop that waits for the removal takes 20 s
-				t.Errorf("the stop took %s", took)
-			}
 		})
 	}
 }
