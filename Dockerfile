@@ -9,10 +9,11 @@ RUN go mod download
 COPY cmd cmd
 COPY pkg pkg
 COPY deploy deploy
+COPY hack hack
 ARG VERSION=unknown
 ARG SOURCE_DATE_EPOCH=0
-RUN CGO_ENABLED=0 GOOS=${TARGETOS} GOARCH=${TARGETARCH} GOARM=${TARGETVARIANT#v} \
-    go build -tags=grpcnotrace -trimpath -buildvcs=false -ldflags "-s -w -X main.version=${VERSION}" -o /out/csi-provisioner ./cmd/csi-provisioner \
+RUN GOOS=${TARGETOS} GOARCH=${TARGETARCH} GOARM=${TARGETVARIANT#v} \
+    hack/go.sh build -ldflags "-s -w -X main.version=${VERSION}" -o /out/csi-provisioner ./cmd/csi-provisioner \
  && mkdir -p /out/etc/ssl/certs && cp /etc/ssl/certs/ca-certificates.crt /out/etc/ssl/certs/ \
  && find /out -exec touch --date="@${SOURCE_DATE_EPOCH}" {} +
 

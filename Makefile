@@ -5,40 +5,47 @@ SHELL := /usr/bin/env bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-GO ?= go
-# Without this tag gRPC pulls in html/template, and the binary is nearly twice as big (see hack/README.md).
-TAGS := -tags=grpcnotrace
+# go, or the program that the variable GO names, with the flags of hack/build-flags.sh.
+RUN_GO := hack/go.sh
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 BINARY := bin/csi-provisioner
 IMAGE ?= csi-provisioner:$(VERSION)
 # For `make release`: see RELEASING.md.
 PLATFORMS ?= linux/amd64,linux/arm64,linux/arm/v7,linux/ppc64le,linux/s390x,darwin/arm64,windows/amd64
-REPOSITORY ?= https://$(shell GOWORK=off $(GO) list -m)
+REPOSITORY ?= https://$(shell GOWORK=off $(RUN_GO) list -m)
 DIST := dist
-RELEASE = GOWORK=off $(GO) -C hack/release run . \
+RELEASE = GOWORK=off $(RUN_GO) -C hack/release run . \
 	-checkout='$(CURDIR)' -dist='$(abspath $(DIST))' -version='$(VERSION)' -repository='$(REPOSITORY)'
-# A cold build is faster if the compiler collects garbage less often. Its output is the same.
-COMPILE := GOGC=$(or $(GOGC),400) $(GO) build $(TAGS)
-# Programs that are built with the same flags share their compiled dependencies.
-BUILD := CGO_ENABLED=0 $(COMPILE) -trimpath -buildvcs=false
+BUILD := $(RUN_GO) build
+TAGS = $(shell $(RUN_GO) list -f '{{join context.BuildTags ","}}' unsafe)
 # The programs that `make cluster-binaries` provides; empty for all.
 CONTROL_PLANE ?=
 # Arguments for every `go test`, such as TESTARGS='-run Delete -v'.
 TESTARGS ?=
+# What `make test` and `make test-long` add to each `go test`.
+MODE :=
 # `make verify` runs vet. The timeout, a package's, is for what hangs; it suffices on a machine that is ten times slower.
-TEST := $(GO) test $(TAGS) -race -vet=off -shuffle=on -timeout=40m
-TEST_LOG := bin/test.log
-ALREADY_BUILT := --old-file=build --old-file=cluster-binaries
-# The logs of controllers bury a failure, so `make test` repeats its first lines at the end.
-SHOW_FAILURES := echo 'What failed, from $(TEST_LOG):'; \
-	grep -E -A3 '^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300
+TEST_FLAGS = -vet=off -timeout=40m $(MODE)
+# Go's test cache sees only the files of the repository. The tests read the checksums of the programs outside of it.
+TEST = TEST_PROGRAMS="$$(cksum $$(type -P helm promtool "$${CSI_PROVISIONER:-}") $${CLUSTER_BIN:+"$$CLUSTER_BIN"/*} </dev/null)" \
+	$(RUN_GO) test $(TEST_FLAGS)
+TEST_LOG = bin/$@.log
+# The logs of controllers bury a failure, so its first lines are repeated at the end.
+KEEP_LOG = 2>&1 | tee $(TEST_LOG) || { echo 'What failed, from $(TEST_LOG):'; \
+	grep -E -A3 '^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300; exit 1; }
+TEST_SUITES = $(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries UNIT_FLAGS=-p=1
+# What the suites have in common is compiled first, or each would compile it.
+COMMON := ./pkg/... ./test/kit ./test/manual
 # Two packages at a time, each with a control plane of its own. Their tests wait more than they compute.
-CLUSTER_TEST := $(TEST) -p=2 -parallel=4 $(TESTARGS)
+PARALLEL := 12
+CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
 UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/cluster/...
+# Not in `make test`: they play random stories, or build programs and start many control planes.
+LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 # Packages start in the order of their first mention, so the longest come first.
-E2E = ./test/e2e ./test/duel \
-	$$($(GO) list $(TAGS) ./test/... | grep -v -E '/test/(bench|chaos|cluster|fixture|integration|memdriver|node)(/|$$)')
+E2E = ./test/e2e $(LONG) $$($(RUN_GO) list ./test/... | \
+	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|fixture|integration|memdriver|node)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days.
 test-cluster test-integration test-e2e test-chaos: export KUBE_CACHE_MUTATION_DETECTOR := true
@@ -53,17 +60,21 @@ build: ## the static binary bin/csi-provisioner, its version stamped
 	@# As an image has it. The linker writes through a mapping; the kernel may map such a file in bigger pieces: up to 1.4 MiB more are resident.
 	@cp '$(BINARY)' '$(BINARY).new' && mv '$(BINARY).new' '$(BINARY)'
 	@printf '$(BINARY) %s: %.1f MB stripped, %d modules linked in\n' '$(VERSION)' \
-		"$$(wc -c < '$(BINARY)' | awk '{print $$1 / 1e6}')" "$$($(GO) version -m '$(BINARY)' | grep -c '^	dep	')"
+		"$$(wc -c < '$(BINARY)' | awk '{print $$1 / 1e6}')" "$$($(RUN_GO) version -m '$(BINARY)' | grep -c '^	dep	')"
 
 .PHONY: test
-test: build cluster-binaries ## everything that the repository can check about itself, set-up included
-	@# The unit tests compute while the others wait. What both need is compiled first, or each would compile it.
-	$(COMPILE) -race ./pkg/... ./test/kit ./test/sidecar
+test: build cluster-binaries ## unit, integration and end-to-end tests, set-up included; what has not changed is not run again
+	$(BUILD) $(COMMON)
+	@$(TEST_SUITES) MODE=-short LONG= test-cluster test-unit $(KEEP_LOG)
+
+.PHONY: test-long
+test-long: build cluster-binaries ## these and all other tests that need no root, shuffled and with the race detector
+	$(BUILD) -race $(COMMON)
 	@# The chaos tests run alone: on a starved machine the sidecar rightly gives up its lease, or goes on without a record.
-	@{ status=0; \
-		$(MAKE) --jobs=2 --keep-going $(ALREADY_BUILT) UNIT_FLAGS=-p=1 test-cluster test-unit test-release || status=1; \
-		$(MAKE) $(ALREADY_BUILT) test-chaos && exit $$status; \
-	} 2>&1 | tee $(TEST_LOG) || { $(SHOW_FAILURES); exit 1; }
+	@{ status=0; long=(MODE='-race -shuffle=on' PARALLEL=4); \
+		$(TEST_SUITES) "$${long[@]}" test-cluster test-unit test-release || status=1; \
+		$(TEST_SUITES) "$${long[@]}" test-chaos && exit $$status; \
+	} $(KEEP_LOG)
 
 .PHONY: test-unit
 test-unit: ## the tests that need no control plane
@@ -71,11 +82,11 @@ test-unit: ## the tests that need no control plane
 
 .PHONY: test-release
 test-release: ## the program behind `make release` and `make push`, with a small checkout and a registry on loopback
-	$(GO) -C hack/release test -vet=off -shuffle=on $(TESTARGS) ./...
+	$(RUN_GO) -C hack/release test -vet=off -shuffle=on $(TESTARGS) ./...
 
 .PHONY: test-cluster
 test-cluster: build cluster-binaries ## both of the following at once
-	$(CLUSTER_TEST) $(E2E) $(INTEGRATION)
+	$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(E2E)
 
 .PHONY: test-integration
 test-integration: cluster-binaries ## controllers against a real API server and an in-memory driver
@@ -87,7 +98,7 @@ test-e2e: build cluster-binaries ## the built binary with the shipped rights on 
 
 .PHONY: test-chaos
 test-chaos: build cluster-binaries ## the built binary, killed and frozen at every step
-	$(CLUSTER_TEST) ./test/chaos
+	$(TEST) -count=1 -parallel=4 $(TESTARGS) ./test/chaos
 
 .PHONY: test-versions
 test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34 and 1.37; VERSIONS= chooses
@@ -102,11 +113,11 @@ test-driver-usage:
 	$(if $(and $(CSI_ADDRESS),$(CLASS)),,$(error Usage: make test-driver CSI_ADDRESS=/path/of/csi.sock CLASS=class.yaml))
 
 .PHONY: test-node
-test-node: build cluster-from-source ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root, and is no part of `make test`
+test-node: build cluster-from-source ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root
 	@hack/node-binaries.sh suite
 	@$(BUILD) -ldflags '-s -w' -o bin/node/ ./test/memdriver/cmd/memdriver
-	@$(MAKE) release PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/node/dist
-	$(GO) test $(TAGS),node -race -vet=off -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
+	@$(MAKE) release PLATFORMS=linux/$$($(RUN_GO) env GOARCH) DIST=bin/node/dist
+	$(RUN_GO) test -tags=$(TAGS),node -race -count=1 -vet=off -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
 
 .PHONY: lint
 lint: ## style, layers of packages, contextual logging, shell scripts
@@ -114,12 +125,12 @@ lint: ## style, layers of packages, contextual logging, shell scripts
 
 .PHONY: fmt
 fmt: ## format the code and order its imports
-	$(GO) tool -modfile=hack/tools/go.mod golangci-lint fmt --config hack/golangci.yml
+	$(RUN_GO) tool -modfile=hack/tools/go.mod golangci-lint fmt --config hack/golangci.yml
 
 .PHONY: generate
 generate: ## write what is derived: the recorded help, docs/reference and docs/runbooks.md
-	$(GO) test $(TAGS) ./pkg/app -run 'AsRecorded$$' -update
-	$(GO) run $(TAGS) ./hack/refdoc
+	$(RUN_GO) test ./pkg/app -run 'AsRecorded$$' -update
+	$(RUN_GO) run ./hack/refdoc
 
 .PHONY: verify
 verify: ## prove that the tree is tidy, formatted, generated, linted and free of unwanted modules

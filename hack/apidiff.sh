@@ -3,6 +3,7 @@
 # Exit code 77: the history lacks the baseline, so that nothing was compared.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source hack/build-flags.sh
 
 baseline=1bb1df49e69838d81a021cd1cbb8d4a893120c94
 
@@ -13,8 +14,6 @@ fi
 
 apidiff=$(go tool -modfile=hack/tools/go.mod -n apidiff)
 packages=$(go list -m)/pkg
-GOFLAGS="$(go env GOFLAGS) -tags=grpcnotrace"
-export GOFLAGS
 
 # Reading an API takes most of the time. That of the baseline is kept, for each build of the tool.
 api=bin/api-${baseline:0:7}-$(git hash-object "$apidiff")

@@ -9,11 +9,11 @@ root=$PWD
 mkdir -p bin/bench
 
 run() { # run DIR FILE
-  (cd "$1" && go test -tags=grpcnotrace -run='^$' -bench=. -benchmem -count="${COUNT:-10}" ./cmd/... ./pkg/...) | tee "$2"
+  (cd "$1" && "$root/hack/go.sh" test -run='^$' -bench=. -benchmem -count="${COUNT:-10}" ./cmd/... ./pkg/...) | tee "$2"
 }
 
 if [[ ${LOAD:-} != no ]]; then
-  go build -tags=grpcnotrace -o bin/load ./test/bench
+  hack/go.sh build -o bin/load ./test/bench
   # shellcheck disable=SC2086 # several arguments
   bin/load ${AGAINST:+-against "$AGAINST"} ${LOAD:-}
 fi
@@ -26,5 +26,5 @@ if [[ -n ${BASE:-} ]]; then
   trap 'git worktree remove --force "$base"' EXIT
   git worktree add --detach "$base" "$BASE"
   run "$base" "$root/bin/bench/base.txt"
-  go tool -modfile=hack/tools/go.mod benchstat "$root/bin/bench/base.txt" "$root/bin/bench/new.txt"
+  hack/go.sh tool -modfile=hack/tools/go.mod benchstat "$root/bin/bench/base.txt" "$root/bin/bench/new.txt"
 fi

@@ -1,4 +1,6 @@
-# shellcheck shell=bash
-# The settings of `make build`, for the scripts that build Kubernetes. Programs that are built alike share the packages
-# that they have in the same version.
-export CGO_ENABLED=0 GOGC=${GOGC:-400} GOFLAGS="${GOFLAGS:-} -tags=grpcnotrace -trimpath -buildvcs=false"
+# shellcheck shell=sh
+# The flags of all builds, tests and checks: programs that are built alike share their compiled packages. Scripts source
+# this file; all else runs go.sh. README.md explains the tag.
+GOFLAGS="$("${GO:-go}" env GOFLAGS) -tags=grpcnotrace -trimpath -buildvcs=false"
+# A cold build is faster if the compiler collects garbage less often. Its output is the same.
+export CGO_ENABLED=0 GOFLAGS GOGC="${GOGC:-400}"

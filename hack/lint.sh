@@ -2,6 +2,7 @@
 # Runs the linters. Their versions are pinned in hack/{tools,release}/go.mod; they are built from the module proxy.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source hack/build-flags.sh
 
 status=0
 tool() { go tool -modfile=hack/tools/go.mod "$@"; }
@@ -15,7 +16,7 @@ echo "actionlint: GitHub workflows"
 go -C hack/release tool actionlint || status=1
 
 echo "logcheck: contextual logging"
-tool logcheck -tags grpcnotrace -config hack/logcheck.conf -check-contextual -check-with-helpers -check-key ./cmd/... ./pkg/... || status=1
+tool logcheck -config hack/logcheck.conf -check-contextual -check-with-helpers -check-key ./cmd/... ./pkg/... || status=1
 
 if command -v shellcheck >/dev/null; then
   echo "shellcheck"

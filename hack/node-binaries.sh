@@ -28,7 +28,7 @@ build() { # build MODULE PACKAGE...: into bin/node
   local module=$1 started=$SECONDS
   shift
   # The node needs only the overlayfs snapshotter of containerd.
-  go -C "$module" build -tags=grpcnotrace,no_btrfs,no_devmapper,no_zfs -ldflags "$stamped" -o "$out/" "$@"
+  go -C "$module" build -tags="$(go list -f '{{join context.BuildTags ","}}' unsafe),no_btrfs,no_devmapper,no_zfs" -ldflags "$stamped" -o "$out/" "$@"
   ((SECONDS - started < 10)) || echo "  built after $((SECONDS - started)) s: ${*##*/}"
 }
 

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 read -r -a versions <<<"${VERSIONS:-1.29 1.31 1.34 1.37}"
 read -r -a suites <<<"${SUITES:-e2e integration cluster}" # the longest first
 export out=$PWD/bin/versions
-export CGO_ENABLED=0 KUBE_CACHE_MUTATION_DETECTOR=true
+export KUBE_CACHE_MUTATION_DETECTOR=true
 
 # shellcheck disable=SC2317,SC2329 # xargs calls it
 run() { # run FLAG... SUITE VERSION
@@ -38,12 +38,10 @@ for version in "${versions[@]}"; do
 done
 
 echo "Compiling the tests."
-flags=(-tags=grpcnotrace -trimpath -buildvcs=false)
-go test -c -vet=off "${flags[@]}" -ldflags '-s -w' -o "$out/" "${suites[@]/#/./test/}"
+hack/go.sh test -c -vet=off -ldflags '-s -w' -o "$out/" "${suites[@]/#/./test/}"
 if [[ -z ${CSI_PROVISIONER:-} ]]; then
   export CSI_PROVISIONER=$out/csi-provisioner
-  # The tests expect sidecar.Version.
-  go build "${flags[@]}" -ldflags '-s -w -X main.version=v0.0.0-test' -o "$CSI_PROVISIONER" ./cmd/csi-provisioner
+  hack/go.sh build -ldflags '-s -w -X main.version=v0.0.0-test' -o "$CSI_PROVISIONER" ./cmd/csi-provisioner
 fi
 
 echo "Running ${suites[*]} on Kubernetes ${versions[*]}. The logs are bin/versions/VERSION/SUITE.log."

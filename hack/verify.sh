@@ -3,6 +3,7 @@
 # fails; it changes no file of the tree and installs nothing: tools pinned in hack/tools/go.mod are built into Go's cache.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
+source hack/build-flags.sh
 
 failed=()
 skipped=()
@@ -47,14 +48,14 @@ formatted() {
   return 1
 }
 
-vet() { go vet -tags=grpcnotrace ./... && go -C hack/release vet ./...; }
+vet() { go vet ./... && go -C hack/release vet ./...; }
 
-generated() { go run -tags=grpcnotrace ./hack/refdoc -check; }
+generated() { go run ./hack/refdoc -check; }
 
 # They made the predecessor's binary twice as big and its image a find for scanners.
 unwanted() {
   local found
-  found=$(go list -deps -tags=grpcnotrace ./cmd/... | grep -E '^(k8s\.io/kubernetes|k8s\.io/apiserver|sigs\.k8s\.io/controller-runtime|html/template)(/|$)')
+  found=$(go list -deps ./cmd/... | grep -E '^(k8s\.io/kubernetes|k8s\.io/apiserver|sigs\.k8s\.io/controller-runtime|html/template)(/|$)')
   if [[ -n $found ]]; then
     echo "csi-provisioner must not link:"
     echo "$found"

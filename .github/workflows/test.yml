@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         # `make release` shows that the code compiles for all platforms.
-        target: [verify, test, test-versions, release]
+        target: [verify, test, test-long, test-versions, release]
     steps:
     - uses: actions/checkout@v5
       with:
@@ -29,7 +29,7 @@ jobs:
         go-version: 1.26.x
         check-latest: true
         # The jobs would share one cache key, so only the slowest uses it.
-        cache: ${{ matrix.target == 'test' }}
+        cache: ${{ matrix.target == 'test-long' }}
         cache-dependency-path: "**/go.sum"
     - name: Install promtool, without which the alerts are not tested
       if: matrix.target == 'verify' || matrix.target == 'test'

@@ -12,13 +12,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestPagesAreUpToDate(t *testing.T) {
-	t.Parallel()
-	if err := run(filepath.Join("..", ".."), true); err != nil {
-		t.Error(err)
-	}
-}
-
 const source = `package x
 
 const (

@@ -94,7 +94,8 @@ func constantsIn(group *ast.GenDecl, known map[string]string) []constant {
 }
 
 // compiledStrings returns the exported string constants of the package in a folder, by name. Unlike its syntax, the
-// compiled package has the values that come from libraries.
+// compiled package has the values that come from libraries. The go command inherits the flags that refdoc was built
+// with through GOFLAGS, and so finds the package compiled.
 func compiledStrings(folder string) (map[string]string, error) {
 	list := exec.Command("go", "list", "-export", "-f", "{{.Export}}")
 	list.Dir = folder

@@ -138,7 +138,7 @@ func TestBuildIsReproducible(t *testing.T) {
 	}
 }
 
-var buildFlags = regexp.MustCompile(` build (-.*) -ldflags ['"]-s -w -X main\.version=\S+['"]`)
+var buildCommand = regexp.MustCompile(`(\S+ build.*) -ldflags ['"]-s -w -X main\.version=\S+['"]`)
 
 // The image is built with the flags of the Makefile, and has only the binary.
 func TestDockerfile(t *testing.T) {
@@ -148,12 +148,12 @@ func TestDockerfile(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, recipe)
 	}
-	inImage, inMake := buildFlags.FindStringSubmatch(dockerfile), buildFlags.FindStringSubmatch(string(recipe))
+	inImage, inMake := buildCommand.FindStringSubmatch(dockerfile), buildCommand.FindStringSubmatch(string(recipe))
 	if inImage == nil || inMake == nil {
 		t.Fatalf("the build line is not found in Dockerfile (%q) or Makefile (%q)", inImage, inMake)
 	}
 	if inImage[1] != inMake[1] {
-		t.Errorf("build flags: Dockerfile has %q, Makefile %q", inImage[1], inMake[1])
+		t.Errorf("build command: Dockerfile has %q, Makefile %q", inImage[1], inMake[1])
 	}
 	_, last, found := strings.Cut(dockerfile, "\nFROM scratch\n")
 	if !found {

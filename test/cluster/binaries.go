@@ -11,6 +11,12 @@ import (
 // BinDirVariable is the environment variable with the directory of the control plane's binaries.
 const BinDirVariable = "CLUSTER_BIN"
 
+// programsVariable has the checksums of the programs outside of the repository that tests run. The Makefile sets it.
+const programsVariable = "TEST_PROGRAMS"
+
+// dependOnPrograms makes Go's test cache, which records the variables that a test reads, notice another program.
+func dependOnPrograms() { _ = os.Getenv(programsVariable) }
+
 const (
 	etcdBinary              = "etcd"
 	apiServerBinary         = "kube-apiserver"
@@ -20,6 +26,7 @@ const (
 
 // RepoRoot returns the root directory of the repository that contains the working directory.
 func RepoRoot() (string, error) {
+	dependOnPrograms()
 	start, err := os.Getwd()
 	if err != nil {
 		return "", fmt.Errorf("find the repository: %w", err)
@@ -38,6 +45,7 @@ func RepoRoot() (string, error) {
 // findBinaries returns the directory with all wanted binaries: dir if it is set, else $CLUSTER_BIN, else bin/cluster in
 // the repository.
 func findBinaries(dir string, want ...string) (string, error) {
+	dependOnPrograms()
 	if dir == "" {
 		dir = os.Getenv(BinDirVariable)
 	}

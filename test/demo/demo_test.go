@@ -2,44 +2,59 @@ package main
 
 import (
 	"bufio"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
-// buildPrograms builds the demo and the driver in a new directory with links to bin/csi-provisioner, which must exist, and bin/cluster.
-func buildPrograms(t *testing.T) (dir string) {
-	t.Helper()
+// programsDir has the programs of all tests.
+var programsDir string
+
+func TestMain(m *testing.M) {
+	os.Exit(func() int {
+		var err error
+		if programsDir, err = os.MkdirTemp("", "programs-"); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+		defer os.RemoveAll(programsDir)
+		return m.Run()
+	}())
+}
+
+// buildOnce builds the demo and the driver, and links to what make has put into bin.
+var buildOnce = sync.OnceValue(func() error {
 	root, err := cluster.RepoRoot()
 	if err != nil {
+		return err
+	}
+	if _, err := os.Stat(filepath.Join(root, "bin", "csi-provisioner")); err != nil {
+		return fmt.Errorf("%w: run `make build`", err)
+	}
+	for _, name := range []string{"csi-provisioner", "cluster", "node"} {
+		if err := os.Symlink(filepath.Join(root, "bin", name), filepath.Join(programsDir, name)); err != nil {
+			return err
+		}
+	}
+	return sidecar.Build("-ldflags=-s -w", "-o", programsDir, "./test/demo", "./test/memdriver/cmd/memdriver")
+})
+
+// buildPrograms returns the directory with the demo and all that it runs.
+func buildPrograms(t *testing.T) (dir string) {
+	t.Helper()
+	if err := buildOnce(); err != nil {
 		t.Fatal(err)
 	}
-	dir = t.TempDir()
-	for name, pkg := range map[string]string{"demo": "./test/demo", "memdriver": "./test/memdriver/cmd/memdriver"} {
-		build := exec.CommandContext(t.Context(), "go", "build", "-tags=grpcnotrace", "-trimpath", "-ldflags=-s -w",
-			"-o", filepath.Join(dir, name), pkg)
-		build.Env = append(os.Environ(), "CGO_ENABLED=0") // Like `make build`, so that nothing is compiled again.
-		build.Dir = root
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("build %s: %v\n%s", name, err, out)
-		}
-	}
-	built := filepath.Join(root, "bin", "csi-provisioner")
-	if _, err := os.Stat(built); err != nil {
-		t.Fatalf("%v: run `make build`", err)
-	}
-	for _, name := range []string{"csi-provisioner", "cluster"} {
-		if err := os.Symlink(filepath.Join(root, "bin", name), filepath.Join(dir, name)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir
+	return programsDir
 }
 
 // runDemo runs the demo, interrupts it after an output line that contains interruptAt, and returns its output and exit code. The test

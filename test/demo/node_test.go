@@ -11,8 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"testing"
-
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
 // machineState lists the mounts, network interfaces and cgroups of the machine.
@@ -37,22 +35,9 @@ func machineState(t *testing.T) []string {
 	return append(found, groups...)
 }
 
-func buildNodePrograms(t *testing.T) (dir string) {
-	t.Helper()
-	dir = buildPrograms(t)
-	root, err := cluster.RepoRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Symlink(filepath.Join(root, "bin", "node"), filepath.Join(dir, "node")); err != nil {
-		t.Fatal(err)
-	}
-	return dir
-}
-
 func TestNodeDemoRestoresASnapshot(t *testing.T) {
 	before := machineState(t)
-	output, exitCode := runDemo(t, buildNodePrograms(t), "", "-node")
+	output, exitCode := runDemo(t, buildPrograms(t), "", "-node")
 	if exitCode != 0 {
 		t.Fatalf("exit code %d:\n%s", exitCode, output)
 	}
@@ -66,7 +51,7 @@ func TestNodeDemoRestoresASnapshot(t *testing.T) {
 }
 
 func TestNodeDemoLeavesNothingWhenInterrupted(t *testing.T) {
-	dir := buildNodePrograms(t)
+	dir := buildPrograms(t)
 	for _, line := range []string{"2. Start a node", "6. Write to the volume", "pod reader ran"} {
 		t.Run(line, func(t *testing.T) {
 			before := machineState(t)

@@ -71,6 +71,9 @@ func newEnvironment(t *testing.T, class string, habits memdriver.Habits) *enviro
 		address: e.mock.Socket(), classFile: filepath.Join(t.TempDir(), "class.yaml"),
 		binary: root + "/bin/csi-provisioner", patience: sidecar.Patience, sidecarArgs: []string{quick},
 	}}
+	if _, err := os.Stat(e.binary); err != nil { // This also tells Go's test cache about the file.
+		t.Fatalf("%v: run `make build`", err)
+	}
 	if err := os.WriteFile(e.classFile, []byte(strings.ReplaceAll(class, "NAME", name)), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -184,9 +184,7 @@ func (s *environment) grantTo(namespace string) {
 func (s *environment) createNamespace() string {
 	s.t.Helper()
 	namespace := cluster.Create(s.t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: s.Namespace + "-"}})
-	s.cleanUp(func(ctx context.Context) error {
-		return s.Client.CoreV1().Namespaces().Delete(ctx, namespace.Name, metav1.DeleteOptions{})
-	})
+	s.t.Cleanup(func() { s.Cluster.Vacate(context.WithoutCancel(s.t.Context()), namespace.Name) })
 	return namespace.Name
 }
 

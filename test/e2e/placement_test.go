@@ -100,6 +100,7 @@ func (s *environment) startNodes(names ...string) map[string]*memdriver.Driver {
 // Nodes a, b and c run a sidecar, and d does not. Each node is a zone.
 func TestTheNodeOfTheSourceTakesTheClaim(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the minute that the node of a source has to take a claim")
 	s := zonalEnvironment(t)
 	s.createZones("a", "b", "c", "d")
 	class := s.Class(t, fixture.Class("c"))

@@ -19,6 +19,7 @@ import (
 // volume as released, then gets the lease.
 func TestRestoreOfEtcdUnderAStandby(t *testing.T) { //nolint:tparallel // one more control plane at a time is enough
 	t.Parallel()
+	cluster.Long(t, "the back-off of clients after a restart of the API server")
 	for _, raised := range []bool{false, true} {
 		t.Run(fmt.Sprint("raised revision ", raised), func(t *testing.T) { restoreUnderStandby(t, raised) })
 	}

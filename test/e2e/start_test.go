@@ -61,7 +61,7 @@ func TestInvalidOptionsEndTheProcess(t *testing.T) {
 
 func TestVersionAndHelp(t *testing.T) {
 	t.Parallel()
-	for flag, want := range map[string]string{"--version": sidecar.Version, "--help": "--csi-address"} {
+	for flag, want := range map[string]string{"--version": sidecar.Version(t), "--help": "--csi-address"} {
 		process := sidecar.Start(t, sidecar.Options{NoHTTP: true, Args: []string{flag, "--node-deployment"}, Env: []string{"NODE_NAME="}})
 		if code := process.Exits(t, shortTimeout); code != 0 || !strings.Contains(process.Log(), want) {
 			t.Errorf("%s: exit code %d, output %q", flag, code, process.Log())
@@ -118,6 +118,7 @@ func wantStatus(t *testing.T, process *sidecar.Sidecar, path string, want int) {
 
 func TestWaitForAPIServer(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the back-off of clients after a restart of the API server")
 	c := cluster.StartForTest(t, cluster.Options{})
 	w := sidecar.NewWorld(t, c, memdriver.Config{})
 	class := w.Class(t, fixture.Class("c"))

@@ -92,6 +92,7 @@ func TestClaimHasOneTrace(t *testing.T) {
 		t.Errorf("spans (-want +got):\n%s", diff)
 	}
 	trace := strings.ReplaceAll(string(claim.UID), "-", "")
+	version := sidecar.Version(t)
 	for _, span := range spans {
 		if span.Trace != trace {
 			t.Errorf("span %v is not in trace %s", span, trace)
@@ -101,7 +102,7 @@ func TestClaimHasOneTrace(t *testing.T) {
 				t.Errorf("span %v shows a secret", span)
 			}
 		}
-		if span.Resource["deployment.environment.name"] != "test" || span.Resource["service.name"] != "csi-provisioner" || span.Resource["service.version"] != sidecar.Version {
+		if span.Resource["deployment.environment.name"] != "test" || span.Resource["service.name"] != "csi-provisioner" || span.Resource["service.version"] != version {
 			t.Errorf("resource %v", span.Resource)
 		}
 	}

@@ -28,7 +28,7 @@ type World struct {
 	Kubeconfig string
 }
 
-// NewWorld creates a World and deletes it when the test ends. features are those of Account.
+// NewWorld creates a World and vacates it when the test ends. features are those of Account.
 func NewWorld(tb testing.TB, c *cluster.Cluster, cfg memdriver.Config, features ...string) *World {
 	tb.Helper()
 	w := &World{Cluster: c, Client: c.Client()}
@@ -38,9 +38,7 @@ func NewWorld(tb testing.TB, c *cluster.Cluster, cfg memdriver.Config, features 
 		tb.Fatal(err)
 	}
 	w.Namespace = namespace.Name
-	tb.Cleanup(func() {
-		_ = w.Client.CoreV1().Namespaces().Delete(context.WithoutCancel(tb.Context()), w.Namespace, metav1.DeleteOptions{})
-	})
+	tb.Cleanup(func() { c.Vacate(context.WithoutCancel(tb.Context()), w.Namespace) })
 	if cfg.Name == "" {
 		cfg.Name = w.Namespace + ".csi.example.com"
 	}

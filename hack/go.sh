@@ -1,0 +1,15 @@
+#!/bin/sh
+# Usage: go.sh ARGUMENT...
+# Runs go with the flags of `make build`.
+set -eu
+gogc=${GOGC:-}
+# shellcheck source=hack/build-flags.sh
+. "$(dirname "$0")/build-flags.sh"
+
+case " $* " in
+*" -race "*) CGO_ENABLED=1 ;;
+esac
+case ${1:-} in
+test | run) GOGC=$gogc ;; # The program collects garbage as in production.
+esac
+exec "${GO:-go}" "$@"
