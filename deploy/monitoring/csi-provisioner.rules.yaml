@@ -131,7 +131,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: CreateVolume operations are not recorded in Leases. If csi-provisioner is killed during a call, the volume may be orphaned.
+      summary: CreateVolume operations are not recorded in Leases. If csi-provisioner is killed during a call, the volume may leak.
       description: 'Operations in {{ $labels.namespace }} are not recorded.'
       runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE`. The sidecar needs get, create and update on Leases in its namespace. The log line `Operations cannot be recorded` has other causes: a quota, a policy or a missing namespace. With `--operation-leases=false`, silence this alert.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotrecorded
