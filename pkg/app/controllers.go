@@ -23,6 +23,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
@@ -111,7 +112,11 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 	return creation, deletion, err
 }
 
-var _ shared.Observer = (*capacity.Controller)(nil)
+// These are found by type assertions, which would fail in silence.
+var (
+	_ shared.Observer         = (*capacity.Controller)(nil)
+	_ causes.CachedTopologies = (*segments.Index)(nil)
+)
 
 // capacity returns the controller of CSIStorageCapacity objects. It reads their owner from the API server.
 func (b *builder) capacity(ctx context.Context, topology *segments.Index) (controller, error) {

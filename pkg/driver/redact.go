@@ -86,13 +86,18 @@ const (
 	maxDecoded = 3
 )
 
+// secretHolder is a request with secrets. Those of any other would reach logs and events.
+type secretHolder interface{ GetSecrets() map[string]string }
+
+var _, _ secretHolder = (*csi.CreateVolumeRequest)(nil), (*csi.DeleteVolumeRequest)(nil)
+
 // secrets are byte sequences to remove from texts.
 type secrets [][]byte
 
 // secretsOf returns the values of the secrets in req, their lines, the strings of values in JSON, and the base64 of all
 // these.
 func secretsOf(req any) secrets {
-	holder, ok := req.(interface{ GetSecrets() map[string]string })
+	holder, ok := req.(secretHolder)
 	if !ok {
 		return nil
 	}

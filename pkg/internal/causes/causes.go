@@ -40,8 +40,9 @@ type Config struct {
 	Wake func(claim types.UID)
 }
 
-// cachedTopologies is implemented by a lookup.Topologies that can answer without requests.
-type cachedTopologies interface {
+// CachedTopologies is a lookup.Topologies that can answer without requests. With any other, a claim that waits for the
+// topology of a node is retried only after its backoff.
+type CachedTopologies interface {
 	CanRequire(r topology.Request) bool
 }
 
@@ -97,7 +98,7 @@ func (w *Waker) Observe(f provisioning.Facts, err error) {
 }
 
 func (w *Waker) awaitTopology(f provisioning.Facts) {
-	topologies, ok := w.cfg.Reader.Topologies.(cachedTopologies)
+	topologies, ok := w.cfg.Reader.Topologies.(CachedTopologies)
 	if !ok {
 		return
 	}

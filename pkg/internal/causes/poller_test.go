@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 )
 
 // crowd is a running poller with 100 claims that wait for one cause.
@@ -89,4 +87,3 @@ func TestClaimsThatAreGoneAreForgotten(t *testing.T) {
 }
 
 // The Waker finds this method by a type assertion.
-var _ cachedTopologies = (*segments.Index)(nil)
