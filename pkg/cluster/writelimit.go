@@ -15,8 +15,8 @@ const maxWrites = 64
 // Priority and Fairness does: each 429 halves the limit, and each full round of accepted writes adds one. client-go
 // retries the refused writes. Reads and watches are not limited. It may be used concurrently.
 type writeLimiter struct {
-	next  http.RoundTripper
-	slots chan struct{} // has a token for each write that may start
+	next   http.RoundTripper
+	tokens chan struct{} // has a token for each write that may start
 
 	mu       sync.Mutex
 	limit    int // 1 to maxWrites
@@ -27,20 +27,20 @@ type writeLimiter struct {
 
 // limitWrites wraps a transport with a writeLimiter.
 func limitWrites(next http.RoundTripper) http.RoundTripper {
-	l := &writeLimiter{next: next, slots: make(chan struct{}, maxWrites), limit: maxWrites}
+	l := &writeLimiter{next: next, tokens: make(chan struct{}, maxWrites), limit: maxWrites}
 	for range maxWrites {
-		l.slots <- struct{}{}
+		l.tokens <- struct{}{}
 	}
 	return l
 }
 
-// RoundTrip sends the request. A write first waits for a slot, or for the end of the request's context.
+// RoundTrip sends the request. A write first waits for a token, or for the end of the request's context.
 func (l *writeLimiter) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method == http.MethodGet {
 		return l.next.RoundTrip(r)
 	}
 	select {
-	case <-l.slots:
+	case <-l.tokens:
 	case <-r.Context().Done():
 		return nil, context.Cause(r.Context())
 	}
@@ -75,13 +75,13 @@ func (l *writeLimiter) adjust(halvings int, refused bool) {
 	}
 }
 
-// release returns a token to slots, or drops it if there is a surplus.
+// release returns a token, or drops it if there is a surplus.
 func (l *writeLimiter) release() {
 	if l.surplus > 0 {
 		l.surplus--
 		return
 	}
-	l.slots <- struct{}{} // does not block: there are at most maxWrites tokens
+	l.tokens <- struct{}{} // does not block: there are at most maxWrites tokens
 }
 
 // WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.

@@ -201,7 +201,8 @@ func (l *Leader) heldUntil() time.Time {
 	return renewed.Add(l.cfg.LeaseDuration)
 }
 
-// lose marks the lease as lost, and returns how long calls in flight may continue.
+// lose marks the lease as lost, and returns how long calls in flight may continue: never beyond heldUntil, from when
+// another process may lead and make calls of its own.
 func (l *Leader) lose() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -79,6 +79,9 @@ func newStandby(cfg *Config, name string) *standby {
 
 // observe stores the lease, nil if there is none, and returns the new observation. The deletion of a lease that another
 // process holds is ignored until the lease expires, because its holder continues to work until it notices the deletion.
+//
+// The expiry counts from when this process first sees a version, and ignores the times in it. The holder counts from
+// when it sent that version, which is earlier, so it has given up before anybody takes over, whatever the clocks show.
 func (s *standby) observe(lease *coordinationv1.Lease) observation {
 	return s.observer.change(func(o *observation) bool {
 		var version string
@@ -145,6 +148,15 @@ func (s *standby) logHolder(ctx context.Context, o observation) {
 
 // wait returns when the lease is free or expired, when it must be read again, or when ctx ends. before is the version
 // of the lease before the last attempt, failed whether that ended with an error.
+//
+// Returning too early is safe: tryAcquire reads the lease again and writes with its resource version, so of all who try,
+// one wins. What wait must avoid is to sleep for ever, and to spin:
+//
+//   - While another process holds the lease, each renewal closes changed and moves the expiry. If they stop, the expiry
+//     ends the wait, also when the watch has died unnoticed.
+//   - Without a watch nothing reports a release, so the lease is read once per retry period.
+//   - After a failed attempt, a lease that was free or expired is still so, and would end the wait at once. So only the
+//     retry period ends it, or a new version without another holder.
 func (s *standby) wait(ctx context.Context, before string, failed bool) {
 	retry := time.After(wait.Jitter(s.cfg.RetryPeriod, 1.2))
 	for {

@@ -124,7 +124,7 @@ func (x *Explainer) isCurrent(record operations.Record, claim *corev1.Persistent
 	return !record.Forgotten && (node == x.Reader.Node || node == volume.SelectedNode(claim))
 }
 
-// explainNew explains a claim without an operation in flight.
+// explainNew explains a claim without a recorded operation.
 func (x *Explainer) explainNew(ctx context.Context, e *ClaimExplanation, class *storagev1.StorageClass) error {
 	e.addStage(stageOperation, provisioning.Check{Type: "NoOperation", Statement: "no CreateVolume operation is in flight"})
 	e.setResults(stageOperation, 1, "")
@@ -197,7 +197,7 @@ func (x *Explainer) explainContention(ctx context.Context, e *ClaimExplanation, 
 	return x.explainPlan(ctx, e, class, x.Reader.Node, AnswerContend)
 }
 
-// explainResume explains a claim with an operation in flight.
+// explainResume explains a claim with a recorded operation.
 func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op operations.Operation) {
 	e.addStage(stageOperation, provisioning.Check{Type: "OperationInFlight", Statement: "a CreateVolume operation is in flight"})
 	e.setResults(stageOperation, 1, "")
@@ -226,7 +226,7 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 	e.Answer, e.Plan, e.SourceProtected = AnswerResume, plan, true
 }
 
-// nextPlan returns the plan for the next call of an open operation, nil if there is no call. The last answer of the driver is
+// nextPlan returns the plan for the next call of an outstanding operation, nil if there is no call. The last answer of the driver is
 // not recorded, so that it is taken not to be final.
 func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operations.Operation) *provisioning.Plan {
 	recorded := provisioning.Operation{Plan: op.Plan(), Progress: op.Progress}

@@ -22,7 +22,7 @@ type Answer string
 const (
 	// AnswerCreate: CreateVolume is called.
 	AnswerCreate Answer = "create"
-	// AnswerResume: CreateVolume is called again, because an operation for the claim is in flight.
+	// AnswerResume: CreateVolume is called again, because an operation for the claim is outstanding.
 	AnswerResume Answer = "resume"
 	// AnswerContend: this node contends with others for the claim, and the one that wins calls CreateVolume.
 	AnswerContend Answer = "contend"
@@ -54,10 +54,10 @@ const (
 
 // The stages of a check. The values are API.
 const (
-	stageOperation   = "operation"   // whether a CreateVolume operation is in flight
+	stageOperation   = "operation"   // whether a CreateVolume operation is outstanding
 	stageEligibility = "eligibility" // whether the object is for this driver and needs a call now
 	stageNode        = "node"        // node deployment: whether this node serves the claim
-	stageResume      = "resume"      // whether the operation in flight can be continued
+	stageResume      = "resume"      // whether that operation can be continued
 	stageRequest     = "request"     // whether the request to the driver can be made
 	stageCluster     = "cluster"     // what the controllers do not check, such as whether a secret exists
 )

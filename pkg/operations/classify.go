@@ -107,6 +107,11 @@ func (n names) decode(lease *coordinationv1.Lease) (Operation, error) {
 }
 
 // mayTakeOver reports whether no other process holds the Lease, or its holder has stopped renewing it.
+//
+// A leader need not wait: the calls of its predecessor have ended before the leader lease was free. Others wait for the
+// expiry: by the time in the Lease, with a margin for the holder's clock, or by a version that has stayed unchanged for
+// the duration. If the holder lives after all, both ask for the same volume name, and its next write of the Lease
+// conflicts and tells it ErrLost.
 func (c *Config) mayTakeOver(lease *coordinationv1.Lease, now, since time.Time) bool {
 	holder := holderOf(lease)
 	if c.Exclusive || holder == "" || holder == c.Identity || (c.SamePod != nil && c.SamePod(holder)) {

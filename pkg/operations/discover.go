@@ -125,6 +125,9 @@ func (s *Store) search(ctx context.Context) time.Duration {
 }
 
 // update updates the slots that this process does not use from a search that began at start. mu is held.
+//
+// A slot with a request that runs, or was answered after start, is skipped: the list may be older than that answer, and
+// would bring back a record that is cleared.
 func (s *Store) update(logger klog.Logger, leases map[int]*coordinationv1.Lease, start time.Time) {
 	maps.DeleteFunc(s.slots, func(number int, slot *slot) bool { return slot.foreign != nil && leases[number] == nil })
 	for number, lease := range leases {

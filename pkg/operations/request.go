@@ -139,6 +139,8 @@ func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	}
 }
 
+// handleFailure sets the backoff after a failed request. The subjects keep what the request may have written, unless it
+// was refused: after a timeout or a 5xx the record may be in the Lease, and Retain and VolumeEnded must wait for it.
 func (s *Store) handleFailure(r request, err error) {
 	slot, now := r.slot, time.Now()
 	conflict := apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)

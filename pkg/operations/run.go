@@ -131,8 +131,8 @@ func (s *Store) due(slot *slot) verb {
 	return noRequest
 }
 
-// Release gives up the Leases of the open operations, when no call is running any more. The next process then adopts them
-// at once, and knows that the end of this one has cut off no call. Flush waits for the writes.
+// Release gives up the Leases of the outstanding operations, when no call is running any more. The next process then
+// adopts them at once, and knows that the end of this one has cut off no call. Flush waits for the writes.
 func (s *Store) Release() {
 	s.mu.Lock()
 	defer s.unlock()

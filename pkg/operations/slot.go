@@ -89,7 +89,7 @@ func (s *slot) holdUntil() time.Time {
 	return s.finished.content.status.EndsAt
 }
 
-// wanted returns the operation, open or finished, that the Lease should contain now; nil for none.
+// wanted returns the operation, outstanding or finished, that the Lease should contain now; nil for none.
 func (s *slot) wanted(now time.Time) *entry {
 	if now.Before(s.holdUntil()) {
 		return s.finished

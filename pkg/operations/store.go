@@ -255,6 +255,10 @@ func (s *Store) await(ctx context.Context, e *entry, first bool, delayed func(er
 }
 
 // advance starts the write of the operation and returns its status. A wait that began at start ends at the deadline.
+//
+// A call goes ahead without its record at the deadline, and at once after a refusal or while records are late. That risks
+// a leak if the process dies during the call, but waiting would stop all provisioning for as long as Leases fail. It
+// never goes ahead for an operation that is known to be lost or forgotten.
 func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadline time.Time) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -294,6 +298,17 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 
 // place gives the operation a slot if it can. It returns the state of the requests that its record depends on now, nil if
 // all Leases are in use. mu is held.
+//
+// No slot is given before the first search has succeeded. An earlier process may have left a record of the claim, which
+// must be adopted: a new operation beside it could ask for another volume. Nor is one given while updates fail open,
+// because its record could be neither renewed nor cleared, and a later process would replay it.
+//
+// An existing Lease goes before a new one, since it also works under a quota. That overwrites nothing of value: choose
+// offers only Leases whose operation has ended and holds back no deletion. If another process has taken the Lease or its
+// number meanwhile, the write conflicts, handleRead detaches the slot, and the operation is placed again.
+//
+// While creates fail open no slot is added, so that requests don't grow with the claims. One slot keeps trying, and its
+// success ends the outage (giveUpCreating).
 func (s *Store) place(e *entry, now time.Time) *outage {
 	switch {
 	case !s.discovery.done: // the claim may have a record
@@ -528,6 +543,10 @@ func (s *Store) forgetDeletions() {
 }
 
 // deletionDeadline has the records of the volume cleared, and returns until when its deletion waits. mu is held.
+//
+// If the volume were deleted first and the process died, the next one would create it again from the record. That costs no
+// data, so the wait for a Lease that can't be cleared has an end, unlike that of Retain. While this process has the
+// operation, the deadline moves on with each question: its own retry would create the volume again.
 func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
 	matches := func(about subject) bool { return about.claim == claim && (volume == "" || about.volume == volume) }
 	switch e := s.entries[claim]; {

@@ -77,7 +77,7 @@ const (
 
 // Annotations and labels of the Leases in which CreateVolume operations are recorded.
 const (
-	// AnnOperation is the operation in flight, as JSON. A Lease without it is free.
+	// AnnOperation is the recorded operation, as JSON. A Lease without it is free.
 	AnnOperation = "provisioner.storage.kubernetes.io/operation"
 	// AnnOperationStatus has what is known about the course of the operation, as JSON.
 	AnnOperationStatus = "provisioner.storage.kubernetes.io/operation-status"

@@ -38,7 +38,7 @@ type Claims interface {
 
 var _ Claims = (*cluster.Informers)(nil)
 
-// Outstanding has the CreateVolume operations of this process that may not have ended.
+// Outstanding has the operations of this process whose volume may exist without a PersistentVolume.
 type Outstanding interface {
 	// ForSource reports whether one of them has the source with this key (source.SnapshotKey).
 	ForSource(key string) bool

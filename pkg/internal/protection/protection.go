@@ -40,7 +40,7 @@ type Users struct {
 	Claims func(key string) []*corev1.PersistentVolumeClaim
 	// Grants is nil if claims cannot use sources in other namespaces.
 	Grants source.Grants
-	// Operations, optional, reports whether an open operation of this process uses a source.
+	// Operations, optional, reports whether an outstanding operation of this process uses a source.
 	Operations func(key string) bool
 	// OrphanLimit is how long orphans hold a source after its deletion timestamp. Zero means no limit.
 	OrphanLimit time.Duration
