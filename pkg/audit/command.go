@@ -35,14 +35,6 @@ func NewCommand(o *options.Options) query.Command {
 	return a
 }
 
-// ValidateArgs implements query.Command.
-func (o *command) ValidateArgs(f *options.Findings) {
-	if len(o.Args) > 0 {
-		f.Errorf("audit takes no arguments, delete %q", o.Args)
-	}
-	o.ValidateSidecar(f)
-}
-
 // Answer implements query.Command.
 func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 	o.AdoptProcess()

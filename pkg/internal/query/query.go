@@ -80,6 +80,14 @@ func (o *Base) ValidateShared(f *options.Findings) {
 	}
 }
 
+// ValidateArgs implements Command for one that takes no arguments.
+func (o *Base) ValidateArgs(f *options.Findings) {
+	if len(o.Args) > 0 {
+		f.Errorf("%s takes no arguments: delete %q, or run explain for one object", o.Name, o.Args)
+	}
+	o.ValidateSidecar(f)
+}
+
 // ValidateSidecar checks the flags of the sidecar. It skips features that do not affect an answer and need environment
 // variables of the sidecar's pod.
 func (o *Base) ValidateSidecar(f *options.Findings) {

@@ -18,8 +18,7 @@ Usage: csi-provisioner status [flags]
 
 An object is stuck if its last attempt failed, if somebody has to remove the cause of its wait, or after
 five minutes of a wait that should end by itself. It finds the cluster like kubectl, and says what it
-may not read. Exit code: 0 if nothing is stuck, 1 if something is or if claims or PersistentVolumes cannot
-be read, 2 for a wrong command line.`
+may not read. Exit code: 0 if nothing is stuck, 1 if something is or if that is unknown, 2 for a wrong command line.`
 
 // command has the flags of the command status.
 type command struct {
@@ -33,14 +32,6 @@ func NewCommand(o *options.Options) query.Command {
 	c.Own.StringVar(&c.only, "driver", "", "Show only the driver with this `name`.")
 	c.AddShared()
 	return c
-}
-
-// ValidateArgs implements query.Command.
-func (o *command) ValidateArgs(f *options.Findings) {
-	if len(o.Args) > 0 {
-		f.Errorf("status takes no arguments: delete %q, give --driver, or run explain for one object", o.Args)
-	}
-	o.ValidateSidecar(f)
 }
 
 // Answer implements query.Command.

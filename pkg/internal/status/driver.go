@@ -129,7 +129,7 @@ func (d *driver) attempts(uid types.UID, node string) waits.Attempts {
 	case locate.Down:
 		a.Sidecar = waits.Wait{Level: waits.Blocked, Reason: h.Reason, Cause: h.Cause}
 	case locate.Unknown:
-		a.Sidecar = waits.Wait{Level: waits.Unknown, Reason: "Unknown", Cause: h.Cause}
+		a.Sidecar = waits.Wait{Level: waits.Unknown, Reason: waits.ReasonUnknown, Cause: h.Cause}
 	case locate.Active:
 	}
 	return a
@@ -165,7 +165,14 @@ func (d *driver) deletions(original bool) []waiter {
 		settings = sidecars[0].Options.Provisioning.Settings
 	}
 	var delays delays
-	if !original {
+	var unseen string
+	switch {
+	case original:
+	case d.ClassesErr != nil: // taken for a class that is gone, it would give another delay
+		unseen = "the delete delay of its StorageClass: " + waits.Unreadable("list storageclasses", d.ClassesErr)
+	case !flagsSeen:
+		delays, unseen = d.delays(settings), "--delete-delay, whose value cannot be read"
+	default:
 		delays = d.delays(settings)
 	}
 	var all []waiter
@@ -173,7 +180,7 @@ func (d *driver) deletions(original bool) []waiter {
 		v := d.volumeOf(pv)
 		f := waits.VolumeFacts{
 			PV: pv, Attempts: d.attempts(pv.UID, ""), Claim: d.claims[v.Claim], Attachments: d.attachments[pv.Name],
-			Records: d.recorded, Delay: delays.byPV[pv.Name], FlagsUnseen: !flagsSeen && !original,
+			Records: d.recorded, Delay: delays.byPV[pv.Name], UnseenDelay: unseen,
 		}
 		since := latest(pv.CreationTimestamp.Time, timeOf(pv.Status.LastPhaseTransitionTime), timeOf(pv.DeletionTimestamp))
 		if !f.Delay.Holds(d.now) {

@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
@@ -31,7 +32,11 @@ func judge(s *snapshot, v view) report {
 	}
 	drivers := sortByDriver(s, v)
 	names := s.Assign(sets.List(sets.KeySet(drivers))...).Insert(locate.NoDriver)
+	blind := s.blindness()
 	if v.only != "" {
+		if blind == "" && !names.Has(v.only) {
+			blind = "no object that can be read names driver " + v.only
+		}
 		names = sets.New(v.only)
 	}
 	for _, name := range sets.List(names) {
@@ -46,8 +51,28 @@ func judge(s *snapshot, v view) report {
 		}
 	}
 	slices.SortStableFunc(r.Drivers, func(a, b driverReport) int { return stuckFirst(a.isStuck(), b.isStuck()) })
-	r.conclude(s.claimsErr != nil || s.pvsErr != nil)
+	r.conclude(blind)
 	return r
+}
+
+// blindness returns why it cannot be said that nothing is stuck, "" if it can. A user who lacks other rights than those
+// on claims and PersistentVolumes lacks them always, and gets the answer for what they see. A list that has failed may
+// hide the very trouble that they look for.
+func (s *snapshot) blindness() string {
+	switch {
+	case s.claimsErr != nil || s.pvsErr != nil:
+		return "not all claims and PersistentVolumes can be read"
+	case slices.ContainsFunc(leaves(s.err()), func(err error) bool { return !apierr.Refused(err) }):
+		return "a request to the API server has failed"
+	}
+	return ""
+}
+
+// hasUnknown reports whether the state of the sidecar or the cause of a wait cannot be seen.
+func (d driverReport) hasUnknown() bool {
+	isUnknown := func(c cause) bool { return c.Reason == waits.ReasonUnknown }
+	return d.Sidecar != nil && d.Sidecar.State == locate.Unknown ||
+		slices.ContainsFunc(d.lists(), func(l list) bool { return slices.ContainsFunc(l.Causes, isUnknown) })
 }
 
 func (d *driverReport) isStuck() bool {
@@ -73,8 +98,8 @@ func (d *driverReport) next(h locate.Health, v view) string {
 	return ""
 }
 
-// conclude sets the verdict and the summary. blind means that objects that may be stuck cannot be read.
-func (r *report) conclude(blind bool) {
+// conclude sets the verdict and the summary. blind is why objects that may be stuck cannot be seen, "" for no reason.
+func (r *report) conclude(blind string) {
 	total, broken := &driverReport{}, 0
 	for _, d := range r.Drivers {
 		for i, l := range d.lists() {
@@ -96,9 +121,9 @@ func (r *report) conclude(blind bool) {
 	switch {
 	case len(stuck) > 0:
 		r.Verdict, r.Summary = verdictStuck, "Stuck: "+strings.Join(stuck, ", ")+"."
-	case blind:
-		r.Verdict, r.Summary = verdictUnknown, "Whether something is stuck is unknown: not all claims and PersistentVolumes can be read."
-	case len(r.Unknown) > 0:
+	case blind != "":
+		r.Verdict, r.Summary = verdictUnknown, "Whether something is stuck is unknown: "+blind+"."
+	case len(r.Unknown) > 0, slices.ContainsFunc(r.Drivers, driverReport.hasUnknown):
 		r.Verdict, r.Summary = verdictOK, "Nothing is stuck, as far as can be seen."
 	default:
 		r.Verdict, r.Summary = verdictOK, "Nothing is stuck."

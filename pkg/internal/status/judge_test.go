@@ -93,6 +93,17 @@ func TestJudge(t *testing.T) {
 		"no right to see claims":      {func(s *snapshot) { s.claimsErr = refused("persistentvolumeclaims") }, verdictUnknown, "Waiting claims unknown"},
 		"no right to see events":      {func(s *snapshot) { s.eventsErr = refused("events"); s.claim(plain(), 0) }, verdictOK, "as far as can be seen.* 1 waiting Unknown"},
 		"no right to see Leases":      {func(s *snapshot) { s.Leases, s.LeasesErr = nil, refused("leases"); s.claim(plain(), 0) }, verdictOK, "Sidecar unknown"},
+		"a list has failed": {func(s *snapshot) {
+			s.LeasesErr = &locate.ListError{Resource: "leases", Err: apierrors.NewInternalError(errors.New("etcd"))}
+		}, verdictUnknown, "unknown: a request .* etcd"},
+		"a delay in arguments that are not found": {func(s *snapshot) {
+			s.released("a", "", time.Hour)
+			delete(s.pvs["a"].Annotations, wellknown.AnnDeleteDelay)
+		}, verdictOK, "as far as can be seen.* may wait for --delete-delay"},
+		"no right to see the class, whose delay wins": {func(s *snapshot) {
+			s.Classes, s.ClassesErr = nil, refused("storageclasses")
+			s.released("a", "24h", time.Hour)
+		}, verdictOK, "as far as can be seen.* 1 waiting Unknown.* delete delay of its StorageClass"},
 		"the same error with other names and IDs": {func(s *snapshot) {
 			s.fails("a", "claim a: quota exceeded (request 4f21-93ab-77c1)")
 			s.fails("b", "claim b: quota exceeded (request 0a5e-1203-bb09)")
@@ -107,6 +118,38 @@ func TestJudge(t *testing.T) {
 		r.WriteTable(&table, false)
 		if r.Verdict != tc.verdict || !regexp.MustCompile(tc.want).MatchString(strings.Join(strings.Fields(table.String()), " ")) {
 			t.Errorf("%s: want %s and %q, got %s:\n%s", title, tc.verdict, tc.want, r.Verdict, &table)
+		}
+	}
+}
+
+func TestOneDriver(t *testing.T) {
+	t.Parallel()
+	for only, want := range map[string]string{name: verdictOK, "misspelt": verdictUnknown} {
+		s := healthy()
+		s.claim(fixture.Claim("c").Class("nosuch"), time.Hour) // stuck, and of neither
+		if r := judge(s, view{only: only, now: now}); r.Verdict != want {
+			t.Errorf("--driver=%s: %s (%s), want %s", only, r.Verdict, r.Summary, want)
+		}
+	}
+}
+
+// Without a recent record, rights prove crash safety only if nothing that speaks against it is hidden.
+func TestCrashSafetyByRights(t *testing.T) {
+	t.Parallel()
+	for title, tc := range map[string]struct {
+		optionsErr, eventsErr error
+		want                  string
+	}{
+		"all is seen":           {want: yes},
+		"an argument is hidden": {optionsErr: errors.New("$(LEASES) is not known"), want: likely},
+		"the events are hidden": {eventsErr: refused("events"), want: likely},
+	} {
+		s := healthy()
+		s.eventsErr = tc.eventsErr
+		sidecars := []*locate.Deployed{{Rights: &locate.Rights{}, OptionsErr: tc.optionsErr}}
+		got, cause := drivers{}.of(name, s, view{now: now}).crashSafety(&sidecarReport{Program: programOurs}, sidecars, time.Time{})
+		if got != tc.want {
+			t.Errorf("%s: %s (%s), want %s", title, got, cause, tc.want)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 const (
 	verdictOK      = "ok"
 	verdictStuck   = "stuck"
-	verdictUnknown = "unknown" // claims or PersistentVolumes cannot be read
+	verdictUnknown = "unknown" // see blindness
 )
 
 // The JSON output. Its names are API; docs/troubleshooting.md explains them. It has no arguments and no variables of

@@ -133,7 +133,8 @@ func (d *driver) crashSafety(r *sidecarReport, sidecars []*locate.Deployed, writ
 	if r.Program == programOriginal {
 		return no, "external-provisioner records no operations"
 	}
-	reviewed := len(sidecars) > 0
+	// Rights do not show an argument that switches records off, or a quota, of which only the events on claims tell.
+	reviewed, allSeen := len(sidecars) > 0, d.eventsErr == nil && d.claimsErr == nil
 	for _, s := range sidecars {
 		switch {
 		case s.Options != nil && !s.Options.Work.OperationLeases:
@@ -141,15 +142,17 @@ func (d *driver) crashSafety(r *sidecarReport, sidecars []*locate.Deployed, writ
 		case s.Rights != nil && len(s.Rights.DeniedLeases) > 0:
 			return no, "service account " + s.Rights.Account + " may not " + strings.Join(s.Rights.DeniedLeases, ", ")
 		}
-		reviewed = reviewed && s.Rights != nil
+		reviewed, allSeen = reviewed && s.Rights != nil, allSeen && s.OptionsErr == nil
 	}
 	switch failure := d.lastUnrecorded(); {
 	case failure != nil && d.now.Sub(failure.LastTimestamp.Time) < recent && !failure.LastTimestamp.Add(time.Second).Before(written):
 		return no, failure.Message
 	case r.Program != programOurs:
 		return unknown, "no Lease shows which program runs"
-	case d.now.Sub(written) < recent, reviewed:
+	case d.now.Sub(written) < recent, reviewed && allSeen:
 		return yes, ""
+	case reviewed:
+		return likely, "it has the rights, but has had no operation of late, and not all its arguments and events can be read"
 	case r.Leader != "":
 		return likely, "it can write its leader lease, and has had no operation of late"
 	}

@@ -37,7 +37,7 @@ func OfClaim(f ClaimFacts) Wait {
 	case f.Claim.DeletionTimestamp != nil:
 		return Finalizers(f.Claim, f.Users)
 	case f.Claim.Spec.VolumeName != "" && f.PVErr != nil:
-		return waitf(Unknown, "Unknown", "it is not bound to PersistentVolume %s, which spec.volumeName names: %s",
+		return waitf(Unknown, ReasonUnknown, "it is not bound to PersistentVolume %s, which spec.volumeName names: %s",
 			f.Claim.Spec.VolumeName, Unreadable("read PersistentVolumes", f.PVErr))
 	case f.Claim.Spec.VolumeName != "":
 		return Binding(f.Claim, f.PV)

@@ -53,7 +53,7 @@ func Scheduling(u Users) Wait {
 	case len(all) > 0:
 		return join(all)
 	case u.PodsErr != nil:
-		return Wait{Intended, "Unknown", "its StorageClass waits for the first pod: " + Unreadable("list pods", u.PodsErr)}
+		return Wait{Intended, ReasonUnknown, "its StorageClass waits for the first pod: " + Unreadable("list pods", u.PodsErr)}
 	}
 	return Wait{Intended, "NoPod", "no pod uses the claim, and its StorageClass waits for the first pod"}
 }

@@ -30,8 +30,8 @@ type VolumeFacts struct {
 	// Delay is that of PV. SharedWith is another PersistentVolume with its data that waits for its delay; "" for none.
 	Delay      provisioning.DeletionDelay
 	SharedWith string
-	// FlagsUnseen is set if the arguments of the sidecar cannot be read, which may set a delay.
-	FlagsUnseen bool
+	// UnseenDelay names a delay that the volume may have although Delay is zero; "" for none.
+	UnseenDelay string
 }
 
 // OfVolume returns why a PersistentVolume waits.
@@ -67,8 +67,8 @@ func (f VolumeFacts) due(now time.Time) Wait {
 		return Wait{Passing, "ClaimExists", err.Error()}
 	}
 	w := f.outlook()
-	if w.Level == Passing && f.FlagsUnseen && f.Delay.Until.IsZero() && f.PV.DeletionTimestamp == nil {
-		return Wait{Intended, "Unknown", w.Cause + ": it may wait for --delete-delay, whose value cannot be read"}
+	if w.Level == Passing && f.UnseenDelay != "" && f.Delay.Until.IsZero() && f.PV.DeletionTimestamp == nil {
+		return Wait{Intended, ReasonUnknown, w.Cause + ": it may wait for " + f.UnseenDelay}
 	}
 	return w
 }

@@ -35,6 +35,9 @@ type Wait struct {
 	Cause  string
 }
 
+// ReasonUnknown is the Reason of a wait whose cause cannot be seen.
+const ReasonUnknown = "Unknown"
+
 // patience is how long a wait may take that should end by itself.
 const patience = 5 * time.Minute
 
@@ -86,7 +89,7 @@ func (a Attempts) outlook() Wait {
 	case a.Sidecar.Level == Unknown:
 		return a.Sidecar
 	case a.EventsErr != nil:
-		return Wait{Unknown, "Unknown", Unreadable("list events", a.EventsErr)}
+		return Wait{Unknown, ReasonUnknown, Unreadable("list events", a.EventsErr)}
 	}
 	return Wait{Passing, "InProgress", "the sidecar is active, and no failure is recorded"}
 }
