@@ -86,8 +86,8 @@ func (s Settings) obstacle(class *storagev1.StorageClass, f Facts) obstacle {
 	switch err := parameterError(class); {
 	case err != nil && class.Provisioner == s.Driver: // parameters of an in-tree plugin are translated first
 		return obstacle{kind: classKind, text: err.Error()}
-	case f.missingSecrets[class.Name] != "":
-		return obstacle{kind: classKind, text: "Secret " + f.missingSecrets[class.Name] + " does not exist"}
+	case f.secrets[class.Name] != obstacle{}:
+		return f.secrets[class.Name]
 	case late && s.lacksCapacity(f) && f.capacityErr != nil:
 		return obstacle{kind: classKind, text: "they need storage capacity: " + f.capacityErr.Error(), unproven: true}
 	case late && s.lacksCapacity(f) && !f.withCapacity.Has(class.Name):

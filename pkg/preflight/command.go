@@ -264,7 +264,7 @@ func checkCluster(
 		report.AddObstacle(Failed, "APIServer", "%v", err)
 		return
 	}
-	facts.missingSecrets = missingSecrets(ctx, account.Metadata, classesOf(s.Driver, facts.Classes))
+	facts.secrets = secretObstacles(ctx, account.Metadata, classesOf(s.Driver, facts.Classes))
 	report.Evaluate(s, facts)
 }
 

@@ -35,6 +35,16 @@ func (r *Report) Evaluate(s Settings, f Facts) {
 // unknown adds a check whose facts cannot be read, and on which no answer depends.
 func (r *Report) unknown(kind string, err error) { r.Add(Unknown, kind, "%v", err) }
 
+// unread adds a check whose facts cannot be read, although they could show a fault. A sidecar's own account may never read
+// some of them, so a refusal changes no answer. Any other error does, and passes with the next run.
+func (r *Report) unread(kind string, err error) {
+	if apierr.Refused(err) {
+		r.unknown(kind, err)
+	} else {
+		r.add(undecided, kind, "%v", err)
+	}
+}
+
 // checkNewLeases checks what, besides rights, keeps the sidecar from creating Leases.
 func (r *Report) checkNewLeases(s Settings, f Facts) {
 	report := func(kind string, without loss) {
@@ -107,7 +117,7 @@ func (r *Report) checkCSIDriver(s Settings, f Facts) {
 	case apierrors.IsNotFound(f.CSIDriverErr):
 		r.Add(Warning, kind, "there is no CSIDriver object %s: Kubernetes uses defaults for the driver", s.Driver)
 	case f.CSIDriverErr != nil:
-		r.unknown(kind, f.CSIDriverErr)
+		r.unread(kind, f.CSIDriverErr)
 	case s.Capacity && (f.CSIDriver.Spec.StorageCapacity == nil || !*f.CSIDriver.Spec.StorageCapacity):
 		r.Add(Warning, kind, "spec.storageCapacity of CSIDriver %s is not true: the scheduler ignores the storage capacity that is published", s.Driver)
 	default:
@@ -123,7 +133,7 @@ func (r *Report) checkLease(s Settings, f Facts) {
 		r.add(without.impact, kind, "the driver's name makes %q, which is no valid name of a Lease, so %s: name the driver %s, "+
 			"or run one replica without election", lease, without.text, strings.ToLower(s.Driver))
 	case f.LeaseErr != nil && !apierrors.IsNotFound(f.LeaseErr):
-		r.unknown(kind, f.LeaseErr)
+		r.unread(kind, f.LeaseErr)
 	case s.Node && !s.LeaderElection: // an instance on each node
 	case holder == "" && s.LeaderElection && s.hasHadTimeToLead(f):
 		r.add(undecided, kind, "a pod is ready, but nobody holds Lease %s/%s: it may wait for its driver, "+

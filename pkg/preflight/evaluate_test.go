@@ -187,8 +187,12 @@ func TestAnswers(t *testing.T) {
 			s.Port = ""
 			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Name: "livenessprobe", Ports: []corev1.ContainerPort{{ContainerPort: 8080}}})
 		}, Yes, Yes},
-		"pods cannot be read":  {func(_ *Settings, f *Facts) { f.podsErr = errors.New("no right") }, Undecided, Yes},
-		"nodes cannot be read": {func(s *Settings, f *Facts) { s.Topology, f.NodesErr = true, errors.New("no right") }, Undecided, Yes},
+		"pods cannot be read":            {func(_ *Settings, f *Facts) { f.podsErr = errors.New("no right") }, Undecided, Yes},
+		"nodes cannot be read":           {func(s *Settings, f *Facts) { s.Topology, f.NodesErr = true, errors.New("no right") }, Undecided, Yes},
+		"no right to read the CSIDriver": {func(_ *Settings, f *Facts) { f.CSIDriverErr = apierrors.NewForbidden(schema.GroupResource{}, "d", nil) }, Yes, Yes},
+		"no answer about the CSIDriver":  {func(_ *Settings, f *Facts) { f.CSIDriverErr = errors.New("away") }, Undecided, Yes},
+		"no answer about the lease":      {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
+		"no answer about the pod":        {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, errors.New("away") }, Undecided, Yes},
 		"capacity cannot be read": {func(s *Settings, f *Facts) {
 			s.Capacity, f.capacityErr = false, errors.New("no right")
 			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)

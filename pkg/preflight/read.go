@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
 // Facts are read from the API server. An error field is set if the facts before it could not be read.
@@ -51,8 +52,8 @@ type Facts struct {
 	// withCapacity has the classes with a CSIStorageCapacity object. It is read only if the sidecar publishes none.
 	withCapacity sets.Set[string]
 	capacityErr  error
-	// missingSecrets has the provisioner Secrets that do not exist, by the names of their classes.
-	missingSecrets map[string]string
+	// secrets has what is wrong with provisioner Secrets, by the names of their classes.
+	secrets map[string]obstacle
 	// account is the service account of a workload.
 	account    *corev1.ServiceAccount
 	accountErr error
@@ -135,7 +136,10 @@ func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
 // an admission policy.
 func tryLease(ctx context.Context, account kubernetes.Interface, namespace string) error {
 	create := right{Verb: "create", Group: coordinationv1.GroupName, Resource: "leases", Namespace: namespace}
-	if ok, _ := allowed(ctx, account, create); !ok {
+	switch ok, err := allowed(ctx, account, create); {
+	case err != nil && !apierr.Refused(err):
+		return err
+	case !ok:
 		return nil // the review of the roles reports it
 	}
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "csi-provisioner-dry-run"}}

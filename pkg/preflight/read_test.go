@@ -1,13 +1,17 @@
 package preflight
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
+	metadatafake "k8s.io/client-go/metadata/fake"
 	k8stesting "k8s.io/client-go/testing"
 )
 
@@ -33,5 +37,35 @@ func TestReadAsksForRights(t *testing.T) {
 		if diff := cmp.Diff([][]string{nil, want}, [][]string{f.Rights[0].Denied, f.Rights[1].Denied}); diff != "" {
 			t.Errorf("level %d, denied (-want +got):\n%s", level, diff)
 		}
+	}
+}
+
+func TestASecretThatCannotBeReadIsNotTakenToExist(t *testing.T) {
+	t.Parallel()
+	for err, want := range map[error]Verdict{
+		apierrors.NewNotFound(corev1.Resource("secrets"), "s"):       No,
+		apierrors.NewServiceUnavailable("overrun"):                   Undecided,
+		apierrors.NewForbidden(corev1.Resource("secrets"), "s", nil): Yes, // the review of the rights tells
+	} {
+		account := metadatafake.NewSimpleMetadataClient(runtime.NewScheme())
+		account.PrependReactor("get", "secrets", func(k8stesting.Action) (bool, runtime.Object, error) { return true, nil, err })
+		s, f := healthy()
+		f.Classes[0] = classWithSecret("d", "ns", "s")
+		f.secrets = secretObstacles(t.Context(), account, f.Classes)
+		var r Report
+		if r.Evaluate(s, f); r.Works.Verdict != want {
+			t.Errorf("after %q: %s, want %s", err, r.Works, want)
+		}
+	}
+}
+
+func TestADryRunThatIsLeftOutHasNotPassed(t *testing.T) {
+	t.Parallel()
+	server, overrun := fake.NewClientset(), apierrors.NewServiceUnavailable("overrun")
+	server.PrependReactor("create", "selfsubjectaccessreviews", func(k8stesting.Action) (bool, runtime.Object, error) {
+		return true, nil, overrun
+	})
+	if err := tryLease(t.Context(), server, "ns"); !errors.Is(err, overrun) {
+		t.Errorf("error %v, want that of the review", err)
 	}
 }

@@ -84,19 +84,23 @@ func (f *Facts) findVolumeWithoutTopology(ctx context.Context, client kubernetes
 	return false
 }
 
-// missingSecrets returns the provisioner Secrets that do not exist, by the names of their classes. It reads only their
-// metadata. If the sidecar may not read them, the review of its rights says so.
-func missingSecrets(ctx context.Context, account metadata.Interface, classes []storagev1.StorageClass) map[string]string {
+// secretObstacles returns the provisioner Secrets that are missing, or may be, by the names of their classes. It reads only
+// their metadata. If the sidecar may not read them, the review of its rights says so.
+func secretObstacles(ctx context.Context, account metadata.Interface, classes []storagev1.StorageClass) map[string]obstacle {
 	secrets := account.Resource(corev1.SchemeGroupVersion.WithResource("secrets"))
-	missing := map[string]string{}
+	obstacles := map[string]obstacle{}
 	for _, class := range classes {
 		n, named := secretNeed(&class)
 		if !named || n.namespace == "" || n.object == "" {
 			continue
 		}
-		if _, err := secrets.Namespace(n.namespace).Get(ctx, n.object, metav1.GetOptions{}); apierrors.IsNotFound(err) {
-			missing[class.Name] = n.namespace + "/" + n.object
+		name := "Secret " + n.namespace + "/" + n.object
+		switch _, err := secrets.Namespace(n.namespace).Get(ctx, n.object, metav1.GetOptions{}); {
+		case apierrors.IsNotFound(err):
+			obstacles[class.Name] = obstacle{kind: classKind, text: name + " does not exist"}
+		case err != nil && !apierrors.IsForbidden(err):
+			obstacles[class.Name] = obstacle{kind: classKind, text: name + " cannot be read: " + err.Error(), unproven: true}
 		}
 	}
-	return missing
+	return obstacles
 }
