@@ -246,6 +246,10 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 	observed := provisioning.Replan(recorded.Plan, facts, x.Reader.Settings)
 	call := recorded.NextRequest(observed.Plan, time.Now())
 	switch {
+	case unread(observed.Err): // the sidecar may well be able to read it
+		e.Answer, e.Status = answerUnknown, StatusUnknown
+		e.Cause = fmt.Sprintf("the StorageClass or the selected node has changed, and the new request is unknown: %v", observed.Err)
+		return nil
 	case observed.Err != nil:
 		e.Answer = AnswerRefuse
 		e.Cause = fmt.Sprintf("the StorageClass or the selected node has changed, and no new request can be made: %v", observed.Err)

@@ -117,6 +117,20 @@ func TestOperationsElsewhereAreNotDenied(t *testing.T) {
 	}
 }
 
+func TestARequestThatCannotBeSeenIsNoRefusal(t *testing.T) {
+	t.Parallel()
+	x, client := newExplainer(pendingClaim().FromClaim("source"))
+	op := &operations.Operation{VolumeName: "pvc-u", ClassDigest: "of the class before its change"}
+	op.Claim.UID, op.Class.Name = "u", "fast"
+	x.Surroundings = &Surroundings{Running: CheckPassed, Records: []operations.Record{{Lease: &coordinationv1.Lease{}, Operation: op}}}
+	client.PrependReactor("get", "*", func(action clienttesting.Action) (bool, runtime.Object, error) {
+		return action.(clienttesting.GetAction).GetName() == "source", nil, apierrors.NewServiceUnavailable("overrun")
+	})
+	if e := mustExplain(t, x); e.Answer != answerUnknown || e.Status != StatusUnknown || !strings.Contains(e.Cause, "overrun") {
+		t.Errorf("%+v, want unknown with the error", e.Explanation)
+	}
+}
+
 func TestAnExplainerSeesLaterPods(t *testing.T) {
 	t.Parallel()
 	x, client := newExplainer(pendingClaim().Class("late"))
