@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 )
 
@@ -16,6 +15,5 @@ func flagsPage(root string) (string, error) {
 	if !found {
 		err = errors.Join(err, errors.New("the page lacks the line "+strings.TrimSpace(generated)))
 	}
-	unpadded := regexp.MustCompile(` +\n`).ReplaceAllString(string(help), "\n")
-	return head + generated + "```text\n" + unpadded + "```\n", errors.Join(err, herr)
+	return head + generated + "```text\n" + string(help) + "```\n", errors.Join(err, herr)
 }

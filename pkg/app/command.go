@@ -142,7 +142,7 @@ func writeHelp(w io.Writer, command *cobra.Command, o *options.Options) {
 		writeCommands(w, command.Root())
 		sections := o.Sections()
 		sections.FlagSet("Other").BoolP("help", "h", false, "Print the help of the command and exit.")
-		cliflag.PrintSections(w, sections, helpWidth)
+		writeSections(w, sections)
 		return
 	}
 	fmt.Fprintln(w, strings.TrimSpace(cmp.Or(command.Long, command.Short)))
@@ -152,7 +152,7 @@ func writeHelp(w io.Writer, command *cobra.Command, o *options.Options) {
 	writeCommands(w, command)
 	var sections cliflag.NamedFlagSets
 	sections.FlagSet(command.Name()).AddFlagSet(command.NonInheritedFlags())
-	cliflag.PrintSections(w, sections, helpWidth)
+	writeSections(w, sections)
 	fmt.Fprintln(w, "\nThe other flags: csi-provisioner --help")
 }
 

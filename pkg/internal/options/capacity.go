@@ -32,18 +32,18 @@ func (c *Capacity) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.Enabled, "enable-capacity", false,
 		"Publish CSIStorageCapacity objects. Needs the environment variable NAMESPACE, and POD_NAME unless objects have no owner.")
 	fs.IntVar(&c.OwnerLevel, "capacity-ownerref-level", 1,
-		"Owner of the objects: 0 the pod, 1 its controller (ReplicaSet, StatefulSet, DaemonSet), 2 the controller of that (Deployment), and so on. Negative means no owner.")
+		"Owner of the CSIStorageCapacity objects: 0 the pod, 1 its controller (ReplicaSet, StatefulSet, DaemonSet), 2 the controller of that (Deployment), and so on. Negative means no owner.")
 	fs.DurationVar(&c.PollInterval, "capacity-poll-interval", time.Minute,
 		"Interval of GetCapacity calls for each topology segment and StorageClass.")
 	countVar(fs, &c.Workers, "capacity-threads", 1, "Concurrent workers for CSIStorageCapacity objects. 0 disables them.")
 	fs.BoolVar(&c.ImmediateBinding, "capacity-for-immediate-binding", false,
-		"Publish capacity for StorageClasses with immediate binding too.")
+		"Publish capacity for StorageClasses with immediate binding, not only for those with WaitForFirstConsumer.")
 	fs.BoolVar(&c.RespectAllowedTopologies, "capacity-respect-allowed-topologies", false,
-		"Publish only topology segments that are in the allowedTopologies of the StorageClass.")
+		"Publish capacity only for topology segments that are in the allowedTopologies of the StorageClass.")
 	fs.Float32Var(&c.Limits.QPS, "kube-api-capacity-qps", limits.QPS,
-		"Requests per second of the client for these objects. 1 with --node-deployment, and where only --kube-api-capacity-burst is set. 0 means 5, negative means no limit.")
+		"Requests per second of the client for CSIStorageCapacity objects. 1 with --node-deployment, and where only --kube-api-capacity-burst is set. 0 means 5, negative means no limit.")
 	fs.IntVar(&c.Limits.Burst, "kube-api-capacity-burst", limits.Burst,
-		"Burst of those requests, above zero. 5 with --node-deployment, and where only --kube-api-capacity-qps is set.")
+		"Burst of --kube-api-capacity-qps, above zero. 5 with --node-deployment, and where only --kube-api-capacity-qps is set.")
 }
 
 func (c *Capacity) validate(env Environment, f *Findings) {

@@ -47,7 +47,7 @@ func (c *Connection) addFlags(fs *pflag.FlagSet) {
 	fs.Float32Var(&c.Limits.QPS, "kube-api-qps", limits.QPS,
 		"Requests per second that each client for provisioning may send to the API server. 5 with --node-deployment, and where only --kube-api-burst is set. 0 means 5, negative means no limit.")
 	fs.IntVar(&c.Limits.Burst, "kube-api-burst", limits.Burst,
-		"Burst of those requests, above zero. 10 with --node-deployment, and where only --kube-api-qps is set.")
+		"Burst of --kube-api-qps, above zero. 10 with --node-deployment, and where only --kube-api-qps is set.")
 	fs.BoolVar(&c.ShowVersion, "version", false, "Print the version and exit.")
 	fs.BoolFunc("automaxprocs",
 		"Set GOMAXPROCS from the CPU limit of the container and log it. The environment variable GOMAXPROCS wins over it. Without either one processor is used, which is enough for hundreds of volumes a second.", func(text string) (err error) {

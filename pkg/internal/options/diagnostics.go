@@ -27,7 +27,7 @@ func (h *HTTP) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&h.MetricsAddress, "metrics-address", "",
 		"Deprecated, use --http-endpoint, which takes the same `host:port`; only one of both may be set.")
 	fs.StringVar(&h.MetricsPath, "metrics-path", "/metrics", "HTTP `path` of the metrics.")
-	fs.BoolVar(&h.Pprof, "enable-pprof", false, "Serve /debug/pprof/ too, without authentication.")
+	fs.BoolVar(&h.Pprof, "enable-pprof", false, "Serve /debug/pprof/ at --http-endpoint, without authentication.")
 }
 
 func (h *HTTP) validate(_ Environment, f *Findings) {

@@ -28,14 +28,14 @@ func (*Election) title() string { return "Leader election" }
 func (e *Election) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&e.Enabled, "leader-election", false, "Use a Lease so that only one of several replicas works at a time.")
 	fs.StringVar(&e.Namespace, "leader-election-namespace", "",
-		"The `namespace` of the lease. Empty means the environment variable POD_NAMESPACE, else the service account's, else default.")
+		"The `namespace` of the leader lease and the Leases of operations. Empty means the environment variable POD_NAMESPACE, else the service account's, else default.")
 	fs.DurationVar(&e.LeaseDuration, "leader-election-lease-duration", 15*time.Second,
-		"How long other replicas wait after the last renewal that they observed. Must be above the renew deadline.")
+		"How long other replicas wait after they last saw the leader lease renewed. Must be above --leader-election-renew-deadline.")
 	fs.DurationVar(&e.RenewDeadline, "leader-election-renew-deadline", 10*time.Second,
-		"How long the leader retries to renew the lease before it stops. Must be above 1.2 times the retry period.")
+		"Deadline of a renewal of the leader lease; while the lease is older, work waits. Must be above 1.2 times --leader-election-retry-period.")
 	fs.DurationVar(&e.RetryPeriod, "leader-election-retry-period", 5*time.Second,
-		"Pause between attempts to acquire or renew the lease.")
-	fs.Var((*labels)(&e.Labels), "leader-election-labels", "Labels of the lease.")
+		"Interval of attempts to acquire or renew the leader lease.")
+	fs.Var((*labels)(&e.Labels), "leader-election-labels", "Labels of the leader lease.")
 }
 
 func (e *Election) validate(_ Environment, f *Findings) {

@@ -25,8 +25,8 @@ func (n *Node) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&n.ImmediateBinding, "node-deployment-immediate-binding", true,
 		"Contend with the other nodes for claims with immediate binding.")
 	fs.DurationVar(&n.BaseDelay, "node-deployment-base-delay", 20*time.Second,
-		"Maximum delay of the first attempt to take such a claim; it doubles with each conflict. If CSINodes can be read, one node for each claim does not wait.")
-	fs.DurationVar(&n.MaxDelay, "node-deployment-max-delay", 60*time.Second, "Upper limit of that delay.")
+		"Maximum delay of the first attempt to take a claim with immediate binding; it doubles with each conflict. If CSINodes can be read, one node for each claim does not wait.")
+	fs.DurationVar(&n.MaxDelay, "node-deployment-max-delay", 60*time.Second, "Upper limit to which --node-deployment-base-delay doubles.")
 	fs.BoolVar(&n.Cleanup, "node-deployment-cleanup", false,
 		"Elect one instance to clean up after lost nodes: claims whose selected node has no driver, and PersistentVolumes, operation Leases and CSIStorageCapacity objects of deleted nodes.")
 }

@@ -26,7 +26,7 @@ func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&p.VolumeNamePrefix, "volume-name-prefix", "pvc",
 		"First part of the names of volumes and PersistentVolumes.")
 	fs.IntVar(&p.VolumeNameUUIDLength, "volume-name-uuid-length", -1,
-		"Number of hexadecimal digits of the claim's UID in these names, 1 to 32. -1 means the whole UID with its dashes.")
+		"Number of hexadecimal digits of the claim's UID in the names of volumes, 1 to 32. -1 means the whole UID with its dashes.")
 	fs.StringVar(&p.VolumeNameTemplate.Text, "volume-name-template", "",
 		"A `template` with ${pvc.namespace} and ${pvc.name} that takes the place of --volume-name-prefix. It is made valid and shortened; the whole UID follows it.")
 	fs.IntVar(&p.VolumeNameTemplate.MaxLength, "volume-name-max-length", 63,
