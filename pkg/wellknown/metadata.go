@@ -19,7 +19,7 @@ const (
 	AnnSelectedNode = storagehelpers.AnnSelectedNode
 	// AnnAlphaSelectedNode is the older form of AnnSelectedNode, and read only if that is missing.
 	AnnAlphaSelectedNode = "volume.alpha.kubernetes.io/selected-node"
-	// AnnProvisioningInProgress was put on claims by pre-releases and is removed.
+	// AnnProvisioningInProgress is obsolete and removed from claims.
 	AnnProvisioningInProgress = "provisioner.storage.kubernetes.io/provisioning-in-progress"
 )
 
@@ -53,7 +53,7 @@ const (
 	FinalizerCloneSource = "provisioner.storage.kubernetes.io/cloning-protection"
 	// FinalizerSnapshotSource keeps a VolumeSnapshot while it is restored from.
 	FinalizerSnapshotSource = "provisioner.storage.kubernetes.io/volumesnapshot-as-source-protection"
-	// FinalizerProvisioningInProgress was put on claims by pre-releases and is removed.
+	// FinalizerProvisioningInProgress is obsolete and removed from claims.
 	FinalizerProvisioningInProgress = AnnProvisioningInProgress
 )
 

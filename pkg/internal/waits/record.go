@@ -30,7 +30,7 @@ func OfFinished(record operations.Record, now time.Time) Wait {
 	case end.Before(now):
 		return waitf(Passing, reason, delays, Where(record), "until a sidecar clears it, which was due at "+Time(end))
 	}
-	return waitf(Intended, reason, delays, Where(record), "until "+Time(end)+", because a call that was cut off may still run")
+	return waitf(Intended, reason, delays, Where(record), "until "+Time(end)+", because a call that got no answer may still run")
 }
 
 // Time formats the time at which a wait ends.
