@@ -1,8 +1,11 @@
 package operations
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,16 +29,20 @@ func TestCrashes(t *testing.T) {
 	}
 }
 
-// poll is Begin, but encodes only a new operation. Begin would encode a known one too, and drop the result.
-func (p *process) poll(claim types.UID) Status {
-	p.Store.mu.Lock()
-	e := p.entries[claim]
-	p.Store.mu.Unlock()
-	if e == nil {
-		return p.Begin(operation(string(claim)))
-	}
-	status, _ := p.advance(e, true, time.Now())
-	return status
+// write records an operation as the provisioner does, in the background. A known one is rewritten, here with another
+// request. The channel gets the result.
+func (p *process) write(ctx context.Context, claim types.UID, known bool) <-chan Status {
+	result := make(chan Status, 1)
+	op := operation(string(claim))
+	go func() {
+		if !known {
+			result <- p.Record(ctx, op, func(error) {})
+			return
+		}
+		op.Progress.Replaced, op.Progress.RequestedAt = true, time.Now()
+		result <- p.Rewrite(ctx, op)
+	}()
+	return result
 }
 
 func crash(t *testing.T, random *rand.Rand) {
@@ -66,33 +73,43 @@ func crash(t *testing.T, random *rand.Rand) {
 	for life := range 6 {
 		a.setFail(inject)
 		p := start(t, a, fmt.Sprint("life", life), nil)
-		asked := map[types.UID]bool{}
+		ctx, kill := context.WithCancel(t.Context())
+		writing := map[types.UID]<-chan Status{}
+		var idle []types.UID // between two calls
 		for range 60 {
 			pass(time.Duration(random.IntN(60)) * time.Millisecond)
-			for _, uid := range p.took() {
-				mayRun[uid], asked[uid] = true, true
+			for _, uid := range slices.Sorted(slices.Values(p.took())) {
+				mayRun[uid], idle = true, append(idle, uid)
 			}
-			for uid := range asked {
-				switch p.poll(uid).State {
-				case Recorded:
-					mayRun[uid] = true
-				case Waiting, Recovered:
-				case Unprotected, Lost, Forgotten:
-					t.Fatalf("%s: the only process has lost the operation", uid)
+			for _, uid := range slices.Sorted(maps.Keys(writing)) {
+				if len(writing[uid]) == 0 {
+					continue
 				}
+				if got := <-writing[uid]; got.State != Recorded {
+					t.Fatalf("%s: %+v in the only process, want Recorded", uid, got)
+				}
+				delete(writing, uid)
+				mayRun[uid], idle = true, append(idle, uid)
 			}
 			if random.IntN(2) == 0 {
 				names++
-				asked[types.UID(fmt.Sprint("c", names))] = true
+				uid := types.UID(fmt.Sprint("c", names))
+				writing[uid] = p.write(ctx, uid, false)
 			}
-			for uid := range asked {
-				if random.IntN(6) == 0 && mayRun[uid] {
+			idle = slices.DeleteFunc(idle, func(uid types.UID) bool {
+				switch random.IntN(6) {
+				case 0:
 					p.End(uid)
-					delete(asked, uid)
 					delete(mayRun, uid)
+				case 1:
+					writing[uid] = p.write(ctx, uid, true)
+				default:
+					return false
 				}
-			}
+				return true
+			})
 		}
+		kill()
 		p.stop()
 		said := map[string]bool{}
 		for _, uid := range a.content() {
