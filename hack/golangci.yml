@@ -416,6 +416,7 @@ linters:
             - github.com/container-storage-interface/spec/lib/go/csi$
             - github.com/kubernetes-csi/external-snapshotter/client/v8/
             - github.com/prometheus/client_golang/prometheus$
+            - golang.org/x/sync/semaphore$
             - google.golang.org/grpc/codes$
             - google.golang.org/grpc/status$
             - google.golang.org/protobuf/

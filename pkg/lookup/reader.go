@@ -119,6 +119,8 @@ type earlierNames interface {
 	PVOfClaim(claim types.UID) *corev1.PersistentVolume
 }
 
+var _ earlierNames = (*cluster.Informers)(nil)
+
 // ExistingPV returns the cached PersistentVolume with the name of the claim's volume; nil for none. It may be for another claim. If the flags
 // for names have changed since a PersistentVolume was saved for the claim, it returns that one.
 func (r *Reader) ExistingPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {

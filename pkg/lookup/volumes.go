@@ -14,6 +14,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
+// Instance returns what tells the PersistentVolumes of this process from others.
+func (r *Reader) Instance() provisioning.Instance {
+	return provisioning.Instance{Settings: r.Settings, Translator: r.Translator, Node: r.Node, Topology: r.NodeTopology}
+}
+
 // HandleOf returns the volume handle of pv; see provisioning.HandleOf.
 func (r *Reader) HandleOf(pv *corev1.PersistentVolume) string {
 	return provisioning.HandleOf(r.Settings.Driver, r.Translator)(pv)
@@ -67,12 +72,15 @@ func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
 	return r.Settings.OnOtherNode(pv, r.Node, r.NodeTopology)
 }
 
+// allNodes is implemented by Topologies that know all nodes.
+type allNodes interface {
+	Unreachable(accessible []*csi.Topology) bool
+}
+
 // Unreachable reports whether it is certain that no node can reach a volume with these topologies. The instance of a
 // node does not know the others.
 func (r *Reader) Unreachable(accessible []*csi.Topology) bool {
-	nodes, ok := r.Topologies.(interface {
-		Unreachable(accessible []*csi.Topology) bool
-	})
+	nodes, ok := r.Topologies.(allNodes)
 	return ok && r.Node == "" && nodes.Unreachable(accessible)
 }
 

@@ -14,6 +14,13 @@ type Resumed struct{}
 
 func (Resumed) input() {}
 
+// RecordingDelayed is the input that the operation cannot be recorded yet.
+//
+// Deprecated: it only leads to an event. Record EventNotRecorded.
+type RecordingDelayed struct{ Err error }
+
+func (RecordingDelayed) input() {}
+
 // CheckReachable returns an error if the topology of the volume excludes the selected node.
 //
 // Deprecated: a volume is saved wherever the driver has put it.

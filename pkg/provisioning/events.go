@@ -84,7 +84,8 @@ func eventForgotten(driver, volumeName, handle string) Event {
 		"The CreateVolume operation for this claim was ended by an administrator. Driver %s may have %s without a PersistentVolume", driver, volume)}
 }
 
-func eventNotRecorded(err error) Event {
+// EventNotRecorded is for a claim that waits because its operation cannot be recorded yet.
+func EventNotRecorded(err error) Event {
 	return EventFailed(fmt.Errorf("record the operation in a Lease before CreateVolume is called: %w", err))
 }
 

@@ -24,8 +24,6 @@ type (
 	// Recorded: a Lease has the operation. Unprotected reports that it cannot be recorded, and that the driver is called
 	// nevertheless.
 	Recorded struct{ Unprotected bool }
-	// RecordingDelayed: the operation cannot be recorded yet.
-	RecordingDelayed struct{ Err error }
 	// Withdrawn: the call is cancelled before it is sent.
 	Withdrawn struct {
 		// Deprecated: Changed has no effect; the next attempt makes a new plan in any case.
@@ -127,27 +125,26 @@ type (
 // PopulatorSource is a data source that a populator handles.
 type PopulatorSource struct{ Kind, Name string }
 
-func (Planned) input()          {}
-func (Ignored) input()          {}
-func (NotNeeded) input()        {}
-func (Recorded) input()         {}
-func (Observed) input()         {}
-func (Abandoned) input()        {}
-func (RecordingDelayed) input() {}
-func (Withdrawn) input()        {}
-func (Recovered) input()        {}
-func (Retried) input()          {}
-func (Created) input()          {}
-func (Failed) input()           {}
-func (Interrupted) input()      {}
-func (Stuck) input()            {}
-func (OperationEnded) input()   {}
-func (NodeUnset) input()        {}
-func (PVExists) input()         {}
-func (PVRefused) input()        {}
-func (VolumeInUse) input()      {}
-func (VolumeExtra) input()      {}
-func (VolumeDeleted) input()    {}
+func (Planned) input()        {}
+func (Ignored) input()        {}
+func (NotNeeded) input()      {}
+func (Recorded) input()       {}
+func (Observed) input()       {}
+func (Abandoned) input()      {}
+func (Withdrawn) input()      {}
+func (Recovered) input()      {}
+func (Retried) input()        {}
+func (Created) input()        {}
+func (Failed) input()         {}
+func (Interrupted) input()    {}
+func (Stuck) input()          {}
+func (OperationEnded) input() {}
+func (NodeUnset) input()      {}
+func (PVExists) input()       {}
+func (PVRefused) input()      {}
+func (VolumeInUse) input()    {}
+func (VolumeExtra) input()    {}
+func (VolumeDeleted) input()  {}
 
 // Action is an action of the controller. The actions of a step are carried out in their order. The result of
 // RecordOperation, PrepareCall, CreateVolume, SavePV, DeleteVolume and UnsetNode is the next Input; each of these is
@@ -178,7 +175,7 @@ type (
 		Reason ReportReason
 		Event  Event
 	}
-	// CreateVolume calls the driver, after the Lease has got the changes of the operation.
+	// CreateVolume calls the driver.
 	CreateVolume struct{}
 	// SavePV creates the PersistentVolume.
 	SavePV struct{}

@@ -86,6 +86,18 @@ func (w world) otherMoves(can option) {
 	})
 	can("another process saves the PersistentVolume", w.trouble == interference && !w.gone && w.backend == exists && Outstanding(w.state),
 		func(n *world) Input { n.pv = true; return nil })
+	_, unsaved := w.state.(Unsaved)
+	mayAppear := w.trouble == takenName && unsaved && !w.hadNamesake && !w.pv && w.backend == exists
+	for _, other := range namesakes {
+		can("a PersistentVolume of that name gets "+other.what, mayAppear,
+			func(n *world) Input {
+				n.namesake, n.hadNamesake = other, true
+				n.pv, n.retained, n.data = other.sameVolume, other.sameVolume, other.sameVolume
+				return nil
+			})
+	}
+	can("the other PersistentVolume is removed", w.namesake != nil && !w.namesake.sameVolume,
+		func(n *world) Input { n.namesake, n.queued = nil, !n.dead; return nil })
 	can("the process is killed", !w.dead, func(n *world) Input { n.kill(); return nil })
 	can("a process starts", w.dead, func(n *world) Input {
 		n.dead, n.queued = false, true
@@ -213,12 +225,17 @@ func (w world) answers(can option) {
 // saves are the results of SavePV.
 func (w world) saves(can option) {
 	s, _ := w.state.(Unsaved)
-	retains := s.Retains(w.gone)
+	if w.namesake != nil {
+		can("the name is taken", true, input(modelInstance.CompareExisting(s.PV, w.namesake.pv, w.gone)))
+		return
+	}
+	claim := map[bool]*corev1.PersistentVolumeClaim{false: modelClaim}[w.gone]
+	retains := s.ToSave(s.IsOrphaned(claim)).Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
 	can("the PersistentVolume is saved", true, func(n *world) Input {
 		n.pv, n.retained = true, retains
 		return n.step(PVExists{Name: "v", Claim: modelClaim, Retained: retains})
 	})
-	if w.pv || w.trouble == wrongClass || w.trouble == lostNode || w.trouble == replacedNode {
+	if w.pv || w.trouble == wrongClass || w.trouble == lostNode || w.trouble == replacedNode || w.trouble == takenName {
 		return
 	}
 	can("the PersistentVolume is saved, and the response is lost", true, func(n *world) Input {
@@ -227,8 +244,8 @@ func (w world) saves(can option) {
 	})
 	can("the volume belongs to another claim", !w.data, func(n *world) Input { n.backend = nothing; return n.step(VolumeInUse{errSome}) })
 	can("the API server fails", true, input(PVRefused{Err: errSome, Orphaned: w.gone}))
-	can("the PersistentVolume is refused", true, input(PVRefused{Err: errSome, Unwanted: w.gone, Orphaned: w.gone}))
-	can("the PersistentVolume is invalid", true, input(PVRefused{Err: errSome, Unwanted: w.gone, Orphaned: w.gone, Invalid: true}))
+	can("the PersistentVolume is refused", true, input(PVRefused{Err: errSome, Unwanted: s.IsUnwanted(claim), Orphaned: w.gone}))
+	can("the PersistentVolume is invalid", true, input(PVRefused{Err: errSome, Unwanted: s.IsUnwanted(claim), Orphaned: w.gone, Invalid: true}))
 	can("the claim has a volume on another node", w.gone, input(VolumeExtra{errSome}))
 }
 
@@ -236,14 +253,19 @@ func (w world) saves(can option) {
 func (w world) results(can option) {
 	op, _ := OperationOf(w.state)
 	recording := w.running == Action(RecordOperation{})
-	can("the wait for the record ends", recording && !w.gone, func(n *world) Input {
-		if w.trouble != refusedLeases {
+	_, first := w.state.(Beginning)
+	can("the wait for the record ends", recording && (!first || !w.gone), func(n *world) Input {
+		switch {
+		case w.trouble == refusedLeases:
+		case first:
 			n.lease, n.ended = record{plan: op.Plan}, false
+		default:
+			n.lease.plan, n.ended = op.Plan, false
 		}
 		return n.step(Recorded{Unprotected: w.trouble == refusedLeases})
 	})
 	can("the operation is withdrawn", recording, input(Withdrawn{}))
-	can("the operation is recorded and withdrawn", recording && w.trouble == interference, func(n *world) Input {
+	can("the operation is recorded and withdrawn", recording && first && w.trouble == interference, func(n *world) Input {
 		n.lease = record{plan: op.Plan}
 		return n.step(Withdrawn{})
 	})

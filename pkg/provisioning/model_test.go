@@ -136,9 +136,9 @@ func (m *model) follow(i int, names []string, goal func(world) bool) string {
 
 // routine are the moves of a process whose requests to the API server succeed. There is no crash and no administrator.
 var routine = []string{
-	"a process starts", "the next action", "the record is cleared", "minutes pass", "the claim is synced",
+	"a process starts", "the next action", "the other PersistentVolume is removed", "the record is cleared", "minutes pass", "the claim is synced",
 	"the wait for the record ends", "the operation is withdrawn", "the call is prepared", "the node is unset", "the node is not unset",
-	"the driver answers OK", "the call times out", "the PersistentVolume is saved", "DeleteVolume succeeds",
+	"the driver answers OK", "the call times out", "the PersistentVolume is saved", "the name is taken", "DeleteVolume succeeds",
 }
 
 // Once the cause is repaired, a living claim gets its PersistentVolume, without a restart and without a day's wait. Refused

@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // The model has one claim, one driver, and one process at a time. It has all events that can happen to them, in every
@@ -34,6 +36,7 @@ const (
 	lostNode      trouble = "a full or lost node"
 	replacedNode  trouble = "a slow volume whose node is replaced"
 	sameName      trouble = "a claim of the same name, whose volume has the same directory"
+	takenName     trouble = "a PersistentVolume with the name of the volume"
 	refusedPV     trouble = "a refused PersistentVolume"
 	refusedLeases trouble = "refused Leases"
 	rollback      trouble = "a rollback"
@@ -43,11 +46,11 @@ const (
 const modelTimeout = 10 * time.Second
 
 var (
-	troubles   = []trouble{wrongClass, lostNode, replacedNode, sameName, refusedPV, refusedLeases, rollback, interference}
+	troubles   = []trouble{wrongClass, lostNode, replacedNode, sameName, takenName, refusedPV, refusedLeases, rollback, interference}
 	epoch      = time.Unix(1e6, 0)
 	machine    = Machine{Driver: "d", RetryMax: time.Minute, CreateTimeout: func(*csi.CreateVolumeRequest) time.Duration { return modelTimeout }}
 	modelClaim = &corev1.PersistentVolumeClaim{}
-	modelPV    = &corev1.PersistentVolume{}
+	modelPV    = pvOnNode("h", "claim", "here", "zone")
 	errSome    = errors.New("some")
 
 	// A healthy driver serves only modelPlan, and a volume that it has begun.
@@ -104,6 +107,41 @@ func (w *world) deleteVolume(pv *corev1.PersistentVolume) error {
 	return err
 }
 
+// modelInstance runs on the node "here".
+var modelInstance = Instance{
+	Settings: Settings{Driver: "d"}, Node: "here", Topology: &csi.Topology{Segments: map[string]string{"zone": "here"}},
+}
+
+// pvOnNode returns a PersistentVolume that the instance of the node has saved when its driver had that topology key.
+func pvOnNode(handle string, claim types.UID, node, key string) *corev1.PersistentVolume {
+	pv := pvIn(claim, corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete)
+	pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{
+		Driver: "d", VolumeHandle: handle, VolumeAttributes: map[string]string{wellknown.AttributeIdentity: "1-2-d-" + node},
+	}
+	here := corev1.NodeSelectorRequirement{Key: key, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}
+	pv.Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{
+		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{here}}},
+	}}
+	return pv
+}
+
+// namesake is a PersistentVolume that has the name of modelPV.
+type namesake struct {
+	what       string
+	pv         *corev1.PersistentVolume
+	sameVolume bool // then its user has data in the volume of the model
+}
+
+var namesakes = []*namesake{
+	{"the same volume", modelPV, true},
+	{"the same volume under an earlier topology key", pvOnNode("h", "claim", "here", "rack"), true},
+	{"the same volume for another claim", pvOnNode("h", "other", "here", "zone"), true},
+	{"the same handle on another node", pvOnNode("h", "claim", "there", "zone"), false},
+	{"another volume", pvOnNode("h2", "claim", "here", "zone"), false},
+	{"another volume for another claim", pvOnNode("h2", "other", "here", "zone"), false},
+	{"a volume of another driver", &corev1.PersistentVolume{}, false},
+}
+
 // record is the content of the Lease; zero for none.
 type record struct {
 	plan                        *Plan
@@ -124,6 +162,9 @@ type world struct {
 	deleting bool // the PersistentVolume exists, and its volume was deleted
 	data     bool // a user has written to the volume and retained it
 	reported bool // the administrator was told to look for the volume
+
+	namesake    *namesake
+	hadNamesake bool // there is only one in a story
 
 	successor successor
 	erased    bool // the data of the successor is lost
@@ -159,9 +200,6 @@ func (w *world) act() {
 	case CreateVolume:
 		w.running, w.backend = next, max(w.backend, creating)
 		op, _ := OperationOf(w.state)
-		if w.recorded() {
-			w.lease.plan = op.Plan
-		}
 		if w.trouble == replacedNode {
 			w.second = w.second || w.begun != nil && w.begun != op.Plan
 			w.begun = op.Plan

@@ -168,7 +168,7 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	return PrepareCall{Plan: &kept}
 }
 
-// retried begins a further call of an open operation.
+// retried begins a further call of an open operation. The Lease gets the request first.
 func (m Machine) retried(op Operation, in Retried, now time.Time) (State, []Action) {
 	var actions []Action
 	if p := &op.Progress; in.Replaces {
@@ -184,7 +184,7 @@ func (m Machine) retried(op Operation, in Retried, now time.Time) (State, []Acti
 		op.collectUntil = time.Time{}
 	}
 	op.Plan, op.Blocked = in.Plan, Blocked{}
-	return Creating{op}, append(actions, CreateVolume{})
+	return Creating{op}, append(actions, RecordOperation{})
 }
 
 // since returns from when on a condition has held, zero if it does not hold now.

@@ -31,11 +31,11 @@ type Blocked struct {
 // Beginning is an operation that is being recorded in a Lease. The driver was not called yet.
 type Beginning struct {
 	Operation
-	// Cause is the last reported error of the recording; empty for none.
+	// Cause is the error of the last RecordingDelayed; empty for none.
 	Cause string
 }
 
-// Creating is an operation with a running CreateVolume call.
+// Creating is an operation whose CreateVolume call is running, or follows as soon as the Lease has its request.
 type Creating struct{ Operation }
 
 // Uncertain is an open operation between two calls: one has ended without a final answer, so that a volume may exist.

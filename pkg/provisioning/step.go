@@ -85,7 +85,7 @@ func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []A
 			return s, nil
 		}
 		s.Cause = in.Err.Error()
-		return s, []Action{RecordEvent{eventNotRecorded(in.Err)}}
+		return s, []Action{RecordEvent{EventNotRecorded(in.Err)}}
 	case Withdrawn, Interrupted:
 		return nil, []Action{WithdrawOperation{}, Requeue{}}
 	case Recovered: // that operation may have created a volume, and this one has not
@@ -142,6 +142,7 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 	switch in := in.(type) {
 	case Recorded:
 		s.Recorded = !in.Unprotected
+		return s, []Action{CreateVolume{}}
 	case Withdrawn:
 		return Uncertain(s), []Action{Requeue{}}
 	case Created:

@@ -23,49 +23,23 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
-	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
 // apiServer is an API server for tests with synctest. It keeps objects that are being deleted while they have finalizers, rejects new
-// finalizers on them, and checks UIDs and resource versions. It also implements the Cache and the Informers of a Controller.
-// test/integration tests the rest with a real API server.
+// finalizers on them, and checks UIDs and resource versions. test/integration tests the rest with a real API server.
 type apiServer struct {
-	mu       sync.Mutex
-	version  int
-	objects  map[string]metav1.Object // "<resource>/<namespace>/<name>" → as stored
-	cached   map[string]metav1.Object // the same as the caches show it
-	lagging  bool                     // the caches are not updated
-	old      bool                     // the caches have not caught up since the start of the process
-	handle   func(*corev1.PersistentVolume) string
-	behind   []change // changes that the caches lack
-	untold   []change // changes for which no handler was called
-	writes   []string // "<verb> <resource> <name>", in order
-	deletes  int      // number of DELETE requests
-	fail     func(verb, resource, name string) error
-	denied   map[string]bool // verb on persistentvolumes → denied
-	handlers handlers
+	mu      sync.Mutex
+	version int
+	objects map[string]metav1.Object // "<resource>/<namespace>/<name>" → as stored
+	writes  []string                 // "<verb> <resource> <name>", in order
+	deletes int                      // number of DELETE requests
+	fail    func(verb, resource, name string) error
+	denied  map[string]bool // verb on persistentvolumes → denied
 
-	telling sync.Mutex // handlers are called one at a time, in order
+	caches
 }
 
-type change struct {
-	key      string
-	old, now metav1.Object
-}
-
-type handlers struct {
-	claim      []cluster.Handler[*corev1.PersistentVolumeClaim]
-	pv         []cluster.Handler[*corev1.PersistentVolume]
-	class      []cluster.Handler[*storagev1.StorageClass]
-	attachment []cluster.Handler[*storagev1.VolumeAttachment]
-}
-
-func newAPIServer() *apiServer {
-	return &apiServer{objects: map[string]metav1.Object{}, cached: map[string]metav1.Object{}}
-}
+func newAPIServer() *apiServer { return &apiServer{objects: map[string]metav1.Object{}} }
 
 // client returns a client whose requests fail once dead returns true.
 func (a *apiServer) client(dead func() bool) *fake.Clientset {
@@ -281,64 +255,15 @@ func (a *apiServer) delete(key string, preconditions *metav1.Preconditions) erro
 func (a *apiServer) store(key string, object metav1.Object) {
 	a.version++
 	object.SetResourceVersion(strconv.Itoa(a.version))
-	old, now := a.objects[key], object
+	now := object
 	if object.GetDeletionTimestamp() != nil && len(object.GetFinalizers()) == 0 {
 		delete(a.objects, key)
 		now = nil
 	} else {
 		a.objects[key] = object
 	}
-	a.behind = append(a.behind, change{key: key, old: old, now: now})
+	a.behind = append(a.behind, change{key, now})
 	if !a.lagging {
-		a.catchUp()
-	}
-}
-
-// catchUp updates the caches. The caller holds mu.
-func (a *apiServer) catchUp() {
-	for _, c := range a.behind {
-		if c.now == nil {
-			delete(a.cached, c.key)
-		} else {
-			a.cached[c.key] = c.now
-		}
-		a.untold = append(a.untold, c)
-		go a.tell() // a handler asks the cache
-	}
-	a.behind = nil
-}
-
-// tell calls the handlers for the oldest change that they have not received.
-func (a *apiServer) tell() {
-	a.telling.Lock()
-	defer a.telling.Unlock()
-	a.mu.Lock()
-	c, to := a.untold[0], a.handlers
-	a.untold = a.untold[1:]
-	a.mu.Unlock()
-	handle(to.claim, c)
-	handle(to.pv, c)
-	handle(to.class, c)
-	handle(to.attachment, c)
-}
-
-func handle[T metav1.Object](handlers []cluster.Handler[T], c change) {
-	old, hadOld := c.old.(T)
-	now, hasNow := c.now.(T)
-	if !hadOld && !hasNow {
-		return
-	}
-	for _, handler := range handlers {
-		handler(old, now)
-	}
-}
-
-// lag stops the updates of the caches, or resumes them.
-func (a *apiServer) lag(standStill bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.lagging = standStill
-	if !standStill {
 		a.catchUp()
 	}
 }
@@ -347,13 +272,6 @@ func (a *apiServer) failing(fail func(verb, resource, name string) error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.fail = fail
-}
-
-// detach removes the handlers, like the end of the process.
-func (a *apiServer) detach() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.handlers = handlers{}
 }
 
 // wrote returns the number of writes that begin with prefix.
@@ -367,131 +285,4 @@ func (a *apiServer) wrote(prefix string) int {
 		}
 	}
 	return n
-}
-
-// register adds the handler and calls it for all existing objects.
-func register[T metav1.Object](a *apiServer, into *[]cluster.Handler[T], handler cluster.Handler[T]) (func() bool, error) {
-	a.mu.Lock()
-	*into = append(*into, handler)
-	var there []T
-	for _, key := range slices.Sorted(maps.Keys(a.cached)) {
-		if object, ok := a.cached[key].(T); ok {
-			there = append(there, object)
-		}
-	}
-	a.mu.Unlock()
-	var none T
-	for _, object := range there {
-		handler(none, object)
-	}
-	return func() bool { return true }, nil
-}
-
-func (a *apiServer) OnClaim(h cluster.Handler[*corev1.PersistentVolumeClaim]) (func() bool, error) {
-	return register(a, &a.handlers.claim, h)
-}
-
-func (a *apiServer) OnPV(h cluster.Handler[*corev1.PersistentVolume]) (func() bool, error) {
-	return register(a, &a.handlers.pv, h)
-}
-
-func (a *apiServer) OnClass(h cluster.Handler[*storagev1.StorageClass]) (func() bool, error) {
-	return register(a, &a.handlers.class, h)
-}
-
-func (a *apiServer) OnAttachment(h cluster.Handler[*storagev1.VolumeAttachment]) (func() bool, error) {
-	return register(a, &a.handlers.attachment, h)
-}
-
-// cachedAs returns the cached objects of a type for which property returns true, sorted by key.
-func cachedAs[T metav1.Object](a *apiServer, property func(T) bool) []T {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	var found []T
-	for _, key := range slices.Sorted(maps.Keys(a.cached)) {
-		if object, ok := a.cached[key].(T); ok && property(object) {
-			found = append(found, object)
-		}
-	}
-	return found
-}
-
-func first[T any](list []T) T {
-	var none T
-	if len(list) == 0 {
-		return none
-	}
-	return list[0]
-}
-
-func (a *apiServer) ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim {
-	return first(cachedAs(a, func(c *corev1.PersistentVolumeClaim) bool { return c.UID == uid }))
-}
-
-func (a *apiServer) Claim(namespace, name string) *corev1.PersistentVolumeClaim {
-	return first(cachedAs(a, func(c *corev1.PersistentVolumeClaim) bool { return c.Namespace == namespace && c.Name == name }))
-}
-
-func (a *apiServer) PV(name string) *corev1.PersistentVolume {
-	return first(cachedAs(a, func(pv *corev1.PersistentVolume) bool { return pv.Name == name }))
-}
-
-func (a *apiServer) PVsByHandle(handle string) []*corev1.PersistentVolume {
-	return cachedAs(a, func(pv *corev1.PersistentVolume) bool {
-		return a.handle != nil && a.handle(pv) == handle
-	})
-}
-
-func (a *apiServer) PVsByClaimName(namespace, name string) []*corev1.PersistentVolume {
-	return cachedAs(a, func(pv *corev1.PersistentVolume) bool {
-		return pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Namespace == namespace && pv.Spec.ClaimRef.Name == name
-	})
-}
-
-func (a *apiServer) Class(name string) *storagev1.StorageClass {
-	return first(cachedAs(a, func(class *storagev1.StorageClass) bool { return class.Name == name }))
-}
-
-func (a *apiServer) ClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
-	return cachedAs(a, func(c *corev1.PersistentVolumeClaim) bool { return source.Key(c) == key })
-}
-
-func (a *apiServer) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
-	return cachedAs(a, func(va *storagev1.VolumeAttachment) bool {
-		return va.Spec.Source.PersistentVolumeName != nil && *va.Spec.Source.PersistentVolumeName == pvName
-	})
-}
-
-func (a *apiServer) Grants(string) ([]*gatewayv1beta1.ReferenceGrant, error) { return nil, nil }
-
-func (a *apiServer) UnboundClaims() []*corev1.PersistentVolumeClaim {
-	claims := cachedAs(a, func(c *corev1.PersistentVolumeClaim) bool { return c.Spec.VolumeName == "" })
-	slices.SortStableFunc(claims, func(a, b *corev1.PersistentVolumeClaim) int {
-		return a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
-	})
-	return claims
-}
-
-// CaughtUp returns false while the caches may be older than the start of the process.
-func (a *apiServer) CaughtUp(cluster.Resource) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return !a.old
-}
-
-// fallBehind stops the updates of the caches, as for a standby whose watches fail. The caches of the next process are outdated until
-// catchUpAtLast is called.
-func (a *apiServer) fallBehind() {
-	a.lag(true)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.old = true
-}
-
-// catchUpAtLast updates the caches after fallBehind.
-func (a *apiServer) catchUpAtLast() {
-	a.lag(false)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.old = false
 }

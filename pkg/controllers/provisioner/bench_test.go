@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/record"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -22,7 +23,11 @@ func BenchmarkCreate(b *testing.B) {
 		b.Fatal(err)
 	}
 	claim := fixture.Claim("c").UID("uid-of-c").Class("fast").For(driverName).Obj()
-	api.cached["class"], api.cached["claim"] = fixture.Class("fast").UID("class-1").Provisioner(driverName).Obj(), claim
+	api.startCaches(b, cfg)
+	for _, object := range []metav1.Object{fixture.Class("fast").UID("class-1").Provisioner(driverName).Obj(), claim} {
+		api.store(keyOf(object), object)
+	}
+	api.lag(true) // the caches are not measured
 	b.ReportAllocs()
 	for b.Loop() {
 		c.syncClaim(b.Context(), claim.UID)
@@ -31,10 +36,8 @@ func BenchmarkCreate(b *testing.B) {
 			b.Fatal("no PersistentVolume")
 		}
 		c.states.put(claim.UID, nil)
-		api.mu.Lock()
-		delete(api.objects, "persistentvolumes//"+saved.PV)
-		delete(api.cached, "persistentvolumes//"+saved.PV)
-		api.mu.Unlock()
+		api.vanish("persistentvolumes//" + saved.PV)
+		api.behind = nil
 		client.ClearActions()
 	}
 }

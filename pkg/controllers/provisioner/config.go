@@ -49,9 +49,11 @@ type Ownership interface {
 	Forget(claim types.UID)
 }
 
-// takenListener is implemented by an Ownership that must know of each claim that another node has.
-type takenListener interface {
+// contender is an Ownership that orders the nodes for a claim. That of an embedding program need not.
+type contender interface {
+	// Taken is called for each claim that another node has, and GaveBack before this node gives one back.
 	Taken(claim *corev1.PersistentVolumeClaim)
+	GaveBack(claim types.UID)
 }
 
 // Config describes a Controller. All fields are required unless they say otherwise.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -57,8 +58,10 @@ type Controller struct {
 
 	node      string    // empty in central mode
 	ownership Ownership // nil in central mode
+	contender contender // ownership, if it is one
 
 	settings provisioning.Settings
+	instance provisioning.Instance
 	machine  provisioning.Machine
 	encoder  topology.Encoder
 	metrics  *metrics
@@ -69,7 +72,8 @@ type Controller struct {
 	locks      *loop.Locks
 	claims     *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
 	unsaved    *loop.Loop[types.UID] // claims whose PersistentVolume is not saved; this queue has no Gate
-	slots      slots                 // one for each of Workers
+	// busyWorkers limits the workers and the tasks of a stop together to Workers.
+	busyWorkers *semaphore.Weighted
 
 	states        *states
 	sources       *sources
@@ -122,9 +126,11 @@ func newController(cfg Config) (c *Controller, err error) {
 		recording:    cfg.Operations != nil && !cfg.Operations.ReadOnly,
 		settings:     settings,
 		machine:      provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},
-		slots:        newSlots(cfg.Workers),
+		instance:     cfg.Reader.Instance(),
+		busyWorkers:  semaphore.NewWeighted(int64(max(1, cfg.Workers))),
 		states:       newStates(),
 	}
+	c.contender, _ = cfg.Ownership.(contender)
 	if c.metrics, err = newMetrics(cfg, c.states); err != nil {
 		return nil, err
 	}

@@ -63,31 +63,25 @@ func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*
 }
 
 // createVolume calls the driver for the operation of the claim.
-func (c *Controller) createVolume(ctx context.Context, a *attempt) provisioning.Input {
-	claim := a.claim
-	op, _ := provisioning.OperationOf(c.states.get(claim.UID))
-	if op.Calls.Unanswered {
-		if in := c.recordChanges(ctx, op); in != nil {
-			return in
-		}
-	}
-	created, failed := c.callCreate(c.withMigrated(ctx, op.Plan.Translated), op, cluster.SecretValues(a.secret))
+func (c *Controller) createVolume(ctx context.Context, p *pass) provisioning.Input {
+	claim, op := p.claim, p.operation()
+	created, failed := c.callCreate(c.withMigrated(ctx, op.Plan.Translated), p)
 	if failed.Call == nil && op.Recorded && errors.Is(failed.Err, outcome.ErrPostponed) {
 		return provisioning.Withdrawn{} // the leader lease is lost, and the next leader has the record
 	}
 	if failed.Err != nil {
-		failed.Claim = claim
-		if a.secret != nil {
-			failed.SecretVersion = a.secret.ResourceVersion
+		failed.Claim, failed.Deleted = claim, provisioning.IsOrphaned(p.cached)
+		if p.secret != nil {
+			failed.SecretVersion = p.secret.ResourceVersion
 		}
 		return c.reportFailure(ctx, failed)
 	}
-	c.metrics.provisioned(claim, time.Since(a.start))
+	c.metrics.provisioned(claim, time.Since(p.start))
 	c.observer.VolumeCreated(created.PV.Spec.StorageClassName, created.PV.Spec.NodeAffinity)
 	return created
 }
 
-// reportFailure logs and counts a failed attempt. It returns the input with Deleted set.
+// reportFailure logs and counts a failed attempt. It returns its input.
 func (c *Controller) reportFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
 	class, reason, result := volume.ClassName(in.Claim), provisioning.ReasonOf(in.Err), outcome.Of(in.Err)
 	klog.FromContext(ctx).Error(in.Err, "Cannot provision the claim",
@@ -98,14 +92,12 @@ func (c *Controller) reportFailure(ctx context.Context, in provisioning.Failed) 
 	if in.Call != nil || result == outcome.Failed || result == outcome.Reschedule {
 		c.observer.CreateFailed(class)
 	}
-	in.Deleted = provisioning.IsOrphaned(c.informers.ClaimByUID(in.Claim.UID))
 	return in
 }
 
 // callCreate calls CreateVolume with the request of the plan. It returns either created, or failed with an error.
-func (c *Controller) callCreate(
-	ctx context.Context, op provisioning.Operation, secrets map[string]string,
-) (created provisioning.Created, failed provisioning.Failed) {
+func (c *Controller) callCreate(ctx context.Context, p *pass) (created provisioning.Created, failed provisioning.Failed) {
+	op, secrets := p.operation(), cluster.SecretValues(p.secret)
 	plan := op.Plan
 	requirement, err := c.encoder.Compact(plan.Request.GetAccessibilityRequirements())
 	if err != nil {
@@ -114,6 +106,7 @@ func (c *Controller) callCreate(
 	}
 	start := time.Now()
 	resp, err := c.driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, secrets))
+	c.readClaim(p)
 	known, classified := errors.AsType[*outcome.Error](err)
 	if classified && known.Outcome == outcome.Unchanged { // not sent
 		failed.Err = err
@@ -130,7 +123,7 @@ func (c *Controller) callCreate(
 	}
 	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)
 	if err == nil {
-		c.warnIfUnreachable(plan, pv, resp.GetVolume().GetAccessibleTopology())
+		c.warnIfUnreachable(p, pv, resp.GetVolume().GetAccessibleTopology())
 		return provisioning.Created{PV: pv, Handle: resp.GetVolume().GetVolumeId()}, provisioning.Failed{}
 	}
 	if unusable != "" {
@@ -144,11 +137,9 @@ func (c *Controller) callCreate(
 
 // warnIfUnreachable tells a living claim that no node can reach its new volume. That is saved all the same: some
 // drivers always put a copy beside its source, and would do so again.
-func (c *Controller) warnIfUnreachable(plan *provisioning.Plan, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
-	if c.reader.Unreachable(accessible) && !plan.ChosenByClass(accessible) {
-		if claim := c.informers.ClaimByUID(plan.Claim.UID); !provisioning.IsOrphaned(claim) {
-			c.events.Record(claim, provisioning.EventUnreachable(pv, accessible))
-		}
+func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
+	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) && !provisioning.IsOrphaned(p.cached) {
+		c.events.Record(p.cached, provisioning.EventUnreachable(pv, accessible))
 	}
 }
 
@@ -190,8 +181,8 @@ func (c *Controller) deleteUnused(
 func (c *Controller) unsetNode(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, node string,
 ) provisioning.Input {
-	if owner, ok := c.ownership.(interface{ GaveBack(claim types.UID) }); ok {
-		owner.GaveBack(claim.UID)
+	if c.contender != nil {
+		c.contender.GaveBack(claim.UID)
 	}
 	var removed bool
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}

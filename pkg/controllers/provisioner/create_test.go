@@ -177,7 +177,7 @@ func TestAlreadyExistsEndsOperationOfDeletedClaim(t *testing.T) {
 		w.driver.answers(append([]answer{noAnswer}, slices.Repeat([]answer{exists}, 10000)...)...)
 		w.put(fixture.Claim("c").UID("uid-of-c").Class("fast").For(driverName).Obj())
 		w.pass(24 * time.Hour)
-		if calls, most := len(w.driver.createCalls()), int(24*time.Hour/w.cfg.RetryMax)+10; calls > most {
+		if calls, most := len(w.driver.createCalls()), int(24*time.Hour/w.cfg.RetryMax+24*time.Hour/resync)+10; calls > most {
 			t.Errorf("%d calls in a day, want at most %d", calls, most)
 		}
 		if !w.recorded("c") {
@@ -202,13 +202,13 @@ func TestAlreadyExistsEndsOperationOfDeletedClaim(t *testing.T) {
 	})
 }
 
-// The backoff for a busy driver grows more slowly, but to the same limit.
+// The backoff for a busy driver grows more slowly, but to the same limit. The call at 900 s is that of a resync.
 func TestBusyDriverBacksOff(t *testing.T) {
 	inWorld(t, nil, func(_ *testing.T, w *world) {
 		w.driver.answers(always(aborted)...)
 		w.claim("c")
 		w.pass(20 * time.Minute)
-		w.calls(0, 1, 3, 5, 8, 13, 21, 32, 49, 75, 113, 171, 257, 387, 582, 874, 1174)
+		w.calls(0, 1, 3, 5, 8, 13, 21, 32, 49, 75, 113, 171, 257, 387, 582, 874, 900, 1174)
 	})
 }
 

@@ -36,7 +36,7 @@ func TestEachVolumeIsDeletedOnce(t *testing.T) {
 		w.api.lag(true) // the cache keeps the released PersistentVolume with the finalizer
 		w.pass(time.Second)
 		for range 5 {
-			w.tellAgain("pv")
+			w.api.tellAgain("persistentvolumes//pv")
 			w.pass(time.Second)
 		}
 		w.api.lag(false)
@@ -61,14 +61,6 @@ func TestCreateAndDeleteDoNotOverlap(t *testing.T) {
 		w.pass(time.Second)
 		w.deletes(1, false)
 	})
-}
-
-// tellAgain calls the handlers of a PersistentVolume again.
-func (w *world) tellAgain(name string) {
-	pv := w.api.PV(name)
-	for _, handler := range w.api.handlers.pv {
-		handler(pv, pv)
-	}
 }
 
 // edit changes an object like another client.
@@ -143,6 +135,8 @@ func TestDeletionSecretsFromAnnotations(t *testing.T) {
 	claim := func(uid string) *fixture.ClaimBuilder {
 		return fixture.Claim("c").UID(uid).Class("templated").For("other")
 	}
+	whole := claim("claim-uid").For(driverName).Annotation("example.com/key", "s").Obj() // the cache trims it once it is Bound
+	whole.Spec.VolumeName = "pv"
 	for name, tc := range map[string]struct {
 		claim           *corev1.PersistentVolumeClaim // nil: gone
 		name, namespace string
@@ -151,7 +145,8 @@ func TestDeletionSecretsFromAnnotations(t *testing.T) {
 		event           string
 	}{
 		"the claim is gone":            {nil, template, "default", true, 0, "without a secret"},
-		"the claim is cached":          {claim("claim-uid").Annotation("example.com/key", "s").Obj(), template, "default", true, 1, ""},
+		"the claim is cached":          {whole, template, "default", true, 1, ""},
+		"without its annotations":      {claim("claim-uid").Annotation("example.com/key", "s").Obj(), template, "default", true, 0, "without a secret"},
 		"without the annotation":       {claim("claim-uid").Obj(), template, "default", true, 0, "without a secret"},
 		"it was created anew":          {claim("another").Annotation("example.com/key", "s").Obj(), template, "default", true, 0, "without a secret"},
 		"the namespace cannot be told": {nil, "s", template, false, 0, "invalid tokens"},

@@ -41,28 +41,26 @@ func (c *Controller) mustFinish(state provisioning.State) bool {
 	return pending && !op.Recorded && c.mayCall() == nil
 }
 
-// finish tries once to finish the operation of the claim, without back-off. Saving a PersistentVolume needs no slot.
+// finish tries once to finish the operation of the claim, without back-off. Only a call counts as a worker.
 func (c *Controller) finish(work context.Context, uid types.UID) {
 	_, saves := c.states.get(uid).(provisioning.Unsaved)
 	if !saves {
-		release, ok := c.slots.acquire(work)
-		if !ok {
+		if c.busyWorkers.Acquire(work, 1) != nil {
 			return
 		}
-		defer release()
+		defer c.busyWorkers.Release(1)
 	}
-	c.withVolumeLock(work, uid, func(types.UID) {}, func() loop.Result {
-		state := c.states.get(uid)
-		_, unsaved := state.(provisioning.Unsaved)
+	c.withPass(work, uid, func(types.UID) {}, func(p *pass) loop.Result {
+		_, unsaved := p.state.(provisioning.Unsaved)
 		switch {
-		case !c.mustFinish(state), saves != unsaved: // a worker has changed the state; the next task continues
+		case !c.mustFinish(p.state), saves != unsaved: // a worker has changed the state; the next task continues
 		case unsaved:
-			return c.saveAgain(work, uid)
+			return c.saveAgain(work, p)
 		default:
 			if _, hadCall := c.calledAtStop.Load(uid); !hadCall {
-				defer c.releaseLimits(uid, loop.Done())
+				defer c.releaseLimits(p, loop.Done())
 				c.calledAtStop.Store(uid, true)
-				if c.syncLocked(work, uid) == loop.Wait() { // for the limit of its source
+				if c.sync(work, p) == loop.Wait() { // for the limit of its source
 					c.calledAtStop.Delete(uid)
 				}
 			}
@@ -76,12 +74,14 @@ func (c *Controller) finish(work context.Context, uid types.UID) {
 func (c *Controller) reportUnfinished(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	for _, uid := range c.states.where(provisioning.Outstanding) {
-		op, _ := provisioning.OperationOf(c.states.get(uid))
-		if op.Recorded || op.Progress.OrphanedSince.IsZero() && !provisioning.IsOrphaned(c.informers.ClaimByUID(uid)) {
+		p := c.newPass(uid) // no worker is left
+		op := p.operation()
+		if op.Recorded || op.Progress.OrphanedSince.IsZero() && !provisioning.IsOrphaned(p.cached) {
 			logger.Info("Left to the next process", "PVC", klog.KObj(op.Plan.Claim), "volume", op.Plan.VolumeName())
 			continue
 		}
 		const cause = "it was not finished before the stop, and is not recorded in a Lease"
-		c.report(withClaim(ctx, klog.KObj(op.Plan.Claim)), c.machine.LookFor(op.Plan, provisioning.ReportUnrecorded, cause))
+		report := c.machine.LookFor(op.Plan, provisioning.ReportUnrecorded, cause)
+		c.report(withClaim(ctx, klog.KObj(p.claim)), report, p.cached == nil)
 	}
 }

@@ -295,7 +295,7 @@ func TestForSourceOfDeletedClaims(t *testing.T) {
 	})
 }
 
-// During a stop no more operations run concurrently than there are workers, and each gets a slot.
+// During a stop no more operations run concurrently than there are workers, and each gets its turn.
 func TestStopKeepsToWorkers(t *testing.T) {
 	const claims, threads = 20, 2
 	inWorld(t, func(cfg *setup) { cfg.Operations, cfg.CreateWorkers = nil, threads }, func(t *testing.T, w *world) {
@@ -342,7 +342,7 @@ func TestStopAfterFinalError(t *testing.T) {
 		w.driver.answers(append([]answer{noAnswer}, slices.Repeat([]answer{final}, 100)...)...)
 		w.claim("c")
 		w.pass(1600 * time.Millisecond)
-		w.remove(w.live("c"))
+		w.api.vanish(keyOf(w.live("c"))) // an update would cause a call
 		if took := w.term(drainTime); took != 0 {
 			t.Errorf("the stop took %s", took)
 		}
@@ -421,7 +421,7 @@ func TestStopMakesOneMoreCall(t *testing.T) {
 		w.claim("living")
 		deleted := w.claim("deleted")
 		w.pass(100 * time.Millisecond)
-		w.remove(deleted)
+		w.api.vanish(keyOf(deleted)) // an update would cause a call
 		if took := w.term(drainTime); took > time.Second || len(w.driver.createCalls()) != 4 {
 			t.Errorf("the stop took %s, calls at %v", took, w.driver.at())
 		}
@@ -490,12 +490,11 @@ func TestNoCallAfterStop(t *testing.T) {
 	})
 }
 
-// If an operation ends while a task of the stop waits for a slot, the task does not start another one.
+// If an operation ends while a task of the stop waits for its turn, the task does not start another one.
 func TestStopStartsNoSecondOperation(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.CreateWorkers = 0 }, func(t *testing.T, w *world) { // one slot, and no worker
-		free, ok := w.c.slots.acquire(t.Context())
-		if !ok {
-			t.Fatal("no slot")
+	inWorld(t, func(cfg *setup) { cfg.CreateWorkers = 0 }, func(t *testing.T, w *world) { // room for one task, and no worker
+		if err := w.c.busyWorkers.Acquire(t.Context(), 1); err != nil {
+			t.Fatal(err)
 		}
 		claim := w.claim("c")
 		w.c.states.put(claim.UID, uncertain(claim))
@@ -503,7 +502,7 @@ func TestStopStartsNoSecondOperation(t *testing.T) {
 		go func() { defer close(ended); w.c.finish(t.Context(), claim.UID) }()
 		w.pass(time.Second)
 		w.c.states.put(claim.UID, nil)
-		free()
+		w.c.busyWorkers.Release(1)
 		<-ended
 		w.pass(time.Second)
 		if calls := w.driver.createCalls(); len(calls) != 0 {
@@ -602,7 +601,7 @@ func TestStopLeavesRecordedOperationOfDeletedClaim(t *testing.T) {
 		w.driver.answers(madeInBad)
 		w.claim("c")
 		w.pass(500 * time.Millisecond)
-		w.remove(w.live("c"))
+		w.api.vanish(keyOf(w.live("c"))) // an update would cause a call
 		if took := w.term(drainTime); took > time.Second || w.live("c") != nil || !w.recorded("c") {
 			t.Errorf("the stop took %s, claim %v, recorded %v", took, w.live("c"), w.recorded("c"))
 		}

@@ -133,11 +133,10 @@ func TestVolumeOfTerminatingPV(t *testing.T) {
 				w.driver.answers(answer{after: time.Second, code: map[bool]codes.Code{true: codes.DeadlineExceeded}[tc.seen], made: true})
 				claim := w.claim("c")
 				w.pass(500 * time.Millisecond)
-				w.put(tc.pv)
-				if !tc.seen {
-					w.api.mu.Lock()
-					delete(w.api.cached, key) // the cache lacks the PersistentVolume
-					w.api.mu.Unlock()
+				if tc.seen {
+					w.put(tc.pv)
+				} else {
+					w.api.putUnseen(tc.pv)
 				}
 				if tc.gone {
 					w.remove(claim)

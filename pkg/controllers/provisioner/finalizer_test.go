@@ -114,10 +114,7 @@ func TestDeletionWithoutPermissionForFinalizer(t *testing.T) {
 			inWorld(t, denying(tc.denied...), func(t *testing.T, w *world) {
 				w.put(tc.pv)
 				w.pass(time.Hour)
-				for range 10 { // as a resync does
-					w.onPV(w.api.PV("pv"), w.api.PV("pv"))
-					w.pass(time.Hour)
-				}
+				w.pass(10 * time.Hour) // with resyncs
 				w.deletes(tc.calls, true)
 				if told := w.events.having("Warning VolumeFailedDelete", tc.event); len(told) != 1 || len(w.events.having("Warning")) != 1 {
 					t.Errorf("events: %v", w.events.having())

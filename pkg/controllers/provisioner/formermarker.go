@@ -48,13 +48,11 @@ func (c *Controller) formerMarkerOf(claim *corev1.PersistentVolumeClaim) (former
 
 // syncFormerMarker removes the marker from the claim. If its volume may exist, it first records the operation in a
 // Lease, and the operation continues like any other of an earlier process.
-func (c *Controller) syncFormerMarker(
-	ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker,
-) loop.Result {
-	node := c.node
+func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, m formerMarker) loop.Result {
+	claim, node := p.cached, c.node
 	ours := m.UID == claim.UID && c.settings.Ours(claim) && (node == "" || m.Node == node)
 	if ours && claim.Spec.VolumeName == "" && c.reader.ProvisionedPV(claim) == nil {
-		if next, ok := c.recordMarked(ctx, claim, m); !ok {
+		if next, ok := c.recordMarked(ctx, p, m); !ok {
 			return next
 		}
 	}
@@ -77,10 +75,8 @@ func (c *Controller) syncFormerMarker(
 
 // recordMarked records the operation of a marked claim. Its request is planned again from the claim and its class. If
 // the operation cannot be recorded yet, it returns false and the result for the key.
-func (c *Controller) recordMarked(
-	ctx context.Context, claim *corev1.PersistentVolumeClaim, m formerMarker,
-) (loop.Result, bool) {
-	settings := c.settings
+func (c *Controller) recordMarked(ctx context.Context, p *pass, m formerMarker) (loop.Result, bool) {
+	claim, settings := p.cached, c.settings
 	settings.VolumeNameTemplate = volume.NameTemplate{} // pre-releases had none
 	volumeName, _ := settings.ClaimVolumeName(claim)
 	class := c.cache.Class(volume.ClassName(claim))
@@ -104,7 +100,7 @@ func (c *Controller) recordMarked(
 	defer cancel()
 	switch status := c.operations.Record(waiting, operations.Of(plan), func(error) {}); status.State {
 	case operations.Recorded, operations.Unprotected:
-		c.step(ctx, claim, provisioning.Recovered{
+		c.step(ctx, p, provisioning.Recovered{
 			Plan: plan, Unprotected: status.State == operations.Unprotected,
 			Progress: provisioning.Progress{RequestedAt: time.Now()},
 		})

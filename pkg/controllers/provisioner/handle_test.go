@@ -65,11 +65,8 @@ func TestHandleOf(t *testing.T) {
 // unseen stores an object that the cache does not have, because it has not caught up after a takeover.
 func (w *world) unseen(object *corev1.PersistentVolume) {
 	w.Helper()
-	w.put(object)
-	w.api.mu.Lock()
-	defer w.api.mu.Unlock()
-	delete(w.api.cached, keyOf(object))
-	w.api.old = true
+	w.api.putUnseen(object)
+	w.api.setOld(true)
 }
 
 // A volume that cannot be used is deleted only if no PersistentVolume has it according to the API server. If one has it, the operation

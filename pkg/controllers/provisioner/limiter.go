@@ -212,25 +212,6 @@ func (s *keyState) remove(uid types.UID) {
 	s.retries, s.firstCalls = slices.DeleteFunc(s.retries, is), slices.DeleteFunc(s.firstCalls, is)
 }
 
-// slots is a semaphore. It limits the claims that workers and the tasks of a stop process concurrently.
-type slots chan struct{}
-
-// newSlots returns n slots, at least one.
-func newSlots(n int) slots { return make(slots, max(1, n)) }
-
-// acquire blocks until a slot is free. It returns false if ctx ends first.
-func (s slots) acquire(ctx context.Context) (release func(), ok bool) {
-	if ctx.Err() != nil {
-		return nil, false
-	}
-	select {
-	case s <- struct{}{}:
-		return func() { <-s }, true
-	case <-ctx.Done():
-		return nil, false
-	}
-}
-
 // acquireLimits reports whether the limits allow the next call of the operation now. If not, the claim is queued when
 // they do.
 func (c *Controller) acquireLimits(
@@ -247,11 +228,11 @@ func (c *Controller) acquireLimits(
 
 // releaseLimits releases what acquireLimits has acquired, unless the claim waits for a limit. next is the
 // result of processing the claim.
-func (c *Controller) releaseLimits(uid types.UID, next loop.Result) {
+func (c *Controller) releaseLimits(p *pass, next loop.Result) {
 	if next == loop.Wait() {
 		return
 	}
-	op, _ := provisioning.OperationOf(c.states.get(uid))
+	uid, op := p.uid, p.operation()
 	// An operation counts as busy for at most RetryMax, so that a driver which never finishes it does not block other
 	// claims.
 	busyFor := time.Until(op.BusySince.Add(c.retryMax))

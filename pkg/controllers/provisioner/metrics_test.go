@@ -278,7 +278,7 @@ func TestSeriesAreDeletedWithClaims(t *testing.T) {
 		}
 		w.remove(w.live("missing"))
 		w.remove(w.live("one"))
-		w.pass(time.Hour)
+		w.pass(time.Minute) // a resync would count the other claim again
 		if diff := cmp.Diff(map[string]string{"fast,Recipe": "2"}, failed()); diff != "" {
 			t.Errorf("with one claim left (-want +got):\n%s", diff)
 		}

@@ -190,11 +190,10 @@ func TestNodeConfirmsBeforeTakingClaim(t *testing.T) {
 				claim := fixture.Claim("c").UID("u").Class("fast").For(driverName).Finalizer("example.com/held").Obj()
 				changed := claim.DeepCopy()
 				change(changed)
-				key := keyOf(claim)
-				w.api.mu.Lock()
-				w.api.objects[key], w.api.cached[key] = changed, claim
-				w.api.mu.Unlock()
-				w.c.onClaim(nil, claim)
+				w.api.lag(true)
+				w.put(claim)
+				w.api.putUnseen(changed)
+				w.api.showNext()
 				w.pass(time.Minute)
 				if got := w.api.wrote("update persistentvolumeclaims"); got != 0 {
 					t.Errorf("%d writes of the claim: %v", got, w.live("c").ObjectMeta)
@@ -219,9 +218,7 @@ func TestClaimsOfOtherNodesAreNotRead(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, onNode, func(t *testing.T, w *world) {
-				w.api.mu.Lock()
-				w.api.old = true
-				w.api.mu.Unlock()
+				w.api.setOld(true)
 				var reads atomic.Int32
 				w.api.failing(func(verb, resource, _ string) error {
 					if verb == "get" && (resource == "persistentvolumeclaims" || resource == "persistentvolumes") {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -22,14 +21,15 @@ import (
 
 // resumeRecovered makes the operation of an earlier process the state of its claim. pv has the name of its volume; nil
 // for none.
-func (c *Controller) resumeRecovered(ctx context.Context, op operations.Operation, pv *corev1.PersistentVolume) {
+func (c *Controller) resumeRecovered(ctx context.Context, p *pass, op operations.Operation, pv *corev1.PersistentVolume) {
 	in := provisioning.Recovered{Plan: op.Plan(), Progress: op.Progress, Takeover: op.Takeover}
-	claim := c.informers.ClaimByUID(op.Claim.UID)
+	claim := p.cached
 	if claim != nil {
 		in.Plan.Claim.ResourceVersion, in.Plan.Claim.CreationTimestamp = claim.ResourceVersion, claim.CreationTimestamp
 	}
+	p.claim = in.Plan.Claim
 	logger := klog.FromContext(ctx)
-	if c.endsOperation(pv, claim) {
+	if c.instance.EndsOperation(pv, claim) {
 		in.PV = pv.Name
 		c.endForeignRecords(pv)
 	}
@@ -41,13 +41,7 @@ func (c *Controller) resumeRecovered(ctx context.Context, op operations.Operatio
 			"driver", op.Driver, "volume", op.VolumeName, "unattended", op.Progress.Unattended)
 		defer c.recovered.drop(op.Claim.UID)
 	}
-	c.step(ctx, in.Plan.Claim, in)
-}
-
-// endsOperation reports whether pv, which has the name of an operation's volume, ends it. Its claimRef does not matter:
-// tools move volumes between claims. pv and claim are nil if they do not exist.
-func (c *Controller) endsOperation(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
-	return c.isOwnPV(pv) && (provisioning.IsOrphaned(claim) || !isStranded(pv))
+	c.step(ctx, p, in)
 }
 
 // mustEnd returns the input for an operation that must not be continued, else nil.
@@ -69,20 +63,20 @@ func (c *Controller) mustEnd(ctx context.Context, plan *provisioning.Plan) provi
 }
 
 // syncOpen continues an open operation as its claim wants it now.
-func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loop.Result {
+func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncertain) loop.Result {
 	recorded := s.Plan
 	if in := c.mustEnd(ctx, recorded); in != nil {
-		return c.step(ctx, recorded.Claim, in)
+		return c.step(ctx, p, in)
 	}
-	claim, claimErr := c.currentClaim(ctx, recorded.Claim)
+	claim, claimErr := c.currentClaim(ctx, p)
 	pv, pvErr := c.currentPV(ctx, recorded.VolumeName())
 	if err := errors.Join(claimErr, pvErr); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot continue the operation, trying again", "volume", recorded.VolumeName())
 		return loop.Requeue()
 	}
-	if c.endsOperation(pv, claim) {
+	if c.instance.EndsOperation(pv, claim) {
 		c.endForeignRecords(pv)
-		return c.step(ctx, recorded.Claim, provisioning.PVExists{Name: pv.Name})
+		return c.step(ctx, p, provisioning.PVExists{Name: pv.Name})
 	}
 	class := c.reader.ServedClass(recorded.Class.Name)
 	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.node)}
@@ -90,13 +84,12 @@ func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loo
 	case in.Standing == provisioning.Orphaned:
 		in.Changed = recorded.ClassChanged(class)
 	case in.Standing == provisioning.WaitingForNode:
-		return c.awaitNode(ctx, claim, class)
+		return c.awaitNode(ctx, p, claim, class)
 	case in.Standing == provisioning.Living && c.stillBlocked(ctx, s.Blocked, claim, class):
 		return loop.Requeue()
 	}
 
-	a := &attempt{claim: recorded.Claim, start: time.Now()}
-	ctx, span := c.claimSpan(ctx, spanProvision, a.claim)
+	ctx, span := c.claimSpan(ctx, spanProvision, p)
 	defer span.End()
 	if in.Standing == provisioning.Living && class != nil {
 		reading, cancel := loop.UntilStop(ctx, 0)
@@ -112,31 +105,21 @@ func (c *Controller) syncOpen(ctx context.Context, s provisioning.Uncertain) loo
 	if in.Err != nil {
 		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
 	}
-	return c.stepAttempt(ctx, a, in)
+	return c.step(ctx, p, in)
 }
 
 // awaitNode keeps the open operation of a claim that waits for a node. In node deployment this node contends for it
 // again.
 func (c *Controller) awaitNode(
-	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+	ctx context.Context, p *pass, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) loop.Result {
-	next := c.step(ctx, claim, provisioning.Observed{Standing: provisioning.WaitingForNode})
+	next := c.step(ctx, p, provisioning.Observed{Standing: provisioning.WaitingForNode})
 	if c.ownership != nil && class != nil {
 		if _, _, contend := c.ownership.Own(ctx, claim, class); contend != loop.Done() {
 			return contend
 		}
 	}
 	return next
-}
-
-// currentClaim returns the claim from the cache or, until that has caught up, from the API server; nil if it is gone.
-func (c *Controller) currentClaim(
-	ctx context.Context, known *corev1.PersistentVolumeClaim,
-) (*corev1.PersistentVolumeClaim, error) {
-	if c.cache.CaughtUp(cluster.Claims) {
-		return c.informers.ClaimByUID(known.UID), nil
-	}
-	return c.reader.Claim(ctx, known.Namespace, known.Name, known.UID)
 }
 
 // currentPV is currentClaim for a PersistentVolume.
@@ -148,36 +131,36 @@ func (c *Controller) currentPV(ctx context.Context, name string) (*corev1.Persis
 }
 
 // prepareRetry gets everything ready for a further call of an open operation.
-func (c *Controller) prepareRetry(ctx context.Context, a *attempt, call provisioning.PrepareCall) provisioning.Input {
-	op, _ := provisioning.OperationOf(c.states.get(a.claim.UID))
+func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisioning.PrepareCall) provisioning.Input {
+	op := p.operation()
 	if op.Recovered {
-		class, claim := c.cache.Class(call.Plan.Class.Name), c.informers.ClaimByUID(a.claim.UID)
-		if cause := c.settings.SecretsChanged(call.Plan, class, claim, c.translator); cause != "" {
+		class := c.cache.Class(call.Plan.Class.Name)
+		if cause := c.settings.SecretsChanged(call.Plan, class, p.cached, c.translator); cause != "" {
 			trace.Fail(ctx, errors.New(cause))
 			klog.FromContext(ctx).Info("Cannot resume the operation of an earlier process",
 				"volume", call.Plan.VolumeName(), "reason", cause)
-			c.metrics.attemptFailed(a.claim, provisioning.ReasonClassMissing)
+			c.metrics.attemptFailed(p.claim, provisioning.ReasonClassMissing)
 			return provisioning.Stuck{Cause: cause}
 		}
 	}
 	plan, err := c.withFullTopology(ctx, call.Plan)
 	if err == nil {
-		if !c.acquireLimits(ctx, a.claim, op) {
-			a.next = loop.Wait()
+		if !c.acquireLimits(ctx, p.claim, op) {
+			p.next = loop.Wait()
 			return nil
 		}
-		c.events.Record(a.claim, provisioning.EventProvisioning(a.claim))
-		a.secret, err = c.prepare(ctx, plan, nil, true)
+		c.events.Record(p.claim, provisioning.EventProvisioning(p.claim))
+		p.secret, err = c.prepare(ctx, plan, nil, true)
 	}
 	switch {
 	case errors.Is(err, errStopped):
-		a.next = loop.Requeue()
+		p.next = loop.Requeue()
 		return nil
 	case err != nil:
-		return c.reportFailure(ctx, provisioning.Failed{Claim: a.claim, Err: err})
+		return c.reportFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err})
 	}
 	if call.Changed {
-		c.claims.Forget(a.claim.UID)
+		c.claims.Forget(p.uid)
 	}
 	return provisioning.Retried{Plan: plan, Replaces: call.Replaces, Changed: call.Changed}
 }

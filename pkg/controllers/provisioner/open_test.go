@@ -285,7 +285,7 @@ func TestOldestOfTooManyOrphansEnds(t *testing.T) {
 			op, _ := provisioning.OperationOf(uncertain(claim))
 			op.Recorded, op.Progress.OrphanedSince = true, time.Now()
 			w.c.states.put(claim.UID, provisioning.Uncertain{Operation: op})
-			w.c.step(t.Context(), claim, nil)
+			w.c.step(t.Context(), w.c.newPass(claim.UID), nil)
 		}
 		if w.pass(2 * time.Second); w.leaseOf("c") != nil {
 			t.Error("the oldest has not ended")

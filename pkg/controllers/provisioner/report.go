@@ -14,10 +14,10 @@ import (
 
 // report tells the administrator to look for a volume. The event is on the Lease if the claim is gone, whose namespace
 // may be gone too.
-func (c *Controller) report(ctx context.Context, r provisioning.Report) {
+func (c *Controller) report(ctx context.Context, r provisioning.Report, claimGone bool) {
 	claim := r.Plan.Claim
 	c.logReport(ctx, r, r.Plan.VolumeName(), r.Plan.Class.Name, r.Plan.SelectedNode)
-	if lease := c.operations.LeaseOf(claim.UID); lease != nil && c.informers.ClaimByUID(claim.UID) == nil {
+	if lease := c.operations.LeaseOf(claim.UID); lease != nil && claimGone {
 		c.leaseEvents.Event(lease, r.Event.Type, r.Event.Reason, text.Cut(r.Event.Message, text.MaxEventBytes))
 		return
 	}

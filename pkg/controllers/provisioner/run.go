@@ -91,17 +91,18 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		}
 		// An open operation learns of the deletion at its next attempt, unless it waits for a node.
 		state := c.states.get(old.UID)
-		if op, open := provisioning.OperationOf(state); state != nil && !open || !op.Progress.WaitingSince.IsZero() {
+		if op, found := provisioning.OperationOf(state); state != nil && !found || !op.Progress.WaitingSince.IsZero() {
 			c.claims.Add(old.UID)
 		}
-		c.forgetEvents(old.UID)
+		c.forgetEvents(old.UID, state, nil)
 		return
 	}
+	state := c.states.get(now.UID)
 	if now.Spec.VolumeName != "" {
-		c.forgetEvents(now.UID)
+		c.forgetEvents(now.UID, state, now)
 	}
 	_, marked := c.formerMarkerOf(now)
-	if marked || c.states.get(now.UID) != nil ||
+	if marked || state != nil ||
 		(now.Spec.VolumeName == "" && c.settings.Ours(now) && !c.isOfOtherNode(now)) {
 		c.claims.Add(now.UID)
 	}
@@ -115,8 +116,8 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 		return false
 	}
 	c.ownership.Forget(claim.UID)
-	if owner, ok := c.ownership.(takenListener); ok {
-		owner.Taken(claim)
+	if c.contender != nil {
+		c.contender.Taken(claim)
 	}
 	c.metrics.ignored(claim, provisioning.IgnoredNode)
 	return true

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -16,175 +15,113 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// errNameTaken means that the volume of an orphaned operation can get no PersistentVolume.
-var errNameTaken = errors.New("a PersistentVolume with its name has another volume")
-
 // savePV creates the PersistentVolume of the claim's operation.
-func (c *Controller) savePV(ctx context.Context, claim *corev1.PersistentVolumeClaim) provisioning.Input {
-	s, ok := c.states.get(claim.UID).(provisioning.Unsaved)
+func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
+	s, ok := p.state.(provisioning.Unsaved)
 	if !ok {
 		return nil
 	}
-	orphaned, err := c.isOrphaned(ctx, s)
-	if err == nil && orphaned {
-		err = c.checkHandleFree(ctx, s)
-	}
-	pv := s.PV
-	if s.Retains(orphaned) {
-		pv = pv.DeepCopy()
-		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
-		pv.Finalizers, _ = cluster.RemoveFinalizer(pv.Finalizers, wellknown.FinalizerPV)
-	}
+	orphaned, err := c.isOrphaned(ctx, p, s)
+	var in provisioning.Input = provisioning.PVRefused{Err: err}
 	if err == nil {
-		err = c.createPV(ctx, pv, orphaned)
+		in = c.createPV(ctx, p, s, orphaned)
 	}
-	if err != nil {
-		return c.saveFailed(ctx, s, orphaned, err)
+	if _, exists := in.(provisioning.PVExists); !exists {
+		c.saveFailed(ctx, s, in)
+		return in
 	}
-	klog.FromContext(ctx).V(2).Info("Saved PersistentVolume", "PV", klog.KObj(pv))
-	in := c.saved(s)
-	in.Retained, in.Orphaned = pv != s.PV, orphaned
-	return in
+	klog.FromContext(ctx).V(2).Info("Saved PersistentVolume", "PV", klog.KObj(s.PV))
+	c.readClaim(p)
+	saved := c.saved(p, s)
+	saved.Retained, saved.Orphaned = s.Retains(orphaned), orphaned
+	return saved
 }
 
-// isOrphaned reports whether the claim has no use for the PersistentVolume. If that decides about data, it asks the API
-// server.
-func (c *Controller) isOrphaned(ctx context.Context, s provisioning.Unsaved) (_ bool, err error) {
-	known := s.Plan.Claim
-	claim := c.informers.ClaimByUID(known.UID)
-	if s.Progress.Unattended {
-		claim, err = c.reader.Claim(ctx, known.Namespace, known.Name, known.UID)
-		return err == nil && provisioning.IsOrphaned(claim), err
+// isOrphaned is Unsaved.IsOrphaned. It asks the API server if that decides about data, or if the cache of a new leader
+// may not have the claim yet.
+func (c *Controller) isOrphaned(ctx context.Context, p *pass, s provisioning.Unsaved) (bool, error) {
+	if !s.Progress.Unattended && (p.cached != nil || p.caughtUp) {
+		return s.IsOrphaned(p.cached), nil
 	}
-	if claim == nil { // the cache of a new leader may not have it yet
-		if claim, err = c.currentClaim(ctx, known); err != nil {
-			return false, err
+	claim, err := c.liveClaim(ctx, p)
+	return err == nil && s.IsOrphaned(claim), err
+}
+
+// createPV creates the PersistentVolume, and returns the result.
+func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
+	refused := provisioning.PVRefused{Orphaned: orphaned}
+	if orphaned { // it would be released at once, and take the volume of another one with it
+		others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
+		if len(others) > 0 {
+			return provisioning.VolumeInUse{Err: provisioning.InUseBy(others[0].Name, s.Handle)}
+		}
+		if refused.Err = err; err != nil {
+			return refused
 		}
 	}
-	boundToIt := claim != nil && claim.DeletionTimestamp == nil && claim.Spec.VolumeName == s.PV.Name
-	return provisioning.IsOrphaned(claim) && !boundToIt, nil
-}
-
-// checkHandleFree returns provisioning.ErrVolumeInUse if a PersistentVolume with another name has the volume.
-func (c *Controller) checkHandleFree(ctx context.Context, s provisioning.Unsaved) error {
-	others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
-	if len(others) > 0 {
-		return provisioning.InUseBy(others[0].Name, s.Handle)
+	pv := s.ToSave(orphaned)
+	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
+	switch refused.Err = err; {
+	case err == nil:
+		return provisioning.PVExists{Name: pv.Name}
+	case !apierrors.IsAlreadyExists(err):
+		refused.Invalid, refused.Unwanted = apierrors.IsInvalid(err), c.isUnwanted(ctx, p, s, err)
+		return refused
 	}
-	return err
+	live, readErr := c.reader.PV(ctx, pv.Name)
+	if live != nil {
+		return c.instance.CompareExisting(pv, live, orphaned)
+	}
+	if readErr != nil {
+		refused.Err = fmt.Errorf("%w; and %w", err, readErr)
+	}
+	return refused
 }
 
-// saveFailed counts a PersistentVolume that is not saved, and returns the input for the error.
-func (c *Controller) saveFailed(
-	ctx context.Context, s provisioning.Unsaved, orphaned bool, err error,
-) provisioning.Input {
-	trace.Fail(ctx, err)
+// saveFailed logs and counts a PersistentVolume that is not saved.
+func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, result provisioning.Input) {
 	c.metrics.saveFailed.Inc()
-	switch {
-	case errors.Is(err, provisioning.ErrVolumeInUse):
+	retry := func(err error) {
+		trace.Fail(ctx, err)
+		klog.FromContext(ctx).Error(err, "Cannot save PersistentVolume, trying again", "PV", klog.KObj(s.PV))
+	}
+	switch result := result.(type) {
+	case provisioning.PVRefused:
+		retry(result.Err)
+	case provisioning.VolumeExtra:
+		retry(result.Err)
+	case provisioning.VolumeInUse:
+		trace.Fail(ctx, result.Err)
 		c.metrics.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
-		return provisioning.VolumeInUse{Err: err}
-	case errors.Is(err, errNameTaken):
-		return provisioning.Abandoned{
-			Reason: provisioning.ReportFailed, Cause: fmt.Sprintf("its handle is %q, and %v", s.Handle, err),
-		}
-	}
-	klog.FromContext(ctx).Error(err, "Cannot save PersistentVolume, trying again", "PV", klog.KObj(s.PV))
-	if errors.Is(err, provisioning.ErrExtraVolume) {
-		return provisioning.VolumeExtra{Err: err}
-	}
-	return provisioning.PVRefused{
-		Err: err, Unwanted: c.isUnwanted(ctx, s, err), Invalid: apierrors.IsInvalid(err), Orphaned: orphaned,
+	case provisioning.Abandoned:
+		trace.Fail(ctx, errors.New(result.Cause))
 	}
 }
 
 // saved counts a saved PersistentVolume and returns the input for it.
-func (c *Controller) saved(s provisioning.Unsaved) provisioning.PVExists {
+func (c *Controller) saved(p *pass, s provisioning.Unsaved) provisioning.PVExists {
 	c.operations.VolumeSaved(s.PV.Name)
 	c.metrics.saved(s.Plan)
-	return provisioning.PVExists{Name: s.PV.Name, Claim: c.informers.ClaimByUID(s.Plan.Claim.UID)}
+	return provisioning.PVExists{Name: s.PV.Name, Claim: p.cached}
 }
 
-// isUnwanted reports whether a PersistentVolume that the API server has rejected with err would be deleted at once with
-// its volume: the claim is deleted according to the API server, and the reclaim policy is Delete. It returns false if
-// err is temporary or the PersistentVolume exists.
-func (c *Controller) isUnwanted(ctx context.Context, s provisioning.Unsaved, err error) bool {
+// isUnwanted is Unsaved.IsUnwanted for a PersistentVolume that the API server has rejected with err. It returns false
+// if err is temporary, if the PersistentVolume exists, or if that is unknown.
+func (c *Controller) isUnwanted(ctx context.Context, p *pass, s provisioning.Unsaved, err error) bool {
 	// A 404 for a create comes from something in front of the API server, which would also report the claim as gone.
-	if !apierr.Refused(err) || apierrors.IsNotFound(err) ||
-		s.PV.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
+	if !apierr.Refused(err) || apierrors.IsNotFound(err) {
 		return false
 	}
-	claim, err := c.reader.Claim(ctx, s.Plan.Claim.Namespace, s.Plan.Claim.Name, s.Plan.Claim.UID)
-	if err != nil || (claim != nil && claim.DeletionTimestamp == nil) {
+	if claim, err := c.liveClaim(ctx, p); err != nil || !s.IsUnwanted(claim) {
 		return false
 	}
 	// An earlier request may have succeeded although its response was lost.
 	pv, err := c.reader.PV(ctx, s.PV.Name)
 	return err == nil && pv == nil
-}
-
-// createPV creates the PersistentVolume. It also returns nil if the PersistentVolume exists already, for the same claim
-// and volume.
-func (c *Controller) createPV(ctx context.Context, pv *corev1.PersistentVolume, orphaned bool) error {
-	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
-	if !apierrors.IsAlreadyExists(err) {
-		return err
-	}
-	live, readErr := c.reader.PV(ctx, pv.Name)
-	switch {
-	case readErr != nil:
-		return fmt.Errorf("%w; and %w", err, readErr)
-	case live == nil:
-		return err
-	}
-	return c.compareExisting(pv, live, orphaned)
-}
-
-// compareExisting returns nil if live, which has the name of pv, stands for it. Otherwise the error says what becomes
-// of the volume of pv.
-func (c *Controller) compareExisting(pv, live *corev1.PersistentVolume, orphaned bool) error {
-	reader := c.reader
-	handle, liveHandle := reader.HandleOf(pv), reader.HandleOf(live)
-	sameClaim := c.settings.IsVolumeOf(live, pv.Spec.ClaimRef.UID, "", reader.Translator)
-	deleted := live.DeletionTimestamp != nil
-	// An in-tree source may not keep the handle as the driver has returned it.
-	sameVolume := liveHandle == handle || sameClaim && (live.Spec.CSI == nil || pv.Spec.CSI == nil)
-	switch {
-	case liveHandle == "" && !sameClaim: // of another driver
-	case reader.OnOtherNode(live) && isAccessible(pv, reader.NodeTopology):
-		return fmt.Errorf("%w: PersistentVolume %s is on another node", provisioning.ErrExtraVolume, pv.Name)
-	case sameVolume && sameClaim && !deleted:
-		return nil
-	case sameVolume && sameClaim && !orphaned && isStranded(live):
-		return fmt.Errorf("PersistentVolume %s is being deleted and its volume is not", pv.Name)
-	case sameVolume:
-		return fmt.Errorf("%w: PersistentVolume %s is being deleted or for another claim",
-			provisioning.ErrVolumeInUse, pv.Name)
-	case orphaned:
-		return errNameTaken
-	case sameClaim && !deleted:
-		return fmt.Errorf("%w: PersistentVolume %s has the handle %q, not %q",
-			provisioning.ErrExtraVolume, pv.Name, liveHandle, handle)
-	}
-	return fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted", pv.Name)
-}
-
-// isAccessible reports whether the node with that topology is known to reach the volume.
-func isAccessible(pv *corev1.PersistentVolume, node *csi.Topology) bool {
-	accessible, err := topology.Accessible(pv.Spec.NodeAffinity, node)
-	return err == nil && accessible
-}
-
-// isStranded reports whether a volume loses its PersistentVolume although nobody has retained it. Its claim needs
-// another one.
-func isStranded(pv *corev1.PersistentVolume) bool {
-	return volume.DeletedWithoutVolume(pv) && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 }
 
 // withGrantedFinalizers returns a copy of the PersistentVolume without the protection finalizer if this service account
@@ -200,10 +137,8 @@ func (c *Controller) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.
 
 // deleteUnsaved deletes a volume that gets no PersistentVolume. extra is true if another process has created a volume
 // for the claim.
-func (c *Controller) deleteUnsaved(
-	ctx context.Context, claim *corev1.PersistentVolumeClaim, extra bool,
-) provisioning.Input {
-	s, ok := c.states.get(claim.UID).(provisioning.Unsaved)
+func (c *Controller) deleteUnsaved(ctx context.Context, p *pass, extra bool) provisioning.Input {
+	s, ok := p.state.(provisioning.Unsaved)
 	if !ok {
 		return nil
 	}
@@ -228,9 +163,9 @@ func (c *Controller) deleteUnsaved(
 
 // syncUnsaved processes a key of the queue of unsaved PersistentVolumes. The key is the UID of the claim.
 func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result {
-	return c.withVolumeLock(ctx, uid, c.unsaved.Add, func() loop.Result {
-		next := c.saveAgain(ctx, uid)
-		if _, unsaved := c.states.get(uid).(provisioning.Unsaved); unsaved {
+	return c.withPass(ctx, uid, c.unsaved.Add, func(p *pass) loop.Result {
+		next := c.saveAgain(ctx, p)
+		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
 			return next
 		}
 		if next != loop.Done() { // the queue of claims continues
@@ -241,39 +176,38 @@ func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result
 }
 
 // saveAgain tries again to save the PersistentVolume of the claim, if it is unsaved.
-func (c *Controller) saveAgain(ctx context.Context, uid types.UID) loop.Result {
-	s, ok := c.states.get(uid).(provisioning.Unsaved)
+func (c *Controller) saveAgain(ctx context.Context, p *pass) loop.Result {
+	s, ok := p.state.(provisioning.Unsaved)
 	if !ok {
 		return loop.Done()
 	}
-	claim := s.Plan.Claim
-	ctx, span := c.claimSpan(ctx, spanSave, claim)
+	ctx, span := c.claimSpan(ctx, spanSave, p)
 	defer span.End()
 	if in := c.mustEnd(ctx, s.Plan); in != nil {
-		return c.step(ctx, claim, in)
+		return c.step(ctx, p, in)
 	}
-	return c.step(ctx, claim, c.savePV(ctx, claim))
+	return c.step(ctx, p, c.savePV(ctx, p))
 }
 
 // PVExists must be called before a PersistentVolume is deleted. It ends the operation of its volume, which would create
 // the volume or the PersistentVolume again afterwards. The caller holds the lock of the volume.
 func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) {
-	if pv.Spec.ClaimRef == nil || !c.isOwnPV(pv) {
+	if pv.Spec.ClaimRef == nil || !c.instance.Owns(pv) {
 		return
 	}
 	c.operations.VolumeSaved(pv.Name)
 	uid := pv.Spec.ClaimRef.UID
-	state := c.states.get(uid)
-	open, isOpen := state.(provisioning.Uncertain)
-	unsaved, isUnsaved := state.(provisioning.Unsaved)
+	p := c.newPass(uid)
+	open, isOpen := p.state.(provisioning.Uncertain)
+	unsaved, isUnsaved := p.state.(provisioning.Unsaved)
 	switch op, recovered := c.recovered.get(uid); {
 	case isOpen && open.Plan.VolumeName() == pv.Name:
-		c.step(ctx, open.Plan.Claim, provisioning.PVExists{Name: pv.Name})
+		c.step(ctx, p, provisioning.PVExists{Name: pv.Name})
 	case isUnsaved && unsaved.PV.Name == pv.Name &&
 		c.settings.IsVolumeOf(pv, uid, provisioning.CSIHandle(unsaved.PV), c.translator):
-		c.step(ctx, unsaved.Plan.Claim, c.saved(unsaved))
-	case recovered && op.VolumeName == pv.Name && !provisioning.Outstanding(state):
-		c.resumeRecovered(ctx, op, pv)
+		c.step(ctx, p, c.saved(p, unsaved))
+	case recovered && op.VolumeName == pv.Name && !provisioning.Outstanding(p.state):
+		c.resumeRecovered(ctx, p, op, pv)
 	default:
 		return
 	}

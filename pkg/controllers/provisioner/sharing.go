@@ -55,7 +55,7 @@ func (c *Controller) checkUnused(ctx context.Context, handle string, plan *provi
 	if err != nil {
 		return err
 	}
-	if c.isOwnPV(pv) {
+	if c.instance.Owns(pv) {
 		others = append(others, c.reader.VolumeOf(pv))
 	}
 	if err := provisioning.CheckUnused(doomed, others); err != nil {

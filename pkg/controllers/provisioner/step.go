@@ -4,78 +4,68 @@ import (
 	"context"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// attempt has the data of one pass through the state machine that is not part of the state.
-type attempt struct {
-	claim  *corev1.PersistentVolumeClaim
-	start  time.Time
-	secret *corev1.Secret // nil for none
-	next   loop.Result    // for the claim's key
-}
-
-// step changes the state of the claim according to the input, executes the resulting actions, and returns the result
-// for the claim's key. A nil input changes nothing.
-func (c *Controller) step(ctx context.Context, claim *corev1.PersistentVolumeClaim, in provisioning.Input) loop.Result {
-	return c.stepAttempt(ctx, &attempt{claim: claim, start: time.Now()}, in)
-}
-
-func (c *Controller) stepAttempt(ctx context.Context, a *attempt, in provisioning.Input) loop.Result {
-	uid := a.claim.UID
+// step changes the state of the claim according to the input, and executes the resulting actions until one has no
+// result. It returns the result for the claim's key.
+func (c *Controller) step(ctx context.Context, p *pass, in provisioning.Input) loop.Result {
+	p.next = loop.Done()
 	for in != nil {
-		state, actions := c.machine.Step(c.states.get(uid), in, time.Now())
-		c.states.put(uid, state)
+		var actions []provisioning.Action
+		p.state, actions = c.machine.Step(p.state, in, time.Now())
+		c.states.put(p.uid, p.state)
 		in = nil
 		for _, action := range actions {
-			in = c.execute(ctx, a, action)
+			in = c.execute(ctx, p, action)
 		}
 	}
-	if op, open := provisioning.OperationOf(c.states.get(uid)); open {
-		c.operations.SetProgress(uid, op.Progress)
+	if op, found := provisioning.OperationOf(p.state); found {
+		c.operations.SetProgress(p.uid, op.Progress)
 	}
 	if oldest, evicted := c.states.evictOrphan(); evicted {
 		c.claims.Add(oldest)
 	}
-	return a.next
+	return p.next
 }
 
-// execute executes an action and returns its result, which is the next input; nil for none.
-func (c *Controller) execute(ctx context.Context, a *attempt, action provisioning.Action) provisioning.Input {
+// execute executes an action and returns its result, which is the next input; nil for none. No action calls step.
+func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.Action) provisioning.Input {
 	switch action := action.(type) {
 	case provisioning.RecordOperation:
-		return c.recordOperation(ctx, a.claim)
+		if _, first := p.state.(provisioning.Beginning); first {
+			return c.recordOperation(ctx, p)
+		}
+		return c.recordChanges(ctx, p.operation())
 	case provisioning.WithdrawOperation:
-		c.operations.Withdraw(a.claim.UID)
+		c.operations.Withdraw(p.uid)
 	case provisioning.EndOperation:
-		c.operations.EndAt(a.claim.UID, action.HoldUntil)
+		c.operations.EndAt(p.uid, action.HoldUntil)
 	case provisioning.PrepareCall:
-		return c.prepareRetry(ctx, a, action)
+		return c.prepareRetry(ctx, p, action)
 	case provisioning.CreateVolume:
-		return c.createVolume(ctx, a)
+		return c.createVolume(ctx, p)
 	case provisioning.SavePV:
-		in := c.savePV(ctx, a.claim)
+		in := c.savePV(ctx, p)
 		if _, refused := in.(provisioning.PVRefused); refused {
-			c.metrics.attemptFailed(a.claim, provisioning.ReasonNotSaved)
+			c.metrics.attemptFailed(p.claim, provisioning.ReasonNotSaved)
 		}
 		return in
 	case provisioning.DeleteVolume:
-		return c.deleteUnsaved(ctx, a.claim, action.Extra)
+		return c.deleteUnsaved(ctx, p, action.Extra)
 	case provisioning.UnsetNode:
-		return c.unsetNode(ctx, a.claim, action.Node)
+		return c.unsetNode(ctx, p.claim, action.Node)
 	case provisioning.ReleaseSource:
 		c.sources.release(ctx, action.Plan)
 	case provisioning.RecordEvent:
-		c.events.Record(a.claim, action.Event)
+		c.events.Record(p.claim, action.Event)
 	case provisioning.Report:
-		c.report(ctx, action)
+		c.report(ctx, action, p.cached == nil)
 	case provisioning.Requeue:
-		a.next = requeue(action)
+		p.next = requeue(action)
 	}
 	return nil
 }
@@ -92,20 +82,19 @@ func requeue(r provisioning.Requeue) loop.Result {
 }
 
 // notNeeded drops the state of a claim that needs no volume.
-func (c *Controller) notNeeded(ctx context.Context, state provisioning.State) loop.Result {
-	if state == nil {
+func (c *Controller) notNeeded(ctx context.Context, p *pass) loop.Result {
+	if p.state == nil {
 		return loop.Done()
 	}
-	claim := provisioning.ClaimOf(state)
 	if c.ownership != nil {
-		c.ownership.Forget(claim.UID)
+		c.ownership.Forget(p.uid)
 	}
-	return c.step(ctx, claim, provisioning.NotNeeded{})
+	return c.step(ctx, p, provisioning.NotNeeded{})
 }
 
 // fail reports an attempt that failed before the driver was called, and calls step.
-func (c *Controller) fail(ctx context.Context, claim *corev1.PersistentVolumeClaim, err error) loop.Result {
-	return c.step(ctx, claim, c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: err}))
+func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
+	return c.step(ctx, p, c.reportFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err}))
 }
 
 // The names of spans.
@@ -116,15 +105,14 @@ const (
 )
 
 // claimSpan starts a span in the trace of the claim. The span is nil without tracing.
-func (c *Controller) claimSpan(
-	ctx context.Context, name string, claim *corev1.PersistentVolumeClaim,
-) (context.Context, *trace.Span) {
+func (c *Controller) claimSpan(ctx context.Context, name string, p *pass) (context.Context, *trace.Span) {
 	if c.tracer == nil {
 		return ctx, nil
 	}
+	claim := p.claim
 	pvName, _ := c.settings.ClaimVolumeName(claim)
-	if op, open := provisioning.OperationOf(c.states.get(claim.UID)); open {
-		pvName = op.Plan.VolumeName() // the flags may have changed since
+	if plan := p.operation().Plan; plan != nil {
+		pvName = plan.VolumeName() // the flags may have changed since
 	}
 	return c.tracer.Start(ctx, name, trace.Subject{
 		UID: string(claim.UID), Namespace: claim.Namespace, Claim: claim.Name, PV: pvName, Class: volume.ClassName(claim),

@@ -21,16 +21,15 @@ import (
 
 // syncClaim processes a key of the queue of claims.
 func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
-	release, ok := c.slots.acquire(ctx) // blocks only during a stop: there is a slot for each worker
-	if !ok {
+	if c.busyWorkers.Acquire(ctx, 1) != nil { // blocks only during a stop, whose tasks count as workers
 		return loop.Requeue()
 	}
-	defer release()
-	return c.withVolumeLock(ctx, uid, c.claims.Add, func() (next loop.Result) {
+	defer c.busyWorkers.Release(1)
+	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) (next loop.Result) {
 		next = loop.Requeue() // after a panic
-		defer func() { c.releaseLimits(uid, next) }()
-		next = c.syncLocked(ctx, uid)
-		if _, unsaved := c.states.get(uid).(provisioning.Unsaved); unsaved {
+		defer func() { c.releaseLimits(p, next) }()
+		next = c.sync(ctx, p)
+		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
 			c.unsaved.Add(uid)
 			next = loop.Done()
 		}
@@ -38,9 +37,9 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 	})
 }
 
-// syncLocked continues the operation of the claim, or starts one if the claim needs a volume.
-func (c *Controller) syncLocked(ctx context.Context, uid types.UID) loop.Result {
-	if op, found := c.recovered.get(uid); found && !provisioning.Outstanding(c.states.get(uid)) {
+// sync continues the operation of the claim, or starts one if the claim needs a volume.
+func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
+	if op, found := c.recovered.get(p.uid); found && !provisioning.Outstanding(p.state) {
 		ctx := withClaim(ctx, klog.KRef(op.Claim.Namespace, op.Claim.Name))
 		pv, err := c.currentPV(ctx, op.VolumeName)
 		if err != nil {
@@ -48,29 +47,26 @@ func (c *Controller) syncLocked(ctx context.Context, uid types.UID) loop.Result 
 				"volume", op.VolumeName)
 			return loop.Requeue()
 		}
-		c.resumeRecovered(ctx, op, pv)
+		c.resumeRecovered(ctx, p, op, pv)
 	}
-	state, claim := c.states.get(uid), c.informers.ClaimByUID(uid)
-	if known := provisioning.ClaimOf(state); known != nil {
-		ctx = withClaim(ctx, klog.KObj(known))
-	} else if claim != nil {
-		ctx = withClaim(ctx, klog.KObj(claim))
+	if p.claim != nil {
+		ctx = withClaim(ctx, klog.KObj(p.claim))
 	}
-	switch s := state.(type) {
+	switch s := p.state.(type) {
 	case provisioning.Unsaved:
 		return loop.Done() // syncUnsaved processes it
 	case provisioning.Uncertain:
-		return c.syncOpen(ctx, s)
+		return c.syncOpen(ctx, p, s)
 	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.Beginning, provisioning.Creating,
 		provisioning.AwaitingNode, provisioning.Saved:
 	}
-	if claim == nil {
-		return c.notNeeded(ctx, state)
+	if p.cached == nil {
+		return c.notNeeded(ctx, p)
 	}
-	if m, marked := c.formerMarkerOf(claim); marked && state == nil {
-		return c.syncFormerMarker(ctx, claim, m)
+	if m, marked := c.formerMarkerOf(p.cached); marked && p.state == nil {
+		return c.syncFormerMarker(ctx, p, m)
 	}
-	return c.syncWithoutOperation(ctx, state, claim)
+	return c.syncWithoutOperation(ctx, p)
 }
 
 func withClaim(ctx context.Context, claim klog.ObjectRef) context.Context {
@@ -78,14 +74,13 @@ func withClaim(ctx context.Context, claim klog.ObjectRef) context.Context {
 }
 
 // syncWithoutOperation starts an attempt if the claim, which has no operation, needs a volume now.
-func (c *Controller) syncWithoutOperation(
-	ctx context.Context, state provisioning.State, claim *corev1.PersistentVolumeClaim,
-) loop.Result {
+func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Result {
+	claim := p.cached
 	class := c.cache.Class(volume.ClassName(claim))
-	switch s := state.(type) {
+	switch s := p.state.(type) {
 	case provisioning.Saved:
 		if claim.Spec.VolumeName != "" {
-			return c.notNeeded(ctx, state)
+			return c.notNeeded(ctx, p)
 		}
 		if needed, next := c.needsNewVolume(ctx, s, claim); !needed {
 			return next
@@ -103,19 +98,20 @@ func (c *Controller) syncWithoutOperation(
 		klog.FromContext(ctx).Error(err, "Cannot read whether the claim still needs a volume, trying again")
 		return loop.Requeue()
 	case claim == nil:
-		return c.notNeeded(ctx, state)
+		return c.notNeeded(ctx, p)
 	}
+	p.claim = claim
 	result := c.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
 	switch result.Need {
 	case provisioning.MissingClass:
-		return c.missingClass(ctx, state, claim)
+		return c.missingClass(ctx, p)
 	case provisioning.NoVolumeFailed:
 		c.metrics.provisionFailed(claim)
 		c.metrics.ignored(claim, result.Ignored)
 		fallthrough
 	case provisioning.NoVolume:
 		klog.FromContext(ctx).V(4).Info("Not provisioning", "reason", result.Cause)
-		return c.notNeeded(ctx, state)
+		return c.notNeeded(ctx, p)
 	case provisioning.NewVolume:
 	}
 	if c.ownership != nil {
@@ -127,27 +123,24 @@ func (c *Controller) syncWithoutOperation(
 			return next
 		}
 	}
-	return c.attempt(ctx, claim, class)
+	return c.attempt(ctx, p, class)
 }
 
-func (c *Controller) missingClass(
-	ctx context.Context, state provisioning.State, claim *corev1.PersistentVolumeClaim,
-) loop.Result {
-	if s, ok := state.(provisioning.Skipped); !ok || s.Populator {
+func (c *Controller) missingClass(ctx context.Context, p *pass) loop.Result {
+	claim := p.claim
+	if s, ok := p.state.(provisioning.Skipped); !ok || s.Populator {
 		klog.FromContext(ctx).Error(nil, "Cannot provision the claim, its StorageClass does not exist",
 			"class", volume.ClassName(claim), "reason", provisioning.ReasonClassMissing)
 	}
 	c.metrics.provisionFailed(claim)
 	c.metrics.attemptFailed(claim, provisioning.ReasonClassMissing)
-	return c.step(ctx, claim, provisioning.Ignored{Claim: claim})
+	return c.step(ctx, p, provisioning.Ignored{Claim: claim})
 }
 
 // attempt plans the request for a new volume and begins the operation.
-func (c *Controller) attempt(
-	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
-) loop.Result {
-	start := time.Now()
-	ctx, span := c.claimSpan(ctx, spanProvision, claim)
+func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.StorageClass) loop.Result {
+	claim := p.claim
+	ctx, span := c.claimSpan(ctx, spanProvision, p)
 	defer span.End()
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
@@ -160,7 +153,7 @@ func (c *Controller) attempt(
 		span.Fail(err)
 		c.metrics.provisionFailed(claim)
 		c.metrics.ignored(claim, provisioning.IgnoredPopulator)
-		return c.step(ctx, claim, provisioning.Ignored{
+		return c.step(ctx, p, provisioning.Ignored{
 			Claim: claim, Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name},
 		})
 	}
@@ -169,16 +162,16 @@ func (c *Controller) attempt(
 	}
 	c.events.Record(claim, provisioning.EventProvisioning(claim))
 	if err != nil {
-		return c.fail(ctx, claim, err)
+		return c.fail(ctx, p, err)
 	}
-	secret, err := c.prepare(ctx, plan, facts.Snapshot, false)
+	p.secret, err = c.prepare(ctx, plan, facts.Snapshot, false)
 	switch {
 	case errors.Is(err, errStopped):
 		return loop.Requeue()
 	case err != nil:
-		return c.fail(ctx, claim, err)
+		return c.fail(ctx, p, err)
 	}
-	return c.stepAttempt(ctx, &attempt{claim: claim, start: start, secret: secret}, provisioning.Planned{Plan: plan})
+	return c.step(ctx, p, provisioning.Planned{Plan: plan})
 }
 
 // plan reads the facts and makes the plan. It has no side effects.
@@ -251,56 +244,4 @@ func (c *Controller) stillBlocked(
 		}
 	}
 	return true
-}
-
-// withVolumeLock calls f while it holds the lock of the claim's volume. If another worker holds the lock, it returns at
-// once, and retry is called when the lock is released. If f panics, the state of the claim is changed to one that can
-// be continued; the caller recovers.
-func (c *Controller) withVolumeLock(
-	ctx context.Context, uid types.UID, retry func(types.UID), f func() loop.Result,
-) loop.Result {
-	release, ok := c.locks.Try(func() { retry(uid) }, c.lockName(uid))
-	if !ok {
-		return loop.Wait()
-	}
-	defer release()
-	defer func() { c.forgetDeleted(ctx, uid) }()
-	finished := false
-	defer func() {
-		if claim := provisioning.ClaimOf(c.states.get(uid)); !finished && claim != nil {
-			c.step(ctx, claim, provisioning.Interrupted{})
-		}
-	}()
-	next := f()
-	finished = true
-	return next
-}
-
-// lockName returns the lock of the claim's volume, which depends on the UID alone; see Settings.LockNames.
-func (c *Controller) lockName(uid types.UID) string {
-	name, err := c.settings.VolumeName(uid)
-	if err != nil {
-		return string(uid)
-	}
-	return name
-}
-
-// forgetEvents drops the recorded events of the claim if its PersistentVolume is saved, or if the claim is deleted or
-// bound and has no outstanding volume.
-func (c *Controller) forgetEvents(uid types.UID) {
-	state, claim := c.states.get(uid), c.informers.ClaimByUID(uid)
-	_, saved := state.(provisioning.Saved)
-	if saved || (!provisioning.Outstanding(state) && (claim == nil || claim.Spec.VolumeName != "")) {
-		c.events.Forget(uid)
-	}
-}
-
-// forgetDeleted drops the state of a deleted claim without an operation: its delete event may have come while a worker
-// was processing it.
-func (c *Controller) forgetDeleted(ctx context.Context, uid types.UID) {
-	state := c.states.get(uid)
-	if !provisioning.Outstanding(state) && c.informers.ClaimByUID(uid) == nil {
-		c.notNeeded(ctx, state)
-	}
-	c.forgetEvents(uid)
 }

@@ -13,14 +13,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
-// vanish deletes an object from the API server and the caches, ignoring finalizers. No handler is called.
-func (a *apiServer) vanish(key string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	delete(a.objects, key)
-	delete(a.cached, key)
-}
-
 // A claim whose PersistentVolume was saved and deleted gets a second volume only if the API server confirms that it needs one. In each case
 // the cached claim exists and is not bound.
 func TestSecondVolumeIsConfirmed(t *testing.T) {
@@ -53,19 +45,17 @@ func TestSecondVolumeIsConfirmed(t *testing.T) {
 			})
 			w.remove(w.live("c"))
 		}, gone}, []int{0}, 1},
-		"its PersistentVolume cannot be read": {[]func(w *world){gone, failing("persistentvolumes")}, []int{0}, 2},
-		"it cannot be read itself":            {[]func(w *world){gone, failing("persistentvolumeclaims")}, []int{0}, 2},
+		"its PersistentVolume cannot be read": {[]func(w *world){failing("persistentvolumes"), gone}, []int{0}, 2},
+		"it cannot be read itself":            {[]func(w *world){failing("persistentvolumeclaims"), gone}, []int{0}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
 				w.claim("c")
 				w.pass(time.Second)
-				pv := w.pv("pvc-uid-of-c")
 				w.api.lag(true)
 				for _, happens := range tc.meanwhile {
 					happens(w)
 				}
-				w.onPV(pv, nil)
 				w.pass(5 * time.Second)
 				w.calls(tc.want...)
 				w.api.failing(nil)
@@ -89,7 +79,6 @@ func TestStaleEventsCreateNoSecondVolume(t *testing.T) {
 		w.bind("c")
 		w.remove(claim)
 		w.api.vanish("persistentvolumes//" + pv.Name)
-		w.onPV(pv, nil)
 		w.pass(10 * time.Second)
 		for range len(w.api.behind) {
 			w.api.showNext()
@@ -103,16 +92,6 @@ func TestStaleEventsCreateNoSecondVolume(t *testing.T) {
 			t.Errorf("the claim is gone, and %T is remembered", state)
 		}
 	})
-}
-
-// showNext applies the oldest missing change to the caches.
-func (a *apiServer) showNext() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	rest := a.behind[1:]
-	a.behind = a.behind[:1]
-	a.catchUp()
-	a.behind = rest
 }
 
 func TestSlowRetry(t *testing.T) {

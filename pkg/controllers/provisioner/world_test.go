@@ -98,7 +98,7 @@ func inWorld(t *testing.T, edit func(*setup), test func(t *testing.T, w *world))
 		if edit != nil {
 			edit(&w.cfg)
 		}
-		w.api.handle = provisioning.HandleOf(w.cfg.Settings.Driver, w.cfg.Translator)
+		w.api.startCaches(t, w.cfg)
 		w.put(fixture.Class("fast").UID("class-1").Provisioner(driverName).Obj())
 		w.start()
 		t.Cleanup(w.end)
@@ -114,7 +114,7 @@ func allCapabilities() provisioning.Capabilities {
 // start starts a new instance.
 func (w *world) start() {
 	w.Helper()
-	synctest.Wait() // the new instance gets no events of earlier changes
+	w.pass(0) // the new instance gets no events of earlier changes
 	cfg, dead := w.cfg, &atomic.Bool{}
 	cfg.Client = w.api.client(dead.Load)
 	w.metrics = prometheus.NewRegistry()
@@ -135,12 +135,15 @@ func (w *world) start() {
 	stop, stopping := context.WithCancel(logging)
 	work, killing := context.WithCancel(logging)
 	w.dead, w.stop, w.kill, w.ended = dead, stopping, killing, make(chan error, 1)
-	go func(c *Controller, d *deleter.Controller, ended chan<- error) {
-		deleted := make(chan error, 1)
-		go func() { deleted <- d.Run(stop, work) }()
-		ended <- errors.Join(c.Run(stop, work), <-deleted)
-	}(w.c, w.deleter, w.ended)
-	synctest.Wait() // until the existing objects are processed
+	c, d, ended := w.c, w.deleter, w.ended
+	w.api.deliverDuring(func() {
+		go func() {
+			deleted := make(chan error, 1)
+			go func() { deleted <- d.Run(stop, work) }()
+			ended <- errors.Join(c.Run(stop, work), <-deleted)
+		}()
+		synctest.Wait() // until the existing objects are processed
+	})
 }
 
 // inLog reports whether the instance has logged a line that contains all words.
@@ -187,9 +190,11 @@ func (w *world) term(drain time.Duration) time.Duration {
 	w.stop()
 	timer := time.AfterFunc(drain, w.kill)
 	defer timer.Stop()
-	if err := <-w.ended; err != nil {
-		w.Error(err)
-	}
+	w.api.deliverDuring(func() {
+		if err := <-w.ended; err != nil {
+			w.Error(err)
+		}
+	})
 	w.ended <- nil
 	w.api.detach()
 	return time.Since(begin)
@@ -197,8 +202,10 @@ func (w *world) term(drain time.Duration) time.Duration {
 
 // pass waits for d and until all goroutines are blocked.
 func (w *world) pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	w.api.deliverDuring(func() {
+		time.Sleep(d)
+		synctest.Wait()
+	})
 }
 
 func (w *world) put(object metav1.Object) {
@@ -361,11 +368,4 @@ func counted(t *testing.T, c prometheus.Collector) float64 {
 		return 0
 	}
 	return families[0].GetMetric()[0].GetCounter().GetValue()
-}
-
-// onPV calls the handlers of both controllers for a change of a PersistentVolume.
-func (w *world) onPV(old, now *corev1.PersistentVolume) {
-	for _, handler := range w.api.handlers.pv {
-		handler(old, now)
-	}
 }

@@ -1,0 +1,111 @@
+package provisioner
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// pass is one turn of a worker with a claim, under the lock of its volume. State and claim are read at its start and
+// passed down. Nobody else changes the state meanwhile; the claim is read again only after a wait.
+type pass struct {
+	uid   types.UID
+	start time.Time
+	state provisioning.State
+	// cached is the claim in the cache; nil for none. caughtUp reports that it is no older than the start of this leader.
+	cached   *corev1.PersistentVolumeClaim
+	caughtUp bool
+	// claim gets the events, also after its deletion. It is nil only if there is neither a state nor a cached claim.
+	claim *corev1.PersistentVolumeClaim
+
+	secret *corev1.Secret // for the next call; nil for none
+	next   loop.Result    // for the claim's key, from the last step
+}
+
+func (c *Controller) newPass(uid types.UID) *pass {
+	p := &pass{uid: uid, start: time.Now(), state: c.states.get(uid)}
+	c.readClaim(p)
+	p.claim = cmp.Or(provisioning.ClaimOf(p.state), p.cached)
+	return p
+}
+
+func (c *Controller) readClaim(p *pass) {
+	p.caughtUp = c.cache.CaughtUp(cluster.Claims) // first: the cache may catch up after it was read
+	p.cached = c.informers.ClaimByUID(p.uid)
+}
+
+// operation returns the operation of the state; zero for none.
+func (p *pass) operation() provisioning.Operation {
+	op, _ := provisioning.OperationOf(p.state)
+	return op
+}
+
+// currentClaim returns the claim from the cache or, until that has caught up, from the API server; nil if it is gone.
+func (c *Controller) currentClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
+	if p.caughtUp {
+		return p.cached, nil
+	}
+	return c.liveClaim(ctx, p)
+}
+
+func (c *Controller) liveClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
+	return c.reader.Claim(ctx, p.claim.Namespace, p.claim.Name, p.uid)
+}
+
+// withPass calls f while it holds the lock of the claim's volume. If another worker holds the lock, it returns at once,
+// and retry is called when the lock is released. If f panics, the state of the claim is changed to one that can be
+// continued; the caller recovers.
+func (c *Controller) withPass(
+	ctx context.Context, uid types.UID, retry func(types.UID), f func(*pass) loop.Result,
+) loop.Result {
+	release, ok := c.locks.Try(func() { retry(uid) }, c.lockName(uid))
+	if !ok {
+		return loop.Wait()
+	}
+	defer release()
+	p := c.newPass(uid)
+	defer c.forgetDeleted(ctx, p)
+	finished := false
+	defer func() {
+		if !finished && p.state != nil {
+			c.step(ctx, p, provisioning.Interrupted{})
+		}
+	}()
+	next := f(p)
+	finished = true
+	return next
+}
+
+// lockName returns the lock of the claim's volume, which depends on the UID alone; see Settings.LockNames.
+func (c *Controller) lockName(uid types.UID) string {
+	name, err := c.settings.VolumeName(uid)
+	if err != nil {
+		return string(uid)
+	}
+	return name
+}
+
+// forgetDeleted drops the state of a deleted claim without an operation: its delete event may have come during the
+// pass, before there was a state to wake it for.
+func (c *Controller) forgetDeleted(ctx context.Context, p *pass) {
+	if c.readClaim(p); !provisioning.Outstanding(p.state) && p.cached == nil {
+		c.notNeeded(ctx, p)
+	}
+	c.forgetEvents(p.uid, p.state, p.cached)
+}
+
+// forgetEvents drops the recorded events of the claim if its PersistentVolume is saved, or if the claim is deleted or
+// bound and has no outstanding volume.
+func (c *Controller) forgetEvents(uid types.UID, state provisioning.State, claim *corev1.PersistentVolumeClaim) {
+	_, saved := state.(provisioning.Saved)
+	if saved || (!provisioning.Outstanding(state) && (claim == nil || claim.Spec.VolumeName != "")) {
+		c.events.Forget(uid)
+	}
+}
