@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -15,34 +16,37 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The golden file is the stored format of the status. A Lease of an earlier release has no status, or that of another claim.
+// The golden files are the stored format of the status. A Lease of an earlier release has no status, or that of another claim.
 func TestStatusFormat(t *testing.T) {
 	t.Parallel()
-	golden, err := os.ReadFile("testdata/v1-status.json")
-	if err != nil {
-		t.Fatal(err)
-	}
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	whole := operationStatus{Claim: "claim-uid", ClassDigest: "0123456789abcdef", LeftBy: "pod_1", Progress: provisioning.Progress{
-		RequestedAt: at, Open: true, CutOff: true, Replaced: true, WaitingSince: at, OrphanedSince: at, Unattended: true,
-	}}
-	if text, err := json.Marshal(whole); err != nil || !bytes.Equal(text, bytes.TrimSpace(golden)) {
-		t.Errorf("encoded %s, %v", text, err)
-	}
-	finished := operationStatus{Claim: "claim-uid", Progress: provisioning.Progress{RequestedAt: at, CutOff: true, EndsAt: at.Add(3 * time.Minute)}}
-	goldenFinished, err := os.ReadFile("testdata/v1-status-finished.json")
-	if text, _ := json.Marshal(finished); err != nil || !bytes.Equal(text, bytes.TrimSpace(goldenFinished)) {
-		t.Errorf("encoded %s, %v", text, err)
-	}
 	bare := operationStatus{Claim: "claim-uid", Progress: provisioning.Progress{RequestedAt: at}}
 	damaged := bare
 	damaged.Unattended = true
-	for text, want := range map[string]operationStatus{
-		string(golden): whole, "": bare, `{"claimUID":"other","replaced":true}`: bare, "{": damaged,
-		string(goldenFinished): finished,
+	texts := map[string]operationStatus{
+		"": bare, `{"claimUID":"other","replaced":true}`: bare, "{": damaged,
 		// Earlier releases read a later field in the same way.
 		`{"claimUID":"claim-uid","requestedAt":"2026-01-02T03:04:05Z","later":1}`: bare,
+	}
+	for file, status := range map[string]operationStatus{
+		"v1-status.json": {Claim: "claim-uid", ClassDigest: "0123456789abcdef", LeftBy: "pod_1", Progress: provisioning.Progress{
+			RequestedAt: at, Open: true, CutOff: true, Replaced: true, WaitingSince: at, OrphanedSince: at, Unattended: true,
+		}},
+		"v1-status-finished.json": {Claim: "claim-uid", Progress: provisioning.Progress{RequestedAt: at, CutOff: true, EndsAt: at.Add(3 * time.Minute)}},
+		"v1-status-replaced.json": {Claim: "claim-uid", Progress: provisioning.Progress{
+			RequestedAt: at, Replaced: true, ClassReplaced: true, TopologyReplaced: true, ReplacementReported: true,
+		}},
 	} {
+		golden, err := os.ReadFile(filepath.Join("testdata", file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text, err := json.Marshal(status); err != nil || !bytes.Equal(text, bytes.TrimSpace(golden)) {
+			t.Errorf("%s: encoded %s, %v", file, text, err)
+		}
+		texts[string(golden)] = status
+	}
+	for text, want := range texts {
 		lease := &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{AcquireTime: &metav1.MicroTime{Time: at}}}
 		if text != "" {
 			lease.Annotations = map[string]string{wellknown.AnnOperationStatus: text}
