@@ -48,7 +48,7 @@ func (m Machine) reportReplaced(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportReplaced, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"The request for volume %q has changed after a call that was cut off. The volume may have the earlier parameters, or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
+			"The request for volume %q has changed after a call that got no answer. The volume may have the earlier parameters, or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
 			plan.VolumeName(), m.Driver),
 	}}
 }

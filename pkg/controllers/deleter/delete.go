@@ -29,7 +29,7 @@ const (
 var (
 	errLocked   = errors.New("the deletion waits for another call of the driver for a volume of this name")
 	errRecorded = errors.New("the deletion waits until the CreateVolume operation of the volume has ended and its Lease " +
-		`is cleared: a call that was cut off could create the volume again; see "csi-provisioner operations"`)
+		`is cleared: a call that got no answer could create the volume again; see "csi-provisioner operations"`)
 )
 
 // sync deletes the PersistentVolume with that name and its volume, if it is released and its reclaim policy is Delete.
