@@ -47,8 +47,8 @@ LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 E2E = ./test/e2e $(LONG) $$($(RUN_GO) list ./test/... | \
 	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|fixture|integration|memdriver|node)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
-# second, and theirs simulate days.
-test-cluster test-integration test-e2e test-chaos: export KUBE_CACHE_MUTATION_DETECTOR := true
+# second, and theirs simulate days. Nor in `make test`: it copies each object in each process.
+test-cluster test-integration test-e2e test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
 
 .PHONY: help
 help: ## list the targets (the default)
@@ -65,7 +65,8 @@ build: ## the static binary bin/csi-provisioner, its version stamped
 .PHONY: test
 test: build cluster-binaries ## unit, integration and end-to-end tests, set-up included; what has not changed is not run again
 	$(BUILD) $(COMMON)
-	@$(TEST_SUITES) MODE=-short LONG= test-cluster test-unit $(KEEP_LOG)
+	@# Linker, tests and tools collect garbage less often. The tests start the sidecar without GOGC.
+	@GOGC=$${GOGC:-400} $(TEST_SUITES) MODE=-short LONG= test-cluster test-unit $(KEEP_LOG)
 
 .PHONY: test-long
 test-long: build cluster-binaries ## these and all other tests that need no root, shuffled and with the race detector

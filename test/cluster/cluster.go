@@ -35,6 +35,9 @@ type Options struct {
 	EtcdProxy bool
 	// Logf, if not nil, logs each step of Start. The format has no trailing newline.
 	Logf func(format string, args ...any)
+
+	// thrifty saves CPU time at the cost of memory and of fairness among clients. It is not for measurements.
+	thrifty bool
 }
 
 // Cluster is a running control plane. Its methods are safe for concurrent use unless noted otherwise.
@@ -148,9 +151,12 @@ func (c *Cluster) startComponent(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	env := []string{"KUBE_CACHE_MUTATION_DETECTOR=false"} // It is costly, and meant for the code under test.
+	if c.opts.thrifty {
+		env = append(env, "GOGC=300")
+	}
 	p, err := StartProcess(Command{
-		Name: name, Path: filepath.Join(c.binDir, name), Args: args, Dir: c.dir, LogFile: c.LogFile(name),
-		Env: []string{"KUBE_CACHE_MUTATION_DETECTOR=false"}, // It is costly, and meant for the code under test.
+		Name: name, Path: filepath.Join(c.binDir, name), Args: args, Dir: c.dir, LogFile: c.LogFile(name), Env: env,
 	})
 	if err != nil {
 		return err

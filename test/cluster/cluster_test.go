@@ -186,6 +186,7 @@ func TestTheKindsOfDataSourcesAreServed(t *testing.T) {
 
 func TestRestartAndStop(t *testing.T) {
 	t.Parallel()
+	Long(t, "a control plane of its own, started twice")
 	c := StartForTest(t, Options{})
 	ns := namespace(t, c)
 	if err := c.StartAPIServer(t.Context()); err == nil {

@@ -79,6 +79,9 @@ func (c *Cluster) apiServerArgs() []string {
 		"--feature-gates=CrossNamespaceVolumeDataSource=true",
 		"--profiling=false",
 	}
+	if c.opts.thrifty {
+		args = append(args, "--enable-priority-and-fairness=false", "--max-requests-inflight=0", "--max-mutating-requests-inflight=0")
+	}
 	if c.opts.Nodes {
 		args = append(args, "--allow-privileged=true", "--kubelet-preferred-address-types=InternalIP")
 	}

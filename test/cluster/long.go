@@ -2,10 +2,10 @@ package cluster
 
 import "testing"
 
-// Long leaves a test to `make test-long`. timer names what it must wait for, however fast the machine is.
-func Long(tb testing.TB, timer string) {
+// Long leaves a test to `make test-long`. why names the timer that it waits for, or the load that it makes.
+func Long(tb testing.TB, why string) {
 	tb.Helper()
 	if testing.Short() {
-		tb.Skipf("it waits for %s: run `make test-long`", timer)
+		tb.Skipf("left to `make test-long`: %s", why)
 	}
 }

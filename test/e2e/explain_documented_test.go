@@ -85,7 +85,7 @@ func (c *onCall) startPod(template corev1.PodTemplateSpec, node string, args ...
 
 	p := &sidecarPod{container: container.Name, binary: filepath.Join(t.TempDir(), "csi-provisioner"), env: []string{
 		"KUBERNETES_SERVICE_HOST=127.0.0.1", "KUBECONFIG=", "POD_NAME=" + pod.Name, "POD_NAMESPACE=" + c.Namespace,
-		"NODE_NAME=" + node,
+		"NODE_NAME=" + node, "GOGC=",
 	}}
 	if os.Link(sidecar.Binary(t), p.binary) != nil {
 		// A file that this process writes may still be open in a child of another test, and then cannot be run.

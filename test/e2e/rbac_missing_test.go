@@ -356,6 +356,7 @@ func exitsWithError(s *environment) {
 // waitForNodeCleanup waits until the node cleanup has failed to read nodes.
 func waitForNodeCleanup(s *environment) {
 	s.t.Helper()
+	cluster.Long(s.t, nodeCleanupTimer)
 	s.createOrphans()
 	s.sidecar.Says(s.t, "Cannot read the nodes of some claims or volumes", 2*time.Minute)
 }

@@ -64,6 +64,9 @@ func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparall
 		for name, p := range features {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
+				if p.timer != "" {
+					cluster.Long(t, p.timer)
+				}
 				s := newEnvironment(t, p, shippedRights(t, p.manifests...), "-v=6")
 				s.sidecar.MustBeReady(t)
 				p.use(s)
@@ -92,7 +95,7 @@ func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparall
 			})
 		}
 	})
-	if t.Failed() {
+	if t.Failed() || testing.Short() { // Only all features together use all rights.
 		return
 	}
 	for _, right := range shippedRights(t, "rbac-*.yaml").all() {

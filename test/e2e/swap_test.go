@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -274,7 +273,11 @@ func TestSwapWithHelm(t *testing.T) {
 	requireHelm(t)
 	swapImage(t, func(ws *manual.Workstation) {
 		ws.Values["RELEASE"] = "driver"
-		ws.Values["CHART"] = "'" + must[string](t)(filepath.Abs("testdata/chart")) + "'"
+		chart := t.TempDir() // a copy, so that Go's test cache knows of the files
+		if err := os.CopyFS(chart, os.DirFS("testdata/chart")); err != nil {
+			t.Fatal(err)
+		}
+		ws.Values["CHART"] = "'" + chart + "'"
 		ws.Run("helm install driver " + ws.Values["CHART"] + " -n " + ws.Values["NAMESPACE"])
 	}, func(ws *manual.Workstation) {
 		ws.Run(ws.Command(migrationPage, "helm plugin install"))

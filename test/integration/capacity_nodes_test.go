@@ -53,6 +53,7 @@ func TestCapacityOfDeletedNodes(t *testing.T) {
 // With many nodes, two classes and four workers each object is created once, and there are no other writes.
 func TestCapacityOfManyNodes(t *testing.T) {
 	t.Parallel()
+	controlplane.Long(t, "a hundred nodes, which all other tests would cache")
 	const nodes = 100
 	s := newLateBindingEnvironment(t)
 	second := fixture.Class(s.ns + "-2").Provisioner(s.ns).WaitForFirstConsumer().Obj()

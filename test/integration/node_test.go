@@ -41,6 +41,7 @@ func accessibleHosts(pv *corev1.PersistentVolume) []string {
 // Twenty nodes contend for a hundred claims with immediate binding.
 func TestManyNodesContendForManyClaims(t *testing.T) {
 	t.Parallel()
+	controlplane.Long(t, "twenty sidecars and their delays")
 	const nodes, claims = 20, 100
 	s := newEnvironment(t)
 	var instances []*instance

@@ -85,6 +85,7 @@ func (ws *Workstation) Try(command string) (code int, output string) {
 	shell.Dir = ws.dir
 	shell.Env = []string{
 		"PATH=" + ws.dir + ":" + os.Getenv("PATH"), "HOME=" + ws.dir, "KUBECONFIG=" + ws.Kubeconfig, "GORACE=atexit_sleep_ms=0",
+		"GOGC=" + os.Getenv("GOGC"),
 	}
 	out, err := shell.CombinedOutput()
 	if shell.ProcessState == nil {

@@ -78,7 +78,7 @@ func Start(tb testing.TB, o Options) *Sidecar {
 	}
 	// By default, the race detector waits a second for further reports when a process ends.
 	race := os.Getenv("GORACE") + " atexit_sleep_ms=50 suppressions=" + filepath.Join(root, "test/sidecar/race.supp")
-	env := []string{"KUBECONFIG=", "GORACE=" + race}
+	env := []string{"KUBECONFIG=", "GOGC=", "GORACE=" + race}
 	process, err := cluster.StartProcess(cluster.Command{
 		Name: name, Path: Binary(tb), Args: append(args, o.Args...), Env: append(env, o.Env...), LogFile: log,
 	})
