@@ -2,6 +2,7 @@
 # Runs the linters. Their versions are pinned in hack/{tools,release}/go.mod; they are built from the module proxy.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+GOGC=${GOGC:-100} # with the value for compilers, golangci-lint takes 10 GB
 source hack/build-flags.sh
 
 status=0

@@ -3,6 +3,7 @@
 # fails; it changes no file of the tree and installs nothing: tools pinned in hack/tools/go.mod are built into Go's cache.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
+GOGC=${GOGC:-100} # with the value for compilers, golangci-lint takes 10 GB
 source hack/build-flags.sh
 
 failed=()
