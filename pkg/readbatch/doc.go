@@ -6,5 +6,6 @@
 // a burst nothing is delayed. Waiting time is worth more than that CPU time, so the writes for new volumes suspend the
 // pauses.
 //
-// client-go has nothing like it. Where reads were batched, a new volume cost 1.5 ms of CPU time in place of 2.5 ms.
+// client-go has nothing like it. The package is worth its code while it saves a fifth of a volume's CPU time;
+// docs/performance.md has the measurement.
 package readbatch
