@@ -28,11 +28,7 @@ func (p *EtcdProxy) SetDelay(delay time.Duration) { p.delay.Store(int64(delay)) 
 func (p *EtcdProxy) Sent() int64 { return p.sent.Load() }
 
 func startEtcdProxy(etcdPort int) (*EtcdProxy, error) {
-	port, err := FreePort()
-	if err != nil {
-		return nil, err
-	}
-	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("start the proxy for etcd: %w", err)
 	}
