@@ -1,9 +1,11 @@
 package preflight
 
 import (
+	"slices"
 	"strings"
 	"time"
 
+	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/utils/ptr"
@@ -35,13 +37,12 @@ func (r *Report) Evaluate(s Settings, f Facts) {
 // unknown adds a check whose facts cannot be read, and on which no answer depends.
 func (r *Report) unknown(kind string, err error) { r.Add(Unknown, kind, "%v", err) }
 
-// unread adds a check whose facts cannot be read, although they could show a fault. A sidecar's own account may never read
-// some of them, so a refusal changes no answer. Any other error does, and passes with the next run.
-func (r *Report) unread(kind string, err error) {
-	if apierr.Refused(err) {
-		r.unknown(kind, err)
-	} else {
+// unread adds a check whose facts cannot be read. The answer is unknown if they could show that the sidecar doesn't work.
+func (r *Report) unread(kind string, err error, couldShowFault bool) {
+	if couldShowFault {
 		r.add(undecided, kind, "%v", err)
+	} else {
+		r.unknown(kind, err)
 	}
 }
 
@@ -76,10 +77,8 @@ func (r *Report) checkKinds(s Settings, f Facts) {
 	gated := s.CrossNamespace || s.AttributesGate
 	switch {
 	case !s.Snapshots && !s.Modify && !gated:
-	case f.KindsErr != nil && gated:
-		r.add(undecided, kind, "%v", f.KindsErr)
 	case f.KindsErr != nil:
-		r.unknown(kind, f.KindsErr)
+		r.unread(kind, f.KindsErr, gated)
 	default:
 		missing := missingKinds(s, f)
 		for _, m := range missing {
@@ -116,8 +115,9 @@ func (r *Report) checkCSIDriver(s Settings, f Facts) {
 	switch {
 	case apierrors.IsNotFound(f.CSIDriverErr):
 		r.Add(Warning, kind, "there is no CSIDriver object %s: Kubernetes uses defaults for the driver", s.Driver)
-	case f.CSIDriverErr != nil:
-		r.unread(kind, f.CSIDriverErr)
+	case f.CSIDriverErr != nil: // it may make the scheduler wait for storage capacity that nobody publishes
+		late := slices.ContainsFunc(classesOf(s.Driver, f.Classes), func(c storagev1.StorageClass) bool { return bindsLate(&c) })
+		r.unread(kind, f.CSIDriverErr, late && !s.Capacity)
 	case s.Capacity && (f.CSIDriver.Spec.StorageCapacity == nil || !*f.CSIDriver.Spec.StorageCapacity):
 		r.Add(Warning, kind, "spec.storageCapacity of CSIDriver %s is not true: the scheduler ignores the storage capacity that is published", s.Driver)
 	default:
@@ -133,7 +133,7 @@ func (r *Report) checkLease(s Settings, f Facts) {
 		r.add(without.impact, kind, "the driver's name makes %q, which is no valid name of a Lease, so %s: name the driver %s, "+
 			"or run one replica without election", lease, without.text, strings.ToLower(s.Driver))
 	case f.LeaseErr != nil && !apierrors.IsNotFound(f.LeaseErr):
-		r.unread(kind, f.LeaseErr)
+		r.unread(kind, f.LeaseErr, s.LeaderElection || !s.Node)
 	case s.Node && !s.LeaderElection: // an instance on each node
 	case holder == "" && s.LeaderElection && s.hasHadTimeToLead(f):
 		r.add(undecided, kind, "a pod is ready, but nobody holds Lease %s/%s: it may wait for its driver, "+

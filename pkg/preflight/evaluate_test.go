@@ -163,6 +163,7 @@ func TestAnswers(t *testing.T) {
 	t.Parallel()
 	missing := apierrors.NewNotFound(schema.GroupResource{}, "x")
 	quota := apierrors.NewForbidden(schema.GroupResource{}, "x", errors.New("exceeded quota"))
+	refused := apierrors.NewForbidden(schema.GroupResource{}, "x", errors.New("no right"))
 	for name, tc := range map[string]struct {
 		change           func(*Settings, *Facts)
 		works, crashSafe Verdict
@@ -189,10 +190,19 @@ func TestAnswers(t *testing.T) {
 		}, Yes, Yes},
 		"pods cannot be read":            {func(_ *Settings, f *Facts) { f.podsErr = errors.New("no right") }, Undecided, Yes},
 		"nodes cannot be read":           {func(s *Settings, f *Facts) { s.Topology, f.NodesErr = true, errors.New("no right") }, Undecided, Yes},
-		"no right to read the CSIDriver": {func(_ *Settings, f *Facts) { f.CSIDriverErr = apierrors.NewForbidden(schema.GroupResource{}, "d", nil) }, Yes, Yes},
-		"no answer about the CSIDriver":  {func(_ *Settings, f *Facts) { f.CSIDriverErr = errors.New("away") }, Undecided, Yes},
-		"no answer about the lease":      {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
-		"no answer about the pod":        {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, errors.New("away") }, Undecided, Yes},
+		"no right to read the CSIDriver": {func(_ *Settings, f *Facts) { f.CSIDriverErr = refused }, Yes, Yes},
+		"no right to read the CSIDriver, which may ask for capacity": {func(s *Settings, f *Facts) {
+			s.Capacity, f.CSIDriver, f.CSIDriverErr = false, nil, refused
+			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)
+		}, Undecided, Yes},
+		"no right to read the lease": {func(_ *Settings, f *Facts) { f.LeaseErr = refused }, Undecided, Yes},
+		"no right to read the lease of a node": {func(s *Settings, f *Facts) {
+			s.Node, s.NodeImmediate, s.LeaderElection, f.LeaseErr = true, true, false, refused
+		}, Yes, Yes},
+		"no right to read the pod":                        {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, refused }, Undecided, Yes},
+		"no right to read the pod of the running sidecar": {func(s *Settings, f *Facts) { s.Sidecar, s.beside, f.PodErr = nil, true, refused }, Yes, Yes},
+		"no answer about the lease":                       {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
+		"no answer about the pod":                         {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, errors.New("away") }, Undecided, Yes},
 		"capacity cannot be read": {func(s *Settings, f *Facts) {
 			s.Capacity, f.capacityErr = false, errors.New("no right")
 			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)
