@@ -50,12 +50,11 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 
 // statusOf returns the status of a claim whose sidecar cannot be seen.
 func statusOf(w waits.Wait) Status {
-	switch w.Level {
-	case waits.Unknown:
+	switch {
+	case w.Level == waits.Unknown, w.Reason == waits.ReasonUnknown:
 		return StatusUnknown
-	case waits.Failing:
+	case w.Level == waits.Failing:
 		return StatusFailing
-	case waits.Intended, waits.Passing, waits.Blocked:
 	}
 	return StatusBlocked
 }

@@ -104,6 +104,14 @@ func TestJudge(t *testing.T) {
 			s.Classes, s.ClassesErr = nil, refused("storageclasses")
 			s.released("a", "24h", time.Hour)
 		}, verdictOK, "as far as can be seen.* 1 waiting Unknown.* delete delay of its StorageClass"},
+		"no right to see the class, which may wait for a pod": {func(s *snapshot) {
+			s.Classes, s.ClassesErr = nil, refused("storageclasses")
+			s.claim(fixture.Claim("c").Class("late"), time.Hour)
+		}, verdictOK, "as far as can be seen.* 1 waiting Unknown.* may wait for the first pod"},
+		"no right to see the class of a claim that was handed over": {func(s *snapshot) {
+			s.Classes, s.ClassesErr = nil, refused("storageclasses")
+			s.claim(plain(), time.Hour)
+		}, verdictStuck, "1 stuck InProgress"},
 		"the same error with other names and IDs": {func(s *snapshot) {
 			s.fails("a", "claim a: quota exceeded (request 4f21-93ab-77c1)")
 			s.fails("b", "claim b: quota exceeded (request 0a5e-1203-bb09)")

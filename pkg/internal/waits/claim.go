@@ -48,9 +48,20 @@ func OfClaim(f ClaimFacts) Wait {
 		}
 		return w
 	case f.ClassErr != nil:
-		return f.outlook()
+		return f.withoutClass()
 	}
 	return f.need()
+}
+
+// withoutClass returns the wait of a claim whose class cannot be read. Until kube-controller-manager hands it over to a
+// provisioner, it may wait for its first pod, which may take any time.
+func (f ClaimFacts) withoutClass() Wait {
+	_, troubled := f.trouble()
+	handedOver := volume.Provisioner(f.Claim) != "" || volume.SelectedNode(f.Claim) != ""
+	if troubled || handedOver || Scheduling(f.Users).Level != Intended {
+		return f.outlook()
+	}
+	return Wait{Intended, ReasonUnknown, "its StorageClass may wait for the first pod: " + Unreadable("list storageclasses", f.ClassErr)}
 }
 
 // need returns the wait of a claim that no pod or PersistentVolume holds up.
