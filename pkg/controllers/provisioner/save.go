@@ -116,6 +116,9 @@ func (c *Controller) isUnwanted(ctx context.Context, p *pass, s provisioning.Uns
 	if !apierr.Refused(err) || apierrors.IsNotFound(err) {
 		return false
 	}
+	if !s.IsUnwanted(nil) { // not even if the claim is gone
+		return false
+	}
 	if claim, err := c.liveClaim(ctx, p); err != nil || !s.IsUnwanted(claim) {
 		return false
 	}
