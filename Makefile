@@ -33,7 +33,7 @@ TEST_LOG = bin/$@.log
 # The logs of controllers bury a failure, so its first lines are repeated at the end.
 KEEP_LOG = 2>&1 | tee $(TEST_LOG) || { echo 'What failed, from $(TEST_LOG):'; \
 	grep -E -A3 '^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300; exit 1; }
-TEST_SUITES = $(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries UNIT_FLAGS=-p=1
+TEST_SUITES = $(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries
 # What the suites have in common is compiled first, or each would compile it.
 COMMON := ./pkg/... ./test/kit ./test/manual
 # Two packages at a time, each with a control plane of its own. Their tests wait more than they compute.
@@ -72,7 +72,7 @@ test: build cluster-binaries ## unit, integration and end-to-end tests, set-up i
 test-long: build cluster-binaries ## these and all other tests that need no root, shuffled and with the race detector
 	$(BUILD) -race $(COMMON)
 	@# The chaos tests run alone: on a starved machine the sidecar rightly gives up its lease, or goes on without a record.
-	@{ status=0; long=(MODE='-race -shuffle=on' PARALLEL=4); \
+	@{ status=0; long=(MODE='-race -shuffle=on' PARALLEL=4 UNIT_FLAGS=-p=1); \
 		$(TEST_SUITES) "$${long[@]}" test-cluster test-unit test-release || status=1; \
 		$(TEST_SUITES) "$${long[@]}" test-chaos && exit $$status; \
 	} $(KEEP_LOG)
