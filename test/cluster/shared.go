@@ -63,7 +63,7 @@ func Shared(tb testing.TB) *Cluster {
 // startShared uses a new context, because the cluster must outlive the test that starts it.
 func startShared(opts Options) (*Cluster, error) {
 	ctx := context.Background()
-	opts.thrifty = !opts.Nodes
+	opts.thrifty = testing.Short()
 	c, err := Start(ctx, opts)
 	if err != nil {
 		return nil, err
