@@ -201,6 +201,8 @@ func TestAnswers(t *testing.T) {
 		}, Yes, Yes},
 		"no right to read the pod":                        {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, refused }, Undecided, Yes},
 		"no right to read the pod of the running sidecar": {func(s *Settings, f *Facts) { s.Sidecar, s.beside, f.PodErr = nil, true, refused }, Yes, Yes},
+		"no answer about the pod of the running sidecar":  {func(s *Settings, f *Facts) { s.Sidecar, s.beside, f.PodErr = nil, true, errors.New("away") }, Undecided, Yes},
+		"no answer about the CSIDriver":                   {func(_ *Settings, f *Facts) { f.CSIDriverErr = errors.New("away") }, Undecided, Yes},
 		"no answer about the lease":                       {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
 		"no answer about the pod":                         {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, errors.New("away") }, Undecided, Yes},
 		"capacity cannot be read": {func(s *Settings, f *Facts) {

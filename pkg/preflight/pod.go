@@ -73,7 +73,7 @@ func hasToken(sidecar *workload.Sidecar, account *corev1.ServiceAccount) bool {
 func (r *Report) checkPod(s Settings, f Facts) {
 	const kind = "Pod"
 	if f.PodErr != nil {
-		r.unread(kind, f.PodErr, !s.beside) // beside it, the sidecar is seen to run
+		r.unread(kind, f.PodErr, !s.beside) // a sidecar in the same container is seen to run
 		return
 	}
 	container, err := workload.Container(&f.Pod.Spec, "")
