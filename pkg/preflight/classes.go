@@ -9,6 +9,7 @@ import (
 	csitranslation "k8s.io/csi-translation-lib"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -82,7 +83,7 @@ func (r *Report) noteNodes(f Facts) {
 
 // obstacle returns the first obstacle of a class.
 func (s Settings) obstacle(class *storagev1.StorageClass, f Facts) obstacle {
-	late := bindsLate(class)
+	late := provisioning.WaitsForConsumer(class)
 	switch err := parameterError(class); {
 	case err != nil && class.Provisioner == s.Driver: // parameters of an in-tree plugin are translated first
 		return obstacle{kind: classKind, text: err.Error()}
@@ -100,10 +101,6 @@ func (s Settings) obstacle(class *storagev1.StorageClass, f Facts) obstacle {
 		return s.topologyObstacle(class, f)
 	}
 	return obstacle{}
-}
-
-func bindsLate(class *storagev1.StorageClass) bool {
-	return ptr.Deref(class.VolumeBindingMode, "") == storagev1.VolumeBindingWaitForFirstConsumer
 }
 
 // parameterError returns the error that the parameters of a class cause for any claim.
@@ -125,7 +122,8 @@ func (s Settings) lacksCapacity(f Facts) bool {
 // needsTopology reports whether requests for the class are built from the topology of nodes. In node deployment, the
 // driver tells it.
 func (s Settings) needsTopology(class *storagev1.StorageClass) bool {
-	return s.Topology && !s.Node && (bindsLate(class) || len(class.AllowedTopologies) == 0 && !s.noImmediateTopology)
+	return s.Topology && !s.Node &&
+		(provisioning.WaitsForConsumer(class) || len(class.AllowedTopologies) == 0 && !s.noImmediateTopology)
 }
 
 // topologyObstacle returns the obstacle of a class that needs the topology of nodes.

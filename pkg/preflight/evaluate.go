@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 // Evaluate adds the checks of the facts for a sidecar with these settings, and gives the two answers.
@@ -119,7 +120,9 @@ func (r *Report) checkCSIDriver(s Settings, f Facts) {
 	case apierrors.IsNotFound(f.CSIDriverErr):
 		r.Add(Warning, kind, "there is no CSIDriver object %s: Kubernetes uses defaults for the driver", s.Driver)
 	case f.CSIDriverErr != nil: // it may make the scheduler wait for storage capacity that nobody publishes
-		late := slices.ContainsFunc(classesOf(s.Driver, f.Classes), func(c storagev1.StorageClass) bool { return bindsLate(&c) })
+		late := slices.ContainsFunc(classesOf(s.Driver, f.Classes), func(c storagev1.StorageClass) bool {
+			return provisioning.WaitsForConsumer(&c)
+		})
 		r.unread(kind, f.CSIDriverErr, late && !s.Capacity)
 	case s.Capacity && (f.CSIDriver.Spec.StorageCapacity == nil || !*f.CSIDriver.Spec.StorageCapacity):
 		r.Add(Warning, kind, "spec.storageCapacity of CSIDriver %s is not true: the scheduler ignores the storage capacity that is published", s.Driver)
