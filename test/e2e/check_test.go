@@ -60,7 +60,7 @@ func TestCheckReportsFailures(t *testing.T) {
 		leading.Args = append(leading.Args, "--leader-election")
 		return leading
 	}())
-	first.MustBeReady(t)
+	first.Says(t, "Leading", sidecar.Patience)
 	socket := "--csi-address=" + s.Driver.Socket()
 	code, report := runCheck(t, o, socket, "--enable-capacity")
 	if code != 1 || report.Ready {

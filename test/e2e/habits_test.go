@@ -140,8 +140,7 @@ func TestRolloutWithDriverThatLooksUpAndThenCreates(t *testing.T) {
 	const deadline = 5 * time.Second
 	s := withDriver(t, memdriver.Config{Habits: memdriver.Habits{LookUpThenCreate: deadline}})
 	s.Driver.Add(memdriver.Rule{Method: "CreateVolume", Times: 1, Lag: time.Hour}) // however slow this test is
-	old := startCandidate(t, s.World, "old", "--create-timeout="+deadline.String())
-	waitForHolder(t, s.World, "old")
+	old := startLeader(t, s.World, "old", "--create-timeout="+deadline.String())
 	startCandidate(t, s.World, "new", "--create-timeout="+deadline.String()).Says(t, "Standing by", sidecar.Patience)
 	s.Claim(t, fixture.Claim("data").Class(s.Class(t, fixture.Class("c"))))
 	sidecar.Eventually(t, "the backend works", func(context.Context) (bool, error) { return len(s.Driver.Volumes()) > 0, nil })

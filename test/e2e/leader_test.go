@@ -32,8 +32,7 @@ func TestNextLeaderProvisions(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			class := w.Class(t, fixture.Class("c"))
-			first := startCandidate(t, w, "first", tc.args...)
-			waitForHolder(t, w, "first")
+			first := startLeader(t, w, "first", tc.args...)
 			startCandidate(t, w, "second", tc.args...).Says(t, "Standing by", sidecar.Patience)
 			w.Claim(t, fixture.Claim("before").Class(class))
 			w.Bound(t, "before")
@@ -52,8 +51,7 @@ func TestNextLeaderProvisions(t *testing.T) {
 func TestStandbyStopsAndKeepsTheLease(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	startCandidate(t, w, "first")
-	waitForHolder(t, w, "first")
+	startLeader(t, w, "first")
 	standby := startCandidate(t, w, "second")
 	standby.MustBeReady(t)
 	stopCleanly(t, standby)
@@ -69,6 +67,14 @@ func startCandidate(t *testing.T, w *sidecar.World, pod string, args ...string) 
 	}, args...)...)
 	o.Env = append(o.Env, "POD_NAME="+pod)
 	return sidecar.Start(t, o)
+}
+
+// startLeader starts a candidate and waits until it leads. The API server has the lease before the process knows that it holds it.
+func startLeader(t *testing.T, w *sidecar.World, pod string, args ...string) *sidecar.Sidecar {
+	t.Helper()
+	leader := startCandidate(t, w, pod, args...)
+	leader.Says(t, "Leading", sidecar.Patience)
+	return leader
 }
 
 // waitForHolder waits until a process of the pod holds the leader lease, or until the lease is free if pod is "". It returns the

@@ -107,8 +107,7 @@ func TestLostLeaseEndsTheProcess(t *testing.T) {
 	class := w.Class(t, fixture.Class("c"))
 	rule, release := memdriver.Block("CreateVolume")
 	w.Driver.Add(rule)
-	leader := startCandidate(t, w, "first", "--timeout=1m")
-	waitForHolder(t, w, "first")
+	leader := startLeader(t, w, "first", "--timeout=1m")
 	w.Claim(t, fixture.Claim("data").Class(class))
 	if _, err := w.Driver.WaitStarted(t.Context(), "CreateVolume", 1); err != nil {
 		t.Fatal(err)
@@ -136,8 +135,7 @@ func TestLostLeaseEndsTheProcess(t *testing.T) {
 func TestLeaderWithoutDriver(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	leader := startCandidate(t, w, "first")
-	waitForHolder(t, w, "first")
+	leader := startLeader(t, w, "first")
 	w.Driver.Stop()
 	leader.Says(t, "Lost the connection to the CSI driver", shortTimeout)
 	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
@@ -198,8 +196,7 @@ func TestLeaderWithoutAPIServer(t *testing.T) {
 	class := w.Class(t, fixture.Class("c"))
 	api, kubeconfig := newTCPProxy(t, w.Kubeconfig)
 	w.Kubeconfig = kubeconfig
-	leader := startCandidate(t, w, "first", "--leader-election-lease-duration=14s", "--leader-election-renew-deadline=10s")
-	waitForHolder(t, w, "first")
+	leader := startLeader(t, w, "first", "--leader-election-lease-duration=14s", "--leader-election-renew-deadline=10s")
 
 	api.setCut(true)
 	leader.Says(t, "Cannot renew the leader lease", shortTimeout)
@@ -225,8 +222,7 @@ func TestLeaderWithoutAPIServer(t *testing.T) {
 func TestHTTPEndpointsOfLeaderAndStandby(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	first := startCandidate(t, w, "first")
-	waitForHolder(t, w, "first")
+	first := startLeader(t, w, "first")
 	first.MustBeReady(t)
 	second := startCandidate(t, w, "second")
 	second.MustBeReady(t)
@@ -263,7 +259,7 @@ func TestHTTPEndpointsOfLeaderAndStandby(t *testing.T) {
 func TestProcessesOfOnePod(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	first := startCandidate(t, w, "pod.one")
+	first := startLeader(t, w, "pod.one")
 	holder := waitForHolder(t, w, "pod-one")
 	second := startCandidate(t, w, "pod.one")
 	second.Says(t, "Standing by", sidecar.Patience)

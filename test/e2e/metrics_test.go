@@ -92,6 +92,7 @@ func scrapeAfterWork(t *testing.T) string {
 	w.Event(t, "filled", "Provisioning")
 	w.DeleteClaim(t, "filled")
 	w.Empty(t)
+	w.awaitSample(`controller_persistentvolume_delete_total{class="` + w.defaultClass() + `"} 1`)
 	w.waitForCapacityObjects(1)
 	// The metrics of the HTTP handler include only earlier scrapes.
 	_, page, err := w.sidecar.Get(t.Context(), "/metrics")

@@ -91,8 +91,9 @@ func TestQuietEventsAfterARestart(t *testing.T) {
 	remove := w.Driver.Add(memdriver.Fail("CreateVolume", codes.Internal, 0))
 	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
 	for n := 1; n <= 2; n++ {
+		w.Driver.ForgetCalls()
 		process := sidecar.Start(t, w.Options("--quiet-events"))
-		if _, err := w.Driver.WaitStarted(t.Context(), "CreateVolume", 4*n); err != nil {
+		if _, err := w.Driver.WaitStarted(t.Context(), "CreateVolume", 4); err != nil {
 			t.Fatal(err)
 		}
 		stopCleanly(t, process)
