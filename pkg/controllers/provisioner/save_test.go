@@ -2,6 +2,7 @@ package provisioner
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -276,6 +277,29 @@ func TestRejectedPVOfDeletedClaim(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A volume with Retain is kept whether its claim exists or not, so the retries need not read the claim.
+func TestRejectedPVWithRetainDoesNotReadItsClaim(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.put(fixture.Class("fast").UID("class-1").Provisioner(driverName).Policy(corev1.PersistentVolumeReclaimRetain).Obj())
+		var tries, reads atomic.Int32
+		w.api.failing(func(verb, resource, name string) error {
+			switch {
+			case verb == "create" && resource == "persistentvolumes":
+				tries.Add(1)
+				return apierrors.NewInvalid(schema.GroupKind{Kind: "PersistentVolume"}, name, nil)
+			case verb == "get" && resource == "persistentvolumeclaims" && tries.Load() > 0:
+				reads.Add(1)
+			}
+			return nil
+		})
+		w.claim("c")
+		w.pass(10 * time.Minute)
+		if tries.Load() < 2 || reads.Load() != 0 {
+			t.Errorf("%d tries and %d reads of the claim, want several and none", tries.Load(), reads.Load())
+		}
+	})
 }
 
 // putPVOfC stores the PersistentVolume of a request whose response was lost.
