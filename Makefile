@@ -36,7 +36,7 @@ KEEP_LOG = 2>&1 | tee $(TEST_LOG) || { echo 'What failed, from $(TEST_LOG):'; \
 TEST_SUITES = $(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries
 # What the suites have in common is compiled first, or each would compile it.
 COMMON := ./pkg/... ./test/kit ./test/manual
-# Two packages at a time, each with a control plane of its own. Their tests wait more than they compute.
+# Two packages at a time, each with a control plane of its own.
 PARALLEL := 12
 CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
 UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...

@@ -1,6 +1,10 @@
 package explain
 
-import "context"
+import (
+	"context"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
+)
 
 // WithoutDriver is Claim while the driver is not connected, because of cause.
 //
@@ -12,7 +16,7 @@ func (x *Explainer) WithoutDriver(ctx context.Context, namespace, name string, c
 	}
 	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{Answer: AnswerNoDriver}}
 	e.addObserved("DriverConnected", "the driver is connected", CheckFailed, cause.Error())
-	x.observeFailure(ctx, &e.Explanation, claim)
+	x.observeFailure(ctx, &e.Explanation, claim, waits.AwaitsHandOver(claim, nil))
 	x.conclude(&e.Explanation)
 	return e, nil
 }

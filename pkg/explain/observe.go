@@ -23,8 +23,8 @@ import (
 // observeClaim adds what the controllers do not check: the last failure, whether the secret exists, and why no node is selected.
 // The result is CheckUnknown for what cannot be read.
 func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
-	x.observeFailure(ctx, &e.Explanation, e.Claim)
 	class := x.Reader.Cache.Class(volume.ClassName(e.Claim))
+	x.observeFailure(ctx, &e.Explanation, e.Claim, waits.AwaitsHandOver(e.Claim, class))
 	switch {
 	case e.Claim.DeletionTimestamp != nil:
 		x.observeFinalizers(ctx, e)
@@ -70,8 +70,8 @@ func (x *Explainer) observeTopology(e *ClaimExplanation) {
 }
 
 // observeFailure adds the newest Warning event of an object.
-func (x *Explainer) observeFailure(ctx context.Context, e *Explanation, object metav1.Object) {
-	failure, err := LastFailure(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
+func (x *Explainer) observeFailure(ctx context.Context, e *Explanation, object metav1.Object, awaitsHandOver bool) {
+	failure, err := lastFailure(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID(), awaitsHandOver)
 	if err != nil {
 		e.addObserved("NoFailure", "the last attempt has not failed", CheckUnknown, waits.Unreadable("list events", err))
 		return
@@ -82,8 +82,14 @@ func (x *Explainer) observeFailure(ctx context.Context, e *Explanation, object m
 }
 
 // LastFailure returns the newest Warning event of the object with that UID, nil if there is none. Failed attempts come first. The API
-// server keeps events for a limited time.
+// server keeps events for a limited time. Failures of kube-controller-manager to hand a claim over are left out.
 func LastFailure(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) (*Failure, error) {
+	return lastFailure(ctx, client, namespace, uid, false)
+}
+
+func lastFailure(
+	ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID, awaitsHandOver bool,
+) (*Failure, error) {
 	// The events of objects without a namespace are in the default one.
 	list, err := client.CoreV1().Events(cmp.Or(namespace, metav1.NamespaceDefault)).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.Set{"involvedObject.uid": string(uid), "type": corev1.EventTypeWarning}.String(),
@@ -93,7 +99,9 @@ func LastFailure(ctx context.Context, client kubernetes.Interface, namespace str
 	}
 	var newest *waits.Failure
 	for i := range list.Items {
-		newest = newest.Newer(&list.Items[i])
+		if event := &list.Items[i]; awaitsHandOver || !waits.FailedHandOver(event) {
+			newest = newest.Newer(event)
+		}
 	}
 	return (*Failure)(newest), nil
 }

@@ -53,7 +53,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	if e.failed(checkDelayOver) { // no sidecar is needed until then
 		return e, x.addUndo(ctx, e)
 	}
-	x.observeFailure(ctx, &e.Explanation, pv)
+	x.observeFailure(ctx, &e.Explanation, pv, false)
 	switch {
 	case e.failed("VolumeDetached"):
 		x.observeDetach(ctx, e)

@@ -66,17 +66,51 @@ func TestDocumentedExplainNamesTheOrphanThatHoldsASource(t *testing.T) {
 	}
 }
 
-// The rights are those that the role edit has of the objects that explain reads.
-func TestDocumentedExplainForTheOwnerOfAClaim(t *testing.T) {
-	t.Parallel()
-	s, o := newExplainEnvironment(t, explainCase{driver: memdriver.Config{Habits: memdriver.Habits{WrongParameters: map[string]string{"a": "b"}}}})
+// asOwner runs commands with the rights that the role edit has on the objects that explain reads.
+func (s *environment) asOwner() *onCall {
+	s.t.Helper()
 	var edit rights
 	for _, resource := range []string{"persistentvolumeclaims", "pods", "events", "resourcequotas"} {
 		for _, verb := range []string{"get", "list", "watch"} {
 			edit.own = append(edit.own, deploy.Right{Resource: resource, Verb: verb})
 		}
 	}
-	c := &onCall{environment: s, workstation: []string{"KUBERNETES_SERVICE_HOST=", "KUBECONFIG=" + createLimitedAccount(t, s.World, edit)}}
+	kubeconfig := createLimitedAccount(s.t, s.World, edit)
+	return &onCall{environment: s, workstation: []string{"KUBERNETES_SERVICE_HOST=", "KUBECONFIG=" + kubeconfig}}
+}
+
+// kube-controller-manager warns of the missing class with the reason that sidecars use. The event outlives its cause.
+func TestClaimThatCameBeforeItsClassIsNotFailing(t *testing.T) {
+	t.Parallel()
+	s, o := newExplainEnvironment(t, explainCase{})
+	owner := s.asOwner()
+	admin := &onCall{environment: s, workstation: []string{"KUBERNETES_SERVICE_HOST=", "KUBECONFIG=" + s.Cluster.Kubeconfig()}}
+	hold, release := memdriver.Block("CreateVolume")
+	defer release()
+	s.Driver.Add(hold)
+	o.Args = append(o.Args, "--timeout=5m")
+	sidecar.Start(t, o)
+	claim := s.Claim(t, fixture.Claim("early").Class("late-comer-"+s.Namespace))
+	const missing = "not found"
+	owner.eventually(explainClaimDoc, "early", func(output string) bool { return strings.Contains(output, missing) })
+
+	s.Class(t, fixture.Class("late-comer"))
+	s.waitForCreate(volumeNameOf(claim))
+	owner.eventually(explainClaimDoc, "early", func(output string) bool { return !strings.Contains(output, missing) })
+	admin.prints(explainClaimDoc, "early", "/early is in progress")
+	if listed := runOperations(t, o, "--driver="+s.Driver.Name()); len(listed) != 1 || listed[0].LastAnswer != "" {
+		t.Errorf("operations %+v, want one without an answer", listed)
+	}
+	_, stdout, _ := runCommand(t, sidecar.Options{Kubeconfig: s.Cluster.Kubeconfig()}, "status", "--driver="+s.Driver.Name())
+	if !strings.Contains(stdout, "1 waiting") || strings.Contains(stdout, missing) {
+		t.Errorf("status does not show that the claim only waits:\n%s", stdout)
+	}
+}
+
+func TestDocumentedExplainForTheOwnerOfAClaim(t *testing.T) {
+	t.Parallel()
+	s, o := newExplainEnvironment(t, explainCase{driver: memdriver.Config{Habits: memdriver.Habits{WrongParameters: map[string]string{"a": "b"}}}})
+	c := s.asOwner()
 	c.pendingClaim(fixture.Claim("new").Class(c.defaultClass()))
 	c.prints(explainClaimDoc, "new", "/new waits, and the cause is unknown: no failure is recorded", "explain-rights.yaml")
 

@@ -342,7 +342,7 @@ func (s *environment) writtenEventsOf(namespace string, uid types.UID) []string 
 		s.Fatal(err)
 	}
 	var lines []string
-	for _, event := range list.Items {
+	for _, event := range slices.DeleteFunc(list.Items, controlplane.IsIncidental) {
 		lines = append(lines, event.Reason+": "+event.Message)
 	}
 	slices.Sort(lines)

@@ -188,7 +188,7 @@ func (w *World) Event(tb testing.TB, name, reason string) string {
 			return false, err
 		}
 		for _, event := range list.Items {
-			if event.InvolvedObject.Name == name && event.Reason == reason {
+			if event.InvolvedObject.Name == name && event.Reason == reason && !cluster.IsIncidental(event) {
 				message = event.Message
 				return true, nil
 			}

@@ -148,6 +148,11 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 	if claim.Spec.VolumeName != "" {
 		f.PV = d.pvs[claim.Spec.VolumeName]
 	}
+	if waits.AwaitsHandOver(claim, f.Class) {
+		for _, event := range d.handOvers[claim.UID] {
+			f.Failure = f.Failure.Newer(event)
+		}
+	}
 	// A claim may have waited for its first pod for months.
 	since := latest(claim.CreationTimestamp.Time, cluster.NodeSelected(claim), timeOf(claim.DeletionTimestamp))
 	return waiter{

@@ -49,6 +49,14 @@ func (s *snapshot) fails(claim, message string) {
 	s.addWarning(event)
 }
 
+// failedHandOver adds the claim with the warning of kube-controller-manager.
+func (s *snapshot) failedHandOver(b *fixture.ClaimBuilder, message string) {
+	s.claim(b, time.Second)
+	event := &corev1.Event{Reason: "ProvisioningFailed", Message: message}
+	event.Source.Component, event.InvolvedObject.UID = "persistentvolume-controller", b.Obj().UID
+	s.addWarning(event)
+}
+
 func (s *snapshot) released(pvName, delay string, age time.Duration) {
 	pv := fixture.PV(pvName).Handle("h").ProvisionedBy(name).BoundTo(fixture.Claim(pvName).UID("gone").Obj()).
 		Phase(corev1.VolumeReleased).Annotation(wellknown.AnnDeleteDelay, delay).Obj()
@@ -112,6 +120,12 @@ func TestJudge(t *testing.T) {
 			s.Classes, s.ClassesErr = nil, refused("storageclasses")
 			s.claim(plain(), time.Hour)
 		}, verdictStuck, "1 stuck InProgress"},
+		"a claim that came before its class": {func(s *snapshot) {
+			s.failedHandOver(plain(), `storageclass.storage.k8s.io "fast" not found`)
+		}, verdictOK, "1 waiting InProgress"},
+		"a claim that cannot be handed over": {func(s *snapshot) {
+			s.failedHandOver(fixture.Claim("c").UID("c").Class("fast"), "Error saving claim: denied")
+		}, verdictStuck, "1 stuck ProvisioningFailed.* denied"},
 		"the same error with other names and IDs": {func(s *snapshot) {
 			s.fails("a", "claim a: quota exceeded (request 4f21-93ab-77c1)")
 			s.fails("b", "claim b: quota exceeded (request 0a5e-1203-bb09)")

@@ -36,7 +36,8 @@ type snapshot struct {
 	records    []operations.Record
 	recordsErr error
 	failures   map[types.UID]*waits.Failure
-	unrecorded []*corev1.Event // OperationNotRecorded
+	handOvers  map[types.UID][]*corev1.Event // those that have failed
+	unrecorded []*corev1.Event               // OperationNotRecorded
 	eventsErr  error
 }
 
@@ -44,7 +45,7 @@ func newSnapshot() *snapshot {
 	return &snapshot{
 		claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, pvs: map[string]*corev1.PersistentVolume{},
 		attachments: map[string][]*storagev1.VolumeAttachment{}, pods: map[types.NamespacedName][]*corev1.Pod{},
-		failures: map[types.UID]*waits.Failure{},
+		failures: map[types.UID]*waits.Failure{}, handOvers: map[types.UID][]*corev1.Event{},
 	}
 }
 
@@ -134,6 +135,10 @@ func (s *snapshot) addPod(pod *corev1.Pod) {
 
 func (s *snapshot) addWarning(event *corev1.Event) {
 	uid := event.InvolvedObject.UID
+	if waits.FailedHandOver(event) {
+		s.handOvers[uid] = append(s.handOvers[uid], event.DeepCopy())
+		return
+	}
 	s.failures[uid] = s.failures[uid].Newer(event)
 	if event.Reason == "OperationNotRecorded" {
 		s.unrecorded = append(s.unrecorded, event.DeepCopy())
