@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"net/http"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -63,6 +65,49 @@ func TestCommandsLookUpThePersistentVolumeOfARecord(t *testing.T) {
 	c.prints(operationsDoc, "", "Whether PersistentVolumes exist is unknown")
 	if got := c.run(operationsForgetDoc, "saved"); !strings.Contains(got, "is unknown") || strings.Contains(got, "delete") {
 		t.Error("forget gives advice without having looked")
+	}
+}
+
+// The sidecar writes the Lease after forget has listed it.
+func TestForgetMeetsAWriteOfTheSidecar(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		write     func(*coordinationv1.Lease)
+		code      int
+		says      string
+		forgotten string
+	}{
+		"a renewal": {
+			write: func(lease *coordinationv1.Lease) { lease.Spec.RenewTime = new(metav1.NowMicro()) },
+			says:  "ends the operation", forgotten: "true",
+		},
+		"the next operation": {
+			write: func(lease *coordinationv1.Lease) {
+				lease.Annotations[wellknown.AnnOperation] = strings.ReplaceAll(lease.Annotations[wellknown.AnnOperation], "first", "next")
+			},
+			code: 1, says: "nothing was forgotten",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := withDriver(t, memdriver.Config{})
+			s.leaveRecord("op", operations.Operation{
+				Claim: operations.Object{Namespace: s.Namespace, Name: "first", UID: "first"}, VolumeName: "first-" + s.Namespace,
+			})
+			leases := s.Client.CoordinationV1().Leases(s.Namespace)
+			write := sync.OnceValue(func() error { return cluster.Modify(t.Context(), "op", leases.Get, leases.Update, tc.write) })
+			s.Kubeconfig = interceptAPI(t, s.Kubeconfig, func(_ http.ResponseWriter, r *http.Request) bool {
+				if r.Method == http.MethodPut && write() != nil {
+					t.Error(write())
+				}
+				return false
+			})
+			code, stdout, stderr := runCommand(t, s.Options(), "operations", "--driver="+s.Driver.Name(), "forget", "op")
+			live := must[*coordinationv1.Lease](t)(leases.Get(t.Context(), "op", metav1.GetOptions{}))
+			if got := live.Annotations[wellknown.AnnForgetOperation]; code != tc.code || !strings.Contains(stdout+stderr, tc.says) || got != tc.forgotten {
+				t.Errorf("exit code %d, annotation %q: %s%s", code, got, stdout, stderr)
+			}
+		})
 	}
 }
 

@@ -2,12 +2,17 @@ package inflight
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	coordinationv1client "k8s.io/client-go/kubernetes/typed/coordination/v1"
+	"k8s.io/client-go/util/retry"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -28,9 +33,7 @@ func forget(ctx context.Context, search locate.Search, records []operations.Reco
 		if err != nil {
 			return ended, err
 		}
-		lease := record.Lease.DeepCopy()
-		lease.Annotations[wellknown.AnnForgetOperation] = "true"
-		if _, err := search.Client.CoordinationV1().Leases(lease.Namespace).Update(ctx, lease, metav1.UpdateOptions{}); err != nil {
+		if err := markForgotten(ctx, search.Client.CoordinationV1().Leases(record.Lease.Namespace), record.Lease); err != nil {
 			return ended, fmt.Errorf("annotate Lease %s: %w", name, err)
 		}
 		saved, err := locate.IsSaved(ctx, search.Client, locate.Described(record))
@@ -38,6 +41,30 @@ func forget(ctx context.Context, search locate.Search, records []operations.Reco
 			fmt.Sprintf("Lease %s: the sidecar ends the operation within 30 seconds. %s", name, advice(record, saved, err)))
 	}
 	return ended, nil
+}
+
+var errOperationChanged = errors.New("its operation has just ended or changed, and nothing was forgotten: list the operations again")
+
+// markForgotten annotates the Lease. The sidecar renews it meanwhile, so a conflict is retried. But the sidecar also reuses
+// it, and the next operation must not be forgotten in place of the listed one.
+func markForgotten(ctx context.Context, leases coordinationv1client.LeaseInterface, listed *coordinationv1.Lease) error {
+	lease := listed.DeepCopy()
+	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
+		metav1.SetMetaDataAnnotation(&lease.ObjectMeta, wellknown.AnnForgetOperation, "true")
+		_, conflict := leases.Update(ctx, lease, metav1.UpdateOptions{})
+		if !apierrors.IsConflict(conflict) {
+			return conflict
+		}
+		live, err := leases.Get(ctx, listed.Name, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		if live.UID != listed.UID || live.Annotations[wellknown.AnnOperation] != listed.Annotations[wellknown.AnnOperation] {
+			return errOperationChanged
+		}
+		lease = live
+		return conflict
+	})
 }
 
 // advice says what to do about the volume of a forgotten operation. saved and unseen are the results of locate.IsSaved.
