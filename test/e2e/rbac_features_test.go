@@ -37,7 +37,7 @@ const zoneKey = "topology.mem.csi/zone"
 
 var (
 	baseRights = "rbac-base.yaml"
-	election   = []string{"--leader-election", "--leader-election-lease-duration=6s", "--leader-election-renew-deadline=4s", "--leader-election-retry-period=1s"}
+	election   = []string{"--leader-election", "--leader-election-lease-duration=2m", "--leader-election-renew-deadline=1m", "--leader-election-retry-period=1s"}
 	publishing = []string{"--enable-capacity", "--capacity-poll-interval=1s", "--kube-api-capacity-qps=1000", "--kube-api-capacity-burst=1000"}
 )
 
