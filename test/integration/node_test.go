@@ -185,7 +185,10 @@ func TestCapacityCheckHasNoSideEffects(t *testing.T) {
 	controlplane.Create(t, s.clients.Core.CoreV1().Secrets(s.ns).Create, secret)
 	node := s.startOnNode(s.nodeName("a"), memdriver.Config{})
 	s.createClaim(s.claim("source"))
-	s.waitBound("source")
+	pv := s.waitBound("source")
+	eventually(t, "the caches know where the source is", func() bool {
+		return node.caches.PV(pv.Name) != nil && node.caches.Claim(s.ns, "source").Spec.VolumeName == pv.Name
+	})
 	node.Change(func(cfg *memdriver.Config) { cfg.CapacityBytes = 1 })
 	node.ForgetCalls()
 	readsSecret := func(r request) bool { return strings.Contains(r.path, "/secrets/") && r.verb == "GET" }
