@@ -70,7 +70,7 @@ func (q *inquiry) readEvents(ctx context.Context, f *waits.ClaimFacts) {
 	}
 	for i := range list.Items {
 		switch event := &list.Items[i]; {
-		case waits.FailedHandOver(event) && waits.Overtaken(event, list.Items):
+		case waits.FailedHandOver(event) && waits.Overtaken(event, list.Items): // outdated
 		case event.Type == corev1.EventTypeWarning:
 			f.Failure = f.Failure.Newer(event)
 		case slices.Contains([]string{"WaitForFirstConsumer", "WaitForPodScheduled"}, event.Reason):

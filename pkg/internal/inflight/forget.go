@@ -43,7 +43,7 @@ func forget(ctx context.Context, search locate.Search, records []operations.Reco
 	return ended, nil
 }
 
-var errOperationChanged = errors.New("its operation has just ended or changed, and nothing was forgotten: list the operations again")
+var errOperationChanged = errors.New("its operation has just ended or changed, so it is left as it is: list the operations again")
 
 // markForgotten annotates the Lease. The sidecar renews it meanwhile, so a conflict is retried. But the sidecar also reuses
 // it, and the next operation must not be forgotten in place of the listed one.
