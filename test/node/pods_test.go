@@ -77,7 +77,8 @@ func blockVolume(t *testing.T, s *environment) {
 	pod := Pod("user", "echo raw | dd of=/dev/raw bs=512 conv=sync && dd if=/dev/raw bs=512 count=1 | grep raw && blockdev --getsize64 /dev/raw", "raw")
 	pod.Spec.Containers[0].VolumeMounts = nil
 	pod.Spec.Containers[0].VolumeDevices = []corev1.VolumeDevice{{Name: "raw", DevicePath: "/dev/raw"}}
-	if output := s.runPod(t, pod); !strings.Contains(output, "raw\n5242880\n") {
+	// The log has what dd writes to stderr at any place.
+	if output := s.runPod(t, pod); !strings.Contains(output, "raw\n") || !strings.Contains(output, "5242880\n") {
 		t.Errorf("the pod's output is %q", output)
 	}
 }
