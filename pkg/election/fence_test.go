@@ -179,6 +179,9 @@ func TestAwaitRenewalEndsWithTheLease(t *testing.T) {
 		if err := <-a.done; !errors.Is(err, ErrLeaseLost) {
 			t.Errorf("Run = %v, want ErrLeaseLost", err)
 		}
+		if err := a.AwaitRenewal(t.Context()); !errors.Is(err, ErrLeaseLost) {
+			t.Errorf("AwaitRenewal after Run = %v, want ErrLeaseLost", err)
+		}
 	})
 }
 

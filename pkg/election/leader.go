@@ -140,10 +140,10 @@ func (l *Leader) Holds() error {
 // holds is Holds for callers that hold mu.
 func (l *Leader) holds() error {
 	switch age := time.Since(l.renewed); {
+	case l.lost: // first: a waiter may look only after Run has returned
+		return ErrLeaseLost
 	case !l.leading:
 		return errors.New("this process does not hold the leader lease")
-	case l.lost:
-		return ErrLeaseLost
 	case age >= l.cfg.RenewDeadline:
 		return fmt.Errorf("the leader lease was last renewed %s ago and may expire soon", age.Round(time.Millisecond))
 	}
