@@ -64,7 +64,7 @@ linters:
     - unused
 
   settings:
-    # A package imports only from the layers below, and within a layer only as drawn in ARCHITECTURE.md. Strict: what is
+    # A package imports only from the layers below, and within a layer only as drawn in pkg/README.md. Strict: what is
     # not allowed here is forbidden. Tests may use more.
     depguard:
       rules:
@@ -312,7 +312,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/text$
         locate:
           list-mode: strict
-          files: ["**/pkg/internal/locate/*.go", "!$test"]
+          files: ["**/pkg/internal/diagnose/locate/*.go", "!$test"]
           allow:
             - $gostd
             - k8s.io/
@@ -320,7 +320,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/election$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/options$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/workload$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload$
             - github.com/csi-sidecars/external-provisioner/pkg/lookup$
             - github.com/csi-sidecars/external-provisioner/pkg/operations$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
@@ -328,13 +328,13 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         waits:
           list-mode: strict
-          files: ["**/pkg/internal/waits/*.go", "!$test"]
+          files: ["**/pkg/internal/diagnose/waits/*.go", "!$test"]
           allow:
             - $gostd
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/component-helpers/
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/locate$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate$
             - github.com/csi-sidecars/external-provisioner/pkg/operations$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/source$
@@ -343,7 +343,7 @@ linters:
           deny: *impureWithContext
         workload:
           list-mode: strict
-          files: ["**/pkg/internal/workload/*.go", "!$test"]
+          files: ["**/pkg/internal/diagnose/workload/*.go", "!$test"]
           allow:
             - $gostd
             - k8s.io/
@@ -483,9 +483,9 @@ linters:
             - "**/pkg/explain/*.go"
             - "**/pkg/audit/*.go"
             - "**/pkg/preflight/*.go"
-            - "**/pkg/internal/inflight/*.go"
-            - "**/pkg/internal/status/*.go"
-            - "**/pkg/internal/query/*.go"
+            - "**/pkg/internal/diagnose/inflight/*.go"
+            - "**/pkg/internal/diagnose/status/*.go"
+            - "**/pkg/internal/diagnose/query/*.go"
             - "**/pkg/internal/caches/*.go"
             - "**/pkg/internal/options/*.go"
             - "!$test"
@@ -626,7 +626,7 @@ linters:
         path: (_test\.go$|^test/|^hack/)
         text: "(pure|product|pkg):"
       - linters: [forbidigo]
-        path: ^(cmd|pkg/app|pkg/internal/query)/
+        path: ^(cmd|pkg/app|pkg/internal/diagnose/query)/
         text: "pkg:"
       - linters: [forbidigo]
         path: (/main\.go$|^pkg/app/command\.go$|_test\.go$)

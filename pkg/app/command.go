@@ -18,10 +18,10 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/audit"
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/inflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/inflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/status"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/status"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"

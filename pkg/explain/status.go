@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 )
 
 // checkReadiness reports what a spec doesn't show, such as a missing image or a socket that cannot be opened.

@@ -3,7 +3,7 @@ package preflight
 import (
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 )
 
 // Settings are the properties of the sidecar that determine what it needs.

@@ -3,7 +3,7 @@ package status
 import (
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 )
 
 // The verdicts about a cluster. The values are API.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 )
 
 // waiter is an object that waits.
