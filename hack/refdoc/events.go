@@ -32,6 +32,7 @@ var meanings = map[string]string{
 	"VolumeKept Normal":            "Another PersistentVolume has the volume. Nothing is to do.",
 	"VolumeKept Warning":           "The volume [stays](../deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
 	"VolumeUnreachable Warning":    "Pods that use the claim stay pending until a node joins there, or the claim is created again.",
+	"WaitForSourceNode Normal":     "In node deployment, the node that has the source of a clone or restore has not taken the claim for 10 s.",
 }
 
 // eventsPage returns the page of events. It finds literals of provisioning.Event, and calls of Event and Eventf of a recorder. A reason that

@@ -191,7 +191,7 @@ func (b *builder) cloneProtection(provision *provisioner.Controller) (controller
 
 // helpers returns the remaining controllers. The node clean-up has a lease of its own, and so runs in the background.
 func (b *builder) helpers(provision *provisioner.Controller) (controller, error) {
-	snapshots, err := b.snapshotProtection(provision)
+	snapshots, err := b.snapshotProtection()
 	if err != nil {
 		return nil, err
 	}
@@ -209,21 +209,19 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 }
 
 // snapshotProtection returns the controller that sweeps orphaned finalizers from the sources of restores.
-func (b *builder) snapshotProtection(provision *provisioner.Controller) (controller, error) {
+func (b *builder) snapshotProtection() (controller, error) {
 	if !b.settings.Capabilities.Snapshot || b.options.Work.SnapshotSweep <= 0 {
 		return disabled{}, nil
 	}
 	return snapshotprotect.New(snapshotprotect.Config{
-		Driver:      b.settings.Driver,
-		Claims:      b.informers,
-		Client:      b.clients.Core,
-		Snapshots:   b.clients.Snapshot,
-		Discovery:   b.clients.Core.Discovery(),
-		Outstanding: provision,
-		Grants:      b.grants(),
-		OrphanLimit: b.options.Work.RetryMax,
-		Interval:    b.options.Work.SnapshotSweep,
-		Spread:      b.options.Spread(),
+		Driver:    b.settings.Driver,
+		Claims:    b.informers,
+		Client:    b.clients.Core,
+		Snapshots: b.clients.Snapshot,
+		Discovery: b.clients.Core.Discovery(),
+		Grants:    b.grants(),
+		Interval:  b.options.Work.SnapshotSweep,
+		Spread:    b.options.Spread(),
 	})
 }
 

@@ -26,7 +26,7 @@ func (r *Reader) Facts(ctx context.Context, claim *corev1.PersistentVolumeClaim,
 		f.VAC, f.VACErr = r.readAttributesClass(ctx, *name)
 	}
 	r.readTopology(ctx, &f, where)
-	_ = r.readReach(ctx, &f) // it is only for messages
+	_ = r.readReach(ctx, &f) // after an error the node counts as one that reaches the source
 	return f
 }
 

@@ -36,8 +36,8 @@ type Contention struct {
 	claims   map[types.UID]attempt // guarded by mu
 	refusals map[types.UID]refusal // guarded by mu
 	searches map[types.UID]search  // guarded by mu
-	// taken has the UIDs of the claims with a data source that some node has had.
-	taken *cache.Expiring
+	// takenBySource says for each claim with a data source that some node has had whether the last one was that of the source.
+	takenBySource *cache.Expiring
 }
 
 // refusal records that this node gave a claim back.
@@ -66,7 +66,7 @@ func NewContention(cfg ContentionConfig) (*Contention, error) {
 	}
 	return &Contention{
 		cfg: cfg, claims: map[types.UID]attempt{}, refusals: map[types.UID]refusal{}, searches: map[types.UID]search{},
-		taken: cache.NewExpiring(),
+		takenBySource: cache.NewExpiring(),
 	}, nil
 }
 

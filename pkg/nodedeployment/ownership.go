@@ -78,17 +78,22 @@ func (o *Ownership) Decide(ctx context.Context, claim *corev1.PersistentVolumeCl
 		}
 		return Ignored, nil
 	}
-	if !o.ImmediateBinding || class == nil {
-		return Ignored, nil
-	}
-	// Unlike in the API, a class without a binding mode does not count as Immediate here.
-	if mode := class.VolumeBindingMode; mode == nil || *mode != storagev1.VolumeBindingImmediate {
+	if !o.Contends(class) {
 		return Ignored, nil
 	}
 	if err := o.reachable(ctx, claim, class); err != nil {
 		return Ignored, err
 	}
 	return Contend, nil
+}
+
+// Contends reports whether the nodes themselves choose one of them for the claims of the class, which may be nil.
+func (o *Ownership) Contends(class *storagev1.StorageClass) bool {
+	if !o.ImmediateBinding || class == nil {
+		return false
+	}
+	// Unlike in the API, a class without a binding mode does not count as Immediate here.
+	return class.VolumeBindingMode != nil && *class.VolumeBindingMode == storagev1.VolumeBindingImmediate
 }
 
 // reachable returns an error if allowedTopologies of the class exclude this node.
@@ -120,6 +125,9 @@ func (o *Ownership) Own(ctx context.Context, claim *corev1.PersistentVolumeClaim
 		}
 		if unreachable != nil {
 			klog.FromContext(ctx).V(4).Info("The allowed topologies of the class exclude this node", "err", unreachable)
+		}
+		if claim.Annotations[wellknown.AnnSelectedNode] != "" {
+			o.Taken(claim)
 		}
 		o.Contention.Forget(claim.UID)
 		return false, true, loop.Done()
@@ -188,7 +196,7 @@ func (o *Ownership) contend(ctx context.Context, claim *corev1.PersistentVolumeC
 		}
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
-	o.Contention.Forget(claim.UID)
+	o.Taken(claim)
 	if selected {
 		logger.V(2).Info("Became the owner of the claim", "node", o.Reader.Node)
 	}

@@ -28,8 +28,49 @@ func TestTurnForASource(t *testing.T) {
 		"given back":                    {search{located: now, place: elsewhere}, first, true, 0, Order{Place: 1, Of: 4}},
 		"given back, the order unknown": {search{located: now, place: elsewhere}, Order{}, true, 0, Order{}},
 	} {
-		if wait, order := tc.search.turn(now, tc.usual, tc.givenBack); wait != tc.wait || order != tc.order {
+		tc.search.sourceGaveBack = tc.givenBack
+		if wait, order := tc.search.turn(now, tc.usual); wait != tc.wait || order != tc.order {
 			t.Errorf("%s: %s, %+v, want %s, %+v", name, wait, order, tc.wait, tc.order)
+		}
+	}
+}
+
+// Each round lasts until some node takes the claim, which it later gives back.
+func TestSourceNodeComesFirstAgain(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		rounds []time.Duration
+		want   time.Duration
+	}{
+		"nobody has had the claim":                 {nil, SourcePriority},
+		"the node of the source has had it":        {[]time.Duration{0}, 0},
+		"that node has had it after a restart":     {[]time.Duration{40 * time.Second}, 0},
+		"another node has had it":                  {[]time.Duration{SourcePriority}, SourcePriority},
+		"one that located the source a bit sooner": {[]time.Duration{SourcePriority - time.Second}, SourcePriority},
+		"first that of the source, then another":   {[]time.Duration{0, 10 * time.Second}, SourcePriority},
+		"first another, then that of the source":   {[]time.Duration{SourcePriority, 10 * time.Second}, 0},
+	} {
+		c, err := NewContention(ContentionConfig{Random: func() float64 { return 0 }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		now := time.Now()
+		locate := func() search {
+			s := c.searchOf("claim", now)
+			s.located, s.place = now, provisioning.SourcePlace{Where: "there", OutOfReach: true}
+			c.updateSearch("claim", s)
+			return s
+		}
+		for _, round := range tc.rounds {
+			locate()
+			now = now.Add(round)
+			for range 2 { // each update of the claim tells that it is taken
+				c.noteTaken("claim", now)
+				c.Forget("claim")
+			}
+		}
+		if wait, _ := locate().turn(now, Order{Of: 3}); wait != tc.want {
+			t.Errorf("%s: this node waits for %s, want %s", name, wait, tc.want)
 		}
 	}
 }

@@ -2,6 +2,9 @@ package provisioning
 
 import (
 	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -57,4 +60,12 @@ func (p *Plan) WithSourceNote(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; %s", err, p.SourceNote())
+}
+
+// EventWaitsForSourceNode is for a claim that the node of its data source has not taken, in node deployment. Its
+// source component and its message are the same on all nodes, so that they share one event.
+func EventWaitsForSourceNode(place SourcePlace, limit time.Duration) Event {
+	return Event{Type: corev1.EventTypeNormal, Reason: "WaitForSourceNode", FromProvisioner: true, Message: fmt.Sprintf(
+		"Waiting for the node of the data source, which is %s. Check that the driver runs there and has the capacity. Other nodes try after %s, and give the claim back if they fail",
+		place.Where, limit)}
 }

@@ -217,10 +217,11 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 		actions, node = append(actions, EndOperation{}), plan.SelectedNode
 	}
 	switch {
-	case outcome.Slow(in.Err) && plan != nil:
-		return m.blocked(plan, in, now), append(actions, RecordEvent{eventInfeasible(in.Err)}, Requeue{})
+	// This comes first, because a request that is invalid on one node may be valid on the node of its source.
 	case outcome.Of(in.Err) == outcome.Reschedule && node != "":
 		return AwaitingNode{Claim: in.Claim, Node: node}, append(actions, RecordEvent{EventFailed(in.Err)}, UnsetNode{node})
+	case outcome.Slow(in.Err) && plan != nil:
+		return m.blocked(plan, in, now), append(actions, RecordEvent{eventInfeasible(in.Err)}, Requeue{})
 	}
 	return nil, append(actions, RecordEvent{EventFailed(in.Err)}, Requeue{Delay: delayAfter(in.Err)})
 }

@@ -62,8 +62,7 @@ func checkSnapshot(f SnapshotFacts) error {
 	switch {
 	case snapshot == nil:
 		return fmt.Errorf("get snapshot %s/%s: %w", f.Source.Namespace, f.Source.Name, readError(f.ReadErr))
-	// With the finalizer it is the source of a restore that has begun and may finish.
-	case snapshot.DeletionTimestamp != nil && !slices.Contains(snapshot.Finalizers, wellknown.FinalizerSnapshotSource):
+	case snapshot.DeletionTimestamp != nil && !outlastsRestore(f):
 		return fmt.Errorf("snapshot %s is currently being deleted", snapshot.Name)
 	case snapshot.Status == nil || snapshot.Status.BoundVolumeSnapshotContentName == nil:
 		return fmt.Errorf("snapshot %s not bound", snapshot.Name)
@@ -82,6 +81,25 @@ func checkSnapshot(f SnapshotFacts) error {
 		}
 	}
 	return checkMode(f)
+}
+
+// annContentBeingDeleted is set on a content by the snapshot controller, just before it deletes that.
+const annContentBeingDeleted = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
+
+// outlastsRestore reports whether a snapshot that is being deleted may still be restored.
+func outlastsRestore(f SnapshotFacts) bool {
+	// With the finalizer it is the source of a restore that has begun and may finish.
+	protected := slices.Contains(f.Snapshot.Finalizers, wellknown.FinalizerSnapshotSource)
+	// The snapshot controller keeps the data for such a claim. If the claim were refused, each would wait for the other.
+	awaited := f.Claim.Namespace == f.Snapshot.Namespace && Pending(f.Claim)
+	if !protected && !awaited {
+		return false
+	}
+	if f.Content == nil {
+		return f.ReadErr != nil // a later check reports that error
+	}
+	_, announced := f.Content.Annotations[annContentBeingDeleted]
+	return f.Content.DeletionTimestamp == nil && !announced
 }
 
 // checkContent returns an error if the content of the snapshot cannot be restored.

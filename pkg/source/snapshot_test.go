@@ -57,7 +57,7 @@ type failure[F any] struct {
 // In the order of the checks.
 var snapshotFailures = []failure[SnapshotFacts]{
 	{"the snapshot exists", func(f *SnapshotFacts) { f.Snapshot = nil }, []string{"snapshot ns/s", "not found"}},
-	{"the snapshot is kept", func(f *SnapshotFacts) { f.Snapshot.DeletionTimestamp = &metav1.Time{} }, []string{"snapshot s", "being deleted"}},
+	{"the snapshot is kept", func(f *SnapshotFacts) { f.Snapshot.DeletionTimestamp, f.Claim.Namespace = &metav1.Time{}, "other" }, []string{"snapshot s", "being deleted"}},
 	{"the snapshot is bound", func(f *SnapshotFacts) { f.Snapshot.Status = nil }, []string{"snapshot s not bound"}},
 	{"the content exists", func(f *SnapshotFacts) { f.Content = nil }, []string{"content", "snapshot s", "not found"}},
 	{"the content is bound to the snapshot", func(f *SnapshotFacts) { f.Content.Spec.VolumeSnapshotRef.UID = "x" }, []string{"snapshotcontent content", "snapshot s", "bound to a different snapshot"}},
@@ -137,18 +137,45 @@ func TestCheckSnapshot(t *testing.T) {
 		"a failed read of the content is not shown before the snapshot's own failure": {
 			facts: func(f *SnapshotFacts) {
 				f.Content, f.ReadErr, f.Snapshot.DeletionTimestamp = nil, errors.New("forbidden"), &metav1.Time{}
+				f.Claim.Namespace = "other"
 			},
 			wantErr: []string{"being deleted"},
 		},
-		"a terminating snapshot with our finalizer": {
+		"a terminating snapshot of the claim's namespace": {
+			facts: func(f *SnapshotFacts) { f.Snapshot.DeletionTimestamp = &metav1.Time{} },
+		},
+		"a terminating snapshot whose content is terminating": {
+			facts: func(f *SnapshotFacts) {
+				f.Snapshot.DeletionTimestamp, f.Content.DeletionTimestamp = &metav1.Time{}, &metav1.Time{}
+			},
+			wantErr: []string{"being deleted"},
+		},
+		"a terminating snapshot whose content is about to be deleted": {
 			facts: func(f *SnapshotFacts) {
 				f.Snapshot.DeletionTimestamp = &metav1.Time{}
+				f.Content.Annotations = map[string]string{"snapshot.storage.kubernetes.io/volumesnapshot-being-deleted": "yes"}
+			},
+			wantErr: []string{"being deleted"},
+		},
+		"a terminating snapshot whose content is gone": {
+			facts:   func(f *SnapshotFacts) { f.Snapshot.DeletionTimestamp, f.Content = &metav1.Time{}, nil },
+			wantErr: []string{"being deleted"},
+		},
+		"a terminating snapshot whose content cannot be read": {
+			facts: func(f *SnapshotFacts) {
+				f.Content, f.ReadErr, f.Snapshot.DeletionTimestamp = nil, errors.New("forbidden"), &metav1.Time{}
+			},
+			wantErr: []string{"forbidden"},
+		},
+		"a terminating snapshot of another namespace with our finalizer": {
+			facts: func(f *SnapshotFacts) {
+				f.Snapshot.DeletionTimestamp, f.Claim.Namespace = &metav1.Time{}, "other"
 				f.Snapshot.Finalizers = []string{"other", "provisioner.storage.kubernetes.io/volumesnapshot-as-source-protection"}
 			},
 		},
-		"a terminating snapshot with other finalizers": {
+		"a terminating snapshot of another namespace with other finalizers": {
 			facts: func(f *SnapshotFacts) {
-				f.Snapshot.DeletionTimestamp = &metav1.Time{}
+				f.Snapshot.DeletionTimestamp, f.Claim.Namespace = &metav1.Time{}, "other"
 				f.Snapshot.Finalizers = []string{"other", "provisioner.storage.kubernetes.io/cloning-protection"}
 			},
 			wantErr: []string{"snapshot s", "being deleted"},

@@ -90,11 +90,19 @@ func (s *environment) startNodes(names ...string) map[string]*memdriver.Driver {
 		if name != "a" {
 			drivers[name] = memdriver.Serve(s.t, memdriver.Config{Name: s.Driver.Name(), Topology: map[string]string{zoneKey: name}})
 		}
-		o := s.Options("--node-deployment", "--strict-topology", "--node-deployment-base-delay=100ms", "--node-deployment-max-delay=200ms")
-		o.Socket, o.Env = drivers[name].Socket(), []string{"NODE_NAME=" + s.Namespace + "-" + name, "POD_NAME=pod-" + name}
-		sidecar.Start(s.t, o).MustBeReady(s.t)
+		s.startNode(name, drivers[name])
 	}
 	return drivers
+}
+
+// startNode starts the sidecar of a node.
+func (s *environment) startNode(name string, driver *memdriver.Driver) *sidecar.Sidecar {
+	s.t.Helper()
+	o := s.Options("--node-deployment", "--strict-topology", "--node-deployment-base-delay=100ms", "--node-deployment-max-delay=200ms")
+	o.Socket, o.Env = driver.Socket(), []string{"NODE_NAME=" + s.Namespace + "-" + name, "POD_NAME=pod-" + name}
+	started := sidecar.Start(s.t, o)
+	started.MustBeReady(s.t)
+	return started
 }
 
 // Nodes a, b and c run a sidecar, and d does not. Each node is a zone.
@@ -153,11 +161,40 @@ func TestTheNodeOfTheSourceTakesTheClaim(t *testing.T) {
 	}
 
 	s.Driver.ClearRules()
-	s.waitForAnnotation("stranded", wellknown.AnnSelectedNode, true)
+	s.waitForFailure("stranded", "on-d is in {"+zoneKey+"=d}")
 	if waited := time.Since(began); waited < time.Minute {
 		t.Errorf("another node than that of the source has taken the claim after %s", waited)
 	}
-	s.waitForFailure("stranded", "on-d is in {"+zoneKey+"=d}")
+}
+
+// The node of the source is away for longer than its priority lasts. The other node takes the clone and cannot copy that far.
+func TestCloneReturnsToTheNodeOfItsSource(t *testing.T) {
+	t.Parallel()
+	cluster.Long(t, "the minute that the node of a source has to take a claim")
+	s := zonalEnvironment(t)
+	s.createZones("a", "b", "c")
+	class := s.Class(t, fixture.Class("c"))
+	onA := s.startNode("a", s.Driver)
+	s.Claim(t, fixture.Claim("source").Class(class).SelectedNode(s.Namespace+"-a"))
+	s.Bound(t, "source")
+	stopCleanly(t, onA)
+	s.startNodes("b", "c")
+
+	s.Claim(t, fixture.Claim("clone").Class(class).FromClaim("source"))
+	if message := s.Event(t, "clone", "WaitForSourceNode"); !strings.Contains(message, "{"+zoneKey+"=a}") {
+		t.Errorf("the event does not say where the source is: %s", message)
+	}
+	s.waitForFailure("clone", "source is in {"+zoneKey+"=a}", "given back")
+	s.waitForAnnotation("clone", wellknown.AnnSelectedNode, false)
+
+	s.startNode("a", s.Driver)
+	if claim, _ := s.Bound(t, "clone"); claim.Annotations[wellknown.AnnSelectedNode] != s.Namespace+"-a" {
+		t.Errorf("the clone is on node %s", claim.Annotations[wellknown.AnnSelectedNode])
+	}
+	waits, err := s.Client.CoreV1().Events(s.Namespace).List(t.Context(), metav1.ListOptions{FieldSelector: "reason=WaitForSourceNode"})
+	if err != nil || len(waits.Items) != 1 {
+		t.Errorf("want one event about the wait, got %v, %v", waits, err)
+	}
 }
 
 // bindStatic creates the PersistentVolume and a claim for it, and waits until they are bound.

@@ -190,6 +190,50 @@ func TestSnapshotIsDeletedDuringRestore(t *testing.T) {
 	g.waitEmpty()
 }
 
+// The claim and its snapshot are deleted during a restore. The snapshot goes at once, and the replay finds the volume.
+func TestOrphanIsReplayedWithoutItsSnapshot(t *testing.T) {
+	t.Parallel()
+	g := newSourceEnvironment(t, memdriver.Config{})
+	first := g.startProcess()
+	g.provisionSource("src")
+	g.createSnapshot("snap", "src", "1Gi")
+	remove := g.driver.Add(memdriver.FailLate("CreateVolume", codes.DeadlineExceeded, 0))
+	g.createClaim(g.assignedClaim("restored").FromSnapshot("snap"))
+	g.waitEnded("CreateVolume", 2)
+	g.deleteSnapshot("snap")
+	g.deleteClaim("restored")
+	eventually(t, "the snapshot is deleted", func() bool { return g.getSnapshot("snap") == nil })
+	if !g.hasOperation("restored") {
+		t.Fatal("the operation has ended without an answer of the driver")
+	}
+	first.kill()
+	remove()
+	g.startProcess()
+	g.deleteClaim("src")
+	g.waitEmpty()
+}
+
+// The snapshot controller keeps a snapshot that is deleted while a Pending claim names it, by a finalizer of its own.
+func TestSnapshotIsDeletedBeforeRestore(t *testing.T) {
+	t.Parallel()
+	g := newSourceEnvironment(t, memdriver.Config{})
+	g.startProcess()
+	g.provisionSource("src")
+	g.createSnapshot("snap", "src", "1Gi")
+	snapshots := g.clients.Snapshot.SnapshotV1().VolumeSnapshots(g.ns)
+	if err := controlplane.Modify(t.Context(), "snap", snapshots.Get, snapshots.Update, func(snapshot *snapv1.VolumeSnapshot) {
+		snapshot.Finalizers = []string{"snapshot.storage.kubernetes.io/volumesnapshot-as-source-protection"}
+	}); err != nil {
+		t.Fatal(err)
+	}
+	g.deleteSnapshot("snap")
+	g.createClaim(g.assignedClaim("restored").FromSnapshot("snap"))
+	g.waitBound("restored")
+	if g.snapshotProtected("snap") {
+		t.Error("the snapshot has got the finalizer")
+	}
+}
+
 // R14: a snapshot stays protected until all claims that restore it are bound.
 func TestTwoClaimsFromOneSnapshot(t *testing.T) {
 	t.Parallel()

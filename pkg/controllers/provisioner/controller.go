@@ -137,7 +137,7 @@ func newController(cfg Config) (c *Controller, err error) {
 	if err := c.newQueues(cfg); err != nil {
 		return nil, err
 	}
-	if c.sources, err = newSources(cfg, c.states, c.ForSource); err != nil {
+	if c.sources, err = newSources(cfg, c.states); err != nil {
 		return nil, err
 	}
 	if c.operations, err = newOperationStore(cfg, operationListener{c}); err != nil {

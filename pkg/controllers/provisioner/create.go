@@ -118,7 +118,8 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) (created provision
 		MayBeRunning: outcome.MayBeRunning(err), CutOff: classified && known.CutOff,
 	}
 	if err != nil {
-		failed.Err = outcome.With(failed.Call.Outcome, plan.WithSourceNote(err))
+		failed.Err = c.withSourcePlace(plan, failed.Call.Outcome, err)
+		failed.Call.Outcome = outcome.Of(failed.Err)
 		return created, failed
 	}
 	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)

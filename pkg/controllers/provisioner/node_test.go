@@ -416,3 +416,49 @@ func TestStopCancelsGetCapacity(t *testing.T) {
 		}
 	})
 }
+
+// A node that fails to restore a snapshot of another node gives the claim back, unless nobody would take it then.
+func TestNodeOutOfReachGivesClaimBack(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		script       []answer
+		snapshotNode string
+		noContention bool
+		wantNode     string
+	}{
+		"after a final error":             {script: []answer{{code: codes.NotFound}}, snapshotNode: "there"},
+		"after InvalidArgument":           {script: []answer{{code: codes.InvalidArgument}}, snapshotNode: "there"},
+		"with an open operation":          {script: []answer{{code: codes.Aborted}, {code: codes.NotFound}}, snapshotNode: "there"},
+		"not while the driver is busy":    {script: []answer{{code: codes.Aborted}}, snapshotNode: "there", wantNode: "here"},
+		"not on the node of the source":   {script: []answer{{code: codes.NotFound}}, snapshotNode: "here", wantNode: "here"},
+		"not if the nodes do not contend": {script: []answer{{code: codes.NotFound}}, snapshotNode: "there", noContention: true, wantNode: "here"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			edit := func(cfg *setup) {
+				onNode(cfg)
+				cfg.Node.ImmediateBinding = !tc.noContention
+				snapshot := fixture.Snapshot("snap").UID("uid-of-snap").Ready("content", "1Gi").Obj()
+				content := fixture.Content("content").Driver(driverName).For(snapshot).Handle("h").Obj()
+				content.Labels = map[string]string{wellknown.LabelSnapshotNode: tc.snapshotNode}
+				cfg.Snapshots = snapfake.NewSimpleClientset(snapshot, content) //nolint:staticcheck // the module has no other
+			}
+			inWorld(t, edit, func(t *testing.T, w *world) {
+				w.driver.answers(tc.script...)
+				w.put(restore("a").Obj())
+				w.pass(nodedeployment.SourcePriority - time.Second)
+				if tc.noContention {
+					w.change("a", func(c *corev1.PersistentVolumeClaim) { c.Annotations[wellknown.AnnSelectedNode] = "here" })
+				}
+				// The second minute is that of the source's node again.
+				w.pass(nodedeployment.SourcePriority)
+				if got := volume.SelectedNode(w.live("a")); got != tc.wantNode || len(w.driver.createCalls()) < len(tc.script) {
+					t.Fatalf("selected node %q after calls at %v, want %q", got, w.driver.at(), tc.wantNode)
+				}
+				w.pass(nodedeployment.SourcePriority)
+				if w.pv("pvc-uid-of-a") == nil {
+					t.Errorf("no volume after calls at %v", w.driver.at())
+				}
+			})
+		})
+	}
+}

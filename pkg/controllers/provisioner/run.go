@@ -115,10 +115,10 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 	if c.node == "" || selected == "" || selected == c.node {
 		return false
 	}
-	c.ownership.Forget(claim.UID)
 	if c.contender != nil {
 		c.contender.Taken(claim)
 	}
+	c.ownership.Forget(claim.UID)
 	c.metrics.ignored(claim, provisioning.IgnoredNode)
 	return true
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -45,6 +46,8 @@ type sources struct {
 	queue *loop.Loop[types.NamespacedName] // snapshots that lose their finalizer
 	// hasVolume reports whether the claim has a PersistentVolume.
 	hasVolume func(claim *corev1.PersistentVolumeClaim) bool
+	// claimByUID returns nil if the cache has no such claim.
+	claimByUID func(uid types.UID) *corev1.PersistentVolumeClaim
 
 	mu sync.Mutex
 	// due has the snapshots that lose their finalizer when nothing holds them. The UID is that of a plan. It is empty if
@@ -52,7 +55,7 @@ type sources struct {
 	due map[types.NamespacedName]types.UID
 }
 
-func newSources(cfg Config, states *states, outstanding func(key string) bool) (*sources, error) {
+func newSources(cfg Config, states *states) (*sources, error) {
 	s := &sources{
 		client:    cfg.Reader.Client,
 		snapshots: cfg.Reader.Snapshots,
@@ -60,6 +63,8 @@ func newSources(cfg Config, states *states, outstanding func(key string) bool) (
 		settings:  cfg.Reader.Settings,
 		node:      cfg.Reader.Node,
 		due:       map[types.NamespacedName]types.UID{},
+
+		claimByUID: cfg.Informers.ClaimByUID,
 	}
 	s.hasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
 		_, saved := states.get(claim.UID).(provisioning.Saved) // not bound yet
@@ -69,8 +74,7 @@ func newSources(cfg Config, states *states, outstanding func(key string) bool) (
 		Claims: func(key string) []*corev1.PersistentVolumeClaim {
 			return slices.DeleteFunc(slices.Clone(cfg.Informers.ClaimsBySource(key)), s.hasVolume)
 		},
-		Operations:  outstanding,
-		OrphanLimit: cfg.RetryMax,
+		IgnoreOrphans: true,
 	}
 	if cfg.Reader.Settings.CrossNamespace {
 		s.users.Grants = cfg.Reader.Cache.Grants
@@ -96,6 +100,10 @@ func (s *sources) protect(
 	case source.Claim:
 		err = s.protectClaim(ctx, name, plan.SourceUID)
 	case source.Snapshot:
+		// An orphan holds no snapshot, so its replay must not add the finalizer again.
+		if outstanding && provisioning.IsOrphaned(s.claimByUID(plan.Claim.UID)) {
+			return nil
+		}
 		err = s.protectSnapshot(ctx, name, plan.SourceUID, asRead)
 		if apierrors.IsForbidden(err) {
 			klog.FromContext(ctx).Info("Restoring from a snapshot without the finalizer that protects it, grant update on volumesnapshots.snapshot.storage.k8s.io", "VolumeSnapshot", klog.KRef(ref.Namespace, ref.Name), "err", err)
@@ -132,7 +140,8 @@ func (s *sources) protectSnapshot(
 ) error {
 	if asRead != nil {
 		finalizers, changed := cluster.AddFinalizer(asRead.Finalizers, wellknown.FinalizerSnapshotSource)
-		if !changed {
+		// A snapshot that is being deleted can get no finalizer. The plan has found that it may be restored all the same.
+		if !changed || asRead.DeletionTimestamp != nil {
 			return nil
 		}
 		protected := asRead.DeepCopy()
@@ -142,10 +151,15 @@ func (s *sources) protectSnapshot(
 			return err
 		}
 	}
+	var tooLate bool
 	_, err := cluster.UpdateSnapshot(ctx, s.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (changed bool) {
 		live.Finalizers, changed = cluster.AddFinalizer(live.Finalizers, wellknown.FinalizerSnapshotSource)
-		return changed
+		tooLate = changed && live.DeletionTimestamp != nil
+		return changed && !tooLate
 	})
+	if err == nil && tooLate {
+		return errors.New("its deletion has just begun") // the next plan decides whether it may still be restored
+	}
 	return err
 }
 
@@ -185,12 +199,6 @@ func (s *sources) sync(ctx context.Context, name types.NamespacedName) loop.Resu
 		}
 	case hold.Claim != nil:
 		return loop.Done() // onClaim queues the snapshot again
-	case hold.Orphan:
-		// Snapshots are not watched. No backoff is longer than the hold, so a deletion is noticed before the hold ends.
-		if !hold.Until.IsZero() {
-			s.queue.AddAfter(name, time.Until(hold.Until))
-		}
-		return loop.Requeue()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -239,4 +247,18 @@ func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
 func (s *sources) restores(claim *corev1.PersistentVolumeClaim) bool {
 	onThisNode := s.node == "" || s.node == volume.SelectedNode(claim)
 	return s.settings.Capabilities.Snapshot && s.settings.Ours(claim) && onThisNode
+}
+
+// withSourcePlace returns the driver's error with its outcome, and with the place of the source if the selected node
+// cannot reach that. Where the nodes contend for the claim, this one then gives it back after a final error: nobody
+// else would take it away, and the node of the source may have returned.
+func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Outcome, err error) error {
+	final := result == outcome.Failed || result == outcome.Reschedule
+	contended := c.contender != nil && c.contender.Contends(plan.Class)
+	if !final || !contended || !plan.SourcePlace.OutOfReach {
+		return outcome.With(result, plan.WithSourceNote(err))
+	}
+	return outcome.With(outcome.Reschedule, fmt.Errorf(
+		"%w; the data source %s %s/%s is %s, which node %q cannot reach: the claim is given back, and the node of the source comes first again",
+		err, plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, plan.SourcePlace.Where, plan.SelectedNode))
 }

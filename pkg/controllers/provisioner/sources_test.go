@@ -104,6 +104,8 @@ func TestProtectSnapshot(t *testing.T) {
 					}
 				}
 				plan := &provisioning.Plan{Source: source.Reference{Kind: source.Snapshot, KindName: wellknown.KindSnapshot, Namespace: "default", Name: "snap"}, SourceUID: "uid-of-snap"}
+				plan.Claim = fixture.Claim("a").UID("uid-of-a").Class("missing").For(driverName).Obj()
+				w.put(plan.Claim)
 				failures := tc.times
 				client.PrependReactor("update", "volumesnapshots", func(clienttesting.Action) (bool, runtime.Object, error) {
 					failures--
@@ -414,7 +416,8 @@ func TestDeletedRestoreReleasesOnlyOwnSnapshot(t *testing.T) {
 	}
 }
 
-func TestOrphanHoldsDeletedSnapshotForRetryMax(t *testing.T) {
+// The snapshot loses its finalizer with the claim, and the replay neither needs the snapshot nor adds the finalizer again.
+func TestOrphanHoldsNoSnapshot(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		play func(w *world)
@@ -426,24 +429,49 @@ func TestOrphanHoldsDeletedSnapshotForRetryMax(t *testing.T) {
 		"it went during a restart":   {play: func(w *world) { w.die(); w.remove(w.live("a")); w.start() }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(cfg *setup) { withSnapshot(cfg) }, func(t *testing.T, w *world) {
+			var client *snapfake.Clientset
+			inWorld(t, func(cfg *setup) { client = withSnapshot(cfg) }, func(t *testing.T, w *world) {
 				w.driver.answers(slices.Repeat([]answer{{code: codes.Aborted}}, 1000)...)
 				w.put(restore("a").Finalizer("kubernetes.io/pvc-protection").Obj())
 				w.pass(time.Minute)
 				tc.play(w)
-				w.pass(2 * w.cfg.RetryMax)
-				w.changeSnapshot(func(s *snapv1.VolumeSnapshot) { s.DeletionTimestamp = new(metav1.Now()) })
-				w.pass(w.cfg.RetryMax - time.Second)
-				if !protects(t, w.cfg.Snapshots) {
-					t.Fatal("released before the limit")
-				}
 				w.pass(time.Second)
-				if got := protects(t, w.cfg.Snapshots); got != tc.kept {
-					t.Errorf("protected at the limit: %v, want %v", got, tc.kept)
+				if got := protects(t, client); got != tc.kept {
+					t.Fatalf("protected: %v, want %v", got, tc.kept)
+				}
+				client.ClearActions()
+				calls := len(w.driver.createCalls())
+				w.pass(2 * w.cfg.RetryMax)
+				written := slices.ContainsFunc(client.Actions(), func(a clienttesting.Action) bool { return a.GetVerb() == "update" })
+				if replays := len(w.driver.createCalls()) - calls; written || replays == 0 {
+					t.Errorf("%d further calls, the snapshot was written: %v", replays, written)
 				}
 			})
 		})
 	}
+}
+
+// The snapshot is deleted between the plan and the write of the finalizer.
+func TestSnapshotIsDeletedBeforeItIsProtected(t *testing.T) {
+	var client *snapfake.Clientset
+	inWorld(t, func(cfg *setup) { client = withSnapshot(cfg) }, func(t *testing.T, w *world) {
+		client.PrependReactor("update", "volumesnapshots", func(action clienttesting.Action) (bool, runtime.Object, error) {
+			deleted := action.(clienttesting.UpdateAction).GetObject().(*snapv1.VolumeSnapshot)
+			if deleted.DeletionTimestamp != nil {
+				t.Error("a snapshot that is being deleted is written")
+			}
+			deleted.DeletionTimestamp, deleted.Finalizers = new(metav1.Now()), nil
+			if err := client.Tracker().Update(action.GetResource(), deleted, "default"); err != nil {
+				t.Error(err)
+			}
+			return true, nil, apierrors.NewConflict(snapshots, "snap", nil)
+		})
+		w.put(restore("a").Obj())
+		w.pass(time.Minute)
+		if w.pv("pvc-uid-of-a") == nil || len(w.events.having("Warning", "its deletion has just begun")) != 1 {
+			t.Errorf("want a volume from the second attempt; events: %q", w.events.having("Warning"))
+		}
+	})
 }
 
 func TestCloneGoesOnAfterFinalErrorAndDeletionOfSource(t *testing.T) {

@@ -59,9 +59,14 @@ type Config struct {
 	// Grants returns ReferenceGrants. Nil: claims use only snapshots of their own namespace (the feature gate
 	// CrossNamespaceVolumeDataSource is off).
 	Grants source.Grants
-	// Outstanding protects the snapshots of operations whose claim is gone. Nil: there are none.
+	// Outstanding lets operations whose claim is gone hold their snapshots. Nil: there are none.
+	//
+	// Deprecated: leave it nil; see OrphanLimit.
 	Outstanding Outstanding
 	// OrphanLimit is how long such operations hold a snapshot after its deletion (--retry-interval-max). Zero: no limit.
+	//
+	// Deprecated: leave it zero and Outstanding nil, so that only living claims hold a snapshot. The snapshot controller
+	// deletes the data in spite of the finalizer, so the hold only delays the deletion of the namespace.
 	OrphanLimit time.Duration
 	// Interval is the pause between two sweeps (--snapshot-orphan-sweep-interval). Required.
 	Interval time.Duration

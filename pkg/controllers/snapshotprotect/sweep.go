@@ -93,6 +93,7 @@ func (c *Controller) knownInUse(ctx context.Context, candidate candidate) (inUse
 
 func (c *Controller) users() protection.Users {
 	users := protection.Users{Claims: c.cfg.Claims.ClaimsBySource, Grants: c.cfg.Grants, OrphanLimit: c.cfg.OrphanLimit}
+	users.IgnoreOrphans = c.cfg.Outstanding == nil && c.cfg.OrphanLimit == 0
 	if c.cfg.Outstanding != nil {
 		users.Operations = c.cfg.Outstanding.ForSource
 	}

@@ -567,3 +567,23 @@ func panicIn(namespace string) clienttesting.ReactionFunc {
 		return false, nil, nil
 	}
 }
+
+// The deprecated fields are set in all other tests.
+func TestOrphanHoldsNoSnapshotByDefault(t *testing.T) {
+	t.Parallel()
+	leaving := fixture.Claim("c").FromSnapshot("s").Terminating().Obj()
+	for limit, want := range map[time.Duration]int{0: 1, time.Hour: 0} {
+		w := world{
+			cached: cacheOf{leaving}, live: []*corev1.PersistentVolumeClaim{leaving},
+			snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)},
+		}
+		c := w.controller(t)
+		c.cfg.Outstanding, c.cfg.OrphanLimit = nil, limit
+		if err := c.sweep(t.Context(), t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := len(w.stripped(t)); got != want {
+			t.Errorf("with OrphanLimit %s, %d snapshots lose the finalizer, want %d", limit, got, want)
+		}
+	}
+}

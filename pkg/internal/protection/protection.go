@@ -44,6 +44,9 @@ type Users struct {
 	Operations func(key string) bool
 	// OrphanLimit is how long orphans hold a source after its deletion timestamp. Zero means no limit.
 	OrphanLimit time.Duration
+	// IgnoreOrphans lets only living claims hold a source. It is for snapshots: the snapshot controller deletes their
+	// data whatever finalizers they have, so the hold of an orphan would only delay the deletion of the namespace.
+	IgnoreOrphans bool
 }
 
 // Hold returns what holds a source with that deletion timestamp, which may be nil. It sends no request. After an error
@@ -57,7 +60,7 @@ func (u Users) Hold(key string, deleted *metav1.Time) (Hold, error) {
 			leaving = append(leaving, claim)
 		}
 	}
-	if claim, err := source.InUse(living, u.Grants); claim != nil || err != nil {
+	if claim, err := source.InUse(living, u.Grants); claim != nil || err != nil || u.IgnoreOrphans {
 		return Hold{Claim: claim}, err
 	}
 
