@@ -30,6 +30,7 @@ var scenarios = selection{
 	{name: "backlog", size: 200, play: playBacklog},
 	{name: "attached", size: 10_000, play: playAttached},
 	{name: "slow-etcd", size: 300, play: playSlowEtcd, plane: smallPlane},
+	{name: "slow-start", size: 300, play: playSlowStart, plane: smallPlane},
 }
 
 const createVolume = "CreateVolume"

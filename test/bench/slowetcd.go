@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 	"time"
 
@@ -23,6 +24,8 @@ const (
 	etcdDelay = 1200 * time.Millisecond
 	// renewEvery is the retry period of kube-controller-manager and kube-scheduler.
 	renewEvery = 2 * time.Second
+
+	inKubeSystem = "--leader-election-namespace=" + metav1.NamespaceSystem
 )
 
 // smallPlane has a quarter of the default seats, and an etcd that can be delayed.
@@ -34,7 +37,10 @@ var smallPlane = cluster.Options{
 // playSlowEtcd shows the program all claims at once while etcd answers late. The program has a service account of kube-system, so its
 // requests for Leases share the seats of another client, which stands for the leader elections of the control plane.
 func playSlowEtcd(ctx context.Context, s *stage, size int) error {
-	if err := s.leadInKubeSystem(ctx); err != nil {
+	if err := s.useSystemAccount(ctx); err != nil {
+		return err
+	}
+	if err := s.warmUp(ctx, inKubeSystem); err != nil {
 		return err
 	}
 	other, err := s.systemAccount(ctx, "other")
@@ -51,21 +57,7 @@ func playSlowEtcd(ctx context.Context, s *stage, size int) error {
 	if err := s.submitUnseen(ctx, crowd); err != nil {
 		return err
 	}
-	began := time.Now()
-	var slowest time.Duration
-	served, renewed := make(chan struct{}), make(chan error, 1)
-	go func() {
-		var err error
-		slowest, err = renewUntil(ctx, other, served)
-		renewed <- err
-	}()
-	_, err = s.waitsOf(ctx, crowd)
-	took := time.Since(began)
-	if err == nil {
-		err = sleep(ctx, 5*renewEvery) // Leases are cleared after the burst
-	}
-	close(served)
-	if err := errors.Join(err, <-renewed); err != nil {
+	if err := s.serveBeside(ctx, crowd, other, time.Now()); err != nil {
 		return err
 	}
 	s.cluster.EtcdProxy().SetDelay(0)
@@ -78,9 +70,60 @@ func playSlowEtcd(ctx context.Context, s *stage, size int) error {
 	if s.program[0].process.Running() && after.Spec.AcquireTime.Equal(before.Spec.AcquireTime) {
 		kept = 1
 	}
-	s.note("all served after, s", took.Seconds())
-	s.note("slowest renewal of another client, s", slowest.Seconds())
 	s.note("leader lease kept (1 or 0)", kept)
+	return nil
+}
+
+// playSlowStart is playSlowEtcd for a program that starts while etcd answers late, as pods do that are restarted then.
+func playSlowStart(ctx context.Context, s *stage, size int) error {
+	if err := s.useSystemAccount(ctx); err != nil {
+		return err
+	}
+	other, err := s.systemAccount(ctx, "other")
+	if err != nil {
+		return err
+	}
+	crowd := crowdOf(size)
+	if err := s.submit(ctx, crowd); err != nil {
+		return err
+	}
+	s.cluster.EtcdProxy().SetDelay(etcdDelay)
+	defer s.cluster.EtcdProxy().SetDelay(0)
+	began := time.Now()
+	if err := s.startUnready(inKubeSystem); err != nil {
+		return err
+	}
+	if err := s.serveBeside(ctx, crowd, other, began); err != nil {
+		return err
+	}
+	// Each request takes about etcdDelay, so this counts those that follow each other.
+	s.note("first call after, s", s.driver.Calls(createVolume)[0].Begin.Sub(began).Seconds())
+	return nil
+}
+
+// serveBeside waits for the volumes of the crowd while the other client renews a Lease. Its figures count from began.
+func (s *stage) serveBeside(ctx context.Context, crowd *tenant, other *rest.Config, began time.Time) error {
+	var slowest time.Duration
+	served, renewed := make(chan struct{}), make(chan error, 1)
+	go func() {
+		var err error
+		slowest, err = renewUntil(ctx, other, served)
+		renewed <- err
+	}()
+	for i := range crowd.sent {
+		crowd.sent[i] = began
+	}
+	waits, err := s.waitsOf(ctx, crowd)
+	if err == nil {
+		err = sleep(ctx, 5*renewEvery) // Leases are cleared after the burst
+	}
+	close(served)
+	if err := errors.Join(err, <-renewed); err != nil {
+		return err
+	}
+	s.note("first volume after, s", slices.Min(waits).Seconds())
+	s.note("all served after, s", slices.Max(waits).Seconds())
+	s.note("slowest renewal of another client, s", slowest.Seconds())
 	return nil
 }
 
@@ -96,8 +139,8 @@ func (s *stage) submitUnseen(ctx context.Context, t *tenant) error {
 	return errors.Join(err, process.Signal(syscall.SIGCONT))
 }
 
-// leadInKubeSystem starts the program with a service account of kube-system.
-func (s *stage) leadInKubeSystem(ctx context.Context) error {
+// useSystemAccount gives the program a service account of kube-system.
+func (s *stage) useSystemAccount(ctx context.Context) error {
 	account, err := s.systemAccount(ctx, "provisioner")
 	if err != nil {
 		return err
@@ -109,10 +152,7 @@ func (s *stage) leadInKubeSystem(ctx context.Context) error {
 	for _, user := range kubeconfig.AuthInfos {
 		user.Token = account.BearerToken
 	}
-	if err := clientcmd.WriteToFile(*kubeconfig, s.proxy.kubeconfig); err != nil {
-		return err
-	}
-	return s.warmUp(ctx, "--leader-election-namespace="+metav1.NamespaceSystem)
+	return clientcmd.WriteToFile(*kubeconfig, s.proxy.kubeconfig)
 }
 
 // systemAccount creates a service account of kube-system with all rights. Unlike the administrator, it is subject to API

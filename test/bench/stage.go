@@ -102,12 +102,20 @@ func (s *stage) noteCost() error {
 
 // start starts the program with leader election and its default rate limits.
 func (s *stage) start(ctx context.Context, args ...string) error {
+	if err := s.startUnready(args...); err != nil {
+		return err
+	}
+	return s.program[0].ready(ctx)
+}
+
+// startUnready is start, but does not wait until the program is ready.
+func (s *stage) startUnready(args ...string) error {
 	i, err := s.launch(append([]string{"--leader-election", "--leader-election-namespace=" + namespace}, args...)...)
 	if err != nil {
 		return err
 	}
 	s.program = subject{i}
-	return i.ready(ctx)
+	return nil
 }
 
 func (s *stage) stopProgram() {
