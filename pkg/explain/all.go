@@ -117,7 +117,7 @@ func (j reportsJSON) WriteTable(w io.Writer, wide bool) {
 		if !wide {
 			cause = text.Cut(cause, query.TableWidth)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", query.OrNone(item.Object.Namespace), name, item.Status, cause)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", query.OrNone(item.Object.Namespace), name, item.word, cause)
 	}
 	if j.Remaining > 0 {
 		fmt.Fprintf(w, "\n%s not shown.\n", query.Count(j.Remaining, "younger claim is", "younger claims are"))

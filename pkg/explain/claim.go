@@ -209,8 +209,7 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 		e.notef("The operation has finished, and %s.", waits.OfFinished(*e.record, time.Now()).Cause)
 		return
 	}
-	e.tellf("The operation is recorded in %s. It ends with the driver's answer, with the PersistentVolume, or with %q.",
-		waits.Where(*e.record), "csi-provisioner operations forget")
+	e.tellf("The operation stays recorded in %s until the driver has refused it or the PersistentVolume is saved.", waits.Where(*e.record))
 	plan := x.nextPlan(ctx, e, op)
 	if plan == nil {
 		e.setResults(stageResume, 2, "")
@@ -219,7 +218,8 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 	if cause := x.Reader.Settings.SecretsChanged(plan, x.Reader.Cache.Class(plan.Class.Name), e.Claim, x.Reader.Translator); cause != "" {
 		e.setResults(stageResume, 1, cause)
 		e.Answer = AnswerRefuse
-		e.tellf("The operation of an earlier process continues when the StorageClass names these secrets again. Otherwise end it with \"csi-provisioner operations forget\", which says what to do about its volume.")
+		e.tellf("The operation of an earlier process continues when the StorageClass names these secrets again. " +
+			"Otherwise end it with \"csi-provisioner operations forget\": the driver may then keep a volume that no PersistentVolume has.")
 		return
 	}
 	e.setResults(stageResume, 2, "")
@@ -290,6 +290,9 @@ func (x *Explainer) explainPlan(ctx context.Context, e *ClaimExplanation, class 
 		e.SourceProtected = slices.Contains(f.SourceClaim.Finalizers, e.SourceFinalizer)
 	case f.Snapshot != nil:
 		e.SourceProtected = slices.Contains(f.Snapshot.Finalizers, e.SourceFinalizer)
+		if f.Snapshot.DeletionTimestamp != nil && !e.SourceProtected { // The API server refuses a new finalizer then.
+			e.SourceFinalizer = ""
+		}
 	}
 	return nil
 }

@@ -41,9 +41,15 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation) error {
 		return err
 	}
 	ref := pv.Spec.ClaimRef
-	if other := x.Reader.Cache.Claim(ref.Namespace, ref.Name); other != nil && other.Spec.VolumeName != "" {
-		e.tellf("A new claim %s/%s exists, with PersistentVolume %s. The first command keeps this volume; "+
-			"the last one works only after that claim is deleted.", ref.Namespace, ref.Name, other.Spec.VolumeName)
+	switch other := x.Reader.Cache.Claim(ref.Namespace, ref.Name); {
+	case other == nil:
+		e.afterPatch = "Then deploy the application again: its claim " + ref.Namespace + "/" + ref.Name + " gets this volume."
+		e.needsClaim = true
+	case other.Spec.VolumeName == pv.Name:
+		e.afterPatch = "That binds it to claim " + ref.Namespace + "/" + ref.Name + ", which asks for it."
+	default:
+		e.afterPatch = "That keeps the volume, but claim " + ref.Namespace + "/" + ref.Name + " exists again, and may have another. " +
+			"To use both, then set spec.claimRef.name of this PersistentVolume to the name of a new claim."
 	}
 	e.undo, err = undoCommands(cmp.Or(cmp.Or(x.Surroundings, &Surroundings{}).kubectl, "kubectl"), pv)
 	return err

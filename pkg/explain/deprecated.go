@@ -16,7 +16,8 @@ func (x *Explainer) WithoutDriver(ctx context.Context, namespace, name string, c
 	}
 	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{Answer: AnswerNoDriver}}
 	e.addObserved("DriverConnected", "the driver is connected", CheckFailed, cause.Error())
-	x.observeFailure(ctx, &e.Explanation, claim, waits.AwaitsHandOver(claim, nil))
+	events, _ := x.observeEvents(ctx, &e.Explanation, claim) // The explanation has the error.
+	e.LastFailure = (*Failure)(waits.ClaimFacts{Claim: claim, Events: events}.LastFailure())
 	x.conclude(&e.Explanation)
 	return e, nil
 }

@@ -53,6 +53,8 @@ type Surroundings struct {
 	// health wins over Running and Cause: it has the state of the pods, in node deployment of the one on that node. Nil
 	// if they were not read.
 	health func(node string) locate.Health
+	// original means that external-provisioner serves the driver.
+	original bool
 	// kubectl begins the commands that are printed; empty for the plain one.
 	kubectl string
 	pods    podCache

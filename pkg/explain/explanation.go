@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -79,10 +80,15 @@ type Explanation struct {
 	Cause  string
 	// Checks are in the order in which the controller runs them.
 	Checks []Check
-	// LastFailure is the newest warning about the object, nil if there is none.
+	// LastFailure is the newest warning about its provisioning or deletion, nil if there is none.
 	LastFailure *Failure
 	// Notes are sentences about what happens before and after the call, and what else may keep the object waiting.
 	Notes []string
+
+	// wait is what the command status says of the object; zero if it waits for nothing. patient means that the Status is
+	// StatusBlocked because of a wait that needs no attention yet.
+	wait    waits.Wait
+	patient bool
 
 	node string   // the selected node of a claim
 	told []string // the Notes that are about this object, not about the ordinary course of things

@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,61 +43,51 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, 
 		s.Running = CheckPassed
 		return s, q.Options
 	}
-	sidecar, err := search.Sidecar(ctx, found.Records, time.Now())
+	l := search.Leadership(ctx, found.Records, time.Now())
+	h := l.Health()
+	s.Running, s.Cause, s.Pod, s.LeaseNamespace = results[h.State], h.Cause, l.Pod(), cmp.Or(l.Namespace, s.LeaseNamespace)
+	s.original = l.RunsOriginal()
 	switch {
-	case err == nil:
-		s.Running, s.Pod, s.LeaseNamespace = CheckPassed, sidecar.PodName, sidecar.LeaseNamespace
-		if q.BesideSidecar && !q.IsOwnPod(sidecar.PodName) {
-			s.DriverErr = nil // the leader has its own driver
-		}
-	case errors.Is(err, locate.ErrInactive):
-		s.Running, s.Cause = CheckFailed, err.Error()
-	case q.BesideSidecar:
-		s.Running, s.Cause = CheckUnknown, "the sidecar in this container runs, but no leader can be seen: read its log"
-	default:
-		s.Running, s.Cause = CheckUnknown, err.Error()
+	case !q.BesideSidecar:
+	case h.State == locate.Unknown:
+		s.Cause = "the sidecar in this container runs, but no leader can be seen: read its log"
+	case h.State == locate.Active && !q.IsOwnPod(l.Pod()):
+		s.DriverErr = nil // the leader has its own driver
 	}
 	if q.BesideSidecar || q.identity != nil { // with a socket or --capabilities the caller gives the arguments
 		return s, q.Options
 	}
-	var deployed *locate.Deployed
-	if err == nil {
-		deployed, err = q.observeLeader(ctx, s, search, sidecar)
-	} else {
-		deployed, err = q.observePods(ctx, s, name)
-	}
+	deployed, err := q.observePods(ctx, s, search, l)
 	return s, q.optionsOf(deployed, err, s)
 }
 
-// observeLeader adds the state of the pod that holds a Lease, and returns its sidecar.
-func (q *inquiry) observeLeader(ctx context.Context, s *Surroundings, search locate.Search, holder locate.Sidecar) (*locate.Deployed, error) {
-	pod, err := search.Pod(ctx, holder)
-	if err != nil {
-		return nil, err
-	}
-	deployed, err := locate.Survey{Client: q.api.Caches, Caller: q.Options}.Inspect(ctx, pod)
-	if err != nil {
-		return nil, err
-	}
-	health := deployed.LeaderHealth(pod)
-	s.health = func(string) locate.Health { return health }
-	return deployed, nil
-}
-
-// observePods adds what the pods of the cluster tell about a driver without a leader, and returns its sidecar.
-func (q *inquiry) observePods(ctx context.Context, s *Surroundings, name string) (*locate.Deployed, error) {
+// observePods adds what the pods tell about the driver's sidecar, and returns that sidecar.
+func (q *inquiry) observePods(ctx context.Context, s *Surroundings, search locate.Search, l locate.Leadership) (*locate.Deployed, error) {
+	survey, name := locate.Survey{Client: q.api.Caches, Caller: q.Options}, search.Driver
 	if name == locate.NoDriver {
-		return nil, errors.New("the object has no driver")
+		return nil, errors.New("the object has no CSI driver")
+	}
+	if l.Pod() != "" { // The leader's pod is enough, and much less to read than all pods of the cluster.
+		if pod, err := search.Pod(ctx, l); err == nil {
+			deployed, err := survey.Inspect(ctx, pod)
+			if err == nil {
+				s.health = func(node string) locate.Health { return deployed.Health(l, node, time.Now()) }
+			}
+			return deployed, err
+		}
 	}
 	if q.inventory == nil {
-		q.inventory = locate.Survey{Client: q.api.Caches, Caller: q.Options}.Read(ctx)
+		q.inventory = survey.Read(ctx)
 	}
 	inventory := q.inventory
 	inventory.Assign(name)
 	sidecars := inventory.SidecarsOf(name)
-	if inventory.LeasesErr == nil || len(sidecars) > 0 { // else the lease that was read by name tells more
-		s.health = func(node string) locate.Health { return inventory.Health(name, node, s.Records, time.Now()) }
+	if len(sidecars) == 0 && l.Err != nil && !inventory.Registered.Has(name) {
+		// Only its volumes tell a provisioner that is not CSI from a misspelt driver. If they cannot be read, the caches say so.
+		_ = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, q.api.Caches.CoreV1().PersistentVolumes().List, inventory.NoteVolume)
 	}
+	s.health = func(node string) locate.Health { return inventory.Health(name, l, node, time.Now()) }
+	s.original = l.RunsOriginal(sidecars...)
 	if len(sidecars) != 1 {
 		return nil, errors.New("no single workload is known to serve the driver")
 	}

@@ -15,39 +15,88 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// observeClaim adds what the controllers do not check: the last failure, whether the secret exists, and why no node is selected.
-// The result is CheckUnknown for what cannot be read.
+// observeClaim adds why the claim waits, and what the controllers do not check, such as whether the secret exists. The
+// result is CheckUnknown for what cannot be read.
 func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
-	class := x.Reader.Cache.Class(volume.ClassName(e.Claim))
-	x.observeFailure(ctx, &e.Explanation, e.Claim, waits.AwaitsHandOver(e.Claim, class))
+	claim := e.Claim
+	f := waits.ClaimFacts{
+		Claim: claim, Driver: x.Reader.Settings.Driver, Sidecar: x.health(e.node, e.record),
+		Class: x.Reader.Cache.Class(volume.ClassName(claim)), PV: x.Reader.ExistingPV(claim),
+	}
+	if claim.Spec.VolumeName != "" {
+		f.PV = x.Reader.Cache.PV(claim.Spec.VolumeName)
+	}
+	if claim.DeletionTimestamp != nil {
+		f.Records, f.RecordsErr = x.records(ctx)
+		if x.ClaimsBySource != nil {
+			f.Clones = x.ClaimsBySource(source.ClaimKey(claim.Namespace, claim.Name))
+		}
+	}
+	sidecarsTurn := x.observeWait(ctx, e, f)
+	needsVolume := claim.DeletionTimestamp == nil && claim.Spec.VolumeName == ""
 	switch {
-	case e.Claim.DeletionTimestamp != nil:
-		x.observeFinalizers(ctx, e)
-	case e.Claim.Spec.VolumeName != "":
-		x.observeBinding(e)
-	case class != nil && provisioning.WaitsForConsumer(class) && volume.SelectedNode(e.Claim) == "":
-		x.observeScheduling(ctx, e)
-	case e.failed("ProvisionerMatches") && volume.Provisioner(e.Claim) != "":
+	case e.Status == StatusIdle:
+	case needsVolume && e.failed("ProvisionerMatches") && volume.Provisioner(claim) != "":
 		e.Status = StatusUnknown // another driver's
+	case !sidecarsTurn:
+		e.adopt(e.wait)
 	case e.Plan != nil:
 		x.observeTopology(e)
 		x.observeSecret(ctx, e)
 	}
 }
 
-// observeBinding adds why a claim that names its PersistentVolume is not bound to it.
-func (x *Explainer) observeBinding(e *ClaimExplanation) {
-	name := e.Claim.Spec.VolumeName
-	if e.Claim.Status.Phase == corev1.ClaimBound {
-		e.Status, e.Cause = StatusIdle, "it is bound to PersistentVolume "+name
-		return
+// observeWait completes the facts with the claim's events and pods, and sets the wait as status would judge it.
+func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f waits.ClaimFacts) (sidecarsTurn bool) {
+	f.NodeSelected = cluster.NodeSelected(e.Claim)
+	f.Events, f.EventsErr = x.observeEvents(ctx, &e.Explanation, e.Claim)
+	e.LastFailure = (*Failure)(f.LastFailure())
+	if !waits.ClaimWaits(e.Claim) {
+		e.Status, e.Cause = StatusIdle, "it is bound to PersistentVolume "+e.Claim.Spec.VolumeName
+		return false
 	}
-	e.Cause = waits.Binding(e.Claim, x.Reader.Cache.PV(name)).Cause
+	awaitsPod := e.Claim.DeletionTimestamp == nil && e.Claim.Spec.VolumeName == "" && f.AwaitsPod()
+	if awaitsPod || e.Claim.DeletionTimestamp != nil || f.ClassErr != nil {
+		// An Explainer without Surroundings may live long, and keeps no pods.
+		f.Pods, f.PodsErr = cmp.Or(x.Surroundings, &Surroundings{}).pods.of(ctx, x.Reader.Client, e.Claim)
+	}
+	if awaitsPod && f.PodsErr != nil {
+		e.addObserved("PodScheduled", "a pod that uses the claim can be scheduled", CheckUnknown, waits.Unreadable("list pods", f.PodsErr))
+	}
+	e.wait, sidecarsTurn = waits.OfClaim(f)
+	return sidecarsTurn
+}
+
+// podCache has the pods of the namespace that was read last.
+type podCache struct {
+	namespace string
+	list      *corev1.PodList
+}
+
+// of returns the pods that use a claim.
+func (c *podCache) of(ctx context.Context, client kubernetes.Interface, claim *corev1.PersistentVolumeClaim) ([]*corev1.Pod, error) {
+	if c.list == nil || c.namespace != claim.Namespace {
+		list, err := client.CoreV1().Pods(claim.Namespace).List(ctx, metav1.ListOptions{})
+		if err != nil {
+			return nil, err
+		}
+		c.list, c.namespace = list, claim.Namespace
+	}
+	return slices.DeleteFunc(pointers(c.list.Items), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }), nil
+}
+
+func pointers[T any](items []T) []*T {
+	all := make([]*T, len(items))
+	for i := range items {
+		all[i] = &items[i]
+	}
+	return all
 }
 
 // observeTopology checks whether a node with the driver is in the requested topology. A driver may create a volume where no such node
@@ -69,41 +118,38 @@ func (x *Explainer) observeTopology(e *ClaimExplanation) {
 	e.addObserved(check, statement, CheckFailed, fmt.Sprintf("no node that registered the driver is in %v", terms[0].GetSegments()))
 }
 
-// observeFailure adds the newest Warning event of an object.
-func (x *Explainer) observeFailure(ctx context.Context, e *Explanation, object metav1.Object, awaitsHandOver bool) {
-	failure, err := lastFailure(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID(), awaitsHandOver)
+// observeEvents returns the events of an object, and notes the last warning that another program has recorded.
+func (x *Explainer) observeEvents(ctx context.Context, e *Explanation, object metav1.Object) ([]*corev1.Event, error) {
+	events, err := readEvents(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
 	if err != nil {
 		e.addObserved("NoFailure", "the last attempt has not failed", CheckUnknown, waits.Unreadable("list events", err))
-		return
 	}
-	if e.LastFailure = failure; failure.ofAttempt() && e.Answer != AnswerNothing && e.Answer != AnswerWait {
-		e.notef("Failures are retried with exponential backoff: the next attempt comes at most %s after the last.", x.RetryMax)
+	for _, event := range slices.Backward(events) { // Their names end with the time of their creation.
+		if waits.IsForeign(event) {
+			e.tellf("A warning that is not about provisioning or deletion: %s: %s", event.Reason, event.Message)
+			break
+		}
 	}
+	return events, err
 }
 
-// LastFailure returns the newest Warning event of the object with that UID, nil if there is none. Failed attempts come first. The API
-// server keeps events for a limited time. Failures of kube-controller-manager to hand a claim over are left out.
+// LastFailure returns the newest warning about the provisioning or deletion of the object with that UID, nil if there is
+// none. Failed attempts come first. The API server keeps events for a limited time. Failures of kube-controller-manager
+// to hand a claim over are left out.
 func LastFailure(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) (*Failure, error) {
-	return lastFailure(ctx, client, namespace, uid, false)
+	events, err := readEvents(ctx, client, namespace, uid)
+	return (*Failure)(waits.LastFailure(events)), err
 }
 
-func lastFailure(
-	ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID, awaitsHandOver bool,
-) (*Failure, error) {
+func readEvents(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) ([]*corev1.Event, error) {
 	// The events of objects without a namespace are in the default one.
 	list, err := client.CoreV1().Events(cmp.Or(namespace, metav1.NamespaceDefault)).List(ctx, metav1.ListOptions{
-		FieldSelector: fields.Set{"involvedObject.uid": string(uid), "type": corev1.EventTypeWarning}.String(),
+		FieldSelector: fields.Set{"involvedObject.uid": string(uid)}.String(),
 	})
 	if err != nil {
 		return nil, err
 	}
-	var newest *waits.Failure
-	for i := range list.Items {
-		if event := &list.Items[i]; awaitsHandOver || !waits.FailedHandOver(event) {
-			newest = newest.Newer(event)
-		}
-	}
-	return (*Failure)(newest), nil
+	return pointers(list.Items), nil
 }
 
 func (f *Failure) ofAttempt() bool { return (*waits.Failure)(f).OfAttempt() }

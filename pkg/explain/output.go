@@ -3,6 +3,7 @@ package explain
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -47,6 +48,8 @@ type (
 		Undo             []string          `json:"undo,omitempty"`
 
 		told []string // the notes of the short table
+		word Status   // the status in texts
+		undo string   // the instructions for Undo
 	}
 	reportObject struct {
 		Kind      string    `json:"kind"`
@@ -126,7 +129,13 @@ func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
 	e := r.Volume
 	j.Object = reportObject{Kind: "PersistentVolume", Name: e.PV.Name, UID: e.PV.UID}
 	j.setExplanation(e.Explanation)
-	j.Undo = e.undo
+	if j.Undo = e.undo; len(e.undo) > 0 {
+		j.undo = fmt.Sprintf("\nTo bring the data back, end the deletion:\n  %s\n%s\n", e.undo[0], e.afterPatch)
+	}
+	if e.needsClaim {
+		j.undo += "\nOnly if nothing will create that claim, do it by hand. Such a claim makes \"helm install\" fail.\n  " +
+			strings.Join(e.undo[1:], "\n  ") + "\n"
+	}
 	action := map[volume.FinalizerChange]string{volume.AddFinalizer: "add", volume.RemoveFinalizer: "remove"}[e.Finalizer]
 	if action != "" {
 		j.Finalizers = append(j.Finalizers, reportFinalizer{
@@ -142,7 +151,10 @@ func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
 // setExplanation sets the fields that all explanations have. Object must be set.
 func (j *reportJSON) setExplanation(e Explanation) {
 	j.Answer, j.Notes, j.told = e.Answer, e.Notes, e.told
-	j.Status, j.StatusCause = e.Status, e.Cause
+	j.Status, j.StatusCause, j.word = e.Status, e.Cause, e.Status
+	if e.patient { // Scripts know such a wait as blocked, but people would look for a fault.
+		j.word = StatusWaiting
+	}
 	j.Summary = j.summary()
 	j.Checks = make([]reportCheck, 0, len(e.Checks))
 	for _, check := range e.Checks {
@@ -162,7 +174,7 @@ func (j *reportJSON) summary() string {
 	case StatusIdle:
 		return fmt.Sprintf("%s waits for nothing: %s", j.Object, j.StatusCause)
 	case StatusBlocked, StatusFailing, StatusWaiting:
-		return fmt.Sprintf("%s is %s: %s", j.Object, j.Status, j.StatusCause)
+		return fmt.Sprintf("%s is %s: %s", j.Object, j.word, j.StatusCause)
 	case StatusInProgress:
 		return fmt.Sprintf("%s is in progress: the sidecar of driver %s is active, and no failure is recorded.",
 			j.Object, j.Driver.Name)

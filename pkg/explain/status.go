@@ -24,7 +24,7 @@ const (
 	StatusWaiting Status = "waiting"
 	// StatusFailing: the last attempt has failed.
 	StatusFailing Status = "failing"
-	// StatusBlocked: the object waits until the cause is removed.
+	// StatusBlocked: the object waits until the cause is removed. That may need no repair, as when a claim has no pod yet.
 	StatusBlocked Status = "blocked"
 	// StatusUnknown: the outcome depends on something that cannot be seen.
 	StatusUnknown Status = "unknown"
@@ -42,11 +42,16 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 		e.addObserved("DriverConnected", "the driver is connected", CheckFailed, s.DriverErr.Error())
 		e.doubt("DriverCapable", "the driver cannot be asked for its capabilities")
 	}
-	running, cause := x.running(e, record)
-	e.addObserved("SidecarRunning", "a sidecar of the driver is active", running, cause)
+	h := x.health(e.node, record)
+	e.addObserved("SidecarRunning", "a sidecar of the driver is active", results[h.State], h.Cause)
+	if h.Kubectl != "" {
+		e.tellf("Next: %s %s", s.kubectl, h.Kubectl)
+	} else if h.Check != "" {
+		e.tellf("\"csi-provisioner %s\" lists all missing rights.", h.Check)
+	}
 	switch {
-	case running == CheckFailed:
-		e.Cause = cmp.Or(e.Cause, cause)
+	case h.State == locate.Down:
+		e.Cause = cmp.Or(e.Cause, h.Cause)
 	case s.Pod != "":
 		e.tellf("The sidecar runs in pod %s.", s.Pod)
 	case record != nil && record.Held(time.Now()):
@@ -57,30 +62,38 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 	}
 }
 
-// running returns whether the responsible sidecar is active. The Lease of an operation tells that for any node.
-func (x *Explainer) running(e *Explanation, record *operations.Record) (_ Result, cause string) {
+// health returns the state of the sidecar that serves the node. The Lease of an operation tells that for any node.
+func (x *Explainer) health(node string, record *operations.Record) locate.Health {
 	s := x.Surroundings
-	running, cause := s.Running, s.Cause
+	if s == nil {
+		return locate.Health{State: locate.Active}
+	}
+	h := locate.Health{State: states[s.Running], Cause: s.Cause}
 	if s.health != nil {
-		h := s.health(e.node)
-		running, cause = results[h.State], h.Cause
-		if h.Kubectl != "" {
-			e.tellf("Next: %s %s", s.kubectl, h.Kubectl)
-		} else if h.Check != "" {
-			e.tellf("\"csi-provisioner %s\" lists all missing rights.", h.Check)
-		}
+		h = s.health(node)
 	}
 	switch {
-	case record == nil, running == CheckFailed:
+	case record == nil, h.State == locate.Down:
 	case record.Held(time.Now()):
-		return CheckPassed, ""
-	case running == CheckUnknown, record.Operation.Node != x.Reader.Node:
-		return CheckFailed, "no sidecar works on its operation in " + waits.Where(*record)
+		h.State, h.Cause = locate.Active, ""
+	case h.State == locate.Unknown, record.Operation.Node != x.Reader.Node:
+		h.State, h.Cause = locate.Down, "no sidecar works on its operation in "+waits.Where(*record)
 	}
-	return running, cause
+	return h
 }
 
-var results = map[locate.State]Result{locate.Active: CheckPassed, locate.Unknown: CheckUnknown, locate.Down: CheckFailed}
+var (
+	results = map[locate.State]Result{locate.Active: CheckPassed, locate.Unknown: CheckUnknown, locate.Down: CheckFailed}
+	states  = map[Result]locate.State{CheckPassed: locate.Active, CheckUnknown: locate.Unknown, CheckFailed: locate.Down}
+)
+
+// adopt makes a wait the status and the cause.
+func (e *Explanation) adopt(w waits.Wait) {
+	e.Status, e.Cause, e.patient = StatusBlocked, w.Cause, !w.Stuck(time.Now())
+	if w.Level == waits.Failing {
+		e.Status = StatusFailing
+	}
+}
 
 // conclude sets the status and the cause, as far as an observation has not.
 func (x *Explainer) conclude(e *Explanation) {
@@ -101,6 +114,12 @@ func (x *Explainer) conclude(e *Explanation) {
 		e.Status, e.Cause = StatusUnknown, cmp.Or(e.causeOf("SidecarRunning"), unknown)
 	default:
 		e.Status = StatusInProgress
+	}
+	if e.LastFailure.ofAttempt() && e.Answer != AnswerNothing && e.Answer != AnswerWait {
+		e.notef("Failures are retried with exponential backoff: the next attempt comes at most %s after the last.", x.RetryMax)
+	}
+	if e.Status == StatusInProgress && e.wait.Stuck(time.Now()) {
+		e.tellf("It has waited since %s, so it counts as stuck: read the sidecar's log.", waits.Time(e.wait.Since))
 	}
 	note := e.notef
 	if e.Status == StatusUnknown {

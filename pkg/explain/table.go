@@ -27,7 +27,7 @@ func (j reportJSON) WriteTable(w io.Writer, wide bool) {
 	if f := j.LastFailure; f != nil && (wide || j.Status != StatusIdle) {
 		line := fmt.Sprintf("Last failure (%s, last %s ago): %s",
 			query.Count(int(f.Count), "time", "times"), duration.HumanDuration(time.Since(f.Last)), f.Reason)
-		if f.Message != j.StatusCause {
+		if !strings.Contains(j.StatusCause, f.Message) {
 			line += ": " + f.Message
 		}
 		query.WriteWrapped(w, "", line)
@@ -46,9 +46,7 @@ func (j reportJSON) WriteTable(w io.Writer, wide bool) {
 	for _, note := range notes {
 		query.WriteWrapped(w, "  ", note)
 	}
-	if len(j.Undo) > 0 {
-		fmt.Fprintf(w, "\nTo bring the data back to a claim of the old name:\n  %s\n", strings.Join(j.Undo, "\n  "))
-	}
+	fmt.Fprint(w, j.undo)
 }
 
 // writeDetails prints the call and the PersistentVolume.

@@ -32,7 +32,11 @@ type VolumeExplanation struct {
 	Secret *corev1.SecretReference
 
 	record *operations.Record // that delays the deletion; nil for none
-	undo   []string           // commands that bring the data back
+	// undo has the commands that bring the data back: a patch, and two that create a claim, which only help if
+	// needsClaim. afterPatch says what follows the patch.
+	undo       []string
+	afterPatch string
+	needsClaim bool
 }
 
 // PersistentVolume explains whether the volume of a PersistentVolume would be deleted now. It has the limits and errors of Claim.
@@ -53,7 +57,8 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	if e.failed(checkDelayOver) { // no sidecar is needed until then
 		return e, x.addUndo(ctx, e)
 	}
-	x.observeFailure(ctx, &e.Explanation, pv, false)
+	events, _ := x.observeEvents(ctx, &e.Explanation, pv) // The explanation has the error.
+	e.LastFailure = (*Failure)(waits.LastFailure(events))
 	switch {
 	case e.failed("VolumeDetached"):
 		x.observeDetach(ctx, e)

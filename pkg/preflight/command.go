@@ -13,18 +13,21 @@ import (
 	"strings"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
 
-const checkHelp = `csi-provisioner check answers whether csi-provisioner will work, and whether it will be crash-safe. It verifies arguments
-and environment, the driver, and the RBAC rights, objects and CRDs that they need. It changes nothing.
+const checkHelp = `csi-provisioner check answers whether csi-provisioner is set up to work, and to be crash-safe. It verifies arguments
+and environment, the pods, the driver, and the RBAC rights, objects and CRDs that they need. It changes nothing, and
+creates no volume: if the driver or a policy refuses requests, status shows that.
 
 Usage: csi-provisioner check [flags] deploy/NAME | sts/NAME | ds/NAME | pod/NAME
        csi-provisioner check [flags]
@@ -84,7 +87,7 @@ func (o *command) ValidateArgs(f *options.Findings) {
 
 // Answer implements query.Command. It returns an error with the answer if a check has failed.
 func (o *command) Answer(ctx context.Context) (query.Answer, error) {
-	a := checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}}
+	a := checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}, status: o.Program + " status" + o.SameCluster()}
 	check := o.checkWorkload
 	if o.workload.Name == "" {
 		check = o.checkCommandLine
@@ -146,22 +149,21 @@ func (o *command) checkWorkload(ctx context.Context, report *Report) error {
 		return nil
 	}
 
+	deployed := &locate.Deployed{Workload: w, Container: sidecar.Container, Options: opts}
+	deployed.Pods, deployed.PodsErr = w.Pods(ctx, clients.Core)
 	var identity driver.Identity
 	if o.Driver != "" || o.IsSet("csi-address") { // the path in the workload means nothing on this machine
 		identity = o.checkDriver(ctx, report)
-	} else if name, evidence, err := w.Driver(ctx, clients.Core, opts.LeaseNamespace()); err != nil {
-		report.Add(Unknown, "Driver", "the driver's name is not known: %v", err)
 	} else {
-		identity.Name = name
-		report.Add(OK, "Driver", "%s, because %s", name, evidence)
+		identity.Name = o.findDriver(ctx, report, clients.Caches, deployed)
 	}
 
 	account, err := o.accountClients(ctx, clients, sidecar)
 	if err != nil {
 		return err
 	}
-	settings := settingsOf(opts, identity)
-	settings.Workload, settings.Sidecar = w, sidecar
+	settings := settingsOf(opts.Options, identity)
+	settings.Workload, settings.Sidecar, settings.deployed = w, sidecar, deployed
 	settings.changed = slices.ContainsFunc(o.Given(), changesSidecar.MatchString)
 	if o.IsSet("csi-address") || len(sidecar.Env.Missing) > 0 || sidecar.Env.Unresolved(strings.Join(sidecar.Args, " ")) != nil {
 		settings.socket = "" // not that of the container, or not known
@@ -170,7 +172,25 @@ func (o *command) checkWorkload(ctx context.Context, report *Report) error {
 	return nil
 }
 
-// changesSidecar matches the flags on which depends what running pods prove.
+// findDriver returns the driver that status finds for the workload, "" for none.
+func (o *command) findDriver(ctx context.Context, report *Report, client kubernetes.Interface, d *locate.Deployed) string {
+	const kind, unknown = "Driver", "the driver's name is not known: "
+	inventory := locate.Survey{Client: client, Caller: o.Options, Fallback: d.Pod.Namespace, SkipRights: true}.Read(ctx)
+	switch inventory.Identify(d); {
+	case d.Driver != "":
+		report.Add(OK, kind, "%s, because %s", d.Driver, d.Evidence)
+	case len(d.Candidates) > 0:
+		report.Add(Unknown, kind, unknown+"add --driver=%s", strings.Join(d.Candidates, " or --driver="))
+	case inventory.Err() != nil:
+		report.Add(Unknown, kind, unknown+"%s", strings.ReplaceAll(inventory.Err().Error(), "\n", "; "))
+	default:
+		report.Add(Unknown, kind, unknown+"no CSIDriver object and no StorageClass names a driver")
+	}
+	return d.Driver
+}
+
+// changesSidecar matches some flags. If the user overrides one of them, the running pods say nothing about the new
+// configuration.
 var changesSidecar = regexp.MustCompile(
 	`^--(leader-election|http-endpoint|metrics-address|feature-gates|node-deployment|\w+-topology|topology-)`)
 
@@ -182,11 +202,15 @@ func (o *command) readWorkload(ctx context.Context, client kubernetes.Interface)
 	if len(o.Address().Kubeconfigs) == 0 {
 		namespace = o.PodNamespace()
 	}
-	return workload.Get(ctx, client, cmp.Or(o.namespace, namespace), o.workload)
+	w, err := workload.Get(ctx, client, cmp.Or(o.namespace, namespace), o.workload)
+	if apierrors.IsForbidden(err) {
+		return nil, fmt.Errorf("%w; ask for the right to get %ss there", err, strings.ToLower(string(o.workload.Kind)))
+	}
+	return w, err
 }
 
 // checkSidecar checks the arguments of a workload's sidecar. ok is false if nothing else can be checked.
-func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *options.Options, ok bool) {
+func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *options.Sidecar, ok bool) {
 	opts, err := o.OfSidecar(sidecar)
 	if err != nil {
 		report.Add(Failed, "Arguments", "%v", err)
@@ -201,7 +225,7 @@ func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *op
 		report.AddObstacle(Unknown, "APIServer",
 			"the sidecar has a kubeconfig of its own and may serve another cluster: run check in its container")
 	}
-	return opts.Options, !opts.OwnKubeconfig
+	return opts, !opts.OwnKubeconfig
 }
 
 // accountClients returns clients with the rights of the sidecar's service account.
@@ -225,7 +249,11 @@ func checkArguments(o *options.Options, report *Report) {
 		}
 	}
 	for _, warning := range warnings {
-		report.Add(Warning, "Arguments", "%s", warning)
+		result := Warning
+		if strings.HasPrefix(warning, "--worker-threads=0") { // The sidecar starts, as external-provisioner does, but lacks workers.
+			result = Failed
+		}
+		report.Add(result, "Arguments", "%s", warning)
 	}
 }
 
@@ -306,6 +334,8 @@ func settingsOf(o *options.Options, identity driver.Identity) Settings {
 		noImmediateTopology: !o.Provisioning.ImmediateTopology,
 		topologyOptional:    o.Provisioning.TopologyOptional,
 		socket:              o.Connection.CSIAddress,
+		deleteDelay:         o.Provisioning.DeleteDelay,
+		nameTemplate:        o.Provisioning.VolumeNameTemplate.Text,
 	}
 }
 
@@ -313,6 +343,8 @@ func settingsOf(o *options.Options, identity driver.Identity) Settings {
 type checkAnswer struct {
 	Version int `json:"version"`
 	Report
+
+	status string // the command
 }
 
 // WriteTable implements query.Answer.
@@ -321,6 +353,7 @@ func (a checkAnswer) WriteTable(w io.Writer, _ bool) {
 	for _, check := range a.Checks {
 		fmt.Fprintf(w, "%s\t%s\t%s\n", check.Result, check.Type, check.Message)
 	}
-	fmt.Fprintf(w, "\nWill it work?\t%s\n", a.Works)
+	fmt.Fprintf(w, "\nIs it set up to work?\t%s\n", a.Works)
 	fmt.Fprintf(w, "Will it be crash-safe?\t%s\n", a.CrashSafe)
+	fmt.Fprintf(w, "If claims fail now, this says why: %s\n", a.status)
 }

@@ -3,14 +3,13 @@ package preflight
 import (
 	"slices"
 	"strings"
-	"time"
 
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation"
-	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -24,6 +23,7 @@ func (r *Report) Evaluate(s Settings, f Facts) {
 	if s.Driver != "" {
 		r.checkCSIDriver(s, f)
 		r.checkClasses(s, f)
+		r.checkFit(s, f)
 		r.checkLease(s, f)
 	} else {
 		r.add(undecided, "Driver", "the leader lease and Secrets are not checked without the driver's name: give --driver")
@@ -134,16 +134,17 @@ func (r *Report) checkCSIDriver(s Settings, f Facts) {
 func (r *Report) checkLease(s Settings, f Facts) {
 	const kind = "LeaderLease"
 	lease, without, elects := s.election()
-	switch holder := f.leaseHolder(); {
+	l := s.leadership(f)
+	switch holder := l.Holder; {
 	case elects && len(validation.IsDNS1123Subdomain(lease)) > 0:
 		r.add(without.impact, kind, "the driver's name makes %q, which is no valid name of a Lease, so %s: name the driver %s, "+
 			"or run one replica without election", lease, without.text, strings.ToLower(s.Driver))
 	case f.LeaseErr != nil && !apierrors.IsNotFound(f.LeaseErr):
 		r.unread(kind, f.LeaseErr, s.LeaderElection || !s.Node)
 	case s.Node && !s.LeaderElection: // an instance on each node
-	case holder == "" && s.LeaderElection && s.hasHadTimeToLead(f):
-		r.add(undecided, kind, "a pod is ready, but nobody holds Lease %s/%s: it may wait for its driver, "+
-			"or serve another one; read its log", s.Namespace, lease)
+	case s.health(f).Reason == locate.ReasonNoLeader: // checkHealth reports it
+	case s.beside && s.LeaderElection && l.Health().State == locate.Down:
+		r.add(fatal, kind, "the sidecar in this container runs, but %v", l.Err)
 	case holder == "":
 		r.Add(OK, kind, "Lease %s/%s is not held", s.Namespace, lease)
 	case s.LeaderElection:
@@ -152,20 +153,4 @@ func (r *Report) checkLease(s Settings, f Facts) {
 		r.add(partial, kind, "%s holds Lease %s/%s, and this sidecar would work at the same time: add --leader-election",
 			holder, s.Namespace, lease)
 	}
-}
-
-// clockSkew is how far the clock of a lease's holder may be behind ours.
-const clockSkew = time.Minute
-
-// leaseHolder returns the holder of the leader lease, empty if it is free or has long expired.
-func (f Facts) leaseHolder() string {
-	if f.Lease == nil || f.LeaseErr != nil {
-		return ""
-	}
-	spec := f.Lease.Spec
-	duration := time.Duration(ptr.Deref(spec.LeaseDurationSeconds, 0)) * time.Second
-	if spec.RenewTime != nil && f.now.Sub(spec.RenewTime.Time) > duration+clockSkew {
-		return ""
-	}
-	return ptr.Deref(spec.HolderIdentity, "")
 }

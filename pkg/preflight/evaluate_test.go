@@ -17,7 +17,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/csi-sidecars/external-provisioner/deploy"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -43,7 +45,9 @@ func healthyWorkload() (Settings, Facts) {
 	s.Workload = &workload.Workload{Pod: f.Pod}
 	s.Sidecar = &workload.Sidecar{Pod: f.Pod, Container: &f.Pod.Spec.Containers[0], Env: &workload.Environment{}}
 	f.Pod.Name, f.Pod.Status.ContainerStatuses = "p", []corev1.ContainerStatus{{Name: "csi-provisioner", Ready: true}}
-	f.pods = []corev1.Pod{*f.Pod}
+	s.deployed = &locate.Deployed{Workload: s.Workload, Container: s.Sidecar.Container, Pods: []*corev1.Pod{f.Pod}}
+	s.deployed.Options = &options.Sidecar{Options: options.New(options.Environment{})}
+	s.deployed.Options.Election.Enabled = true
 	return s, f
 }
 
@@ -181,14 +185,14 @@ func TestAnswers(t *testing.T) {
 			f.account = &corev1.ServiceAccount{AutomountServiceAccountToken: new(false)}
 		}, No, Yes},
 		"the lease of a former leader": {func(s *Settings, f *Facts) {
-			s.LeaderElection, f.now = false, time.Now()
+			s.LeaderElection, s.deployed.Options.Election.Enabled, f.now = false, false, time.Now()
 			f.Lease.Spec = coordinationv1.LeaseSpec{HolderIdentity: new("old"), RenewTime: &metav1.MicroTime{Time: f.now.Add(-time.Hour)}}
 		}, Yes, Yes},
 		"probes of another container": {func(s *Settings, f *Facts) {
 			s.Port = ""
 			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Name: "livenessprobe", Ports: []corev1.ContainerPort{{ContainerPort: 8080}}})
 		}, Yes, Yes},
-		"pods cannot be read":            {func(_ *Settings, f *Facts) { f.podsErr = errors.New("no right") }, Undecided, Yes},
+		"pods cannot be read":            {func(s *Settings, _ *Facts) { s.deployed.PodsErr = errors.New("no right") }, Undecided, Yes},
 		"nodes cannot be read":           {func(s *Settings, f *Facts) { s.Topology, f.NodesErr = true, errors.New("no right") }, Undecided, Yes},
 		"no right to read the CSIDriver": {func(_ *Settings, f *Facts) { f.CSIDriverErr = refused }, Yes, Yes},
 		"no right to read the CSIDriver, which may ask for capacity": {func(s *Settings, f *Facts) {
@@ -198,13 +202,18 @@ func TestAnswers(t *testing.T) {
 		"no right to read the lease": {func(_ *Settings, f *Facts) { f.LeaseErr = refused }, Undecided, Yes},
 		"no right to read the lease of a node": {func(s *Settings, f *Facts) {
 			s.Node, s.NodeImmediate, s.LeaderElection, f.LeaseErr = true, true, false, refused
+			s.deployed.Options.Election.Enabled = false
 		}, Yes, Yes},
-		"no right to read the pod":                        {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, refused }, Undecided, Yes},
-		"no right to read the pod of the running sidecar": {func(s *Settings, f *Facts) { s.Sidecar, s.beside, f.PodErr = nil, true, refused }, Yes, Yes},
-		"no answer about the pod of the running sidecar":  {func(s *Settings, f *Facts) { s.Sidecar, s.beside, f.PodErr = nil, true, errors.New("away") }, Undecided, Yes},
-		"no answer about the CSIDriver":                   {func(_ *Settings, f *Facts) { f.CSIDriverErr = errors.New("away") }, Undecided, Yes},
-		"no answer about the lease":                       {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
-		"no answer about the pod":                         {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, errors.New("away") }, Undecided, Yes},
+		"no right to read the pod": {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, refused }, Undecided, Yes},
+		"no right to read the pod of the running sidecar": {func(s *Settings, f *Facts) {
+			s.Sidecar, s.LeaderElection, s.beside, f.PodErr = nil, false, true, refused
+		}, Yes, Yes},
+		"no answer about the pod of the running sidecar": {func(s *Settings, f *Facts) {
+			s.Sidecar, s.LeaderElection, s.beside, f.PodErr = nil, false, true, errors.New("away")
+		}, Undecided, Yes},
+		"no answer about the CSIDriver": {func(_ *Settings, f *Facts) { f.CSIDriverErr = errors.New("away") }, Undecided, Yes},
+		"no answer about the lease":     {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
+		"no answer about the pod":       {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, errors.New("away") }, Undecided, Yes},
 		"capacity cannot be read": {func(s *Settings, f *Facts) {
 			s.Capacity, f.capacityErr = false, errors.New("no right")
 			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)
@@ -212,12 +221,16 @@ func TestAnswers(t *testing.T) {
 		"a class of the in-tree plugin": {func(s *Settings, f *Facts) {
 			s.Driver, f.Classes[0].Provisioner = "ebs.csi.aws.com", "kubernetes.io/aws-ebs"
 		}, Yes, Yes},
-		"a ready standby beside a leader that is not": {func(_ *Settings, f *Facts) {
-			leader := f.pods[0].DeepCopy()
+		"a ready standby beside a leader that is not": {func(s *Settings, f *Facts) {
+			leader := f.Pod.DeepCopy()
 			leader.Name, leader.Status.ContainerStatuses[0].Ready = "leader", false
-			f.pods, f.Lease.Spec.HolderIdentity = append(f.pods, *leader), new("leader")
+			leader.Status.ContainerStatuses[0].State.Running = &corev1.ContainerStateRunning{}
+			s.deployed.Pods, f.Lease.Spec.HolderIdentity = append(s.deployed.Pods, leader), new("leader")
 		}, Undecided, Yes},
-		"a new port with hostNetwork": {func(s *Settings, f *Facts) { s.changed, f.Pod.Spec.HostNetwork = true, true }, Undecided, Yes},
+		"nobody leads":                            {func(_ *Settings, f *Facts) { f.now = time.Now() }, No, Yes},
+		"nobody leads, and the election is new":   {func(s *Settings, f *Facts) { s.changed, f.now = true, time.Now() }, Yes, Yes},
+		"nobody leads beside the running sidecar": {func(s *Settings, _ *Facts) { s.Sidecar, s.deployed, s.beside = nil, nil, true }, No, Yes},
+		"a new port with hostNetwork":             {func(s *Settings, f *Facts) { s.changed, f.Pod.Spec.HostNetwork = true, true }, Undecided, Yes},
 		"a new port in the arguments of another container": {func(s *Settings, f *Facts) {
 			s.changed = true
 			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Name: "d", Args: []string{"--metricsport", "8080"}})

@@ -30,44 +30,25 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 		r.Add(Failed, kind, "automountServiceAccountToken is false, so the sidecar cannot reach the API server: "+
 			"set it to true in the pod spec")
 	}
-	switch replicas := ptr.Deref(w.Replicas, 1); {
-	case replicas == 0:
-		r.Add(Failed, kind, "%s has no replicas: nothing is provisioned until it is scaled up", w)
-	case (replicas > 1 || w.Kind == workload.DaemonSet) && !s.LeaderElection && !s.Node:
+	if several := ptr.Deref(w.Replicas, 1) > 1 || w.Kind == workload.DaemonSet; several && !s.LeaderElection && !s.Node {
 		r.Add(Warning, kind, "all pods of %s work on the same claims: add --leader-election", w)
 	}
 	if highest, known := w.OwnerLevels(); s.Capacity && known && s.OwnerLevel > highest {
 		r.Add(Failed, kind, "the pods of %s have no owner at level %d, so the process exits: set --capacity-ownerref-level=%d",
 			w, s.OwnerLevel, highest)
 	}
-	if !sharesSocket(sidecar.Container, s.socket) {
+	if path.IsAbs(strings.TrimPrefix(s.socket, "unix:")) && len(workload.SocketMounts(sidecar.Container, s.socket)) == 0 {
 		r.Add(Failed, kind, "no volume of container %s has the socket %s, so it cannot reach the driver: "+
 			"correct --csi-address or the volumeMounts", sidecar.Container.Name, s.socket)
 	}
 	r.checkPodSpec(s, f, w.String(), &w.Pod.Spec, sidecar.Container)
-	if ptr.Deref(w.Replicas, 1) > 0 {
-		r.checkReadiness(s, f)
-	}
-}
-
-// sharesSocket is false if the address is a path outside of all volumes of the container.
-func sharesSocket(c *corev1.Container, address string) bool {
-	socket := strings.TrimPrefix(address, "unix:")
-	// In most images /var/run is a link to /run.
-	dir := func(name string) string {
-		return strings.TrimPrefix(strings.TrimSuffix(path.Clean(name), "/")+"/", "/var")
-	}
-	return !path.IsAbs(socket) || slices.ContainsFunc(c.VolumeMounts, func(mount corev1.VolumeMount) bool {
-		return strings.HasPrefix(dir(socket), dir("/"+mount.MountPath))
-	})
+	r.checkHealth(s, f)
 }
 
 func hasToken(sidecar *workload.Sidecar, account *corev1.ServiceAccount) bool {
 	byDefault := account == nil || ptr.Deref(account.AutomountServiceAccountToken, true)
 	return ptr.Deref(sidecar.Pod.Spec.AutomountServiceAccountToken, byDefault) ||
-		slices.ContainsFunc(sidecar.Container.VolumeMounts, func(mount corev1.VolumeMount) bool {
-			return strings.Contains(mount.MountPath, "/run/secrets")
-		})
+		slices.ContainsFunc(sidecar.Container.VolumeMounts, workload.IsToken)
 }
 
 func (r *Report) checkPod(s Settings, f Facts) {
@@ -129,7 +110,7 @@ func (r *Report) checkPort(s Settings, f Facts, spec *corev1.PodSpec, c *corev1.
 		return
 	}
 	declared, named := otherContainer(spec, c, s.Port, declares), otherContainer(spec, c, s.Port, listensOn)
-	runs := !s.changed && s.state(f).Stage == workload.Ready
+	runs := !s.changed && s.hasReadyPod()
 	switch {
 	case declared != "" && s.beside:
 		r.Add(Warning, kind, "container %s declares port %s of the sidecar: %s", declared, s.Port, remedy)

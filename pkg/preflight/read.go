@@ -57,9 +57,6 @@ type Facts struct {
 	// account is the service account of a workload.
 	account    *corev1.ServiceAccount
 	accountErr error
-	// pods are those of a workload.
-	pods    []corev1.Pod
-	podsErr error
 	// namespaceErr is the error of reading the namespace of the Leases, which a sidecar has no right to.
 	namespaceErr error
 	// newLeaseErr is the error of creating a Lease in a dry run.
@@ -94,7 +91,6 @@ func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Setting
 	if s.Sidecar != nil {
 		accounts := client.CoreV1().ServiceAccounts(s.Sidecar.Namespace)
 		f.account, f.accountErr = accounts.Get(ctx, s.Sidecar.ServiceAccount, metav1.GetOptions{})
-		f.pods, f.podsErr = s.Workload.Pods(ctx, client)
 	} else if s.Pod != "" {
 		f.Pod, f.PodErr = client.CoreV1().Pods(s.PodNamespace).Get(ctx, s.Pod, metav1.GetOptions{})
 	}

@@ -54,7 +54,8 @@ func (f *Facts) readForClasses(ctx context.Context, client kubernetes.Interface,
 			f.withCapacity.Insert(capacity.StorageClassName)
 		}
 	}
-	if s.CapabilitiesUnknown && !s.changed && len(f.pods) > 0 && (f.Nodes == 0 || f.keyless) {
+	podsTell := s.deployed != nil && len(s.deployed.Pods) > 0 && !s.changed
+	if s.CapabilitiesUnknown && podsTell && (f.Nodes == 0 || f.keyless) {
 		f.servedWithoutTopology = f.findVolumeWithoutTopology(ctx, client, s)
 	}
 }
@@ -71,7 +72,7 @@ func (f *Facts) findVolumeWithoutTopology(ctx context.Context, client kubernetes
 	if len(classes) == 0 {
 		return false
 	}
-	oldest := slices.MinFunc(f.pods, func(a, b corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
+	oldest := slices.MinFunc(s.deployed.Pods, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
 	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, client.CoreV1().PersistentVolumes().List) {
 		if err != nil {
 			return false // and the answer stays unknown

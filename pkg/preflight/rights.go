@@ -10,6 +10,7 @@ import (
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"sigs.k8s.io/yaml"
@@ -150,7 +151,9 @@ func (r *Report) checkRights(f Facts) {
 			r.add(without.impact, kind, "%s: no %s. Without it, %s", rights.title(), strings.Join(rights.Denied, ", no "), without.text)
 		}
 	}
-	if reviewErr != nil {
+	if apierrors.IsForbidden(reviewErr) {
+		r.AddObstacle(Unknown, kind, "%v; ask for the right to impersonate the sidecar's service account, or run check in its container", reviewErr)
+	} else if reviewErr != nil {
 		r.AddObstacle(Unknown, kind, "%v", reviewErr)
 	}
 }

@@ -2,77 +2,82 @@ package preflight
 
 import (
 	"slices"
-	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 )
 
-// checkReadiness reports what a spec doesn't show, such as a missing image or a socket that cannot be opened.
-func (r *Report) checkReadiness(s Settings, f Facts) {
-	const kind = "Pod"
-	if f.podsErr != nil {
-		r.add(undecided, kind, "%v", f.podsErr)
-		return
+// checkHealth reports what the command status says of the workload. That shows what a spec doesn't, such as a missing
+// image or a socket that cannot be opened.
+func (r *Report) checkHealth(s Settings, f Facts) {
+	d, h := s.deployed, s.health(f)
+	kind, message := "Pod", h.Cause
+	if h.Kubectl != "" {
+		message += " (kubectl " + h.Kubectl + ")"
 	}
-	container, where := s.Sidecar.Container.Name, "any pod"
-	if s.leader(f) != nil {
-		where = "the leader"
+	switch h.Reason {
+	case locate.ReasonNoLeader:
+		kind = "LeaderLease"
+	case locate.ReasonNoReplicas:
+		kind = "Workload"
 	}
-	switch state := s.state(f); state.Stage {
-	case workload.Ended:
-		r.add(fatal, kind, "container %s runs in no pod: %s; see the events of %s", container, state.Reason, s.Workload)
-	case workload.NotStarted:
-		r.add(fatal, kind, "container %s has not started in %s: %s", container, where, state.Reason)
-	case workload.NotReady: // which may be for a reason that other arguments, or this program, do not have
-		r.add(undecided, kind, "container %s is not ready in %s: %s", container, where, state.Reason)
-	case workload.DriverNotReady:
-		r.add(undecided, kind, "%s", state.Reason)
-	case workload.Ready:
-		for _, pod := range f.pods {
-			if other := workload.StateOf(&pod, container); other.Stage != workload.Ready && other.Stage != workload.Ended {
-				r.Add(Warning, kind, "not all pods are ready: %s", other.Reason)
-				return
-			}
+	switch {
+	case d.PodsErr != nil && h.Reason != locate.ReasonNoReplicas:
+		r.add(undecided, "Pod", "%v", d.PodsErr)
+	case s.changed && h.Reason == locate.ReasonNoLeader: // The pods may have no leader election yet.
+		r.add(minor, kind, "with the present arguments, %s", message)
+	case s.changed && (h.Reason == locate.ReasonSidecarDown || h.Reason == locate.ReasonNoRights):
+		r.add(undecided, kind, "with the present arguments, %s", message)
+	case h.State == locate.Down:
+		r.add(fatal, kind, "%s", message)
+	case h.State == locate.Unknown && !h.Unproven && s.Driver != "": // Without the driver's name, its lease is unknown.
+		r.add(undecided, kind, "%s", message)
+	default:
+		hasFault := func(pod *corev1.Pod) bool {
+			return pod.DeletionTimestamp == nil && !workload.HasEnded(pod) && d.Fault(pod).Kind != workload.NoFault
+		}
+		if i := slices.IndexFunc(d.Pods, hasFault); i >= 0 {
+			r.Add(Warning, kind, "not all pods are ready: %s", d.Fault(d.Pods[i]).Cause)
 		}
 	}
 }
 
-// state returns the state of the pod on which provisioning depends: the leader, or else the best one.
-func (s Settings) state(f Facts) workload.State {
-	if s.Sidecar == nil {
-		return workload.State{}
+// health returns the state of the workload, the zero value for a command line.
+func (s Settings) health(f Facts) locate.Health {
+	if s.deployed == nil {
+		return locate.Health{}
 	}
-	if leader := s.leader(f); leader != nil {
-		return workload.StateOf(leader, s.Sidecar.Container.Name)
+	d := *s.deployed
+	// If all rights are granted, an unready sidecar has another cause. Otherwise checkRights says more than a guess.
+	if !slices.ContainsFunc(f.Rights, func(r Rights) bool { return r.Err != nil || (len(r.Denied) > 0 && r.without.works != "") }) {
+		d.Rights = &locate.Rights{}
 	}
-	return workload.Best(f.pods, s.Sidecar.Container.Name)
+	return d.Health(s.leadership(f), "", f.now)
 }
 
-// leader returns the pod of the workload that holds the leader lease and is not about to lose it, or nil.
-func (s Settings) leader(f Facts) *corev1.Pod {
-	holder := f.leaseHolder()
-	i := slices.IndexFunc(f.pods, func(pod corev1.Pod) bool {
-		return workload.Holds(&pod, holder) && workload.StateOf(&pod, s.Sidecar.Container.Name).Stage > workload.NotStarted
-	})
-	if i < 0 || !s.LeaderElection {
-		return nil
+// leadership returns who holds the leader lease.
+func (s Settings) leadership(f Facts) locate.Leadership {
+	switch {
+	case s.Driver == "":
+		return locate.UnknownDriver
+	case s.Node && !s.LeaderElection, apierrors.IsNotFound(f.LeaseErr): // On nodes, the lease is only that of the clean-up.
+		return locate.LeadershipOf(s.Driver, nil, nil, nil, f.now)
+	case f.LeaseErr != nil:
+		return locate.LeadershipOf(s.Driver, nil, f.LeaseErr, nil, f.now)
 	}
-	return &f.pods[i]
+	return locate.LeadershipOf(s.Driver, f.Lease, nil, nil, f.now)
 }
 
-// timeToLead is more than a sidecar with a driver needs to take a free lease.
-const timeToLead = time.Minute
-
-func (s Settings) hasHadTimeToLead(f Facts) bool {
-	since := s.state(f).Since
-	return !s.changed && !since.IsZero() && f.now.Sub(since) > timeToLead+clockSkew
+func (s Settings) hasReadyPod() bool {
+	d := s.deployed
+	return d != nil && slices.ContainsFunc(d.Pods, func(pod *corev1.Pod) bool { return d.Fault(pod).Kind == workload.NoFault })
 }
 
-// servesReadyz reports whether the sidecar is known to be this program. The image of external-provisioner has the same
-// name, but its identity in the leader lease has no "_".
+// servesReadyz reports whether the sidecar is known to be this program. external-provisioner has no such route.
 func (s Settings) servesReadyz(f Facts) bool {
-	return s.Sidecar == nil || s.leader(f) != nil && strings.Contains(f.leaseHolder(), "_")
+	l := s.leadership(f)
+	return s.deployed == nil || (len(s.deployed.Leaders(l)) > 0 && !l.RunsOriginal())
 }

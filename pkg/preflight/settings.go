@@ -3,6 +3,7 @@ package preflight
 import (
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 )
 
@@ -38,6 +39,11 @@ type Settings struct {
 	noImmediateTopology, topologyOptional bool
 	// socket is --csi-address.
 	socket string
+	// deployed is the workload with the options of its sidecar; nil for a command line.
+	deployed *locate.Deployed
+	// deleteDelay is --delete-delay, and nameTemplate is --volume-name-template.
+	deleteDelay  time.Duration
+	nameTemplate string
 	// changed means that the command line overrides arguments of the workload, so its pods prove nothing about them.
 	changed bool
 	// beside means that check runs in the container of a running sidecar.

@@ -162,15 +162,15 @@ func TestCheckFollowsThePods(t *testing.T) {
 	}
 	scale := "kubectl scale deploy/csi-provisioner -n " + s.Namespace + " --replicas="
 	ws.Run(scale + "0")
-	waits(preflight.No, "has no replicas")
+	waits(preflight.No, "has zero replicas")
 	ws.Run(scale + "1")
-	waits(preflight.No, "there is no pod")
+	waits(preflight.No, "has no pod")
 	pod := s.createPodOf(s.Namespace, template)
-	waits(preflight.No, "has not started in any pod: Pending")
+	waits(preflight.No, "is not scheduled: Pending")
 	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
 		status.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}
 	})
-	waits(preflight.No, "has not started in any pod: ImagePullBackOff")
+	waits(preflight.No, "does not run (ImagePullBackOff)")
 
 	// Without a readiness probe, a kubelet reports the sidecar as ready while it waits for its driver.
 	silent, answer := memdriver.Block("Probe")
@@ -178,13 +178,15 @@ func TestCheckFollowsThePods(t *testing.T) {
 	s.Driver.Add(silent)
 	s.sidecar = sidecar.Start(t, s.containerOptions(pod, 0))
 	waitsForDriver(s)
-	s.reportContainers(pod, func(status *corev1.ContainerStatus) { status.Ready = status.Name != "driver" })
-	waits(preflight.Undecided, "container driver, which may be the driver, is not ready")
+	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
+		status.Ready, status.State = status.Name != "driver", runs.State
+	})
+	waits(preflight.No, "the driver may be down: container driver of pod")
 	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
 		status.Ready = true
 		status.State.Running = &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(time.Now().Add(-time.Hour))}
 	})
-	waits(preflight.Undecided, "nobody holds Lease")
+	waits(preflight.No, "nobody holds the leader lease")
 
 	answer()
 	s.Bound(t, "data")

@@ -252,7 +252,7 @@ func TestCheckInThePod(t *testing.T) {
 	output := c.run(docCommand{"migrate.md", "kubectl exec .* check"}, "")
 	for _, want := range []string{
 		c.Driver.Name() + " has", "another replica takes over",
-		"Will it work? Yes", "Will it be crash-safe? No: --operation-leases=false",
+		"Is it set up to work? Yes", "Will it be crash-safe? No: --operation-leases=false",
 	} {
 		if !strings.Contains(output, want) {
 			t.Errorf("the output lacks %q", want)

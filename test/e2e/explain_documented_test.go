@@ -231,7 +231,7 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 			c.Claim(t, fixture.Claim("pinned").Class(late))
 			c.userPod("pinned", "some-node", claimSource("pinned"))
 			c.prints(explainClaimDoc, "pinned", "/pinned is blocked: pod pinned bypasses the scheduler with spec.nodeName")
-			c.prints(explainInPodDoc, "pinned", "waits for the first pod", "PodScheduled Unknown")
+			c.prints(explainInPodDoc, "pinned", "waits for the first pod: insufficient permissions to list pods")
 		},
 		"a generic ephemeral volume": func(t *testing.T, c *onCall) {
 			template := &corev1.PersistentVolumeClaimTemplate{Spec: fixture.Claim("").Class(late).Obj().Spec}
@@ -243,7 +243,7 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 				pod, err := c.Client.CoreV1().Pods(c.Namespace).Get(ctx, "job", metav1.GetOptions{})
 				return err == nil && len(pod.Status.Conditions) > 0, err
 			})
-			c.prints(explainClaimDoc, "job-data", "/job-data is blocked: pod job cannot be scheduled: ")
+			c.prints(explainClaimDoc, "job-data", "/job-data is waiting: pod job cannot be scheduled: ")
 		},
 		"volumeName of a missing volume": func(t *testing.T, c *onCall) {
 			c.Claim(t, fixture.Claim("copied").Class(class).Volume("nosuch"))
@@ -341,8 +341,8 @@ func TestDocumentedExplainAll(t *testing.T) {
 	foreign := fixture.Class("foreign-" + c.Namespace).Provisioner("example.com/no-csi").Obj()
 	cluster.Create(t, c.Client.StorageV1().StorageClasses().Create, foreign)
 	c.pendingClaim(fixture.Claim("foreign").Class(foreign.Name))
-	c.prints(explainAllDoc, "", c.Namespace+" foreign unknown no Lease shows a sidecar",
-		c.Namespace+" late blocked no pod uses the claim", c.Namespace+` classless blocked StorageClass "nosuch" does not exist`)
+	c.prints(explainAllDoc, "", c.Namespace+" foreign unknown provisioner example.com/no-csi is no CSI driver",
+		c.Namespace+" late waiting no pod uses the claim", c.Namespace+` classless blocked StorageClass "nosuch" does not exist`)
 	got := c.run(explainAllDoc, "", "--driver="+c.Driver.Name())
 	if !strings.Contains(got, " late ") || strings.Contains(got, "classless") {
 		t.Error("--driver does not select the claims of the driver")

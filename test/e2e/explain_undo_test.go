@@ -16,6 +16,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
+var printedCommand = regexp.MustCompile(`(?m)^  (.*kubectl .*)$`)
+
 func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	t.Parallel()
 	c := newOnCall(t, memdriver.Config{})
@@ -41,7 +43,7 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is deleted at ", "24h0m0s after its release")
 
 	explained := ws.Run(strings.Replace(ws.Command(explainVolumeDoc.page, explainVolumeDoc.pattern), "csi-provisioner", "kubectl csi_provisioner", 1))
-	commands := regexp.MustCompile(`(?m)^  (.*kubectl .*)$`).FindAllStringSubmatch(explained, -1)
+	commands := printedCommand.FindAllStringSubmatch(explained, -1)
 	if len(commands) != 3 {
 		t.Fatalf("commands %q", commands)
 	}
@@ -54,4 +56,58 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	if calls, volumes := c.Driver.Calls("DeleteVolume"), c.Driver.Volumes(); len(calls) > 0 || len(volumes) != 1 {
 		t.Errorf("calls %v, volumes %v", calls, volumes)
 	}
+}
+
+// The printed patch and a second installation bring the data back. A claim that is made by hand would make Helm fail.
+func TestUndoAfterHelmUninstall(t *testing.T) {
+	t.Parallel()
+	requireHelm(t)
+	c := newOnCall(t, memdriver.Config{})
+	c.startDeployment("--delete-delay=24h")
+	ws := manual.NewWorkstation(t, c.World)
+	ws.Write("app/Chart.yaml", "{apiVersion: v2, name: app, version: 1.0.0}")
+	ws.Write("app/templates/claim.yaml", `apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: `+c.defaultClass()+"}")
+	install := "helm install app ./app -n " + c.Namespace
+	ws.Run(install)
+	old, pv := c.Bound(t, "data")
+	ws.Run("helm uninstall app -n " + c.Namespace)
+	c.waitForRelease(pv.Name)
+
+	steps, fallback, _ := strings.Cut(ws.Run("kubectl csi_provisioner explain pv/"+pv.Name), "Only if nothing will create")
+	commands := printedCommand.FindAllStringSubmatch(steps, -1)
+	if len(commands) != 1 || !strings.Contains(steps, "Then deploy the application again") || !strings.Contains(fallback, "helm install") {
+		t.Fatalf("commands %q", commands)
+	}
+	ws.Run(commands[0][1])
+	ws.Run(install)
+	if claim, again := c.Bound(t, "data"); claim.UID == old.UID || again.UID != pv.UID {
+		t.Errorf("claim %s has PersistentVolume %s", claim.UID, again.Name)
+	}
+	if calls := c.Driver.Calls("DeleteVolume"); len(calls) > 0 {
+		t.Errorf("calls %v", calls)
+	}
+}
+
+// A restored claim that names the volume needs the patch alone.
+func TestUndoForAClaimThatNamesTheVolume(t *testing.T) {
+	t.Parallel()
+	c := newOnCall(t, memdriver.Config{})
+	c.startDeployment("--delete-delay=24h")
+	c.Claim(t, fixture.Claim("data").Class(c.defaultClass()))
+	_, pv := c.Bound(t, "data")
+	c.DeleteClaim(t, "data")
+	c.waitForRelease(pv.Name)
+	c.Claim(t, fixture.Claim("data").Class(c.defaultClass()).Volume(pv.Name))
+
+	ws := manual.NewWorkstation(t, c.World)
+	explained := ws.Run("kubectl csi_provisioner explain pv/" + pv.Name)
+	commands := printedCommand.FindAllStringSubmatch(explained, -1)
+	if len(commands) != 1 || !strings.Contains(explained, "That binds it to claim") {
+		t.Fatalf("commands %q", commands)
+	}
+	ws.Run(commands[0][1])
+	c.Bound(t, "data")
 }

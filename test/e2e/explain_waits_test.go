@@ -60,7 +60,7 @@ func TestDocumentedExplainNamesTheOrphanThatHoldsASource(t *testing.T) {
 	})
 	c.DeleteClaim(t, "source")
 	want := "orphaned clone " + c.Namespace + "/copy in Lease " + c.Namespace + "/cloning"
-	c.prints(explainClaimDoc, "source", "/source is blocked: ", want)
+	c.prints(explainClaimDoc, "source", "/source is waiting: ", want)
 	if got := c.run(explainAllDoc, "", "--driver="+c.Driver.Name(), "-o", "wide"); !strings.Contains(got, want) {
 		t.Error("-A lacks the terminating claim")
 	}

@@ -131,7 +131,7 @@ func TestInstallTwoDrivers(t *testing.T) {
 	first.mustServe(true)
 	first.mustProvision("shows-that-no-topology-is-needed")
 	output := ws.Check(ws.Command(page, "kubectl csi_provisioner check"), preflight.Yes, preflight.Yes)
-	if !strings.Contains(output, first.Driver.Name()+", because one of the pods holds") || strings.Contains(output, "Without it") {
+	if !strings.Contains(output, first.Driver.Name()+", because its pods hold") || strings.Contains(output, "Without it") {
 		t.Error("want the driver of the leader lease, and no missing right")
 	}
 

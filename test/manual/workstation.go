@@ -105,7 +105,7 @@ func (ws *Workstation) Run(command string) string {
 	return output
 }
 
-var twoAnswers = regexp.MustCompile(`\nWill it work\? +(\w+).*\nWill it be crash-safe\? +(\w+)`)
+var twoAnswers = regexp.MustCompile(`\nIs it set up to work\? +(\w+).*\nWill it be crash-safe\? +(\w+)`)
 
 // Check runs a check command, compares its answers and its exit code, and returns its output.
 func (ws *Workstation) Check(command string, works, crashSafe preflight.Verdict) string {

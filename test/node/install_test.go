@@ -137,9 +137,9 @@ func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 			return err != nil || pod.Status.Phase != corev1.PodRunning || !strings.Contains(string(log), "permission denied")
 		}), err
 	})
-	outside := shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.Undecided, preflight.Yes)
+	outside := shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.No, preflight.Yes)
 	inside := shell.Check(shell.Command("migrate.md", "kubectl exec .* check"), preflight.No, preflight.Undecided)
-	if !strings.Contains(outside, "is not ready in any pod") || !strings.Contains(inside, "permission denied") {
+	if !strings.Contains(outside, "runs but is not ready") || !strings.Contains(inside, "permission denied") {
 		t.Error("check does not name the cause")
 	}
 }

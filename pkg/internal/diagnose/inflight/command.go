@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
@@ -113,8 +114,8 @@ func addOperations(ctx context.Context, report *operationsReport, clients *clust
 		if op := record.Operation; op != nil && r.State != operationFinished {
 			failure, err := explain.LastFailure(ctx, clients.Core, op.Claim.Namespace, op.Claim.UID)
 			r.LastAnswerUnknown = err != nil
-			if failure != nil {
-				r.LastAnswer = failure.Message
+			if answer := (*waits.Failure)(failure).Of(record); answer != nil {
+				r.LastAnswer = answer.Message
 			}
 		}
 		report.Operations = append(report.Operations, r)

@@ -3,12 +3,15 @@ package locate
 import (
 	"cmp"
 	"slices"
-	"strings"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -17,26 +20,30 @@ import (
 func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 	classed := sets.New[string]()
 	for _, class := range inv.Classes {
-		classed.Insert(driverOfProvisioner(class.Provisioner))
-	}
-	drivers := classed.Union(inv.Registered).Insert(others...).Delete(NoDriver)
-	var unassigned []*Deployed
-	served := sets.New[string]()
-	for _, d := range inv.Sidecars {
-		if d.Driver = inv.evidentDriver(d, drivers); d.Driver == "" {
-			unassigned = append(unassigned, d)
-		} else {
-			served.Insert(d.Driver)
+		if name := driverOfProvisioner(class.Provisioner); inv.IsCSI(name) {
+			classed.Insert(name)
 		}
 	}
-	if len(unassigned) == 1 && inv.Err() == nil {
-		unassigned[0].Driver = inv.remainingDriver(unassigned[0], classed.Difference(served))
+	drivers := classed.Union(inv.Registered).Insert(others...).Delete(NoDriver)
+	for _, d := range inv.Sidecars {
+		d.Candidates = nil
+		if d.Driver, d.Evidence = inv.evidentDriver(d, drivers); d.Driver != "" {
+			drivers.Insert(d.Driver)
+		}
 	}
-	return drivers.Union(served)
+	inv.eliminate(drivers, "no other sidecar may hold its leader lease", func(d *Deployed, driver string) bool {
+		lease := inv.LeaderLease(driver)
+		return lease != nil && lease.Namespace == d.LeaseNamespace()
+	})
+	inv.eliminate(classed, "all other drivers have their sidecar", func(_ *Deployed, driver string) bool {
+		return inv.Registered.Has(driver) || len(inv.Registered) == 0
+	})
+	return drivers
 }
 
 // evidentDriver returns the driver whose Leases the pods hold or held, else the one that they name; "" for none.
-func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) string {
+func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) (driver, evidence string) {
+	const byLeases = "its pods hold or held the Leases of that driver"
 	byLease := map[string]string{}
 	for driver := range drivers {
 		byLease[election.LeaseName(driver)] = driver
@@ -44,7 +51,8 @@ func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) strin
 	led, unlisted := sets.New[string](), sets.New[string]()
 	for _, lease := range inv.Leases {
 		holder := LastHolder(lease)
-		if lease.Namespace != d.LeaseNamespace() || d.Holder(holder) == nil && !d.Held(holder) {
+		isHolder := func(pod *corev1.Pod) bool { return workload.Holds(pod, holder) }
+		if held := d.Held(holder) || slices.ContainsFunc(d.Pods, isHolder); !held || lease.Namespace != d.LeaseNamespace() {
 			continue
 		}
 		label := lease.Labels[wellknown.LabelOperationsOf]
@@ -58,36 +66,66 @@ func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) strin
 		}
 	}
 	named := d.Names(drivers)
-	for _, candidates := range []sets.Set[string]{led, led.Intersection(named), named} {
-		if len(candidates) == 1 {
-			return sets.List(candidates)[0]
-		}
+	switch both := led.Intersection(named); {
+	case len(led) == 1:
+		return sets.List(led)[0], byLeases
+	case len(both) == 1:
+		return sets.List(both)[0], byLeases
+	case len(named) == 1:
+		return sets.List(named)[0], "the pod spec names it"
+	case len(unlisted) > 0: // a label has the dots that the name of a lease lacks, and sorts after it
+		return slices.Max(sets.List(unlisted)), byLeases
 	}
-	if len(unlisted) > 0 { // a label has the dots that the name of a lease lacks, and sorts after it
-		return slices.Max(sets.List(unlisted))
-	}
-	return ""
+	return "", ""
 }
 
-// remainingDriver returns which of the drivers without a sidecar the only sidecar without a driver serves, "" if unknown.
-func (inv *Inventory) remainingDriver(d *Deployed, drivers sets.Set[string]) string {
-	for _, fits := range []func(string) bool{
-		func(driver string) bool {
-			lease := inv.LeaderLease(driver)
-			return lease != nil && lease.Namespace == d.LeaseNamespace()
-		},
-		func(driver string) bool {
-			return inv.Registered.Has(driver) || len(inv.Registered) == 0 && mayBeCSI(driver)
-		},
-	} {
-		if found := slices.DeleteFunc(sets.List(drivers), func(driver string) bool { return !fits(driver) }); len(found) == 1 {
-			return found[0]
+// eliminate gives candidates to the sidecars that have neither a driver nor candidates: the drivers that fit, and that
+// are not spoken for. A sidecar serves its only candidate if no other sidecar has that one too.
+func (inv *Inventory) eliminate(drivers sets.Set[string], evidence string, fits func(*Deployed, string) bool) {
+	strangers, wanted := inv.SidecarsOf(""), map[string]int{}
+	free := drivers.Clone()
+	for _, d := range inv.Sidecars {
+		free.Delete(d.Driver).Delete(d.Candidates...)
+	}
+	for _, d := range strangers {
+		if len(d.Candidates) == 0 {
+			d.Candidates = slices.DeleteFunc(sets.List(free), func(driver string) bool { return !fits(d, driver) })
+		}
+		for _, driver := range d.Candidates {
+			wanted[driver]++
 		}
 	}
-	return ""
+	for _, d := range strangers {
+		if len(d.Candidates) == 1 && wanted[d.Candidates[0]] == 1 && inv.Err() == nil { // An unseen sidecar may want it too.
+			d.Driver, d.Evidence, d.Candidates = d.Candidates[0], evidence, nil
+		}
+	}
 }
 
-func mayBeCSI(provisioner string) bool { return !strings.Contains(provisioner, "/") }
+// Identify sets the driver or the candidates of a workload that the caller has read itself, as Assign finds them.
+func (inv *Inventory) Identify(d *Deployed) {
+	i := slices.IndexFunc(inv.Sidecars, func(listed *Deployed) bool {
+		return listed.String() == d.String() || slices.ContainsFunc(listed.Pods, d.Has)
+	})
+	if i < 0 {
+		i, inv.Sidecars = len(inv.Sidecars), append(inv.Sidecars, d)
+	}
+	drivers, found := sets.List(inv.Assign()), inv.Sidecars[i]
+	switch {
+	case found.Driver != "" || len(found.Candidates) > 0:
+		d.Driver, d.Evidence, d.Candidates = found.Driver, found.Evidence, found.Candidates
+	default: // It may be a second workload of any driver, as during a migration.
+		d.Candidates = drivers
+	}
+	if d.Driver == "" && len(drivers) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil {
+		d.Driver, d.Evidence = drivers[0], "the cluster has no other"
+	}
+}
+
+// Leadership returns who works for a driver with these records.
+func (inv *Inventory) Leadership(driver string, records []operations.Record, now time.Time) Leadership {
+	return LeadershipOf(driver, inv.LeaderLease(driver), inv.LeasesErr, records, now)
+}
 
 // LeaderLease returns the leader lease of a driver, nil for none.
 func (inv *Inventory) LeaderLease(driver string) *coordinationv1.Lease {
@@ -98,9 +136,4 @@ func (inv *Inventory) LeaderLease(driver string) *coordinationv1.Lease {
 // SidecarsOf returns the sidecars of a driver; for "" those whose driver is unknown.
 func (inv *Inventory) SidecarsOf(driver string) []*Deployed {
 	return slices.DeleteFunc(slices.Clone(inv.Sidecars), func(d *Deployed) bool { return d.Driver != driver })
-}
-
-// LastHolder returns the holderIdentity of a lease, or the one before its release; "" if unknown.
-func LastHolder(lease *coordinationv1.Lease) string {
-	return cmp.Or(holderOf(lease), lease.Annotations[wellknown.AnnLastHolder])
 }

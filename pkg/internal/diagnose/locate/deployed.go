@@ -3,13 +3,17 @@ package locate
 import (
 	"context"
 	"errors"
+	"regexp"
+	"slices"
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
@@ -18,9 +22,13 @@ import (
 type Deployed struct {
 	*workload.Workload
 	Container *corev1.Container
-	Pods      []*corev1.Pod
-	// Driver is the one that it serves, "" if unknown; see Inventory.Assign.
-	Driver string
+	// With PodsErr, Pods may lack some.
+	Pods    []*corev1.Pod
+	PodsErr error
+	// Driver is the one that it serves, and Evidence says why; see Inventory.Assign. If that is unknown, both are empty,
+	// and Candidates has the drivers that it may serve.
+	Driver, Evidence string
+	Candidates       []string
 	// Options are those of the sidecar, nil if none can be read. OptionsErr says why some or all are missing.
 	Options    *options.Sidecar
 	OptionsErr error
@@ -62,7 +70,7 @@ func (s Survey) inspect(ctx context.Context, d *Deployed) {
 		return
 	}
 	d.OptionsErr = errors.Join(d.Options.Unresolved...)
-	if !d.Options.OwnKubeconfig {
+	if !d.Options.OwnKubeconfig && !s.SkipRights {
 		d.Rights = s.review(ctx, sidecar, d.LeaseNamespace())
 	}
 }
@@ -111,15 +119,49 @@ func (d *Deployed) PerNode() bool { return d.Options != nil && d.Options.Node.En
 
 // Fault returns what keeps the sidecar of one of the pods from working.
 func (d *Deployed) Fault(pod *corev1.Pod) workload.Fault {
-	return workload.FaultOf(pod, d.Container.Name)
+	socket := ""
+	if d.Options != nil {
+		socket = d.Options.Connection.CSIAddress
+	}
+	return workload.FaultOf(pod, d.Container.Name, socket)
 }
 
-// Holder returns the pod with that holderIdentity, nil for none.
-func (d *Deployed) Holder(identity string) *corev1.Pod {
+// Leaders returns the pod that holds the Lease. If the holder's identity names no pod, it returns all that may hold it.
+func (d *Deployed) Leaders(l Leadership) []*corev1.Pod {
+	anonymous := l.Holder != "" && l.Pod() == "" && l.Namespace == d.LeaseNamespace()
+	return slices.DeleteFunc(slices.Clone(d.Pods), func(pod *corev1.Pod) bool {
+		if anonymous {
+			return d.Fault(pod).Kind == workload.PodDown
+		}
+		return !workload.Holds(pod, l.Holder)
+	})
+}
+
+// originalImage matches the registries of Kubernetes, and mirrors that keep their path.
+var originalImage = regexp.MustCompile(`(^|/)(sig-storage|k8scsi|kubernetes-csi|eks-distro)/`)
+
+// Images returns the images that the sidecar's container has in the pods, else in the workload.
+func (d *Deployed) Images() []string {
+	images := sets.New[string]()
 	for _, pod := range d.Pods {
-		if workload.Holds(pod, identity) {
-			return pod
+		if c, err := workload.Container(&pod.Spec, d.Container.Name); err == nil && !workload.HasEnded(pod) {
+			images.Insert(c.Image)
 		}
 	}
-	return nil
+	if len(images) == 0 {
+		return []string{d.Container.Image}
+	}
+	return sets.List(images)
+}
+
+// RunsOriginal reports whether external-provisioner is known to serve the driver of these sidecars. The holder of a Lease
+// tells more than an image, whose name is the same for both programs.
+func (l Leadership) RunsOriginal(sidecars ...*Deployed) bool {
+	if l.Holder != "" {
+		return !election.IsOwnProgram(l.Holder)
+	}
+	mayBeOurs := func(d *Deployed) bool {
+		return slices.ContainsFunc(d.Images(), func(image string) bool { return !originalImage.MatchString(image) })
+	}
+	return len(sidecars) > 0 && !slices.ContainsFunc(sidecars, mayBeOurs)
 }

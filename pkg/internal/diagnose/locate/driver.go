@@ -5,14 +5,17 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 	csitranslation "k8s.io/csi-translation-lib"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -33,12 +36,30 @@ func DriverOfVolume(ctx context.Context, client kubernetes.Interface, name strin
 	return VolumeDriver(pv), nil
 }
 
-// VolumeDriver returns the driver of a PersistentVolume, or NoDriver.
+// VolumeDriver returns the CSI driver of a PersistentVolume, or NoDriver.
 func VolumeDriver(pv *corev1.PersistentVolume) string {
 	if pv.Spec.CSI != nil {
 		return pv.Spec.CSI.Driver
 	}
-	return driverOfProvisioner(pv.Annotations[wellknown.AnnProvisionedBy])
+	migrated, _ := csitranslation.New().GetCSINameFromInTreeName(pv.Annotations[wellknown.AnnProvisionedBy]) // empty for none
+	return cmp.Or(migrated, NoDriver)
+}
+
+// NoteVolume learns from a PersistentVolume whether its provisioner is a CSI driver.
+func (inv *Inventory) NoteVolume(pv *corev1.PersistentVolume) {
+	if VolumeDriver(pv) != NoDriver {
+		return
+	}
+	if inv.notCSI == nil {
+		inv.notCSI = sets.New[string]()
+	}
+	inv.notCSI.Insert(pv.Annotations[wellknown.AnnProvisionedBy])
+}
+
+// IsCSI reports whether a provisioner may be a CSI driver. The name of a driver has no "/", and its volumes are CSI
+// volumes. A misspelt name passes, so that its claims are reported.
+func (inv *Inventory) IsCSI(provisioner string) bool {
+	return inv.Registered.Has(provisioner) || (!strings.Contains(provisioner, "/") && !inv.notCSI.Has(provisioner))
 }
 
 // DriverOfClaim returns the driver of a claim, or a name that no driver has.
@@ -121,4 +142,29 @@ func driverOfProvisioner(provisioner string) string {
 		return name
 	}
 	return cmp.Or(provisioner, NoDriver)
+}
+
+// IgnoredDelays returns a warning for each class of the driver that has a delete delay. It is for a driver that
+// external-provisioner serves.
+func IgnoredDelays(driver string, classes []*storagev1.StorageClass) (warnings []string) {
+	for _, class := range classes {
+		if driverOfProvisioner(class.Provisioner) == driver && Delays(class, 0) {
+			warnings = append(warnings, fmt.Sprintf("the delete delay of StorageClass %s has no effect: external-provisioner "+
+				"serves the driver, and deletes a released volume at once", class.Name))
+		}
+	}
+	return slices.Sorted(slices.Values(warnings))
+}
+
+// Delays reports whether csi-provisioner would keep the released volumes of a class for some time. flag is --delete-delay.
+func Delays(class *storagev1.StorageClass, flag time.Duration) bool {
+	if ptr.Deref(class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete) != corev1.PersistentVolumeReclaimDelete {
+		return false
+	}
+	value, annotated := class.Annotations[wellknown.AnnDeleteDelay]
+	if !annotated {
+		return flag > 0
+	}
+	delay, err := time.ParseDuration(value)
+	return err != nil || delay != 0 // A value that is no duration keeps the volumes too.
 }

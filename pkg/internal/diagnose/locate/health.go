@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
 // State is whether a driver has a sidecar that works. The values are API.
@@ -39,6 +38,8 @@ const (
 type Health struct {
 	State         State
 	Reason, Cause string
+	// Unproven means that the State is Unknown although all was seen, and nothing speaks against the sidecar.
+	Unproven bool
 	// Kubectl has the arguments of the kubectl command that tells more, Check those of our command check; "" for none.
 	Kubectl, Check string
 }
@@ -47,34 +48,25 @@ func down(reason, format string, args ...any) Health {
 	return Health{State: Down, Reason: reason, Cause: fmt.Sprintf(format, args...)}
 }
 
+func unproven(format string, args ...any) Health {
+	return Health{State: Unknown, Unproven: true, Cause: fmt.Sprintf(format, args...)}
+}
+
 // Health returns the state of the driver's sidecar. In node deployment, node selects the pod; "" means the best one.
-// records are the driver's operations.
-func (inv *Inventory) Health(driver, node string, records []operations.Record, now time.Time) Health {
-	lease, sidecars := inv.LeaderLease(driver), inv.SidecarsOf(driver)
-	var unseen error
-	if lease == nil {
-		unseen = errNoLease(driver)
-		if inv.LeasesErr != nil {
-			unseen = fmt.Errorf("look for the leader lease of driver %s: %w", driver, inv.LeasesErr)
-		}
-	}
-	leader, leaseErr := activeSidecar(lease, unseen, records, now)
-	if leaseErr == nil {
-		for _, d := range sidecars {
-			if pod := d.Holder(leader.PodName); pod != nil {
-				return d.LeaderHealth(pod)
-			}
-		}
-		return Health{State: Active}
-	}
-	if len(sidecars) == 0 {
-		return inv.absent(driver, leaseErr)
-	}
+func (inv *Inventory) Health(driver string, l Leadership, node string, now time.Time) Health {
 	var all []Health
-	for _, d := range sidecars {
-		all = append(all, inv.HealthOf(d, node, leaseErr))
+	for _, d := range inv.SidecarsOf(driver) {
+		if l.Err != nil || len(d.Leaders(l)) > 0 { // While there is a leader, no other pod matters.
+			all = append(all, d.Health(l, node, now))
+		}
 	}
-	return best(all)
+	switch {
+	case len(all) > 0:
+		return best(all)
+	case l.Err == nil:
+		return l.Health()
+	}
+	return inv.absent(driver, l, now)
 }
 
 // best returns the first of the best of at least one state. A workload that is scaled down tells the least.
@@ -88,18 +80,24 @@ func best(all []Health) Health {
 	return slices.MaxFunc(all, func(a, b Health) int { return rank(a) - rank(b) })
 }
 
-// ofLease returns what the leader lease alone tells. err says why it shows no leader.
-func ofLease(err error) Health {
-	if errors.Is(err, ErrInactive) {
-		return down(ReasonNoLeader, "%v", err)
+// Health returns what the Leases alone tell.
+func (l Leadership) Health() Health {
+	switch {
+	case l.Err == nil:
+		return Health{State: Active}
+	case errors.Is(l.Err, ErrInactive):
+		return down(ReasonNoLeader, "%v", l.Err)
 	}
-	return Health{State: Unknown, Cause: err.Error()}
+	return Health{State: Unknown, Cause: l.Err.Error()}
 }
 
 // absent returns the state of a driver without a leader and a known workload.
-func (inv *Inventory) absent(driver string, leaseErr error) Health {
-	h := ofLease(leaseErr)
-	if !errors.Is(leaseErr, errNoLeases) || inv.Err() != nil || !mayBeCSI(driver) {
+func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health {
+	if !inv.IsCSI(driver) {
+		return Health{State: Unknown, Cause: "provisioner " + driver + " is no CSI driver: see its own log"}
+	}
+	h := l.Health()
+	if !errors.Is(l.Err, errNoLeases) || inv.Err() != nil {
 		return h
 	}
 	installed := inv.Registered.Clone()
@@ -107,14 +105,18 @@ func (inv *Inventory) absent(driver string, leaseErr error) Health {
 		installed.Insert(d.Driver)
 	}
 	names := strings.Join(sets.List(installed.Delete("")), ", ")
-	switch strangers := inv.SidecarsOf(""); {
+	// A sidecar whose driver is unknown may be the one that is sought, unless it must be that of others.
+	strangers := slices.DeleteFunc(inv.SidecarsOf(""), func(d *Deployed) bool {
+		return len(d.Candidates) > 0 && !slices.Contains(d.Candidates, driver)
+	})
+	switch {
 	case installed.Has(driver) && len(strangers) == 0, len(installed) == 0:
 		return h
 	case len(strangers) == 0:
 		return down(ReasonNotInstalled, "no driver %s is installed: check the provisioner of the StorageClass; installed are %s", driver, names)
 	case installed.Has(driver):
 		h.Cause += fmt.Sprintf("; it may be that of %s", strangers[0])
-		if theirs := inv.HealthOf(strangers[0], "", leaseErr); theirs.State == Down {
+		if theirs := strangers[0].Health(l, "", now); theirs.State == Down {
 			h.Cause, h.Kubectl, h.Check = h.Cause+", where "+theirs.Cause, theirs.Kubectl, theirs.Check
 		}
 	default:
@@ -123,12 +125,19 @@ func (inv *Inventory) absent(driver string, leaseErr error) Health {
 	return h
 }
 
-// HealthOf returns the state of a workload by its pods, while there is no leader because of leaseErr.
-func (inv *Inventory) HealthOf(d *Deployed, node string, leaseErr error) Health {
+// Health returns the state of a workload: that of its leader, else that of its best pod. In node deployment, node
+// selects the pod.
+func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
 	var all []Health
+	for _, pod := range d.Leaders(l) {
+		all = append(all, d.leaderHealth(pod))
+	}
+	if len(all) > 0 {
+		return best(all)
+	}
 	for _, pod := range d.Pods {
 		if node == "" || !d.PerNode() || pod.Spec.NodeName == node {
-			all = append(all, d.podHealth(pod, leaseErr, inv.LeasesErr != nil))
+			all = append(all, d.podHealth(pod, l, now))
 		}
 	}
 	var h Health
@@ -139,8 +148,8 @@ func (inv *Inventory) HealthOf(d *Deployed, node string, leaseErr error) Health 
 		return h
 	case len(all) > 0:
 		return best(all)
-	case inv.PodsErr != nil:
-		return ofLease(leaseErr)
+	case d.PodsErr != nil:
+		return l.Health()
 	case len(d.Pods) > 0:
 		h = down(ReasonPodDown, "%s has no pod on node %s", d, node)
 	default:
@@ -150,8 +159,8 @@ func (inv *Inventory) HealthOf(d *Deployed, node string, leaseErr error) Health 
 	return h
 }
 
-// LeaderHealth returns the state of the pod that holds a Lease. That proves more than a probe does.
-func (d *Deployed) LeaderHealth(pod *corev1.Pod) Health {
+// leaderHealth returns the state of the pod that holds a Lease. That proves more than a probe does.
+func (d *Deployed) leaderHealth(pod *corev1.Pod) Health {
 	fault := d.Fault(pod)
 	switch h, faulty := d.faultHealth(pod, fault); {
 	case d.lacksRights(), fault.Kind == workload.DriverDown, fault.Kind == workload.SidecarDown:
@@ -163,31 +172,45 @@ func (d *Deployed) LeaderHealth(pod *corev1.Pod) Health {
 	return Health{State: Active}
 }
 
-// podHealth returns the state of a pod that holds no Lease, or none that can be seen if blind.
-func (d *Deployed) podHealth(pod *corev1.Pod, leaseErr error, blind bool) Health {
+// timeToLead is more than a sidecar with a driver needs to take a free lease.
+const timeToLead = time.Minute
+
+// podHealth returns the state of a pod that holds no Lease, or none that can be seen.
+func (d *Deployed) podHealth(pod *corev1.Pod, l Leadership, now time.Time) Health {
 	fault := d.Fault(pod)
 	if h, faulty := d.faultHealth(pod, fault); faulty {
 		return h
 	}
+	runs := fault.Kind == workload.NoFault
 	switch {
 	case d.Options == nil:
-	case !d.Options.Election.Enabled && fault.Kind == workload.NoFault && (d.Rights != nil || d.Container.ReadinessProbe != nil):
-		return Health{State: Active}
-	case !d.Options.Election.Enabled: // a lease is left from earlier times
-		return Health{State: Unknown, Cause: fmt.Sprintf("pod %s has no leader election, and nothing shows that its sidecar works: "+
-			"run explain in its container", pod.Name)}
+		return l.Health()
+	case !d.Options.Election.Enabled: // A leader lease can only be left from earlier times.
+		if hasProof := d.Rights != nil || d.Container.ReadinessProbe != nil; runs && hasProof {
+			return Health{State: Active}
+		}
+		h := unproven("pod %s has no leader election, and nothing shows that its sidecar works: run explain in its container", pod.Name)
+		h.Unproven = runs
+		return h
 	case d.Rights != nil && len(d.Rights.DeniedLeases) > 0:
 		return d.denied(d.Rights.DeniedLeases)
-	case fault.Kind == workload.NoFault && !blind && !errors.Is(leaseErr, errJustExpired) && !d.Options.OwnKubeconfig:
-		guess := "it probably lacks rights, or cannot open the driver's socket"
-		if d.Rights != nil {
-			guess = "it probably waits for the driver's socket or for a cache"
-		}
-		h := down(ReasonNoLeader, "pod %s runs, but nobody holds the leader lease: %s; read its log", pod.Name, guess)
-		h.Kubectl = logs(pod, workload.Fault{Container: d.Container.Name})
-		return h
 	}
-	return ofLease(leaseErr)
+	// A sidecar with a kubeconfig of its own may lead in another cluster.
+	if nobodyLeads := errors.Is(l.Err, ErrInactive) || errors.Is(l.Err, errNoLeases); !nobodyLeads || !runs || d.Options.OwnKubeconfig {
+		return l.Health()
+	}
+	// A new pod needs some time to lead. That does not excuse one that has led, and has let the lease expire.
+	hasLetExpire := l.lease != nil && workload.Holds(pod, holderOf(l.lease))
+	if !hasLetExpire && now.Sub(workload.Started(pod, d.Container.Name)) < timeToLead {
+		return unproven("pod %s has just started, and does not hold the leader lease yet", pod.Name)
+	}
+	guess := "it probably lacks rights, or cannot open the driver's socket"
+	if d.Rights != nil {
+		guess = "it probably waits for the driver's socket or for a cache"
+	}
+	h := down(ReasonNoLeader, "pod %s runs, but nobody holds the leader lease: %s; read its log", pod.Name, guess)
+	h.Kubectl = logs(pod, workload.Fault{Container: d.Container.Name})
+	return h
 }
 
 func (d *Deployed) lacksRights() bool { return d.Rights != nil && len(d.Rights.Denied) > 0 }

@@ -2,6 +2,7 @@ package locate
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -58,9 +59,21 @@ func TestHealth(t *testing.T) {
 			change: func(_ *Inventory, d *Deployed) { crash(d, 0) },
 			want:   "down SidecarDown the sidecar is down: container csi-provisioner of pod a-5d8f7c6b9d-x2x7q does not run (exit code 1): last",
 		},
-		"a pod that does not lead": {change: func(*Inventory, *Deployed) {}, want: "down NoLeader pod a-"},
-		"a late clock":             {change: func(inv *Inventory, _ *Deployed) { lead(inv, 20*time.Second) }, want: "unknown"},
-		"no rights on Leases":      {change: func(_ *Inventory, d *Deployed) { d.Rights = &Rights{DeniedLeases: []string{"x"}} }, want: "down MissingRights"},
+		"a pod that does not lead":    {change: func(*Inventory, *Deployed) {}, want: "down NoLeader pod a-"},
+		"a pod that has just started": {change: func(_ *Inventory, d *Deployed) { d.Pods[0].CreationTimestamp.Time = now }, want: "unknown  pod a-"},
+		"a new pod that has let the lease expire": {want: "down NoLeader", change: func(inv *Inventory, d *Deployed) {
+			lead(inv, 55*time.Second)
+			d.Pods[0].CreationTimestamp.Time = now
+		}},
+		"a holder that is no pod, and a dead driver": {want: "down DriverDown", change: func(inv *Inventory, d *Deployed) {
+			inv.Leases = []*coordinationv1.Lease{lease("ns", "1796005571155-9201-d", 0)}
+			crash(d, 1)
+		}},
+		"a provisioner whose volumes are not CSI": {driver: "nfs", want: "unknown  provisioner nfs is no CSI driver", change: func(inv *Inventory, _ *Deployed) {
+			inv.NoteVolume(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnProvisionedBy: "nfs"}}})
+		}},
+		"a late clock":        {change: func(inv *Inventory, _ *Deployed) { lead(inv, 20*time.Second) }, want: "unknown"},
+		"no rights on Leases": {change: func(_ *Inventory, d *Deployed) { d.Rights = &Rights{DeniedLeases: []string{"x"}} }, want: "down MissingRights"},
 		"Leases cannot be read": {change: func(inv *Inventory, d *Deployed) {
 			inv.LeasesErr, d.Pod.Spec.Containers[1].Args = errors.New("no"), []string{"d"}
 		}, want: "unknown"},
@@ -93,8 +106,53 @@ func TestHealth(t *testing.T) {
 			tc.driver = "d"
 		}
 		inv.Assign(tc.driver)
-		h := inv.Health(tc.driver, tc.node, nil, now)
+		h := inv.Health(tc.driver, inv.Leadership(tc.driver, nil, now), tc.node, now)
 		if got := string(h.State) + " " + h.Reason + " " + h.Cause; !strings.HasPrefix(got, tc.want) || strings.Contains(got, "delete") {
+			t.Errorf("%s: %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+// check gets the driver that status finds, or the drivers to choose from.
+func TestIdentify(t *testing.T) {
+	t.Parallel()
+	heldBy := func(namespace, driver, holder string) *coordinationv1.Lease {
+		l := lease(namespace, holder, 0)
+		l.Name = driver
+		return l
+	}
+	const anonymous = "1796005571155-9201-x"
+	for name, tc := range map[string]struct {
+		drivers []string
+		leases  []*coordinationv1.Lease
+		arg     string
+		second  bool // there is a workload "b" too
+		want    string
+	}{
+		"no driver":                     {want: " []"},
+		"the only one":                  {drivers: []string{"x"}, second: true, want: "x"},
+		"named in a path":               {drivers: []string{"x", "y"}, arg: "--dir=/plugins/y/z", want: "y []"},
+		"part of a longer name":         {drivers: []string{"x", "y"}, arg: "--name=sub.y", want: " [x y]"},
+		"the lease wins over the name":  {drivers: []string{"x", "y"}, arg: "y", leases: []*coordinationv1.Lease{heldBy("ns", "x", "a-5d8f7c6b9d-x2x7q")}, want: "x []"},
+		"a holder with the node's name": {drivers: []string{"x", "y"}, second: true, arg: "host", leases: []*coordinationv1.Lease{heldBy("ns", "x", "n")}, want: "x []"},
+		"the other has its sidecar":     {drivers: []string{"x", "y"}, second: true, leases: []*coordinationv1.Lease{heldBy("ns", "x", "b-5d8f7c6b9d-x2x7q")}, want: "y []"},
+		"the lease in its namespace":    {drivers: []string{"x", "y"}, leases: []*coordinationv1.Lease{heldBy("ns", "x", anonymous), heldBy("other", "y", anonymous)}, want: "x []"},
+		"two leases in its namespace": {
+			drivers: []string{"x", "y", "z"}, second: true, want: " [x y]",
+			leases: []*coordinationv1.Lease{heldBy("ns", "x", anonymous), heldBy("ns", "y", anonymous)},
+		},
+	} {
+		d := running("a")
+		d.Pod.Spec.Containers[1].Args, d.Pods[0].Spec.HostNetwork = []string{tc.arg}, tc.arg == "host"
+		inv := &Inventory{Registered: sets.New(tc.drivers...), Classes: Classes{}, Leases: tc.leases}
+		for _, driver := range tc.drivers {
+			inv.Classes[driver] = fixture.Class(driver).Provisioner(driver).Obj()
+		}
+		if tc.second {
+			inv.Sidecars = []*Deployed{running("b")}
+		}
+		inv.Identify(d)
+		if got := fmt.Sprint(d.Driver, " ", d.Candidates); !strings.HasPrefix(got, tc.want) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}
 	}

@@ -32,6 +32,9 @@ type Inventory struct {
 	// Registered are the drivers of CSIDriver and CSINode objects.
 	Registered    sets.Set[string]
 	RegisteredErr error
+
+	// notCSI has the provisioners whose PersistentVolumes are of another kind; see NoteVolume.
+	notCSI sets.Set[string]
 }
 
 // Err joins the errors of all lists.
@@ -48,6 +51,8 @@ type Survey struct {
 	Fallback string
 	// OnPod gets each pod of the cluster, so that they are listed only once; nil for none.
 	OnPod func(*corev1.Pod)
+	// SkipRights leaves out the review of each sidecar's rights.
+	SkipRights bool
 }
 
 // Read returns the inventory. Call Assign next.
@@ -69,6 +74,7 @@ func (s Survey) Read(ctx context.Context) *Inventory {
 	reading.Wait()
 	inv.Sidecars = withPods(workloads, pods)
 	for _, d := range inv.Sidecars {
+		d.PodsErr = inv.PodsErr
 		reading.Go(func() { s.inspect(ctx, d) })
 	}
 	reading.Wait()

@@ -1,11 +1,11 @@
 package locate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -16,7 +16,9 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // Search looks for the Leases of a driver in all namespaces.
@@ -86,64 +88,67 @@ var (
 	errJustExpired = errors.New("the sidecar has just stopped, or the clocks differ")
 )
 
-func errNoLease(driver string) error {
-	return fmt.Errorf("%w of driver %s: none runs, or it has no leader election", errNoLeases, driver)
-}
-
 // clockMargin is the tolerated difference between our clock and that of the sidecar.
 const clockMargin = 30 * time.Second
 
-// Sidecar is the holder of a Lease.
-type Sidecar struct{ LeaseNamespace, PodName string }
+// Leadership says which sidecar works for a driver in central mode.
+type Leadership struct {
+	// Holder is the holderIdentity of the Lease that shows an active sidecar, and Namespace is that of the Lease.
+	Holder, Namespace string
+	// Err is set if no Lease shows one. Unless it is ErrInactive, a sidecar may run all the same.
+	Err error
 
-// Sidecar returns the active sidecar in central mode: the leader, else the holder of one of the records. An error other
-// than ErrInactive says why it is unknown whether one runs.
-func (s Search) Sidecar(ctx context.Context, records []operations.Record, now time.Time) (Sidecar, error) {
-	lease, err := s.leaderLease(ctx)
-	return activeSidecar(lease, err, records, now)
+	// lease is the leader lease, nil for none.
+	lease *coordinationv1.Lease
 }
 
-// activeSidecar is Search.Sidecar for the leader lease, which is nil because of err.
-func activeSidecar(lease *coordinationv1.Lease, err error, records []operations.Record, now time.Time) (Sidecar, error) {
-	if err == nil {
-		if err = checkHeld(lease, now); err == nil {
-			return sidecarOf(lease), nil
-		}
+// UnknownDriver is the Leadership for a sidecar whose driver is unknown.
+var UnknownDriver = Leadership{Err: errors.New("no Lease and no argument tells its driver")}
+
+// LeadershipOf returns the leader, else the holder of a live record. lease is the driver's leader lease. If it is nil,
+// readErr is the error of reading it, or nil if it does not exist.
+func LeadershipOf(driver string, lease *coordinationv1.Lease, readErr error, records []operations.Record, now time.Time) Leadership {
+	l := Leadership{lease: lease}
+	switch {
+	case lease != nil:
+		l.Err = checkHeld(lease, now)
+	case readErr != nil:
+		l.Err = fmt.Errorf("look for the leader lease of driver %s: %w", driver, readErr)
+	default:
+		l.Err = fmt.Errorf("%w of driver %s: none runs, or it has no leader election", errNoLeases, driver)
+	}
+	if l.Err == nil {
+		return Leadership{Holder: holderOf(lease), Namespace: lease.Namespace, lease: lease}
 	}
 	for _, r := range records {
 		if r.Held(now) && r.Operation != nil && r.Operation.Node == "" && !leftByLeader(r.Lease, lease) {
-			return sidecarOf(r.Lease), nil
+			return Leadership{Holder: holderOf(r.Lease), Namespace: r.Lease.Namespace, lease: lease}
 		}
 	}
-	return Sidecar{}, err
+	return l
 }
+
+// Pod returns the name of the holder's pod, "" if the Lease does not tell it.
+func (l Leadership) Pod() string { return workload.PodOf(l.Holder) }
 
 // leftByLeader reports whether a record is that of a leader that has died or has released the leader lease, which may
 // be nil. Records expire later than the leader lease.
 func leftByLeader(record, leader *coordinationv1.Lease) bool {
-	return leader != nil && (holderOf(record) == holderOf(leader) || renewed(record).Before(renewed(leader)))
+	return leader != nil && (holderOf(record) == holderOf(leader) || Renewed(record).Before(Renewed(leader)))
 }
 
-// leaderLease reads the leader lease.
-func (s Search) leaderLease(ctx context.Context) (*coordinationv1.Lease, error) {
+// Leadership reads the leader lease, and returns what it and the records tell.
+func (s Search) Leadership(ctx context.Context, records []operations.Record, now time.Time) Leadership {
 	name, leases := election.LeaseName(s.Driver), s.Client.CoordinationV1().Leases
-	list, err := leases(metav1.NamespaceAll).List(ctx, named(name))
+	var all []*coordinationv1.Lease
+	err := Each(ctx, Query{Resource: "leases", Fields: named(name).FieldSelector}, leases(metav1.NamespaceAll).List,
+		func(lease *coordinationv1.Lease) { all = append(all, lease) })
 	if apierrors.IsForbidden(err) {
 		if lease, err := leases(s.Namespace).Get(ctx, name, metav1.GetOptions{}); err == nil {
-			return lease, nil
+			all = append(all, lease)
 		}
 	}
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("look for the leader lease %s: %w", name, err)
-	case len(list.Items) == 0:
-		return nil, errNoLease(s.Driver)
-	}
-	var all []*coordinationv1.Lease
-	for i := range list.Items {
-		all = append(all, &list.Items[i])
-	}
-	return newest(all), nil
+	return LeadershipOf(s.Driver, newest(all), err, records, now)
 }
 
 // newest returns the leader lease that was renewed last, nil for none: an earlier installation may have left another.
@@ -151,25 +156,17 @@ func newest(leases []*coordinationv1.Lease) *coordinationv1.Lease {
 	if len(leases) == 0 {
 		return nil
 	}
-	return slices.MaxFunc(leases, func(a, b *coordinationv1.Lease) int { return renewed(a).Compare(renewed(b)) })
-}
-
-// Leader returns the holderIdentity of a leader lease, "" if it is nil, released or expired.
-func Leader(lease *coordinationv1.Lease, now time.Time) string {
-	if lease == nil || checkHeld(lease, now) != nil {
-		return ""
-	}
-	return holderOf(lease)
+	return slices.MaxFunc(leases, func(a, b *coordinationv1.Lease) int { return Renewed(a).Compare(Renewed(b)) })
 }
 
 // checkHeld returns an error unless the leader lease has a holder who renews it.
 func checkHeld(lease *coordinationv1.Lease, now time.Time) error {
-	name, since := lease.Namespace+"/"+lease.Name, renewed(lease).UTC().Format(time.RFC3339)
-	overdue := now.Sub(renewed(lease)) - time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0))*time.Second
+	name, since := lease.Namespace+"/"+lease.Name, Renewed(lease).UTC().Format(time.RFC3339)
+	overdue := now.Sub(Renewed(lease)) - time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0))*time.Second
 	switch {
 	case holderOf(lease) == "", overdue > clockMargin:
 		last := ""
-		if pod, _, _ := strings.Cut(LastHolder(lease), "_"); pod != "" {
+		if pod := workload.PodOf(LastHolder(lease)); pod != "" {
 			last = ", when " + pod + " held it"
 		}
 		return fmt.Errorf("%w: nobody has renewed the leader lease %s since %s%s; check the driver's pods", ErrInactive, name, since, last)
@@ -179,28 +176,29 @@ func checkHeld(lease *coordinationv1.Lease, now time.Time) error {
 	return nil
 }
 
-// Pod returns the pod of the sidecar. With --leader-election-namespace it may be in another namespace than its Leases.
-func (s Search) Pod(ctx context.Context, sidecar Sidecar) (*corev1.Pod, error) {
-	for _, namespace := range []string{sidecar.LeaseNamespace, metav1.NamespaceAll} {
-		list, err := s.Client.CoreV1().Pods(namespace).List(ctx, named(sidecar.PodName))
+// Pod reads the holder's pod. With --leader-election-namespace it may be in another namespace than its Leases.
+func (s Search) Pod(ctx context.Context, l Leadership) (*corev1.Pod, error) {
+	for _, namespace := range []string{l.Namespace, metav1.NamespaceAll} {
+		list, err := s.Client.CoreV1().Pods(namespace).List(ctx, named(l.Pod()))
 		if err != nil {
-			return nil, fmt.Errorf("look for pod %s: %w", sidecar.PodName, err)
+			return nil, fmt.Errorf("look for pod %s: %w", l.Pod(), err)
 		}
 		if len(list.Items) == 1 {
 			return &list.Items[0], nil
 		}
 	}
-	return nil, fmt.Errorf("%q, which holds the Lease, is not the name of exactly one pod", sidecar.PodName)
+	return nil, fmt.Errorf("%q, which holds the Lease, is not the name of exactly one pod", l.Holder)
 }
 
-func sidecarOf(lease *coordinationv1.Lease) Sidecar {
-	pod, _, _ := strings.Cut(holderOf(lease), "_")
-	return Sidecar{LeaseNamespace: lease.Namespace, PodName: pod}
+// LastHolder returns the holderIdentity of a lease, or the one before its release; "" if unknown.
+func LastHolder(lease *coordinationv1.Lease) string {
+	return cmp.Or(holderOf(lease), lease.Annotations[wellknown.AnnLastHolder])
 }
 
 func holderOf(lease *coordinationv1.Lease) string { return ptr.Deref(lease.Spec.HolderIdentity, "") }
 
-func renewed(lease *coordinationv1.Lease) time.Time {
+// Renewed returns when a Lease was last renewed, zero for never.
+func Renewed(lease *coordinationv1.Lease) time.Time {
 	return ptr.Deref(lease.Spec.RenewTime, metav1.MicroTime{}).Time
 }
 

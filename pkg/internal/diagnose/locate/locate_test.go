@@ -27,7 +27,7 @@ func lease(namespace, holder string, age time.Duration) *coordinationv1.Lease {
 	}}
 }
 
-func TestSidecar(t *testing.T) {
+func TestLeadership(t *testing.T) {
 	t.Parallel()
 	leader := func(holder string, age time.Duration) []runtime.Object {
 		return []runtime.Object{lease("ns", holder, age)}
@@ -43,6 +43,7 @@ func TestSidecar(t *testing.T) {
 		"no Lease":                   {want: "unknown"},
 		"a leader":                   {leases: leader("pod_1", 0), want: "ns/pod"},
 		"a leader that has moved":    {leases: append(leader("pod_1", 0), lease("a", "old", time.Hour)), want: "ns/pod"},
+		"a holder that is no pod":    {leases: leader("1796005571155-9201-d", 0), want: "ns/"},
 		"a stopped leader":           {leases: leader("", 0), want: "inactive"},
 		"a stopped leader's record":  {leases: leader("", 0), records: record("", time.Second), want: "inactive"},
 		"a leader with a late clock": {leases: leader("pod_1", 20*time.Second), want: "unknown"},
@@ -52,8 +53,8 @@ func TestSidecar(t *testing.T) {
 		"an expired operation":       {records: record("", time.Hour), want: "unknown"},
 		"the operation of some node": {records: record("n", 0), want: "unknown"},
 	} {
-		sidecar, err := Search{Client: fake.NewClientset(tc.leases...), Driver: "d"}.Sidecar(t.Context(), tc.records, now)
-		got := sidecar.LeaseNamespace + "/" + sidecar.PodName
+		l := Search{Client: fake.NewClientset(tc.leases...), Driver: "d"}.Leadership(t.Context(), tc.records, now)
+		got, err := l.Namespace+"/"+l.Pod(), l.Err
 		if errors.Is(err, ErrInactive) {
 			got = "inactive"
 		} else if err != nil {

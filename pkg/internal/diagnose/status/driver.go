@@ -3,8 +3,8 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -49,11 +49,16 @@ func (all drivers) of(name string, s *snapshot, v view) *driver {
 	return all[name]
 }
 
-// sortByDriver gives each object to its driver.
-func sortByDriver(s *snapshot, v view) drivers {
-	all := drivers{}
+// sortByDriver gives each object to its driver. It leaves out what is not CSI, and counts the claims among that.
+func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
+	all = drivers{}
 	for _, pv := range s.pvs {
-		d := all.of(locate.VolumeDriver(pv), s, v)
+		s.NoteVolume(pv)
+		name := locate.VolumeDriver(pv)
+		if name == locate.NoDriver {
+			continue
+		}
+		d := all.of(name, s, v)
 		d.volumes++
 		if ref := pv.Spec.ClaimRef; ref != nil {
 			d.provisioned[ref.UID] = pv
@@ -66,9 +71,10 @@ func sortByDriver(s *snapshot, v view) drivers {
 		if !waits.ClaimWaits(claim) {
 			continue
 		}
-		name := s.Classes.DriverOf(claim)
-		if pv := s.pvs[claim.Spec.VolumeName]; pv != nil {
-			name = locate.VolumeDriver(pv)
+		name, isCSI := s.driverOf(claim)
+		if !isCSI {
+			notCSI++
+			continue
 		}
 		d, key := all.of(name, s, v), source.Key(claim)
 		d.waitingClaims, d.clones[key] = append(d.waitingClaims, claim), append(d.clones[key], claim)
@@ -77,14 +83,34 @@ func sortByDriver(s *snapshot, v view) drivers {
 		d := all.of(cmp.Or(locate.Described(record).Driver, locate.NoDriver), s, v)
 		d.recorded = append(d.recorded, record)
 	}
-	return all
+	return all, notCSI
 }
 
-// isRelevant leaves out drivers that provision nothing, such as those that only mount.
-func (d *driver) isRelevant() bool {
-	return len(d.waitingClaims)+len(d.waitingPVs)+len(d.recorded)+len(d.SidecarsOf(d.name)) > 0 ||
-		d.name != locate.NoDriver && (d.LeaderLease(d.name) != nil || d.volumes > 0)
+// driverOf returns the driver of a claim: that of its PersistentVolume, else that of its class, else locate.NoDriver.
+func (s *snapshot) driverOf(claim *corev1.PersistentVolumeClaim) (name string, isCSI bool) {
+	if pv := s.pvs[claim.Spec.VolumeName]; pv != nil {
+		name = locate.VolumeDriver(pv)
+		return name, name != locate.NoDriver
+	}
+	name = s.Classes.DriverOf(claim)
+	return name, s.IsCSI(name)
 }
+
+// isRelevant leaves out a driver that has no sidecar and for which nothing waits, such as one that only mounts.
+func (d *driver) isRelevant() bool {
+	switch {
+	case len(d.waitingClaims)+len(d.waitingPVs)+len(d.recorded) > 0:
+		return true
+	case d.name == locate.NoDriver:
+		return false
+	}
+	hasSidecar := len(d.SidecarsOf(d.name)) > 0 || d.leadership().Err == nil || d.now.Sub(d.lastRecord()) < recent
+	// Its sidecar has stopped, or cannot be seen.
+	mayLackSidecar := d.LeaderLease(d.name) != nil || d.Err() != nil
+	return hasSidecar || (mayLackSidecar && d.volumes > 0)
+}
+
+func (d *driver) leadership() locate.Leadership { return d.Leadership(d.name, d.recorded, d.now) }
 
 func (d *driver) report() driverReport {
 	r := driverReport{Volumes: d.volumes}
@@ -103,6 +129,9 @@ func (d *driver) report() driverReport {
 	r.TerminatingClaims = group(terminating, d.claimsErr != nil, d.now)
 	r.Deletions = group(d.deletions(r.Sidecar != nil && r.Sidecar.Program == programOriginal), d.pvsErr != nil, d.now)
 	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
+	if d.name != locate.NoDriver && r.Sidecar.Program == programOriginal {
+		r.Warnings = append(r.Warnings, locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))...)
+	}
 	r.Next = r.next(d.health(""), d.view)
 	return r
 }
@@ -116,7 +145,7 @@ func (d *driver) health(node string) locate.Health {
 		if node != "" && !slices.ContainsFunc(d.SidecarsOf(d.name), (*locate.Deployed).PerNode) {
 			d.healths[node] = d.health("")
 		} else {
-			d.healths[node] = d.Health(d.name, node, d.recorded, d.now)
+			d.healths[node] = d.Health(d.name, d.leadership(), node, d.now)
 		}
 	}
 	return d.healths[node]
@@ -124,21 +153,14 @@ func (d *driver) health(node string) locate.Health {
 
 // attempts returns what is known about the work on the object with that UID.
 func (d *driver) attempts(uid types.UID, node string) waits.Attempts {
-	a := waits.Attempts{Failure: d.failures[uid], EventsErr: d.eventsErr}
-	switch h := d.health(node); h.State {
-	case locate.Down:
-		a.Sidecar = waits.Wait{Level: waits.Blocked, Reason: h.Reason, Cause: h.Cause}
-	case locate.Unknown:
-		a.Sidecar = waits.Wait{Level: waits.Unknown, Reason: waits.ReasonUnknown, Cause: h.Cause}
-	case locate.Active:
-	}
-	return a
+	return waits.Attempts{Sidecar: d.health(node), Failure: waits.LastFailure(d.warnings[uid]), EventsErr: d.eventsErr}
 }
 
 func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 	key := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	f := waits.ClaimFacts{
-		Claim: claim, Driver: d.name, Attempts: d.attempts(claim.UID, volume.SelectedNode(claim)),
+		Claim: claim, Driver: d.name, Sidecar: d.health(volume.SelectedNode(claim)),
+		Events: d.warnings[claim.UID], EventsErr: d.eventsErr, NodeSelected: cluster.NodeSelected(claim),
 		Class: d.Classes[volume.ClassName(claim)], ClassErr: d.ClassesErr, PV: d.provisioned[claim.UID], PVErr: d.pvsErr,
 		Users: waits.Users{
 			Pods:    slices.DeleteFunc(slices.Clone(d.pods[key]), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }),
@@ -148,15 +170,9 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 	if claim.Spec.VolumeName != "" {
 		f.PV = d.pvs[claim.Spec.VolumeName]
 	}
-	if waits.AwaitsHandOver(claim, f.Class) {
-		for _, event := range d.handOvers[claim.UID] {
-			f.Failure = f.Failure.Newer(event)
-		}
-	}
-	// A claim may have waited for its first pod for months.
-	since := latest(claim.CreationTimestamp.Time, cluster.NodeSelected(claim), timeOf(claim.DeletionTimestamp))
+	w, _ := waits.OfClaim(f)
 	return waiter{
-		Wait: waits.OfClaim(f), name: key.String(), since: since, words: []string{claim.Namespace, claim.Name},
+		Wait: w, name: key.String(), words: []string{claim.Namespace, claim.Name},
 		next: fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name),
 	}
 }
@@ -187,12 +203,11 @@ func (d *driver) deletions(original bool) []waiter {
 			PV: pv, Attempts: d.attempts(pv.UID, ""), Claim: d.claims[v.Claim], Attachments: d.attachments[pv.Name],
 			Records: d.recorded, Delay: delays.byPV[pv.Name], UnseenDelay: unseen,
 		}
-		since := latest(pv.CreationTimestamp.Time, timeOf(pv.Status.LastPhaseTransitionTime), timeOf(pv.DeletionTimestamp))
 		if !f.Delay.Holds(d.now) {
-			since, f.SharedWith = latest(since, f.Delay.Until), delays.holderOf(v)
+			f.SharedWith = delays.holderOf(v)
 		}
 		all = append(all, waiter{
-			Wait: waits.OfVolume(f, d.now), name: "pv/" + pv.Name, next: "explain pv/" + pv.Name, since: since,
+			Wait: waits.OfVolume(f, d.now), name: "pv/" + pv.Name, next: "explain pv/" + pv.Name,
 			words: []string{pv.Name, v.Handle, v.Claim.Namespace, v.Claim.Name},
 		})
 	}
@@ -257,11 +272,8 @@ func (d *driver) operations() []waiter {
 		}
 		all = append(all, waiter{
 			Wait: waits.OfOperation(f, d.now), name: name, words: []string{key.Namespace, key.Name},
-			since: cmp.Or(record.Since(), record.Lease.CreationTimestamp.Time),
-			next:  "operations -o wide -n " + query.Quote(record.Lease.Namespace),
+			next: "operations -o wide -n " + query.Quote(record.Lease.Namespace),
 		})
 	}
 	return all
 }
-
-func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -15,7 +15,6 @@ type waiter struct {
 	waits.Wait
 	// name is that in the report. next has the arguments of the command that tells more.
 	name, next string
-	since      time.Time
 	// words are its own names, which tell nothing about its cause.
 	words []string
 }
@@ -26,11 +25,11 @@ func group(all []waiter, incomplete bool, now time.Time) waiting {
 		reason, pattern string
 		stuck           bool
 	}
-	slices.SortFunc(all, func(a, b waiter) int { return cmp.Or(a.since.Compare(b.since), cmp.Compare(a.name, b.name)) })
+	slices.SortFunc(all, func(a, b waiter) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.name, b.name)) })
 	w, index := waiting{Count: len(all), Incomplete: incomplete}, map[key]int{}
 	for _, one := range all {
-		age := max(0, now.Sub(one.since))
-		k := key{one.Reason, pattern(one.Cause, one.words), one.Stuck(age)}
+		age := max(0, now.Sub(one.Since))
+		k := key{one.Reason, pattern(one.Cause, one.words), one.Stuck(now)}
 		if _, known := index[k]; !known {
 			index[k] = len(w.Causes)
 			w.Causes = append(w.Causes, cause{

@@ -30,7 +30,7 @@ func judge(s *snapshot, v view) report {
 		Version: query.ReportVersion, Time: v.now.UTC().Truncate(time.Second), ServerVersion: s.serverVersion,
 		Drivers: []driverReport{}, Unknown: unknowns(s.err()),
 	}
-	drivers := sortByDriver(s, v)
+	drivers, notCSI := sortByDriver(s, v)
 	names := s.Assign(sets.List(sets.KeySet(drivers))...).Insert(locate.NoDriver)
 	blind := s.blindness()
 	if v.only != "" {
@@ -45,10 +45,8 @@ func judge(s *snapshot, v view) report {
 			r.Drivers = append(r.Drivers, d.report())
 		}
 	}
-	for _, stranger := range s.SidecarsOf("") {
-		if v.only == "" {
-			r.Drivers = append(r.Drivers, strangerReport(s, stranger, v))
-		}
+	if v.only == "" {
+		r.ClaimsNotCSI, r.Drivers = notCSI, append(r.Drivers, strangerReports(s, r.Drivers, v)...)
 	}
 	slices.SortStableFunc(r.Drivers, func(a, b driverReport) int { return stuckFirst(a.isStuck(), b.isStuck()) })
 	r.conclude(blind)

@@ -44,7 +44,7 @@ func (s *snapshot) claim(b *fixture.ClaimBuilder, age time.Duration) {
 
 func (s *snapshot) fails(claim, message string) {
 	s.claim(fixture.Claim(claim).UID(claim).Class("fast").For(name), time.Second)
-	event := &corev1.Event{Reason: "ProvisioningFailed", Message: message}
+	event := &corev1.Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: message}
 	event.InvolvedObject.UID = fixture.Claim(claim).UID(claim).Obj().UID
 	s.addWarning(event)
 }
@@ -52,7 +52,7 @@ func (s *snapshot) fails(claim, message string) {
 // failedHandOver adds the claim with the warning of kube-controller-manager.
 func (s *snapshot) failedHandOver(b *fixture.ClaimBuilder, message string) {
 	s.claim(b, time.Second)
-	event := &corev1.Event{Reason: "ProvisioningFailed", Message: message}
+	event := &corev1.Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: message}
 	event.Source.Component, event.InvolvedObject.UID = "persistentvolume-controller", b.Obj().UID
 	s.addWarning(event)
 }

@@ -35,8 +35,7 @@ type snapshot struct {
 	pods       map[types.NamespacedName][]*corev1.Pod
 	records    []operations.Record
 	recordsErr error
-	failures   map[types.UID]*waits.Failure
-	handOvers  map[types.UID][]*corev1.Event // those that have failed
+	warnings   map[types.UID][]*corev1.Event // about provisioning and deletion
 	unrecorded []*corev1.Event               // OperationNotRecorded
 	eventsErr  error
 }
@@ -45,7 +44,7 @@ func newSnapshot() *snapshot {
 	return &snapshot{
 		claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, pvs: map[string]*corev1.PersistentVolume{},
 		attachments: map[string][]*storagev1.VolumeAttachment{}, pods: map[types.NamespacedName][]*corev1.Pod{},
-		failures: map[types.UID]*waits.Failure{}, handOvers: map[types.UID][]*corev1.Event{},
+		warnings: map[types.UID][]*corev1.Event{},
 	}
 }
 
@@ -134,13 +133,12 @@ func (s *snapshot) addPod(pod *corev1.Pod) {
 }
 
 func (s *snapshot) addWarning(event *corev1.Event) {
-	uid := event.InvolvedObject.UID
-	if waits.FailedHandOver(event) {
-		s.handOvers[uid] = append(s.handOvers[uid], event.DeepCopy())
+	if waits.IsForeign(event) {
 		return
 	}
-	s.failures[uid] = s.failures[uid].Newer(event)
-	if event.Reason == "OperationNotRecorded" {
-		s.unrecorded = append(s.unrecorded, event.DeepCopy())
+	kept := *event // or its whole page stays in memory
+	s.warnings[kept.InvolvedObject.UID] = append(s.warnings[kept.InvolvedObject.UID], &kept)
+	if kept.Reason == "OperationNotRecorded" {
+		s.unrecorded = append(s.unrecorded, &kept)
 	}
 }

@@ -24,6 +24,8 @@ type (
 		Verdict       string         `json:"verdict"`
 		Summary       string         `json:"summary"`
 		Drivers       []driverReport `json:"drivers"`
+		// ClaimsNotCSI is how many waiting claims are left out because their provisioner is no CSI driver.
+		ClaimsNotCSI int `json:"claimsNotCSI,omitempty"`
 		// Unknown says what could not be read.
 		Unknown []string `json:"unknown,omitempty"`
 	}
@@ -36,18 +38,22 @@ type (
 		Deletions         waiting        `json:"deletions"`
 		TerminatingClaims waiting        `json:"terminatingClaims"`
 		Operations        waiting        `json:"operations"`
-		Next              string         `json:"next,omitempty"`
+		// Warnings are about what harms or misleads although nothing is stuck.
+		Warnings []string `json:"warnings,omitempty"`
+		Next     string   `json:"next,omitempty"`
 	}
 	sidecarReport struct {
-		State          locate.State     `json:"state"`
-		Reason         string           `json:"reason,omitempty"`
-		Cause          string           `json:"cause,omitempty"`
-		Workloads      []workloadReport `json:"workloads"`
-		Leader         string           `json:"leader,omitempty"`
-		Program        string           `json:"program"`
-		Version        string           `json:"version"`
-		CrashSafe      string           `json:"crashSafe"`
-		CrashSafeCause string           `json:"crashSafeCause,omitempty"`
+		State     locate.State     `json:"state"`
+		Reason    string           `json:"reason,omitempty"`
+		Cause     string           `json:"cause,omitempty"`
+		Workloads []workloadReport `json:"workloads"`
+		// PossibleWorkloads has those that may serve the driver, if none is known to.
+		PossibleWorkloads []string `json:"possibleWorkloads,omitempty"`
+		Leader            string   `json:"leader,omitempty"`
+		Program           string   `json:"program"`
+		Version           string   `json:"version"`
+		CrashSafe         string   `json:"crashSafe"`
+		CrashSafeCause    string   `json:"crashSafeCause,omitempty"`
 	}
 	workloadReport struct {
 		Kind      string `json:"kind"`

@@ -2,18 +2,15 @@ package status
 
 import (
 	"cmp"
-	"errors"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
@@ -36,54 +33,53 @@ const (
 const recent = 10 * time.Minute
 
 func (d *driver) sidecarReport() *sidecarReport {
-	sidecars, lease := d.SidecarsOf(d.name), d.LeaderLease(d.name)
-	r := newSidecarReport(d.health(""), sidecars, d.PodsErr == nil)
-	leader := locate.Leader(lease, d.now)
-	r.Leader, _, _ = strings.Cut(leader, "_")
-	written := d.lastRecord()
-	switch {
-	case election.IsOwnProgram(leader):
-		r.Program = programOurs
-	case leader != "":
-		r.Program = programOriginal
-	case r.Program != unknown:
-	case d.now.Sub(written) < recent, lease != nil && election.IsOwnProgram(locate.LastHolder(lease)):
+	sidecars, lease, l := d.SidecarsOf(d.name), d.LeaderLease(d.name), d.leadership()
+	r, written := newSidecarReport(d.health(""), l, sidecars), d.lastRecord()
+	if lease != nil && l.Holder == ptr.Deref(lease.Spec.HolderIdentity, "") { // and not only the holder of a record
+		r.Leader = cmp.Or(l.Pod(), l.Holder)
+	}
+	for _, stranger := range d.SidecarsOf("") {
+		if slices.Contains(stranger.Candidates, d.name) {
+			r.PossibleWorkloads = append(r.PossibleWorkloads, stranger.String())
+		}
+	}
+	wasOurs := d.now.Sub(written) < recent || (lease != nil && election.IsOwnProgram(locate.LastHolder(lease)))
+	if r.Program == unknown && (l.Holder != "" || wasOurs) {
 		r.Program = programOurs
 	}
 	r.CrashSafe, r.CrashSafeCause = d.crashSafety(r, sidecars, written)
 	return r
 }
 
-// strangerReport describes a sidecar whose driver is unknown.
-func strangerReport(s *snapshot, stranger *locate.Deployed, v view) driverReport {
-	h := s.HealthOf(stranger, "", errors.New("its driver is unknown"))
-	if h.Reason == locate.ReasonNoLeader { // without the driver, its lease is unknown too
-		h.State, h.Reason, h.Cause = locate.Unknown, "", "its pods run, but no Lease and no argument tells its driver"
+// strangerReports describes the sidecars whose driver is unknown. It leaves out those that have no fault and stand
+// under a listed driver as its possible workload, so that no driver seems to be there twice.
+func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverReport) {
+	for _, stranger := range s.SidecarsOf("") {
+		h := stranger.Health(locate.UnknownDriver, "", v.now)
+		isListed := slices.ContainsFunc(listed, func(d driverReport) bool { return slices.Contains(stranger.Candidates, d.Name) })
+		if h.State == locate.Down || !isListed {
+			r := driverReport{Sidecar: newSidecarReport(h, locate.UnknownDriver, []*locate.Deployed{stranger})}
+			r.Next = r.next(h, v)
+			all = append(all, r)
+		}
 	}
-	r := driverReport{Sidecar: newSidecarReport(h, []*locate.Deployed{stranger}, s.PodsErr == nil)}
-	r.Next = r.next(h, v)
-	return r
+	return all
 }
 
-// originalImage matches the registries of Kubernetes, and mirrors that keep their path.
-var originalImage = regexp.MustCompile(`(^|/)(sig-storage|k8scsi|kubernetes-csi|eks-distro)/`)
-
 // newSidecarReport has what the workloads tell.
-func newSidecarReport(h locate.Health, sidecars []*locate.Deployed, podsSeen bool) *sidecarReport {
+func newSidecarReport(h locate.Health, l locate.Leadership, sidecars []*locate.Deployed) *sidecarReport {
 	r := &sidecarReport{
 		State: h.State, Reason: h.Reason, Cause: h.Cause, Workloads: []workloadReport{}, Program: unknown, CrashSafe: unknown,
 	}
-	var images []string
-	for _, d := range sidecars {
-		w := workloadReportOf(d, podsSeen)
-		r.Workloads, images = append(r.Workloads, w), append(images, w.Images...)
-	}
 	versions := sets.New[string]()
-	for _, image := range images {
-		versions.Insert(versionOf(image))
+	for _, d := range sidecars {
+		r.Workloads = append(r.Workloads, workloadReportOf(d))
+		for _, image := range d.Images() {
+			versions.Insert(versionOf(image))
+		}
 	}
 	r.Version = cmp.Or(strings.Join(sets.List(versions), ", "), unknown)
-	if len(images) > 0 && !slices.ContainsFunc(images, func(image string) bool { return !originalImage.MatchString(image) }) {
+	if l.RunsOriginal(sidecars...) {
 		r.Program, r.CrashSafe = programOriginal, no
 	}
 	return r
@@ -97,32 +93,24 @@ func versionOf(image string) string {
 	return cmp.Or(tag, digest[:min(len(digest), shortDigest)], "latest")
 }
 
-func workloadReportOf(d *locate.Deployed, podsSeen bool) workloadReport {
+func workloadReportOf(d *locate.Deployed) workloadReport {
 	const maxProblems = 5
-	r := workloadReport{Kind: string(d.Kind), Namespace: d.Pod.Namespace, Name: d.Name}
-	ready, images := 0, sets.New[string]()
+	r, ready := workloadReport{Kind: string(d.Kind), Namespace: d.Pod.Namespace, Name: d.Name, Images: d.Images()}, 0
 	for _, pod := range d.Pods {
-		if pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded {
+		if workload.HasEnded(pod) {
 			continue // evicted pods stay for long
 		}
 		r.Pods++
-		if c, err := workload.Container(&pod.Spec, ""); err == nil {
-			images.Insert(c.Image)
-		}
 		if fault := d.Fault(pod); fault.Kind == workload.NoFault {
 			ready++
 		} else if len(r.Problems) < maxProblems {
 			r.Problems = append(r.Problems, fault.Cause)
 		}
 	}
-	if len(images) == 0 {
-		images.Insert(d.Container.Image)
-	}
-	r.Images = sets.List(images)
 	if d.Replicas != nil {
 		r.Pods = int(*d.Replicas)
 	}
-	if podsSeen || len(d.Pods) > 0 {
+	if d.PodsErr == nil || len(d.Pods) > 0 {
 		r.ReadyPods = &ready
 	}
 	return r
@@ -163,17 +151,10 @@ func (d *driver) crashSafety(r *sidecarReport, sidecars []*locate.Deployed, writ
 func (d *driver) lastRecord() (last time.Time) {
 	for _, lease := range d.Leases {
 		if lease.Labels[wellknown.LabelOperationsOf] == d.name {
-			last = latest(last, lease.CreationTimestamp.Time, renewed(lease))
+			last = slices.MaxFunc([]time.Time{last, lease.CreationTimestamp.Time, locate.Renewed(lease)}, time.Time.Compare)
 		}
 	}
 	return last
-}
-
-func renewed(lease *coordinationv1.Lease) time.Time {
-	if lease.Spec.RenewTime == nil {
-		return time.Time{}
-	}
-	return lease.Spec.RenewTime.Time
 }
 
 // lastUnrecorded returns the newest event about an operation of the driver that was not recorded, nil for none.
@@ -185,11 +166,4 @@ func (d *driver) lastUnrecorded() (last *corev1.Event) {
 		}
 	}
 	return last
-}
-
-func timeOf(t *metav1.Time) time.Time {
-	if t == nil {
-		return time.Time{}
-	}
-	return t.Time
 }

@@ -24,10 +24,13 @@ const (
 func (r report) WriteTable(w io.Writer, wide bool) {
 	fmt.Fprintln(w, r.Summary)
 	if len(r.Drivers) == 0 && len(r.Unknown) == 0 {
-		fmt.Fprintln(w, "No driver has a sidecar or a volume.")
+		fmt.Fprintln(w, "No CSI driver has a sidecar, or anything that waits.")
 	}
 	for _, d := range r.Drivers {
 		d.write(w, wide)
+	}
+	if r.ClaimsNotCSI > 0 {
+		fmt.Fprintf(w, "\nLeft out: %s for storage that is not CSI.\n", query.Count(r.ClaimsNotCSI, "claim that waits", "claims that wait"))
 	}
 	for _, sentence := range r.Unknown {
 		fmt.Fprintln(w)
@@ -45,17 +48,20 @@ func (d driverReport) write(w io.Writer, wide bool) {
 		fmt.Fprintln(w, "\nWithout a driver")
 	}
 	if d.Sidecar != nil {
-		d.Sidecar.write(w, wide)
+		d.Sidecar.write(w, d.Name, wide)
 	}
 	for _, l := range d.lists() {
 		l.write(w, d.Sidecar, wide)
+	}
+	for _, warning := range d.Warnings {
+		row(w, "Warning", warning)
 	}
 	if d.Next != "" {
 		fmt.Fprintf(w, "%-*s%s\n", labelWidth, "  Next", d.Next) // in one line, to be copied
 	}
 }
 
-func (s *sidecarReport) write(w io.Writer, wide bool) {
+func (s *sidecarReport) write(w io.Writer, driver string, wide bool) {
 	state := string(s.State)
 	if s.Leader != "" {
 		state += ", leader " + s.Leader
@@ -72,6 +78,9 @@ func (s *sidecarReport) write(w io.Writer, wide bool) {
 				row(w, "", problem)
 			}
 		}
+	}
+	if len(s.PossibleWorkloads) > 0 {
+		row(w, "Workload", "unknown, perhaps "+strings.Join(s.PossibleWorkloads, " or ")+": check needs --driver="+driver)
 	}
 	if s.Program == unknown && len(s.Workloads) == 0 {
 		return

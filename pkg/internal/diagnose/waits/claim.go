@@ -1,10 +1,14 @@
 package waits
 
 import (
+	"strings"
+	"time"
+
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -17,93 +21,116 @@ func ClaimWaits(claim *corev1.PersistentVolumeClaim) bool {
 
 // ClaimFacts are what can be seen of a claim that waits. With an error, the field before it is unknown.
 type ClaimFacts struct {
-	Claim  *corev1.PersistentVolumeClaim
-	Driver string
-	Attempts
+	Claim   *corev1.PersistentVolumeClaim
+	Driver  string
+	Sidecar locate.Health
+	// Events are those of the claim. If its class is known, the warnings are enough.
+	Events    []*corev1.Event
+	EventsErr error
 	Users
 	Class    *storagev1.StorageClass
 	ClassErr error
-	// WaitsForConsumer is what kube-controller-manager says of a claim whose class is unknown.
-	WaitsForConsumer bool
 	// PV is the one that spec.volumeName names, else one that was provisioned for the claim.
 	PV    *corev1.PersistentVolume
 	PVErr error
+	// NodeSelected is when the scheduler selected a node, zero if unknown.
+	NodeSelected time.Time
 }
 
-// OfClaim returns why a claim waits. The causes that only the request shows come from the events of the sidecar.
-func OfClaim(f ClaimFacts) Wait {
-	late := f.WaitsForConsumer || f.Class != nil && provisioning.WaitsForConsumer(f.Class)
+// OfClaim returns why a claim waits. sidecarsTurn reports that nothing else holds it up, so that the events of the
+// sidecar give the cause, and its checks may give a more specific one.
+func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
+	a := Attempts{Sidecar: f.Sidecar, Failure: f.LastFailure(), EventsErr: f.EventsErr}
 	switch {
 	case f.Claim.DeletionTimestamp != nil:
-		return Finalizers(f.Claim, f.Users)
+		w = finalizers(f.Claim, f.Users)
 	case f.Claim.Spec.VolumeName != "" && f.PVErr != nil:
-		return waitf(Unknown, ReasonUnknown, "it is not bound to PersistentVolume %s, which spec.volumeName names: %s",
+		w = waitf(Unknown, ReasonUnknown, "it is not bound to PersistentVolume %s, which spec.volumeName names: %s",
 			f.Claim.Spec.VolumeName, Unreadable("read PersistentVolumes", f.PVErr))
 	case f.Claim.Spec.VolumeName != "":
-		return Binding(f.Claim, f.PV)
-	case late && volume.SelectedNode(f.Claim) == "":
-		w := Scheduling(f.Users)
-		if trouble, troubled := f.trouble(); troubled && w.Level == Passing { // it was given back to the scheduler
-			return trouble
+		w = binding(f.Claim, f.PV)
+	case f.AwaitsPod():
+		w = scheduling(f.Users)
+		// The sidecar may be why no node fits: it gives claims back to the scheduler, and publishes the capacity.
+		if trouble, troubled := a.trouble(); troubled && w.Level == Transient {
+			trouble.Cause += "; " + w.Cause
+			w = trouble
 		}
-		return w
 	case f.ClassErr != nil:
-		return f.withoutClass()
+		w = f.withoutClass(a)
+	default:
+		w, sidecarsTurn = f.need(a)
 	}
-	return f.need()
+	// The wait may be much younger than the claim, which may have had no pod for months.
+	return w.notBefore(f.Claim.CreationTimestamp.Time, f.NodeSelected, timeOf(f.Claim.DeletionTimestamp)), sidecarsTurn
+}
+
+// AwaitsPod reports whether the claim gets no volume until the scheduler selects a node.
+func (f ClaimFacts) AwaitsPod() bool {
+	switch {
+	case volume.SelectedNode(f.Claim) != "":
+		return false
+	case f.ClassErr != nil:
+		return saysWaitsForPod(f.Events)
+	}
+	return f.Class != nil && provisioning.WaitsForConsumer(f.Class)
 }
 
 // withoutClass returns the wait of a claim whose class cannot be read. Until kube-controller-manager hands it over to a
 // provisioner, it may wait for its first pod, which may take any time.
-func (f ClaimFacts) withoutClass() Wait {
-	_, troubled := f.trouble()
+func (f ClaimFacts) withoutClass(a Attempts) Wait {
+	_, troubled := a.trouble()
 	handedOver := volume.Provisioner(f.Claim) != "" || volume.SelectedNode(f.Claim) != ""
-	if troubled || handedOver || Scheduling(f.Users).Level != Intended {
-		return f.outlook()
+	if troubled || handedOver || scheduling(f.Users).Level != Intended {
+		return a.outlook()
 	}
-	return Wait{Intended, ReasonUnknown, "its StorageClass may wait for the first pod: " + Unreadable("list storageclasses", f.ClassErr)}
+	return wait(Intended, ReasonUnknown, "its StorageClass may wait for the first pod: "+Unreadable("list storageclasses", f.ClassErr))
 }
 
 // need returns the wait of a claim that no pod or PersistentVolume holds up.
-func (f ClaimFacts) need() Wait {
+func (f ClaimFacts) need(a Attempts) (_ Wait, sidecarsTurn bool) {
 	settings := provisioning.Settings{Driver: f.Driver}
-	if f.Class != nil {
+	if f.Class != nil && strings.Contains(f.Class.Provisioner, "/") {
 		settings.InTree = f.Class.Provisioner
 	}
 	need := settings.Need(provisioning.Candidate{Claim: f.Claim, Class: f.Class, ExistingPV: f.PV})
-	switch trouble, troubled := f.trouble(); {
+	ref, err := source.Of(f.Claim, true)
+	populated := err == nil && ref.Kind == source.Populator
+	switch trouble, troubled := a.trouble(); {
 	case f.Class == nil:
-		return Wait{Blocked, "NoStorageClass", need.Cause}
+		return wait(Blocked, "NoStorageClass", need.Cause), false
 	case need.Ignored == provisioning.IgnoredBinding:
-		return Wait{Passing, "NotBound", need.Cause}
+		return wait(Transient, "NotBound", need.Cause), false
 	case troubled:
-		return trouble
+		return trouble, need.Need == provisioning.NewVolume && !populated
 	case need.Need != provisioning.NewVolume:
-		return Wait{Passing, "NotHandedOver", need.Cause}
+		return wait(Transient, "NotHandedOver", need.Cause), false
+	case populated:
+		return waitf(Intended, "Populator", "a populator for %s is expected to provision it", ref.KindName), false
 	}
-	if ref, err := source.Of(f.Claim, true); err == nil && ref.Kind == source.Populator {
-		return waitf(Intended, "Populator", "a populator for %s is expected to provision it", ref.KindName)
-	}
-	return f.outlook()
+	return a.outlook(), true
 }
 
-// Binding returns why a claim is not bound to the PersistentVolume that it names. pv is nil if that does not exist.
-func Binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) Wait {
+// binding returns why a claim is not bound to the PersistentVolume that it names. pv is nil if that does not exist.
+func binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) Wait {
 	const reason = "NotBound"
 	switch name := claim.Spec.VolumeName; {
 	case pv == nil && claim.Status.Phase == corev1.ClaimLost:
 		return waitf(Blocked, "Lost", "its PersistentVolume %s was deleted: create that again for the volume, if it still exists", name)
 	case pv == nil && claim.Annotations[storagehelpers.AnnBoundByController] != "": // it is younger than the list
-		return waitf(Passing, reason, "kube-controller-manager is binding it to PersistentVolume %s, which cannot be found", name)
+		return waitf(Transient, reason, "kube-controller-manager is binding it to PersistentVolume %s, which cannot be found", name)
 	case pv == nil:
 		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not exist, and no volume is "+
 			"provisioned for such a claim: create the PersistentVolume, or the claim again without volumeName", name)
+	case isReserved(pv, claim) && pv.Spec.ClaimRef.Namespace == claim.Namespace && pv.Spec.ClaimRef.Name == claim.Name:
+		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for an earlier claim of "+
+			"this name: remove uid and resourceVersion from its spec.claimRef", name)
 	case isReserved(pv, claim):
 		return waitf(Blocked, reason,
-			"PersistentVolume %s, which spec.volumeName names, is reserved for another or an earlier claim %s/%s",
+			"PersistentVolume %s, which spec.volumeName names, is reserved for claim %s/%s",
 			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 	default:
-		return waitf(Passing, reason,
+		return waitf(Transient, reason,
 			"kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names", name)
 	}
 }
@@ -111,5 +138,9 @@ func Binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) W
 // isReserved reports whether the claimRef of pv excludes the claim.
 func isReserved(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
 	ref := pv.Spec.ClaimRef
-	return ref != nil && (ref.Namespace != claim.Namespace || ref.Name != claim.Name || ref.UID != "" && ref.UID != claim.UID)
+	if ref == nil {
+		return false
+	}
+	earlierNamesake := ref.UID != "" && ref.UID != claim.UID
+	return ref.Namespace != claim.Namespace || ref.Name != claim.Name || earlierNamesake
 }

@@ -1,10 +1,12 @@
 package waits
 
 import (
+	"cmp"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -24,11 +26,11 @@ func OfFinished(record operations.Record, now time.Time) Wait {
 	end := record.EndsAt()
 	switch {
 	case record.Forgotten:
-		return waitf(Passing, reason, delays, Where(record), "until the sidecar notices that it was forgotten")
+		return waitf(Transient, reason, delays, Where(record), "until the sidecar notices that it was forgotten")
 	case end.IsZero(): // as in earlier releases
-		return waitf(Passing, reason, delays, Where(record), "for at most three minutes while a sidecar runs")
+		return waitf(Transient, reason, delays, Where(record), "for at most three minutes while a sidecar runs")
 	case end.Before(now):
-		return waitf(Passing, reason, delays, Where(record), "until a sidecar clears it, which was due at "+Time(end))
+		return waitf(Transient, reason, delays, Where(record), "until a sidecar clears it, which was due at "+Time(end))
 	}
 	return waitf(Intended, reason, delays, Where(record), "until "+Time(end)+", because a call that got no answer may still run")
 }
@@ -47,21 +49,27 @@ type OperationFacts struct {
 
 // OfOperation returns why an operation has not finished.
 func OfOperation(f OperationFacts, now time.Time) Wait {
+	since := cmp.Or(f.Record.Since(), f.Record.Lease.CreationTimestamp.Time)
+	return f.cause(now).notBefore(since)
+}
+
+func (f OperationFacts) cause(now time.Time) Wait {
+	if f.Record.Err != nil {
+		return waitf(Blocked, "NotReplayed", "the record is not replayed: %v", f.Record.Err)
+	}
+	f.Failure = f.Failure.Of(f.Record)
 	w := f.outlook()
 	switch {
-	case f.Record.Err != nil:
-		return waitf(Blocked, "NotReplayed", "the record is not replayed: %v", f.Record.Err)
-	case f.Sidecar.Level == Blocked:
-		return w
+	case f.Sidecar.State == locate.Down:
 	case f.Record.Forgotten:
-		return Wait{Passing, "Forgotten", "it was ended by hand, and the sidecar has not noticed yet"}
+		return wait(Transient, "Forgotten", "it was ended by hand, and the sidecar has not noticed yet")
 	case !f.Record.Held(now):
-		return Wait{Passing, "Left", "no sidecar has taken it over"}
+		return wait(Transient, "Left", "no sidecar has taken it over")
 	case f.ClaimErr == nil && provisioning.IsOrphaned(f.Claim):
 		w.Cause = "its claim does not need the volume any more, and the call is repeated so that none is leaked: " + w.Cause
 		w.Reason = "Orphaned"
-	case !f.Record.Operation.Progress.Open: // a failure of its claim is that of an earlier operation
-		return Wait{Passing, "InProgress", "the driver has not answered the first call"}
+	case w.Level != Failing && !f.Record.Operation.Progress.Open: // The record does not tell whether the driver has answered.
+		return wait(Transient, "InProgress", "the volume is being created")
 	}
 	return w
 }

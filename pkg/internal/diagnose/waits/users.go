@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/component-helpers/storage/ephemeral"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -41,21 +42,21 @@ func ClaimName(pod *corev1.Pod, v *corev1.Volume) string {
 	return ""
 }
 
-// Scheduling returns why no node is selected for a claim that waits for its first pod.
-func Scheduling(u Users) Wait {
+// scheduling returns why no node is selected for a claim that waits for its first pod.
+func scheduling(u Users) Wait {
 	var all []Wait
 	for _, pod := range u.Pods {
-		if pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
-			all = append(all, whyNoNode(pod))
+		if !workload.HasEnded(pod) {
+			all = append(all, whyNoNode(pod).notBefore(pod.CreationTimestamp.Time))
 		}
 	}
 	switch {
 	case len(all) > 0:
 		return join(all)
 	case u.PodsErr != nil:
-		return Wait{Intended, ReasonUnknown, "its StorageClass waits for the first pod: " + Unreadable("list pods", u.PodsErr)}
+		return wait(Intended, ReasonUnknown, "its StorageClass waits for the first pod: "+Unreadable("list pods", u.PodsErr))
 	}
-	return Wait{Intended, "NoPod", "no pod uses the claim, and its StorageClass waits for the first pod"}
+	return wait(Intended, "NoPod", "no pod uses the claim, and its StorageClass waits for the first pod")
 }
 
 // whyNoNode returns why the scheduler has selected no node for the claims of a pod.
@@ -67,21 +68,21 @@ func whyNoNode(pod *corev1.Pod) Wait {
 	}
 	for _, condition := range pod.Status.Conditions {
 		if condition.Type == corev1.PodScheduled && condition.Status == corev1.ConditionFalse {
-			level := Blocked
+			level := Transient // An autoscaler may add a node, or another pod may end.
 			if condition.Reason == corev1.PodReasonSchedulingGated {
 				level = Intended
 			}
-			return waitf(level, reason, "pod %s cannot be scheduled: %s", pod.Name, condition.Message)
+			return waitf(level, reason, "pod %s cannot be scheduled: %s", pod.Name, condition.Message).notBefore(condition.LastTransitionTime.Time)
 		}
 	}
-	return waitf(Passing, reason, "pod %s waits for scheduler %q", pod.Name, pod.Spec.SchedulerName)
+	return waitf(Transient, reason, "pod %s waits for scheduler %q", pod.Name, pod.Spec.SchedulerName)
 }
 
-// Finalizers returns what the finalizers of a claim that is being deleted wait for.
-func Finalizers(claim *corev1.PersistentVolumeClaim, u Users) Wait {
+// finalizers returns what the finalizers of a claim that is being deleted wait for.
+func finalizers(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 	var all []Wait
 	for _, finalizer := range claim.Finalizers {
-		w := Wait{Passing, "Finalizer", "another controller has to release it"}
+		w := wait(Transient, "Finalizer", "another controller has to release it")
 		switch finalizer {
 		case wellknown.FinalizerCloneSource:
 			w = heldByClones(claim, u)
@@ -92,7 +93,7 @@ func Finalizers(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 		all = append(all, w)
 	}
 	if len(all) == 0 {
-		return Wait{Passing, "Finalizer", "it has no finalizer, and is about to be removed"}
+		return wait(Transient, "Finalizer", "it has no finalizer, and is about to be removed")
 	}
 	return join(all)
 }
@@ -114,20 +115,20 @@ func heldByClones(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 	const limit = "within --retry-interval-max of the deletion"
 	switch {
 	case len(clones) > 0:
-		return Wait{Passing, reason, "it is the source of the pending claim " + Enumerate(clones, ", ")}
+		return wait(Transient, reason, "it is the source of the pending claim "+Enumerate(clones, ", "))
 	case len(orphans) > 0:
-		return waitf(Passing, reason, "the driver may still be copying it for the orphaned clone %s: a running sidecar "+
+		return waitf(Transient, reason, "the driver may still be copying it for the orphaned clone %s: a running sidecar "+
 			"releases it when that operation ends, at the latest %s", Enumerate(orphans, ", "), limit)
 	case u.RecordsErr != nil:
 		return waitf(Unknown, reason, "no clone is pending, but whether an orphaned one is being copied is unknown: "+
 			"a running sidecar releases it %s", limit)
 	}
-	return Wait{Passing, reason, "no clone is pending, so that a running sidecar releases it " + limit}
+	return wait(Transient, reason, "no clone is pending, so that a running sidecar releases it "+limit)
 }
 
 func heldByPods(u Users) Wait {
 	const reason = "InUse"
-	level := Passing
+	level := Transient
 	var holders []string
 	for _, pod := range u.Pods {
 		if pod.Spec.NodeName == "" { // only scheduled pods hold a claim, also when they have completed
@@ -140,9 +141,9 @@ func heldByPods(u Users) Wait {
 	}
 	switch {
 	case len(holders) > 0:
-		return Wait{level, reason, "it stays until the deletion of pod " + Enumerate(holders, ", ")}
+		return wait(level, reason, "it stays until the deletion of pod "+Enumerate(holders, ", "))
 	case u.PodsErr != nil:
-		return Wait{Unknown, reason, "which pod uses it is unknown: " + Unreadable("list pods", u.PodsErr)}
+		return wait(Unknown, reason, "which pod uses it is unknown: "+Unreadable("list pods", u.PodsErr))
 	}
-	return Wait{Passing, reason, "no pod uses it, but kube-controller-manager has not released it"}
+	return wait(Transient, reason, "no pod uses it, but kube-controller-manager has not released it")
 }

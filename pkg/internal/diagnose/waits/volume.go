@@ -36,16 +36,24 @@ type VolumeFacts struct {
 
 // OfVolume returns why a PersistentVolume waits.
 func OfVolume(f VolumeFacts, now time.Time) Wait {
+	w := f.cause(now).notBefore(f.PV.CreationTimestamp.Time, timeOf(f.PV.Status.LastPhaseTransitionTime), timeOf(f.PV.DeletionTimestamp))
+	if !f.Delay.Holds(now) {
+		return w.notBefore(f.Delay.Until)
+	}
+	return w
+}
+
+func (f VolumeFacts) cause(now time.Time) Wait {
 	for _, check := range volume.DeletionChecks() {
 		if !check.Passes(f.PV) {
-			return waitf(Passing, "Terminating", "it has the finalizers %s, and %s", Enumerate(f.PV.Finalizers, ", "), check.Cause(f.PV))
+			return waitf(Transient, "Terminating", "it has the finalizers %s, and %s", Enumerate(f.PV.Finalizers, ", "), check.Cause(f.PV))
 		}
 	}
 	switch {
 	case f.Delay.Err != nil:
-		return Wait{Blocked, "InvalidDeleteDelay", f.Delay.String()}
+		return wait(Blocked, "InvalidDeleteDelay", f.Delay.String())
 	case f.Delay.Holds(now):
-		return Wait{Intended, "DeleteDelay", f.Delay.String()}
+		return wait(Intended, "DeleteDelay", f.Delay.String())
 	case f.SharedWith != "":
 		return waitf(Intended, "DeleteDelay", "PersistentVolume %s has its data and %v", f.SharedWith, provisioning.ErrDelayed)
 	}
@@ -57,18 +65,18 @@ func (f VolumeFacts) due(now time.Time) Wait {
 	if w, attached := Detach(f.Attachments); attached {
 		return w
 	}
-	if f.Sidecar.Level == Blocked {
-		return f.Sidecar
+	if f.Sidecar.State == locate.Down {
+		return f.outlook()
 	}
 	if record, found := RecordOf(f.PV, f.Records); found {
 		return OfFinished(record, now)
 	}
 	if err := (provisioning.Settings{}).CheckUnclaimed(f.PV, f.Claim); err != nil && f.Claim.Spec.VolumeName == f.PV.Name {
-		return Wait{Passing, "ClaimExists", err.Error()}
+		return wait(Transient, "ClaimExists", err.Error())
 	}
 	w := f.outlook()
-	if w.Level == Passing && f.UnseenDelay != "" && f.Delay.Until.IsZero() && f.PV.DeletionTimestamp == nil {
-		return Wait{Intended, ReasonUnknown, w.Cause + ": it may wait for " + f.UnseenDelay}
+	if w.Level == Transient && f.UnseenDelay != "" && f.Delay.Until.IsZero() && f.PV.DeletionTimestamp == nil {
+		return wait(Intended, ReasonUnknown, w.Cause+": it may wait for "+f.UnseenDelay)
 	}
 	return w
 }
@@ -96,5 +104,5 @@ func Detach(attachments []*storagev1.VolumeAttachment) (Wait, bool) {
 	if len(attachments) == 0 {
 		return Wait{}, false
 	}
-	return waitf(Passing, reason, "the volume is still attached to node %s", attachments[0].Spec.NodeName), true
+	return waitf(Transient, reason, "the volume is still attached to node %s", attachments[0].Spec.NodeName), true
 }

@@ -1,13 +1,17 @@
 package waits
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 )
 
 // Level is whether a wait needs attention.
@@ -17,8 +21,8 @@ type Level int
 const (
 	// Intended: the wait is as designed, however long it takes.
 	Intended Level = iota
-	// Passing: the wait should end soon by itself.
-	Passing
+	// Transient: the wait should end soon by itself.
+	Transient
 	// Unknown: the cause cannot be seen.
 	Unknown
 	// Failing: the last attempt has failed.
@@ -33,6 +37,8 @@ type Wait struct {
 	// Reason names the kind of cause, in CamelCase. The values are API.
 	Reason string
 	Cause  string
+	// Since is when the wait began.
+	Since time.Time
 }
 
 // ReasonUnknown is the Reason of a wait whose cause cannot be seen.
@@ -41,18 +47,31 @@ const ReasonUnknown = "Unknown"
 // patience is how long a wait may take that should end by itself.
 const patience = 5 * time.Minute
 
-// Stuck reports whether a wait that has taken so long needs attention.
-func (w Wait) Stuck(age time.Duration) bool {
-	return w.Level >= Failing || w.Level > Intended && age >= patience
+// Stuck reports whether the wait needs attention.
+func (w Wait) Stuck(now time.Time) bool {
+	overdue := w.Level > Intended && now.Sub(w.Since) >= patience
+	return w.Level >= Failing || overdue
+}
+
+// notBefore returns the wait with the latest of its start and these times as its start.
+func (w Wait) notBefore(times ...time.Time) Wait {
+	w.Since = slices.MaxFunc(append(times, w.Since), time.Time.Compare)
+	return w
+}
+
+func timeOf(t *metav1.Time) time.Time { return ptr.Deref(t, metav1.Time{}).Time }
+
+func wait(level Level, reason, cause string) Wait {
+	return Wait{Level: level, Reason: reason, Cause: cause}
 }
 
 func waitf(level Level, reason, format string, args ...any) Wait {
-	return Wait{Level: level, Reason: reason, Cause: fmt.Sprintf(format, args...)}
+	return wait(level, reason, fmt.Sprintf(format, args...))
 }
 
-// join returns the gravest of at least one wait, with the causes of all.
+// join returns the gravest and oldest of at least one wait, with the causes of all.
 func join(all []Wait) Wait {
-	joined := slices.MaxFunc(all, func(a, b Wait) int { return int(a.Level - b.Level) })
+	joined := slices.MaxFunc(all, func(a, b Wait) int { return cmp.Or(int(a.Level-b.Level), b.Since.Compare(a.Since)) })
 	var causes []string
 	for _, w := range all {
 		causes = append(causes, w.Cause)
@@ -63,20 +82,19 @@ func join(all []Wait) Wait {
 
 // Attempts is what is known about the work of a sidecar on an object.
 type Attempts struct {
-	// Sidecar is Blocked if none works, Unknown if that cannot be seen, and else the zero value.
-	Sidecar Wait
-	// Failure is nil if the object has no Warning event, or if EventsErr is set.
+	Sidecar locate.Health
+	// Failure is the result of LastFailure. With EventsErr it is unknown.
 	Failure   *Failure
 	EventsErr error
 }
 
 // trouble returns what is wrong with the attempts, false for nothing that is known.
 func (a Attempts) trouble() (Wait, bool) {
-	if a.Sidecar.Level == Blocked {
-		return a.Sidecar, true
+	if a.Sidecar.State == locate.Down {
+		return wait(Blocked, a.Sidecar.Reason, a.Sidecar.Cause), true
 	}
 	if a.Failure.OfAttempt() {
-		return Wait{Failing, a.Failure.Reason, a.Failure.Message}, true
+		return wait(Failing, a.Failure.Reason, a.Failure.Message), true
 	}
 	return Wait{}, false
 }
@@ -86,40 +104,13 @@ func (a Attempts) outlook() Wait {
 	switch w, troubled := a.trouble(); {
 	case troubled:
 		return w
-	case a.Sidecar.Level == Unknown:
-		return a.Sidecar
 	case a.EventsErr != nil:
-		return Wait{Unknown, ReasonUnknown, Unreadable("list events", a.EventsErr)}
+		return wait(Unknown, ReasonUnknown, Unreadable("list events", a.EventsErr))
+	case a.Sidecar.State == locate.Unknown:
+		return wait(Unknown, ReasonUnknown, a.Sidecar.Cause)
 	}
-	return Wait{Passing, "InProgress", "the sidecar is active, and no failure is recorded"}
+	return wait(Transient, "InProgress", "the sidecar is active, and no failure is recorded")
 }
-
-// Failure is a Warning event.
-type Failure struct {
-	Reason, Message string
-	Count           int32
-	Last            time.Time
-}
-
-// Newer returns the failure that tells more about an object: f, which may be nil, or that of its Warning event. It
-// prefers failed attempts, then the later one.
-func (f *Failure) Newer(event *corev1.Event) *Failure {
-	last, count := event.LastTimestamp.Time, event.Count
-	if event.Series != nil {
-		last, count = event.Series.LastObservedTime.Time, event.Series.Count
-	}
-	if last.IsZero() {
-		last = event.EventTime.Time
-	}
-	other := &Failure{Reason: event.Reason, Message: event.Message, Count: max(1, count), Last: last}
-	if f == nil || other.OfAttempt() && !f.OfAttempt() || other.OfAttempt() == f.OfAttempt() && last.After(f.Last) {
-		return other
-	}
-	return f
-}
-
-// OfAttempt reports whether the warning is about a failed attempt. Those about the record of an operation are not.
-func (f *Failure) OfAttempt() bool { return f != nil && !strings.HasPrefix(f.Reason, "Operation") }
 
 // Unreadable returns the cause of an object that cannot be read: which right is missing, or err.
 func Unreadable(verb string, err error) string {

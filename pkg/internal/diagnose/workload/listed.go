@@ -2,12 +2,15 @@ package workload
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 )
 
 // Of returns the workload for an object that the caller has read.
@@ -37,6 +40,9 @@ func (w *Workload) Has(pod *corev1.Pod) bool {
 	if pod.Namespace != w.Pod.Namespace {
 		return false
 	}
+	if w.Kind == Pod {
+		return pod.Name == w.Name
+	}
 	if ref := OfPod(pod).Ref; ref.Kind != Pod || w.Selector == nil { // the selectors of a chart's workloads may overlap
 		return ref == w.Ref
 	}
@@ -54,14 +60,46 @@ var podSuffixes = map[Kind]*regexp.Regexp{
 
 // Held reports whether the holderIdentity of a lease looks like that of a pod of the workload, which may be gone.
 func (w *Workload) Held(identity string) bool {
-	pod, _, _ := strings.Cut(identity, "_")
-	suffix, found := strings.CutPrefix(pod, strings.ReplaceAll(w.Name, ".", "-"))
+	suffix, found := strings.CutPrefix(PodOf(identity), strings.ReplaceAll(w.Name, ".", "-"))
 	return found && podSuffixes[w.Kind].MatchString(suffix)
 }
 
-// Names returns the drivers that the pod spec names.
+// anonymous matches the holderIdentity of external-provisioner v3.2 to v6.1: a time, a random number and the driver.
+var anonymous = regexp.MustCompile(`^\d{13}-\d{1,4}-`)
+
+// PodOf returns the name of the pod in the holderIdentity of a lease, "" if it has none.
+func PodOf(identity string) string {
+	if anonymous.MatchString(identity) {
+		return ""
+	}
+	pod, _, _ := strings.Cut(identity, "_")
+	return pod
+}
+
+// Holds reports whether the holderIdentity of a lease is that of a process in the pod.
+func Holds(pod *corev1.Pod, identity string) bool {
+	holder := PodOf(identity)
+	is := func(name string) bool { return holder != "" && election.LeaseName(holder) == election.LeaseName(name) }
+	return is(pod.Name) || (pod.Spec.HostNetwork && is(pod.Spec.NodeName)) // external-provisioner uses the hostname
+}
+
+var word = regexp.MustCompile(`[\w.-]+`)
+
+// Names returns the drivers that the arguments, variables and host paths of the pod spec name.
 func (w *Workload) Names(drivers sets.Set[string]) sets.Set[string] {
-	return drivers.Intersection(words(&w.Pod.Spec))
+	var texts []string
+	for _, c := range slices.Concat(w.Pod.Spec.InitContainers, w.Pod.Spec.Containers) {
+		texts = slices.Concat(texts, c.Command, c.Args)
+		for _, variable := range c.Env {
+			texts = append(texts, variable.Value)
+		}
+	}
+	for _, volume := range w.Pod.Spec.Volumes {
+		if volume.HostPath != nil {
+			texts = append(texts, volume.HostPath.Path)
+		}
+	}
+	return drivers.Intersection(sets.New(word.FindAllString(strings.Join(texts, " "), -1)...))
 }
 
 // Arg returns the workload as an argument of kubectl.

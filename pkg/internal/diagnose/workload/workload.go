@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
@@ -67,61 +68,47 @@ func (w *Workload) OwnerLevels() (levels int, known bool) {
 func (w *Workload) String() string { return fmt.Sprintf("%s %s/%s", w.Kind, w.Pod.Namespace, w.Name) }
 
 // Get reads a workload.
-func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref Ref) (*Workload, error) {
-	w := &Workload{Ref: ref}
-	if err := w.read(ctx, client, namespace); err != nil {
-		return nil, fmt.Errorf("read %s %s in namespace %s: %w", ref.Kind, ref.Name, namespace, err)
-	}
-	w.Pod.Namespace = namespace
-	return w, nil
-}
-
-func (w *Workload) read(ctx context.Context, client kubernetes.Interface, namespace string) error {
-	var template corev1.PodTemplateSpec
-	switch w.Kind {
+func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref Ref) (w *Workload, err error) {
+	apps, get := client.AppsV1(), metav1.GetOptions{}
+	switch ref.Kind {
 	case Pod:
-		pod, err := client.CoreV1().Pods(namespace).Get(ctx, w.Name, metav1.GetOptions{})
-		if err != nil {
-			return err
+		var o *corev1.Pod
+		if o, err = client.CoreV1().Pods(namespace).Get(ctx, ref.Name, get); err == nil {
+			return &Workload{Ref: ref, Pod: o, meta: o.ObjectMeta}, nil
 		}
-		w.meta, w.Pod = pod.ObjectMeta, pod
-		return nil
 	case Deployment:
-		object, err := client.AppsV1().Deployments(namespace).Get(ctx, w.Name, metav1.GetOptions{})
-		if err != nil {
-			return err
+		var o *appsv1.Deployment
+		if o, err = apps.Deployments(namespace).Get(ctx, ref.Name, get); err == nil {
+			return Of(Deployment, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas), nil
 		}
-		w.meta, template = object.ObjectMeta, object.Spec.Template
-		w.Selector, w.Replicas = object.Spec.Selector, object.Spec.Replicas
 	case StatefulSet:
-		object, err := client.AppsV1().StatefulSets(namespace).Get(ctx, w.Name, metav1.GetOptions{})
-		if err != nil {
-			return err
+		var o *appsv1.StatefulSet
+		if o, err = apps.StatefulSets(namespace).Get(ctx, ref.Name, get); err == nil {
+			return Of(StatefulSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas), nil
 		}
-		w.meta, template = object.ObjectMeta, object.Spec.Template
-		w.Selector, w.Replicas = object.Spec.Selector, object.Spec.Replicas
 	case DaemonSet:
-		object, err := client.AppsV1().DaemonSets(namespace).Get(ctx, w.Name, metav1.GetOptions{})
-		if err != nil {
-			return err
+		var o *appsv1.DaemonSet
+		if o, err = apps.DaemonSets(namespace).Get(ctx, ref.Name, get); err == nil {
+			return Of(DaemonSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, nil), nil
 		}
-		w.meta, template = object.ObjectMeta, object.Spec.Template
-		w.Selector = object.Spec.Selector
 	}
-	w.Pod = &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
-	w.Pod.Name = "" // controllers ignore the name in a template
-	return nil
+	return nil, fmt.Errorf("read %s %s in namespace %s: %w", ref.Kind, ref.Name, namespace, err)
 }
 
 // Pods returns the pods that the workload has now.
-func (w *Workload) Pods(ctx context.Context, client kubernetes.Interface) ([]corev1.Pod, error) {
+func (w *Workload) Pods(ctx context.Context, client kubernetes.Interface) (pods []*corev1.Pod, _ error) {
 	if w.Kind == Pod {
-		return []corev1.Pod{*w.Pod}, nil
+		return []*corev1.Pod{w.Pod}, nil
 	}
 	selected := metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(w.Selector)}
 	list, err := client.CoreV1().Pods(w.Pod.Namespace).List(ctx, selected)
 	if err != nil {
 		return nil, fmt.Errorf("list the pods of %s: %w", w, err)
 	}
-	return list.Items, nil
+	for i := range list.Items {
+		if pod := &list.Items[i]; w.Has(pod) {
+			pods = append(pods, pod)
+		}
+	}
+	return pods, nil
 }
