@@ -17,6 +17,7 @@ import (
 type content struct{ dir string }
 
 func (c content) volume(id string) string   { return filepath.Join(c.dir, "volumes", Place(id)) }
+func (c content) archived(id string) string { return filepath.Join(c.dir, "archives", Place(id)) }
 func (c content) snapshot(id string) string { return filepath.Join(c.dir, "snapshots", id) }
 
 // create creates the content of a new volume: empty, or a copy of its source.
@@ -24,14 +25,7 @@ func (c content) create(v *Volume) error {
 	if c.dir == "" {
 		return nil
 	}
-	path := c.volume(v.ID)
-	source := ""
-	switch from := v.Source.GetType().(type) {
-	case *csi.VolumeContentSource_Snapshot:
-		source = c.snapshot(from.Snapshot.GetSnapshotId())
-	case *csi.VolumeContentSource_Volume:
-		source = c.volume(from.Volume.GetVolumeId())
-	}
+	path, source := c.volume(v.ID), c.sourceOf(v)
 	if source == "" {
 		return c.empty(path, v)
 	}
@@ -46,6 +40,46 @@ func (c content) create(v *Volume) error {
 		return err
 	}
 	return c.resize(v)
+}
+
+// sourceOf returns the path of the volume's content source, or an empty string.
+func (c content) sourceOf(v *Volume) string {
+	switch from := v.Source.GetType().(type) {
+	case *csi.VolumeContentSource_Snapshot:
+		return c.snapshot(from.Snapshot.GetSnapshotId())
+	case *csi.VolumeContentSource_Volume:
+		return c.volume(from.Volume.GetVolumeId())
+	}
+	return ""
+}
+
+// copyAgain copies the files of the volume's source over those in its directory. Other files stay.
+func (c content) copyAgain(v *Volume) error {
+	path, source := c.volume(v.ID), c.sourceOf(v)
+	if c.dir == "" || source == "" || source == path || v.block() {
+		return nil
+	}
+	//nolint:gosec,noctx // paths of our own; a copy goes on when its caller has left
+	if out, err := exec.Command("cp", "--archive", "--", source+"/.", path).CombinedOutput(); err != nil {
+		return status.Errorf(codes.Internal, "copy %s: %v: %s", source, err, out)
+	}
+	return nil
+}
+
+// archive replaces the archive of the volume's directory with that directory. If there is none, no archive is left.
+func (c content) archive(id string) error {
+	if c.dir == "" {
+		return nil
+	}
+	target := c.archived(id)
+	err := errors.Join(os.RemoveAll(target), os.MkdirAll(filepath.Dir(target), 0o750))
+	if err == nil {
+		err = os.Rename(c.volume(id), target)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return status.Error(codes.Internal, err.Error())
+	}
+	return nil
 }
 
 func (c content) empty(path string, v *Volume) error {

@@ -58,18 +58,27 @@ func (s *controller) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest)
 		if _, _, err := s.sourceOf(r); err != nil && cfg.Habits.SourceFirst {
 			return nil, err
 		}
-		if volume := s.volumeFor(cfg.Habits, r); volume != nil {
-			if what := volume.contradicts(cfg.Habits, r); what != "" {
-				return nil, status.Errorf(codes.AlreadyExists, "volume %q exists with another %s", r.GetName(), what)
-			}
-			return &csi.CreateVolumeResponse{Volume: volume.toCSI()}, nil
+		volume, err := s.findOrCreate(cfg, r)
+		if err == nil && cfg.Habits.CopyAtEachCall {
+			err = content{cfg.Dir}.copyAgain(volume)
 		}
-		volume, err := s.create(cfg, r)
 		if err != nil {
 			return nil, err
 		}
 		return &csi.CreateVolumeResponse{Volume: volume.toCSI()}, nil
 	})
+}
+
+// findOrCreate returns the volume of the request's name, which it creates if there is none.
+func (s *store) findOrCreate(cfg Config, r *csi.CreateVolumeRequest) (*Volume, error) {
+	volume := s.volumeFor(cfg.Habits, r)
+	if volume == nil {
+		return s.create(cfg, r)
+	}
+	if what := volume.contradicts(cfg.Habits, r); what != "" {
+		return nil, status.Errorf(codes.AlreadyExists, "volume %q exists with another %s", r.GetName(), what)
+	}
+	return volume, nil
 }
 
 // create creates a volume for the request.
@@ -98,7 +107,7 @@ func (s *store) create(cfg Config, r *csi.CreateVolumeRequest) (*Volume, error) 
 		ID: id, Name: r.GetName(), SizeBytes: bytes, Created: time.Now(), Segment: segment,
 		Source: r.GetVolumeContentSource(), Capabilities: r.GetVolumeCapabilities(),
 		Parameters: r.GetParameters(), Mutable: maps.Clone(r.GetMutableParameters()),
-		Published: map[string]bool{},
+		Attributes: cfg.Habits.attributesOf(r), Published: map[string]bool{},
 	}
 	if len(s.volumesAt(id)) == 0 {
 		if err := (content{cfg.Dir}).create(volume); err != nil {
@@ -117,6 +126,7 @@ func (v *Volume) toCSI() *csi.Volume {
 		VolumeId: v.ID, CapacityBytes: v.SizeBytes, ContentSource: v.Source,
 		VolumeContext: map[string]string{"name": v.Name},
 	}
+	maps.Copy(answer.GetVolumeContext(), v.Attributes)
 	if v.Segment != nil {
 		answer.AccessibleTopology = []*csi.Topology{{Segments: v.Segment}}
 	}
@@ -190,18 +200,11 @@ func (s *controller) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest)
 		if r.GetVolumeId() == "" {
 			return nil, status.Error(codes.InvalidArgument, "volume id is required")
 		}
-		erased := s.volumesAt(r.GetVolumeId())
-		if len(erased) == 0 {
-			return &csi.DeleteVolumeResponse{}, nil
-		}
 		if volume := s.volumes[r.GetVolumeId()]; volume != nil && len(volume.Published)+len(volume.Targets) > 0 {
 			return nil, status.Errorf(codes.FailedPrecondition, "volume %q is published", r.GetVolumeId())
 		}
-		if err := (content{cfg.Dir}).remove(content{cfg.Dir}.volume(r.GetVolumeId())); err != nil {
+		if err := s.erase(cfg, r.GetVolumeId()); err != nil {
 			return nil, err
-		}
-		for _, id := range erased {
-			delete(s.volumes, id)
 		}
 		return &csi.DeleteVolumeResponse{}, nil
 	})

@@ -195,6 +195,13 @@ func (d *Driver) Calls(methods ...string) []Call {
 	return list
 }
 
+// AtWork reports whether the driver works on a volume or snapshot, which it may do long after the call has ended.
+func (d *Driver) AtWork() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.busy) > 0
+}
+
 // ForgetCalls deletes the records of calls that have ended.
 func (d *Driver) ForgetCalls() {
 	d.mu.Lock()

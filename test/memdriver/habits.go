@@ -37,6 +37,12 @@ type Habits struct {
 	Throttle time.Duration
 	// RequiredSecret is a key without which CreateVolume and DeleteVolume fail with InvalidArgument.
 	RequiredSecret string
+	// SkipDeleteWithoutSecret is a key without which DeleteVolume answers OK and deletes nothing.
+	SkipDeleteWithoutSecret string
+	// DeletingTime is how long DeleteVolume takes if there is something to delete. The data goes at the end, also if the
+	// call was cut off. Meanwhile a second call for the volume fails with Aborted, but CreateVolume for another name in its
+	// directory is not held back.
+	DeletingTime time.Duration
 	// LookUpThenCreate is how long the backend takes to create a volume, which is not found by its name until then. The
 	// lock on the name ends with Stop, so a call after a restart creates a second volume.
 	LookUpThenCreate time.Duration
@@ -51,16 +57,34 @@ type Habits struct {
 	SameSegmentOnly bool
 	// NameOnly returns the volume of a name whatever else the request says.
 	NameOnly bool
+	// NameLength is the number of characters of a name that count. The volume whose name begins with the same ones is
+	// returned, whatever else the request says. Zero: all count.
+	NameLength int
 	// NamesPerSegment looks for a name only in the most preferred segment, so another one gets a second volume.
 	NamesPerSegment bool
 	// CopyBesideSource puts a clone or a restored snapshot into the segment of its source volume, whatever is asked for.
 	CopyBesideSource bool
 	// SourceFirst answers NotFound if the source is gone, even if the copy exists.
 	SourceFirst bool
+	// CopyAtEachCall copies the files of the source over those of the volume at each CreateVolume, also if the volume or
+	// its directory exists. It needs Config.Dir.
+	CopyAtEachCall bool
+
 	// DirectoryParameter is the key of a parameter that names the directory of a volume. In its value,
 	// ${pvc.metadata.namespace}, ${pvc.metadata.name} and ${pv.metadata.name} stand for what --extra-create-metadata
-	// sends. The ID has the directory and the volume's name. DeleteVolume erases all volumes in the directory of the ID.
+	// sends, and so do ${.PVC.namespace}, ${.PVC.name} and ${.PV.name}. The ID has the directory and the volume's name.
+	// DeleteVolume erases all volumes in the directory of the ID.
 	DirectoryParameter string
+	// DirectoryAttributes returns the parameters, such as server and share, as attributes of the volume. That of
+	// DirectoryParameter has its placeholders filled in.
+	DirectoryAttributes bool
+	// HandleHidesDirectory gives a volume in a directory an ID that tells neither that nor its name: fs-0001::fsap-<digits>.
+	HandleHidesDirectory bool
+	// SecondDeleteFails answers Internal to DeleteVolume if the directory is gone.
+	SecondDeleteFails bool
+	// ArchiveOnDelete keeps a deleted directory as an archive, which the next DeleteVolume of that directory removes first.
+	// It needs Config.Dir.
+	ArchiveOnDelete bool
 
 	// AlwaysTopology announces VOLUME_ACCESSIBILITY_CONSTRAINTS also without Config.Topology, when volumes have none.
 	AlwaysTopology bool
@@ -92,6 +116,9 @@ func (d *Driver) habitRule(call Call) Rule {
 	if needsSecret && !slices.Contains(call.SecretKeys, h.RequiredSecret) {
 		return Rule{Code: codes.InvalidArgument, Message: "the secrets lack " + h.RequiredSecret}
 	}
+	if call.Delete() != nil {
+		return d.deletionRule(call)
+	}
 	if request == nil {
 		return Rule{}
 	}
@@ -109,6 +136,18 @@ func (d *Driver) habitRule(call Call) Rule {
 		return Rule{Lag: h.LookUpThenCreate}
 	}
 	return Rule{awaitsVolume: h.MakingTime > 0}
+}
+
+// deletionRule is habitRule for DeleteVolume.
+func (d *Driver) deletionRule(call Call) Rule {
+	h := d.cfg.Habits
+	if h.SkipDeleteWithoutSecret != "" && !slices.Contains(call.SecretKeys, h.SkipDeleteWithoutSecret) {
+		return Rule{Skip: true}
+	}
+	if h.DeletingTime > 0 && len(d.store.volumesAt(call.Key)) > 0 {
+		return Rule{Delay: h.DeletingTime}
+	}
+	return Rule{}
 }
 
 // refusal returns how the request fails, if it does. before is the number of earlier refusals of its name.

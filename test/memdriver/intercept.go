@@ -117,7 +117,7 @@ func (d *Driver) ruleFor(call Call) Rule {
 // occupy reserves the name that the request works on. It returns false if another call has reserved it. Read-only
 // requests have no name. The lock is held.
 func (d *Driver) occupy(seq int, request any) (string, bool) {
-	name := d.store.workName(request)
+	name := d.store.workName(d.cfg.Habits, request)
 	if name == "" {
 		return "", true
 	}

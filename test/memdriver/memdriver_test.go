@@ -106,14 +106,14 @@ func TestRules(t *testing.T) {
 func begun(memdriver.Call) bool       { return true }
 func worked(call memdriver.Call) bool { return call.Worked }
 
-// endWhen returns a context that ends when the first call of CreateVolume matches.
+// endWhen returns a context that ends when the first call of CreateVolume or DeleteVolume matches.
 func endWhen(t *testing.T, driver *memdriver.Driver, far func(memdriver.Call) bool) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		defer cancel()
 		_ = driver.WaitFor(t.Context(), func() bool {
-			calls := driver.Calls(create)
+			calls := driver.Calls(create, "DeleteVolume")
 			return len(calls) > 0 && far(calls[0])
 		})
 	}()

@@ -25,6 +25,8 @@ type Volume struct {
 	// Parameters and Mutable are the parameters of the volume. ControllerModifyVolume changes Mutable.
 	Parameters, Mutable map[string]string
 	Capabilities        []*csi.VolumeCapability
+	// Attributes are what its volume context has beside its name. Nil without Habits.DirectoryAttributes.
+	Attributes map[string]string
 	// Ephemeral is true for an inline volume of a pod.
 	Ephemeral bool
 	// Targets are the target paths of NodePublishVolume. Empty without Config.Dir.
@@ -68,17 +70,17 @@ func (s *store) nextID(kind string) string {
 }
 
 // workName returns the name that a request works on. It is the same for the creation and the deletion of a volume.
-// Empty for read-only requests and for unknown volumes.
-func (s *store) workName(request any) string {
+// Empty for read-only requests and for unknown volumes, unless their ID still stands for a directory.
+func (s *store) workName(h Habits, request any) string {
 	switch r := request.(type) {
 	case *csi.CreateVolumeRequest:
-		return "volume " + r.GetName()
+		return "volume " + h.significant(r.GetName())
 	case *csi.DeleteVolumeRequest:
-		return s.volumeName(r.GetVolumeId())
+		return s.volumeName(h, r.GetVolumeId())
 	case *csi.ControllerExpandVolumeRequest:
-		return s.volumeName(r.GetVolumeId())
+		return s.volumeName(h, r.GetVolumeId())
 	case *csi.ControllerModifyVolumeRequest:
-		return s.volumeName(r.GetVolumeId())
+		return s.volumeName(h, r.GetVolumeId())
 	case *csi.CreateSnapshotRequest:
 		return "snapshot " + r.GetName()
 	case *csi.DeleteSnapshotRequest:
@@ -89,17 +91,28 @@ func (s *store) workName(request any) string {
 	return ""
 }
 
-func (s *store) volumeName(id string) string {
+func (s *store) volumeName(h Habits, id string) string {
 	if volume := s.volumes[id]; volume != nil {
-		return "volume " + volume.Name
+		return "volume " + h.significant(volume.Name)
+	}
+	if Place(id) != id {
+		return "volume " + id
 	}
 	return ""
+}
+
+// significant returns the part of a volume's name that the driver looks at.
+func (h Habits) significant(name string) string {
+	if h.NameLength > 0 && len(name) > h.NameLength {
+		return name[:h.NameLength]
+	}
+	return name
 }
 
 // volumeFor returns the existing volume that the driver finds for the request, or nil.
 func (s *store) volumeFor(h Habits, request *csi.CreateVolumeRequest) *Volume {
 	for _, volume := range s.volumes {
-		if volume.Name != request.GetName() || time.Now().Before(s.hiddenUntil[volume.ID]) {
+		if h.significant(volume.Name) != h.significant(request.GetName()) || time.Now().Before(s.hiddenUntil[volume.ID]) {
 			continue
 		}
 		if !h.NamesPerSegment || h.besideSource(request) || volume.inMostPreferred(request) {
@@ -174,7 +187,7 @@ func (s *store) used(segment map[string]string) int64 {
 func (v *Volume) contradicts(h Habits, request *csi.CreateVolumeRequest) string {
 	limit := request.GetCapacityRange().GetLimitBytes()
 	switch {
-	case h.NameOnly:
+	case h.NameOnly, h.NameLength > 0:
 		return ""
 	case v.SizeBytes < request.GetCapacityRange().GetRequiredBytes(), limit > 0 && v.SizeBytes > limit:
 		return "size"

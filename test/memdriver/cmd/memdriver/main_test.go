@@ -107,7 +107,7 @@ func TestEachHabitHasAFlag(t *testing.T) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	var habits memdriver.Habits
 	addHabitFlags(flags, &habits)
-	examples := map[string]string{"bool": "true", "duration": "1s"}
+	examples := map[string]string{"bool": "true", "duration": "1s", "int": "1"}
 	flags.VisitAll(func(flag *pflag.Flag) {
 		if err := flag.Value.Set(cmp.Or(examples[flag.Value.Type()], "key=value")); err != nil {
 			t.Errorf("--%s: %v", flag.Name, err)
