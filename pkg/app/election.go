@@ -11,25 +11,36 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
-// runAsLeader starts the controllers: with leader election when this process holds the lease, else at once.
-func (b *builder) runAsLeader(ctx context.Context, all controllers) error {
+// prepareElection returns the Leader, nil without leader election. The lease is read while the caches are filled, which
+// saves a round trip when the control plane is slow. It is acquired only afterwards.
+func (b *builder) prepareElection(ctx context.Context) (*election.Leader, error) {
+	if !b.options.Election.Enabled {
+		return nil, nil //nolint:nilnil // there is no election
+	}
+	leader, err := election.NewLeader(b.leaderConfig())
+	if err != nil {
+		return nil, err
+	}
+	b.informers.StartFromWatchCache()
+	leader.ReadAhead(ctx)
+	return leader, nil
+}
+
+// runAsLeader starts the controllers: when this process holds the lease, or at once if leader is nil.
+func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all controllers) {
 	run := func(stop, work context.Context) error {
 		var reading sync.WaitGroup
 		reading.Go(func() { b.informers.CatchUp(stop) })
 		defer reading.Wait()
 		return all.Run(stop, work)
 	}
-	if !b.options.Election.Enabled {
+	if leader == nil {
 		b.group.Go(ctx, "controllers", func(stop context.Context) error {
 			work, release := loop.Drain(stop, b.options.Work.DrainTimeout)
 			defer release()
 			return run(stop, work)
 		})
-		return nil
-	}
-	leader, err := election.NewLeader(b.leaderConfig())
-	if err != nil {
-		return err
+		return
 	}
 	if b.http != nil {
 		b.http.SetElection(leader.Healthy)
@@ -37,7 +48,6 @@ func (b *builder) runAsLeader(ctx context.Context, all controllers) error {
 	b.addReady("lease", leader.Ready)
 	b.leader.Store(leader)
 	b.group.Go(ctx, "leader election", func(stop context.Context) error { return leader.Run(stop, run) })
-	return nil
 }
 
 // gate blocks while no new work may start: a cache was ahead of the API server, the leader lease may have expired, or

@@ -60,11 +60,16 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 		return err
 	}
 
+	leader, err := b.prepareElection(ctx)
+	if err != nil {
+		return err
+	}
 	// A standby has its caches filled, so that it takes over without delay.
 	if err := b.syncCaches(ctx); err != nil {
 		return err
 	}
-	return b.runAsLeader(ctx, controllers{provision, deletion, capacity, cloneProtection, helpers})
+	b.runAsLeader(ctx, leader, controllers{provision, deletion, capacity, cloneProtection, helpers})
+	return nil
 }
 
 // controller is implemented by all controllers. Run starts no new work after stop has ended, and cancels running work

@@ -248,9 +248,11 @@ func TestReadinessOfTheLease(t *testing.T) {
 	if got := get(t, s.http.Addr(), "/readyz"); strings.Contains(got, "lease") {
 		t.Errorf("readyz %q before the election", got)
 	}
-	if err := r.runAsLeader(ctx, nil); err != nil {
+	leader, err := election.NewLeader(r.leaderConfig())
+	if err != nil {
 		t.Fatal(err)
 	}
+	r.runAsLeader(ctx, leader, nil)
 	eventually(t, "not ready because of the lease", func() bool {
 		got := get(t, s.http.Addr(), "/readyz")
 		return strings.HasPrefix(got, "503") && strings.Contains(got, "not ready: lease: leader lease ns/mem-csi-example-com") && strings.Contains(got, "no right")

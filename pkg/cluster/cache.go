@@ -60,7 +60,9 @@ type Cache struct {
 	onAhead func(error)
 
 	fromWatchCache bool
-	reader         *listReader // for large lists from the watch cache; may be nil
+	// startsFromWatchCache is fromWatchCache for the first list only.
+	startsFromWatchCache bool
+	reader               *listReader // for large lists from the watch cache; may be nil
 
 	catchUp    catchUp
 	listedAny  atomic.Bool                     // a list with anyVersion has filled the cache

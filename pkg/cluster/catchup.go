@@ -36,6 +36,13 @@ func (i *Informers) CatchUp(ctx context.Context) {
 	reading.Wait()
 }
 
+// StartFromWatchCache takes the first lists of claims and PersistentVolumes from the watch cache of the API server. It
+// is for a process that may be a standby: its caches must catch up in any case, so a consistent list would prove nothing,
+// and from a slow etcd it takes many round trips. Call it before Run.
+func (i *Informers) StartFromWatchCache() {
+	i.claims.startsFromWatchCache, i.pvs.startsFromWatchCache = true, true
+}
+
 // mayBeOld reports whether a cache that is in sync may lack changes from before the start of the work.
 func (i *Informers) mayBeOld(c *Cache) bool { return !i.noStandby || c.listedAny.Load() }
 

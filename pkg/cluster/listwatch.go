@@ -24,7 +24,8 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list r
 		return nil, err
 	}
 	// The reflector asks for anyVersion first, then for nothing older than it has, and for no version if that fails.
-	if c.fromWatchCache && version != "" {
+	fromWatchCache := (c.fromWatchCache && version != "") || (c.startsFromWatchCache && version == anyVersion)
+	if fromWatchCache {
 		list, err = c.listFromWatchCache(ctx, version)
 	} else {
 		list, err = c.listInPages(ctx)
@@ -32,7 +33,7 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list r
 	if err != nil {
 		return nil, err
 	}
-	if c.fromWatchCache && version == anyVersion {
+	if fromWatchCache && version == anyVersion {
 		c.listedAny.Store(true)
 	}
 	c.granted()

@@ -34,7 +34,9 @@ type oldServer struct {
 	watcher          *watch.RaceFreeFakeWatcher
 	// cached is the version of the watch cache, which answers lists with a version. If it is set, the informers use it.
 	cached int
-	lists  []string // the versions that lists asked for, without the reads of the current version
+	// firstOnly makes them use it for their first list only.
+	firstOnly bool
+	lists     []string // the versions that lists asked for, without the reads of the current version
 }
 
 func (*oldServer) IsWatchListSemanticsUnSupported() bool { return true }
@@ -86,7 +88,7 @@ func (s *oldServer) informers(t *testing.T, optional bool) *Informers {
 	t.Helper()
 	trim := newTrimmer(testDriver, "")
 	c, err := newTypedCache(s, CacheConfig{
-		Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: s, FromWatchCache: s.cached != 0,
+		Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: s, FromWatchCache: s.cached != 0 && !s.firstOnly,
 		Trim: func(obj any) (any, error) {
 			s.trimmed.Add(1)
 			return trim.pv(obj)
@@ -97,6 +99,9 @@ func (s *oldServer) informers(t *testing.T, optional bool) *Informers {
 	}
 	i := &Informers{claims: c, pvs: c, classes: c, ahead: make(chan error, 1)}
 	c.onAhead, c.optional = i.reportAhead, optional
+	if s.firstOnly {
+		i.StartFromWatchCache()
+	}
 	go c.RunWithContext(t.Context())
 	time.Sleep(time.Minute)
 	return i
@@ -180,29 +185,31 @@ func TestServerIsBehindForAMoment(t *testing.T) {
 // The first list from the watch cache may be old, so the cache has to catch up. Later ones are not older than the cache.
 func TestListsFromTheWatchCache(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := &oldServer{version: 10, cached: 7, volumes: 2 * pageSize}
-		i := s.informers(t, false)
-		i.noStandby = true
-		i.CatchUp(t.Context())
-		if i.CaughtUp(PVs) {
-			t.Error("it has caught up with an old list")
-		}
-		s.change(time.Second, func() { s.watcher.Modify(atVersion(10)) })
-		if !i.CaughtUp(PVs) {
-			t.Error("it has not caught up with the version of the API server")
-		}
-		s.change(time.Second, func() {
-			s.err = syscall.ECONNREFUSED
-			s.watcher.Stop()
-		})
-		s.change(time.Minute, func() { s.err, s.version, s.cached = nil, 11, 11 })
-		s.change(0, func() {
-			if want := []string{"0", "10"}; !slices.Equal(s.lists, want) {
-				t.Errorf("lists with the versions %q, want %q", s.lists, want)
+	for firstOnly, want := range map[bool][]string{false: {"0", "10"}, true: {"0", "", ""}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &oldServer{version: 10, cached: 7, volumes: 2 * pageSize, firstOnly: firstOnly}
+			i := s.informers(t, false)
+			i.noStandby = true
+			i.CatchUp(t.Context())
+			if i.CaughtUp(PVs) {
+				t.Error("it has caught up with an old list")
 			}
+			s.change(time.Second, func() { s.watcher.Modify(atVersion(10)) })
+			if !i.CaughtUp(PVs) {
+				t.Error("it has not caught up with the version of the API server")
+			}
+			s.change(time.Second, func() {
+				s.err = syscall.ECONNREFUSED
+				s.watcher.Stop()
+			})
+			s.change(time.Minute, func() { s.err, s.version, s.cached = nil, 11, 11 })
+			s.change(0, func() {
+				if !slices.Equal(s.lists, want) {
+					t.Errorf("lists with the versions %q, want %q", s.lists, want)
+				}
+			})
 		})
-	})
+	}
 }
 
 // etcd is restored during an outage, and has passed the version of the cache when the watch connects again.

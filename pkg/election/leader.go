@@ -68,6 +68,8 @@ type Leader struct {
 	name    string // of the lease
 	client  *leaseClient
 	standby *standby
+	// ahead has the result of ReadAhead. It is nil without one, and once the first attempt has taken it.
+	ahead chan earlyRead
 
 	mu      sync.Mutex
 	leading bool          // guarded by mu

@@ -129,7 +129,7 @@ func waitFor(stop, calls context.Context, result <-chan error) (err error, retur
 
 // tryAcquire acquires the lease and returns it, nil if another process holds it.
 func (l *Leader) tryAcquire(ctx context.Context) (*coordinationv1.Lease, error) {
-	lease, err := l.client.get(ctx)
+	lease, err := l.readToAcquire(ctx)
 	if err != nil || l.standby.observe(lease).taken() {
 		return nil, err
 	}

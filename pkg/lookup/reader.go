@@ -19,7 +19,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // Cache has the watched objects. They are read-only. Its methods return nil for an object that does not exist.
@@ -62,6 +61,7 @@ type Reader struct {
 
 	listedPVs         sharedList // by volume handle
 	listedAttachments sharedList // by the name of the PersistentVolume
+	currentReads      readLimit
 }
 
 // Claim reads a claim from the API server. It returns nil if no claim with this UID exists.
@@ -138,31 +138,6 @@ func (r *Reader) orEarlier(pv *corev1.PersistentVolume, claim types.UID) *corev1
 		return pv
 	}
 	return cmp.Or(cache.PVOfClaim(claim), pv)
-}
-
-// Current returns the current versions of the claim and of the PersistentVolume with the name of its volume; nil if they do not exist. It reads
-// them from the API server unless the caches have caught up. claim is from the cache. In node deployment, claims of other nodes and those without
-// a selected node are returned from the cache, because such a claim is read again before the node becomes its owner.
-func (r *Reader) Current(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error) {
-	if r.Node != "" && claim.Annotations[wellknown.AnnSelectedNode] != r.Node {
-		return claim, r.ExistingPV(claim), nil
-	}
-	if !r.Cache.CaughtUp(cluster.Claims) {
-		live, err := r.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
-		if err != nil || live == nil {
-			return nil, nil, err
-		}
-		claim = live
-	}
-	if r.Cache.CaughtUp(cluster.PVs) {
-		return claim, r.ExistingPV(claim), nil
-	}
-	name, err := r.Settings.ClaimVolumeName(claim)
-	if err != nil {
-		return claim, nil, nil //nolint:nilerr // no PersistentVolume can have the name; MakePlan returns the error
-	}
-	pv, err := r.PV(ctx, name)
-	return claim, r.orEarlier(pv, claim.UID), err
 }
 
 // named returns the options to list the one object with that name.

@@ -31,7 +31,6 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if err := c.listen(stop); err != nil {
 		return fmt.Errorf("provisioner: %w", err)
 	}
-	c.finalizers.Ask(stop) // before the first PersistentVolume is created
 	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers)
 
 	storing, stopStore := context.WithCancel(work)
@@ -39,6 +38,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	store.Go(func() { c.operations.Run(storing) })
 	var workers sync.WaitGroup
 	workers.Go(func() {
+		c.finalizers.Ask(stop) // before the first PersistentVolume is created, and while the store reads the Leases
 		c.awaitRecovered(stop)
 		c.claims.Run(stop, work, c.syncClaim)
 	})
