@@ -32,7 +32,9 @@ func (t NameTemplate) Check(uuidLength int) error {
 	case validPart(example, len(example)) == "":
 		return fmt.Errorf("--volume-name-template=%q has no letter, digit or placeholder", t.Text)
 	case uuidLength != -1:
-		return fmt.Errorf("--volume-name-template needs the whole UID, so that a claim that is made again never gets old data: remove --volume-name-uuid-length=%d",
+		return fmt.Errorf("--volume-name-template needs the whole UID, and so excludes --volume-name-uuid-length=%d. "+
+			"A driver whose manifests set that flag may cut names, and then gives two claims the same volume: "+
+			"remove the template, or remove the flag only if the driver keeps whole names",
 			uuidLength)
 	case t.MaxLength < minTemplatedLength || t.MaxLength > validation.DNS1123SubdomainMaxLength:
 		return fmt.Errorf("--volume-name-max-length must be %d to %d, is %d: the UID at the end of a name has %d characters",

@@ -46,6 +46,8 @@ func TestArgumentsOfCharts(t *testing.T) {
 		"an old address":                           {[]string{"--metrics-address=:8080"}, facts{"http": ":8080"}},
 		"a new address":                            {[]string{"--http-endpoint=0.0.0.0:8080", "--metrics-path=/m"}, facts{"http": "0.0.0.0:8080"}},
 		"an address of version 6":                  {[]string{"--http-endpoint=[::]:8080"}, facts{"http": "[::]:8080"}},
+		"the IPv6 address of the pod":              {[]string{"--http-endpoint=fd00:10:244::5:8090"}, facts{"http": "[fd00:10:244::5]:8090"}},
+		"the same with the old flag":               {[]string{"--metrics-address=fd00:10:244::5:8090"}, facts{"http": "[fd00:10:244::5]:8090"}},
 		"an empty address, as a template makes it": {[]string{"--http-endpoint=", "--kubeconfig=", "--default-fstype="}, facts{"http": "", "fs": ""}},
 		"a DaemonSet with storage capacity": {
 			[]string{

@@ -2,6 +2,9 @@ package options
 
 import (
 	"cmp"
+	"net"
+	"net/netip"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -39,10 +42,10 @@ func (h *HTTP) validate(_ Environment, f *Findings) {
 	if h.Address != "" && h.MetricsAddress != "" {
 		f.Errorf("--http-endpoint=%s and --metrics-address=%s exclude each other: remove --metrics-address, which is deprecated", h.Address, h.MetricsAddress)
 	}
-	if err := process.CheckAddress(h.Address); h.Address != "" && err != nil {
+	if err := process.CheckAddress(withBrackets(h.Address)); h.Address != "" && err != nil {
 		f.Errorf("--http-endpoint=%s %w", h.Address, err)
 	}
-	if err := process.CheckAddress(h.MetricsAddress); h.MetricsAddress != "" && err != nil {
+	if err := process.CheckAddress(withBrackets(h.MetricsAddress)); h.MetricsAddress != "" && err != nil {
 		f.Errorf("--metrics-address=%s %w", h.MetricsAddress, err)
 	}
 	if err := process.CheckMetricsPath(h.MetricsPath, h.Pprof); err != nil {
@@ -51,7 +54,21 @@ func (h *HTTP) validate(_ Environment, f *Findings) {
 }
 
 // Endpoint returns the address of the server, empty for none.
-func (h *HTTP) Endpoint() string { return cmp.Or(h.Address, h.MetricsAddress) }
+func (h *HTTP) Endpoint() string { return withBrackets(cmp.Or(h.Address, h.MetricsAddress)) }
+
+// withBrackets encloses the IPv6 address of host:port in brackets, if it has none. A manifest cannot write them around
+// $(POD_IP), because it does not know the IP family of the cluster.
+func withBrackets(address string) string {
+	colon := strings.LastIndexByte(address, ':')
+	if colon < 0 {
+		return address
+	}
+	host, port := address[:colon], address[colon+1:]
+	if ip, err := netip.ParseAddr(host); err != nil || !ip.Is6() || port == "" {
+		return address
+	}
+	return net.JoinHostPort(host, port)
+}
 
 // Traces configures the export of traces.
 type Traces struct {

@@ -8,6 +8,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// maxCSINameLength is the general limit of the CSI specification for strings.
+const maxCSINameLength = 128
+
 // Provisioning configures the CreateVolume requests and the PersistentVolumes.
 type Provisioning struct {
 	// Settings are those of the controllers of volumes. Run sets the fields that depend on the driver, and those of the
@@ -73,6 +76,9 @@ func (p *Provisioning) validate(_ Environment, f *Findings) {
 		if err := template.Check(p.VolumeNameUUIDLength); err != nil {
 			f.Errs = append(f.Errs, err)
 		}
+		f.warnf(template.MaxLength > maxCSINameLength,
+			"--volume-name-max-length=%d is more than the %d bytes that CSI allows for a name: the driver may refuse a longer name, or cut off the UID at its end",
+			template.MaxLength, maxCSINameLength)
 	}
 	f.notNegative("delete-delay", p.DeleteDelay)
 	f.warnf(p.VolumeNameUUIDLength > 32, "--volume-name-uuid-length=%d means 32: a UID has no more digits",
