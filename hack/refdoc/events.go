@@ -17,6 +17,7 @@ type event struct{ Reason, Type, Message string }
 
 // meanings explain the events, by reason and type.
 var meanings = map[string]string{
+	"CapacityUnknown Warning":      "The driver refuses GetCapacity for a StorageClass. The event is on the class, in the namespace `default`.",
 	"DriverNotConnected Warning":   "The driver has been away for 25 s. Beyond 100 waiting claims, the sidecar's pod gets their number.",
 	"NodeGone Warning":             "[Node clean-up](../topology-and-capacity.md#clean-up-after-lost-nodes) has rescheduled a claim, or removed a PersistentVolume.",
 	"NodeWithoutDriver Warning":    "Node clean-up has rescheduled a claim whose node has no driver.",

@@ -167,6 +167,7 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 		RetryMax:                 b.options.Work.RetryMax,
 		Gate:                     b.gate,
 		Metrics:                  metrics,
+		Recorder:                 b.events.Recorder(wellknown.EventComponent),
 	})
 }
 

@@ -1,8 +1,13 @@
 package e2e
 
 import (
+	"context"
+	"net"
 	"strings"
 	"testing"
+
+	"google.golang.org/grpc/codes"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/collector"
@@ -43,6 +48,40 @@ func TestCapacityAPIIsNotServed(t *testing.T) {
 	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
 	w.Bound(t, "data")
 	stopCleanly(t, process)
+}
+
+func TestRefusedGetCapacityIsToldOnTheClass(t *testing.T) {
+	t.Parallel()
+	s := zonalEnvironment(t)
+	s.createZones("a", "b")
+	class := s.Class(t, fixture.Class("c").WaitForFirstConsumer())
+	s.Driver.Add(memdriver.Rule{Method: "GetCapacity", Code: codes.InvalidArgument, Message: "no such pool"})
+	o := s.Options("--enable-capacity", "--capacity-ownerref-level=-1")
+	o.Env = []string{"NAMESPACE=" + s.Namespace}
+	process := sidecar.Start(t, o)
+	sidecar.Eventually(t, "both zones are asked twice", func(context.Context) (bool, error) {
+		return len(s.Driver.Calls("GetCapacity")) >= 4, nil
+	})
+	stopCleanly(t, process) // it writes its pending events
+	events, err := s.Client.CoreV1().Events("").List(t.Context(), metav1.ListOptions{
+		FieldSelector: "type=Warning,involvedObject.kind=StorageClass,involvedObject.name=" + class,
+	})
+	if err != nil || len(events.Items) != 1 || events.Items[0].Count != 1 || !strings.Contains(events.Items[0].Message, "no such pool") {
+		t.Errorf("want one Warning with the driver's words, got %v, %v", events, err)
+	}
+}
+
+// The kubelet puts the address of the pod into --http-endpoint=$(POD_IP):8090 without brackets.
+func TestHTTPEndpointWithAnIPv6Address(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skip("this machine has no IPv6:", err)
+	}
+	_ = listener.Close()
+	process := sidecar.Start(t, newWorld(t).Options("--http-endpoint=::1:0"))
+	process.MustBeReady(t)
+	process.Says(t, `address="[::1]:`, sidecar.Patience)
 }
 
 func TestGRPCLogsNothing(t *testing.T) {

@@ -11,8 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	expiring "k8s.io/apimachinery/pkg/util/cache"
 	storageclient "k8s.io/client-go/kubernetes/typed/storage/v1"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -72,6 +74,8 @@ type Config struct {
 	Gate func(ctx context.Context) error
 	// Metrics show the state. Nil: none.
 	Metrics *Metrics
+	// Recorder records a Warning on a class for which the driver refuses GetCapacity. Nil: none.
+	Recorder record.EventRecorder
 }
 
 // queueName is the name of the queue in metrics and logs.
@@ -88,6 +92,9 @@ type Controller struct {
 	mu    sync.Mutex
 	state *state // guarded by mu
 
+	// warned has the UIDs of the classes that have a recent Warning about a refusal.
+	warned *expiring.Expiring // guarded by mu
+
 	// Each is logged once.
 	unimplemented, otherOwner sync.Once
 }
@@ -102,6 +109,7 @@ func New(cfg Config) (*Controller, error) {
 		cfg:    cfg,
 		client: cfg.Objects.client,
 		state:  newState(cfg.PollInterval),
+		warned: expiring.NewExpiring(),
 		id: identity{driver: objects.DriverName, managedBy: objects.ManagedBy, namespace: objects.Namespace,
 			owner: cfg.Owner},
 	}

@@ -91,6 +91,7 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	answer, err := c.cfg.Driver.GetCapacity(asking, &csi.GetCapacityRequest{
 		Parameters: parameters, AccessibleTopology: key.Segment.CSI(),
 	})
+	c.warnIfRefused(class, err)
 	if outcome.Code(err) == codes.Unimplemented {
 		c.unimplemented.Do(func() {
 			klog.FromContext(asking).Info("The driver does not implement GetCapacity: no capacity is published, existing objects stay, and it is called again at each poll",
