@@ -44,7 +44,8 @@ func newMixedCluster(t *testing.T) *mixedCluster {
 	m.report(runs, runs)
 	m.slow, m.refused = m.Class(t, fixture.Class("slow")), m.Class(t, fixture.Class("wrong").Parameters(wrong))
 	o := m.Options("--leader-election", "--leader-election-lease-duration=5m", "--leader-election-renew-deadline=4m",
-		"--timeout=10m", "--shutdown-drain-timeout=1s")
+		"--timeout=10m", "--shutdown-drain-timeout=1s",
+		"--retry-interval-start=10m", "--retry-interval-max=10m") // so that nothing changes between two commands
 	o.Env = append(o.Env, "POD_NAME="+controllerPod)
 	sidecar.Start(t, o)
 	return m
@@ -281,7 +282,7 @@ func (m *mixedCluster) rejectVolumesOf(class string) {
 	})
 	sidecar.Eventually(m.t, "the policy is effective", func(ctx context.Context) (bool, error) {
 		dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
-		_, err := m.Client.CoreV1().PersistentVolumes().Create(ctx, fixture.PV("probe").Class(class).Obj(), dryRun)
-		return err != nil, nil
+		_, err := m.Client.CoreV1().PersistentVolumes().Create(ctx, fixture.PV("probe").Driver(m.Driver.Name()).Class(class).Obj(), dryRun)
+		return err != nil && strings.Contains(err.Error(), "ValidatingAdmissionPolicy"), nil
 	})
 }
