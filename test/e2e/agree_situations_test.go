@@ -40,7 +40,7 @@ func newMixedCluster(t *testing.T) *mixedCluster {
 	t.Helper()
 	wrong := map[string]string{"type": "wrong"}
 	driver := memdriver.Config{Name: "block.csi.example.com", Habits: memdriver.Habits{WrongParameters: wrong}}
-	m := &mixedCluster{installed: install(t, cluster.StartForTest(t, cluster.Options{}), driver, ourImage, sidecar.AccountName)}
+	m := &mixedCluster{installed: install(t, cluster.StartForTest(t, cluster.Options{Scheduler: true}), driver, ourImage, sidecar.AccountName)}
 	m.report(runs, runs)
 	m.slow, m.refused = m.Class(t, fixture.Class("slow")), m.Class(t, fixture.Class("wrong").Parameters(wrong))
 	o := m.Options("--leader-election", "--leader-election-lease-duration=5m", "--leader-election-renew-deadline=4m",
@@ -242,7 +242,10 @@ var situations = []struct {
 		m.pendingClaim(fixture.Claim("populated").Class(m.defaultClass()).From("example.com", "Image", "image"))
 		m.Claim(m.t, fixture.Claim("unscheduled").Class(late))
 		m.userPod("web-0", "", claimSource("unscheduled"))
-		m.Event(m.t, "web-0", "FailedScheduling")
+		sidecar.Eventually(m.t, "the scheduler has tried", func(ctx context.Context) (bool, error) {
+			pod, err := m.Client.CoreV1().Pods(m.Namespace).Get(ctx, "web-0", metav1.GetOptions{})
+			return err == nil && len(pod.Status.Conditions) > 0, err
+		})
 		return func(t *testing.T, d *diagnosis) {
 			for _, name := range []string{"unused", "populated", "unscheduled"} {
 				// In JSON such a claim has always been blocked.
