@@ -149,3 +149,19 @@ func TestProxyInjectsFaults(t *testing.T) {
 		})
 	}
 }
+
+// A sidecar must see a refusal as it is: it then goes on without records.
+func TestProxyForwardsARefusalOfLeases(t *testing.T) {
+	t.Parallel()
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	defer backend.Close()
+	p := newProxy(t, &rest.Config{Host: backend.URL})
+	response, err := p.server.Client().Get(p.server.URL + "/apis/coordination.k8s.io/v1/namespaces/n/leases/l")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusForbidden {
+		t.Errorf("status %s, want that of the API server", response.Status)
+	}
+}

@@ -3,7 +3,6 @@ package chaos
 import (
 	"encoding/json"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -14,6 +13,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -37,6 +37,9 @@ type fault struct {
 type proxy struct {
 	server  *httptest.Server
 	reverse *httputil.ReverseProxy
+	// notReady is set while the API server starts. It refuses all requests until it has read the roles, and a load
+	// balancer sends it none.
+	notReady atomic.Bool
 
 	mu     sync.Mutex
 	decide func(*http.Request) fault // nil: no faults
@@ -60,14 +63,6 @@ func newProxy(tb testing.TB, config *rest.Config) *proxy {
 		Transport:     transport,
 		FlushInterval: -1,
 		ErrorLog:      quiet,
-		// An API server that starts refuses all requests until it has read the roles. A load balancer sends it none, and
-		// after a refusal a sidecar would rightly go on without crash safety.
-		ModifyResponse: func(response *http.Response) error {
-			if response.StatusCode == http.StatusForbidden && resourceOf(response.Request) == "leases" {
-				return errors.New("not ready")
-			}
-			return nil
-		},
 		// When the API server is down, the client's connection breaks as well.
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}}
@@ -103,7 +98,7 @@ func (p *proxy) faultFor(r *http.Request) fault {
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f := p.faultFor(r)
 	switch {
-	case f.loseRequest:
+	case f.loseRequest, p.notReady.Load():
 		panic(http.ErrAbortHandler)
 	case f.status != 0:
 		writeError(w, f)

@@ -134,11 +134,13 @@ func (p *chaosRun) restartAPIServer(duration time.Duration) {
 	every := min(duration, 30*time.Second)
 	for p.pause(every / 2) {
 		p.Cluster.StopAPIServer()
+		p.proxy.notReady.Store(true)
 		p.pause(p.random.between(0, time.Second))
 		if err := p.Cluster.StartAPIServer(context.WithoutCancel(p.until)); err != nil {
 			p.t.Error(err)
 			return
 		}
+		p.proxy.notReady.Store(false)
 		p.apiRestarts.Add(1)
 		p.pause(every / 2)
 	}
