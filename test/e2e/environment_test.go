@@ -4,11 +4,8 @@ import (
 	"context"
 	"testing"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -66,32 +63,11 @@ func (s *environment) snapshotClient() *snapclientset.Clientset {
 // last, because the sidecars of other tests remove ours from snapshots without a content.
 func (s *environment) createSnapshot(name, claim string, finalizers ...string) {
 	s.t.Helper()
-	_, pv := s.Bound(s.t, claim)
-	connection := must[*grpc.ClientConn](s.t)(grpc.NewClient("unix://"+s.Driver.Socket(), grpc.WithTransportCredentials(insecure.NewCredentials())))
-	defer func() { _ = connection.Close() }()
-	created := must[*csi.CreateSnapshotResponse](s.t)(csi.NewControllerClient(connection).CreateSnapshot(s.t.Context(),
-		&csi.CreateSnapshotRequest{SourceVolumeId: pv.Spec.CSI.VolumeHandle, Name: name}))
-	client := s.snapshotClient().SnapshotV1()
-	contentName := s.Namespace + "-" + name
-	snapshot := cluster.Create(s.t, client.VolumeSnapshots(s.Namespace).Create, fixture.Snapshot(name).Namespace(s.Namespace).Of(claim).Obj())
-	handle := created.GetSnapshot().GetSnapshotId()
-	content := cluster.Create(s.t, client.VolumeSnapshotContents().Create, fixture.Content(contentName).Driver(s.Driver.Name()).For(snapshot).Handle(handle).Obj())
-	s.cleanUp(func(ctx context.Context) error {
-		return client.VolumeSnapshotContents().Delete(ctx, contentName, metav1.DeleteOptions{})
-	})
-	content.Status = fixture.Content(contentName).Handle(handle).Obj().Status
-	if _, err := client.VolumeSnapshotContents().UpdateStatus(s.t.Context(), content, metav1.UpdateOptions{}); err != nil {
-		s.t.Fatal(err)
-	}
-	snapshots := client.VolumeSnapshots(s.Namespace)
-	if err := cluster.Modify(s.t.Context(), name, snapshots.Get, snapshots.UpdateStatus, func(live *snapv1.VolumeSnapshot) {
-		live.Status = fixture.Snapshot(name).Ready(contentName, "1Gi").Obj().Status
-	}); err != nil {
-		s.t.Fatal(err)
-	}
+	s.Snapshot(s.t, name, claim)
 	if len(finalizers) == 0 {
 		return
 	}
+	snapshots := s.snapshotClient().SnapshotV1().VolumeSnapshots(s.Namespace)
 	if err := cluster.Modify(s.t.Context(), name, snapshots.Get, snapshots.Update, func(live *snapv1.VolumeSnapshot) {
 		live.Finalizers = append(live.Finalizers, finalizers...)
 	}); err != nil {
