@@ -1,4 +1,4 @@
-# The VolumeSnapshot nightly must exist.
+# Restores the VolumeSnapshot of snapshot.yaml.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

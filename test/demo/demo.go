@@ -24,7 +24,8 @@ type demo struct {
 	driver      *cluster.Process
 	provisioner *cluster.Process
 	node        *node.Node // nil without onNode
-	metricsURL  string
+	stopProxy   func()     // nil unless the demo is a playground
+	endpoint    string     // of the HTTP server of csi-provisioner
 	pvName      string
 	callsShown  int // number of bytes of the driver's log that were printed
 }
@@ -67,10 +68,10 @@ func (d *demo) logf(format string, args ...any) { d.out.Logf(format, args...) }
 
 func (d *demo) println(format string, args ...any) { d.out.Indentf(format, args...) }
 
-// waitForInterrupt blocks until ctx ends. It returns an error if the driver or csi-provisioner ends before.
+// waitForInterrupt blocks until ctx ends. It returns an error if the driver ends before, or csi-provisioner beside a node.
 func (d *demo) waitForInterrupt(ctx context.Context) error {
 	if d.onNode {
-		for _, server := range []string{d.cluster.Config().Host, d.metricsURL} {
+		for _, server := range []string{d.cluster.Config().Host, d.metricsURL()} {
 			address, err := url.Parse(server)
 			if err == nil {
 				err = node.ServeMachine(address.Host)
@@ -82,11 +83,14 @@ func (d *demo) waitForInterrupt(ctx context.Context) error {
 	}
 	kubectl := fmt.Sprintf("%s/cluster/kubectl --kubeconfig %s", d.binDir, d.cluster.Kubeconfig())
 	d.println("kubeconfig: %s", d.cluster.Kubeconfig())
-	d.println("metrics:    %s", d.metricsURL)
+	d.println("metrics:    %s", d.metricsURL())
 	d.println("logs:       %s/*.log", d.dir)
 	d.println("")
 	d.println("%s get pvc,pv,storageclass,events", kubectl)
 	d.println("%s delete pvc %s", kubectl, claimName)
+	if d.isPlayground() {
+		return d.play(ctx)
+	}
 	select {
 	case <-ctx.Done():
 		return nil // The expected end.
@@ -108,6 +112,9 @@ func (d *demo) stop() {
 			code := p.process.Stop(30 * time.Second)
 			d.logf("%s is stopped (exit code %d)", p.name, code)
 		}
+	}
+	if d.stopProxy != nil {
+		d.stopProxy()
 	}
 	if d.cluster != nil {
 		d.cluster.Stop()

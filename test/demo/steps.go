@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	driverName = "mem.csi.example.com"
+	driverName = "csi.example.com" // as in deploy/examples
 	className  = "demo"
 	namespace  = "default"
 	claimName  = "data"
@@ -32,7 +32,10 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	d.cluster, err = cluster.Start(ctx, cluster.Options{
 		Dir: filepath.Join(d.dir, "cluster"), Scheduler: d.keep || d.onNode, Nodes: d.onNode, Logf: d.logf,
 	})
-	if err != nil || d.onNode || !d.keep {
+	if err != nil || !d.isPlayground() {
+		return err
+	}
+	if err := d.cluster.InstallCRDs(ctx); err != nil {
 		return err
 	}
 	// With a node the scheduler can place pods that users create during the demo.
@@ -42,7 +45,12 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-1"}, Status: corev1.NodeStatus{
 		Capacity: capacity, Allocatable: capacity, Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 	}}
-	if _, err := d.cluster.Client().CoreV1().Nodes().Create(ctx, node, metav1.CreateOptions{}); err != nil {
+	nodes := d.cluster.Client().CoreV1().Nodes()
+	if _, err := nodes.Create(ctx, node, metav1.CreateOptions{}); err != nil {
+		return err
+	}
+	// The API server taints each new node as not ready, and the controller that would remove the taint does not run.
+	if err := cluster.Modify(ctx, node.Name, nodes.Get, nodes.Update, func(node *corev1.Node) { node.Spec.Taints = nil }); err != nil {
 		return err
 	}
 	csiNode := &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: node.Name}, Spec: storagev1.CSINodeSpec{
@@ -76,19 +84,35 @@ func (d *demo) startSidecar(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	endpoint := fmt.Sprintf("127.0.0.1:%d", port)
-	d.metricsURL = "http://" + endpoint + "/metrics"
+	d.endpoint = fmt.Sprintf("127.0.0.1:%d", port)
+	if d.isPlayground() {
+		if err := d.startProxy(); err != nil {
+			return err
+		}
+	}
+	return d.startProvisioner(ctx)
+}
+
+// startProvisioner starts csi-provisioner and waits until it is ready.
+func (d *demo) startProvisioner(ctx context.Context) (err error) {
+	args := []string{"--csi-address=" + d.sidecarSocket(), "--http-endpoint=" + d.endpoint, "-v=4"}
+	if d.isPlayground() {
+		// The commands find a sidecar by its leader lease, and one example restores a snapshot of another namespace.
+		args = append(args, "--leader-election", "--feature-gates=CrossNamespaceVolumeDataSource=true")
+	}
 	d.provisioner, err = cluster.StartProcess(cluster.Command{
 		Name: "csi-provisioner", Path: filepath.Join(d.binDir, "csi-provisioner"), LogFile: filepath.Join(d.dir, "csi-provisioner.log"),
-		Args: []string{"--csi-address=" + d.socket(), "--http-endpoint=" + endpoint, "-v=4"},
-		Env:  []string{"KUBECONFIG=" + d.cluster.Kubeconfig()},
+		Args: args, Env: []string{"KUBECONFIG=" + d.cluster.Kubeconfig()},
 	})
 	if err != nil {
 		return err
 	}
+	if err := d.writePID(); err != nil {
+		return err
+	}
 	ctx, cancel := withTimeout(ctx)
 	defer cancel()
-	err = d.provisioner.WaitReady(ctx, func(ctx context.Context) error { return d.checkReady(ctx, "http://"+endpoint+"/readyz") })
+	err = d.provisioner.WaitReady(ctx, func(ctx context.Context) error { return d.checkReady(ctx, "http://"+d.endpoint+"/readyz") })
 	if err != nil {
 		return err
 	}
@@ -182,6 +206,16 @@ func (d *demo) volumes(ctx context.Context) ([]string, error) {
 }
 
 func (d *demo) socket() string { return filepath.Join(d.dir, "csi.sock") }
+
+// sidecarSocket returns the socket that csi-provisioner calls.
+func (d *demo) sidecarSocket() string {
+	if d.isPlayground() {
+		return filepath.Join(d.dir, "proxy.sock")
+	}
+	return d.socket()
+}
+
+func (d *demo) metricsURL() string { return "http://" + d.endpoint + "/metrics" }
 
 // checkReady returns an error unless the URL responds with 200.
 func (d *demo) checkReady(ctx context.Context, url string) error {
