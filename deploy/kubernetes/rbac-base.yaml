@@ -1,6 +1,6 @@
 # Permissions that every installation needs: to create, clone and delete volumes.
 #
-# Each other rbac-*.yaml adds the permissions for one feature, see docs/install.md. Replace the namespace "default" in all files
+# Each other rbac-*.yaml adds the permissions for one feature, see docs/reference/rights.md. Replace the namespace "default" in all files
 # with that of your driver.
 apiVersion: v1
 kind: ServiceAccount

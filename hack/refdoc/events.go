@@ -19,19 +19,19 @@ type event struct{ Reason, Type, Message string }
 var meanings = map[string]string{
 	"CapacityUnknown Warning":      "The driver refuses GetCapacity for a StorageClass. The event is on the class, in the namespace `default`.",
 	"DriverNotConnected Warning":   "The driver has been away for 25 s. Beyond 100 waiting claims, the sidecar's pod gets their number.",
-	"NodeGone Warning":             "[Node clean-up](../topology-and-capacity.md#clean-up-after-lost-nodes) has rescheduled a claim, or removed a PersistentVolume.",
+	"NodeGone Warning":             "[Node clean-up](topology.md#clean-up-after-lost-nodes) has rescheduled a claim, or removed a PersistentVolume.",
 	"NodeWithoutDriver Warning":    "Node clean-up has rescheduled a claim whose node has no driver.",
 	"OperationForgotten Warning":   "An operation was [ended by hand](../crash-safety.md#end-an-operation-by-hand). Its volume may remain.",
-	"OperationNotRecorded Warning": "The driver is called [without a Lease](../crash-safety.md#when-leases-cant-be-written), so a crash can leak the volume.",
+	"OperationNotRecorded Warning": "The driver is called [without a Lease](../design/operations.md#when-leases-cant-be-written), so a crash can leak the volume.",
 	"OperationNotReplayed Warning": "A Lease is from a backup or can't be read. [Look for its volume](../crash-safety.md#list-operations).",
 	"Provisioning Normal":          "An attempt begins or goes on, or the claim is left to a populator.",
-	"ProvisioningFailed Warning": "An attempt has failed and is [retried](../tuning.md#retries), or a volume " +
+	"ProvisioningFailed Warning": "An attempt has failed and is [retried](queues.md#retries), or a volume " +
 		"[may be left behind](../crash-safety.md#reports).",
 	"ProvisioningSucceeded Normal": "The volume and its PersistentVolume exist.",
-	"VolumeDelete Normal":          "A deletion [waits](../deletion.md), for example for its delay or a detach.",
-	"VolumeFailedDelete Warning":   "A deletion has [failed](../deletion.md#failures) and is retried, or goes on without its Secret.",
+	"VolumeDelete Normal":          "A deletion [waits](../troubleshooting.md#my-volume-is-not-deleted), for example for its delay or a detach.",
+	"VolumeFailedDelete Warning":   "A deletion has [failed](../design/deletion.md#failures) and is retried, or goes on without its Secret.",
 	"VolumeKept Normal":            "Another PersistentVolume has the volume. Nothing is to do.",
-	"VolumeKept Warning":           "The volume [stays](../deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
+	"VolumeKept Warning":           "The volume [stays](../design/deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
 	"VolumeUnreachable Warning":    "Pods that use the claim stay pending until a node joins there, or the claim is created again.",
 	"WaitForSourceNode Normal":     "In node deployment, the node that has the source of a clone or restore has not taken the claim for 10 s.",
 }

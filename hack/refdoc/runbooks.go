@@ -33,7 +33,7 @@ func runbooksPage(root string) (string, error) {
 	var b strings.Builder
 	b.WriteString("# Runbooks\n\n" + generated +
 		"What to do when an alert fires. The [rules](../deploy/monitoring/csi-provisioner.rules.yaml) have the expressions. " +
-		"On a workstation, run `csi-provisioner` as [the kubectl plugin](troubleshooting.md#get-the-kubectl-plugin).\n")
+		"Where a runbook says `csi-provisioner`, run [the plugin](install.md#build-the-image-and-the-plugin) `kubectl csi_provisioner`.\n")
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			if rule.Alert == "" {

@@ -27,7 +27,7 @@ type explainReport struct {
 	Volume *VolumeExplanation
 }
 
-// The JSON output. Its names are API; docs/troubleshooting.md explains them.
+// The JSON output. Its names are API; docs/reference/commands.md explains them.
 type (
 	reportJSON struct {
 		Version          int               `json:"version"`

@@ -6,6 +6,6 @@
 // a burst nothing is delayed. Waiting time is worth more than that CPU time, so the writes for new volumes suspend the
 // pauses.
 //
-// client-go has nothing like it. The package is worth its code while it saves a fifth of a volume's CPU time;
-// docs/performance.md has the measurement.
+// client-go has nothing like it. The package is worth its code while it saves a fifth of a volume's CPU time.
+// To measure that, compare with a build without it, as docs/design/performance.md describes.
 package readbatch

@@ -33,14 +33,20 @@ func pages(t *testing.T) (root string, all map[string]string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all = map[string]string{}
-	err = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+	return root, filesBelow(t, root, ".md")
+}
+
+// filesBelow returns the files that have one of the extensions: path below root → text.
+func filesBelow(t *testing.T, root string, extensions ...string) map[string]string {
+	t.Helper()
+	all := map[string]string{}
+	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
 		case entry.IsDir() && (entry.Name() == ".git" || entry.Name() == "bin"):
 			return filepath.SkipDir
-		case filepath.Ext(path) != ".md":
+		case !slices.Contains(extensions, filepath.Ext(path)):
 			return nil
 		}
 		text, err := os.ReadFile(path)
@@ -51,7 +57,7 @@ func pages(t *testing.T) (root string, all map[string]string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return root, all
+	return all
 }
 
 // Each flag, make target, manifest and metric in a document exists.

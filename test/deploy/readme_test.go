@@ -36,7 +36,7 @@ func TestDocumentedFlags(t *testing.T) {
 			want = append(want, match[1])
 		}
 	}
-	_, text, _ := strings.Cut(string(deploy.ReadFile(t, "..", "docs", "differences.md")), "\n## New flags\n")
+	_, text, _ := strings.Cut(string(deploy.ReadFile(t, "..", "docs", "reference", "differences.md")), "\n## New flags\n")
 	section, _, _ := strings.Cut(text, "\n## ")
 	got := []string{"provisioning-marker-delay"} // only the upgrade notes have it
 	for _, match := range flagSpan.FindAllStringSubmatch(section, -1) {
@@ -49,17 +49,21 @@ func TestDocumentedFlags(t *testing.T) {
 	}
 }
 
-func TestInstallGuideListsEachFile(t *testing.T) {
+func TestManualListsEachManifest(t *testing.T) {
 	t.Parallel()
-	text := string(deploy.ReadFile(t, "..", "docs", "install.md"))
+	_, all := pages(t)
 	for _, object := range deploy.Objects(t, "*.yaml") {
-		if !strings.Contains(text, "`"+object.File+"`") {
-			t.Errorf("install.md does not list %s", object.File)
+		page := "deploy/README.md"
+		if strings.HasPrefix(object.File, "rbac-") || object.File == "explain-rights.yaml" {
+			page = "docs/reference/rights.md"
+		}
+		if !strings.Contains(all[page], "`"+object.File+"`") {
+			t.Errorf("%s does not list %s", page, object.File)
 		}
 	}
 	for _, file := range []string{deploy.RulesFile, deploy.DashboardFile} {
-		if !strings.Contains(text, file) {
-			t.Errorf("install.md does not list %s", file)
+		if !strings.Contains(all["docs/install.md"], file) {
+			t.Errorf("docs/install.md does not list %s", file)
 		}
 	}
 }

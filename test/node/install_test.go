@@ -92,11 +92,11 @@ func TestInstallAndDiagnose(t *testing.T) {
 	i.serve(t, func() {
 		shell.Values["POD"] = i.leader(t) // each pod's driver has its own volumes
 		shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.Yes, preflight.Yes)
-		shell.Check(shell.Command("migrate.md", "kubectl exec .* check"), preflight.Yes, preflight.Yes)
+		shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.Yes, preflight.Yes)
 		for _, tc := range []struct{ page, command, want string }{
 			{"troubleshooting.md", "kubectl exec .* explain", "/data waits for nothing"},
 			{"troubleshooting.md", "kubectl exec .* audit", "1 volumes, 1 PersistentVolumes"},
-			{"crash-safety.md", "kubectl exec .* operations", i.Driver.Name()},
+			{"reference/commands.md", "kubectl exec .* operations", i.Driver.Name()},
 		} {
 			if !strings.Contains(shell.Run(shell.Command(tc.page, tc.command)), tc.want) {
 				t.Errorf("the output lacks %q", tc.want)
@@ -138,7 +138,7 @@ func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 		}), err
 	})
 	outside := shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.No, preflight.Yes)
-	inside := shell.Check(shell.Command("migrate.md", "kubectl exec .* check"), preflight.No, preflight.Undecided)
+	inside := shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.No, preflight.Undecided)
 	if !strings.Contains(outside, "runs but is not ready") || !strings.Contains(inside, "permission denied") {
 		t.Error("check does not name the cause")
 	}

@@ -13,7 +13,7 @@ const (
 	verdictUnknown = "unknown" // see blindness
 )
 
-// The JSON output. Its names are API; docs/troubleshooting.md explains them. It has no arguments and no variables of
+// The JSON output. Its names are API; docs/reference/commands.md explains them. It has no arguments and no variables of
 // containers, which may hold secrets.
 type (
 	report struct {
