@@ -105,6 +105,7 @@ linters:
             - "**/pkg/topology/*.go"
             - "**/pkg/secret/*.go"
             - "**/pkg/source/*.go"
+            - "**/pkg/internal/directory/*.go"
             - "!$test"
           allow: &pure
             - $gostd
@@ -159,11 +160,25 @@ linters:
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/klog/v2$ # names of objects
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/secret$
             - github.com/csi-sidecars/external-provisioner/pkg/source$
             - github.com/csi-sidecars/external-provisioner/pkg/topology$
+            - github.com/csi-sidecars/external-provisioner/pkg/volume$
+            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+          deny: *impureWithContext
+        pure-guard:
+          list-mode: strict
+          files: ["**/pkg/internal/guard/*.go", "**/pkg/internal/deletions/*.go", "!$test"]
+          allow:
+            - $gostd
+            - k8s.io/api/
+            - k8s.io/apimachinery/pkg/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
+            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
+            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/volume$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
           deny: *impureWithContext
@@ -233,6 +248,7 @@ linters:
             - k8s.io/
             - github.com/kubernetes-csi/external-snapshotter/client/v8/
             - sigs.k8s.io/gateway-api/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
             - github.com/csi-sidecars/external-provisioner/pkg/events$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
@@ -392,6 +408,7 @@ linters:
             - k8s.io/klog/v2$
             - k8s.io/utils/ptr$
             - sigs.k8s.io/gateway-api/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
@@ -429,6 +446,9 @@ linters:
             - k8s.io/utils/
             - sigs.k8s.io/gateway-api/
             - sigs.k8s.io/sig-storage-lib-external-provisioner/v13/
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/deletions$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
@@ -620,7 +640,7 @@ linters:
     presets: [std-error-handling]
     rules:
       - linters: [forbidigo]
-        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning)/
+        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning|internal/directory|internal/guard)/
         text: "pure:"
       - linters: [forbidigo]
         path: (_test\.go$|^test/|^hack/)

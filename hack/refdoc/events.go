@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
+	"go/types"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -27,13 +28,14 @@ var meanings = map[string]string{
 	"Provisioning Normal":          "An attempt begins or goes on, or the claim is left to a populator.",
 	"ProvisioningFailed Warning": "An attempt has failed and is [retried](queues.md#retries), or a volume " +
 		"[may be left behind](../crash-safety.md#reports).",
-	"ProvisioningSucceeded Normal": "The volume and its PersistentVolume exist.",
-	"VolumeDelete Normal":          "A deletion [waits](../troubleshooting.md#my-volume-is-not-deleted), for example for its delay or a detach.",
-	"VolumeFailedDelete Warning":   "A deletion has [failed](../design/deletion.md#failures) and is retried, or goes on without its Secret.",
-	"VolumeKept Normal":            "Another PersistentVolume has the volume. Nothing is to do.",
-	"VolumeKept Warning":           "The volume [stays](../design/deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
-	"VolumeUnreachable Warning":    "Pods that use the claim stay pending until a node joins there, or the claim is created again.",
-	"WaitForSourceNode Normal":     "In node deployment, the node that has the source of a clone or restore has not taken the claim for 10 s.",
+	"ProvisioningSucceeded Normal":  "The volume and its PersistentVolume exist.",
+	"TooManyDelayedVolumes Warning": "So many volumes wait for their [delete delay](../deletion.md#time-to-undo-a-deletion) that claims of all drivers may bind slowly.",
+	"VolumeDelete Normal":           "A deletion [waits](../troubleshooting.md#my-volume-is-not-deleted), for example for its delay or a detach.",
+	"VolumeFailedDelete Warning":    "A deletion has [failed](../design/deletion.md#failures) and is retried, or goes on without its Secret.",
+	"VolumeKept Normal":             "Another PersistentVolume has the volume. Nothing is to do.",
+	"VolumeKept Warning":            "The volume [stays](../design/deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
+	"VolumeUnreachable Warning":     "Pods that use the claim stay pending until a node joins there, or the claim is created again.",
+	"WaitForSourceNode Normal":      "In node deployment, the node that has the source of a clone or restore has not taken the claim for 10 s.",
 }
 
 // eventsPage returns the page of events. It finds literals of provisioning.Event, and calls of Event and Eventf of a recorder. A reason that
@@ -122,7 +124,7 @@ func eventsOf(file *ast.File, known map[string]string) ([]event, error) {
 func eventAt(node ast.Node) (kind *ast.SelectorExpr, reason, message ast.Expr) {
 	switch n := node.(type) {
 	case *ast.CompositeLit:
-		if name, ok := n.Type.(*ast.Ident); ok && name.Name == "Event" {
+		if name := types.ExprString(n.Type); name == "Event" || name == "provisioning.Event" {
 			fields := fieldsOf(n)
 			return eventType(fields["Type"]), fields["Reason"], fields["Message"]
 		}

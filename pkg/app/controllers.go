@@ -108,6 +108,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 		Driver:    b.driver,
 		Creations: creation,
 		Workers:   work.Deleting(),
+		Pod:       b.pod(),
 	})
 	return creation, deletion, err
 }

@@ -17,6 +17,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/util/retry"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 const (
@@ -124,6 +126,10 @@ func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p Final
 				edit = RemoveFinalizer
 			}
 			live.Finalizers, changed = edit(live.Finalizers, p.Finalizer)
+			if p.DeleteDelay != "" && live.Annotations[wellknown.AnnDeleteDelay] != p.DeleteDelay {
+				metav1.SetMetaDataAnnotation(&live.ObjectMeta, wellknown.AnnDeleteDelay, p.DeleteDelay)
+				changed = true
+			}
 			return changed
 		})
 	switch {
@@ -177,6 +183,8 @@ type FinalizerPatch struct {
 	// ResourceVersion is the version to change; if the PersistentVolume has another, the error is a Conflict. "" means
 	// any.
 	ResourceVersion string
+	// DeleteDelay is written to the annotation wellknown.AnnDeleteDelay with the same request; "" leaves that as it is.
+	DeleteDelay string
 }
 
 // PatchPVFinalizer applies p by PATCH, so that it does not overwrite other changes. If the PersistentVolume does not
@@ -221,6 +229,9 @@ func (p FinalizerPatch) body() ([]byte, error) {
 	metadata := map[string]any{"uid": p.UID, key: []string{p.Finalizer}}
 	if p.ResourceVersion != "" {
 		metadata["resourceVersion"] = p.ResourceVersion
+	}
+	if p.DeleteDelay != "" {
+		metadata["annotations"] = map[string]string{wellknown.AnnDeleteDelay: p.DeleteDelay}
 	}
 	body, err := json.Marshal(map[string]any{"metadata": metadata})
 	if err != nil {

@@ -73,6 +73,7 @@ const (
 	indexVolume = "volume"
 	indexHandle = "handle"
 	indexClaim  = "claim"
+	indexPath   = "path"
 	indexNS     = "namespace"
 )
 
@@ -104,7 +105,8 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		})),
 		pvs: built(newTypedCache(core.PersistentVolumes(), CacheConfig{
 			Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: cfg.Client, Resync: cfg.Resync,
-			Trim: trim.pv, Indexers: cache.Indexers{indexHandle: trim.pvHandles, indexClaim: trim.pvClaimNames},
+			Trim:     trim.pv,
+			Indexers: cache.Indexers{indexHandle: trim.pvHandles, indexClaim: trim.pvClaimNames, indexPath: pvDirectories},
 		})),
 		classes: built(newTypedCache(storage.StorageClasses(), CacheConfig{
 			Name: "storageclasses.storage.k8s.io", Example: &storagev1.StorageClass{}, Client: cfg.Client, Trim: trimClass,

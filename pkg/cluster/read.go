@@ -73,6 +73,27 @@ func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentV
 	return i.indexedPVs(indexClaim, namespace+"/"+name)
 }
 
+// PVsByDirectory is PVsByHandle for the PersistentVolumes whose attributes name the directory with this path. They are
+// in no order: all volumes of a class may have one directory.
+func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
+	var pvs []*corev1.PersistentVolume
+	for _, obj := range byIndex(i.pvs, indexPath, path) {
+		pvs = append(pvs, asPV(obj))
+	}
+	return pvs
+}
+
+// FindPVs returns the PersistentVolumes of this driver that match, in no order. It iterates over all PersistentVolumes.
+func (i *Informers) FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume {
+	var pvs []*corev1.PersistentVolume
+	for _, obj := range i.pvs.GetIndexer().List() {
+		if pv, own := obj.(*corev1.PersistentVolume); own && match(pv) {
+			pvs = append(pvs, pv)
+		}
+	}
+	return pvs
+}
+
 func (i *Informers) indexedPVs(index, key string) []*corev1.PersistentVolume {
 	var pvs []*corev1.PersistentVolume
 	for _, obj := range byIndex(i.pvs, index, key) {

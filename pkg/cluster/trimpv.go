@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -8,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -65,7 +67,7 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 	spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimPolicy(t.shared(string(spec.PersistentVolumeReclaimPolicy)))
 	spec.CSI = &corev1.CSIPersistentVolumeSource{
 		Driver: t.shared(spec.CSI.Driver), VolumeHandle: spec.CSI.VolumeHandle,
-		VolumeAttributes: t.sharedMap(spec.CSI.VolumeAttributes, wellknown.AttributeIdentity),
+		VolumeAttributes: t.sharedMap(spec.CSI.VolumeAttributes, neededAttributes(spec.CSI.VolumeAttributes)...),
 	}
 	if ref := spec.ClaimRef; ref != nil {
 		spec.ClaimRef = &corev1.ObjectReference{
@@ -79,6 +81,18 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 		Phase:                   corev1.PersistentVolumePhase(t.shared(string(pv.Status.Phase))),
 		LastPhaseTransitionTime: pv.Status.LastPhaseTransitionTime,
 	}
+}
+
+// neededAttributes returns the keys of the attributes that tell who has made a volume and where its directory is.
+func neededAttributes(attributes map[string]string) []string {
+	keys := []string{wellknown.AttributeIdentity}
+	for key := range attributes {
+		if directory.IsPathKey(key) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // sharedMap returns the entries of m with these keys, in a map that all objects with equal entries share; nil for none.
@@ -130,6 +144,16 @@ func (t *trimmer) pvClaimNames(obj any) ([]string, error) {
 	}
 	if ref := pv.Spec.ClaimRef; ref.Name != "" && strings.Contains(t.handle(pv), ref.Name) {
 		return []string{ref.Namespace + "/" + ref.Name}, nil
+	}
+	return nil, nil
+}
+
+// pvDirectories is the index function for Informers.PVsByDirectory. Most drivers have no entry in it.
+func pvDirectories(obj any) ([]string, error) {
+	if pv, ok := obj.(*corev1.PersistentVolume); ok {
+		if path := directory.OfPV(pv).Path; path != "" {
+			return []string{path}, nil
+		}
 	}
 	return nil, nil
 }

@@ -33,3 +33,14 @@ func (r *Reader) LivePVsByHandle(ctx context.Context, handle string) ([]*corev1.
 func (r *Reader) CheckUnused(ctx context.Context, handle string) error {
 	return r.CheckVolumeUnused(ctx, provisioning.Volume{Handle: handle})
 }
+
+// CheckUnclaimed is Settings.CheckUnclaimed with the claim of the API server. pv must have a claimRef.
+//
+// Deprecated: use Claimant and Settings.CheckUnclaimed.
+func (r *Reader) CheckUnclaimed(ctx context.Context, pv *corev1.PersistentVolume) error {
+	claim, err := r.Claimant(ctx, pv)
+	if err != nil {
+		return err
+	}
+	return r.Settings.CheckUnclaimed(pv, claim)
+}

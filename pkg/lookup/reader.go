@@ -59,7 +59,7 @@ type Reader struct {
 	Node         string
 	NodeTopology *csi.Topology
 
-	listedPVs         sharedList // by volume handle
+	listedPVs         sharedList // by sharingKeys
 	listedAttachments sharedList // by the name of the PersistentVolume
 	currentReads      readLimit
 }

@@ -8,9 +8,10 @@ import (
 	"golang.org/x/sync/singleflight"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // nameIndex has the names of objects by a key.
@@ -45,10 +46,25 @@ func (s *sharedList) names(ctx context.Context, key string, caughtUp bool, list 
 	return slices.Clone(index[key]), err
 }
 
-// claimKey is the key in the index of listPVs for the claims of a name. No handle has a null character.
-func claimKey(claim types.NamespacedName) string { return "\x00" + claim.String() }
+// sharingKeys returns the keys under which the index of listPVs has v, and with it the volumes that may have its data.
+// No handle has a null character.
+func sharingKeys(v provisioning.Volume) (keys []string) {
+	if v.Handle != "" {
+		keys = append(keys, v.Handle)
+	}
+	if v.Directory.Path != "" {
+		keys = append(keys, "\x00path "+v.Directory.Path)
+	}
+	if v.NamesClaim() || hidesClaimName(v) {
+		keys = append(keys, "\x00claim "+v.Claim.String())
+	}
+	return keys
+}
 
-// listPVs returns the PersistentVolumes of the driver by their volume handle, and by their claim if that names it.
+// releasedPrefix comes before a key of sharingKeys for only those PersistentVolumes that ask for a deletion.
+const releasedPrefix = "\x00released "
+
+// listPVs returns the PersistentVolumes of the driver by their sharingKeys.
 func (r *Reader) listPVs(ctx context.Context) (nameIndex, error) {
 	index := nameIndex{}
 	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.deletionClient().CoreV1().PersistentVolumes().List) {
@@ -59,9 +75,11 @@ func (r *Reader) listPVs(ctx context.Context) (nameIndex, error) {
 		if v.Handle == "" || r.OnOtherNode(pv) {
 			continue
 		}
-		index[v.Handle] = append(index[v.Handle], pv.Name)
-		if key := claimKey(v.Claim); v.NamesClaim() {
+		for _, key := range sharingKeys(v) {
 			index[key] = append(index[key], pv.Name)
+			if volume.ShouldDelete(pv) {
+				index[releasedPrefix+key] = append(index[releasedPrefix+key], pv.Name)
+			}
 		}
 	}
 	return index, nil

@@ -51,14 +51,10 @@ func (r *Reader) LivePV(ctx context.Context, pv *corev1.PersistentVolume) (*core
 	return live, nil
 }
 
-// CheckUnclaimed is Settings.CheckUnclaimed with the claim of the API server. pv must have a claimRef.
-func (r *Reader) CheckUnclaimed(ctx context.Context, pv *corev1.PersistentVolume) error {
-	ref := pv.Spec.ClaimRef
-	claim, err := getClaim(ctx, r.deletionClient(), ref.Namespace, ref.Name, ref.UID)
-	if err != nil {
-		return err
-	}
-	return r.Settings.CheckUnclaimed(pv, claim)
+// Claimant reads the claim with the name in the claimRef of pv from the API server, whatever its UID; nil for none. pv
+// must have a claimRef.
+func (r *Reader) Claimant(ctx context.Context, pv *corev1.PersistentVolume) (*corev1.PersistentVolumeClaim, error) {
+	return getNamedClaim(ctx, r.deletionClient(), pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 }
 
 // PVsByHandle returns the cached PersistentVolumes with the volume handle. In node deployment it excludes those of other nodes:
@@ -90,6 +86,9 @@ type AttachedError struct{ pv, node string }
 func (e *AttachedError) Error() string {
 	return fmt.Sprintf("persistentvolume %s is still attached to node %s", e.pv, e.node)
 }
+
+// Node returns the node that the volume is attached to.
+func (e *AttachedError) Node() string { return e.node }
 
 // CheckDetached returns an *AttachedError if the cache has a VolumeAttachment of the PersistentVolume.
 func (r *Reader) CheckDetached(pv *corev1.PersistentVolume) error {

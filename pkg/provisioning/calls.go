@@ -39,6 +39,8 @@ type Calls struct {
 	MayBeRunning bool
 	// LastFinal reports that the last answer was a final error.
 	LastFinal bool
+	// LastInvalid reports that the last answer was InvalidArgument. It implies LastFinal.
+	LastInvalid bool
 	// since is the end of the last call that may be running.
 	since time.Time
 	// idle reports that the last answer has shown that the driver is not at work on the volume.
@@ -53,6 +55,7 @@ func unknownCalls(now time.Time) Calls {
 // after returns the summary with one more failed call.
 func (p Calls) after(c Call, now time.Time) Calls {
 	p.LastFinal = c.Outcome == outcome.Failed || c.Outcome == outcome.Reschedule
+	p.LastInvalid = p.LastFinal && c.Code == codes.InvalidArgument
 	p.Unanswered = p.Unanswered || !p.LastFinal
 	p.idle = !c.MayBeRunning
 	if c.MayBeRunning {

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -18,8 +19,8 @@ var ErrDelayed = errors.New("waits for its delete delay")
 // DeletionDelay is the time in which the deletion of a released volume can be undone. The zero value is none.
 type DeletionDelay struct {
 	Duration time.Duration
-	// Source is the flag or the annotation that sets the delay.
-	Source string
+	// Source is the flag or the annotation that sets the delay, and Value its text.
+	Source, Value string
 	// Until is the end of the wait. FromSeen reports that the PersistentVolume does not tell when it was released, so that a
 	// restart begins the wait again.
 	Until    time.Time
@@ -47,22 +48,33 @@ func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.St
 	return d
 }
 
+// configuredDelay returns the delay without its end. Only the annotation of the class can shorten a wait: a class or a
+// flag that merely goes missing must not permit a deletion.
 func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) DeletionDelay {
-	kind, owner := "PersistentVolume", &pv.ObjectMeta
 	if class != nil {
-		kind, owner = "StorageClass", &class.ObjectMeta
+		if ofClass, annotated := annotatedDelay("StorageClass", &class.ObjectMeta); annotated {
+			return ofClass
+		}
 	}
-	value, annotated := owner.Annotations[wellknown.AnnDeleteDelay]
-	if !annotated {
-		return DeletionDelay{Duration: s.DeleteDelay, Source: "--delete-delay"}
+	if ofPV, _ := annotatedDelay("PersistentVolume", &pv.ObjectMeta); ofPV.Err != nil || ofPV.Duration > s.DeleteDelay {
+		return ofPV
 	}
-	source := fmt.Sprintf("annotation %s of %s %s", wellknown.AnnDeleteDelay, kind, owner.Name)
-	duration, err := time.ParseDuration(value)
-	if err != nil || duration < 0 {
-		return DeletionDelay{Source: source, Err: fmt.Errorf(
-			"the volume is kept: %s is %.50q, which is no duration; set it to one such as 0, 90m or 168h", source, value)}
+	return DeletionDelay{Duration: s.DeleteDelay, Source: "--delete-delay", Value: s.DeleteDelay.String()}
+}
+
+// annotatedDelay returns the delay in the annotation of an object of that kind, and whether there is one.
+func annotatedDelay(kind string, owner *metav1.ObjectMeta) (d DeletionDelay, annotated bool) {
+	if d.Value, annotated = owner.Annotations[wellknown.AnnDeleteDelay]; !annotated {
+		return d, false
 	}
-	return DeletionDelay{Duration: duration, Source: source}
+	d.Source = "annotation " + wellknown.AnnDeleteDelay + " of " + kind + " " + owner.Name
+	if duration, err := time.ParseDuration(d.Value); err == nil && duration >= 0 {
+		d.Duration = duration
+	} else {
+		d.Err = fmt.Errorf(
+			"the volume is kept: %s is %.50q, which is no duration; set it to one such as 0, 90m or 168h", d.Source, d.Value)
+	}
+	return d, true
 }
 
 // Holds reports whether the volume must not be deleted at that time.

@@ -23,6 +23,9 @@ func TestDeletionDelay(t *testing.T) {
 		return c
 	}
 	noCopy := func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnDeleteDelay) }
+	copyOf := func(delay string) func(*corev1.PersistentVolume) {
+		return func(pv *corev1.PersistentVolume) { pv.Annotations[wellknown.AnnDeleteDelay] = delay }
+	}
 	// The flag says 1h, and the copy on the PersistentVolume 3h.
 	for name, tc := range map[string]struct {
 		class *storagev1.StorageClass
@@ -30,11 +33,17 @@ func TestDeletionDelay(t *testing.T) {
 		wait  time.Duration // after released
 		says  string
 	}{
-		"flag":               {class: fixture.Class("c").Obj(), wait: time.Hour, says: "at 2026-01-02T04:00:00Z, 1h0m0s after its release (--delete-delay)"},
-		"class":              {class: class("2h"), wait: 2 * time.Hour, says: "of StorageClass c"},
-		"class without wait": {class: class("0")},
-		"class is gone":      {wait: 3 * time.Hour, says: "of PersistentVolume pv"},
-		"no copy":            {edit: noCopy, wait: time.Hour, says: "--delete-delay"},
+		"flag": {
+			class: fixture.Class("c").Obj(), edit: copyOf("59m"),
+			wait: time.Hour, says: "at 2026-01-02T04:00:00Z, 1h0m0s after its release (--delete-delay)",
+		},
+		"copy of the flag":       {edit: copyOf("60m"), wait: time.Hour, says: "--delete-delay"},
+		"class is created again": {class: fixture.Class("c").Obj(), wait: 3 * time.Hour, says: "of PersistentVolume pv"},
+		"copy is no duration":    {class: fixture.Class("c").Obj(), edit: copyOf("7d"), wait: -1, says: `of PersistentVolume pv is "7d"`},
+		"class":                  {class: class("2h"), wait: 2 * time.Hour, says: "of StorageClass c"},
+		"class without wait":     {class: class("0")},
+		"class is gone":          {wait: 3 * time.Hour, says: "of PersistentVolume pv"},
+		"no copy":                {edit: noCopy, wait: time.Hour, says: "--delete-delay"},
 		"no time": {
 			edit: func(pv *corev1.PersistentVolume) { pv.Status.LastPhaseTransitionTime = nil },
 			wait: 190 * time.Minute, says: "was seen",

@@ -162,11 +162,21 @@ func checkUnshared(f DeletionFacts, _ Settings, _ Translator, d *Deletion) error
 // ErrClaimExists means that a PersistentVolume is in the phase Released although its claim exists.
 var ErrClaimExists = errors.New("the volume is not deleted while its claim exists")
 
-// CheckUnclaimed returns ErrClaimExists if the claim may use the volume. claim is the one with the name in claimRef; nil
-// for none. The phase Released does not tell: it lags behind when claimRef is pointed to another claim.
+// CheckUnclaimed returns ErrClaimExists if the claim may use the volume, or asks for it by name. claim is the one with
+// the name in claimRef; nil for none. The phase Released does not tell: it lags behind when claimRef is pointed to
+// another claim.
 func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) error {
-	if claim == nil || pv.Spec.ClaimRef == nil || claim.UID != pv.Spec.ClaimRef.UID {
+	if claim == nil || pv.Spec.ClaimRef == nil {
 		return nil
+	}
+	if claim.UID != pv.Spec.ClaimRef.UID {
+		if claim.Spec.VolumeName != pv.Name {
+			return nil
+		}
+		// A claim from a backup has a new UID, so Kubernetes does not bind it. Its user wants the data back.
+		return fmt.Errorf("%w: claim %s/%s was created again and asks for PersistentVolume %s. To bind the two, run: "+
+			`kubectl patch pv %[4]s --type=merge -p '{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'`,
+			ErrClaimExists, claim.Namespace, claim.Name, pv.Name)
 	}
 	// A claim that got another volume while this one was created for it has never used it, and never can.
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name

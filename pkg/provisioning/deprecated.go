@@ -54,3 +54,8 @@ func (d Deletion) CheckUnshared(pvs []*corev1.PersistentVolume, unsavedPV string
 //
 // Deprecated: use EventUnboundPVDeleted, which names the volume.
 func EventVolumeKept() Event { return EventUnboundPVDeleted("") }
+
+// EventAttached is for a volume that cannot be deleted until it is detached.
+//
+// Deprecated: use EventDeletionWaits.
+func EventAttached(err error) Event { return EventDeletionWaits(err) }

@@ -105,11 +105,6 @@ func EventNoSecret(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Secondary: true, Message: err.Error()}
 }
 
-// EventAttached is for a volume that cannot be deleted until it is detached.
-func EventAttached(err error) Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: err.Error()}
-}
-
 // EventUnboundPVDeleted reports a volume whose PersistentVolume is deleted without a claim.
 func EventUnboundPVDeleted(handle string) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(

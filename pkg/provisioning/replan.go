@@ -26,7 +26,8 @@ const (
 	topologyOutdated
 )
 
-// Replan returns the input for an open operation whose claim lives and has a class. The volume keeps its recorded name.
+// Replan returns the input for an open operation whose claim lives and has a class. The volume keeps the name in
+// recorded; if that is empty, it gets the name that the flags give it now.
 func Replan(recorded *Plan, f Facts, s Settings) Observed {
 	in := Observed{
 		SelectedNode: f.SelectedNode, NodeGone: errors.Is(f.RequirementErr, topology.ErrNodeGone),

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 )
 
 // ReportReason is why an administrator should look for a volume. The values are labels of metrics, and API.
@@ -25,7 +27,7 @@ const (
 	ReportUnrecorded ReportReason = "unrecorded"
 	// ReportRetained: the PersistentVolume of an orphaned operation stays, because its class says Retain.
 	ReportRetained ReportReason = "retained"
-	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory of a retained one.
+	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory of another claim.
 	ReportShared ReportReason = "shared"
 	// ReportKept: a PersistentVolume without a claim is deleted, and its volume is kept.
 	ReportKept ReportReason = "kept"
@@ -36,11 +38,15 @@ var ErrUnattended = errors.New("another provisioner may have served the claim me
 
 // LookFor returns the report for an operation that ends although its volume may exist.
 func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
+	unless := "unless a PersistentVolume has it"
+	if directory.ReusedBy(plan.Request.GetParameters()) != "" {
+		unless += ", and unless another claim has that directory"
+	}
 	return Report{Plan: plan, Reason: reason, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"Driver %s may have a volume %q without a PersistentVolume. Look for it in the storage system and delete it there unless a PersistentVolume has it. Its operation has ended: %s",
-			m.Driver, plan.VolumeName(), cause),
+			"Driver %s may have a volume %q without a PersistentVolume. Look for it in the storage system and delete it there %s. Its operation has ended: %s",
+			m.Driver, plan.VolumeName(), unless, cause),
 	}}
 }
 

@@ -3,8 +3,6 @@ package provisioning
 import (
 	"errors"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -12,6 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -28,58 +27,44 @@ type Volume struct {
 	PV    *corev1.PersistentVolume
 	// Delayed reports that PV waits for its delete delay.
 	Delayed bool
+	// Directory is that of PV, or the one that the request asks for. lookup.Reader.VolumeOf sets it.
+	Directory directory.Directory
 }
 
-// NamesClaim reports whether the handle contains the name of the claim, outside the name of the volume. Only then can
-// a volume with another handle have the same data.
+// NamesClaim reports whether the handle contains the name of the claim, outside the name of the volume.
 func (v Volume) NamesClaim() bool {
 	return v.Claim.Name != "" && strings.Contains(v.Handle, v.Claim.Name) &&
 		strings.Contains(strings.ReplaceAll(v.Handle, v.Name, "\x00"), v.Claim.Name)
 }
 
-// SharesData reports whether deleting v may erase the data of other: they have the same handle, or the same directory,
-// because a class names that after the claim. The second rule is narrow on purpose: most drivers give a claim that is
-// created again a volume of its own, and the deletion of the old one must not wait.
+// SharesData reports whether deleting v may erase the data of other: they have the same handle, or the same directory.
+// Unless both directories are known, that is guessed from a class that names the directory after the claim. The guess
+// is narrow on purpose: most drivers give a claim that is created again a volume of its own, and the deletion of the
+// old one must not wait.
 func (v Volume) SharesData(other Volume) bool {
-	if v.Handle == other.Handle {
+	switch {
+	case v.Handle != "" && v.Handle == other.Handle, v.Directory.Same(other.Directory):
 		return true
+	case v.Directory.Differs(other.Directory), v.Claim.Name == "", v.Claim != other.Claim:
+		return false
 	}
-	return v.Claim == other.Claim && v.NamesClaim() && (other.Handle == "" || other.NamesClaim()) &&
-		(mayPlaceByClaimName(v.Class) || mayPlaceByClaimName(other.Class))
+	classMayTell := directory.MayFollowClaimName(v.classAtCreation()) || directory.MayFollowClaimName(other.classAtCreation())
+	return classMayTell && v.mayBeNamedAfterClaim() && other.mayBeNamedAfterClaim()
 }
 
-var (
-	placeholder = regexp.MustCompile(`\$\{[^}]*\}|\{\{.*?\}\}`)
-	// These match spellings such as ${pvc.metadata.name}, {{ .PVCName }} and csi.storage.k8s.io/pvc/name.
-	ofClaimName = regexp.MustCompile(`(?i)(pvc|claim)[._/-]?(metadata\.)?name\b`)
-	ofUniqueID  = regexp.MustCompile(`(?i)(pv|volume)[._/-]?(metadata\.)?name\b|(pvc|claim)[._/-]?(metadata\.)?uid\b`)
-	// olderSecretKey matches the reserved parameters that lack the reserved prefix.
-	olderSecretKey = regexp.MustCompile(`^csi[A-Za-z]+SecretName(space)?$`)
-)
-
-// mayPlaceByClaimName reports whether the class has a parameter that is the same for all claims of one name. A class
-// that is gone may have had one.
-func mayPlaceByClaimName(class *storagev1.StorageClass) bool {
-	if class == nil {
-		return true
-	}
-	for key, value := range class.Parameters {
-		if strings.HasPrefix(key, wellknown.ReservedPrefix) || olderSecretKey.MatchString(key) {
-			continue
-		}
-		found := placeholder.FindAllString(value, -1)
-		if slices.ContainsFunc(found, ofClaimName.MatchString) && !slices.ContainsFunc(found, ofUniqueID.MatchString) {
-			return true
-		}
-	}
-	return false
+// mayBeNamedAfterClaim reports whether the handle leaves it possible that the directory has the name of the claim.
+func (v Volume) mayBeNamedAfterClaim() bool {
+	beingCreated := v.Handle == "" && v.PV == nil
+	return beingCreated || v.NamesClaim() || directory.HiddenBehindHandle(v.Handle, v.classAtCreation())
 }
 
-// CheckUnused is the check before every DeleteVolume. It returns an error if one of the others may need the data of
+func (v Volume) classAtCreation() *storagev1.StorageClass { return directory.ClassOf(v.PV, v.Class) }
+
+// CheckUnused is a part of the check before every DeleteVolume. It returns an error if one of the others may need the data of
 // the doomed volume. They may include that volume itself, and volumes that have nothing to do with it.
 //
 // The error is a *RetainedError if the volume has a PersistentVolume that must go without it, and ErrVolumeInUse if it
-// has none and its handle is another one's. After any other error the deletion waits.
+// has none and its handle or its known directory is another one's. After any other error the deletion waits.
 func CheckUnused(doomed Volume, others []Volume) (wait error) {
 	var retained error
 	for _, other := range others {
@@ -90,6 +75,8 @@ func CheckUnused(doomed Volume, others []Volume) (wait error) {
 		switch {
 		case doomed.PV == nil && sameHandle:
 			return InUseBy(other.Name, doomed.Handle)
+		case doomed.PV == nil && other.PV != nil && doomed.Directory.Same(other.Directory):
+			return fmt.Errorf("%w: %q has the directory of PersistentVolume %s", ErrVolumeInUse, doomed.Handle, other.Name)
 		case doomed.PV != nil && other.isRetained() && sameHandle:
 			return &RetainedError{handle: doomed.Handle, pv: other.Name}
 		case doomed.PV != nil && other.isRetained():
@@ -113,8 +100,7 @@ func (v Volume) isRetained() bool {
 // sharing says that the volume with the handle has the data of a PersistentVolume.
 func sharing(handle, pv string, samePlace bool) string {
 	if samePlace {
-		return fmt.Sprintf("volume %q is named after its claim, so it may have the same directory as PersistentVolume %s",
-			handle, pv)
+		return fmt.Sprintf("volume %q may have the same directory as PersistentVolume %s", handle, pv)
 	}
 	return fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", handle, pv)
 }

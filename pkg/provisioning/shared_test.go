@@ -9,6 +9,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -32,7 +33,7 @@ func TestClassesThatShareAPlace(t *testing.T) {
 		{wellknown.DeprecatedParamNodeStageSecretName, "${pvc.name}", false},
 	} {
 		class := &storagev1.StorageClass{Parameters: map[string]string{tc.key: tc.value}}
-		if got := mayPlaceByClaimName(class); got != tc.want {
+		if got := directory.MayFollowClaimName(class); got != tc.want {
 			t.Errorf("%s: %s: got %t", tc.key, tc.value, got)
 		}
 	}

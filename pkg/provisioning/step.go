@@ -248,6 +248,8 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 	case PVExists:
 		actions := []Action{EndOperation{m.holdUntil(s.Operation)}, ReleaseSource{s.Plan}, Requeue{Delay: DelayExactly}}
 		return Saved{Claim: s.Plan.Claim, PV: in.Name}, actions
+	case VolumeInUse: // the directory is deleted with that PersistentVolume, so nothing leaks
+		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
 	case OperationEnded:
 		return nil, m.operationEnded(in, s.Operation, "")
 	case Stuck:
@@ -268,7 +270,8 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 	case PVRefused:
 		return m.refused(s, in, now)
 	case VolumeInUse:
-		next, actions := m.failed(Failed{Claim: s.Plan.Claim, Err: outcome.With(outcome.Failed, in.Err)}, s.Plan, now)
+		err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
+		next, actions := m.failed(Failed{Claim: s.Plan.Claim, Err: err}, s.Plan, now)
 		return next, append(actions, ReleaseSource{s.Plan})
 	case VolumeExtra:
 		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)

@@ -4,5 +4,6 @@ package wellknown
 const AnnLastHolder = "provisioner.storage.kubernetes.io/last-holder"
 
 // AnnDeleteDelay on a StorageClass is how long its released volumes are kept before they are deleted, in place of
-// --delete-delay. New PersistentVolumes get a copy, which applies when the class is gone.
+// --delete-delay. New and waiting PersistentVolumes get a copy. If the class has none, the longer of the copy and the
+// flag applies.
 const AnnDeleteDelay = "provisioner.storage.kubernetes.io/delete-delay"

@@ -21,19 +21,21 @@ const eventTTL = time.Hour
 // announceDelay records when the volume will be deleted, unless an earlier process has. It is silent about a release
 // that is older than any event can be: a restart would else cost a request for each volume that waits.
 func (c *Controller) announceDelay(
-	ctx context.Context, pv *corev1.PersistentVolume, delay provisioning.DeletionDelay, protected bool,
+	ctx context.Context, pv *corev1.PersistentVolume, delay provisioning.DeletionDelay, event provisioning.Event,
 ) {
-	if delay.Err != nil {
-		return // awaitDelay has warned
+	s := c.states.get(pv.UID)
+	if s.announced == event.Message {
+		return
 	}
-	event := provisioning.EventDelayed(pv.Name, delay, protected)
-	if s := c.states.get(pv.UID); s.foundReleased && s.reportedWait == "" && !delay.FromSeen {
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
+	if s.foundReleased && s.announced == "" && !delay.FromSeen {
 		released := delay.Until.Add(-delay.Duration)
 		if s.releaseSeen.Sub(released) > eventTTL || c.earlierEvents.has(ctx, c.background, pv.UID, event) {
-			c.states.update(pv.UID, pv.Name, func(s *state) { s.reportedWait = event.Message })
+			return
 		}
 	}
-	c.reportWait(ctx, pv, event)
+	c.events.Record(pv, event)
+	klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 }
 
 // earlierEvents has the events about waiting deletions that existed at the first call of has. Safe for concurrent use.

@@ -1,14 +1,18 @@
 package deleter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
@@ -16,6 +20,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -64,7 +70,20 @@ type Operations interface {
 	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
 }
 
-// Config describes a Controller. All fields are required.
+// cloneOperations is a Creations that knows which volumes are being copied, as provisioner.Controller does.
+type cloneOperations interface {
+	// AwaitRecords returns when the operations of earlier processes are read, when that is given up, or when ctx ends.
+	AwaitRecords(ctx context.Context)
+	// Clones returns the operations that copy the volume of a claim. released is when that volume was released.
+	Clones(source *corev1.ObjectReference, released time.Time) []guard.Clone
+}
+
+// claimEvents are Informers that also watch claims, as cluster.Informers do.
+type claimEvents interface {
+	OnClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
+}
+
+// Config describes a Controller. All fields but Pod are required.
 type Config struct {
 	*shared.Parts
 	Informers Informers
@@ -73,6 +92,8 @@ type Config struct {
 	// Workers is the number of PersistentVolumes that are processed concurrently (--delete-threads). Zero disables
 	// deletion.
 	Workers int
+	// Pod, optional, is that of this process. It gets warnings that would be hard to find on PersistentVolumes.
+	Pod *corev1.ObjectReference
 }
 
 // Controller deletes volumes. Create it with New.
@@ -90,14 +111,20 @@ type Controller struct {
 	withMigrated func(ctx context.Context, migrated bool) context.Context
 	creations    Creations
 	operations   Operations
+	clones       cloneOperations // creations, if it is one
+	recordsRead  atomic.Bool     // clones.AwaitRecords has returned
 	locks        *loop.Locks
+	deletions    *deletions.Tracker
+	workers      int
 
+	pod      *corev1.ObjectReference // nil if it is not known
 	events   *events.Recorder
 	observer shared.Observer
 	tracer   *trace.Tracer
 	metrics  *metrics
 
 	earlierEvents earlierEvents
+	backlog       backlog
 
 	states states
 	queue  *loop.Loop[string] // names of PersistentVolumes to delete
@@ -132,9 +159,14 @@ func New(cfg Config) (*Controller, error) {
 		events:       cfg.Events,
 		observer:     cfg.Observer,
 		tracer:       cfg.Tracer,
+		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
+		workers:      cfg.Workers,
+		pod:          cfg.Pod,
+		backlog:      backlog{changed: make(chan struct{}, 1)},
 	}
+	c.clones, _ = cfg.Creations.(cloneOperations)
 	var err error
-	if c.metrics, err = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf); err != nil {
+	if c.metrics, err = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.countPolled); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
@@ -172,6 +204,14 @@ func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.finalizerQueue.Forget(pv.Name)
 	c.events.Forget(pv.UID)
 	c.states.forget(pv.UID)
+	c.deletions.Forget(pv.UID)
+}
+
+// tellPod records the event on the pod of this process, if that is known.
+func (c *Controller) tellPod(event provisioning.Event) {
+	if c.pod != nil {
+		c.events.Record(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.pod.Namespace, Name: c.pod.Name, UID: c.pod.UID}}, event)
+	}
 }
 
 // forgetDeleted calls forget if the cache does not have pv any more: its delete event may have come while a worker was
@@ -191,13 +231,19 @@ func (c *Controller) Run(stop, work context.Context) error {
 	_, errClass := c.informers.OnClass(c.onClass)
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
 	_, errPV := c.informers.OnPV(c.onPV)
-	if err := errors.Join(errClass, errAttachment, errPV); err != nil {
+	var errClaim error
+	if claims, ok := c.informers.(claimEvents); ok {
+		_, errClaim = claims.OnClaim(c.onClaim)
+	}
+	if err := errors.Join(errClass, errAttachment, errPV, errClaim); err != nil {
 		return fmt.Errorf("deleter: %w", err)
 	}
 	var workers sync.WaitGroup
 	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
 	workers.Go(func() { c.finalizerQueue.Run(stop, stop, c.syncFinalizer) }) // its requests are canceled: the next process repeats them
 	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
+	workers.Go(func() { c.awaitRecords(stop) })
+	workers.Go(func() { loop.Restart(stop, "delayed volumes", c.watchBacklog) })
 	<-stop.Done()
 	lastTry, cancel := context.WithTimeout(work, removalGrace)
 	defer cancel()
@@ -212,6 +258,20 @@ func (c *Controller) Run(stop, work context.Context) error {
 	return nil
 }
 
+// awaitRecords queues the released PersistentVolumes again when the operations of earlier processes are known.
+func (c *Controller) awaitRecords(ctx context.Context) {
+	if c.clones == nil {
+		return
+	}
+	if c.clones.AwaitRecords(ctx); ctx.Err() != nil {
+		return
+	}
+	c.recordsRead.Store(true)
+	for _, name := range c.states.where(func(s state) bool { return s.awaitsRecords }) {
+		c.queue.Add(name)
+	}
+}
+
 // finish removes the PersistentVolume with that name if its volume is deleted.
 func (c *Controller) finish(ctx context.Context, name string) {
 	if pv := c.cache.PV(name); pv != nil && c.states.get(pv.UID).halfDone() {
@@ -224,11 +284,11 @@ func (c *Controller) finish(ctx context.Context, name string) {
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	if now == nil {
 		c.forget(old)
-		c.queueSharing(old)
+		c.queueSharing(old, false)
 		return
 	}
-	if now.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
-		c.queueSharing(now)
+	if retains(now) && (old == nil || !retains(old)) {
+		c.queueSharing(now, true)
 	}
 	if c.reader.HandleOf(now) != "" { // also if another provisioner deletes it: ours may share its volume
 		c.noteRelease(old, now)
@@ -246,13 +306,28 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 }
 
-// queueSharing queues the released PersistentVolumes that have the volume of pv, and so wait for it. After their
-// backoff a pv that retains the volume might be gone already.
-func (c *Controller) queueSharing(pv *corev1.PersistentVolume) {
-	for _, other := range c.reader.Sharing(c.reader.VolumeOf(pv)) {
-		if other.Name != pv.Name && volume.ShouldDelete(other.PV) {
+func retains(pv *corev1.PersistentVolume) bool {
+	return pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+}
+
+// queueSharing queues the released PersistentVolumes that have the data of pv, and so wait for it. Those that wait for
+// their own delay are queued only if pv now retains the data: at the end of the delay it might be gone already.
+func (c *Controller) queueSharing(pv *corev1.PersistentVolume, retained bool) {
+	for _, other := range c.reader.ReleasedSharing(c.reader.VolumeOf(pv)) {
+		if other.Name != pv.Name && (retained || !c.states.get(other.PV.UID).hasTimer) {
 			c.queue.Add(other.Name)
 		}
+	}
+}
+
+// onClaim queues a released PersistentVolume when a claim that asks for it by name comes or goes.
+func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
+	claim := cmp.Or(now, old)
+	if isUpdate := old != nil && now != nil; isUpdate || claim.Spec.VolumeName == "" {
+		return
+	}
+	if pv := c.cache.PV(claim.Spec.VolumeName); pv != nil && volume.ShouldDelete(pv) && pv.Spec.ClaimRef.UID != claim.UID {
+		c.queue.Add(pv.Name)
 	}
 }
 

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -19,11 +22,23 @@ import (
 // noteRelease remembers when a release was first seen, if the PersistentVolume does not tell, and whether it was before
 // this process saw the object. old is nil for a new one.
 func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
-	if !volume.ShouldDelete(now) || old != nil && volume.ShouldDelete(old) && old.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID {
+	wasReleased := old != nil && volume.ShouldDelete(old)
+	switch {
+	case !volume.ShouldDelete(now):
+		if wasReleased {
+			c.deletions.Forget(now.UID)
+		}
 		return
+	case wasReleased && old.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID:
+		return
+	}
+	// An earlier process cannot be deleting a volume that is released only now. Without workers, none is ever deleted.
+	if isNew := old != nil && c.cache.CaughtUp(cluster.PVs); isNew || c.workers == 0 {
+		c.deletions.Idle(now.UID)
 	}
 	c.states.update(now.UID, now.Name, func(s *state) {
 		s.releaseSeen, s.foundReleased, s.standing = time.Now(), old == nil, inProgress
+		s.leaving, s.backlogReported, s.announced, s.reportedWait = false, false, "", ""
 	})
 }
 
@@ -33,46 +48,48 @@ func (c *Controller) delayOf(pv *corev1.PersistentVolume) provisioning.DeletionD
 	return c.settings.DeletionDelay(pv, class, cmp.Or(c.states.get(pv.UID).releaseSeen, time.Now()))
 }
 
-// awaitDelay reports whether the deletion waits for the delete delay of pv, or for that of a PersistentVolume with its
-// data, and the result for the key if so. It reads only caches.
-func (c *Controller) awaitDelay(ctx context.Context, pv *corev1.PersistentVolume) (next loop.Result, waits bool) {
-	s := c.states.update(pv.UID, pv.Name, func(s *state) { // first: the class may change while it is read
-		s.class, s.hasTimer, s.backingOff = storagehelpers.GetPersistentVolumeClass(pv), false, false
-	})
-	if s.volume != volumeExists || c.reader.OnOtherNode(pv) {
-		return loop.Done(), false
+// releasedAt returns when pv was released or, if it does not tell, when this process saw that.
+func (c *Controller) releasedAt(pv *corev1.PersistentVolume) time.Time {
+	if at := pv.Status.LastPhaseTransitionTime; !at.IsZero() {
+		return at.Time
 	}
-	doomed := c.reader.VolumeOf(pv)
-	delay, shared := c.delayOf(pv), provisioning.CheckUnused(doomed, c.withDelays(c.reader.Sharing(doomed)))
-	_, retained := errors.AsType[*provisioning.RetainedError](shared)
-	switch {
-	case retained: // The volume stays. After the delay, the PersistentVolume that says so might be gone.
-	case delay.Err != nil:
-		c.setStanding(pv, failing)
-		c.reportWait(ctx, pv, provisioning.EventDelayed(pv.Name, delay, false))
-		c.finalizerQueue.Add(pv.Name)
-		return loop.Done(), true
-	case delay.Holds(time.Now()):
-		c.states.update(pv.UID, pv.Name, func(s *state) { s.standing, s.hasTimer = delayed, true })
-		c.finalizerQueue.Add(pv.Name)
-		return loop.RequeueAfter(time.Until(delay.Until)), true
-	case errors.Is(shared, provisioning.ErrDelayed):
-		c.setStanding(pv, delayed)
-		c.reportWait(ctx, pv, provisioning.EventDeletionWaits(shared))
-		return loop.Done(), true // the end of the other one queues it
-	}
-	if s.standing == delayed {
-		c.setStanding(pv, inProgress)
-	}
-	return loop.Done(), false
+	return cmp.Or(c.states.get(pv.UID).releaseSeen, time.Now())
 }
 
-// withDelays sets Delayed with what this process knows of the times of releases.
-func (c *Controller) withDelays(volumes []provisioning.Volume) []provisioning.Volume {
-	for i, v := range volumes {
-		volumes[i].Delayed = v.Delayed && c.delayOf(v.PV).Holds(time.Now())
+// protectDelayed gives a PersistentVolume that waits for its delete delay the finalizer, so that deleting it deletes the
+// volume, and a copy of the delay, so that the wait outlasts its class and the flag. Only then the event promises a time.
+func (c *Controller) protectDelayed(
+	ctx context.Context, pv *corev1.PersistentVolume, delay provisioning.DeletionDelay,
+) (next loop.Result) {
+	hasFinalizer, hasCopy := slices.Contains(pv.Finalizers, wellknown.FinalizerPV), hasCopyOf(pv, delay)
+	if !hasFinalizer || !hasCopy {
+		var err error
+		next, err = c.changeFinalizer(ctx, pv, volume.AddFinalizer, delay.Value)
+		switch {
+		case err == nil:
+			hasFinalizer, hasCopy = true, true
+		case !apierrors.IsForbidden(err) && !errors.Is(err, cluster.ErrNotGranted):
+			return next
+		}
 	}
-	return volumes
+	if delay.Err != nil { // wait has warned
+		return next
+	}
+	event := provisioning.EventDelayed(pv.Name, delay, hasFinalizer)
+	if !hasCopy {
+		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
+			"the delay cannot be recorded in the PersistentVolume without the right to patch it"
+	}
+	c.announceDelay(ctx, pv, delay, event)
+	return next
+}
+
+// hasCopyOf reports whether the annotation of pv says the same as the delay, or cannot be made to.
+func hasCopyOf(pv *corev1.PersistentVolume, delay provisioning.DeletionDelay) bool {
+	value := pv.Annotations[wellknown.AnnDeleteDelay]
+	duration, err := time.ParseDuration(value)
+	sameDuration := err == nil && delay.Err == nil && duration == delay.Duration
+	return sameDuration || value == delay.Value || delay.Value == ""
 }
 
 // onClass queues the released PersistentVolumes whose delay the class has changed.

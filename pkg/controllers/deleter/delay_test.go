@@ -58,7 +58,7 @@ func TestDelayCountsFromTheReleaseAndCostsNoRequest(t *testing.T) {
 		untimed.Finalizers = nil
 		w.add(releasedAgo(released("old"), 20*time.Hour), releasedAgo(released("recent"), time.Minute), untimed)
 		w.start()
-		w.wantRequests(1, "patch", "persistentvolumes") // the finalizer of untimed
+		w.wantRequests(3, "patch", "persistentvolumes") // the copies of the delay, and with one the finalizer of untimed
 		w.client.ClearActions()
 		w.pass(4*time.Hour - time.Second)
 		if actions := w.client.Actions(); len(actions) != 0 {
@@ -93,7 +93,9 @@ func TestDelayFollowsTheClass(t *testing.T) {
 
 		w.check(w.client.Tracker().Delete(classes, "", "c"))
 		w.pass(day)
-		w.wantCallsAt(30 * time.Hour)
+		w.add(fixture.Class("c").Obj()) // an operator program creates it again, without the annotation
+		w.pass(10 * day)
+		w.wantCallsAt(100 * time.Hour)
 	})
 }
 
@@ -136,7 +138,7 @@ func TestDelayIsConfirmedWithTheAPIServer(t *testing.T) {
 		w.start()
 		w.pass(time.Hour)
 		w.wantCalls(0)
-		w.wantGauges(0, 0)
+		w.wantGauges(1, 0)
 	})
 }
 

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -19,18 +19,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-const (
-	// quietWait is how long a deletion waits for a CreateVolume operation without an event. Short waits are normal.
-	quietWait = 5 * time.Second
-	// removalGrace is how long a stop waits for the removal of a PersistentVolume. The next process can do that as well.
-	removalGrace = 5 * time.Second
-)
+// removalGrace is how long a stop waits for the removal of a PersistentVolume. The next process can do that as well.
+const removalGrace = 5 * time.Second
 
-var (
-	errLocked   = errors.New("the deletion waits for another call of the driver for a volume of this name")
-	errRecorded = errors.New("the deletion waits until the CreateVolume operation of the volume has ended and its Lease " +
-		`is cleared: a call that got no answer could create the volume again; see "csi-provisioner operations"`)
-)
+var errLocked = errors.New("the deletion waits for another call of the driver for a volume of this name")
 
 // sync deletes the PersistentVolume with that name and its volume, if it is released and its reclaim policy is Delete.
 func (c *Controller) sync(ctx context.Context, name string) loop.Result {
@@ -40,11 +32,23 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	}
 	defer c.forgetDeleted(pv)
 	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
-	if !volume.ShouldDelete(pv) {
+	if !volume.ShouldDelete(pv) || c.reader.OnOtherNode(pv) {
 		return loop.Done()
 	}
-	if next, waits := c.awaitDelay(ctx, pv); waits {
-		return next
+	s := c.states.update(pv.UID, pv.Name, func(s *state) { // first: the class may change while it is read
+		s.class, s.hasTimer, s.backingOff = storagehelpers.GetPersistentVolumeClass(pv), false, false
+		s.awaitsRecords = !c.recordsRead.Load()
+		s.leaving = s.leaving && s.object == finalizerRemoved // each attempt decides anew
+	})
+	// The state is dropped after pv has left the cache. So s is complete if the cache still has pv after s was read.
+	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
+		return loop.Done()
+	}
+	// A wait that the caches show costs neither a lock nor a request.
+	if s.volume == volumeExists {
+		if v := guard.Judge(c.cachedFacts(pv)); v.Waits() {
+			return c.wait(ctx, pv, v)
+		}
 	}
 	release, ok := c.locks.Try(func() { c.queue.Add(name) }, c.settings.LockNames(pv)...)
 	if !ok {
@@ -58,60 +62,109 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 // delete deletes the volume, once, and then the PersistentVolume. The caller holds the lock of the volume.
 func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	s := c.states.get(pv.UID)
-	// The state is dropped after pv has left the cache. So s is complete if the cache still has pv after s was read.
-	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
+	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil { // a stop may have finished it before the lock
 		return loop.Done()
 	}
-	if s.volume != volumeDeleted && !c.operationEnded(pv) {
-		return c.await(ctx, pv, errRecorded)
+	var cached guard.Verdict
+	if s.volume == volumeExists {
+		recorded := !c.operationEnded(pv)
+		f := c.cachedFacts(pv)
+		f.Recorded = recorded
+		if cached = guard.Judge(f); cached.Waits() {
+			return c.wait(ctx, pv, cached)
+		}
+	}
+	if s.standing == delayed {
+		c.setStanding(pv, inProgress)
 	}
 	ctx, span := c.startSpan(ctx, pv)
 	defer span.End()
-	if s.volume == volumeKept {
-		return c.removeWithoutVolume(ctx, pv)
+	switch s.volume {
+	case volumeKept:
+		return c.removeAgain(ctx, pv)
+	case volumeDeleted:
+		return c.removeDeleted(ctx, pv, time.Now())
+	case volumeExists:
 	}
+	return c.confirmAndAct(ctx, pv, cached)
+}
+
+// confirmAndAct asks the guards again with the objects of the API server, and carries out that verdict.
+func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVolume, cached guard.Verdict) loop.Result {
 	start := time.Now()
-	if s.volume == volumeExists {
-		err := c.deleteVolume(ctx, pv)
-		if retained, ok := errors.AsType[*provisioning.RetainedError](err); ok {
-			c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeKept })
-			if retained.SamePlace() {
-				c.operations.ReportPV(ctx, pv, provisioning.ReportShared, provisioning.EventSharedPlace(retained))
-			} else {
-				c.events.Record(pv, provisioning.EventRetained(retained))
-			}
-			klog.FromContext(ctx).Info("Removing the PersistentVolume without its volume", "reason", retained.Error())
-			return c.removeWithoutVolume(ctx, pv)
-		}
-		if err != nil {
-			return c.handleVolumeError(ctx, pv, err)
-		}
-		s = c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeDeleted })
-		c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
+	reading, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	var live guard.Facts
+	call, err := c.prepare(reading, pv, cached.Action == guard.Delete)
+	if err == nil {
+		live, err = c.liveFacts(reading, pv, cached.Holder)
 	}
+	if err != nil && reading.Err() != nil {
+		err = outcome.With(outcome.NotOurs, fmt.Errorf("left to the next process: %w", err))
+	}
+	if err != nil {
+		return c.handleVolumeError(ctx, pv, err)
+	}
+	switch v := guard.Judge(live); v.Action {
+	case guard.Ignore:
+		return loop.Done()
+	case guard.AwaitDelay, guard.AwaitCluster, guard.AwaitSidecar:
+		return c.wait(ctx, pv, v)
+	case guard.Keep:
+		return c.keep(ctx, pv, v)
+	case guard.HandOver:
+		return c.handOver(ctx, pv)
+	case guard.Delete:
+	}
+	if cached.Action != guard.Delete { // the holder has gone, and the other PersistentVolumes were not read
+		return c.retry(pv)
+	}
+	if next, deleted := c.deleteVolume(ctx, call); !deleted {
+		return next
+	}
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeDeleted })
+	c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
+	return c.removeDeleted(ctx, pv, start)
+}
+
+// deleteVolume calls the driver, unless the caches have learned of an obstacle while the API server was read. next is
+// the result for the key if the volume is not deleted.
+func (c *Controller) deleteVolume(ctx context.Context, call *call) (next loop.Result, deleted bool) {
+	pv := call.PV
+	var sent bool
+	var err error
+	c.deletions.Begin(pv.UID, c.reader.VolumeOf(pv))
+	defer func() { c.deletions.End(pv.UID, sent, err) }()
+	switch v := guard.Judge(c.cachedFacts(pv)); {
+	case v.Waits():
+		return c.wait(ctx, pv, v), false
+	case v.Action != guard.Delete: // a cache may delay a deletion, but not decide to keep the volume
+		return c.retry(pv), false
+	}
+	err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
+	if sent = deletions.WasSent(err); sent {
+		loop.ObserveCall(ctx, err)
+	}
+	switch {
+	case err == nil:
+		c.warnOfMissingSecret(ctx, call)
+		return loop.Done(), true
+	case sent && call.Note != "": // the missing secret is the likely cause
+		return c.handleVolumeError(ctx, pv, fmt.Errorf("%w (%s)", err, call.Note)), false
+	}
+	return c.handleVolumeError(ctx, pv, err), false
+}
+
+// removeDeleted removes the PersistentVolume of a deleted volume. start is when the attempt began.
+func (c *Controller) removeDeleted(ctx context.Context, pv *corev1.PersistentVolume, start time.Time) loop.Result {
 	removing, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
-	if err := c.removePV(removing, pv, s); err != nil {
+	if err := c.removePV(removing, pv, c.states.get(pv.UID)); err != nil {
 		return c.handlePVError(ctx, pv, err)
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })
 	c.metrics.deleted(pv, time.Since(start))
 	klog.FromContext(ctx).V(2).Info("Deleted volume and PersistentVolume")
-	return loop.Done()
-}
-
-// removeWithoutVolume removes a PersistentVolume whose volume another one retains.
-func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
-	ctx, cancel := loop.UntilStop(ctx, removalGrace)
-	defer cancel()
-	if _, err := c.confirmReleased(ctx, pv); err != nil {
-		return c.handleVolumeError(ctx, pv, err)
-	}
-	if err := c.removePV(ctx, pv, c.states.get(pv.UID)); err != nil {
-		return c.handleVolumeError(ctx, pv,
-			fmt.Errorf("the volume is kept, and the PersistentVolume cannot be removed yet: %w", err))
-	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })
 	return loop.Done()
 }
 
@@ -142,126 +195,26 @@ func (c *Controller) operationEnded(pv *corev1.PersistentVolume) bool {
 	return true
 }
 
-// deleteVolume calls the driver, if the API server confirms that the volume must be deleted.
-func (c *Controller) deleteVolume(ctx context.Context, pv *corev1.PersistentVolume) error {
-	reading, cancel := loop.UntilStop(ctx, 0)
-	defer cancel()
-	call, err := c.prepare(reading, pv)
-	if err != nil && reading.Err() != nil {
-		return outcome.With(outcome.NotOurs, fmt.Errorf("left to the next process: %w", err))
-	}
-	if err != nil {
-		return err
-	}
-	err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
-	if known, ok := errors.AsType[*outcome.Error](err); ok && known.Outcome == outcome.Unchanged {
-		return err // the call was not sent
-	}
-	loop.ObserveCall(ctx, err)
-	if err != nil && call.Note != "" {
-		return fmt.Errorf("%w (%s)", err, call.Note) // the missing secret is the likely cause
-	}
-	return err
-}
-
-// call is a deletion with the values of its secret.
-type call struct {
-	provisioning.Deletion
-	secrets map[string]string
-}
-
-// prepare plans the deletion, reads its secret and confirms it.
-func (c *Controller) prepare(ctx context.Context, pv *corev1.PersistentVolume) (*call, error) {
-	facts := c.reader.DeletionFacts(pv, "")
-	facts.SameHandle, facts.SamePlace = nil, nil // confirm reads them from the API server
-	d, _, err := provisioning.PlanDeletion(facts, c.settings, c.reader.Translator)
-	if err != nil {
-		return nil, err
-	}
-	next := &call{Deletion: d}
-	if err := c.readSecret(ctx, next); err != nil {
-		return nil, err
-	}
-	return next, c.confirm(ctx, d)
-}
-
-// readSecret sets the secret values of the call. If the secret does not exist or access to it is forbidden, it sets the
-// note instead: many drivers delete without it.
-func (c *Controller) readSecret(ctx context.Context, call *call) error {
-	logger := klog.FromContext(ctx)
-	if call.Note != "" {
-		logger.Info("Deleting without a secret", "reason", call.Note)
-	}
-	if call.Warning != nil {
-		c.events.Record(call.PV, provisioning.EventNoSecret(call.Warning))
-	}
-	ref := call.Secret
-	if ref == nil {
-		return nil
-	}
-	secret, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
-	switch {
-	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
-		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(ref.Namespace, ref.Name), "err", err)
-		call.Note = fmt.Sprintf("the call was made without secret %s/%s; restore it, or the access to it: %v",
-			ref.Namespace, ref.Name, err)
-	case err != nil:
-		return fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w",
-			ref.Name, ref.Namespace, call.PV.Name, err)
-	default:
-		call.secrets = cluster.SecretValues(secret)
-	}
-	return nil
-}
-
 // handleVolumeError reports why the volume was not deleted and returns when to try again.
 func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	if errors.Is(err, outcome.ErrPostponed) { // the leader lease was too old; the next attempt confirms the deletion again
 		return loop.RequeueAfter(0)
 	}
 	trace.Fail(ctx, err)
-	_, attached := errors.AsType[*lookup.AttachedError](err)
-	switch {
-	case outcome.Of(err) == outcome.NotOurs:
+	if outcome.Of(err) == outcome.NotOurs {
 		klog.FromContext(ctx).V(4).Info("Not deleting", "reason", err.Error())
 		return loop.Done()
-	case attached:
-		c.setStanding(pv, inProgress)
-		c.reportWait(ctx, pv, provisioning.EventAttached(err))
-	case errors.Is(err, provisioning.ErrClaimExists), errors.Is(err, provisioning.ErrDelayed):
-		c.setStanding(pv, inProgress)
-		c.reportWait(ctx, pv, provisioning.EventDeletionWaits(err))
-	default:
-		klog.FromContext(ctx).Error(err, "Cannot delete the volume",
-			"class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
-		c.metrics.failed(pv)
-		c.setStanding(pv, failing)
-		c.events.Record(pv, provisioning.EventDeleteFailed(err))
 	}
+	klog.FromContext(ctx).Error(err, "Cannot delete the volume",
+		"class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
+	c.metrics.failed(pv)
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing, s.reportedWait = failing, "" })
+	c.events.Record(pv, provisioning.EventDeleteFailed(err))
+	return c.retry(pv)
+}
+
+// retry returns the result for another attempt after the backoff.
+func (c *Controller) retry(pv *corev1.PersistentVolume) loop.Result {
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })
 	return loop.Requeue()
-}
-
-// await waits for something that queues the PersistentVolume when it ends, and reports it after quietWait.
-func (c *Controller) await(ctx context.Context, pv *corev1.PersistentVolume, cause error) loop.Result {
-	s := c.states.update(pv.UID, pv.Name, func(s *state) {
-		if s.waitingSince.IsZero() {
-			s.waitingSince = time.Now()
-		}
-	})
-	if left := quietWait - time.Since(s.waitingSince); left > 0 {
-		return loop.RequeueAfter(left)
-	}
-	c.reportWait(ctx, pv, provisioning.EventDeletionWaits(cause))
-	return loop.Wait()
-}
-
-// reportWait says what the deletion waits for, unless it said the same before. Waiting is not counted as a failure.
-func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume, event provisioning.Event) {
-	if c.states.get(pv.UID).reportedWait == event.Message {
-		return
-	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.reportedWait = event.Message })
-	c.events.Record(pv, event)
-	klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 }

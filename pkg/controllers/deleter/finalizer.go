@@ -103,33 +103,19 @@ func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result
 	if !c.recordCleared(klog.FromContext(ctx), pv) {
 		return loop.Requeue()
 	}
-	next, _ := c.changeFinalizer(ctx, pv, change)
-	return next
-}
-
-// protectDelayed gives a PersistentVolume that waits for its delete delay the finalizer, so that deleting it deletes the
-// volume, and then its event.
-func (c *Controller) protectDelayed(
-	ctx context.Context, pv *corev1.PersistentVolume, delay provisioning.DeletionDelay,
-) (next loop.Result) {
-	var err error
-	if !slices.Contains(pv.Finalizers, wellknown.FinalizerPV) {
-		next, err = c.changeFinalizer(ctx, pv, volume.AddFinalizer)
-	}
-	if err == nil || apierrors.IsForbidden(err) || errors.Is(err, cluster.ErrNotGranted) {
-		c.announceDelay(ctx, pv, delay, err == nil)
-	}
+	next, _ := c.changeFinalizer(ctx, pv, change, "")
 	return next
 }
 
 // changeFinalizer returns the result for the key, and why the finalizer is unchanged, which is already reported.
+// The same request writes the delete delay, unless that is empty.
 func (c *Controller) changeFinalizer(
-	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange,
+	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, deleteDelay string,
 ) (loop.Result, error) {
 	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
 	err := c.pvFinalizers.Write(ctx, c.background, cluster.FinalizerPatch{
 		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, Finalizer: wellknown.FinalizerPV,
-		Remove: change == volume.RemoveFinalizer,
+		Remove: change == volume.RemoveFinalizer, DeleteDelay: deleteDelay,
 	})
 	deleted := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
 	switch {

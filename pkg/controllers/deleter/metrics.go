@@ -23,6 +23,7 @@ type metrics struct {
 // newMetrics registers the metrics. classesOf returns the class of each PersistentVolume with a standing.
 func newMetrics(
 	registerer prometheus.Registerer, class func(string) *storagev1.StorageClass, classesOf func(standing) []string,
+	countPolled func() float64,
 ) (*metrics, error) {
 	m := &metrics{Metrics: libmetrics.New("controller")}
 	m.labels = series.New(series.Config{
@@ -45,6 +46,10 @@ func newMetrics(
 		registerer.Register(m.labels.Gauge("persistentvolume_delete_delayed",
 			"Released PersistentVolumes that wait for a delete delay, by StorageClass.",
 			func() []string { return classesOf(delayed) })),
+		registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Subsystem: "controller", Name: "persistentvolume_delete_delayed_polled",
+			Help: "PersistentVolumes that wait for their delete delay and cost kube-controller-manager a request every 15 seconds.",
+		}, countPolled)),
 	)
 }
 

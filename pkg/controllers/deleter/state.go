@@ -17,10 +17,14 @@ type state struct {
 	removalDenied bool // a missing permission prevents that the object is deleted or loses its finalizer
 	// awaitedClaim is the claim whose operation must end before the volume is deleted; empty if it has ended.
 	awaitedClaim types.UID
-	// waitingSince is when the deletion began to wait for a CreateVolume operation; zero if it never did.
+	// awaitsRecords is set if the last attempt began before the operations of earlier processes were known.
+	awaitsRecords bool
+	// waitingSince is when the deletion began to wait for other work of this process; zero if it never did.
 	waitingSince time.Time
 	// reportedWait is the message of the last event about what the deletion waits for.
 	reportedWait string
+	// leaving is set while the PersistentVolume is being removed and another one takes over its directory.
+	leaving bool
 	// backingOff is set while the next attempt waits for its delay after an error.
 	backingOff bool
 	standing   standing
@@ -32,6 +36,10 @@ type state struct {
 	foundReleased bool
 	// hasTimer is set while the queue has a timer for the end of the delete delay.
 	hasTimer bool
+	// announced is the message of the event with the end of the delay. backlogReported is set once an event says that too
+	// many volumes wait.
+	announced       string
+	backlogReported bool
 
 	// finalizerDenied is set while a missing permission prevents syncFinalizer from changing the finalizer. denialReported
 	// is set once an event says so.

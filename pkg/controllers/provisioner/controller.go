@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -70,6 +71,7 @@ type Controller struct {
 	retryStart time.Duration
 	retryMax   time.Duration
 	locks      *loop.Locks
+	deletions  *deletions.Tracker
 	claims     *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
 	unsaved    *loop.Loop[types.UID] // claims whose PersistentVolume is not saved; this queue has no Gate
 	// busyWorkers limits the workers and the tasks of a stop together to Workers.
@@ -123,6 +125,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		retryStart:   cfg.RetryStart,
 		retryMax:     cfg.RetryMax,
 		locks:        cfg.Locks,
+		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
 		recording:    cfg.Operations != nil && !cfg.Operations.ReadOnly,
 		settings:     settings,
 		machine:      provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},

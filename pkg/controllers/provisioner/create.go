@@ -13,6 +13,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -122,6 +123,10 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) (created provision
 		failed.Call.Outcome = outcome.Of(failed.Err)
 		return created, failed
 	}
+	if failed.Err = c.checkNotDeleted(p, resp.GetVolume().GetVolumeId()); failed.Err != nil {
+		failed.Call.Outcome = outcome.Of(failed.Err)
+		return created, failed
+	}
 	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)
 	if err == nil {
 		c.warnIfUnreachable(p, pv, resp.GetVolume().GetAccessibleTopology())
@@ -166,12 +171,17 @@ func (c *Controller) cleanUp(
 func (c *Controller) deleteUnused(
 	ctx context.Context, plan *provisioning.Plan, handle string, secrets map[string]string,
 ) (called bool, err error) {
+	doomed := c.volumeOf(plan, handle)
+	var sent bool
+	c.deletions.Begin(plan.Claim.UID, doomed)
+	defer func() { c.deletions.End(plan.Claim.UID, sent, err) }()
 	for {
-		if err := c.checkUnused(ctx, handle, plan); err != nil {
+		if err := c.checkUnused(ctx, doomed, plan.Claim.UID); err != nil {
 			return false, err
 		}
 		err := c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: handle, Secrets: secrets})
 		if !errors.Is(err, outcome.ErrPostponed) || ctx.Err() != nil || c.mayCall() != nil {
+			sent = deletions.WasSent(err)
 			return true, err
 		}
 	}

@@ -82,10 +82,17 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.node)}
 	switch {
 	case in.Standing == provisioning.Orphaned:
+		if end := c.endOfOrphan(p); end != nil {
+			klog.FromContext(ctx).Info("Ending an orphaned operation, because another claim may use its directory",
+				"volume", recorded.VolumeName())
+			return c.step(ctx, p, end)
+		}
 		in.Changed = recorded.ClassChanged(class)
 	case in.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
-	case in.Standing == provisioning.Living && c.stillBlocked(ctx, s.Blocked, claim, class):
+	case c.needsNewName(s, claim):
+		recorded = withoutName(recorded)
+	case c.stillBlocked(ctx, s.Blocked, claim, class):
 		return loop.Requeue()
 	}
 
@@ -106,6 +113,24 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
 	}
 	return c.step(ctx, p, in)
+}
+
+// needsNewName reports whether the driver has refused the request of a living claim, and the flags give its volume
+// another name now. After any other answer the name stays, or a volume that has it could leak.
+func (c *Controller) needsNewName(s provisioning.Uncertain, claim *corev1.PersistentVolumeClaim) bool {
+	if !s.Calls.LastInvalid {
+		return false
+	}
+	name, err := c.settings.ClaimVolumeName(claim)
+	return err == nil && name != s.Plan.VolumeName()
+}
+
+// withoutName returns a copy of the plan for which provisioning.Replan chooses the name.
+func withoutName(plan *provisioning.Plan) *provisioning.Plan {
+	unnamed := *plan
+	unnamed.Request = provisioning.RequestWith(plan.Request, plan.Request.GetAccessibilityRequirements(), nil)
+	unnamed.Request.Name = ""
+	return &unnamed
 }
 
 // awaitNode keeps the open operation of a claim that waits for a node. In node deployment this node contends for it

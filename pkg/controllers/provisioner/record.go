@@ -16,6 +16,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// record is the last step before each call: it records the operation, unless the call has to wait.
+func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
+	if !c.mayUseDirectory(ctx, p) {
+		return provisioning.Withdrawn{}
+	}
+	if _, first := p.state.(provisioning.Beginning); first {
+		return c.recordOperation(ctx, p)
+	}
+	return c.recordChanges(ctx, p.operation())
+}
+
 // recordOperation records the new operation of the claim in a Lease, and waits for the write.
 func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.Input {
 	op, before := p.operation(), p.cached // the claim of the plan may be newer than the cache

@@ -85,6 +85,9 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	c.sources.onClaim(old, now)
 	if now == nil {
 		c.claims.Forget(old.UID)
+		if !provisioning.Outstanding(c.states.get(old.UID)) { // else the end of its operation does that
+			c.deletions.Forget(old.UID)
+		}
 		c.metrics.labels.Forget(old.UID)
 		if c.ownership != nil {
 			c.ownership.Forget(old.UID)
@@ -96,6 +99,9 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		}
 		c.forgetEvents(old.UID, state, nil)
 		return
+	}
+	if old == nil || old.UID != now.UID {
+		c.wakeOrphans(func(orphan provisioning.Volume) bool { return orphan.Claim == claimName(now) })
 	}
 	state := c.states.get(now.UID)
 	if now.Spec.VolumeName != "" {
@@ -131,6 +137,11 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 	pv := cmp.Or(now, old)
 	c.endForeignRecords(pv)
+	if now == nil {
+		c.onPVRemoved(pv)
+	} else {
+		c.wakeOrphans(func(orphan provisioning.Volume) bool { return c.reader.VolumeOf(pv).SharesData(orphan) })
+	}
 	if pv.Spec.ClaimRef == nil {
 		return
 	}

@@ -53,6 +53,9 @@ func (c *Controller) isOrphaned(ctx context.Context, p *pass, s provisioning.Uns
 
 // createPV creates the PersistentVolume, and returns the result.
 func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
+	if in := c.refuseTakenVolume(ctx, p, s, orphaned); in != nil {
+		return in
+	}
 	refused := provisioning.PVRefused{Orphaned: orphaned}
 	if orphaned { // it would be released at once, and take the volume of another one with it
 		others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
@@ -96,6 +99,7 @@ func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, res
 		retry(result.Err)
 	case provisioning.VolumeInUse:
 		trace.Fail(ctx, result.Err)
+		klog.FromContext(ctx).Error(result.Err, "Not saving the PersistentVolume, its volume is another one's", "PV", klog.KObj(s.PV))
 		c.metrics.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
 	case provisioning.Abandoned:
 		trace.Fail(ctx, errors.New(result.Cause))

@@ -23,6 +23,12 @@ type states struct {
 	// orphans has the orphaned operations with the time when they became so, except those in surplus, which must end.
 	orphans map[types.UID]time.Time
 	surplus map[types.UID]bool
+
+	// volumes.go maintains these.
+	volumes  map[types.UID]claimVolume
+	reusing  map[types.UID]bool   // the claims whose request reuses its directory
+	holders  map[types.UID]string // see setHolder
+	lastRank uint64
 }
 
 func newStates() *states {
@@ -31,6 +37,9 @@ func newStates() *states {
 		bySource: map[string]map[types.UID]bool{},
 		orphans:  map[types.UID]time.Time{},
 		surplus:  map[types.UID]bool{},
+		volumes:  map[types.UID]claimVolume{},
+		reusing:  map[types.UID]bool{},
+		holders:  map[types.UID]string{},
 	}
 }
 
@@ -54,6 +63,7 @@ func (s *states) put(claim types.UID, state provisioning.State) {
 	} else if !s.surplus[claim] {
 		s.orphans[claim] = op.Progress.OrphanedSince
 	}
+	s.putVolume(claim, state)
 	if state == nil {
 		delete(s.byUID, claim)
 		return
@@ -105,30 +115,15 @@ func (s *states) hasSource(key string) bool {
 	return len(s.bySource[key]) > 0
 }
 
-// upcoming returns the states of the other claims that are about to get a volume which may have the data of v.
-func (s *states) upcoming(v provisioning.Volume, claim types.UID) (found []provisioning.State) {
-	byName := v.NamesClaim()
+// plansFrom returns the plans of the outstanding volumes from the source with that source.Key.
+func (s *states) plansFrom(key string) (plans []*provisioning.Plan) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for uid, state := range s.byUID {
-		unsaved, isUnsaved := state.(provisioning.Unsaved)
-		if uid != claim && (isUnsaved && unsaved.Handle == v.Handle || byName && isUpcoming(state, v.Claim)) {
-			found = append(found, state)
-		}
+	for claim := range s.bySource[key] {
+		op, _ := provisioning.OperationOf(s.byUID[claim])
+		plans = append(plans, op.Plan)
 	}
-	return found
-}
-
-// isUpcoming reports whether a claim of that name is about to get a PersistentVolume, or has just got one. An open
-// operation counts only while the driver is at work for a living claim: it may fail until another volume is deleted.
-func isUpcoming(state provisioning.State, name types.NamespacedName) bool {
-	if claim := provisioning.ClaimOf(state); claim.Name != name.Name || claim.Namespace != name.Namespace {
-		return false
-	}
-	_, unsaved := state.(provisioning.Unsaved)
-	_, saved := state.(provisioning.Saved)
-	op, _ := provisioning.OperationOf(state)
-	return unsaved || saved || provisioning.AtWork(state) && op.Progress.OrphanedSince.IsZero()
+	return plans
 }
 
 // where returns the claims for whose state match returns true, sorted.

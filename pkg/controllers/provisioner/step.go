@@ -36,14 +36,12 @@ func (c *Controller) step(ctx context.Context, p *pass, in provisioning.Input) l
 func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.Action) provisioning.Input {
 	switch action := action.(type) {
 	case provisioning.RecordOperation:
-		if _, first := p.state.(provisioning.Beginning); first {
-			return c.recordOperation(ctx, p)
-		}
-		return c.recordChanges(ctx, p.operation())
+		return c.record(ctx, p)
 	case provisioning.WithdrawOperation:
 		c.operations.Withdraw(p.uid)
 	case provisioning.EndOperation:
 		c.operations.EndAt(p.uid, action.HoldUntil)
+		c.deletions.Forget(p.uid)
 	case provisioning.PrepareCall:
 		return c.prepareRetry(ctx, p, action)
 	case provisioning.CreateVolume:

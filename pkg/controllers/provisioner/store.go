@@ -117,6 +117,18 @@ func (r *recoveredOperations) fromSource(key string) bool {
 	return false
 }
 
+// copying returns the plans of the unfinished operations whose data source has that UID.
+func (r *recoveredOperations) copying(sourceUID types.UID) (plans []*provisioning.Plan) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, op := range r.byUID {
+		if op.Source.UID == sourceUID && op.Progress.EndsAt.IsZero() {
+			plans = append(plans, op.Plan())
+		}
+	}
+	return plans
+}
+
 func (r *recoveredOperations) drop(claim types.UID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -80,7 +80,7 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 	switch s := p.state.(type) {
 	case provisioning.Saved:
 		if claim.Spec.VolumeName != "" {
-			return c.notNeeded(ctx, p)
+			return c.forgetBound(ctx, p, s)
 		}
 		if needed, next := c.needsNewVolume(ctx, s, claim); !needed {
 			return next
@@ -124,6 +124,15 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 		}
 	}
 	return c.attempt(ctx, p, class)
+}
+
+// forgetBound drops the state of a bound claim, but not before the cache has its PersistentVolume. Until then only the
+// state tells the deleter, and other claims, that the volume and its directory are in use.
+func (c *Controller) forgetBound(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
+	if p.cached.Spec.VolumeName == s.PV && p.cached.Status.Phase != corev1.ClaimLost && c.cache.PV(s.PV) == nil {
+		return loop.RequeueAfter(recheckAfter)
+	}
+	return c.notNeeded(ctx, p)
 }
 
 func (c *Controller) missingClass(ctx context.Context, p *pass) loop.Result {
@@ -230,6 +239,10 @@ func (c *Controller) stillBlocked(
 	if class.UID != s.Plan.Class.UID || class.ResourceVersion != s.Plan.Class.ResourceVersion ||
 		!sameRequest(claim, s.Plan.Claim) {
 		return false
+	}
+	// If the driver has returned the volume of another claim, no attribute or secret would change that.
+	if holder := c.states.holderFor(claim.UID); holder != "" {
+		return c.cache.PV(holder) != nil
 	}
 	if vac := s.Plan.VAC; vac != nil {
 		now, err := c.client.StorageV1().VolumeAttributesClasses().Get(ctx, vac.Name, metav1.GetOptions{})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
@@ -35,6 +36,8 @@ type Parts struct {
 	// Locks has a lock for each volume name. Drivers identify a volume by its name, and two claims may have the same one if names are short
 	// (--volume-name-uuid-length).
 	Locks *loop.Locks
+	// Deletions keeps CreateVolume and DeleteVolume calls for one directory apart.
+	Deletions *deletions.Tracker
 	// RetryStart and RetryMax bound the exponential back-off (--retry-interval-start, --retry-interval-max).
 	RetryStart, RetryMax time.Duration
 
@@ -70,7 +73,7 @@ func New(reader *lookup.Reader, recorder *events.Recorder, background kubernetes
 	access := cluster.NewAccess(background, cluster.PVResource(), metav1.NamespaceAll)
 	return &Parts{
 		Reader: reader, Events: recorder, Background: background, PVAccess: access, Finalizers: cluster.NewPVFinalizers(access),
-		Locks: &loop.Locks{}, RetryStart: retryStart, RetryMax: retryMax,
+		Locks: &loop.Locks{}, Deletions: &deletions.Tracker{}, RetryStart: retryStart, RetryMax: retryMax,
 		Observer:     noObserver{},
 		WithMigrated: func(ctx context.Context, _ bool) context.Context { return ctx },
 	}

@@ -1,0 +1,132 @@
+package deleter
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/version"
+	"k8s.io/client-go/discovery"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+const (
+	// backlogPause is the least time between two counts of the waiting volumes. backlogRecheck is the most while there
+	// are many, because a claim with an old name or an upgrade of Kubernetes changes what they cost.
+	backlogPause, backlogRecheck = time.Second, time.Minute
+	// backlogRepeat is when the version of Kubernetes is read again, and the warning on the pod is repeated before it expires.
+	backlogRepeat = eventTTL / 2
+)
+
+// backlog is what is known about the load that waiting volumes put on kube-controller-manager.
+type backlog struct {
+	changed chan struct{}
+	server  atomic.Pointer[version.Version] // nil while it is unknown
+	// Only watchBacklog uses these times.
+	askServerAt, warnPodAt time.Time
+}
+
+// grown says that a volume waits for its delete delay. It does not block.
+func (b *backlog) grown() {
+	select {
+	case b.changed <- struct{}{}:
+	default:
+	}
+}
+
+// watchBacklog warns while too many volumes wait for their delete delay, until ctx ends.
+func (c *Controller) watchBacklog(ctx context.Context) {
+	var recheck <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.backlog.changed:
+		case <-recheck:
+		}
+		c.readServerVersion(ctx)
+		waiting := c.inDelay()
+		if recheck = nil; len(waiting) > guard.MaxPolled {
+			recheck = time.After(backlogRecheck)
+			c.warnOfBacklog(ctx, c.polled(waiting))
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(backlogPause):
+		}
+	}
+}
+
+func (c *Controller) readServerVersion(ctx context.Context) {
+	if time.Now().Before(c.backlog.askServerAt) {
+		return
+	}
+	c.backlog.askServerAt = time.Now().Add(backlogRecheck)
+	ctx, cancel := context.WithTimeout(ctx, backlogRecheck)
+	defer cancel()
+	var server *version.Version
+	info, err := discovery.ToServerVersionInterfaceWithContext(c.background.Discovery()).ServerVersionWithContext(ctx)
+	if err == nil {
+		server, err = version.ParseGeneric(info.GitVersion)
+	}
+	if err != nil {
+		klog.FromContext(ctx).V(2).Info("Cannot read the version of Kubernetes, assuming that each waiting volume costs it requests", "err", err)
+		return
+	}
+	c.backlog.server.Store(server)
+	c.backlog.askServerAt = time.Now().Add(backlogRepeat)
+}
+
+// inDelay returns the PersistentVolumes of this driver that wait for their delete delay, also those of other nodes.
+func (c *Controller) inDelay() (waiting []*corev1.PersistentVolume) {
+	now := time.Now()
+	for _, name := range c.states.where(func(s state) bool { return s.volume == volumeExists }) {
+		if pv := c.cache.PV(name); pv != nil && c.settings.OursPV(pv) && c.delayOf(pv).Holds(now) {
+			waiting = append(waiting, pv)
+		}
+	}
+	return waiting
+}
+
+// polled returns those of the waiting PersistentVolumes that cost kube-controller-manager requests. It changes waiting.
+func (c *Controller) polled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
+	server := c.backlog.server.Load()
+	return slices.DeleteFunc(waiting, func(pv *corev1.PersistentVolume) bool {
+		return !guard.IsPolled(server, c.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name) != nil)
+	})
+}
+
+// countPolled counts for the gauge. In node deployment each node counts its own volumes, so that the sum is right.
+func (c *Controller) countPolled() float64 {
+	return float64(len(slices.DeleteFunc(c.polled(c.inDelay()), c.reader.OnOtherNode)))
+}
+
+// warnOfBacklog records a warning on each volume beyond the limit that has none yet, and on the pod.
+func (c *Controller) warnOfBacklog(ctx context.Context, polled []*corev1.PersistentVolume) {
+	if len(polled) <= guard.MaxPolled {
+		c.backlog.warnPodAt = time.Time{}
+		return
+	}
+	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "TooManyDelayedVolumes", FromProvisioner: true,
+		Message: "Too many delayed deletions: " + guard.TooManyPolled(len(polled))}
+	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int { return c.releasedAt(a).Compare(c.releasedAt(b)) })
+	surplus := slices.DeleteFunc(polled[guard.MaxPolled:], c.reader.OnOtherNode)
+	if len(surplus) > 0 && !time.Now().Before(c.backlog.warnPodAt) {
+		c.backlog.warnPodAt = time.Now().Add(backlogRepeat)
+		klog.FromContext(ctx).Error(nil, "Too many volumes wait for their delete delay", "volumes", len(polled), "advice", guard.PolledAdvice)
+		c.tellPod(event)
+	}
+	for _, pv := range surplus {
+		// An old release gets no event, or each restart would cost a request for each volume that waits.
+		if !c.states.get(pv.UID).backlogReported && time.Since(c.releasedAt(pv)) < eventTTL {
+			c.states.update(pv.UID, pv.Name, func(s *state) { s.backlogReported = true })
+			c.events.Record(pv, event)
+			c.forgetDeleted(pv)
+		}
+	}
+}

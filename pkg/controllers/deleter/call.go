@@ -1,0 +1,75 @@
+package deleter
+
+import (
+	"context"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// call is a deletion with the values of its secret.
+type call struct {
+	provisioning.Deletion
+	secrets map[string]string
+}
+
+// prepare plans the deletion. It reads the secret only if the driver is expected to be called.
+func (c *Controller) prepare(ctx context.Context, pv *corev1.PersistentVolume, withSecret bool) (*call, error) {
+	d, _, err := provisioning.PlanDeletion(c.reader.RequestFacts(pv), c.settings, c.reader.Translator)
+	if err != nil {
+		c.deletions.Idle(pv.UID) // no process can have sent a request that cannot be made
+		return nil, err
+	}
+	next := &call{Deletion: d}
+	if !withSecret {
+		return next, nil
+	}
+	return next, c.readSecret(ctx, next)
+}
+
+// readSecret sets the secret values of the call. If the secret does not exist or access to it is forbidden, it sets the
+// note instead: many drivers delete without it.
+func (c *Controller) readSecret(ctx context.Context, call *call) error {
+	logger := klog.FromContext(ctx)
+	if call.Note != "" {
+		logger.Info("Deleting without a secret", "reason", call.Note)
+	}
+	if call.Warning != nil {
+		c.events.Record(call.PV, provisioning.EventNoSecret(call.Warning))
+	}
+	ref := call.Secret
+	if ref == nil {
+		return nil
+	}
+	secret, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
+	switch {
+	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
+		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(ref.Namespace, ref.Name), "err", err)
+		call.Note = fmt.Sprintf("the call was made without secret %s/%s; restore it, or the access to it: %v",
+			ref.Namespace, ref.Name, err)
+	case err != nil:
+		return fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w",
+			ref.Name, ref.Namespace, call.PV.Name, err)
+	default:
+		call.secrets = cluster.SecretValues(secret)
+	}
+	return nil
+}
+
+// warnOfMissingSecret is called after a successful call. Without its secret, the SMB driver answers OK and deletes nothing.
+func (c *Controller) warnOfMissingSecret(ctx context.Context, call *call) {
+	if call.Secret == nil || call.Note == "" {
+		return
+	}
+	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Secondary: true, Message: fmt.Sprintf(
+		"DeleteVolume has succeeded without its secret, which cannot be read: %s/%s. Some drivers then delete nothing, "+
+			"so look for volume %q of PersistentVolume %s in the storage system", call.Secret.Namespace, call.Secret.Name, call.Handle(), call.PV.Name)}
+	klog.FromContext(ctx).Info("The volume was deleted without its secret, and may still exist", "handle", call.Handle())
+	c.events.Record(call.PV, event)
+	c.tellPod(event) // the PersistentVolume is about to vanish, and kubectl describe with it
+}

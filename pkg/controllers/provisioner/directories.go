@@ -1,0 +1,78 @@
+package provisioner
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// This file has the rules for requests that can get the directory of another claim.
+
+func reusesDirectory(plan *provisioning.Plan) bool {
+	return directory.ReusedBy(plan.Request.GetParameters()) != ""
+}
+
+// mayUseDirectory reports whether the next call of the operation may be sent, because the driver is not deleting its
+// directory. If not, the claim is queued when that may have changed. From here on, the state of the claim keeps the
+// deleter from beginning a deletion.
+func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
+	plan := p.operation().Plan
+	if !reusesDirectory(plan) {
+		return true
+	}
+	v := c.volumeOf(plan, "")
+	c.wakeOrphans(func(orphan provisioning.Volume) bool { return orphan.Name != v.Name && v.SharesData(orphan) })
+	reading, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	released, err := c.reader.CurrentReleasedSharing(reading, v)
+	if err != nil {
+		if reading.Err() == nil {
+			klog.FromContext(ctx).Error(err, "Cannot read whether the directory of the volume is being deleted, trying again")
+			c.events.Record(p.claim, provisioning.EventFailed(err))
+		}
+		return false
+	}
+	due := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
+		return other.Delayed || !c.settings.OursPV(other.PV)
+	})
+	doomed := c.deletions.Await(p.uid, v, due, c.claims.Add)
+	if doomed != "" {
+		klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same directory", "PV", klog.KRef("", doomed))
+		c.events.Record(p.claim, provisioning.Event{Type: corev1.EventTypeNormal, Reason: "Provisioning", Message: fmt.Sprintf(
+			"Waiting until the driver has deleted an earlier volume with the same directory: see \"csi-provisioner explain pv/%s\"", doomed)})
+	}
+	return doomed == ""
+}
+
+// endOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
+func (c *Controller) endOfOrphan(p *pass) provisioning.Input {
+	op := p.operation()
+	if !reusesDirectory(op.Plan) {
+		return nil
+	}
+	v := c.volumeOf(op.Plan, "")
+	named := c.cache.Claim(v.Claim.Namespace, v.Claim.Name)
+	requested := c.volumesSharing(v, p.uid, func(claimVolume) bool { return true })
+	return guard.Orphan{
+		Operation: op, Volume: v, Succeeded: named != nil && named.UID != p.uid,
+		Others: append(c.reader.Sharing(v), requested...),
+	}.End()
+}
+
+// wakeOrphans queues the orphaned operations that reuse a directory and whose volume matches. They must end at once: by
+// their next attempt, the other user of the directory may have written its data and be gone again.
+func (c *Controller) wakeOrphans(matches func(orphan provisioning.Volume) bool) {
+	for _, v := range c.states.reusingVolumes() {
+		if matches(v.Volume) && provisioning.IsOrphaned(c.informers.ClaimByUID(v.claim)) {
+			c.claims.Add(v.claim)
+		}
+	}
+}
