@@ -25,6 +25,10 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [volumeattributesclasses]
   verbs: [get]
+# For `csi-provisioner check` and `status` in the container.
+- apiGroups: [storage.k8s.io]
+  resources: [csidrivers]
+  verbs: [get, list]
 - apiGroups: [snapshot.storage.k8s.io]
   resources: [volumesnapshots]
   verbs: [get, list, watch, update]

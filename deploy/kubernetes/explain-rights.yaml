@@ -1,5 +1,8 @@
-# Permissions for `csi-provisioner status` and `explain`. Bind this ClusterRole to users who are not administrators. It grants no writes and
-# no access to secrets. The sidecar does not need it.
+# Permissions for `csi-provisioner status`, `explain`, `check` and the list of `operations`. Bind this ClusterRole to users who are not
+# administrators. It grants no writes and no access to secrets. The sidecar does not need it.
+#
+# Only as the sidecar's service account can `check` try to create a Lease, and see whether the Secret of a StorageClass exists. This role does
+# not let anybody impersonate that account, which may delete volumes. So these two checks are Unknown.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -48,4 +51,24 @@ rules:
   verbs: [list]
 - apiGroups: [storage.k8s.io]
   resources: [csidrivers]
+  verbs: [list]
+# To ask which rights a sidecar lacks. A review stores nothing.
+- apiGroups: [authorization.k8s.io]
+  resources: [subjectaccessreviews]
+  verbs: [create]
+# For `csi-provisioner check`.
+- apiGroups: [apps]
+  resources: [deployments, statefulsets, daemonsets]
+  verbs: [get]
+- apiGroups: [""]
+  resources: [pods, serviceaccounts, namespaces]
+  verbs: [get]
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [get]
+- apiGroups: [storage.k8s.io]
+  resources: [csidrivers]
+  verbs: [get]
+- apiGroups: [storage.k8s.io]
+  resources: [csistoragecapacities]
   verbs: [list]

@@ -232,7 +232,7 @@ func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *op
 func (o *command) accountClients(
 	ctx context.Context, own *cluster.Clients, sidecar *workload.Sidecar,
 ) (*cluster.Clients, error) {
-	user := serviceAccountPrefix + sidecar.Namespace + ":" + sidecar.ServiceAccount
+	user := sidecar.User()
 	if User(ctx, own.Core) == user {
 		return own, nil // impersonating oneself needs a right too
 	}
@@ -292,7 +292,7 @@ func checkCluster(
 		report.AddObstacle(Failed, "APIServer", "%v", err)
 		return
 	}
-	facts.secrets = secretObstacles(ctx, account.Metadata, classesOf(s.Driver, facts.Classes))
+	facts.secrets = secretObstacles(ctx, account.Metadata, classesOf(s.Driver, facts.Classes), facts.notImpersonated)
 	report.Evaluate(s, facts)
 }
 

@@ -57,6 +57,8 @@ type Facts struct {
 	// account is the service account of a workload.
 	account    *corev1.ServiceAccount
 	accountErr error
+	// notImpersonated means that the caller may not act as that service account, and can only ask for its rights.
+	notImpersonated bool
 	// namespaceErr is the error of reading the namespace of the Leases, which a sidecar has no right to.
 	namespaceErr error
 	// newLeaseErr is the error of creating a Lease in a dry run.
@@ -97,12 +99,20 @@ func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Setting
 	f.readForClasses(ctx, client, s)
 
 	f.User = User(ctx, account)
+	review := reviewAsSelf(account)
+	// Every user may ask who they are, so no answer means that the impersonation is refused.
+	if f.notImpersonated = f.User == "" && s.Sidecar != nil; f.notImpersonated {
+		f.User, review = s.Sidecar.User(), reviewAsCaller(client, s.Sidecar)
+	}
 	for _, n := range s.needs(f) {
-		f.Rights = append(f.Rights, reviewRole(ctx, account, n)...)
+		f.Rights = append(f.Rights, reviewRole(ctx, review, n)...)
 	}
 	if _, _, elects := s.election(); elects || s.OperationLeases {
 		_, f.namespaceErr = client.CoreV1().Namespaces().Get(ctx, s.Namespace, metav1.GetOptions{})
-		f.newLeaseErr = tryLease(ctx, account, s.Namespace)
+		f.newLeaseErr = errNotImpersonated
+		if !f.notImpersonated {
+			f.newLeaseErr = tryLease(ctx, account, s.Namespace)
+		}
 	}
 	return f, nil
 }
@@ -132,7 +142,7 @@ func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
 // an admission policy.
 func tryLease(ctx context.Context, account kubernetes.Interface, namespace string) error {
 	create := right{Verb: "create", Group: coordinationv1.GroupName, Resource: "leases", Namespace: namespace}
-	switch ok, err := allowed(ctx, account, create); {
+	switch ok, err := allowed(ctx, reviewAsSelf(account), create); {
 	case err != nil && !apierr.Refused(err):
 		return err
 	case !ok:

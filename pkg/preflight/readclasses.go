@@ -87,7 +87,9 @@ func (f *Facts) findVolumeWithoutTopology(ctx context.Context, client kubernetes
 
 // secretObstacles returns the provisioner Secrets that are missing, or may be, by the names of their classes. It reads only
 // their metadata. If the sidecar may not read them, the review of its rights says so.
-func secretObstacles(ctx context.Context, account metadata.Interface, classes []storagev1.StorageClass) map[string]obstacle {
+func secretObstacles(
+	ctx context.Context, account metadata.Interface, classes []storagev1.StorageClass, notImpersonated bool,
+) map[string]obstacle {
 	secrets := account.Resource(corev1.SchemeGroupVersion.WithResource("secrets"))
 	obstacles := map[string]obstacle{}
 	for _, class := range classes {
@@ -96,7 +98,11 @@ func secretObstacles(ctx context.Context, account metadata.Interface, classes []
 			continue
 		}
 		name := "Secret " + n.namespace + "/" + n.object
-		switch _, err := secrets.Namespace(n.namespace).Get(ctx, n.object, metav1.GetOptions{}); {
+		err := errNotImpersonated
+		if !notImpersonated {
+			_, err = secrets.Namespace(n.namespace).Get(ctx, n.object, metav1.GetOptions{})
+		}
+		switch {
 		case apierrors.IsNotFound(err):
 			obstacles[class.Name] = obstacle{kind: classKind, text: name + " does not exist"}
 		case err != nil && !apierrors.IsForbidden(err):

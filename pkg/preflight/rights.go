@@ -11,8 +11,6 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/deploy"
@@ -29,7 +27,7 @@ type Rights struct {
 type right = authorizationv1.ResourceAttributes
 
 // reviewRole asks for each right of a role.
-func reviewRole(ctx context.Context, account kubernetes.Interface, n need) []Rights {
+func reviewRole(ctx context.Context, review reviewer, n need) []Rights {
 	rules, err := shippedRules(n)
 	if err != nil {
 		return []Rights{{need: n, Err: err}}
@@ -37,7 +35,7 @@ func reviewRole(ctx context.Context, account kubernetes.Interface, n need) []Rig
 	var losses []loss
 	denied := map[loss][]right{}
 	for _, r := range n.rights(rules) {
-		ok, err := allowed(ctx, account, r)
+		ok, err := allowed(ctx, review, r)
 		if err != nil {
 			return []Rights{{need: n, Err: err}}
 		}
@@ -92,18 +90,16 @@ func describe(rights []right) (texts []string) {
 	return texts
 }
 
-func allowed(ctx context.Context, account kubernetes.Interface, r right) (bool, error) {
-	review, err := account.AuthorizationV1().SelfSubjectAccessReviews().Create(ctx, &authorizationv1.SelfSubjectAccessReview{
-		Spec: authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: &r},
-	}, metav1.CreateOptions{})
+func allowed(ctx context.Context, review reviewer, r right) (bool, error) {
+	ok, err := review(ctx, r)
 	if err != nil {
 		return false, fmt.Errorf("ask for the rights of the sidecar: %w", err)
 	}
-	if !review.Status.Allowed && r.Verb == "patch" && r.Resource == "persistentvolumes" {
+	if !ok && r.Verb == "patch" && r.Resource == "persistentvolumes" {
 		r.Verb = "update" // which the sidecar uses instead
-		return allowed(ctx, account, r)
+		return allowed(ctx, review, r)
 	}
-	return review.Status.Allowed, nil
+	return ok, nil
 }
 
 // shippedRules returns the rules of one role of a manifest.
@@ -152,7 +148,7 @@ func (r *Report) checkRights(f Facts) {
 		}
 	}
 	if apierrors.IsForbidden(reviewErr) {
-		r.AddObstacle(Unknown, kind, "%v; ask for the right to impersonate the sidecar's service account, or run check in its container", reviewErr)
+		r.AddObstacle(Unknown, kind, "%v; ask for the ClusterRole of explain-rights.yaml or the right to impersonate the sidecar's service account, or run check in its container", reviewErr)
 	} else if reviewErr != nil {
 		r.AddObstacle(Unknown, kind, "%v", reviewErr)
 	}

@@ -72,4 +72,7 @@ func TestDefaultRoleHasTheRightsOfUpstream(t *testing.T) {
 			}
 		}
 	}
+	if kinds["get csidrivers.storage.k8s.io"] != "ClusterRole" {
+		t.Error("check in the container may not read the CSIDriver")
+	}
 }

@@ -10,7 +10,6 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
@@ -86,17 +85,11 @@ func (s Survey) review(ctx context.Context, sidecar *workload.Sidecar, leaseName
 		{Verb: "create", Resource: "leases", Group: coordinationv1.GroupName, Namespace: leaseNamespace},
 		{Verb: "update", Resource: "leases", Group: coordinationv1.GroupName, Namespace: leaseNamespace},
 	} {
-		answer, err := s.Client.AuthorizationV1().SubjectAccessReviews().Create(ctx, &authorizationv1.SubjectAccessReview{
-			Spec: authorizationv1.SubjectAccessReviewSpec{
-				ResourceAttributes: &right,
-				User:               "system:serviceaccount:" + sidecar.Namespace + ":" + sidecar.ServiceAccount,
-				Groups:             []string{"system:serviceaccounts", "system:serviceaccounts:" + sidecar.Namespace, "system:authenticated"},
-			},
-		}, metav1.CreateOptions{})
+		allowed, err := sidecar.May(ctx, s.Client, right)
 		switch {
 		case err != nil:
 			return nil
-		case answer.Status.Allowed:
+		case allowed:
 		case right.Resource == "leases":
 			rights.DeniedLeases = append(rights.DeniedLeases, right.Verb+" leases")
 		default:

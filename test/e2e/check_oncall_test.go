@@ -1,0 +1,47 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+// Runbooks begin with check, so the role for people on call must be enough to learn which rights a sidecar lacks.
+func TestCheckWithTheExplainRole(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		workloadCase
+		withSecret bool
+	}{
+		"all rights": {workloadCase: workloadCase{
+			manifest: "statefulset.yaml", works: preflight.Yes, crashSafe: preflight.Undecided,
+			says: "in a dry run: that needs the right to impersonate",
+		}},
+		"no Leases": {workloadCase: workloadCase{
+			manifest: "statefulset.yaml", denied: []string{"leases"},
+			works: preflight.Yes, crashSafe: preflight.No, says: "of leases",
+		}},
+		"a class with a Secret": {withSecret: true, workloadCase: workloadCase{
+			manifest: "statefulset.yaml", works: preflight.Undecided, crashSafe: preflight.Undecided,
+			says: "/missing cannot be read: that needs the right to impersonate",
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, ws, command, template := tc.install(t)
+			s.createReadyPodOf(s.Namespace, template)
+			if tc.withSecret {
+				s.Class(t, fixture.Class("secret").
+					Parameter(wellknown.ParamSecretName, "missing").Parameter(wellknown.ParamSecretNamespace, s.Namespace))
+			}
+			ws.Kubeconfig = createLimitedAccount(t, newWorld(t), shippedRights(t, explainRights))
+			output := ws.Check(command, tc.works, tc.crashSafe)
+			if wantOutput(t, output, tc.says); strings.Contains(output, "forbidden") {
+				t.Error("the role lacks a right")
+			}
+		})
+	}
+}
