@@ -12,19 +12,37 @@ facts() {
 	kubectl annotate --local --overwrite -f "$1" read=true -o go-template-file="$here/facts.tmpl"
 }
 
+# render applies the component with the settings in a file, and binds its Role to the service accounts that follow.
+render() {
+	settings=$1 first=$2
+	shift 2
+	kubectl patch --local -f "$settings" --type=merge -p "{\"data\": {\"serviceAccount\": \"$first\"}}" -o yaml \
+		>"$dir/settings.yaml" || return
+	{
+		printf 'resources: [chart.yaml, settings.yaml]\ncomponents: [swap]\npatches:\n'
+		for account; do
+			printf -- '- target: {kind: RoleBinding, labelSelector: app.kubernetes.io/name=csi-provisioner-leases}\n'
+			printf '  patch: |\n    - {op: add, path: /subjects/-, value: {kind: ServiceAccount, name: "%s"}}\n' "$account"
+		done
+	} >"$dir/kustomization.yaml"
+	kubectl kustomize "$dir" >"$dir/swapped.yaml"
+}
+
 swap() {
 	if [ ! -f "${1:-}" ]; then
 		echo "no settings file '${1:-}': name the file with the ConfigMap csi-provisioner-swap in --post-renderer-args" >&2
 		return 1
 	fi
-	cp "$1" "$dir/settings.yaml" &&
-		cp -R "$here/../swap" "$dir/swap" &&
-		printf 'resources: [chart.yaml, settings.yaml]\ncomponents: [swap]\n' >"$dir/kustomization.yaml" &&
-		kubectl kustomize "$dir" >"$dir/swapped.yaml" &&
-		facts "$dir/settings.yaml" >"$dir/settings" &&
+	# Only the component knows which containers are sidecars. So a first run finds their service accounts.
+	cp -R "$here/../swap" "$dir/swap" &&
+		render "$1" default &&
+		facts "$1" >"$dir/settings" &&
 		facts "$dir/chart.yaml" >"$dir/before" &&
 		facts "$dir/swapped.yaml" >"$dir/after" &&
-		awk -f "$here/refuse.awk" "$dir/settings" swapped=0 "$dir/before" swapped=1 "$dir/after" >&2
+		awk -f "$here/refuse.awk" "$dir/settings" swapped=0 "$dir/before" swapped=1 "$dir/after" >&2 &&
+		accounts=$(awk -f "$here/accounts.awk" "$dir/settings" "$dir/after") || return
+	# shellcheck disable=SC2086 # one argument for each account
+	render "$1" $accounts
 }
 
 if swap "$@" 2>"$dir/errors"; then

@@ -11,6 +11,8 @@ function listens(before, word) {
 
 $1 == "setting" { setting[$2] = $3; port = setting["port"] }
 $1 == "workload" { workload = $2; stopsFirst[workload] = workload !~ /^Deployment/ }
+$1 == "account" { account[workload] = $2 }
+$1 == "namespace" { namespaceOf[workload] = $2 }
 $1 == "strategy" { stopsFirst[workload] = $2 == "Recreate" }
 $1 == "hostNetwork" { hostNetwork[workload] = 1 }
 $1 == "container" { container = workload " " $2; owner[container] = workload; word = "" }
@@ -34,6 +36,15 @@ function checkContainer(c) {
 		refuse(c " may not be external-provisioner: change the patterns in deploy/swap/steps/find.yaml")
 	if (c in program && program[c] != "\"/csi-provisioner\"")
 		refuse(c " starts " program[c] ", but the image has only /csi-provisioner: remove its command")
+}
+
+# With the Role bound to another account, the sidecar would run without crash safety, and nothing would fail.
+function checkAccount(w) {
+	if (setting["serviceAccount"] != "" && setting["serviceAccount"] != account[w])
+		refuse(w " runs as the service account " account[w] ", but the settings name " setting["serviceAccount"] \
+			": remove serviceAccount from the settings")
+	if (w in namespaceOf && setting["namespace"] != namespaceOf[w])
+		refuse(w " is in the namespace " namespaceOf[w] ", but the settings name " setting["namespace"] ": correct them")
 }
 
 function checkPort(c,    w, other, wayOut) {
@@ -60,6 +71,7 @@ END {
 		checkContainer(c)
 		if (port != "") checkPort(c)
 	}
+	for (w in sidecars) checkAccount(w)
 	if (!found)
 		refuse("no container has the name or the image of external-provisioner: add yours to deploy/swap/steps/find.yaml")
 	exit refused

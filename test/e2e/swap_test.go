@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -190,6 +191,49 @@ func TestSwapOfCharts(t *testing.T) {
 		filter, _, _ := strings.Cut(ws.Command(migrationPage, "deploy/helm/post-render.sh my"), "|")
 		return filter
 	})
+}
+
+// A Role that is bound to another account than that of the sidecar gives a swap without crash safety.
+func TestSwapTakesTheServiceAccountFromTheWorkload(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	for name, tc := range map[string]struct {
+		chart, settings string
+		accounts        []string
+		refused         string
+	}{
+		"no setting":          {chart: "by-image", settings: "namespace: storage", accounts: []string{"csi-controller"}},
+		"two sidecars":        {chart: "two-accounts", settings: "namespace: storage", accounts: []string{"block", "file"}},
+		"a wrong account":     {chart: "by-image", settings: "namespace: storage, serviceAccount: csi", refused: "runs as the service account csi-controller"},
+		"one of two accounts": {chart: "two-accounts", settings: "namespace: storage, serviceAccount: block", refused: "StatefulSet/file runs as"},
+		"a wrong namespace":   {chart: "two-accounts", settings: "namespace: default", refused: "is in the namespace storage"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ws := manual.NewWorkstation(t, w)
+			swapCase{chart: tc.chart}.prepare(t, ws)
+			ws.Write("settings.yaml", `apiVersion: v1
+kind: ConfigMap
+metadata: {name: csi-provisioner-swap, annotations: {config.kubernetes.io/local-config: "true"}}
+data: {image: "`+swappedImage+`", `+tc.settings+"}")
+			code, output := ws.Try("deploy/helm/post-render.sh settings.yaml <my-driver/driver.yaml")
+			if wantOutput(t, output, tc.refused); (code != 0) != (tc.refused != "") {
+				t.Fatalf("exit code %d", code)
+			}
+			var accounts []string
+			for document := range strings.SplitSeq(output, "\n---\n") {
+				var binding rbacv1.RoleBinding
+				if yaml.Unmarshal([]byte(document), &binding) == nil && binding.Namespace == "storage" {
+					for _, subject := range binding.Subjects {
+						accounts = append(accounts, subject.Name)
+					}
+				}
+			}
+			if slices.Sort(accounts); !slices.Equal(accounts, tc.accounts) {
+				t.Errorf("the Role is bound to %q, want %q", accounts, tc.accounts)
+			}
+		})
+	}
 }
 
 func requireHelm(t *testing.T) {

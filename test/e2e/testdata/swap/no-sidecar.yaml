@@ -7,5 +7,6 @@ spec:
   template:
     metadata: {labels: {app: controller}}
     spec:
+      serviceAccountName: csi-controller
       containers:
       - {name: driver, image: vendor/driver}

@@ -8,6 +8,7 @@ spec:
   template:
     metadata: {labels: {app: controller}}
     spec:
+      serviceAccountName: csi-controller
       hostNetwork: true
       containers:
       - {name: csi-provisioner, image: "registry.k8s.io/sig-storage/csi-provisioner:v6.3.0", args: [--csi-address=/csi/csi.sock]}

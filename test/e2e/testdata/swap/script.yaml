@@ -7,5 +7,6 @@ spec:
   template:
     metadata: {labels: {app: controller}}
     spec:
+      serviceAccountName: csi-controller
       containers:
       - {name: csi-provisioner, image: vendor/sidecar, command: [sh, -c, "sleep 5; exec csi-provisioner"]}

@@ -7,6 +7,7 @@ spec:
   template:
     metadata: {labels: {app: controller}}
     spec:
+      serviceAccountName: csi-controller
       containers:
       - {name: csi-provisioner, image: "registry.k8s.io/sig-storage/csi-provisioner:v6.3.0", args: [--csi-address=/csi/csi.sock]}
 ---

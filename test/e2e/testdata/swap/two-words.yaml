@@ -8,6 +8,7 @@ spec:
   template:
     metadata: {labels: {app: controller}}
     spec:
+      serviceAccountName: csi-controller
       hostNetwork: true
       containers:
       - name: "external-provisioner"
