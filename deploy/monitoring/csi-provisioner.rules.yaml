@@ -2,8 +2,8 @@
 # of a PrometheusRule.
 #
 # Some metrics are not specific to csi-provisioner:
-# - CSIProvisionerDown, CSIProvisionerAbsent and CSIProvisionerRestarts select scrape jobs whose name contains
-#   "csi-provisioner", like that of podmonitor.yaml. Name your job accordingly, or change the matchers.
+# - CSIProvisionerDown, CSIProvisionerAbsent, CSIProvisionerNotMonitored and CSIProvisionerRestarts select scrape jobs whose name
+#   contains "csi-provisioner", like that of podmonitor.yaml. Name your job accordingly, or change the matchers.
 # - CSIProvisionerNoLeader and CSIProvisionerTwoLeaders cover every program with the metric leader_election_master_status. Add a
 #   matcher for job if others export it.
 groups:
@@ -193,7 +193,7 @@ groups:
     annotations:
       summary: CSIStorageCapacity objects are missing, so the scheduler does not use the capacity of some nodes.
       description: '{{ $value }} objects should exist.'
-      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE` for missing rights. GetCapacity fails, or the API server rejects the objects: check the log. With many nodes, raise `--kube-api-capacity-qps`.'
+      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE` for missing rights. If the driver refuses GetCapacity, `kubectl describe storageclass` shows its answer. The log has other causes. With many nodes, raise `--kube-api-capacity-qps`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacitymissing
   - alert: CSIProvisionerCapacityStale
     expr: |
@@ -263,6 +263,31 @@ groups:
   - alert: CSIProvisionerAbsent
     # The first term is for a namespace without targets. The second is for one driver among several, unless
     # CSIProvisionerDown fires; the metric of calls finds a driver that runs external-provisioner again.
+    # A rollback that closes the port looks the same as an outage, so CSIProvisionerNotMonitored takes over after an hour.
+    expr: |
+      (
+        group by (namespace, job) (last_over_time(up{job=~".*csi-provisioner.*"}[1h]))
+        unless
+        group by (namespace, job) (up{job=~".*csi-provisioner.*"})
+      )
+      or
+      (
+        group by (namespace, job, driver_name) (last_over_time(driver_connected{job=~".*csi-provisioner.*", driver_name!="unknown-driver"}[1h]))
+        unless on (namespace, job, driver_name) (driver_connected or csi_sidecar_operations_seconds_count)
+        and on (namespace, job) min by (namespace, job) (max by (namespace, job, workload) (
+          label_replace(up{job=~".*csi-provisioner.*"}, "workload", "$1", "pod", "(.+?)(-[bcdfghjklmnpqrstvwxz2456789]{6,10})?-([a-z0-9]{5}|[0-9]+)")
+        )) == 1
+      )
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: The last csi-provisioner of a namespace or a driver has disappeared from Prometheus within the last hour.
+      description: 'There is no target{{ with $labels.driver_name }} for driver {{ . }}{{ end }} in {{ or $labels.namespace "any namespace" }}.'
+      runbook: 'Run `csi-provisioner status`. Without pods, the events of the workload show why. If you have removed the driver, or rolled back to a sidecar without a metrics port, nothing is to do. The alert ends after an hour even if the cause remains, and CSIProvisionerNotMonitored follows.'
+      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerabsent
+  - alert: CSIProvisionerNotMonitored
+    # This is CSIProvisionerAbsent with a memory of a day, and with a third term for a Prometheus without any target.
     expr: |
       (
         group by (namespace, job) (last_over_time(up{job=~".*csi-provisioner.*"}[1d]))
@@ -278,14 +303,14 @@ groups:
         )) == 1
       )
       or on () absent(up{job=~".*csi-provisioner.*"})
-    for: 5m
+    for: 55m
     labels:
-      severity: critical
+      severity: warning
     annotations:
-      summary: Prometheus finds no csi-provisioner at all, or none for a namespace or a driver that had one within a day.
+      summary: For about an hour Prometheus has found no csi-provisioner at all, or none for a namespace or a driver that had one within a day.
       description: 'There is no target{{ with $labels.driver_name }} for driver {{ . }}{{ end }} in {{ or $labels.namespace "any namespace" }}.'
-      runbook: 'Run `csi-provisioner status`. Without pods, the events of the workload show why. If they run and reach their driver, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After you remove a driver, silence this alert for a day.'
-      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerabsent
+      runbook: 'Run `csi-provisioner status`. If the pods run and reach their driver, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After a rollback or the removal of a driver, the alert ends within a day. If no csi-provisioner is left, remove these rules.'
+      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernotmonitored
   - alert: CSIProvisionerRestarts
     expr: changes(process_start_time_seconds{job=~".*csi-provisioner.*"}[1h]) > 3
     labels:

@@ -121,12 +121,32 @@ tests:
 - name: no pod has ever started
   interval: 1m
   input_series:
-  - {series: 'up{job="other"}', values: '1+0x20'}
+  - {series: 'up{job="other"}', values: '1+0x60'}
   promql_expr_test:
   - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
-    eval_time: 20m
+    eval_time: 60m
     exp_samples:
-    - {labels: '{alertname="CSIProvisionerAbsent"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerNotMonitored"}', value: 1}
+
+- name: a rollback closes the port of the only driver, which pages for an hour and no longer
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="smb-0", pod="smb-0"}', values: '1 1 stale'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="smb-0", pod="smb-0", driver_name="smb"}', values: '1 1 stale'}
+  promql_expr_test:
+  - expr: group by (alertname, severity) (ALERTS{alertstate="firing"})
+    eval_time: 10m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerAbsent", severity="critical"}', value: 1}
+  # No minute is without one of the two.
+  - expr: count_over_time(group(ALERTS{alertstate="firing"})[60m:1m]) >= bool 60
+    eval_time: 70m
+    exp_samples:
+    - {labels: '{}', value: 1}
+  - expr: group by (alertname, severity) (ALERTS{alertstate="firing"})
+    eval_time: 65m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerNotMonitored", severity="warning"}', value: 1}
 
 - name: two drivers in one namespace and job, and the pods of one are down
   interval: 1m
@@ -150,9 +170,9 @@ tests:
 - name: two drivers in one namespace and job, and the pods of one are gone
   interval: 1m
   input_series:
-  - {series: 'up{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0"}', values: '1+0x30'}
-  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0", driver_name="nfs"}', values: '1+0x30'}
-  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0", name="claims"}', values: '0+0x30'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0"}', values: '1+0x70'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0", driver_name="nfs"}', values: '1+0x70'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="nfs-0", pod="nfs-0", name="claims"}', values: '0+0x70'}
   - {series: 'up{job="csi-provisioner", namespace="n", instance="smb-0", pod="smb-0"}', values: '1 1 stale'}
   - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="smb-0", pod="smb-0", driver_name="smb"}', values: '1 1 stale'}
   - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="smb-0", pod="smb-0", name="claims"}', values: '0 0 stale'}
@@ -161,6 +181,10 @@ tests:
     eval_time: 20m
     exp_samples:
     - {labels: '{alertname="CSIProvisionerAbsent", driver_name="smb"}', value: 1}
+  - expr: count by (alertname, driver_name) (ALERTS{alertstate="firing"})
+    eval_time: 70m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerNotMonitored", driver_name="smb"}', value: 1}
 
 - name: one of two drivers was rolled back, and two sidecars of external-provisioner lead
   interval: 1m
