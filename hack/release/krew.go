@@ -52,6 +52,9 @@ func (r *release) krewManifest(platforms []platform, all assets) ([]byte, error)
 		plugin.Version = "v0.0.0-g" + r.revision[:12]
 	}
 	for _, p := range platforms {
+		if p.arch == "s390x" { // krew's validator does not know it, and would refuse the whole manifest.
+			continue
+		}
 		archive := r.archiveName(p)
 		plugin.Downloads = append(plugin.Downloads, krewDownload{
 			OS:     p.os,

@@ -251,6 +251,15 @@ func TestKrewGetsASemanticVersionWithoutATag(t *testing.T) {
 	}
 }
 
+func TestKrewManifestLeavesOutS390x(t *testing.T) {
+	r := &release{version: "v1.2.3"}
+	manifest, err := r.krewManifest([]platform{{os: "linux", arch: "s390x"}, {os: "linux", arch: "ppc64le"}}, nil)
+	check(t, err)
+	if text := string(manifest); strings.Contains(text, "s390x") || !strings.Contains(text, "arch: ppc64le") {
+		t.Errorf("want only ppc64le in:\n%s", manifest)
+	}
+}
+
 func TestFailedBuildKeepsThePreviousRelease(t *testing.T) {
 	c := newCheckout(t)
 	before := c.build(t, "linux/amd64")
