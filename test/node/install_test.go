@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -91,6 +92,11 @@ func TestInstallAndDiagnose(t *testing.T) {
 	shell := i.shell
 	i.serve(t, func() {
 		shell.Values["POD"] = i.leader(t) // each pod's driver has its own volumes
+		// While the record of the claim is still there, the command operations prints a table without the driver's name.
+		sidecar.Eventually(t, "the record of the operation is cleared", func(ctx context.Context) (bool, error) {
+			records, err := operations.ListByLabel(ctx, i.Client.CoordinationV1().Leases(installed), i.Driver.Name())
+			return len(records) == 0, err
+		})
 		shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.Yes, preflight.Yes)
 		shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.Yes, preflight.Yes)
 		for _, tc := range []struct{ page, command, want string }{
