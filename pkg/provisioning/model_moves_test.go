@@ -63,7 +63,7 @@ func (w world) userMoves(can option) {
 	can("the node is deleted", w.wanted == lostNodePlan, func(n *world) Input { n.nodeGone = true; return nil })
 	can("the scheduler selects a node", w.wanted == nil, repair)
 	second := func(name string, from, to successor) {
-		can(name, w.trouble == sameName && w.gone && w.successor == from, func(n *world) Input { n.successor = to; return nil })
+		can(name, (w.trouble == sameName || w.trouble == knownPath) && w.gone && w.successor == from, func(n *world) Input { n.successor = to; return nil })
 	}
 	second("a claim of the same name gets a volume", noSuccessor, successorUnsaved)
 	second("the second claim is bound", successorUnsaved, successorBound)
@@ -120,14 +120,14 @@ func (w world) idleMoves(can option) {
 	can("minutes pass", true, func(n *world) Input { n.pass(false); return nil })
 	can("a day passes", true, func(n *world) Input { n.pass(true); return nil })
 	can("the record is cleared", w.ended, func(n *world) Input { n.lease, n.ended = record{}, false; return nil })
-	// Another controller deletes volumes, if the operation has ended.
-	can("the volume is deleted", w.pv && !w.retained && w.gone && !Outstanding(w.state) && !w.recorded(), func(n *world) Input {
-		err := n.deleteVolume(pvIn("1", corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete))
-		_, kept := errors.AsType[*RetainedError](err)
-		n.deleting, n.reported = n.deleting || err == nil || kept, n.reported || kept
-		return nil
-	})
+	can("the deleter looks at the PersistentVolume", w.pv && !w.deleting, func(n *world) Input { n.deleteSaved(); return nil })
 	can("the PersistentVolume is removed", w.deleting, func(n *world) Input { n.pv, n.deleting = false, false; return nil })
+	_, open := w.state.(Uncertain)
+	hasNeighbour := w.trouble == knownPath && w.successor > successorUnsaved
+	can("the orphan is left to the PersistentVolume of its directory", open && hasNeighbour && !w.pv, func(n *world) Input {
+		n.backend = nothing
+		return n.step(VolumeInUse{errSome})
+	})
 	can("the claim is synced", w.queued, (*world).sync)
 	if w.trouble != interference {
 		return
@@ -183,7 +183,10 @@ func failedCall(err error, at time.Time, orphaned bool) Failed {
 	return Failed{Claim: modelClaim, Err: outcome.With(call.Outcome, err), Call: call, Deleted: orphaned}
 }
 
-var errTimeout = outcome.WithoutAnswer(status.Error(codes.DeadlineExceeded, "deadline"))
+var (
+	errTimeout = outcome.WithoutAnswer(status.Error(codes.DeadlineExceeded, "deadline"))
+	errCutName = outcome.WithSlow(outcome.Failed, errSome)
+)
 
 // answers are the results of a CreateVolume call.
 func (w world) answers(can option) {
@@ -243,6 +246,10 @@ func (w world) saves(can option) {
 		return n.step(PVRefused{Err: errSome, Orphaned: n.gone})
 	})
 	can("the volume belongs to another claim", !w.data, func(n *world) Input { n.backend = nothing; return n.step(VolumeInUse{errSome}) })
+	can("the driver has cut the name", w.trouble == interference && !w.gone, func(n *world) Input {
+		n.backend = nothing
+		return n.step(VolumeInUse{errCutName})
+	})
 	can("the API server fails", true, input(PVRefused{Err: errSome, Orphaned: w.gone}))
 	can("the PersistentVolume is refused", true, input(PVRefused{Err: errSome, Unwanted: s.IsUnwanted(claim), Orphaned: w.gone}))
 	can("the PersistentVolume is invalid", true, input(PVRefused{Err: errSome, Unwanted: s.IsUnwanted(claim), Orphaned: w.gone, Invalid: true}))
@@ -276,12 +283,7 @@ func (w world) results(can option) {
 	can("the class names another secret", preparing, input(Stuck{"c"}))
 
 	_, deleting := w.running.(DeleteVolume)
-	can("DeleteVolume succeeds", deleting, func(n *world) Input {
-		if n.deleteVolume(nil) != nil {
-			return n.step(VolumeDeleted{errSome})
-		}
-		return n.step(VolumeDeleted{})
-	})
+	can("DeleteVolume succeeds", deleting, (*world).deleteUnsaved)
 	can("DeleteVolume fails", deleting, input(VolumeDeleted{errSome}))
 
 	_, unsetting := w.running.(UnsetNode)

@@ -94,7 +94,7 @@ func TestModelDeletesNoData(t *testing.T) {
 		case w.data && w.backend != exists:
 			return "retained data is deleted"
 		case w.erased:
-			return "the data of another claim is deleted"
+			return "data that a claim needs is deleted"
 		case w.deleting && w.recorded():
 			return "a volume is deleted while a Lease has its operation, so that a later process would create it again"
 		}

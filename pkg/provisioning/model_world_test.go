@@ -11,6 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -36,6 +37,7 @@ const (
 	lostNode      trouble = "a full or lost node"
 	replacedNode  trouble = "a slow volume whose node is replaced"
 	sameName      trouble = "a claim of the same name, whose volume has the same directory"
+	knownPath     trouble = "another claim, whose volume is known to have the same directory"
 	takenName     trouble = "a PersistentVolume with the name of the volume"
 	refusedPV     trouble = "a refused PersistentVolume"
 	refusedLeases trouble = "refused Leases"
@@ -46,7 +48,7 @@ const (
 const modelTimeout = 10 * time.Second
 
 var (
-	troubles   = []trouble{wrongClass, lostNode, replacedNode, sameName, takenName, refusedPV, refusedLeases, rollback, interference}
+	troubles   = []trouble{wrongClass, lostNode, replacedNode, sameName, knownPath, takenName, refusedPV, refusedLeases, rollback, interference}
 	epoch      = time.Unix(1e6, 0)
 	machine    = Machine{Driver: "d", RetryMax: time.Minute, CreateTimeout: func(*csi.CreateVolumeRequest) time.Duration { return modelTimeout }}
 	modelClaim = &corev1.PersistentVolumeClaim{}
@@ -88,6 +90,7 @@ func pvIn(uid types.UID, phase corev1.PersistentVolumePhase, policy corev1.Persi
 	pv := &corev1.PersistentVolume{}
 	pv.UID, pv.Status.Phase = uid, phase
 	pv.Spec.PersistentVolumeReclaimPolicy, pv.Spec.ClaimRef = policy, &corev1.ObjectReference{UID: uid}
+	pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: "d"}
 	return pv
 }
 
@@ -98,13 +101,66 @@ var successorVolumes = map[successor][]Volume{
 	successorReleased: {volumeNamed("pv-2", pvIn("2", corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete))},
 }
 
-// deleteVolume calls DeleteVolume if CheckUnused allows it. pv is that of the volume; nil for none.
-func (w *world) deleteVolume(pv *corev1.PersistentVolume) error {
-	err := CheckUnused(volumeNamed("pv-1", pv), successorVolumes[w.successor])
-	if err == nil {
-		w.backend, w.erased = nothing, w.erased || w.successor != noSuccessor && w.successor != successorReleased
+var modelDirectory = directory.Directory{Path: "server/ns/data", Known: true}
+
+// JudgeDeletion asks the table of guards about a volume with a PersistentVolume; model_guards_test.go sets it.
+// removesOnly reports that the PersistentVolume goes without the volume.
+var JudgeDeletion func(s Settings, v Volume, others []Volume, recorded bool) (deletes, removesOnly bool, cause error)
+
+// volumes returns the volume of the model with that PersistentVolume, which is nil for none, and that of the successor.
+func (w *world) volumes(pv *corev1.PersistentVolume) (own Volume, others []Volume) {
+	own, others = volumeNamed("pv-1", pv), slices.Clone(successorVolumes[w.successor])
+	if w.trouble == knownPath {
+		own.Directory = modelDirectory
+		for i := range others {
+			others[i].Directory, others[i].Claim.Name = modelDirectory, "neighbour"
+		}
 	}
-	return err
+	return own, others
+}
+
+// erase is the effect of DeleteVolume.
+func (w *world) erase() {
+	w.backend, w.erased = nothing, w.erased || w.successor != noSuccessor && w.successor != successorReleased
+}
+
+// deleteSaved does what the deleter does with the PersistentVolume.
+func (w *world) deleteSaved() {
+	pv := pvIn("1", corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete)
+	if w.gone {
+		pv.Status.Phase = corev1.VolumeReleased
+	}
+	if w.retained {
+		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	}
+	own, others := w.volumes(pv)
+	deletes, removesOnly, cause := JudgeDeletion(modelInstance.Settings, own, others, Outstanding(w.state) || w.recorded())
+	_, guessed := errors.AsType[*RetainedError](cause)
+	switch {
+	case deletes:
+		w.erase()
+		w.erased = w.erased || !w.gone
+	case removesOnly && guessed:
+		w.reported = true
+	case removesOnly: // the directory is the successor's from now on
+		w.backend = nothing
+	default:
+		return
+	}
+	w.deleting = true
+}
+
+// deleteUnsaved does what the provisioner does with a volume that gets no PersistentVolume.
+func (w *world) deleteUnsaved() Input {
+	switch err := CheckUnused(w.volumes(nil)); {
+	case errors.Is(err, ErrVolumeInUse): // the directory is the successor's from now on
+		w.backend = nothing
+		return w.step(VolumeInUse{errSome})
+	case err != nil:
+		return w.step(VolumeDeleted{errSome})
+	}
+	w.erase()
+	return w.step(VolumeDeleted{})
 }
 
 // modelInstance runs on the node "here".
@@ -167,7 +223,7 @@ type world struct {
 	hadNamesake bool // there is only one in a story
 
 	successor successor
-	erased    bool // the data of the successor is lost
+	erased    bool // the data of a living claim, or of the successor, is lost
 
 	// These are only for replacedNode.
 	begun       *Plan // the request that the storage system works on

@@ -14,31 +14,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-func TestClassesThatShareAPlace(t *testing.T) {
-	t.Parallel()
-	for _, tc := range []struct {
-		key, value string
-		want       bool
-	}{
-		{"subDir", "${pvc.metadata.namespace}/${pvc.metadata.name}", true},
-		{"path", "${.PVC.namespace}-${.PVC.name}", true},
-		{"subPathPattern", "{{ .PVCName }}", true},
-		{"template", `{{ parameters.[csi.storage.k8s.io/pvc/name] }}`, true},
-		{"subDir", "${pvc.metadata.name}/${pv.metadata.name}", false},
-		{"subDir", "{{ .PVCName }}-{{ .PVName }}", false},
-		{"subDir", "${pvc.name}-${pvc.metadata.uid}", false},
-		{"subDir", "${pvc.metadata.namespace}", false},
-		{"subDir", "pvc.name", false},
-		{wellknown.ParamNodeStageSecretName, "${pvc.name}", false},
-		{wellknown.DeprecatedParamNodeStageSecretName, "${pvc.name}", false},
-	} {
-		class := &storagev1.StorageClass{Parameters: map[string]string{tc.key: tc.value}}
-		if got := directory.MayFollowClaimName(class); got != tc.want {
-			t.Errorf("%s: %s: got %t", tc.key, tc.value, got)
-		}
-	}
-}
-
 func TestSharesData(t *testing.T) {
 	t.Parallel()
 	plain := &storagev1.StorageClass{}
@@ -53,8 +28,12 @@ func TestSharesData(t *testing.T) {
 		"the same handle":            {func(a, b *Volume) { *b = Volume{Handle: a.Handle, Class: plain} }, true},
 		"no class has the template":  {func(a, b *Volume) { a.Class, b.Class = plain, plain }, false},
 		"another namespace":          {func(_, b *Volume) { b.Claim.Namespace = "other" }, false},
-		"no claims":                  {func(a, b *Volume) { a.Claim, b.Claim = types.NamespacedName{}, types.NamespacedName{} }, false},
-		"one handle lacks the name":  {func(_, b *Volume) { b.Handle = "vol-2" }, false},
+		"known to differ": {func(a, b *Volume) {
+			a.Directory, b.Directory = directory.Directory{Path: "a", Known: true}, directory.Directory{Path: "b", Known: true}
+		}, false},
+		"known to be the same":      {func(a, b *Volume) { a.Directory, *b = modelDirectory, Volume{Directory: modelDirectory} }, true},
+		"no claims":                 {func(a, b *Volume) { a.Claim, b.Claim = types.NamespacedName{}, types.NamespacedName{} }, false},
+		"one handle lacks the name": {func(_, b *Volume) { b.Handle = "vol-2" }, false},
 		"only the volume's own name has it": {func(a, b *Volume) {
 			a.Name, a.Handle, b.Name, b.Handle = "ns-data-1", "pool/ns-data-1", "ns-data-2", "pool/ns-data-2"
 		}, false},

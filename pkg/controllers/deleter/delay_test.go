@@ -166,3 +166,53 @@ func TestDeletionFailsUntilItSucceeds(t *testing.T) {
 		w.wantGauges(0, 0)
 	})
 }
+
+func TestDroppedFlagEndsNoWait(t *testing.T) {
+	t.Parallel()
+	for name, verbs := range map[string][]string{"with patch": nil, "with update": {"patch"}} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.configure = delayOfADay
+				w.deny(verbs...)
+				w.add(releasedAgo(released("pv"), 0))
+				w.start()
+				w.stop()
+				w.configure = nil
+				w.start()
+				w.pass(2 * day)
+				w.wantCallsAt(day)
+				w.wantEvents(0, "deleted earlier")
+			})
+		})
+	}
+}
+
+func TestDelayThatCannotBeRecordedSaysSo(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.configure = delayOfADay
+		w.deny("patch", "update")
+		w.add(releasedAgo(released("pv"), 0))
+		w.start()
+		w.wantEvents(1, "Delete delay", "deleted earlier if the annotation or the flag is removed")
+	})
+}
+
+func TestRestoredClaimHoldsItsVolume(t *testing.T) {
+	t.Parallel()
+	for name, configure := range map[string]func(*kit.Setup){"with a delay": delayOfADay, "without": nil} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.configure = configure
+				w.add(releasedAgo(released("pv"), 0), fixture.Claim("pv").UID("restored").For(driverName).Bound("pv").Obj())
+				w.start()
+				w.wantEvents(1, "Normal VolumeDelete", "kubectl patch pv pv ")
+				w.pass(2 * day)
+				w.wantCalls(0)
+				w.wantEvents(1, "kubectl patch")
+				w.check(w.client.CoreV1().PersistentVolumeClaims("default").Delete(w.Context(), "pv", metav1.DeleteOptions{}))
+				w.pass(0)
+				w.wantCalls(1)
+			})
+		})
+	}
+}

@@ -47,7 +47,8 @@ func (c *Controller) withMemory(f guard.Facts) guard.Facts {
 	for i := range f.Others {
 		if other := &f.Others[i]; other.PV != nil && volume.ShouldDelete(other.PV) {
 			other.Delayed = other.Delayed && c.delayOf(other.PV).Holds(f.Now)
-			other.Leaving = c.states.get(other.PV.UID).leaving
+			s := c.states.get(other.PV.UID)
+			other.Leaving = s.leaving || s.volume != volumeExists
 		}
 	}
 	if c.clones != nil {

@@ -2,6 +2,7 @@ package deleter
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -128,6 +130,18 @@ func (w *world) refuse(verb, resource string, err error) (accept func()) {
 	return func() { accepted.Store(true) }
 }
 
+// deny takes away rights on PersistentVolumes. Call it before the caches are filled.
+func (w *world) deny(verbs ...string) {
+	for _, verb := range verbs {
+		w.refuse(verb, "persistentvolumes", apierrors.NewForbidden(pvResource.GroupResource(), "", errors.New("no rule")))
+	}
+	w.client.PrependReactor("create", "selfsubjectaccessreviews", func(a clienttesting.Action) (bool, runtime.Object, error) {
+		review := a.(clienttesting.CreateAction).GetObject().(*authorizationv1.SelfSubjectAccessReview)
+		review.Status.Allowed = !slices.Contains(verbs, review.Spec.ResourceAttributes.Verb)
+		return true, review, nil
+	})
+}
+
 // fillAndFreeze fills the caches, which then get no changes.
 func (w *world) fillAndFreeze() {
 	w.client.PrependWatchReactor("*", func(clienttesting.Action) (bool, watch.Interface, error) {
@@ -164,7 +178,7 @@ func (w *world) start() {
 	if w.configure != nil {
 		w.configure(&setup)
 	}
-	c, err := New(Config{Parts: setup.Parts(), Informers: w.informers, Driver: w, Creations: w, Workers: 10})
+	c, err := New(Config{Parts: setup.Parts(), Informers: w.informers, Driver: w, Creations: w, Workers: 10, Pod: &corev1.ObjectReference{Name: "sidecar"}})
 	w.check(err)
 	w.controller = c
 	w.began = time.Now()

@@ -69,7 +69,6 @@ func TestSharedDirectoryFollowsItsLastUser(t *testing.T) {
 				w.phase("pvc-uid-of-logs", corev1.VolumeReleased)
 				w.pass(time.Hour)
 				w.remove(w.live("logs"))
-				w.pass(0) // until the provisioner has seen that, the claim counts as a user, at the cost of one more retry
 				second := w.pv("pvc-again")
 				second.Spec.PersistentVolumeReclaimPolicy, second.Status.Phase = policy, corev1.VolumeReleased
 				w.put(second)

@@ -38,7 +38,7 @@ type Other struct {
 	provisioning.Volume
 	// Claimant is the claim with the name in claimRef; nil for none. It matters only if the volume is released.
 	Claimant *corev1.PersistentVolumeClaim
-	// Leaving reports that the deleter is removing the PersistentVolume, and leaves its directory to another one.
+	// Leaving reports that the deleter is removing the PersistentVolume, and will not call DeleteVolume for it.
 	Leaving bool
 }
 

@@ -1,0 +1,188 @@
+package deleter
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+// inDirectory returns the PersistentVolume as the NFS driver describes it, in the directory that all these share.
+func inDirectory(b *fixture.PVBuilder) *corev1.PersistentVolume {
+	pv := b.Obj()
+	pv.Spec.CSI.VolumeHandle = "nas#export#team#" + pv.Name
+	pv.Spec.CSI.VolumeAttributes = map[string]string{"server": "nas", "share": "/export", "subdir": "team"}
+	return pv
+}
+
+func TestLastVolumeDeletesTheDirectory(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const neighbours = 20
+		for i := range neighbours {
+			w.add(inDirectory(released(fmt.Sprint("bound-", i)).Phase(corev1.VolumeBound)))
+		}
+		w.add(inDirectory(released("first").DeletionSecret("default", "unread")))
+		w.start()
+		w.wantPV("first", false)
+		w.wantEvents(1, "Normal VolumeKept", "nas/export/team")
+		w.wantEvents(1)
+		w.wantRequests(2, "get", "persistentvolumes") // itself and one neighbour
+		w.wantRequests(0, "get", "secrets")
+		for i := range neighbours {
+			w.wantCalls(0)
+			w.update(inDirectory(released(fmt.Sprint("bound-", i))))
+		}
+		w.wantCalls(1)
+		w.wantEvents(0, "Warning")
+	})
+}
+
+// The volumes are released in a random order while the first are being removed, and the process stops meanwhile.
+func TestVolumesThatAreDueTogetherDeleteTheirDirectoryOnce(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(10) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				random := rand.New(rand.NewPCG(seed, 0))
+				var names []string
+				for _, i := range random.Perm(30) {
+					names = append(names, fmt.Sprint("pv-", i))
+					w.add(inDirectory(released(fmt.Sprint("pv-", i)).Phase(corev1.VolumeBound)))
+				}
+				left := func() int {
+					return len(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return w.pv(name) == nil }))
+				}
+				w.answer = func(string) error {
+					if n := left(); n != 1 {
+						w.Errorf("DeleteVolume while %d PersistentVolumes exist", n)
+					}
+					return nil
+				}
+				accept := w.refuse("patch", "persistentvolumes", errors.New("no connection"))
+				w.start()
+				stopAt := random.IntN(len(names))
+				for i, name := range names {
+					if i == stopAt { // some PersistentVolumes are terminating, and still have the finalizer
+						w.stop()
+						accept()
+						w.start()
+					}
+					w.check(w.client.Tracker().Update(pvResource, inDirectory(released(name)), ""))
+				}
+				w.pass(time.Minute)
+				if w.wantCalls(1); left() != 0 {
+					w.Errorf("%d PersistentVolumes are left", left())
+				}
+			})
+		})
+	}
+}
+
+// A PersistentVolume whose volume is deleted already would not delete the directory that a later claim has made again.
+func TestNoHandOverToAVolumeThatIsDeleted(t *testing.T) {
+	inWorld(t, func(w *world) {
+		var stuck atomic.Bool
+		stuck.Store(true)
+		w.client.PrependReactor("delete", "persistentvolumes", func(a clienttesting.Action) (bool, runtime.Object, error) {
+			return stuck.Load() && a.(clienttesting.DeleteAction).GetName() == "z", nil, errors.New("no connection")
+		})
+		w.add(inDirectory(released("z")))
+		w.start()
+		w.add(inDirectory(released("a")))
+		stuck.Store(false)
+		w.pass(time.Minute)
+		w.wantCalls(2)
+	})
+}
+
+func TestOutdatedCacheHandsNoDirectoryOver(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.add(inDirectory(released("pv")), inDirectory(released("gone").Phase(corev1.VolumeBound)))
+		w.fillAndFreeze()
+		w.remove("gone")
+		w.start()
+		w.pass(time.Minute)
+		w.wantPV("pv", true)
+		w.wantEvents(0)
+	})
+}
+
+func TestNeighbourThatOnlyTheListShowsKeepsTheDirectory(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.takeover = true
+		w.add(inDirectory(released("pv")))
+		w.fillAndFreeze()
+		w.add(inDirectory(released("unseen").Phase(corev1.VolumeBound)))
+		w.start()
+		w.pass(time.Minute)
+		w.wantCalls(0)
+	})
+}
+
+func TestGuessedDirectory(t *testing.T) {
+	t.Parallel()
+	const older, younger = -time.Hour, time.Hour
+	byClaim := map[string]string{"subDir": "${pvc.metadata.name}"}
+	unique := map[string]string{"subDir": "${pvc.metadata.name}/${pv.metadata.name}"}
+	for name, tc := range map[string]struct {
+		handle     string
+		parameters map[string]string
+		classAge   time.Duration
+		waits      bool
+	}{
+		"the class names it after the claim":   {"nas#data#", byClaim, older, true},
+		"the class has always made it unique":  {"nas#data#", unique, older, false},
+		"the class was changed since":          {"nas#data#", unique, younger, true},
+		"access points of reused directories":  {"opaque-", map[string]string{"subPathPattern": "${.PVC.name}", "ensureUniqueDirectory": "false"}, older, true},
+		"access points of unique directories":  {"fs-1::fsap-", map[string]string{"subPathPattern": "${.PVC.name}"}, older, false},
+		"access points whose class is changed": {"fs-1::fsap-", nil, younger, true},
+		"disks whose class is changed":         {"vol-", nil, younger, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				class := fixture.Class("c").Obj()
+				class.Parameters, class.CreationTimestamp = tc.parameters, metav1.NewTime(time.Now().Add(tc.classAge))
+				created := metav1.Now()
+				of := func(name string, phase corev1.PersistentVolumePhase) *corev1.PersistentVolume {
+					pv := released(name).Handle(tc.handle + name).Class("c").Phase(phase).BoundTo(fixture.Claim("data").UID(name).Obj()).Obj()
+					pv.CreationTimestamp = created
+					return pv
+				}
+				w.add(class, of("old", corev1.VolumeReleased), of("new", corev1.VolumeBound))
+				w.start()
+				w.pass(time.Hour)
+				if !tc.waits {
+					w.wantCalls(1)
+					return
+				}
+				w.wantCalls(0)
+				w.wantEvents(1, "Warning VolumeFailedDelete", "PersistentVolume new")
+				w.wantRequests(0, "get", "persistentvolumes")
+				w.wantRequests(0, "get", "persistentvolumeclaims")
+				w.update(of("new", corev1.VolumeReleased))
+				w.wantCalls(2)
+			})
+		})
+	}
+}
+
+func TestSuccessWithoutTheSecretIsTold(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.add(fixture.Secret("default", "there", nil), released("a").DeletionSecret("default", "there").Obj(), released("b").Obj())
+		w.add(released("pv").DeletionSecret("default", "gone").Obj())
+		w.start()
+		w.wantCalls(3)
+		w.wantEvents(2, "Warning VolumeFailedDelete", "default/gone", "handle-pv") // also on the pod
+		w.wantEvents(2)
+	})
+}

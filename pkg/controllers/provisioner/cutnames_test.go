@@ -1,0 +1,106 @@
+package provisioner
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+func withTemplate(cfg *setup) {
+	cfg.Settings.VolumeNameTemplate = volume.NameTemplate{Text: "${pvc.name}", MaxLength: 63}
+}
+
+// cutName is the answer of a driver that takes all names for the same, after that time.
+func cutName(after time.Duration) answer {
+	return answer{after: after, edit: func(v *csi.Volume) { v.VolumeId = "cut" }}
+}
+
+const pvOfFirst, pvOfSecond = "first-uid-of-first", "second-uid-of-second"
+
+// releaseFirst deletes the claim "first", whose PersistentVolume is saved.
+func (w *world) releaseFirst() {
+	w.remove(w.live("first"))
+	w.phase(pvOfFirst, corev1.VolumeReleased)
+}
+
+func TestFirstClaimKeepsAVolumeThatIsReturnedTwice(t *testing.T) {
+	t.Parallel()
+	for name, saved := range map[string]bool{"saved": true, "about to be saved": false} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, withTemplate, func(t *testing.T, w *world) {
+				w.withSecret()
+				w.api.failing(func(verb, _, name string) error {
+					if !saved && verb == "create" && name == pvOfFirst {
+						return errors.New("no connection")
+					}
+					return nil
+				})
+				w.driver.answers(always(cutName(0))...)
+				w.claim("first")
+				w.pass(0)
+				w.claim("second")
+				w.pass(0)
+				w.api.failing(nil)
+				w.pass(4 * time.Minute)
+				w.calls(0, 0)
+				told := w.events.having("Warning ProvisioningFailed", pvOfFirst, "--volume-name-template")
+				if w.pv(pvOfFirst) == nil || w.pv(pvOfSecond) != nil || w.leaseOf("second") != nil || len(told) != 1 {
+					t.Errorf("PersistentVolumes %v and %v, events %v", w.pv(pvOfFirst), w.pv(pvOfSecond), w.events.having("Warning"))
+				}
+				w.deletes(0, false)
+
+				w.releaseFirst()
+				w.pass(2 * time.Second)
+				if w.pv(pvOfSecond) == nil || len(w.driver.deleteCalls()) != 1 {
+					t.Errorf("deleted %v, created %v", w.driver.deleteCalls(), w.driver.at())
+				}
+			})
+		})
+	}
+}
+
+func TestVolumeThatIsDeletedDuringTheCallIsNotSaved(t *testing.T) {
+	inWorld(t, withTemplate, func(t *testing.T, w *world) {
+		w.driver.answers(cutName(0), cutName(5*time.Second), cutName(0))
+		w.claim("first")
+		w.pass(0)
+		w.claim("second")
+		w.pass(0)
+		w.releaseFirst()
+		w.pass(time.Minute)
+		if w.calls(0, 0, 6); w.pv(pvOfSecond) == nil {
+			t.Error("the second claim has no PersistentVolume")
+		}
+	})
+}
+
+// The flags were corrected, and the process finds the operation under the earlier name.
+func TestOnlyInvalidArgumentChangesTheName(t *testing.T) {
+	t.Parallel()
+	for code, prefix := range map[codes.Code]string{codes.InvalidArgument: "pvc-", codes.Internal: "c-"} {
+		t.Run(code.String(), func(t *testing.T) {
+			inWorld(t, withTemplate, func(t *testing.T, w *world) {
+				w.driver.answers(away, answer{code: code})
+				w.claim("c")
+				w.pass(0)
+				w.cfg.Settings.VolumeNameTemplate = volume.NameTemplate{}
+				w.restart()
+				w.pass(2 * time.Second)
+				name := w.lastRequest().GetName()
+				if w.calls(0, 0, 1); !strings.HasPrefix(name, prefix) || w.pv(name) == nil {
+					t.Errorf("the volume is named %q, and its PersistentVolume is %v", name, w.pv(name))
+				}
+				if w.pass(time.Minute); w.leaseOf("c") != nil {
+					t.Errorf("the Lease is %v", w.leaseOf("c"))
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,266 @@
+package provisioner
+
+import (
+	"testing"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+var teamDirectory = map[string]string{"server": "nas", "share": "/export", "subDir": "team"}
+
+// shareDirectory puts all volumes of class "fast" into one directory.
+func (w *world) shareDirectory() {
+	w.recreateClass(func(class *storagev1.StorageClass) { class.Parameters = teamDirectory })
+}
+
+// inTeamDirectory is the answer of the NFS driver for that volume, after that time.
+func inTeamDirectory(name string, after time.Duration) answer {
+	return answer{after: after, edit: func(v *csi.Volume) { v.VolumeId, v.VolumeContext = "nas#export#team#"+name, teamDirectory }}
+}
+
+// neighbour stores the PersistentVolume "old" in that directory.
+func (w *world) neighbour(phase corev1.PersistentVolumePhase) {
+	pv := fixture.PV("old").ProvisionedBy(driverName).Handle("nas#export#team#old").Phase(phase).
+		BoundTo(fixture.Claim("old").UID("uid-of-old").Obj()).Obj()
+	pv.Spec.CSI.VolumeAttributes = teamDirectory
+	w.put(pv)
+	w.pass(0)
+}
+
+func (w *world) deleteAnswers(script ...answer) {
+	w.driver.mu.Lock()
+	defer w.driver.mu.Unlock()
+	w.driver.deletes = script
+}
+
+func TestCreateWaitsForTheDeletionOfItsDirectory(t *testing.T) {
+	t.Parallel()
+	cutOff := answer{after: 10 * time.Second, code: codes.DeadlineExceeded, cutOff: true}
+	for name, tc := range map[string]struct {
+		deletes []answer
+		create  int // seconds
+	}{
+		"while the call runs":               {[]answer{{after: 9 * time.Second}}, 9},
+		"after it was cut off":              {[]answer{cutOff, {after: 2 * time.Second}}, 13},
+		"and while the driver is at it":     {[]answer{cutOff, aborted, aborted, {}}, 17},
+		"not after another answer":          {append([]answer{cutOff}, always(final)...), 11},
+		"nor after a call that is not sent": {[]answer{cutOff, {code: codes.Unavailable, unsent: true}, {}}, 13},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.shareDirectory()
+				w.deleteAnswers(tc.deletes...)
+				w.neighbour(corev1.VolumeReleased)
+				w.driver.answers(inTeamDirectory("c", 0))
+				w.claim("c")
+				w.pass(time.Hour)
+				w.calls(tc.create)
+				if len(w.events.having("Normal Provisioning Waiting", "pv/old")) == 0 || w.pv("old") != nil {
+					t.Errorf("events %v, the old PersistentVolume is %v", w.events.having(), w.pv("old"))
+				}
+				if calls := w.driver.deleteCalls(); calls[len(calls)-1].at > time.Duration(tc.create+1)*time.Second {
+					t.Errorf("the directory of the new claim was deleted: %v", calls)
+				}
+			})
+		})
+	}
+}
+
+func TestWaitForADeletionEndsWithoutAnAnswer(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*world, *corev1.PersistentVolume){
+		"retained": func(w *world, pv *corev1.PersistentVolume) {
+			pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+			w.put(pv)
+		},
+		"delayed": func(w *world, pv *corev1.PersistentVolume) {
+			pv.Annotations[wellknown.AnnDeleteDelay] = "24h"
+			w.put(pv)
+		},
+		"gone": func(w *world, pv *corev1.PersistentVolume) { w.api.vanish(keyOf(pv)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.shareDirectory()
+				w.deleteAnswers(always(aborted)...)
+				w.neighbour(corev1.VolumeReleased)
+				w.claim("c")
+				w.pass(10 * time.Minute)
+				end(w, w.pv("old"))
+				w.pass(0)
+				w.calls(600)
+			})
+		})
+	}
+}
+
+// The earlier process may have begun the deletion, also if the caches of this one do not show the release yet.
+func TestDueVolumeCountsAsCutOffAfterARestart(t *testing.T) {
+	t.Parallel()
+	for name, behind := range map[string]bool{"a restart": false, "a takeover with old caches": true} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.shareDirectory()
+				w.neighbour(corev1.VolumeBound)
+				w.die()
+				w.claim("c")
+				if behind {
+					w.api.fallBehind()
+				}
+				w.phase("old", corev1.VolumeReleased)
+				w.deleteAnswers(answer{after: 20 * time.Second})
+				w.start()
+				w.pass(10 * time.Second)
+				w.calls()
+				w.api.catchUpAtLast()
+				w.pass(time.Minute)
+				w.calls(map[bool]int{false: 20, true: 30}[behind])
+			})
+		})
+	}
+}
+
+// No process can have begun a deletion that a guard holds, and it may be held for ever.
+func TestHeldVolumeHoldsNoClaim(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.put(fixture.Attachment("va", driverName, "old", "dead-node"))
+		w.neighbour(corev1.VolumeReleased)
+		w.die()
+		w.claim("c")
+		w.start()
+		w.pass(time.Minute)
+		w.calls(0)
+	})
+}
+
+func TestDeletionWaitsForACreateInItsDirectory(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		creates []answer
+		deletes int
+	}{
+		"which succeeds": {[]answer{{after: 10 * time.Second, code: codes.DeadlineExceeded, cutOff: true}, inTeamDirectory("c", 9*time.Second)}, 0},
+		"which fails":    {append([]answer{{after: 20 * time.Second, code: codes.Internal}}, always(final)...), 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.shareDirectory()
+				w.neighbour(corev1.VolumeBound)
+				w.driver.answers(tc.creates...)
+				w.claim("c")
+				w.pass(time.Second)
+				w.phase("old", corev1.VolumeReleased)
+				w.pass(18 * time.Second)
+				if len(w.driver.deleteCalls()) != 0 || len(w.events.having("Normal VolumeDelete", "claim default/c")) != 1 {
+					t.Errorf("deleted %v, events %v", w.driver.deleteCalls(), w.events.having())
+				}
+				w.pass(time.Minute)
+				if len(w.driver.deleteCalls()) != tc.deletes || w.pv("old") != nil {
+					t.Errorf("deleted %v, the old PersistentVolume is %v", w.driver.deleteCalls(), w.pv("old"))
+				}
+			})
+		})
+	}
+}
+
+// After a restart the driver may be working on either. Neither waits for the other for ever.
+func TestDeletionGoesFirstAfterARestart(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.neighbour(corev1.VolumeBound)
+		w.driver.answers(always(aborted)...)
+		w.claim("c")
+		w.pass(0)
+		w.phase("old", corev1.VolumeReleased)
+		w.pass(0)
+		w.driver.answers(inTeamDirectory("c", 0))
+		w.deleteAnswers(answer{after: 5 * time.Second})
+		w.restart()
+		w.pass(time.Minute)
+		deletes, creates := w.driver.deleteCalls(), w.driver.createCalls()
+		if len(deletes) != 1 || len(creates) != 2 || creates[1].at < deletes[0].at+5*time.Second || w.pv(pvOfC) == nil {
+			t.Errorf("deleted %v, created %v", deletes, creates)
+		}
+	})
+}
+
+// The watch of PersistentVolumes lags, and the new claim is bound already.
+func TestUncachedNeighbourKeepsTheDirectory(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.neighbour(corev1.VolumeBound)
+		w.driver.answers(inTeamDirectory("c", time.Second))
+		w.claim("c")
+		w.pass(0)
+		w.phase("old", corev1.VolumeReleased)
+		w.api.lag(true)
+		w.pass(2 * time.Second)
+		w.api.behind = nil // the event of the new PersistentVolume is held up
+		w.api.lag(false)
+		w.change("c", func(claim *corev1.PersistentVolumeClaim) {
+			claim.Spec.VolumeName, claim.Status.Phase = pvOfC, corev1.ClaimBound
+		})
+		if w.pass(time.Minute); len(w.driver.deleteCalls()) != 0 {
+			t.Errorf("deleted %v", w.driver.deleteCalls())
+		}
+	})
+}
+
+func TestOrphanInAReusedDirectory(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		meanwhile func(*world)
+		ends      bool
+		reports   int
+	}{
+		"alone":             {func(*world) {}, false, 0},
+		"after a restart":   {(*world).restart, true, 1},
+		"another operation": {func(w *world) { w.claim("d") }, true, 1},
+		"a claim of its name, for another driver": {func(w *world) {
+			w.put(fixture.Claim("c").UID("again").For(driverName).Class("missing").Obj())
+		}, true, 1},
+		"a PersistentVolume":    {func(w *world) { w.neighbour(corev1.VolumeBound) }, true, 0},
+		"that, after a restart": {func(w *world) { w.die(); w.neighbour(corev1.VolumeBound); w.start() }, true, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				callsForC := func() (n int) {
+					for _, call := range w.driver.createCalls() {
+						if call.name == pvOfC {
+							n++
+						}
+					}
+					return n
+				}
+				w.shareDirectory()
+				w.driver.answers(always(timedOut)...)
+				claim := w.claim("c")
+				w.pass(10 * time.Minute)
+				w.remove(claim)
+				w.pass(0)
+				before := callsForC()
+				tc.meanwhile(w)
+				w.pass(2 * time.Second)
+				if ended := w.leaseOf("c") == nil; ended != tc.ends {
+					t.Errorf("ended at once: %t", ended)
+				}
+				if w.pass(time.Hour); (callsForC() == before) != tc.ends {
+					t.Errorf("%d calls before, %d after", before, callsForC())
+				}
+				w.reports(provisioning.ReportShared, tc.reports)
+				if len(w.events.having("unless another claim has that directory")) != tc.reports {
+					t.Errorf("events %v", w.events.having("Look for it"))
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,20 @@
+package provisioning_test
+
+import (
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// The model deletes volumes as the table of guards says. It cannot import that package, which imports this one.
+func init() {
+	provisioning.JudgeDeletion = func(
+		s provisioning.Settings, v provisioning.Volume, others []provisioning.Volume, recorded bool,
+	) (deletes, removesOnly bool, cause error) {
+		f := guard.Facts{Settings: s, Volume: v, Recorded: recorded}
+		for _, other := range others {
+			f.Others = append(f.Others, guard.Other{Volume: other})
+		}
+		verdict := guard.Judge(f)
+		return verdict.Action == guard.Delete, verdict.Action == guard.Keep || verdict.Action == guard.HandOver, verdict.Cause
+	}
+}
