@@ -93,3 +93,48 @@ func TestSavedPVIsFoundAfterTheTemplateChanged(t *testing.T) {
 		t.Errorf("the claim has %s, and CreateVolume was called for %v", pv.Name, createdNames(s.World))
 	}
 }
+
+// The driver keeps only the first characters of a name, which the template makes the same for all claims.
+func TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames(t *testing.T) {
+	t.Parallel()
+	s := withFiles(t, memdriver.Habits{NameLength: 20})
+	class := s.Class(t, fixture.Class("c"))
+	names := []string{"database-0", "database-1", "database-2"}
+	for _, name := range names {
+		s.Claim(t, fixture.Claim(name).Class(class))
+	}
+	s.startInPod("--volume-name-template=${pvc.namespace}-${pvc.name}")
+
+	var bound, refused []string
+	sidecar.Eventually(t, "each claim is bound, or has a Warning that names the flag", func(ctx context.Context) (bool, error) {
+		bound, refused = nil, nil
+		for _, name := range names {
+			claim, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
+			switch {
+			case err != nil:
+				return false, err
+			case claim.Status.Phase == corev1.ClaimBound:
+				bound = append(bound, name)
+			case slices.ContainsFunc(eventObjects(t, s.World, s.Namespace, name), func(event corev1.Event) bool {
+				return event.Type == corev1.EventTypeWarning && strings.Contains(event.Message, "--volume-name-template")
+			}):
+				refused = append(refused, name)
+			}
+		}
+		return len(bound) > 0 && len(bound)+len(refused) == len(names), nil
+	})
+	if len(bound) != 1 {
+		t.Fatalf("the claims %v are bound to the volumes %v, want one claim", bound, s.Driver.Volumes())
+	}
+	first := s.fill(bound[0], 1)
+	s.removeClaims(refused[0])
+	s.passBy()
+	s.awaitOnlyPVs(first)
+
+	s.DeleteClaim(t, bound[0])
+	_, pv := s.Bound(t, refused[1])
+	s.awaitOnlyPVs(userData{pv: pv})
+	if files, err := s.Driver.Files(pv.Spec.CSI.VolumeHandle); err != nil || len(files) > 0 {
+		t.Errorf("the next claim has the files %v (%v), want an empty volume", files, err)
+	}
+}

@@ -1,0 +1,499 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// In these tests volumes are directories of a file server, which several handles can share. Their files are the data.
+
+const directoryOfClaim = "${pvc.metadata.namespace}/${pvc.metadata.name}"
+
+// The ways in which a driver tells the directory of a volume.
+var (
+	inAttributes = memdriver.Habits{DirectoryParameter: "subDir", DirectoryAttributes: true, CopyAtEachCall: true}
+	inHandleOnly = memdriver.Habits{DirectoryParameter: "subDir"}
+	inClassOnly  = memdriver.Habits{DirectoryParameter: "subPathPattern", HandleHidesDirectory: true}
+)
+
+// withFiles returns an environment without a sidecar, whose volumes can have files.
+func withFiles(t *testing.T, habits memdriver.Habits) *environment {
+	t.Helper()
+	return withDriver(t, memdriver.Config{Dir: t.TempDir(), Habits: habits})
+}
+
+func subDirClass(subDir string) *fixture.ClassBuilder {
+	return fixture.Class("c").Parameters(map[string]string{"server": "nas.example.com", "share": "/export", "subDir": subDir})
+}
+
+func accessPointClass() *fixture.ClassBuilder {
+	return fixture.Class("c").Parameters(map[string]string{"subPathPattern": "${.PVC.namespace}/${.PVC.name}", "ensureUniqueDirectory": "false"})
+}
+
+// startInPod starts a sidecar that takes over at once from the one before it, and sends the names of claims.
+func (s *environment) startInPod(args ...string) {
+	s.t.Helper()
+	s.sidecar = sidecar.Start(s.t, s.inOnePod(append([]string{"--extra-create-metadata", "--timeout=1m"}, args...)...))
+}
+
+// killIdle kills the sidecar when it has no records, which would delay deletions by minutes.
+func (s *environment) killIdle() {
+	s.t.Helper()
+	sidecar.Eventually(s.t, "the records are cleared", func(context.Context) (bool, error) { return s.countRecords() == 0, nil })
+	s.sidecar.Kill()
+}
+
+// userData is what the user of a claim has written: files that each hold the name of its PersistentVolume.
+type userData struct {
+	pv    *corev1.PersistentVolume
+	files int
+}
+
+// fill waits until the claim is bound, and writes files into its volume.
+func (s *environment) fill(claim string, files int) userData {
+	s.t.Helper()
+	_, pv := s.Bound(s.t, claim)
+	for i := range files {
+		if err := s.Driver.WriteFile(pv.Spec.CSI.VolumeHandle, fmt.Sprint("file-", i), pv.Name); err != nil {
+			s.t.Fatalf("claim %s is bound, and cannot be written to: %v", claim, err)
+		}
+	}
+	return userData{pv, files}
+}
+
+// createAndFill creates a claim, and writes a file into its volume.
+func (s *environment) createAndFill(claim, class string) userData {
+	s.t.Helper()
+	s.Claim(s.t, fixture.Claim(claim).Class(class))
+	return s.fill(claim, 1)
+}
+
+func (s *environment) wantIntact(data userData) {
+	s.t.Helper()
+	s.wantIntactIn(s.Driver.Files, data)
+}
+
+func (s *environment) wantIntactIn(read func(handle string) (map[string]string, error), data userData) {
+	s.t.Helper()
+	files, err := read(data.pv.Spec.CSI.VolumeHandle)
+	intact := 0
+	for _, text := range files {
+		if text == data.pv.Name {
+			intact++
+		}
+	}
+	if intact != data.files {
+		s.t.Fatalf("DATA LOST: %d of the %d files of claim %s are as they were written (%v)", intact, data.files, data.pv.Spec.ClaimRef.Name, err)
+	}
+}
+
+// awaitOnlyPVs waits until no operation is recorded and the driver has only the PersistentVolumes of the data, which
+// must be intact.
+func (s *environment) awaitOnlyPVs(kept ...userData) {
+	s.t.Helper()
+	var want []string
+	for _, data := range kept {
+		want = append(want, data.pv.Name)
+	}
+	slices.Sort(want)
+	sidecar.Eventually(s.t, fmt.Sprint("the operations have ended, and the PersistentVolumes are ", want), func(ctx context.Context) (bool, error) {
+		ended := s.countRecords() == 0 // first, because an operation may end with a PersistentVolume
+		names, err := s.PVs(ctx)
+		for _, data := range kept {
+			if data.files > 0 {
+				s.wantIntact(data)
+			}
+		}
+		return ended && slices.Equal(names, want), err
+	})
+}
+
+// awaitVerdict waits until the PersistentVolume is gone, or has an event of the sidecar that is wanted.
+func (s *environment) awaitVerdict(pv string, wanted func(corev1.Event) bool) {
+	s.t.Helper()
+	sidecar.Eventually(s.t, pv+" is gone or has the event", func(ctx context.Context) (bool, error) {
+		if _, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, pv, metav1.GetOptions{}); err != nil {
+			return true, sidecar.IgnoreNotFound(err)
+		}
+		return slices.ContainsFunc(eventObjects(s.t, s.World, metav1.NamespaceDefault, pv), wanted), nil
+	})
+}
+
+// mentioning returns a test for events with the text.
+func mentioning(text string) func(corev1.Event) bool {
+	return func(event corev1.Event) bool { return strings.Contains(event.Message, text) }
+}
+
+// passBy takes an unrelated volume from creation to deletion. By then the sidecar has seen all that happened before, and
+// has had the time to delete what it would.
+func (s *environment) passBy() {
+	s.t.Helper()
+	name := fmt.Sprint("passer-by-", len(s.Driver.Calls()))
+	class := s.Class(s.t, fixture.Class(name))
+	s.setDeleteDelay(class, "0")
+	s.Claim(s.t, fixture.Claim(name).Class(class))
+	_, pv := s.Bound(s.t, name)
+	s.DeleteClaim(s.t, name)
+	s.awaitVerdict(pv.Name, func(corev1.Event) bool { return false })
+}
+
+func (s *environment) changePV(name string, change func(*corev1.PersistentVolume)) {
+	s.t.Helper()
+	pvs := s.Client.CoreV1().PersistentVolumes()
+	if err := cluster.Modify(s.t.Context(), name, pvs.Get, pvs.Update, change); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *environment) setReclaimPolicy(pv string, policy corev1.PersistentVolumeReclaimPolicy) {
+	s.t.Helper()
+	s.changePV(pv, func(live *corev1.PersistentVolume) { live.Spec.PersistentVolumeReclaimPolicy = policy })
+}
+
+// createClassAgain replaces the class with that of the builder, which must have the same name.
+func (s *environment) createClassAgain(class string, b *fixture.ClassBuilder) {
+	s.t.Helper()
+	if err := s.Client.StorageV1().StorageClasses().Delete(s.t.Context(), class, metav1.DeleteOptions{}); err != nil {
+		s.t.Fatal(err)
+	}
+	s.Class(s.t, b)
+}
+
+func (s *environment) deletesOf(pv *corev1.PersistentVolume) []memdriver.Call {
+	return slices.DeleteFunc(s.Driver.Calls("DeleteVolume"), func(call memdriver.Call) bool { return call.Key != pv.Spec.CSI.VolumeHandle })
+}
+
+// A claim is deleted during its restore, and the pod restarts. The driver would copy the snapshot again at a replay.
+func TestReplayDoesNotOverwriteTheFilesOfANewClaim(t *testing.T) {
+	t.Parallel()
+	const files = 500
+	s := withFiles(t, inAttributes)
+	s.startInPod()
+	class := s.Class(t, subDirClass(directoryOfClaim))
+	s.Claim(t, fixture.Claim("source").Class(class))
+	source := s.fill("source", files)
+	s.createSnapshot("backup", "source")
+	s.Driver.Add(memdriver.Rule{Method: "CreateVolume", Times: 1, Lag: time.Hour})
+	orphan := volumeNameOf(s.Claim(t, fixture.Claim("data").Class(class).FromSnapshot("backup")))
+	s.waitForVolumes(2)
+	s.removeClaims("data")
+	s.sidecar.Kill()
+	if err := s.Driver.Restart(); err != nil {
+		t.Fatal(err)
+	}
+
+	slowCopy, finishCopy := memdriver.Block("CreateVolume")
+	slowCopy.Key = orphan
+	s.Driver.Add(slowCopy)
+	s.startInPod()
+	s.Claim(t, fixture.Claim("data").Class(class))
+	data := s.fill("data", files)
+	finishCopy()
+	sidecar.Eventually(t, "the operation has ended", func(context.Context) (bool, error) {
+		return s.countRecords() == 0 || slices.ContainsFunc(s.createsOf(orphan)[1:], func(call memdriver.Call) bool { return call.Worked }), nil
+	})
+	s.wantIntact(data)
+	s.awaitOnlyPVs(source, data)
+	if calls := s.createsOf(orphan); len(calls) > 1 {
+		t.Errorf("the orphan was replayed: %v", calls[1:])
+	}
+}
+
+// All claims of a namespace have one directory. One of them is deleted before it is bound.
+func TestClaimThatNeverBoundLeavesItsNeighborsFiles(t *testing.T) {
+	t.Parallel()
+	for name, killed := range map[string]bool{"the pod is killed": true, "the pod lives on": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := withFiles(t, inAttributes)
+			s.startInPod()
+			class := s.Class(t, subDirClass("${pvc.metadata.namespace}"))
+			neighbor := s.createAndFill("neighbor", class)
+			endTrouble := s.Driver.Add(memdriver.FailLate("CreateVolume", codes.Unavailable, 0))
+			s.Claim(t, fixture.Claim("never-bound").Class(class))
+			s.waitForVolumes(2)
+			if killed {
+				s.sidecar.Kill()
+			}
+			s.removeClaims("never-bound")
+			endTrouble()
+			if killed {
+				s.startInPod("--create-timeout=1s") // A deletion would wait for three of these.
+			}
+			s.awaitOnlyPVs(neighbor)
+			if reports := reportsOf(s.sidecar, ""); len(reports) > 0 {
+				t.Errorf("reports %q, want none: a PersistentVolume has the directory", reports)
+			}
+			s.DeleteClaim(t, "neighbor")
+			s.Empty(t)
+		})
+	}
+}
+
+// An old volume waits behind its namesake. Then the class is replaced by one that gives each volume its own directory.
+func TestChangedClassDoesNotEraseTheDirectoryOfANamesake(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		habits        memdriver.Habits
+		before, after *fixture.ClassBuilder
+	}{
+		"the attributes tell the directory": {inAttributes, subDirClass(directoryOfClaim), subDirClass(directoryOfClaim + "/${pv.metadata.name}")},
+		"the handle hints at it":            {inHandleOnly, subDirClass(directoryOfClaim), subDirClass(directoryOfClaim + "/${pv.metadata.name}")},
+		"only the class tells":              {inClassOnly, accessPointClass(), accessPointClass().Parameter("ensureUniqueDirectory", "true")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := withFiles(t, tc.habits)
+			s.startInPod()
+			class := s.Class(t, tc.before)
+			old := s.createAndFill("data", class).pv
+			s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimRetain)
+			s.removeClaims("data")
+			data := s.createAndFill("data", class)
+			s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimDelete)
+			s.awaitVerdict(old.Name, mentioning(data.pv.Name))
+			s.wantIntact(data)
+
+			// Objects tell their age in whole seconds.
+			time.Sleep(time.Until(data.pv.CreationTimestamp.Add(time.Second)))
+			s.createClassAgain(class, tc.after)
+			s.killIdle()
+			s.startInPod()
+			s.passBy()
+			s.wantIntact(data)
+			s.DeleteClaim(t, "data")
+			s.Empty(t)
+		})
+	}
+}
+
+// The claims are deleted and applied again while the driver still deletes their directories.
+func TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		habits  memdriver.Habits
+		class   *fixture.ClassBuilder
+		timeout string
+		killed  bool
+	}{
+		"within the deadline":    {inAttributes, subDirClass(directoryOfClaim), "1m", false},
+		"past the deadline":      {inAttributes, subDirClass(directoryOfClaim), "200ms", false},
+		"the sidecar is killed":  {inAttributes, subDirClass(directoryOfClaim), "1m", true},
+		"a directory is guessed": {inClassOnly, accessPointClass(), "200ms", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const claims = 12
+			s := withFiles(t, tc.habits)
+			s.startInPod("--delete-timeout=" + tc.timeout)
+			class := s.Class(t, tc.class)
+			var names []string
+			var old []*corev1.PersistentVolume
+			for name := range s.requestMany(claims, class) {
+				_, pv := s.Bound(t, name)
+				names, old = append(names, name), append(old, pv)
+			}
+			deleting, finishDeleting := memdriver.Block("DeleteVolume")
+			s.Driver.Add(deleting)
+			s.removeClaims(names...)
+			sidecar.Eventually(t, "the driver deletes each volume", func(context.Context) (bool, error) {
+				return !slices.ContainsFunc(old, func(pv *corev1.PersistentVolume) bool { return len(s.deletesOf(pv)) == 0 }), nil
+			})
+			if tc.killed {
+				s.killIdle()
+			}
+			for _, name := range names {
+				s.Claim(t, fixture.Claim(name).Class(class))
+			}
+			if tc.killed {
+				s.startInPod()
+			}
+			for i, name := range names {
+				sidecar.Eventually(t, "claim "+name+" is bound, or is told what it waits for", func(ctx context.Context) (bool, error) {
+					claim, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
+					told := slices.ContainsFunc(eventObjects(t, s.World, s.Namespace, name), func(event corev1.Event) bool {
+						return event.InvolvedObject.UID == claim.UID && strings.Contains(event.Message, old[i].Name)
+					})
+					return told || claim.Status.Phase == corev1.ClaimBound, err
+				})
+			}
+			finishDeleting()
+
+			var written []userData
+			for _, name := range names {
+				written = append(written, s.fill(name, 1))
+			}
+			sidecar.Eventually(t, "the driver has finished each deletion", func(context.Context) (bool, error) {
+				return !s.Driver.AtWork(), nil
+			})
+			s.awaitOnlyPVs(written...)
+		})
+	}
+}
+
+// While a volume waits for its delay, a new claim gets its directory.
+func TestEndOfADelayLeavesTheDataOfANewClaim(t *testing.T) {
+	t.Parallel()
+	archiving := inAttributes
+	archiving.ArchiveOnDelete = true
+	for name, tc := range map[string]struct {
+		habits   memdriver.Habits
+		class    *fixture.ClassBuilder
+		newClaim string
+	}{
+		"a fixed directory":  {inAttributes, subDirClass("fixed"), "other"},
+		"reused directories": {inClassOnly, accessPointClass(), "data"},
+		"an archive": {
+			archiving, fixture.Class("c").Parameters(map[string]string{"source": "//nas.example.com/export", "subDir": directoryOfClaim}), "data",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := withFiles(t, tc.habits)
+			s.startInPod("--delete-delay=24h")
+			class := s.Class(t, tc.class)
+			old := s.releaseNew("data", class)
+			s.awaitPVEvent(old.Name, corev1.EventTypeNormal, "Delete delay")
+			data := s.createAndFill(tc.newClaim, class)
+			s.setDeleteDelay(class, "1s")
+			s.awaitVerdict(old.Name, mentioning(data.pv.Name))
+			s.wantIntact(data)
+
+			s.DeleteClaim(t, tc.newClaim)
+			s.Empty(t)
+			if tc.habits.ArchiveOnDelete {
+				s.wantIntactIn(s.Driver.ArchivedFiles, data)
+			}
+			if !tc.habits.DirectoryAttributes {
+				return
+			}
+			// A directory that is known is left to its last volume, which is nothing to report.
+			if calls, reports := s.deletesOf(old), reportsOf(s.sidecar, ""); len(calls)+len(reports) > 0 {
+				t.Errorf("calls %v and reports %q for the old volume, want none", calls, reports)
+			}
+			s.awaitPVEvent(old.Name, corev1.EventTypeNormal, data.pv.Name)
+		})
+	}
+}
+
+func TestVolumesThatAreDueTogetherDeleteTheirDirectoryOnceAndLast(t *testing.T) {
+	t.Parallel()
+	for _, kills := range []int{0, 4} {
+		t.Run(fmt.Sprint(kills, " kills"), func(t *testing.T) {
+			t.Parallel()
+			const claims = 20
+			s := withFiles(t, inAttributes)
+			s.startInPod()
+			var released []string
+			for name := range s.requestMany(claims, s.Class(t, subDirClass("fixed"))) {
+				released = append(released, s.fill(name, 1).pv.Name)
+			}
+			s.killIdle()
+			for i := range claims {
+				s.DeleteClaim(t, fmt.Sprint("data-", i))
+			}
+			for _, pv := range released {
+				s.awaitPV(pv, "is released", isReleased)
+			}
+
+			var mu sync.Mutex
+			var early []string
+			s.Driver.Add(memdriver.Rule{Method: "DeleteVolume", When: func(call memdriver.Call) bool {
+				mu.Lock()
+				defer mu.Unlock()
+				if users := s.usersOfDirectory(released); len(users) > 1 {
+					early = append(early, fmt.Sprintf("%s, while there are %v", call.Key, users))
+				}
+				return false
+			}})
+			mostCalls := 1
+			for range kills {
+				before := len(s.usersOfDirectory(released))
+				s.startInPod("--kube-api-qps=50", "--kube-api-burst=5") // so that the kill finds it in the middle
+				sidecar.Eventually(t, "a PersistentVolume has gone", func(context.Context) (bool, error) {
+					return len(s.usersOfDirectory(released)) < max(before, 1), nil
+				})
+				s.sidecar.Kill()
+				if len(s.usersOfDirectory(released)) <= 1 {
+					mostCalls++ // The process may have died between the call and the removal of the last one.
+				}
+			}
+			s.startInPod()
+			s.Empty(t)
+
+			calls := s.Driver.Calls("DeleteVolume")
+			if len(calls) > mostCalls || slices.ContainsFunc(calls, func(call memdriver.Call) bool { return call.Key != calls[0].Key }) {
+				t.Errorf("calls %v, want at most %d, all for one volume", calls, mostCalls)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if len(early) > 0 {
+				t.Errorf("DeleteVolume for %v", early)
+			}
+		})
+	}
+}
+
+// usersOfDirectory returns those of the released PersistentVolumes that the sidecar has not let go of.
+func (s *environment) usersOfDirectory(released []string) (users []string) {
+	list, err := s.Client.CoreV1().PersistentVolumes().List(s.t.Context(), metav1.ListOptions{})
+	if err != nil {
+		s.t.Error(err)
+		return nil
+	}
+	for _, pv := range list.Items {
+		letGo := pv.DeletionTimestamp != nil && !slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
+		if slices.Contains(released, pv.Name) && !letGo {
+			users = append(users, pv.Name)
+		}
+	}
+	return users
+}
+
+// An administrator's PersistentVolume has the whole path in its share, and a handle of any form.
+func TestStaticVolumeKeepsTheDirectoryOfADeletedClaim(t *testing.T) {
+	t.Parallel()
+	s := withFiles(t, inAttributes)
+	s.startInPod("--delete-delay=24h")
+	data := s.createAndFill("data", s.Class(t, subDirClass("photos")))
+	static := fixture.PV("static-" + s.Namespace).Driver(s.Driver.Name()).Class("static").Policy(corev1.PersistentVolumeReclaimRetain).Obj()
+	static.Spec.CSI.VolumeAttributes = map[string]string{"Server": "nas.example.com", "share": "/export/photos/"}
+	cluster.Create(t, s.Client.CoreV1().PersistentVolumes().Create, static)
+	s.DeleteClaim(t, "data")
+	s.awaitOnlyPVs(userData{pv: static}) // Retain skips the delay.
+	s.wantIntact(data)
+	s.deletePV(static.Name)
+}
+
+func TestDeletionWithoutItsSecretGetsAWarning(t *testing.T) {
+	t.Parallel()
+	s := withFiles(t, memdriver.Habits{SkipDeleteWithoutSecret: "password"})
+	secrets := s.Client.CoreV1().Secrets(s.Namespace)
+	cluster.Create(t, secrets.Create, fixture.Secret(s.Namespace, "login", map[string]string{"password": "x"}))
+	s.startInPod()
+	data := s.createAndFill("data", s.Class(t, fixture.Class("c").Parameters(map[string]string{
+		"csi.storage.k8s.io/provisioner-secret-name": "login", "csi.storage.k8s.io/provisioner-secret-namespace": s.Namespace,
+	})))
+	if err := secrets.Delete(t.Context(), "login", metav1.DeleteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	s.DeleteClaim(t, "data")
+	s.awaitOnlyPVs()
+	s.wantVolumeCount(1)
+	s.awaitPVEvent(data.pv.Name, corev1.EventTypeWarning, "login")
+}
