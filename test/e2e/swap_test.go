@@ -316,7 +316,7 @@ func TestSwapWithHelm(t *testing.T) {
 	t.Parallel()
 	requireHelm(t)
 	swapImage(t, func(ws *manual.Workstation) {
-		ws.Values["RELEASE"] = "driver"
+		ws.Values["RELEASE"], ws.Values["VERSION"] = "driver", "1.0.0"
 		chart := t.TempDir() // a copy, so that Go's test cache knows of the files
 		if err := os.CopyFS(chart, os.DirFS("testdata/chart")); err != nil {
 			t.Fatal(err)
