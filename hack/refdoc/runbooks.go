@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"sigs.k8s.io/yaml"
@@ -47,8 +48,13 @@ func runbooksPage(root string) (string, error) {
 				after = ", after " + rule.For
 			}
 			fmt.Fprintf(&b, "\n## %s\n\n%s\n\n%s\n\nSeverity: %s%s.\n",
-				rule.Alert, rule.Annotations["summary"], rule.Annotations["runbook"], rule.Labels["severity"], after)
+				rule.Alert, rule.Annotations["summary"], linkPages(rule.Annotations["runbook"]), rule.Labels["severity"], after)
 		}
 	}
 	return b.String(), nil
 }
+
+var pagePath = regexp.MustCompile(`\bdocs/([a-z/-]+\.md(?:#[\w-]+)?)`)
+
+// linkPages turns the paths of pages, which an alert can only print as text, into links.
+func linkPages(runbook string) string { return pagePath.ReplaceAllString(runbook, "[$0]($1)") }

@@ -51,7 +51,7 @@ const (
 	FinalizerPV = storagehelpers.PVDeletionProtectionFinalizer
 	// FinalizerCloneSource keeps a claim while it is the source of a clone.
 	FinalizerCloneSource = "provisioner.storage.kubernetes.io/cloning-protection"
-	// FinalizerSnapshotSource keeps a VolumeSnapshot while it is restored from.
+	// FinalizerSnapshotSource keeps a VolumeSnapshot while it is restored from. It keeps only the object, not its data.
 	FinalizerSnapshotSource = "provisioner.storage.kubernetes.io/volumesnapshot-as-source-protection"
 	// FinalizerProvisioningInProgress is obsolete and removed from claims.
 	FinalizerProvisioningInProgress = AnnProvisioningInProgress
