@@ -65,6 +65,18 @@ groups:
       description: '{{ $value }} PersistentVolumes of {{ or $labels.class "a StorageClass that does not exist" }}.'
       runbook: 'Run `csi-provisioner explain -A` for the causes. A volume that waits for its delete delay does not count, but one whose delay is no duration does.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarenotdeleted
+  - alert: CSIProvisionerTooManyDelayedVolumes
+    # All drivers and nodes count together, because they share one kube-controller-manager. Add the label of the cluster
+    # to the sum if this Prometheus serves several.
+    expr: sum(controller_persistentvolume_delete_delayed_polled) > 150
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: So many volumes wait for their delete delay that the claims of all drivers may take longer to bind.
+      description: '{{ $value }} waiting volumes each cost kube-controller-manager a request every 15 seconds. By default it may make 300 in that time.'
+      runbook: 'Run `csi-provisioner status` to see which drivers have waiting volumes. To keep all their data, raise `--kube-api-qps` of kube-controller-manager, and the threshold of this alert with it. Otherwise annotate the StorageClass with a shorter `provisioner.storage.kubernetes.io/delete-delay`, or delete PersistentVolumes that nobody needs. Both delete data at once, without an undo. Lowering `--delete-delay` shortens no running wait. From Kubernetes 1.36 on, a volume counts only while a claim of its old name exists.'
+      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionertoomanydelayedvolumes
   # CSI driver
   - alert: CSIProvisionerDriverFails
     expr: |

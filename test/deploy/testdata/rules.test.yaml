@@ -255,3 +255,21 @@ tests:
   - expr: count by (alertname) (ALERTS{alertstate="firing"})
     eval_time: 70m
     exp_samples: []
+
+- name: the waiting volumes of two drivers reach 150, exceed it, and are deleted
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="a"}', values: '1+0x60'}
+  - {series: 'controller_persistentvolume_delete_delayed_polled{job="csi-provisioner", namespace="a"}', values: '100+0x60'}
+  - {series: 'controller_persistentvolume_delete_delayed_polled{job="csi-provisioner", namespace="b"}', values: '50+0x20 51+0x20 0+0x18'}
+  promql_expr_test:
+  - expr: count by (alertname) (ALERTS)
+    eval_time: 20m
+    exp_samples: []
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 40m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerTooManyDelayedVolumes"}', value: 1}
+  - expr: count by (alertname) (ALERTS)
+    eval_time: 45m
+    exp_samples: []
