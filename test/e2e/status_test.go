@@ -167,12 +167,16 @@ func TestDocumentedStatus(t *testing.T) {
 		t.Errorf("%d requests before, and %d with more claims", before, after)
 	}
 
-	// The driver runs again. Only an administrator may review the rights of its sidecar.
+	// The driver runs again, and the rights of its sidecar are reviewed.
 	files.report(unready, runs)
-	files.prints(explainClaimDoc, "share", "/share is blocked: the sidecar probably lacks rights")
+	files.prints(explainClaimDoc, "share", "/share is blocked: the sidecar lacks rights")
 	only := " --driver=" + files.Driver.Name()
 	statusShows(t, admin, only, 1, "service account "+files.Namespace+"/no-rights may not list persistentvolumeclaims",
 		"Next kubectl csi_provisioner check -n "+files.Namespace+" deployment/controller")
+	noReviews, _ := shippedRights(t, explainRights).without(func(r deploy.Right) bool { return r.Resource == "subjectaccessreviews" })
+	guessing := manual.NewWorkstation(t, files.World)
+	guessing.Kubeconfig = createLimitedAccount(t, sidecar.NewWorld(t, c, memdriver.Config{}), noReviews)
+	statusShows(t, guessing, only, 1, "the sidecar probably lacks rights")
 
 	admin.Run("kubectl scale -n " + files.Namespace + " deployment/controller --replicas=0")
 	admin.Run("kubectl delete pod -n " + files.Namespace + " " + controllerPod + " --force")
