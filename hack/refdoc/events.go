@@ -25,11 +25,11 @@ var meanings = map[string]string{
 	"OperationForgotten Warning":   "An operation was [ended by hand](../crash-safety.md#end-an-operation-by-hand). Its volume may remain.",
 	"OperationNotRecorded Warning": "The driver is called [without a Lease](../design/operations.md#when-leases-cant-be-written), so a crash can leak the volume.",
 	"OperationNotReplayed Warning": "A Lease is from a backup or can't be read. [Look for its volume](../crash-safety.md#list-operations).",
-	"Provisioning Normal":          "An attempt begins or goes on, or the claim is left to a populator.",
+	"Provisioning Normal":          "An attempt begins or goes on, the claim waits for the deletion of its directory, or it is left to a populator.",
 	"ProvisioningFailed Warning": "An attempt has failed and is [retried](queues.md#retries), or a volume " +
 		"[may be left behind](../crash-safety.md#reports).",
 	"ProvisioningSucceeded Normal":  "The volume and its PersistentVolume exist.",
-	"TooManyDelayedVolumes Warning": "So many volumes wait for their [delete delay](../deletion.md#time-to-undo-a-deletion) that claims of all drivers may bind slowly.",
+	"TooManyDelayedVolumes Warning": "So many volumes wait for their [delete delay](../deletion.md#before-you-rely-on-a-delay) that claims of all drivers may bind slowly.",
 	"VolumeDelete Normal":           "A deletion [waits](../troubleshooting.md#my-volume-is-not-deleted), for example for its delay or a detach.",
 	"VolumeFailedDelete Warning":    "A deletion has [failed](../design/deletion.md#failures) and is retried, or goes on without its Secret.",
 	"VolumeKept Normal":             "Another PersistentVolume has the volume. Nothing is to do.",
