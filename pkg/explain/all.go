@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
@@ -34,24 +37,48 @@ type reportsJSON struct {
 	volumes int // among the items
 }
 
+// waiter names a claim or, without a namespace, a PersistentVolume that waits.
+type waiter struct {
+	namespace, name, driver string
+	created                 time.Time
+}
+
+// listWaiters returns the objects that wait, the oldest first. Unlike the caches of a sidecar, it knows the driver of a
+// claim that waits for a node.
+func (q *inquiry) listWaiters(ctx context.Context) (all []waiter, _ error) {
+	core := q.api.Caches.CoreV1()
+	classes, err := locate.ReadClasses(ctx, q.api.Caches)
+	err = cmp.Or(err,
+		locate.EachIn(ctx, locate.Query{Resource: "persistentvolumeclaims"}, core.PersistentVolumeClaims, func(claim *corev1.PersistentVolumeClaim) {
+			if waits.ClaimWaits(claim) {
+				all = append(all, waiter{claim.Namespace, claim.Name, classes.DriverOf(claim), claim.CreationTimestamp.Time})
+			}
+		}),
+		locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, core.PersistentVolumes().List, func(pv *corev1.PersistentVolume) {
+			if waits.VolumeWaits(pv) && locate.VolumeDriver(pv) != locate.NoDriver {
+				all = append(all, waiter{"", pv.Name, locate.VolumeDriver(pv), pv.CreationTimestamp.Time})
+			}
+		}))
+	slices.SortStableFunc(all, func(a, b waiter) int { return a.created.Compare(b.created) })
+	return slices.DeleteFunc(all, func(w waiter) bool { return q.Driver != "" && w.driver != q.Driver }), err
+}
+
 // explainAll explains the oldest claims and PersistentVolumes that wait, one driver after the other.
 func (q *inquiry) explainAll(ctx context.Context) (query.Answer, error) {
-	claims, err := locate.Claims(ctx, q.api.Core, q.Driver, waits.ClaimWaits)
+	waiters, err := q.listWaiters(ctx)
 	if err != nil {
 		return nil, err
 	}
-	volumes, err := locate.Volumes(ctx, q.api.Caches, q.Driver, waits.VolumeWaits)
-	if err != nil {
-		return nil, err
+	byDriver, claims := map[string][]waiter{}, 0
+	for _, w := range waiters {
+		if w.namespace != "" {
+			claims++
+		}
+		if w.namespace == "" || claims <= maxExplained { // For PersistentVolumes, admit decides.
+			byDriver[w.driver] = append(byDriver[w.driver], w)
+		}
 	}
-	shown := min(len(claims), maxExplained)
-	byDriver := map[string][]locate.Object{}
-	for _, object := range slices.Concat(claims[:shown], volumes) {
-		byDriver[object.Driver] = append(byDriver[object.Driver], object)
-	}
-	all := reportsJSON{
-		Version: query.ReportVersion, Driver: q.Driver, Items: []reportJSON{}, Remaining: len(claims) - shown,
-	}
+	all := reportsJSON{Version: query.ReportVersion, Driver: q.Driver, Items: []reportJSON{}, Remaining: max(0, claims-maxExplained)}
 	for _, name := range slices.Sorted(maps.Keys(byDriver)) {
 		if err := q.explainObjects(ctx, name, byDriver[name], &all); err != nil {
 			return nil, err
@@ -61,17 +88,17 @@ func (q *inquiry) explainAll(ctx context.Context) (query.Answer, error) {
 }
 
 // explainObjects adds the explanations of objects of one driver.
-func (q *inquiry) explainObjects(ctx context.Context, driverName string, objects []locate.Object, all *reportsJSON) error {
+func (q *inquiry) explainObjects(ctx context.Context, driverName string, objects []waiter, all *reportsJSON) error {
 	view, err := q.open(ctx, driverName)
 	if err != nil {
 		return err
 	}
 	defer view.close()
 	for _, object := range objects {
-		if object.Namespace == "" && !all.admit(view.explainer, object.Name) {
+		if object.namespace == "" && !all.admit(view.explainer, object.name) {
 			continue
 		}
-		item, err := view.explain(ctx, object.Namespace, object.Name)
+		item, err := view.explain(ctx, object.namespace, object.name)
 		if errors.Is(err, ErrNoObject) {
 			continue // deleted meanwhile
 		}
@@ -88,7 +115,7 @@ func (j *reportsJSON) admit(x *Explainer, name string) bool {
 	pv := x.Reader.Cache.PV(name)
 	switch {
 	case pv == nil, x.Reader.OnOtherNode(pv):
-	case time.Now().Before(x.Reader.DeletionDelay(pv).Until):
+	case !x.runsOriginal() && time.Now().Before(x.Reader.DeletionDelay(pv).Until):
 		j.Delayed++
 	case j.volumes == maxExplained:
 		j.RemainingVolumes++

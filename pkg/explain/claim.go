@@ -22,7 +22,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -127,7 +126,6 @@ func (x *Explainer) isCurrent(record operations.Record, claim *corev1.Persistent
 // explainNew explains a claim without a recorded operation.
 func (x *Explainer) explainNew(ctx context.Context, e *ClaimExplanation, class *storagev1.StorageClass) error {
 	e.addStage(stageOperation, provisioning.Check{Type: "NoOperation", Statement: "no CreateVolume operation is in flight"})
-	e.setResults(stageOperation, 1, "")
 	e.addStage(stageEligibility, provisioning.NeedChecks()...)
 	if x.Ownership != nil {
 		e.addStage(stageNode, provisioning.Check{Type: "NodeMatches", Statement: "this node serves the claim, or contends for it"},
@@ -136,8 +134,8 @@ func (x *Explainer) explainNew(ctx context.Context, e *ClaimExplanation, class *
 	e.addStage(stageRequest, provisioning.PlanChecks()...)
 
 	result := x.Reader.Settings.Need(provisioning.Candidate{Claim: e.Claim, Class: class, ExistingPV: x.Reader.ExistingPV(e.Claim)})
-	e.setResults(stageEligibility, result.Passed, result.Cause)
 	if result.Need != provisioning.NewVolume {
+		e.passUntil(provisioning.NeedChecks()[result.Passed].Type, result.Cause)
 		e.Answer = AnswerNothing
 		x.noteNotNeeded(e, result.Need)
 		return nil
@@ -154,7 +152,6 @@ func (x *Explainer) explainNode(ctx context.Context, e *ClaimExplanation, class 
 	here := x.Reader.Node
 	switch decision {
 	case nodedeployment.Owned:
-		e.setResults(stageNode, 2, "")
 		return x.explainPlan(ctx, e, class, here, AnswerCreate)
 	case nodedeployment.Contend:
 		return x.explainContention(ctx, e, class)
@@ -164,14 +161,14 @@ func (x *Explainer) explainNode(ctx context.Context, e *ClaimExplanation, class 
 	switch selected := e.Claim.Annotations[wellknown.AnnSelectedNode]; {
 	case selected != "":
 		e.Status = StatusUnknown
-		e.setResults(stageNode, 0, fmt.Sprintf("the selected node is %q, and this is node %q", selected, here))
+		e.passUntil("NodeMatches", fmt.Sprintf("the selected node is %q, and this is node %q", selected, here))
 	case unreachable != nil:
 		if unread(unreachable) {
 			return fmt.Errorf("check whether node %q can access the volume: %w", here, unreachable)
 		}
-		e.setResults(stageNode, 0, unreachable.Error())
+		e.passUntil("NodeMatches", unreachable.Error())
 	default:
-		e.setResults(stageNode, 0, "no node is selected, and nodes do not contend for the claims of its StorageClass")
+		e.passUntil("NodeMatches", "no node is selected, and nodes do not contend for the claims of its StorageClass")
 	}
 	return nil
 }
@@ -182,17 +179,16 @@ func (x *Explainer) explainContention(ctx context.Context, e *ClaimExplanation, 
 	case unread(err):
 		return err
 	case err != nil:
-		e.setResults(stageNode, 0, err.Error())
+		e.passUntil("NodeMatches", err.Error())
 		e.Answer = AnswerNothing
 		return nil
 	}
 	if !x.Ownership.HasCapacity(ctx, e.Claim, class) {
-		e.setResults(stageNode, 1, "GetCapacity returns less than the claim requests")
+		e.passUntil("CapacityAvailable", "GetCapacity returns less than the claim requests")
 		e.Answer = AnswerNothing
 		e.notef("The node calls GetCapacity again with backoff.")
 		return nil
 	}
-	e.setResults(stageNode, 2, "")
 	e.tellf("No node is selected. After a delay this node calls GetCapacity, and sets itself as the selected node of the claim if the capacity is sufficient and no other node was faster.")
 	return x.explainPlan(ctx, e, class, x.Reader.Node, AnswerContend)
 }
@@ -200,29 +196,28 @@ func (x *Explainer) explainContention(ctx context.Context, e *ClaimExplanation, 
 // explainResume explains a claim with a recorded operation.
 func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op operations.Operation) {
 	e.addStage(stageOperation, provisioning.Check{Type: "OperationInFlight", Statement: "a CreateVolume operation is in flight"})
-	e.setResults(stageOperation, 1, "")
 	e.addStage(stageResume, provisioning.Check{Type: "NoPersistentVolume", Statement: "the volume has no PersistentVolume yet"},
 		provisioning.Check{Type: "SecretsUnchanged", Statement: "the StorageClass names the same secrets as when the operation started"})
 	e.Answer = AnswerNothing
 	if x.isFinished(*e.record) {
-		e.setResults(stageResume, 0, fmt.Sprintf("PersistentVolume %s was saved, and the operation has finished", op.VolumeName))
+		e.passUntil("NoPersistentVolume", fmt.Sprintf("PersistentVolume %s was saved, and the operation has finished", op.VolumeName))
 		e.notef("The operation has finished, and %s.", waits.OfFinished(*e.record, time.Now()).Cause)
 		return
 	}
 	e.tellf("The operation stays recorded in %s until the driver has refused it or the PersistentVolume is saved.", waits.Where(*e.record))
 	plan := x.nextPlan(ctx, e, op)
 	if plan == nil {
-		e.setResults(stageResume, 2, "")
+		e.passAll()
 		return
 	}
 	if cause := x.Reader.Settings.SecretsChanged(plan, x.Reader.Cache.Class(plan.Class.Name), e.Claim, x.Reader.Translator); cause != "" {
-		e.setResults(stageResume, 1, cause)
+		e.passUntil("SecretsUnchanged", cause)
 		e.Answer = AnswerRefuse
 		e.tellf("The operation of an earlier process continues when the StorageClass names these secrets again. " +
 			"Otherwise end it with \"csi-provisioner operations forget\": the driver may then keep a volume that no PersistentVolume has.")
 		return
 	}
-	e.setResults(stageResume, 2, "")
+	e.passAll()
 	e.Answer, e.Plan, e.SourceProtected = AnswerResume, plan, true
 }
 
@@ -271,7 +266,7 @@ func (x *Explainer) explainPlan(ctx context.Context, e *ClaimExplanation, class 
 		return fmt.Errorf("check whether %s: %w", provisioning.PlanChecks()[passed].Statement, err)
 	}
 	if err != nil {
-		e.setResults(stageRequest, passed, err.Error())
+		e.passUntil(provisioning.PlanChecks()[passed].Type, err.Error())
 		e.Answer = AnswerRefuse
 		if outcome.Of(err) == outcome.NotOurs {
 			e.Answer = AnswerNothing
@@ -282,17 +277,15 @@ func (x *Explainer) explainPlan(ctx context.Context, e *ClaimExplanation, class 
 		x.noteFailed(e, err)
 		return nil
 	}
-	e.setResults(stageRequest, passed, "")
+	e.passAll()
 	e.Answer, e.Plan = success, plan
-	e.SourceFinalizer = sourceFinalizer(plan.Source.Kind)
 	switch {
 	case f.SourceClaim != nil:
+		e.SourceFinalizer = wellknown.FinalizerCloneSource
 		e.SourceProtected = slices.Contains(f.SourceClaim.Finalizers, e.SourceFinalizer)
-	case f.Snapshot != nil:
+	case f.Snapshot != nil && f.Snapshot.DeletionTimestamp == nil: // What is being deleted gets no new finalizer.
+		e.SourceFinalizer = wellknown.FinalizerSnapshotSource
 		e.SourceProtected = slices.Contains(f.Snapshot.Finalizers, e.SourceFinalizer)
-		if f.Snapshot.DeletionTimestamp != nil && !e.SourceProtected { // The API server refuses a new finalizer then.
-			e.SourceFinalizer = ""
-		}
 	}
 	return nil
 }
@@ -315,16 +308,4 @@ func unread(err error) bool {
 	}
 	_, unreachable := errors.AsType[*url.Error](err)
 	return apierr.Answered(err) || unreachable || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
-}
-
-// sourceFinalizer returns our finalizer on sources of that kind, "" for none.
-func sourceFinalizer(kind source.Kind) string {
-	switch kind {
-	case source.Claim:
-		return wellknown.FinalizerCloneSource
-	case source.Snapshot:
-		return wellknown.FinalizerSnapshotSource
-	case source.None, source.Populator:
-	}
-	return ""
 }

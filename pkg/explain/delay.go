@@ -5,43 +5,28 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// checkDelayOver is the type of a check.
-const checkDelayOver = "DeleteDelayOver"
-
-// explainDelay returns why the delete delay holds the volume, "" if it does not.
-func (x *Explainer) explainDelay(e *VolumeExplanation) string {
-	delay := x.Reader.DeletionDelay(e.PV)
-	if !delay.Holds(time.Now()) {
-		return ""
-	}
-	e.Answer, e.Status, e.Cause = AnswerWait, StatusWaiting, delay.String()
-	if delay.Err != nil {
-		e.Status = StatusBlocked
-	} else if delay.FromSeen {
+// addUndo adds the commands that bring the data of a waiting volume back.
+func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f waits.VolumeFacts) error {
+	if f.Delay.FromSeen {
 		e.tellf("The PersistentVolume does not tell when it was released. The sidecar counts from when it saw that, " +
 			"so the volume may be deleted earlier: its event has the time.")
 	}
-	return e.Cause
-}
-
-// addUndo adds the commands that bring the data of a waiting volume back.
-func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation) error {
 	pv, err := x.Reader.LivePV(ctx, e.PV) // the cache lacks size and modes
 	if err != nil || pv == nil || pv.Spec.ClaimRef == nil {
 		return err
 	}
 	ref := pv.Spec.ClaimRef
-	switch other := x.Reader.Cache.Claim(ref.Namespace, ref.Name); {
+	switch other := f.Claim; {
 	case other == nil:
 		e.afterPatch = "Then deploy the application again: its claim " + ref.Namespace + "/" + ref.Name + " gets this volume."
 		e.needsClaim = true

@@ -123,20 +123,20 @@ func (e *Explanation) addStage(stage string, checks ...provisioning.Check) {
 	}
 }
 
-// setResults sets the results of a stage: the first checks passed, and the next one, if there is one, failed because of cause.
-func (e *Explanation) setResults(stage string, passed int, cause string) {
+// passUntil lets the checks pass in their order, until the one of that type, which fails. An empty type lets all pass.
+func (e *Explanation) passUntil(checkType, cause string) {
 	for i := range e.Checks {
-		if e.Checks[i].Stage != stage {
-			continue
-		}
-		if passed == 0 {
-			e.Checks[i].Result, e.Checks[i].Cause = CheckFailed, cause
+		switch check := &e.Checks[i]; {
+		case check.Type == checkType:
+			check.Result, check.Cause = CheckFailed, cause
 			return
+		case check.Result == CheckNotReached:
+			check.Result = CheckPassed
 		}
-		e.Checks[i].Result = CheckPassed
-		passed--
 	}
 }
+
+func (e *Explanation) passAll() { e.passUntil("", "") }
 
 // addObserved adds a check of the cluster's state. cause is empty if it passed.
 func (e *Explanation) addObserved(checkType, name string, result Result, cause string) {

@@ -10,24 +10,37 @@ import (
 
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 )
 
 // driverOfObject returns the driver of the claim or PersistentVolume to explain.
 func (q *inquiry) driverOfObject(ctx context.Context) (string, error) {
-	switch {
-	case q.Driver != "":
+	if q.Driver != "" {
 		return q.Driver, nil
-	case q.pv != "":
-		return locate.DriverOfVolume(ctx, q.api.Core, q.pv)
 	}
-	return locate.DriverOfClaim(ctx, q.api.Core, q.namespace, q.claim)
+	if q.pv != "" {
+		pv, err := q.api.Core.CoreV1().PersistentVolumes().Get(ctx, q.pv, metav1.GetOptions{})
+		if err != nil {
+			return "", fmt.Errorf("read PersistentVolume %s: %w", q.pv, err)
+		}
+		return locate.VolumeDriver(pv), nil
+	}
+	claim, err := q.reading().readClaim(ctx, q.namespace, q.claim)
+	if err != nil {
+		return "", err
+	}
+	classes, err := locate.ReadClasses(ctx, q.api.Core)
+	return classes.DriverOf(claim), err
 }
+
+// reading returns an Explainer that can only read from the API server.
+func (q *inquiry) reading() *Explainer { return &Explainer{Reader: &lookup.Reader{Client: q.api.Core}} }
 
 // findSidecar returns what can be seen of the driver's sidecar, and the options with which to explain its work.
 func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, *options.Options) {
@@ -121,14 +134,15 @@ func (q *inquiry) assumeIdentity(ctx context.Context, name string) (driver.Ident
 	if q.pv != "" {
 		return query.IdentityOf(name, append(capabilities, "PUBLISH_UNPUBLISH_VOLUME"))
 	}
-	for node, err := range cluster.Items[storagev1.CSINode](ctx, q.api.Core.StorageV1().CSINodes().List) {
-		switch {
-		case apierrors.IsForbidden(err): // the rule is only for drivers with topology
-		case err != nil:
-			return driver.Identity{}, fmt.Errorf("list CSINodes: %w", err)
-		case slices.ContainsFunc(node.Spec.Drivers, hasTopology):
-			return query.IdentityOf(name, append(capabilities, "VOLUME_ACCESSIBILITY_CONSTRAINTS"))
-		}
+	var topology bool
+	err := locate.Each(ctx, locate.Query{Resource: "csinodes"}, q.api.Core.StorageV1().CSINodes().List, func(node *storagev1.CSINode) {
+		topology = topology || slices.ContainsFunc(node.Spec.Drivers, hasTopology)
+	})
+	if err != nil && !apierrors.IsForbidden(err) { // The role needs that rule only for drivers with topology.
+		return driver.Identity{}, err
+	}
+	if topology {
+		capabilities = append(capabilities, "VOLUME_ACCESSIBILITY_CONSTRAINTS")
 	}
 	return query.IdentityOf(name, capabilities)
 }

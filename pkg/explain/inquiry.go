@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -96,14 +97,11 @@ func (q *inquiry) explainOne(ctx context.Context) (query.Answer, error) {
 		return nil, err
 	}
 	defer s.close()
+	namespace := q.namespace
 	if q.pv != "" {
-		return orNothing(s.explain(ctx, "", q.pv))
+		namespace = ""
 	}
-	return orNothing(s.explain(ctx, q.namespace, q.claim))
-}
-
-// orNothing returns no answer with an error.
-func orNothing(report reportJSON, err error) (query.Answer, error) {
+	report, err := s.explain(ctx, namespace, cmp.Or(q.pv, q.claim))
 	if err != nil {
 		return nil, err
 	}

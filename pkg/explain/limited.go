@@ -11,7 +11,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -19,7 +18,7 @@ import (
 // explainLimited explains a claim by the objects of its namespace, for a user who may not read what the sidecar reads.
 // refusal says so.
 func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answer, error) {
-	x := &Explainer{Reader: &lookup.Reader{Client: q.api.Core}}
+	x := q.reading()
 	claim, err := x.readClaim(ctx, q.namespace, q.claim)
 	if err != nil {
 		return nil, err

@@ -12,10 +12,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// backoff says when a failed attempt is repeated.
+func (x *Explainer) backoff() string {
+	return fmt.Sprintf("after %s, then with exponential backoff, at most %s", x.RetryStart, x.RetryMax)
+}
+
 // noteNotNeeded adds when a claim that needs no volume now is evaluated again.
 func (x *Explainer) noteNotNeeded(e *ClaimExplanation, need provisioning.Need) {
 	if need == provisioning.MissingClass {
-		e.notef("It is tried again after %s, then with exponential backoff, at most %s, and when the StorageClass is created.", x.RetryStart, x.RetryMax)
+		e.notef("It is tried again %s, and when the StorageClass is created.", x.backoff())
 		return
 	}
 	if e.Claim.Spec.VolumeName == "" && e.Claim.DeletionTimestamp == nil {
@@ -31,7 +36,7 @@ func (x *Explainer) noteFailed(e *ClaimExplanation, err error) {
 	case outcome.Of(err) == outcome.Reschedule && e.Claim.Annotations[wellknown.AnnSelectedNode] != "":
 		e.tellf("The claim gets an event with the cause, and its selected node is removed, so that the scheduler selects one again.")
 	default:
-		e.notef("The claim gets an event with the cause. It is tried again after %s, then with exponential backoff, at most %s, and when the claim changes.", x.RetryStart, x.RetryMax)
+		e.notef("The claim gets an event with the cause. It is tried again %s, and when the claim changes.", x.backoff())
 	}
 	if provisioning.ReasonOf(err) == provisioning.ReasonAttributes {
 		e.tellf("It is tried again within seconds when its VolumeAttributesClass appears.")
@@ -76,7 +81,7 @@ func (x *Explainer) noteCall(e *ClaimExplanation) {
 		policy = *plan.Class.ReclaimPolicy
 	}
 	e.notef("When the driver has created the volume, PersistentVolume %s is saved for the claim%s, with reclaim policy %s.", plan.Request.GetName(), form, policy)
-	again := fmt.Sprintf("the call is repeated after %s, then with exponential backoff, at most %s", x.RetryStart, x.RetryMax)
+	again := "the call is repeated " + x.backoff()
 	if plan.Reschedulable {
 		again += "; for RESOURCE_EXHAUSTED the selected node is removed from the claim, so that the scheduler selects another"
 	}

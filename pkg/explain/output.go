@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -121,7 +120,8 @@ func (r *explainReport) claimJSON(j *reportJSON) (err error) {
 			Finalizer: e.SourceFinalizer,
 		})
 	}
-	j.Call, err = createJSON(e.Plan.Request, e.Plan.Secrets.Provisioner)
+	j.Call = &reportCall{Method: "CreateVolume", Secret: secretJSON(e.Plan.Secrets.Provisioner)}
+	j.Call.Request, err = operations.MarshalRequest(e.Plan.Request)
 	return err
 }
 
@@ -143,7 +143,8 @@ func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
 		})
 	}
 	if e.Request != nil {
-		j.Call, err = deleteJSON(e.Request, e.Secret)
+		j.Call = &reportCall{Method: "DeleteVolume", Secret: secretJSON(e.Secret)}
+		j.Call.Request, err = json.Marshal(map[string]string{"volumeId": e.Request.GetVolumeId()})
 	}
 	return err
 }
@@ -163,9 +164,7 @@ func (j *reportJSON) setExplanation(e Explanation) {
 			j.Cause = check.Cause
 		}
 	}
-	if f := e.LastFailure; f != nil {
-		j.LastFailure = &reportFailure{Reason: f.Reason, Message: f.Message, Count: f.Count, Last: f.Last}
-	}
+	j.LastFailure = (*reportFailure)(e.LastFailure)
 }
 
 // summary returns the status and its cause as a sentence.
@@ -189,23 +188,6 @@ func (o reportObject) String() string {
 		return o.Kind + " " + o.Name
 	}
 	return "Claim " + o.Namespace + "/" + o.Name
-}
-
-// createJSON and deleteJSON convert a request to the JSON form of protobuf.
-func createJSON(request *csi.CreateVolumeRequest, secret *corev1.SecretReference) (*reportCall, error) {
-	text, err := operations.MarshalRequest(request)
-	if err != nil {
-		return nil, fmt.Errorf("print the request of CreateVolume: %w", err)
-	}
-	return &reportCall{Method: "CreateVolume", Request: text, Secret: secretJSON(secret)}, nil
-}
-
-func deleteJSON(request *csi.DeleteVolumeRequest, secret *corev1.SecretReference) (*reportCall, error) {
-	text, err := json.Marshal(map[string]string{"volumeId": request.GetVolumeId()})
-	if err != nil {
-		return nil, fmt.Errorf("print the request of DeleteVolume: %w", err)
-	}
-	return &reportCall{Method: "DeleteVolume", Request: text, Secret: secretJSON(secret)}, nil
 }
 
 func secretJSON(ref *corev1.SecretReference) *reportSecret {

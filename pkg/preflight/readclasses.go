@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/metadata"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -21,14 +22,14 @@ import (
 // readNodes reads on which nodes the driver is registered, and whether one of them has a topology.
 func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, driver string) error {
 	keySets := sets.New[string]()
-	for node, err := range cluster.Items[storagev1.CSINode](ctx, client.StorageV1().CSINodes().List) {
-		if err != nil {
-			return err
-		}
+	err := locate.Each(ctx, locate.Query{Resource: "csinodes"}, client.StorageV1().CSINodes().List, func(node *storagev1.CSINode) {
 		if i := slices.IndexFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver }); i >= 0 {
 			f.Nodes++
 			keySets.Insert(strings.Join(topology.KeySet(node.Spec.Drivers[i].TopologyKeys), ","))
 		}
+	})
+	if err != nil {
+		return err
 	}
 	keySets.Delete("")
 	f.keyless = f.Nodes > 0 && len(keySets) == 0
@@ -46,13 +47,8 @@ func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, driv
 func (f *Facts) readForClasses(ctx context.Context, client kubernetes.Interface, s Settings) {
 	if s.lacksCapacity(*f) {
 		f.withCapacity = sets.New[string]()
-		list := client.StorageV1().CSIStorageCapacities(metav1.NamespaceAll).List
-		for capacity, err := range cluster.Items[storagev1.CSIStorageCapacity](ctx, list) {
-			if f.capacityErr = err; err != nil {
-				break
-			}
-			f.withCapacity.Insert(capacity.StorageClassName)
-		}
+		f.capacityErr = locate.EachIn(ctx, locate.Query{Resource: "csistoragecapacities"}, client.StorageV1().CSIStorageCapacities,
+			func(capacity *storagev1.CSIStorageCapacity) { f.withCapacity.Insert(capacity.StorageClassName) })
 	}
 	podsTell := s.deployed != nil && len(s.deployed.Pods) > 0 && !s.changed
 	if s.CapabilitiesUnknown && podsTell && (f.Nodes == 0 || f.keyless) {

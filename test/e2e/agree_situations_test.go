@@ -263,6 +263,20 @@ var situations = []struct {
 			expect(t, in.checked(d).says(preflight.Warning, warning) && strings.Contains(in.checked(d).CrashSafe.Reason, "external-provisioner"), in.checked(d))
 		}
 	}},
+	{name: "a template and a delay do not suit the driver and the class", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
+		const driver = "csi.san.synology.com"
+		m.addClass(fixture.Class("by-claim").Parameter("subDir", "${pvc.metadata.name}"), driver, nil)
+		m.addClass(fixture.Class("by-volume").Parameter("subDir", "${pv.metadata.name}"), driver, nil)
+		pod := m.addWorkload("unsuited", ourImage, func(spec *corev1.PodSpec) {
+			spec.Containers[0].Args = append(spec.Containers[0].Args, "--volume-name-template=${pvc.name}", "--delete-delay=1h")
+		})
+		m.lead(driver, pod.Name+"_0123456789abcdef", 0)
+		return func(t *testing.T, d *diagnosis) {
+			check := d.checks[m.Namespace+"/unsuited"]
+			expect(t, check.says(preflight.Warning, "only the first 24 characters"), check)
+			expect(t, check.says(preflight.Warning, "by-claim has a delete delay") && !check.says(preflight.Warning, "by-volume"), check)
+		}
+	}},
 }
 
 // rejectVolumesOf makes the API server reject new PersistentVolumes of the class.

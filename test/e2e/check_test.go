@@ -88,3 +88,19 @@ func TestCheckReportsFailures(t *testing.T) {
 	_, report = runCheck(t, o, "--driver="+s.Driver.Name(), "--capabilities=CREATE_DELETE_VOLUME")
 	wantCheck(t, report, preflight.OK, "Driver", s.Driver.Name())
 }
+
+// Without workers for claims, or for PersistentVolumes, the sidecar starts and does not do its work.
+func TestCheckNeedsWorkers(t *testing.T) {
+	t.Parallel()
+	s, o := newExplainEnvironment(t, explainCase{})
+	for threads, want := range map[string]preflight.Verdict{
+		"": preflight.No, "--create-threads=1": preflight.No, "--delete-threads=1": preflight.No,
+		"--create-threads=1 --delete-threads=1": preflight.Yes,
+	} {
+		s.defaultClass()
+		_, report := runCheck(t, o, append(strings.Fields(threads), "--csi-address="+s.Driver.Socket(), "--worker-threads=0")...)
+		if report.Works.Verdict != want {
+			t.Errorf("with %q: %s, want %s", threads, report.Works, want)
+		}
+	}
+}

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -191,4 +192,38 @@ func TestDocumentedStatus(t *testing.T) {
 	nobody := manual.NewWorkstation(t, files.World)
 	nobody.Kubeconfig = createLimitedAccount(t, files.World, rights{})
 	statusShows(t, nobody, "", 1, "^Whether something is stuck is unknown", "insufficient permissions to list all persistentvolumeclaims")
+}
+
+// More than 150 volumes in their delete delay slow down kube-controller-manager, and so the claims of all drivers.
+func TestStatusWarnsOfTooManyWaitingVolumes(t *testing.T) {
+	t.Parallel()
+	c := cluster.StartForTest(t, cluster.Options{NoControllerManager: true})
+	volumes, claims := c.Client().CoreV1().PersistentVolumes(), c.Client().CoreV1().PersistentVolumeClaims(metav1.NamespaceDefault)
+	// With a claim of its old name, a volume is polled in every version of Kubernetes.
+	cluster.Create(t, claims.Create, fixture.Claim("data").Class("plain").For("example.com/not-csi").Obj())
+	release := func(i int) {
+		name := fmt.Sprintf("pv-%d", i)
+		pv := cluster.Create(t, volumes.Create, fixture.PV(name).Handle(name).ProvisionedBy("block.csi.example.com").
+			BoundTo(fixture.Claim("data").UID(name).Obj()).Annotation(wellknown.AnnDeleteDelay, "72h").Obj())
+		pv.Status.Phase = corev1.VolumeReleased
+		must[*corev1.PersistentVolume](t)(volumes.UpdateStatus(t.Context(), pv, metav1.UpdateOptions{}))
+	}
+	status := func() string {
+		code, stdout, stderr := runCommand(t, sidecar.Options{Kubeconfig: c.Kubeconfig()}, "status")
+		if t.Log(stdout, stderr); code != 0 {
+			t.Errorf("exit code %d, although nothing is stuck", code)
+		}
+		return strings.Join(strings.Fields(stdout), " ")
+	}
+	for i := range 150 {
+		release(i)
+	}
+	if output := status(); strings.Contains(output, "Warning") || !strings.Contains(output, "150 waiting DeleteDelay") {
+		t.Error("want 150 waiting volumes, and no warning")
+	}
+	release(150)
+	output := status()
+	for _, part := range []string{"Warning: 151 volumes wait", wellknown.AnnDeleteDelay, "delete PersistentVolumes", "--kube-api-qps"} {
+		wantOutput(t, output, part)
+	}
 }

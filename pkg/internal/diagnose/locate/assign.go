@@ -111,14 +111,12 @@ func (inv *Inventory) Identify(d *Deployed) {
 		i, inv.Sidecars = len(inv.Sidecars), append(inv.Sidecars, d)
 	}
 	drivers, found := sets.List(inv.Assign()), inv.Sidecars[i]
-	switch {
-	case found.Driver != "" || len(found.Candidates) > 0:
-		d.Driver, d.Evidence, d.Candidates = found.Driver, found.Evidence, found.Candidates
-	default: // It may be a second workload of any driver, as during a migration.
-		d.Candidates = drivers
-	}
-	if d.Driver == "" && len(drivers) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil {
+	switch d.Driver, d.Evidence, d.Candidates = found.Driver, found.Evidence, found.Candidates; {
+	case d.Driver != "":
+	case len(drivers) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil:
 		d.Driver, d.Evidence = drivers[0], "the cluster has no other"
+	case len(d.Candidates) == 0: // It may be a second workload of any driver, as during a migration.
+		d.Candidates = drivers
 	}
 }
 

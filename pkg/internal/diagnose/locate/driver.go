@@ -10,8 +10,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 	csitranslation "k8s.io/csi-translation-lib"
@@ -23,18 +21,6 @@ import (
 
 // NoDriver stands for the driver of an object that is missing or names none, such as a claim without a StorageClass.
 const NoDriver = "<none>"
-
-// DriverOfVolume returns the driver of a PersistentVolume, or a name that no driver has.
-func DriverOfVolume(ctx context.Context, client kubernetes.Interface, name string) (string, error) {
-	pv, err := client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err):
-		return NoDriver, nil
-	case err != nil:
-		return "", fmt.Errorf("read PersistentVolume %s: %w", name, err)
-	}
-	return VolumeDriver(pv), nil
-}
 
 // VolumeDriver returns the CSI driver of a PersistentVolume, or NoDriver.
 func VolumeDriver(pv *corev1.PersistentVolume) string {
@@ -62,67 +48,11 @@ func (inv *Inventory) IsCSI(provisioner string) bool {
 	return inv.Registered.Has(provisioner) || (!strings.Contains(provisioner, "/") && !inv.notCSI.Has(provisioner))
 }
 
-// DriverOfClaim returns the driver of a claim, or a name that no driver has.
-func DriverOfClaim(ctx context.Context, client kubernetes.Interface, namespace, name string) (string, error) {
-	claim, err := client.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, name, metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err):
-		return NoDriver, nil
-	case err != nil:
-		return "", fmt.Errorf("read claim %s/%s: %w", namespace, name, err)
-	}
-	classes, err := readClasses(ctx, client)
-	return classes.DriverOf(claim), err
-}
-
-// Object names a claim or, without a namespace, a PersistentVolume, and its driver.
-type Object struct {
-	Namespace, Name, Driver string
-	created                 time.Time
-}
-
-// Claims returns the wanted claims of a driver, the oldest first. An empty driver means all drivers. Unlike the caches of
-// a sidecar, it knows the driver of claims that wait for a node.
-func Claims(
-	ctx context.Context, client kubernetes.Interface, driver string, wanted func(*corev1.PersistentVolumeClaim) bool,
-) ([]Object, error) {
-	classes, err := readClasses(ctx, client)
-	if err != nil {
-		return nil, err
-	}
-	var found []Object
-	claims := client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll)
-	err = Each(ctx, Query{Resource: "persistentvolumeclaims"}, claims.List, func(claim *corev1.PersistentVolumeClaim) {
-		if wanted(claim) {
-			found = append(found, Object{claim.Namespace, claim.Name, classes.DriverOf(claim), claim.CreationTimestamp.Time})
-		}
-	})
-	return oldestOf(driver, found), err
-}
-
-// Volumes is Claims for the PersistentVolumes that have a driver.
-func Volumes(
-	ctx context.Context, client kubernetes.Interface, driver string, wanted func(*corev1.PersistentVolume) bool,
-) ([]Object, error) {
-	var found []Object
-	err := Each(ctx, Query{Resource: "persistentvolumes"}, client.CoreV1().PersistentVolumes().List, func(pv *corev1.PersistentVolume) {
-		if wanted(pv) && VolumeDriver(pv) != NoDriver {
-			found = append(found, Object{"", pv.Name, VolumeDriver(pv), pv.CreationTimestamp.Time})
-		}
-	})
-	return oldestOf(driver, found), err
-}
-
-func oldestOf(driver string, all []Object) []Object {
-	all = slices.DeleteFunc(all, func(o Object) bool { return driver != "" && o.Driver != driver })
-	slices.SortStableFunc(all, func(a, b Object) int { return a.created.Compare(b.created) })
-	return all
-}
-
 // Classes are the StorageClasses by name.
 type Classes map[string]*storagev1.StorageClass
 
-func readClasses(ctx context.Context, client kubernetes.Interface) (Classes, error) {
+// ReadClasses lists the StorageClasses.
+func ReadClasses(ctx context.Context, client kubernetes.Interface) (Classes, error) {
 	all := Classes{}
 	return all, Each(ctx, Query{Resource: "storageclasses"}, client.StorageV1().StorageClasses().List,
 		func(class *storagev1.StorageClass) { all[class.Name] = class })

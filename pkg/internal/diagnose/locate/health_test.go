@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -23,8 +24,10 @@ import (
 // running returns a Deployment with leader election, whose pod runs on node "n".
 func running(name string) *Deployed {
 	spec := corev1.PodSpec{NodeName: "n", Containers: []corev1.Container{{Name: "csi-provisioner"}, {Name: "plugin"}, {Name: "csi-attacher"}}}
-	d := newDeployed(workload.Of(workload.Deployment, metav1.ObjectMeta{Namespace: "ns", Name: name},
-		corev1.PodTemplateSpec{Spec: spec}, nil, new(int32(1))))
+	d := newDeployed(workload.Of(&appsv1.Deployment{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name},
+		Spec:       appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: spec}, Replicas: new(int32(1))},
+	}))
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name + "-5d8f7c6b9d-x2x7q"}, Spec: spec}
 	for _, c := range spec.Containers {
 		pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses,

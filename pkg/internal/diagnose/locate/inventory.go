@@ -63,7 +63,7 @@ func (s Survey) Read(ctx context.Context) *Inventory {
 	var reading sync.WaitGroup
 	reading.Go(func() { pods, inv.PodsErr = s.pods(ctx) })
 	reading.Go(func() { workloads, inv.WorkloadsErr = s.workloads(ctx) })
-	reading.Go(func() { inv.Classes, inv.ClassesErr = readClasses(ctx, s.Client) })
+	reading.Go(func() { inv.Classes, inv.ClassesErr = ReadClasses(ctx, s.Client) })
 	reading.Go(func() { inv.Registered, inv.RegisteredErr = s.registered(ctx) })
 	reading.Go(func() {
 		q := Query{Resource: "leases", Fields: "metadata.namespace!=" + corev1.NamespaceNodeLease, Fallback: s.Fallback}
@@ -108,15 +108,9 @@ func (s Survey) workloads(ctx context.Context) (all []*workload.Workload, _ erro
 	}
 	apps := s.Client.AppsV1()
 	err := errors.Join(
-		EachIn(ctx, Query{Resource: "deployments", Fallback: s.Fallback}, apps.Deployments, func(o *appsv1.Deployment) {
-			add(workload.Of(workload.Deployment, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas))
-		}),
-		EachIn(ctx, Query{Resource: "statefulsets", Fallback: s.Fallback}, apps.StatefulSets, func(o *appsv1.StatefulSet) {
-			add(workload.Of(workload.StatefulSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas))
-		}),
-		EachIn(ctx, Query{Resource: "daemonsets", Fallback: s.Fallback}, apps.DaemonSets, func(o *appsv1.DaemonSet) {
-			add(workload.Of(workload.DaemonSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, nil))
-		}),
+		EachIn(ctx, Query{Resource: "deployments", Fallback: s.Fallback}, apps.Deployments, func(o *appsv1.Deployment) { add(workload.Of(o)) }),
+		EachIn(ctx, Query{Resource: "statefulsets", Fallback: s.Fallback}, apps.StatefulSets, func(o *appsv1.StatefulSet) { add(workload.Of(o)) }),
+		EachIn(ctx, Query{Resource: "daemonsets", Fallback: s.Fallback}, apps.DaemonSets, func(o *appsv1.DaemonSet) { add(workload.Of(o)) }),
 	)
 	return all, err
 }

@@ -8,14 +8,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -25,7 +23,7 @@ type driver struct {
 	*snapshot
 	view
 	name    string
-	volumes int
+	volumes []*corev1.PersistentVolume
 	// waitingClaims and waitingPVs are those that wait, recorded the operations.
 	waitingClaims []*corev1.PersistentVolumeClaim
 	waitingPVs    []*corev1.PersistentVolume
@@ -59,7 +57,7 @@ func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
 			continue
 		}
 		d := all.of(name, s, v)
-		d.volumes++
+		d.volumes = append(d.volumes, pv)
 		if ref := pv.Spec.ClaimRef; ref != nil {
 			d.provisioned[ref.UID] = pv
 		}
@@ -107,13 +105,13 @@ func (d *driver) isRelevant() bool {
 	hasSidecar := len(d.SidecarsOf(d.name)) > 0 || d.leadership().Err == nil || d.now.Sub(d.lastRecord()) < recent
 	// Its sidecar has stopped, or cannot be seen.
 	mayLackSidecar := d.LeaderLease(d.name) != nil || d.Err() != nil
-	return hasSidecar || (mayLackSidecar && d.volumes > 0)
+	return hasSidecar || (mayLackSidecar && len(d.volumes) > 0)
 }
 
 func (d *driver) leadership() locate.Leadership { return d.Leadership(d.name, d.recorded, d.now) }
 
 func (d *driver) report() driverReport {
-	r := driverReport{Volumes: d.volumes}
+	r := driverReport{Volumes: len(d.volumes)}
 	if d.name != locate.NoDriver {
 		r.Name, r.Sidecar = d.name, d.sidecarReport()
 	}
@@ -127,11 +125,13 @@ func (d *driver) report() driverReport {
 	}
 	r.WaitingClaims = group(pending, d.claimsErr != nil, d.now)
 	r.TerminatingClaims = group(terminating, d.claimsErr != nil, d.now)
-	r.Deletions = group(d.deletions(r.Sidecar != nil && r.Sidecar.Program == programOriginal), d.pvsErr != nil, d.now)
-	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
-	if d.name != locate.NoDriver && r.Sidecar.Program == programOriginal {
-		r.Warnings = append(r.Warnings, locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))...)
+	original := r.Sidecar != nil && r.Sidecar.Program == programOriginal
+	if original {
+		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
 	}
+	deletions, polled := d.deletions(original)
+	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
+	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
 	r.Next = r.next(d.health(""), d.view)
 	return r
 }
@@ -175,82 +175,6 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 		Wait: w, name: key.String(), words: []string{claim.Namespace, claim.Name},
 		next: fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name),
 	}
-}
-
-// deletions returns the PersistentVolumes that wait. external-provisioner knows no delete delay.
-func (d *driver) deletions(original bool) []waiter {
-	var settings provisioning.Settings
-	sidecars := d.SidecarsOf(d.name)
-	flagsSeen := len(sidecars) > 0 && sidecars[0].Options != nil
-	if flagsSeen {
-		settings = sidecars[0].Options.Provisioning.Settings
-	}
-	var delays delays
-	var unseen string
-	switch {
-	case original:
-	case d.ClassesErr != nil: // taken for a class that is gone, it would give another delay
-		unseen = "the delete delay of its StorageClass: " + waits.Unreadable("list storageclasses", d.ClassesErr)
-	case !flagsSeen:
-		delays, unseen = d.delays(settings), "--delete-delay, whose value cannot be read"
-	default:
-		delays = d.delays(settings)
-	}
-	var all []waiter
-	for _, pv := range d.waitingPVs {
-		v := d.volumeOf(pv)
-		f := waits.VolumeFacts{
-			PV: pv, Attempts: d.attempts(pv.UID, ""), Claim: d.claims[v.Claim], Attachments: d.attachments[pv.Name],
-			Records: d.recorded, Delay: delays.byPV[pv.Name], UnseenDelay: unseen,
-		}
-		if !f.Delay.Holds(d.now) {
-			f.SharedWith = delays.holderOf(v)
-		}
-		all = append(all, waiter{
-			Wait: waits.OfVolume(f, d.now), name: "pv/" + pv.Name, next: "explain pv/" + pv.Name,
-			words: []string{pv.Name, v.Handle, v.Claim.Namespace, v.Claim.Name},
-		})
-	}
-	return all
-}
-
-// delays are the delete delays of the PersistentVolumes that wait. byHandle and byClaim have those that are not over.
-type delays struct {
-	byPV     map[string]provisioning.DeletionDelay
-	byHandle map[string][]provisioning.Volume
-	byClaim  map[types.NamespacedName][]provisioning.Volume
-}
-
-func (d *driver) delays(settings provisioning.Settings) delays {
-	all := delays{
-		byPV: map[string]provisioning.DeletionDelay{}, byHandle: map[string][]provisioning.Volume{},
-		byClaim: map[types.NamespacedName][]provisioning.Volume{},
-	}
-	for _, pv := range d.waitingPVs {
-		v := d.volumeOf(pv)
-		if all.byPV[pv.Name] = settings.DeletionDelay(pv, v.Class, d.now); all.byPV[pv.Name].Holds(d.now) && v.Handle != "" {
-			all.byHandle[v.Handle] = append(all.byHandle[v.Handle], v)
-			all.byClaim[v.Claim] = append(all.byClaim[v.Claim], v)
-		}
-	}
-	return all
-}
-
-// holderOf returns a PersistentVolume that has the data of v and waits for its delay, "" for none.
-func (all delays) holderOf(v provisioning.Volume) string {
-	others := slices.Concat(all.byHandle[v.Handle], all.byClaim[v.Claim])
-	if i := slices.IndexFunc(others, v.SharesData); i >= 0 {
-		return others[i].Name
-	}
-	return ""
-}
-
-func (d *driver) volumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
-	v := provisioning.Volume{Name: pv.Name, Handle: provisioning.CSIHandle(pv), Class: d.Classes[storagehelpers.GetPersistentVolumeClass(pv)], PV: pv}
-	if ref := pv.Spec.ClaimRef; ref != nil {
-		v.Claim = types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	}
-	return v
 }
 
 // operations returns those that have not finished.

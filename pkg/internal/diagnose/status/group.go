@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
@@ -56,7 +55,8 @@ func stuckFirst(a, b bool) int {
 }
 
 var (
-	word = regexp.MustCompile(`[\w.-]*\w`)
+	word  = regexp.MustCompile(`[\w.-]*\w`)
+	digit = regexp.MustCompile(`\d`)
 	// instance matches the name of an object in our causes, and a time.
 	instance = regexp.MustCompile(`\b(pod|node|Lease|VolumeAttachment|PersistentVolume|clone|pending claim) [^\s,;:)]+|\d{4}-\d\d-\d\dT[\d:.]+Z`)
 )
@@ -66,17 +66,10 @@ var (
 func pattern(text string, own []string) string {
 	const digitsOfID = 4
 	return word.ReplaceAllStringFunc(instance.ReplaceAllString(text, "$1"), func(w string) string {
-		digits := len(w) - len(strings.Map(dropDigit, w))
+		digits := len(digit.FindAllStringIndex(w, -1))
 		if digits >= digitsOfID || digits == len(w) || slices.Contains(own, w) {
 			return ""
 		}
 		return w
 	})
-}
-
-func dropDigit(r rune) rune {
-	if r >= '0' && r <= '9' {
-		return -1
-	}
-	return r
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
 // view is what the caller wants to see, and when.
@@ -96,16 +97,20 @@ func (d *driverReport) next(h locate.Health, v view) string {
 	return ""
 }
 
-// conclude sets the verdict and the summary. blind is why objects that may be stuck cannot be seen, "" for no reason.
+// conclude sets the verdict, the summary and the warnings. blind is why objects that may be stuck cannot be seen, "" for no reason.
 func (r *report) conclude(blind string) {
 	total, broken := &driverReport{}, 0
 	for _, d := range r.Drivers {
 		for i, l := range d.lists() {
 			total.lists()[i].Stuck += l.Stuck
 		}
+		total.polled += d.polled
 		if d.Sidecar.isBroken() {
 			broken++
 		}
+	}
+	if total.polled > guard.MaxPolled {
+		r.Warnings = append(r.Warnings, guard.TooManyPolled(total.polled))
 	}
 	var stuck []string
 	if broken > 0 {

@@ -36,7 +36,6 @@ type snapshot struct {
 	records    []operations.Record
 	recordsErr error
 	warnings   map[types.UID][]*corev1.Event // about provisioning and deletion
-	unrecorded []*corev1.Event               // OperationNotRecorded
 	eventsErr  error
 }
 
@@ -133,12 +132,7 @@ func (s *snapshot) addPod(pod *corev1.Pod) {
 }
 
 func (s *snapshot) addWarning(event *corev1.Event) {
-	if waits.IsForeign(event) {
-		return
-	}
-	kept := *event // or its whole page stays in memory
-	s.warnings[kept.InvolvedObject.UID] = append(s.warnings[kept.InvolvedObject.UID], &kept)
-	if kept.Reason == "OperationNotRecorded" {
-		s.unrecorded = append(s.unrecorded, &kept)
+	if kept := *event; !waits.IsForeign(event) { // a copy, or its whole page stays in memory
+		s.warnings[kept.InvolvedObject.UID] = append(s.warnings[kept.InvolvedObject.UID], &kept)
 	}
 }

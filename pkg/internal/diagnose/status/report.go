@@ -24,6 +24,8 @@ type (
 		Verdict       string         `json:"verdict"`
 		Summary       string         `json:"summary"`
 		Drivers       []driverReport `json:"drivers"`
+		// Warnings are about what harms all drivers although nothing is stuck.
+		Warnings []string `json:"warnings,omitempty"`
 		// ClaimsNotCSI is how many waiting claims are left out because their provisioner is no CSI driver.
 		ClaimsNotCSI int `json:"claimsNotCSI,omitempty"`
 		// Unknown says what could not be read.
@@ -41,6 +43,8 @@ type (
 		// Warnings are about what harms or misleads although nothing is stuck.
 		Warnings []string `json:"warnings,omitempty"`
 		Next     string   `json:"next,omitempty"`
+
+		polled int // see guard.IsPolled
 	}
 	sidecarReport struct {
 		State     locate.State     `json:"state"`

@@ -2,6 +2,7 @@ package status
 
 import (
 	"cmp"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -159,9 +160,12 @@ func (d *driver) lastRecord() (last time.Time) {
 
 // lastUnrecorded returns the newest event about an operation of the driver that was not recorded, nil for none.
 func (d *driver) lastUnrecorded() (last *corev1.Event) {
-	for _, event := range d.unrecorded {
+	for _, event := range slices.Concat(slices.Collect(maps.Values(d.warnings))...) {
+		if event.Reason != "OperationNotRecorded" || (last != nil && !last.LastTimestamp.Before(&event.LastTimestamp)) {
+			continue
+		}
 		claim := d.claims[types.NamespacedName{Namespace: event.InvolvedObject.Namespace, Name: event.InvolvedObject.Name}]
-		if claim != nil && d.Classes.DriverOf(claim) == d.name && (last == nil || last.LastTimestamp.Before(&event.LastTimestamp)) {
+		if claim != nil && d.Classes.DriverOf(claim) == d.name {
 			last = event
 		}
 	}

@@ -23,6 +23,9 @@ const (
 // WriteTable implements query.Answer.
 func (r report) WriteTable(w io.Writer, wide bool) {
 	fmt.Fprintln(w, r.Summary)
+	for _, warning := range r.Warnings {
+		query.WriteWrapped(w, "", "Warning: "+warning+".")
+	}
 	if len(r.Drivers) == 0 && len(r.Unknown) == 0 {
 		fmt.Fprintln(w, "No CSI driver has a sidecar, or anything that waits.")
 	}

@@ -87,17 +87,14 @@ func lastFailure(events []*corev1.Event, controllerIsDone bool) (newest *Failure
 
 // saysWaitsForPod reports whether the last word of kube-controller-manager on a claim is that it waits for a pod.
 func saysWaitsForPod(events []*corev1.Event) bool {
-	var waited, other time.Time
-	for _, event := range events {
-		switch at := lastSeen(event); {
-		case event.Source.Component != pvController:
-		case event.Reason == "WaitForFirstConsumer", event.Reason == "WaitForPodScheduled":
-			waited = slices.MaxFunc([]time.Time{waited, at}, time.Time.Compare)
-		case event.Type == corev1.EventTypeWarning:
-			other = slices.MaxFunc([]time.Time{other, at}, time.Time.Compare)
-		}
+	isWait := func(e *corev1.Event) bool {
+		return e.Reason == "WaitForFirstConsumer" || e.Reason == "WaitForPodScheduled"
 	}
-	return !waited.IsZero() && !waited.Before(other)
+	return slices.ContainsFunc(events, func(wait *corev1.Event) bool {
+		return isWait(wait) && !slices.ContainsFunc(events, func(e *corev1.Event) bool {
+			return e.Source.Component == pvController && e.Type == corev1.EventTypeWarning && lastSeen(e).After(lastSeen(wait))
+		})
+	})
 }
 
 func lastSeen(event *corev1.Event) time.Time {

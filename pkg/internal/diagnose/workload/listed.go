@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -13,8 +14,21 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 )
 
-// Of returns the workload for an object that the caller has read.
-func Of(kind Kind, meta metav1.ObjectMeta, template corev1.PodTemplateSpec, selector *metav1.LabelSelector, replicas *int32) *Workload {
+// Of returns the workload for a Deployment, StatefulSet, DaemonSet or Pod that the caller has read.
+func Of(object metav1.Object) *Workload {
+	switch o := object.(type) {
+	case *appsv1.Deployment:
+		return of(Deployment, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas)
+	case *appsv1.StatefulSet:
+		return of(StatefulSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas)
+	case *appsv1.DaemonSet:
+		return of(DaemonSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, nil)
+	}
+	pod := object.(*corev1.Pod)
+	return &Workload{Ref: Ref{Pod, pod.Name}, Pod: pod, meta: pod.ObjectMeta}
+}
+
+func of(kind Kind, meta metav1.ObjectMeta, template corev1.PodTemplateSpec, selector *metav1.LabelSelector, replicas *int32) *Workload {
 	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
 	pod.Namespace, pod.Name = meta.Namespace, ""
 	return &Workload{Ref: Ref{kind, meta.Name}, Pod: pod, Selector: selector, Replicas: replicas, meta: meta}
@@ -22,8 +36,7 @@ func Of(kind Kind, meta metav1.ObjectMeta, template corev1.PodTemplateSpec, sele
 
 // OfPod returns the workload of a pod as far as the pod tells, without selector and replicas.
 func OfPod(pod *corev1.Pod) *Workload {
-	w := &Workload{Ref: Ref{Pod, pod.Name}, Pod: pod, meta: pod.ObjectMeta}
-	owner := metav1.GetControllerOfNoCopy(pod)
+	w, owner := Of(pod), metav1.GetControllerOfNoCopy(pod)
 	if owner == nil {
 		return w
 	}

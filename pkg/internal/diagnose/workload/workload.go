@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
@@ -68,31 +67,22 @@ func (w *Workload) OwnerLevels() (levels int, known bool) {
 func (w *Workload) String() string { return fmt.Sprintf("%s %s/%s", w.Kind, w.Pod.Namespace, w.Name) }
 
 // Get reads a workload.
-func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref Ref) (w *Workload, err error) {
-	apps, get := client.AppsV1(), metav1.GetOptions{}
-	switch ref.Kind {
+func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref Ref) (_ *Workload, err error) {
+	var object metav1.Object
+	switch apps, get := client.AppsV1(), (metav1.GetOptions{}); ref.Kind {
 	case Pod:
-		var o *corev1.Pod
-		if o, err = client.CoreV1().Pods(namespace).Get(ctx, ref.Name, get); err == nil {
-			return &Workload{Ref: ref, Pod: o, meta: o.ObjectMeta}, nil
-		}
+		object, err = client.CoreV1().Pods(namespace).Get(ctx, ref.Name, get)
 	case Deployment:
-		var o *appsv1.Deployment
-		if o, err = apps.Deployments(namespace).Get(ctx, ref.Name, get); err == nil {
-			return Of(Deployment, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas), nil
-		}
+		object, err = apps.Deployments(namespace).Get(ctx, ref.Name, get)
 	case StatefulSet:
-		var o *appsv1.StatefulSet
-		if o, err = apps.StatefulSets(namespace).Get(ctx, ref.Name, get); err == nil {
-			return Of(StatefulSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas), nil
-		}
+		object, err = apps.StatefulSets(namespace).Get(ctx, ref.Name, get)
 	case DaemonSet:
-		var o *appsv1.DaemonSet
-		if o, err = apps.DaemonSets(namespace).Get(ctx, ref.Name, get); err == nil {
-			return Of(DaemonSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, nil), nil
-		}
+		object, err = apps.DaemonSets(namespace).Get(ctx, ref.Name, get)
 	}
-	return nil, fmt.Errorf("read %s %s in namespace %s: %w", ref.Kind, ref.Name, namespace, err)
+	if err != nil {
+		return nil, fmt.Errorf("read %s %s in namespace %s: %w", ref.Kind, ref.Name, namespace, err)
+	}
+	return Of(object), nil
 }
 
 // Pods returns the pods that the workload has now.
