@@ -181,50 +181,44 @@ func TestTopologyOfANodeWhoseDriverIsNotAsked(t *testing.T) {
 }
 
 // cloneReport is an answer with everything that an answer about a claim can have.
-func cloneReport() *explainReport {
+func cloneReport() (reportJSON, error) {
 	ref := &corev1.SecretReference{Namespace: "ns", Name: "creds"}
-	return &explainReport{
-		Driver: driver.Identity{Name: "csi.example.com", Controller: driver.ControllerSet{csi.ControllerServiceCapability_RPC_CLONE_VOLUME: {}}},
-		Node:   "n1",
-		Claim: &ClaimExplanation{
-			Claim: fixture.Claim("copy").Namespace("ns").UID("1234").Obj(),
-			Explanation: Explanation{
-				Answer: AnswerCreate, Status: StatusInProgress,
-				Checks: []Check{{Stage: "eligibility", Type: "ClaimUnbound", Name: "the claim is not bound", Result: CheckPassed}},
-				Notes:  []string{"A note that is long enough to be broken into two lines, because nobody reads lines that end far out on the right of the screen."},
-			},
-			Plan: &provisioning.Plan{
-				Request: &csi.CreateVolumeRequest{
-					Name: "pvc-1234", CapacityRange: &csi.CapacityRange{RequiredBytes: 1 << 30}, Parameters: map[string]string{"type": "ssd"},
-				},
-				Secrets: volume.SecretRefs{Provisioner: ref, NodeStage: ref},
-				Source:  source.Reference{Kind: source.Claim, KindName: wellknown.KindClaim, Namespace: "ns", Name: "data"},
-			},
-			SourceFinalizer: wellknown.FinalizerCloneSource,
+	id := driver.Identity{Name: "csi.example.com", Controller: driver.ControllerSet{csi.ControllerServiceCapability_RPC_CLONE_VOLUME: {}}}
+	return newReport(id, "n1").withClaim(&ClaimExplanation{
+		Claim: fixture.Claim("copy").Namespace("ns").UID("1234").Obj(),
+		Explanation: Explanation{
+			Answer: AnswerCreate, Status: StatusInProgress,
+			Checks: []Check{{Stage: "eligibility", Type: "ClaimUnbound", Name: "the claim is not bound", Result: CheckPassed}},
+			Notes:  []string{"A note that is long enough to be broken into two lines, because nobody reads lines that end far out on the right of the screen."},
 		},
-	}
+		Plan: &provisioning.Plan{
+			Request: &csi.CreateVolumeRequest{
+				Name: "pvc-1234", CapacityRange: &csi.CapacityRange{RequiredBytes: 1 << 30}, Parameters: map[string]string{"type": "ssd"},
+			},
+			Secrets: volume.SecretRefs{Provisioner: ref, NodeStage: ref},
+			Source:  source.Reference{Kind: source.Claim, KindName: wellknown.KindClaim, Namespace: "ns", Name: "data"},
+		},
+		SourceFinalizer: wellknown.FinalizerCloneSource,
+	})
 }
 
 // heldReport is an answer about a PersistentVolume that nothing is done about.
-func heldReport() *explainReport {
-	return &explainReport{
-		Driver: driver.Identity{Name: "csi.example.com"},
-		Volume: &VolumeExplanation{
-			PV:        fixture.PV("pv-1").UID("5678").Obj(),
-			Finalizer: volume.AddFinalizer,
-			Explanation: Explanation{Answer: AnswerNothing, Status: StatusIdle, Cause: `its phase is "Bound"`, Checks: []Check{
-				{Stage: "eligibility", Type: "DriverMatches", Name: "it belongs to this driver", Result: CheckPassed},
-				{Stage: "eligibility", Type: "PhaseReleased", Name: "its phase is Released", Result: CheckFailed, Cause: `its phase is "Bound"`},
-				{Stage: "request", Type: "DriverCapable", Name: "the driver has the required capabilities", Result: CheckNotReached},
-			}},
-		},
-	}
+func heldReport() (reportJSON, error) {
+	return newReport(driver.Identity{Name: "csi.example.com"}, "").withVolume(&VolumeExplanation{
+		PV:        fixture.PV("pv-1").UID("5678").Obj(),
+		Finalizer: volume.AddFinalizer,
+		Explanation: Explanation{Answer: AnswerNothing, Status: StatusIdle, Cause: `its phase is "Bound"`, Checks: []Check{
+			{Stage: "eligibility", Type: "DriverMatches", Name: "it belongs to this driver", Result: CheckPassed},
+			{Stage: "eligibility", Type: "PhaseReleased", Name: "its phase is Released", Result: CheckFailed, Cause: `its phase is "Bound"`},
+			{Stage: "request", Type: "DriverCapable", Name: "the driver has the required capabilities", Result: CheckNotReached},
+		}},
+	})
 }
 
 func TestExplainOutput(t *testing.T) {
 	t.Parallel()
 	var all bytes.Buffer
-	for _, report := range []*explainReport{cloneReport(), heldReport()} {
+	for _, report := range []func() (reportJSON, error){cloneReport, heldReport} {
 		for _, form := range []string{query.OutputTable, query.OutputWide, query.OutputJSON} {
 			if err := printed(report, form, &all); err != nil {
 				t.Fatal(err)
@@ -235,8 +229,8 @@ func TestExplainOutput(t *testing.T) {
 }
 
 // printed prints a in a form.
-func printed(report *explainReport, form string, w io.Writer) error {
-	a, err := report.json()
+func printed(report func() (reportJSON, error), form string, w io.Writer) error {
+	a, err := report()
 	if err != nil {
 		return err
 	}
@@ -249,7 +243,7 @@ func printed(report *explainReport, form string, w io.Writer) error {
 func TestExplainYAMLIsTheJSON(t *testing.T) {
 	t.Parallel()
 	var asJSON, asYAML bytes.Buffer
-	if err := errors.Join(printed(cloneReport(), query.OutputJSON, &asJSON), printed(cloneReport(), query.OutputYAML, &asYAML)); err != nil {
+	if err := errors.Join(printed(cloneReport, query.OutputJSON, &asJSON), printed(cloneReport, query.OutputYAML, &asYAML)); err != nil {
 		t.Fatal(err)
 	}
 	var want, got any
@@ -265,7 +259,7 @@ func TestExplainYAMLIsTheJSON(t *testing.T) {
 func TestExplainJSONIsStable(t *testing.T) {
 	t.Parallel()
 	var first, second bytes.Buffer
-	if err := errors.Join(printed(cloneReport(), query.OutputJSON, &first), printed(cloneReport(), query.OutputJSON, &second)); err != nil {
+	if err := errors.Join(printed(cloneReport, query.OutputJSON, &first), printed(cloneReport, query.OutputJSON, &second)); err != nil {
 		t.Fatal(err)
 	}
 	var back reportJSON

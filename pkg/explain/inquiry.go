@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
@@ -111,22 +112,24 @@ func (q *inquiry) explainOne(ctx context.Context) (query.Answer, error) {
 // driverView explains the objects of one driver until it is closed.
 type driverView struct {
 	explainer *Explainer
-	report    explainReport // with the fields that all objects share
+	report    reportJSON // with the fields that all objects share
 	close     func()
 }
 
 // explain explains a claim or, without a namespace, a PersistentVolume.
-func (v *driverView) explain(ctx context.Context, namespace, name string) (_ reportJSON, err error) {
-	report := v.report
+func (v *driverView) explain(ctx context.Context, namespace, name string) (reportJSON, error) {
 	if namespace == "" {
-		report.Volume, err = v.explainer.PersistentVolume(ctx, name)
-	} else {
-		report.Claim, err = v.explainer.Claim(ctx, namespace, name)
+		e, err := v.explainer.PersistentVolume(ctx, name)
+		if err != nil {
+			return reportJSON{}, err
+		}
+		return v.report.withVolume(e)
 	}
+	e, err := v.explainer.Claim(ctx, namespace, name)
 	if err != nil {
 		return reportJSON{}, err
 	}
-	return report.json()
+	return v.report.withClaim(e)
 }
 
 // open finds the sidecar of a driver and fills the caches as the sidecar does.
@@ -134,11 +137,9 @@ func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
 	surroundings, opts := q.findSidecar(ctx, name)
 	surroundings.kubectl = "kubectl" + q.SameCluster()
 	opts.Capacity.Enabled = false // it does not affect the answer, and needs further caches
-	view := &driverView{report: explainReport{Driver: driver.Identity{Name: name}, Node: opts.NodeName()}}
 	identity := q.identity
-	if identity != nil {
-		view.report.Driver = *identity
-	} else {
+	view := &driverView{report: newReport(ptr.Deref(identity, driver.Identity{Name: name}), opts.NodeName())}
+	if identity == nil {
 		assumed, err := q.assumeIdentity(ctx, name)
 		if err != nil {
 			return nil, err

@@ -47,6 +47,5 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 		e.adopt(e.wait)
 	}
 	e.notef("The first refusal: %v", refusal)
-	report := explainReport{Driver: driver.Identity{Name: volume.Provisioner(claim)}, Claim: e}
-	return report.json()
+	return newReport(driver.Identity{Name: volume.Provisioner(claim)}, "").withClaim(e)
 }

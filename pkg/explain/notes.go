@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -76,10 +77,7 @@ func (x *Explainer) noteCall(e *ClaimExplanation) {
 	if plan.Translated {
 		form = fmt.Sprintf(" in the form of %s", x.Reader.Settings.InTree)
 	}
-	policy := corev1.PersistentVolumeReclaimDelete
-	if plan.Class.ReclaimPolicy != nil {
-		policy = *plan.Class.ReclaimPolicy
-	}
+	policy := ptr.Deref(plan.Class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete)
 	e.notef("When the driver has created the volume, PersistentVolume %s is saved for the claim%s, with reclaim policy %s.", plan.Request.GetName(), form, policy)
 	again := "the call is repeated " + x.backoff()
 	if plan.Reschedulable {

@@ -3,6 +3,7 @@ package explain
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -15,16 +16,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// explainReport is an explanation before its conversion to JSON.
-type explainReport struct {
-	Driver driver.Identity
-	// Node is this node in node deployment; empty in central mode.
-	Node string
-	// One of Claim and Volume is set.
-	Claim  *ClaimExplanation
-	Volume *VolumeExplanation
-}
 
 // The JSON output. Its names are API; docs/reference/commands.md explains them.
 type (
@@ -77,15 +68,11 @@ type (
 		Method  string          `json:"method"`
 		Request json.RawMessage `json:"request"`
 		// Secret has the values for the secrets field of the request, which Request omits.
-		Secret *reportSecret `json:"secret,omitempty"`
-	}
-	reportSecret struct {
-		Namespace string `json:"namespace"`
-		Name      string `json:"name"`
+		Secret *corev1.SecretReference `json:"secret,omitempty"`
 	}
 	reportPV struct {
-		Name    string                   `json:"name"`
-		Secrets map[string]*reportSecret `json:"secrets,omitempty"`
+		Name    string                             `json:"name"`
+		Secrets map[string]*corev1.SecretReference `json:"secrets,omitempty"`
 	}
 	reportFinalizer struct {
 		Action    string       `json:"action"`
@@ -94,24 +81,17 @@ type (
 	}
 )
 
-// json converts the report to its JSON form.
-func (r *explainReport) json() (reportJSON, error) {
-	j := reportJSON{
-		Version: query.ReportVersion,
-		Driver:  reportDriver{Name: r.Driver.Name, Capabilities: query.CapabilityNames(r.Driver)}, Node: r.Node,
-	}
-	if r.Volume != nil {
-		return j, r.volumeJSON(&j)
-	}
-	return j, r.claimJSON(&j)
+// newReport returns the fields that all objects of a driver share. node is empty in central mode.
+func newReport(id driver.Identity, node string) reportJSON {
+	return reportJSON{Version: query.ReportVersion, Driver: reportDriver{Name: id.Name, Capabilities: query.CapabilityNames(id)}, Node: node}
 }
 
-func (r *explainReport) claimJSON(j *reportJSON) (err error) {
-	e := r.Claim
+// withClaim returns the report about a claim.
+func (j reportJSON) withClaim(e *ClaimExplanation) (_ reportJSON, err error) {
 	j.Object = reportObject{Kind: wellknown.KindClaim, Namespace: e.Claim.Namespace, Name: e.Claim.Name, UID: e.Claim.UID}
 	j.setExplanation(e.Explanation)
 	if e.Plan == nil {
-		return nil
+		return j, nil
 	}
 	j.PersistentVolume = &reportPV{Name: e.Plan.Request.GetName(), Secrets: pvSecrets(e.Plan.Secrets)}
 	if ref := e.Plan.Source; e.SourceFinalizer != "" && !e.SourceProtected {
@@ -120,13 +100,13 @@ func (r *explainReport) claimJSON(j *reportJSON) (err error) {
 			Finalizer: e.SourceFinalizer,
 		})
 	}
-	j.Call = &reportCall{Method: "CreateVolume", Secret: secretJSON(e.Plan.Secrets.Provisioner)}
+	j.Call = &reportCall{Method: "CreateVolume", Secret: e.Plan.Secrets.Provisioner}
 	j.Call.Request, err = operations.MarshalRequest(e.Plan.Request)
-	return err
+	return j, err
 }
 
-func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
-	e := r.Volume
+// withVolume returns the report about a PersistentVolume.
+func (j reportJSON) withVolume(e *VolumeExplanation) (_ reportJSON, err error) {
 	j.Object = reportObject{Kind: "PersistentVolume", Name: e.PV.Name, UID: e.PV.UID}
 	j.setExplanation(e.Explanation)
 	if j.Undo = e.undo; len(e.undo) > 0 {
@@ -143,10 +123,10 @@ func (r *explainReport) volumeJSON(j *reportJSON) (err error) {
 		})
 	}
 	if e.Request != nil {
-		j.Call = &reportCall{Method: "DeleteVolume", Secret: secretJSON(e.Secret)}
+		j.Call = &reportCall{Method: "DeleteVolume", Secret: e.Secret}
 		j.Call.Request, err = json.Marshal(map[string]string{"volumeId": e.Request.GetVolumeId()})
 	}
-	return err
+	return j, err
 }
 
 // setExplanation sets the fields that all explanations have. Object must be set.
@@ -190,24 +170,13 @@ func (o reportObject) String() string {
 	return "Claim " + o.Namespace + "/" + o.Name
 }
 
-func secretJSON(ref *corev1.SecretReference) *reportSecret {
-	if ref == nil {
-		return nil
-	}
-	return &reportSecret{Namespace: ref.Namespace, Name: ref.Name}
-}
-
 // pvSecrets returns the secrets that the PersistentVolume will refer to, by their use.
-func pvSecrets(refs volume.SecretRefs) map[string]*reportSecret {
-	all := map[string]*reportSecret{}
-	for use, ref := range map[string]*corev1.SecretReference{
+func pvSecrets(refs volume.SecretRefs) map[string]*corev1.SecretReference {
+	all := map[string]*corev1.SecretReference{
 		"controllerPublish": refs.ControllerPublish, "nodeStage": refs.NodeStage, "nodePublish": refs.NodePublish,
 		"controllerExpand": refs.ControllerExpand, "nodeExpand": refs.NodeExpand, "controllerModify": refs.ControllerModify,
 		"deletion": refs.Provisioner,
-	} {
-		if ref != nil {
-			all[use] = secretJSON(ref)
-		}
 	}
+	maps.DeleteFunc(all, func(_ string, ref *corev1.SecretReference) bool { return ref == nil })
 	return all
 }

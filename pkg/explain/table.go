@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
@@ -59,7 +60,7 @@ func (j reportJSON) writeDetails(w io.Writer) {
 	}
 	fmt.Fprintf(w, "\nPersistentVolume %s\n", j.PersistentVolume.Name)
 	for _, use := range slices.Sorted(maps.Keys(j.PersistentVolume.Secrets)) {
-		fmt.Fprintf(w, "  %s secret %s\n", use, j.PersistentVolume.Secrets[use])
+		fmt.Fprintf(w, "  %s secret %s\n", use, secretName(j.PersistentVolume.Secrets[use]))
 	}
 }
 
@@ -98,9 +99,8 @@ func writeCall(w io.Writer, call *reportCall) {
 	_ = json.Indent(&request, call.Request, "  ", "  ") // it was made of a request
 	fmt.Fprintf(w, "\n%s\n  %s\n", call.Method, request.String())
 	if call.Secret != nil {
-		fmt.Fprintf(w, "  with the contents of secret %s, which was not read\n", call.Secret)
+		fmt.Fprintf(w, "  with the contents of secret %s, which was not read\n", secretName(call.Secret))
 	}
 }
 
-// String returns the secret as namespace/name.
-func (s *reportSecret) String() string { return s.Namespace + "/" + s.Name }
+func secretName(ref *corev1.SecretReference) string { return ref.Namespace + "/" + ref.Name }

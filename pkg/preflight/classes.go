@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	storagev1 "k8s.io/api/storage/v1"
-	csitranslation "k8s.io/csi-translation-lib"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -25,10 +25,7 @@ const classKind, nodesKind = "StorageClasses", "CSINodes"
 
 // classesOf returns the classes that the driver serves, with those of the in-tree plugin that it replaces.
 func classesOf(driver string, all []storagev1.StorageClass) []storagev1.StorageClass {
-	inTree, _ := csitranslation.New().GetInTreeNameFromCSIName(driver) // empty if there is none
-	return slices.DeleteFunc(slices.Clone(all), func(class storagev1.StorageClass) bool {
-		return class.Provisioner != driver && class.Provisioner != inTree
-	})
+	return slices.DeleteFunc(slices.Clone(all), func(c storagev1.StorageClass) bool { return locate.DriverOfProvisioner(c.Provisioner) != driver })
 }
 
 // checkClasses checks that claims of each class of the driver can get a volume.
@@ -73,7 +70,7 @@ func (r *Report) checkClasses(s Settings, f Facts) {
 func (r *Report) noteNodes(f Facts) {
 	switch {
 	case f.NodesErr != nil:
-		r.unknown(nodesKind, f.NodesErr)
+		r.Add(Unknown, nodesKind, "%v", f.NodesErr)
 	case f.Nodes == 0:
 		r.Add(OK, nodesKind, "the driver is registered on no node, which is needed to mount volumes but not to provision them")
 	default:

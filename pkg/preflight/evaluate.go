@@ -35,16 +35,13 @@ func (r *Report) Evaluate(s Settings, f Facts) {
 	}
 }
 
-// unknown adds a check whose facts cannot be read, and on which no answer depends.
-func (r *Report) unknown(kind string, err error) { r.Add(Unknown, kind, "%v", err) }
-
 // unread adds a check whose facts cannot be read. The answer is unknown if they could show that the sidecar doesn't
 // work, or if the request has failed. A refusal alone changes no answer: a sidecar's account may never read some facts.
 func (r *Report) unread(kind string, err error, couldShowFault bool) {
 	if couldShowFault || !apierr.Refused(err) {
 		r.add(undecided, kind, "%v", err)
 	} else {
-		r.unknown(kind, err)
+		r.Add(Unknown, kind, "%v", err)
 	}
 }
 
@@ -82,7 +79,7 @@ func (r *Report) checkKinds(s Settings, f Facts) {
 	case f.KindsErr != nil && gated:
 		r.add(undecided, kind, "%v", f.KindsErr)
 	case f.KindsErr != nil:
-		r.unknown(kind, f.KindsErr)
+		r.Add(Unknown, kind, "%v", f.KindsErr)
 	default:
 		missing := missingKinds(s, f)
 		for _, m := range missing {

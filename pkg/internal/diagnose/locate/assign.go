@@ -20,7 +20,7 @@ import (
 func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 	classed := sets.New[string]()
 	for _, class := range inv.Classes {
-		if name := driverOfProvisioner(class.Provisioner); inv.IsCSI(name) {
+		if name := DriverOfProvisioner(class.Provisioner); inv.IsCSI(name) {
 			classed.Insert(name)
 		}
 	}

@@ -3,6 +3,7 @@ package locate
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 
@@ -50,10 +51,10 @@ func newDeployed(w *workload.Workload) *Deployed {
 
 // Inspect returns the sidecar of one pod.
 func (s Survey) Inspect(ctx context.Context, pod *corev1.Pod) (*Deployed, error) {
-	if _, err := workload.Container(&pod.Spec, ""); err != nil {
-		return nil, err
-	}
 	d := newDeployed(workload.OfPod(pod))
+	if d.Container == nil {
+		return nil, fmt.Errorf("pod %s: %w", pod.Name, workload.ErrNoSidecar)
+	}
 	d.Pods = []*corev1.Pod{pod}
 	s.inspect(ctx, d)
 	return d, nil

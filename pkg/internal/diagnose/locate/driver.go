@@ -15,6 +15,7 @@ import (
 	csitranslation "k8s.io/csi-translation-lib"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -64,10 +65,11 @@ func (c Classes) DriverOf(claim *corev1.PersistentVolumeClaim) string {
 	if class := c[volume.ClassName(claim)]; class != nil {
 		provisioner = cmp.Or(provisioner, class.Provisioner)
 	}
-	return driverOfProvisioner(provisioner)
+	return DriverOfProvisioner(provisioner)
 }
 
-func driverOfProvisioner(provisioner string) string {
+// DriverOfProvisioner returns the driver that replaces an in-tree plugin, else the provisioner itself, or NoDriver.
+func DriverOfProvisioner(provisioner string) string {
 	if name, err := csitranslation.New().GetCSINameFromInTreeName(provisioner); err == nil {
 		return name
 	}
@@ -78,7 +80,7 @@ func driverOfProvisioner(provisioner string) string {
 // external-provisioner serves.
 func IgnoredDelays(driver string, classes []*storagev1.StorageClass) (warnings []string) {
 	for _, class := range classes {
-		if driverOfProvisioner(class.Provisioner) == driver && Delays(class, 0) {
+		if DriverOfProvisioner(class.Provisioner) == driver && Delays(class, 0) {
 			warnings = append(warnings, fmt.Sprintf("the delete delay of StorageClass %s has no effect: external-provisioner "+
 				"serves the driver, and deletes a released volume at once", class.Name))
 		}
@@ -88,13 +90,8 @@ func IgnoredDelays(driver string, classes []*storagev1.StorageClass) (warnings [
 
 // Delays reports whether csi-provisioner would keep the released volumes of a class for some time. flag is --delete-delay.
 func Delays(class *storagev1.StorageClass, flag time.Duration) bool {
-	if ptr.Deref(class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete) != corev1.PersistentVolumeReclaimDelete {
-		return false
-	}
-	value, annotated := class.Annotations[wellknown.AnnDeleteDelay]
-	if !annotated {
-		return flag > 0
-	}
-	delay, err := time.ParseDuration(value)
-	return err != nil || delay != 0 // A value that is no duration keeps the volumes too.
+	released := &corev1.PersistentVolume{Status: corev1.PersistentVolumeStatus{Phase: corev1.VolumeReleased}}
+	released.Spec.ClaimRef = &corev1.ObjectReference{UID: "any"}
+	released.Spec.PersistentVolumeReclaimPolicy = ptr.Deref(class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete)
+	return provisioning.Settings{DeleteDelay: flag}.DeletionDelay(released, class, time.Time{}).Holds(time.Time{})
 }

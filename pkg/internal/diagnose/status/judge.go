@@ -152,14 +152,12 @@ func unknowns(err error) []string {
 
 // leaves undoes errors.Join.
 func leaves(err error) (all []error) {
-	joined, ok := err.(interface{ Unwrap() []error })
-	if !ok && err != nil {
-		return []error{err}
-	}
-	if ok {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, part := range joined.Unwrap() {
 			all = append(all, leaves(part)...)
 		}
+	} else if err != nil {
+		all = append(all, err)
 	}
 	return all
 }
