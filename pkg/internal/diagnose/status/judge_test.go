@@ -58,7 +58,7 @@ func (s *snapshot) failedHandOver(b *fixture.ClaimBuilder, message string) {
 }
 
 func (s *snapshot) released(pvName, delay string, age time.Duration) {
-	pv := fixture.PV(pvName).Handle("h").ProvisionedBy(name).BoundTo(fixture.Claim(pvName).UID("gone").Obj()).
+	pv := fixture.PV(pvName).UID(pvName).Handle("h").ProvisionedBy(name).BoundTo(fixture.Claim(pvName).UID("gone").Obj()).
 		Phase(corev1.VolumeReleased).Annotation(wellknown.AnnDeleteDelay, delay).Obj()
 	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: now.Add(-age)}
 	s.addPV(pv)
@@ -95,7 +95,7 @@ func TestJudge(t *testing.T) {
 		"a delay that has just ended": {func(s *snapshot) { s.released("a", "59m", time.Hour) }, verdictOK, `1 waiting InProgress, oldest pv/a \(60s\)`},
 		"a delay that is over":        {func(s *snapshot) { s.released("a", "1m", time.Hour) }, verdictStuck, "Next p explain pv/a"},
 		"a delay that is none":        {func(s *snapshot) { s.released("a", "7d", 0) }, verdictStuck, "InvalidDeleteDelay"},
-		"the delay of another":        {func(s *snapshot) { s.released("a", "24h", 0); s.released("b", "1m", time.Hour) }, verdictOK, "PersistentVolume a has its data"},
+		"the delay of another":        {func(s *snapshot) { s.released("a", "24h", 0); s.released("b", "1m", time.Hour) }, verdictOK, "of PersistentVolume a, which waits for its delete delay"},
 		"an orphan":                   {func(s *snapshot) { s.record("a", time.Hour) }, verdictStuck, "1 stuck Orphaned, oldest ns/gone"},
 		"a finished operation":        {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "late$"},
 		"no right to see claims":      {func(s *snapshot) { s.claimsErr = refused("persistentvolumeclaims") }, verdictUnknown, "Waiting claims unknown"},
