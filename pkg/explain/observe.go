@@ -118,7 +118,7 @@ func (x *Explainer) observeTopology(e *ClaimExplanation) {
 	e.addObserved(check, statement, CheckFailed, fmt.Sprintf("no node that registered the driver is in %v", terms[0].GetSegments()))
 }
 
-// observeEvents returns the events of an object, and notes the last warning that another program has recorded.
+// observeEvents returns the events of an object, and notes the last warning that is no failure.
 func (x *Explainer) observeEvents(ctx context.Context, e *Explanation, object metav1.Object) ([]*corev1.Event, error) {
 	events, err := readEvents(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
 	if err != nil {
@@ -126,7 +126,7 @@ func (x *Explainer) observeEvents(ctx context.Context, e *Explanation, object me
 	}
 	for _, event := range slices.Backward(events) { // Their names end with the time of their creation.
 		if waits.IsForeign(event) {
-			e.tellf("A warning that is not about provisioning or deletion: %s: %s", event.Reason, event.Message)
+			e.tellf("A warning that reports no failed attempt: %s: %s", event.Reason, event.Message)
 			break
 		}
 	}

@@ -42,7 +42,7 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 			IgnoreDelays: original || d.ClassesErr != nil,
 		}
 		w, verdict := waits.OfVolume(f)
-		if verdict.Action == guard.AwaitDelay && guard.IsPolled(server, f.Claim != nil) {
+		if verdict.Guard.Type == guard.DeleteDelayOver && guard.IsPolled(server, f.Claim != nil) {
 			polled++
 		}
 		words := []string{pv.Name, v.Handle, v.Claim.Namespace, v.Claim.Name}

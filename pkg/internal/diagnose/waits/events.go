@@ -22,7 +22,7 @@ var (
 	}
 )
 
-// IsForeign reports whether a warning is about something else than provisioning and deletion, like that of a policy engine.
+// IsForeign reports whether a warning is not about the provisioning or deletion of its object, like that of a policy engine.
 func IsForeign(event *corev1.Event) bool {
 	return event.Type == corev1.EventTypeWarning && !slices.Contains(attemptReasons, event.Reason) && !slices.Contains(otherReasons, event.Reason)
 }
