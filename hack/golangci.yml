@@ -350,7 +350,11 @@ linters:
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/component-helpers/
+            - k8s.io/utils/ptr$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
             - github.com/csi-sidecars/external-provisioner/pkg/operations$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/source$

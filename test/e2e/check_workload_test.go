@@ -240,7 +240,9 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	ws.Check(command, unknown, unknown)
+	wantOutput(t, ws.Check(command, unknown, unknown), "the right to impersonate")
+	_, refused := ws.Try(strings.Replace(command, "deploy/", "sts/", 1))
+	wantOutput(t, refused, "ask for the right to get statefulsets")
 }
 
 // In the container, check asks the driver and takes the arguments of the running sidecar.

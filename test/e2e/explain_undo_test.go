@@ -42,7 +42,7 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	}
 	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is deleted at ", "24h0m0s after its release")
 
-	explained := ws.Run(strings.Replace(ws.Command(explainVolumeDoc.page, explainVolumeDoc.pattern), "csi-provisioner", "kubectl csi_provisioner", 1))
+	explained := ws.Run("kubectl " + ws.Command(explainVolumeDoc.page, explainVolumeDoc.pattern))
 	commands := printedCommand.FindAllStringSubmatch(explained, -1)
 	if len(commands) != 3 {
 		t.Fatalf("commands %q", commands)

@@ -75,8 +75,9 @@ func TestHealth(t *testing.T) {
 		"a provisioner whose volumes are not CSI": {driver: "nfs", want: "unknown  provisioner nfs is no CSI driver", change: func(inv *Inventory, _ *Deployed) {
 			inv.NoteVolume(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnProvisionedBy: "nfs"}}})
 		}},
-		"a late clock":        {change: func(inv *Inventory, _ *Deployed) { lead(inv, 20*time.Second) }, want: "unknown"},
-		"no rights on Leases": {change: func(_ *Inventory, d *Deployed) { d.Rights = &Rights{DeniedLeases: []string{"x"}} }, want: "down MissingRights"},
+		"a leader without workers": {change: func(inv *Inventory, d *Deployed) { lead(inv, 0); d.Options.Work.Workers = 0 }, want: "down SidecarDown"},
+		"a late clock":             {change: func(inv *Inventory, _ *Deployed) { lead(inv, 20*time.Second) }, want: "unknown"},
+		"no rights on Leases":      {change: func(_ *Inventory, d *Deployed) { d.Rights = &Rights{DeniedLeases: []string{"x"}} }, want: "down MissingRights"},
 		"Leases cannot be read": {change: func(inv *Inventory, d *Deployed) {
 			inv.LeasesErr, d.Pod.Spec.Containers[1].Args = errors.New("no"), []string{"d"}
 		}, want: "unknown"},
