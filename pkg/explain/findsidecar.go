@@ -45,18 +45,18 @@ func (q *inquiry) reading() *Explainer { return &Explainer{Reader: &lookup.Reade
 // findSidecar returns what can be seen of the driver's sidecar, and the options with which to explain its work.
 func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, *options.Options) {
 	search := locate.Search{Client: q.api.Lease, Driver: name, Namespace: q.LeaseNamespace(), Node: q.NodeName()}
-	found, err := search.Operations(ctx)
-	s := &Surroundings{Records: found.Records, RecordsErr: err, DriverErr: q.driverErr}
+	records, unseen, err := search.Operations(ctx)
+	s := &Surroundings{Records: records, RecordsErr: err, DriverErr: q.driverErr}
 	if q.BesideSidecar || q.Election.Namespace != "" {
-		s.LeaseNamespace, s.OthersErr = search.Namespace, found.Scope.Unseen()
+		s.LeaseNamespace, s.OthersErr = search.Namespace, unseen
 	} else if err == nil {
-		s.RecordsErr = found.Scope.Unseen()
+		s.RecordsErr = unseen
 	}
 	if q.BesideSidecar && !q.Election.Enabled {
 		s.Running = CheckPassed
 		return s, q.Options
 	}
-	l := search.Leadership(ctx, found.Records, time.Now())
+	l := search.Leadership(ctx, records, time.Now())
 	h := l.Health()
 	s.Running, s.Cause, s.Pod, s.LeaseNamespace = results[h.State], h.Cause, l.Pod(), cmp.Or(l.Namespace, s.LeaseNamespace)
 	s.original = l.RunsOriginal()
@@ -134,15 +134,13 @@ func (q *inquiry) assumeIdentity(ctx context.Context, name string) (driver.Ident
 	if q.pv != "" {
 		return query.IdentityOf(name, append(capabilities, "PUBLISH_UNPUBLISH_VOLUME"))
 	}
-	var topology bool
 	err := locate.Each(ctx, locate.Query{Resource: "csinodes"}, q.api.Core.StorageV1().CSINodes().List, func(node *storagev1.CSINode) {
-		topology = topology || slices.ContainsFunc(node.Spec.Drivers, hasTopology)
+		if slices.ContainsFunc(node.Spec.Drivers, hasTopology) {
+			capabilities = append(capabilities, "VOLUME_ACCESSIBILITY_CONSTRAINTS") // A repeated one does no harm.
+		}
 	})
 	if err != nil && !apierrors.IsForbidden(err) { // The role needs that rule only for drivers with topology.
 		return driver.Identity{}, err
-	}
-	if topology {
-		capabilities = append(capabilities, "VOLUME_ACCESSIBILITY_CONSTRAINTS")
 	}
 	return query.IdentityOf(name, capabilities)
 }

@@ -22,9 +22,7 @@ func (x *Explainer) backoff() string {
 func (x *Explainer) noteNotNeeded(e *ClaimExplanation, need provisioning.Need) {
 	if need == provisioning.MissingClass {
 		e.notef("It is tried again %s, and when the StorageClass is created.", x.backoff())
-		return
-	}
-	if e.Claim.Spec.VolumeName == "" && e.Claim.DeletionTimestamp == nil {
+	} else if e.Claim.Spec.VolumeName == "" && e.Claim.DeletionTimestamp == nil {
 		e.notef("The claim is evaluated again when it changes.")
 	}
 }

@@ -185,10 +185,9 @@ func (x *Explainer) exhaustedQuotas(ctx context.Context, namespace string) []str
 	for _, quota := range quotas.Items {
 		for name, hard := range quota.Status.Hard {
 			used := quota.Status.Used[name]
-			if strings.Contains(string(name), "storage") || strings.Contains(string(name), "persistentvolumeclaims") {
-				if used.Cmp(hard) >= 0 {
-					exhausted = append(exhausted, fmt.Sprintf("ResourceQuota %s: %s %s of %s are used", quota.Name, name, used.String(), hard.String()))
-				}
+			limitsClaims := strings.Contains(string(name), "storage") || strings.Contains(string(name), "persistentvolumeclaims")
+			if limitsClaims && used.Cmp(hard) >= 0 {
+				exhausted = append(exhausted, fmt.Sprintf("ResourceQuota %s: %s %s of %s are used", quota.Name, name, used.String(), hard.String()))
 			}
 		}
 	}

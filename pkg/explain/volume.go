@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -53,7 +54,9 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	}
 	switch e.wait = w; {
 	case e.Status != "":
-	case verdict.Guard.Type == guard.DriverMatches && (waits.VolumeWaits(pv) || pv.Spec.CSI != nil):
+	case locate.VolumeDriver(pv) == locate.NoDriver && !waits.VolumeWaits(pv):
+		e.Status, e.Cause = StatusIdle, "it is not the volume of a CSI driver, and its phase is "+string(pv.Status.Phase)
+	case verdict.Guard.Type == guard.DriverMatches:
 		e.Status = StatusUnknown // another driver's
 	case !waits.VolumeWaits(pv):
 		e.Status = StatusIdle

@@ -29,11 +29,7 @@ func (r *Report) checkFit(s Settings, f Facts) {
 				class.Name, parameter, wellknown.AnnDeleteDelay)
 		}
 	}
-	var sidecars []*locate.Deployed
-	if s.deployed != nil {
-		sidecars = append(sidecars, s.deployed)
-	}
-	if s.leadership(f).RunsOriginal(sidecars...) {
+	if s.leadership(f).RunsOriginal(s.deployed) {
 		for _, warning := range locate.IgnoredDelays(s.Driver, classes) {
 			r.Add(Warning, classKind, "%s", warning)
 		}

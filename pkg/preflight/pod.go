@@ -93,7 +93,7 @@ func (r *Report) checkPodSpec(s Settings, f Facts, owner string, spec *corev1.Po
 				"add --http-endpoint=:%s", p.name, c.Name, port, port)
 		}
 	}
-	r.checkPort(s, f, spec, c)
+	r.checkPort(s, spec, c)
 	if c.ReadinessProbe == nil && s.servesReadyz(f) {
 		r.Add(Warning, kind, "container %s has no readinessProbe: add one with /readyz of --http-endpoint, "+
 			"which fails while the driver or a cache is not ready", c.Name)
@@ -104,7 +104,7 @@ func (r *Report) checkPodSpec(s Settings, f Facts, owner string, spec *corev1.Po
 }
 
 // checkPort checks that the sidecar can listen on its port. Of two containers that try, one exits again and again.
-func (r *Report) checkPort(s Settings, f Facts, spec *corev1.PodSpec, c *corev1.Container) {
+func (r *Report) checkPort(s Settings, spec *corev1.PodSpec, c *corev1.Container) {
 	const kind, remedy = "Pod", "give --http-endpoint a port of its own"
 	if s.Port == "" || s.Port == "0" {
 		return

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -188,18 +187,18 @@ func TestCommandsAgree(t *testing.T) {
 			verifiers[s.name] = s.arrange(m)
 		}
 	}
-	// A lease may be a moment ahead of the events, so only a contradiction that stays counts.
-	var d *diagnosis
-	tries := 0
-	sidecar.Eventually(t, "the commands have run", func(context.Context) (bool, error) {
-		d, tries = diagnose(t, m.Cluster), tries+1
-		return len(d.contradictions()) == 0 || tries == 2, nil
-	})
+	d := diagnose(t, m.Cluster)
+	if len(d.contradictions()) > 0 { // A Lease or an event may still have been on its way.
+		d = diagnose(t, m.Cluster)
+	}
 	t.Logf("$ csi-provisioner status\n%s", d.table)
 	for _, contradiction := range d.contradictions() {
 		t.Error(contradiction)
 	}
 	for name, verify := range verifiers {
-		t.Run(name, func(t *testing.T) { verify(t, d) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			verify(t, d)
+		})
 	}
 }

@@ -86,17 +86,20 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 	if !o.all {
 		search.Namespace = cmp.Or(o.namespace, o.LeaseNamespace())
 	}
-	found, err := search.Operations(ctx)
+	all, unseen, err := search.Operations(ctx)
 	if err != nil {
 		return nil, err
 	}
-	records, notes := o.narrow(found)
+	records, notes := o.narrow(all)
+	if unseen != nil {
+		notes = append(notes, fmt.Sprintf("Further operations are unknown: %v.", unseen))
+	}
 	if len(o.Args) > 0 {
 		return forget(ctx, search, records, o.Args[1:])
 	}
 	report := operationsReport{
 		Version: query.ReportVersion, Driver: name, Namespace: search.Namespace, Operations: []operationReport{},
-		AllNamespaces: found.Scope == locate.Cluster && o.namespace == "", Notes: notes,
+		AllNamespaces: unseen == nil && o.namespace == "", Notes: notes,
 	}
 	addOperations(ctx, &report, clients, records)
 	return report, nil
@@ -140,10 +143,10 @@ func (o *command) driverName(ctx context.Context) (string, error) {
 	return identity.Name, nil
 }
 
-// narrow returns the operations that --namespace selects, and notes about those that are left out or cannot be seen.
-func (o *command) narrow(found locate.Operations) (records []operations.Record, notes []string) {
+// narrow returns the operations that --namespace selects, and a note about those that are left out.
+func (o *command) narrow(all []operations.Record) (records []operations.Record, notes []string) {
 	var elsewhere []string
-	for _, record := range found.Records {
+	for _, record := range all {
 		if o.namespace == "" || o.namespace == record.Lease.Namespace {
 			records = append(records, record)
 		} else {
@@ -153,9 +156,6 @@ func (o *command) narrow(found locate.Operations) (records []operations.Record, 
 	if len(elsewhere) > 0 {
 		notes = append(notes,
 			"Other namespaces have operations, which -A lists: "+strings.Join(slices.Compact(elsewhere), ", ")+".")
-	}
-	if err := found.Scope.Unseen(); err != nil {
-		notes = append(notes, fmt.Sprintf("Further operations are unknown: %v.", err))
 	}
 	return records, notes
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/duration"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
@@ -64,9 +65,7 @@ type operationReport struct {
 // operationReportOf describes a record. saved is whether a PersistentVolume has its volume.
 func operationReportOf(record operations.Record, saved bool, now time.Time) operationReport {
 	r := operationReport{Lease: record.Lease.Name, Namespace: record.Lease.Namespace, State: operationLeft, EndsAt: record.EndsAt()}
-	if record.Lease.Spec.HolderIdentity != nil {
-		r.Holder = *record.Lease.Spec.HolderIdentity
-	}
+	r.Holder = ptr.Deref(record.Lease.Spec.HolderIdentity, "")
 	if since := record.Since(); !since.IsZero() {
 		r.AgeSeconds = int64(now.Sub(since) / time.Second)
 	}

@@ -43,7 +43,7 @@ type Rights struct {
 	Denied, DeniedLeases []string
 }
 
-// newDeployed returns a workload that has a sidecar.
+// newDeployed returns the workload with its sidecar. Container is nil if it has none.
 func newDeployed(w *workload.Workload) *Deployed {
 	container, _ := workload.Container(&w.Pod.Spec, "")
 	return &Deployed{Workload: w, Container: container}
@@ -149,13 +149,13 @@ func (d *Deployed) Images() []string {
 }
 
 // RunsOriginal reports whether external-provisioner is known to serve the driver of these sidecars. The holder of a Lease
-// tells more than an image, whose name is the same for both programs.
+// tells more than an image, whose name is the same for both programs. A nil sidecar is one that cannot be seen.
 func (l Leadership) RunsOriginal(sidecars ...*Deployed) bool {
 	if l.Holder != "" {
 		return !election.IsOwnProgram(l.Holder)
 	}
 	mayBeOurs := func(d *Deployed) bool {
-		return slices.ContainsFunc(d.Images(), func(image string) bool { return !originalImage.MatchString(image) })
+		return d == nil || slices.ContainsFunc(d.Images(), func(image string) bool { return !originalImage.MatchString(image) })
 	}
 	return len(sidecars) > 0 && !slices.ContainsFunc(sidecars, mayBeOurs)
 }

@@ -129,7 +129,7 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 // selects the pod.
 func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
 	if d.Options != nil && d.Options.Work.Creating() == 0 && d.Options.Work.Deleting() == 0 {
-		return down(ReasonSidecarDown, "%s has --worker-threads=0, so it provisions and deletes nothing", d)
+		return down(ReasonSidecarDown, "%s has --worker-threads=0, so it does no work: remove the flag", d)
 	}
 	var all []Health
 	for _, pod := range d.Leaders(l) {

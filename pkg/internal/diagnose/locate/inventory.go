@@ -59,7 +59,7 @@ type Survey struct {
 func (s Survey) Read(ctx context.Context) *Inventory {
 	inv := &Inventory{}
 	var pods []*corev1.Pod
-	var workloads []*workload.Workload
+	var workloads []*Deployed
 	var reading sync.WaitGroup
 	reading.Go(func() { pods, inv.PodsErr = s.pods(ctx) })
 	reading.Go(func() { workloads, inv.WorkloadsErr = s.workloads(ctx) })
@@ -81,18 +81,13 @@ func (s Survey) Read(ctx context.Context) *Inventory {
 	return inv
 }
 
-func hasSidecar(spec *corev1.PodSpec) bool {
-	_, err := workload.Container(spec, "")
-	return err == nil
-}
-
 // pods returns those with a sidecar.
 func (s Survey) pods(ctx context.Context) (pods []*corev1.Pod, _ error) {
 	err := EachIn(ctx, Query{Resource: "pods", Fallback: s.Fallback}, s.Client.CoreV1().Pods, func(pod *corev1.Pod) {
 		if s.OnPod != nil {
 			s.OnPod(pod)
 		}
-		if hasSidecar(&pod.Spec) {
+		if _, err := workload.Container(&pod.Spec, ""); err == nil {
 			pods = append(pods, pod.DeepCopy()) // or its whole page stays in memory
 		}
 	})
@@ -100,10 +95,10 @@ func (s Survey) pods(ctx context.Context) (pods []*corev1.Pod, _ error) {
 }
 
 // workloads returns those with a sidecar.
-func (s Survey) workloads(ctx context.Context) (all []*workload.Workload, _ error) {
+func (s Survey) workloads(ctx context.Context) (all []*Deployed, _ error) {
 	add := func(w *workload.Workload) {
-		if hasSidecar(&w.Pod.Spec) {
-			all = append(all, w)
+		if d := newDeployed(w); d.Container != nil {
+			all = append(all, d)
 		}
 	}
 	apps := s.Client.AppsV1()
@@ -128,11 +123,7 @@ func (s Survey) registered(ctx context.Context) (sets.Set[string], error) {
 }
 
 // withPods gives each workload its pods. The other pods get the workload that they tell of.
-func withPods(workloads []*workload.Workload, pods []*corev1.Pod) []*Deployed {
-	var all []*Deployed
-	for _, w := range workloads {
-		all = append(all, newDeployed(w))
-	}
+func withPods(all []*Deployed, pods []*corev1.Pod) []*Deployed {
 	for _, pod := range pods {
 		i := slices.IndexFunc(all, func(d *Deployed) bool { return d.Has(pod) })
 		if i < 0 {

@@ -32,52 +32,24 @@ type Search struct {
 	Node string
 }
 
-// Scope is how much of the cluster a search has seen.
-type Scope int
-
-// The scopes, from the widest to the narrowest.
-const (
-	Cluster Scope = iota
-	Namespace
-	Instance
-)
-
-// Unseen returns what is outside of the scope and why, nil for nothing.
-func (s Scope) Unseen() error {
-	switch s {
-	case Namespace:
-		return errors.New("no permission to list Leases in other namespaces (see explain-rights.yaml)")
-	case Instance:
-		return errors.New("no permission to list the Leases of other nodes and namespaces (see explain-rights.yaml)")
-	case Cluster:
-	}
-	return nil
-}
-
-// Operations are the recorded operations within a scope.
-type Operations struct {
-	Records []operations.Record
-	Scope   Scope
-}
-
-// Operations returns the operations in the widest scope that may be read.
-func (s Search) Operations(ctx context.Context) (Operations, error) {
-	leases, scope := s.Client.CoordinationV1().Leases, Cluster
-	records, err := operations.ListByLabel(ctx, leases(metav1.NamespaceAll), s.Driver)
+// Operations returns the recorded operations, from as much of the cluster as may be read. unseen says what may not.
+func (s Search) Operations(ctx context.Context) (records []operations.Record, unseen, err error) {
+	leases := s.Client.CoordinationV1().Leases
+	records, err = operations.ListByLabel(ctx, leases(metav1.NamespaceAll), s.Driver)
 	if apierrors.IsForbidden(err) && s.Namespace != "" {
-		scope = Namespace
+		unseen = errors.New("no permission to list Leases in other namespaces (see explain-rights.yaml)")
 		records, err = operations.ListByLabel(ctx, leases(s.Namespace), s.Driver)
 		if apierrors.IsForbidden(err) && s.Driver != "" {
-			scope = Instance
+			unseen = errors.New("no permission to list the Leases of other nodes and namespaces (see explain-rights.yaml)")
 			records, err = operations.List(ctx, operations.Config{
 				Leases: leases(s.Namespace), LeaseName: election.LeaseName(s.Driver), Driver: s.Driver, Node: s.Node,
 			})
 		}
 	}
 	if err != nil {
-		return Operations{}, fmt.Errorf("read the operations: %w", err)
+		return nil, nil, fmt.Errorf("read the operations: %w", err)
 	}
-	return Operations{Records: records, Scope: scope}, nil
+	return records, unseen, nil
 }
 
 var (

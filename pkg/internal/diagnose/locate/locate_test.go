@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -76,9 +77,9 @@ func TestOperationsByName(t *testing.T) {
 	client.PrependReactor("list", "leases", func(clienttesting.Action) (bool, runtime.Object, error) {
 		return true, nil, apierrors.NewForbidden(coordinationv1.Resource("leases"), "", errors.New("no"))
 	})
-	found, err := Search{Client: client, Driver: "d", Namespace: "ns"}.Operations(t.Context())
-	if err != nil || len(found.Records) != 1 || found.Scope != Instance || found.Scope.Unseen() == nil {
-		t.Errorf("found %+v, %v", found, err)
+	records, unseen, err := Search{Client: client, Driver: "d", Namespace: "ns"}.Operations(t.Context())
+	if err != nil || len(records) != 1 || unseen == nil || !strings.Contains(unseen.Error(), "other nodes") {
+		t.Errorf("found %+v, unseen %v, error %v", records, unseen, err)
 	}
 }
 

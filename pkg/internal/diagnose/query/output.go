@@ -59,29 +59,17 @@ func (o *Base) Print(w io.Writer, a Answer) error {
 	return nil
 }
 
-// WriteWrapped writes text in lines of tableWidth, each after indent.
+// WriteWrapped breaks text at blanks into lines of at most TableWidth, where words allow, and writes each after indent.
 func WriteWrapped(w io.Writer, indent, text string) {
-	for _, line := range wrap(text, TableWidth-len(indent)) {
-		fmt.Fprintln(w, indent+line)
-	}
-}
-
-// wrap breaks text at blanks into lines of at most width bytes, where words allow.
-func wrap(text string, width int) []string {
-	var lines []string
 	line := ""
 	for word := range strings.FieldsSeq(text) {
-		switch {
-		case line == "":
-			line = word
-		case len(line)+1+len(word) > width:
-			lines = append(lines, line)
-			line = word
-		default:
-			line += " " + word
+		if line != "" && len(indent+line+" "+word) > TableWidth {
+			fmt.Fprintln(w, indent+line)
+			line = ""
 		}
+		line = strings.TrimPrefix(line+" "+word, " ")
 	}
-	return append(lines, line)
+	fmt.Fprintln(w, indent+line)
 }
 
 // Count returns the number with the singular or the plural.

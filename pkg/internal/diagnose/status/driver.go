@@ -141,12 +141,11 @@ func (d *driver) health(node string) locate.Health {
 	if d.name == locate.NoDriver {
 		return locate.Health{State: locate.Unknown, Cause: "no driver is known to serve it"}
 	}
+	if node != "" && !slices.ContainsFunc(d.Sidecars, func(s *locate.Deployed) bool { return s.Driver == d.name && s.PerNode() }) {
+		node = ""
+	}
 	if _, known := d.healths[node]; !known {
-		if node != "" && !slices.ContainsFunc(d.SidecarsOf(d.name), (*locate.Deployed).PerNode) {
-			d.healths[node] = d.health("")
-		} else {
-			d.healths[node] = d.Health(d.name, d.leadership(), node, d.now)
-		}
+		d.healths[node] = d.Health(d.name, d.leadership(), node, d.now)
 	}
 	return d.healths[node]
 }

@@ -49,8 +49,7 @@ type OperationFacts struct {
 
 // OfOperation returns why an operation has not finished.
 func OfOperation(f OperationFacts, now time.Time) Wait {
-	since := cmp.Or(f.Record.Since(), f.Record.Lease.CreationTimestamp.Time)
-	return f.cause(now).notBefore(since)
+	return f.cause(now).notBefore(cmp.Or(f.Record.Since(), f.Record.Lease.CreationTimestamp.Time))
 }
 
 func (f OperationFacts) cause(now time.Time) Wait {
