@@ -7,6 +7,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
@@ -69,7 +70,8 @@ func TestCheckReportsFailures(t *testing.T) {
 	wantCheck(t, report, preflight.Failed, "Arguments", "NAMESPACE")
 	wantCheck(t, report, preflight.Failed, "LeaderLease", "add --leader-election")
 
-	o.Kubeconfig = createLimitedAccount(t, s.World, shippedRights(t, explainRights))
+	readOnly, _ := shippedRights(t, explainRights).without(func(r deploy.Right) bool { return r.Resource == "leases" })
+	o.Kubeconfig = createLimitedAccount(t, s.World, readOnly)
 	code, report = runCheck(t, o, socket, "--leader-election")
 	if code != 1 {
 		t.Errorf("exit code %d", code)
