@@ -100,9 +100,12 @@ func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Setting
 
 	f.User = User(ctx, account)
 	review := reviewAsSelf(account)
-	// Every user may ask who they are, so no answer means that the impersonation is refused.
-	if f.notImpersonated = f.User == "" && s.Sidecar != nil; f.notImpersonated {
-		f.User, review = s.Sidecar.User(), reviewAsCaller(client, s.Sidecar)
+	if f.User == "" && s.Sidecar != nil {
+		// Every user may review their own rights, also before Kubernetes 1.28. So a refusal is that of the impersonation.
+		_, err := review(ctx, right{Verb: "list", Resource: "persistentvolumes"})
+		if f.notImpersonated = apierrors.IsForbidden(err); f.notImpersonated {
+			f.User, review = s.Sidecar.User(), reviewAsCaller(client, s.Sidecar)
+		}
 	}
 	for _, n := range s.needs(f) {
 		f.Rights = append(f.Rights, reviewRole(ctx, review, n)...)
