@@ -101,6 +101,10 @@ test-e2e: build cluster-binaries ## the built binary with the shipped rights on 
 test-chaos: build cluster-binaries ## the built binary, killed and frozen at every step
 	$(TEST) -count=1 -parallel=4 $(TESTARGS) ./test/chaos
 
+.PHONY: test-planted
+test-planted: cluster-binaries ## plants faults one at a time, and names the test that catches each; FAULTS= chooses
+	@$(RUN_GO) run ./test/planted $(FAULTS)
+
 .PHONY: test-versions
 test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34 and 1.37; VERSIONS= chooses
 	@hack/test-versions.sh $(TESTARGS)
