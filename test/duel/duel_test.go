@@ -11,20 +11,23 @@ import (
 	"sync"
 	"testing"
 
-	"k8s.io/client-go/informers"
-
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 const (
-	defaultSeeds = "1-24"
-	// atOnce is the number of stories side by side. They mostly wait, so -parallel, which counts cores, is too low.
-	atOnce = 8
+	defaultSeeds = "1-30"
+	// The number of stories side by side. They mostly wait, so -parallel, which counts cores, is too low. The default
+	// stories share the machine with other tests, and a long run has it to itself.
+	fewAtOnce, manyAtOnce = 10, 20
+	// mostPlays is how often a story is played until its operations are recorded.
+	mostPlays = 3
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(sidecar.Main(func() int { return cluster.Main(m, cluster.Options{}) }))
+	// A claim that was created while its class was gone waits for the next round of kube-controller-manager.
+	options := cluster.Options{ControllerManagerArgs: []string{"--pvclaimbinder-sync-period=5s"}}
+	os.Exit(sidecar.Main(func() int { return cluster.Main(m, options) }))
 }
 
 func TestStories(t *testing.T) {
@@ -33,22 +36,35 @@ func TestStories(t *testing.T) {
 		t.Fatalf("DUEL_SEEDS: %v", err)
 	}
 	c := cluster.Shared(t)
-	factory := informers.NewSharedInformerFactory(c.Client(), 0)
-	seen := newView(factory)
-	factory.Start(t.Context().Done())
-	t.Cleanup(factory.Shutdown)
-	factory.WaitForCacheSync(t.Context().Done())
+	seen := newView(t, c.Client())
+	sidecar.Binary(t) // No story's clock runs during the build.
 
 	var playing sync.WaitGroup
-	seats := make(chan struct{}, atOnce)
+	seats := make(chan struct{}, min(max(fewAtOnce, len(seeds)/5), manyAtOnce))
 	for _, seed := range seeds {
 		seats <- struct{}{}
 		playing.Go(func() {
 			defer func() { <-seats }()
-			t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { newStage(t, c, seen, storyOf(seed)).play() })
+			playUntilRecorded(t, c, seen, storyOf(seed))
 		})
 	}
 	playing.Wait()
+}
+
+// playUntilRecorded plays the story, and again if the sidecar went on without Leases.
+func playUntilRecorded(t *testing.T, c *cluster.Cluster, seen *view, plot story) {
+	t.Helper()
+	for range mostPlays {
+		skipped := false
+		t.Run(fmt.Sprint("seed=", plot.seed), func(t *testing.T) {
+			defer func() { skipped = t.Skipped() }()
+			newStage(t, c, seen, plot).play()
+		})
+		if !skipped {
+			return
+		}
+	}
+	t.Errorf("NOT RECORDED: in each of %d plays a sidecar went on without Leases: %s", mostPlays, plot)
 }
 
 // parseSeeds reads a list of seeds and ranges.
@@ -79,7 +95,7 @@ func TestParseSeeds(t *testing.T) {
 }
 
 // A change of storyOf changes all stories. They must still be worth their time.
-func TestDefaultStoriesHaveEachIncident(t *testing.T) {
+func TestDefaultStoriesHaveEachIncidentAndOption(t *testing.T) {
 	seeds, err := parseSeeds(defaultSeeds)
 	if err != nil {
 		t.Fatal(err)
@@ -87,6 +103,14 @@ func TestDefaultStoriesHaveEachIncident(t *testing.T) {
 	for incident := range effects {
 		if !slices.ContainsFunc(seeds, func(seed uint64) bool { return storyOf(seed).has(incident) }) {
 			t.Errorf("no story in which %s", incident)
+		}
+	}
+	for _, trait := range []string{
+		"Retain", "WaitForFirstConsumer", "clones", "restores", "name template", "leader election", "node deployment",
+		"3s by flag", "3s by class", "1h0m0s by flag", "1h0m0s by class",
+	} {
+		if !slices.ContainsFunc(seeds, func(seed uint64) bool { return strings.Contains(storyOf(seed).String(), trait) }) {
+			t.Errorf("no story with %s", trait)
 		}
 	}
 	for _, seed := range seeds {

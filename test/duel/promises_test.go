@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
@@ -12,35 +13,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
-// useVolumes writes to the volume of each bound claim, and fails the test if anything that was written is gone.
-func (s *stage) useVolumes() {
-	handles := map[string]string{}
-	for name, claim := range s.living {
-		if pv := s.seen.boundPV(claim); pv != nil {
-			handles[name] = pv.Spec.CSI.VolumeHandle
-		}
-	}
-	exists := map[string]bool{}
-	for _, volume := range s.Driver.Volumes() {
-		exists[volume.ID] = true
-	}
-	for name, handle := range handles {
-		// A DeleteVolume that was sent before the claim's first call may overtake it in the driver. No data is there yet.
-		if !exists[handle] && s.backend.habits.DirectoryParameter != "" || s.data[handle] != "" {
-			continue
-		}
-		s.note("claim %s writes to %s", name, handle)
-		s.data[handle] = s.living[name].UID
-	}
-	for handle := range s.data {
-		if !exists[handle] {
-			s.t.Fatalf("DATA LOST: volume %s is gone", handle)
-		}
-	}
-}
-
 // countVolumes fails the test if the driver has made too many volumes for one claim.
 func (s *stage) countVolumes() {
+	if s.backend.habits.NameLength > 0 {
+		return // The driver cannot tell for which claim it has made a volume.
+	}
 	most := 1
 	if s.backend.habits.NamesPerSegment && s.mayReplaceRequest() {
 		most = len(s.nodes)
@@ -49,7 +26,8 @@ func (s *stage) countVolumes() {
 		if id != "" && !slices.Contains(s.made[name], id) {
 			s.made[name] = append(s.made[name], id)
 		}
-		if len(s.made[name]) > most && !s.wentUnrecorded() {
+		if len(s.made[name]) > most {
+			s.skipIfUnprotected()
 			s.t.Fatalf("TOO MANY VOLUMES: %v for %s, want at most %d", s.made[name], name, most)
 		}
 	}
@@ -63,7 +41,9 @@ func (s *stage) countVolumes() {
 
 // callsFor returns the calls of CreateVolume for the claim.
 func (s *stage) callsFor(claim *corev1.PersistentVolumeClaim) []memdriver.Call {
-	return slices.DeleteFunc(s.Driver.Calls("CreateVolume"), func(call memdriver.Call) bool { return call.Key != volumeName(claim) })
+	return slices.DeleteFunc(s.Driver.Calls("CreateVolume"), func(call memdriver.Call) bool {
+		return !strings.HasSuffix(call.Key, string(claim.UID))
+	})
 }
 
 // notRequested lists the living claims of which the driver has not heard.
@@ -76,18 +56,23 @@ func (s *stage) notRequested() (left []string) {
 	return left
 }
 
-// unserved lists the living claims that are not bound. Users take the way out that an event names.
+// unserved lists the living claims that have no volume to write to. Users take the way out that an event names.
 func (s *stage) unserved() (left []string) {
 	const wayOut = "create the claim again"
 	for _, name := range slices.Sorted(maps.Keys(s.living)) {
 		claim := s.living[name]
-		if s.seen.boundPV(claim) != nil {
+		if s.seen.boundPV(claim) != nil && s.writers[claim.UID] {
 			continue
 		}
 		left = append(left, "NOT SERVED: claim "+name+" is not bound")
-		if s.blockedByEarlierVolume(claim) && (s.mayReplaceRequest() && s.seen.warned(claim.UID, wayOut) || s.wentUnrecorded()) {
+		if s.blockedByEarlierVolume(claim) && s.mayReplaceRequest() && s.seen.warned(claim.UID, wayOut) {
 			s.note("claim %s is told to %s", name, wayOut)
 			s.renewClaim(name)
+		}
+		if s.nameTemplate && s.backend.habits.NameLength > 0 && s.seen.warned(claim.UID, "--volume-name-template") {
+			s.note("claim %s is told that the name template does not suit the driver", name)
+			s.nameTemplate = false
+			s.rollOut()
 		}
 	}
 	return left
@@ -104,8 +89,8 @@ func (s *stage) blockedByEarlierVolume(claim *corev1.PersistentVolumeClaim) bool
 	return last.Code == codes.AlreadyExists && last.Create().GetParameters()[tierKey] == s.tier
 }
 
-// unsettled lists the operations and deletions that the sidecar still has to finish.
-func (s *stage) unsettled() (left []string) {
+// unfinished lists the operations that the sidecar still has to finish.
+func (s *stage) unfinished() (left []string) {
 	// An orphaned request that can never succeed may be repeated for hours.
 	hopeless := []string{mistyped}
 	if s.backend.reach == oneNode {
@@ -118,17 +103,45 @@ func (s *stage) unsettled() (left []string) {
 			left = append(left, "an operation does not end: "+record)
 		}
 	}
+	return left
+}
+
+// unsettled lists the operations and deletions that the sidecar and the driver still have to finish.
+func (s *stage) unsettled() []string {
+	left := s.unfinished()
 	for _, pv := range s.seen.pvsOf(s.Driver.Name()) {
 		namesake := s.living[pv.Spec.ClaimRef.Name]
+		guessed := s.backend.sharesDirectories() && !s.backend.habits.DirectoryAttributes
 		switch {
 		case s.retain, namesake != nil && namesake.UID == pv.Spec.ClaimRef.UID:
-		case namesake != nil && s.backend.habits.DirectoryParameter != "" && s.seen.warned(pv.UID, volumeName(namesake)):
-			// It waits for the claim that has its directory now.
+		case namesake != nil && guessed && s.seen.warned(pv.UID, s.seen.boundPV(namesake).Name):
+			// It waits for the claim that may have its directory now.
 		default:
 			left = append(left, fmt.Sprintf("PersistentVolume %s is %s, and is not deleted", pv.Name, pv.Status.Phase))
 		}
 	}
+	if s.deletesInBackground() {
+		left = append(left, "the driver still deletes a directory")
+	}
 	return left
+}
+
+// deletesInBackground reports whether the driver may still work on a DeleteVolume whose caller has given up.
+func (s *stage) deletesInBackground() bool {
+	return slices.ContainsFunc(s.Driver.Calls("DeleteVolume"), func(call memdriver.Call) bool {
+		return call.Code != codes.OK && time.Since(call.Begin) < s.backend.habits.DeletingTime+tick
+	})
+}
+
+// unrecorded lists the volumes that the driver was asked for although no Lease ever had them.
+func (s *stage) unrecorded() (left []string) {
+	for _, call := range s.Driver.Calls("CreateVolume") {
+		if !s.seen.everRecorded(s.Namespace, call.Key) {
+			left = append(left, "NOT RECORDED: no Lease has had volume "+call.Key)
+		}
+	}
+	slices.Sort(left)
+	return slices.Compact(left)
 }
 
 // leaked lists the volumes that neither Kubernetes nor the administrator knows of.
@@ -141,7 +154,7 @@ func (s *stage) leaked() (left []string) {
 		if known[memdriver.Place(volume.ID)] || s.onGoneNode(volume) {
 			continue
 		}
-		if !s.logged("Look for a volume in the storage system", volume.Name) && !s.wentUnrecorded() {
+		if !s.logged("Look for a volume in the storage system", volume.Name) {
 			left = append(left, fmt.Sprintf("LEAKED: volume %s (%s) has no PersistentVolume and no report", volume.ID, volume.Name))
 		}
 	}
@@ -154,9 +167,13 @@ func (s *stage) onGoneNode(volume memdriver.Volume) bool {
 		slices.ContainsFunc(s.nodes[:s.gone], func(n node) bool { return maps.Equal(volume.Segment, s.segmentOf(n)) })
 }
 
-// wentUnrecorded reports whether a sidecar has warned that it goes on without records, as it does when a loaded API
-// server takes seconds for a write. A restart may then lose a request, but still no data.
-func (s *stage) wentUnrecorded() bool { return s.logged("Operations cannot be recorded", "") }
+// skipIfUnprotected ends the play if a sidecar has warned that it goes on without records, as it does when a loaded API
+// server takes seconds for a write. Such a play says nothing about crash safety, so the story is played again.
+func (s *stage) skipIfUnprotected() {
+	if s.logged("Operations cannot be recorded", "") {
+		s.t.Skip("NOT RECORDED: a sidecar went on without Leases")
+	}
+}
 
 // logged reports whether a sidecar has logged the message with the detail.
 func (s *stage) logged(message, detail string) bool {

@@ -3,7 +3,6 @@ package duel
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -11,13 +10,10 @@ import (
 
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
@@ -25,24 +21,25 @@ import (
 const (
 	// Incidents befall the first claim. The second one lives through the story.
 	firstClaim, secondClaim = "data-0", "data-1"
-	// sourceClaim is what they are clones of, if the backend is about copies.
-	sourceClaim = "source"
+	// sourceClaim is what they are copies of, if they have an origin.
+	sourceClaim, snapshot = "source", "backup"
 
 	tick = 100 * time.Millisecond
 )
 
-type node struct{ name, segment string }
-
 // stage plays one story, as its users, administrator and scheduler. One goroutine uses it.
 type stage struct {
 	*sidecar.World
-	story
-	t    *testing.T
-	seen view
+	story // The administrator changes its options.
+	t     *testing.T
+	seen  *view
 
 	sidecars  []*sidecar.Sidecar // the last one runs
+	pods      int                // how many were replaced
 	class     string
+	hasClass  bool
 	tier      string
+	unique    bool                                     // the class gives each volume its own directory
 	living    map[string]*corev1.PersistentVolumeClaim // as they were created
 	nodes     []node                                   // all that have joined, the oldest first
 	gone      int                                      // how many of them have left
@@ -51,17 +48,22 @@ type stage struct {
 	turn       int // of the scheduler
 	scheduleAt time.Time
 
-	data map[string]types.UID // the claim that needs the data, by volume ID
-	made map[string][]string  // volume IDs by volume name
+	data        map[file]written
+	writers     map[types.UID]bool     // the claims that have written their files
+	usedBy      map[string]string      // the PersistentVolume through which a volume was written to, by volume ID
+	made        map[string][]string    // volume IDs by volume name
+	reprieves   map[reprieve]time.Time // with the time at which each was first seen
+	delaysEnded time.Time              // when the administrator did that; zero before
 
 	timeline strings.Builder
 }
 
-func newStage(t *testing.T, c *cluster.Cluster, seen view, plot story) *stage {
+func newStage(t *testing.T, c *cluster.Cluster, seen *view, plot story) *stage {
 	t.Helper()
 	s := &stage{
-		story: plot, t: t, seen: seen, tier: "standard",
-		living: map[string]*corev1.PersistentVolumeClaim{}, data: map[string]types.UID{}, made: map[string][]string{},
+		story: plot, t: t, seen: seen, tier: "standard", living: map[string]*corev1.PersistentVolumeClaim{},
+		data: map[file]written{}, writers: map[types.UID]bool{}, usedBy: map[string]string{},
+		made: map[string][]string{}, reprieves: map[reprieve]time.Time{},
 	}
 	t.Log(plot)
 	t.Cleanup(func() {
@@ -69,28 +71,46 @@ func newStage(t *testing.T, c *cluster.Cluster, seen view, plot story) *stage {
 			t.Logf("%s\n%sTo repeat it: DUEL_SEEDS=%d make test-e2e TESTARGS='-run TestStories'", plot, &s.timeline, plot.seed)
 		}
 	})
-	s.World = sidecar.NewWorld(t, c, memdriver.Config{Habits: plot.backend.habits})
+	s.World = sidecar.NewWorld(t, c, memdriver.Config{Habits: plot.backend.habits, Dir: t.TempDir()})
+	t.Cleanup(s.removePVs)
+	t.Cleanup(s.removeClass)
 	return s
+}
+
+// removePVs removes the PersistentVolumes that the story has left, which each later sidecar would have to read.
+func (s *stage) removePVs() {
+	ctx, pvs := context.WithoutCancel(s.t.Context()), s.Client.CoreV1().PersistentVolumes()
+	for _, pv := range s.seen.pvsOf(s.Driver.Name()) {
+		_ = pvs.Delete(ctx, pv.Name, metav1.DeleteOptions{}) // The control plane is temporary.
+		_, _ = pvs.Patch(ctx, pv.Name, types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
+	}
 }
 
 var effects = map[incident]func(*stage){
 	classMistyped:    func(s *stage) { s.replaceClass(mistyped) },
-	classChanged:     func(s *stage) { s.replaceClass("after-" + strings.Replace(s.tier, mistyped, "a-typo", 1)) },
+	classChanged:     (*stage).changeTier,
 	classReinstalled: func(s *stage) { s.replaceClass(s.tier) },
+	classRemoved:     (*stage).removeClass,
+	classMadeUnique:  (*stage).makeDirectoriesUnique,
 	soldOut:          (*stage).sellOut,
 	outage:           (*stage).beginOutage,
 	recovery:         (*stage).recoverBackend,
+	served:           (*stage).repairAndServe,
 	sidecarKilled:    func(s *stage) { s.running().Kill(); s.startSidecar() },
-	sidecarStopped:   func(s *stage) { s.stopSidecar(); s.startSidecar() },
+	sidecarStopped:   (*stage).rollOut,
 	driverRestarted:  func(s *stage) { s.check(s.Driver.Restart()) },
 	claimDeleted:     func(s *stage) { s.deleteClaim(firstClaim) },
 	claimRenewed:     func(s *stage) { s.renewClaim(firstClaim) },
+	deletionUndone:   (*stage).deleteAndUndo,
+	delayDropped:     func(s *stage) { s.delay = 0; s.replaceClass(s.tier); s.rollOut() },
+	sourceDeleted:    func(s *stage) { s.deleteClaim(firstClaim); s.beginToDelete(sourceClaim) },
 	nodeAdded:        func(s *stage) { s.addNode("") },
 	nodeReplaced:     func(s *stage) { s.addNode(s.nodes[s.gone].segment); s.removeOldestNode() },
 	nodeMoved:        func(s *stage) { s.addNode(""); s.removeOldestNode() },
 }
 
 func (s *stage) play() {
+	delayed := s.delay == longDelay
 	s.setUp()
 	for i, st := range s.steps {
 		if st.incident != "" {
@@ -102,24 +122,25 @@ func (s *stage) play() {
 			s.createClaim(secondClaim)
 			s.await(s.notRequested)
 		}
-		for end := time.Now().Add(st.pause); time.Now().Before(end); time.Sleep(tick) {
-			s.live()
-		}
+		s.pause(st.pause)
 	}
 
 	s.note("all is repaired")
-	s.recoverBackend()
-	if s.tier == mistyped {
-		effects[classChanged](s)
-	}
-	s.await(s.unserved)
+	s.repairAndServe()
 	// Data is at risk until all that earlier claims have left is cleaned up.
+	s.await(s.unfinished)
+	if delayed {
+		s.deleteClaim(secondClaim)
+		s.pause(spacing)
+		s.endDelays()
+	}
 	s.await(s.unsettled)
 
 	s.note("the claims are deleted")
 	s.deleteClaim(firstClaim)
 	s.deleteClaim(secondClaim)
-	s.await(func() []string { return slices.Concat(s.unsettled(), s.leaked()) })
+	s.await(func() []string { return slices.Concat(s.unsettled(), s.leaked(), s.unrecorded()) })
+	s.skipIfUnprotected()
 }
 
 func (s *stage) setUp() {
@@ -129,27 +150,53 @@ func (s *stage) setUp() {
 	}
 	s.createClass()
 	s.startSidecar()
-	if s.backend.habits.CopyBesideSource {
+	if s.origin != nothing {
 		s.createClaim(sourceClaim)
 		s.await(s.unserved)
+	}
+	if s.origin == restored {
+		s.Snapshot(s.t, snapshot, sourceClaim)
 	}
 	if s.slow {
 		s.Driver.Change(func(cfg *memdriver.Config) { cfg.Habits.MakingTime = time.Hour })
 	}
 }
 
+// repairAndServe ends all trouble, and waits until the living claims are bound and have written their files.
+func (s *stage) repairAndServe() {
+	s.recoverBackend()
+	if s.tier == mistyped {
+		s.changeTier()
+	} else if !s.hasClass {
+		s.createClass()
+	}
+	s.await(s.unserved)
+}
+
+// pause lets life go on for a while.
+func (s *stage) pause(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(tick) {
+		s.live()
+	}
+}
+
 // await lets life go on until nothing is pending. It fails the test with what is left after sidecar.Patience.
 func (s *stage) await(pending func() []string) {
 	s.t.Helper()
-	for end := time.Now().Add(sidecar.Patience); ; time.Sleep(tick) {
+	for start, round := time.Now(), 1; ; round++ {
 		s.live()
 		left := pending()
 		if len(left) == 0 {
 			return
 		}
-		if time.Now().After(end) {
+		if time.Since(start) > sidecar.Patience {
+			s.skipIfUnprotected()
 			s.t.Fatalf("after %s:\n%s", sidecar.Patience, strings.Join(left, "\n"))
 		}
+		if round%100 == 0 { // Reading the logs is too costly for each round.
+			s.skipIfUnprotected()
+		}
+		time.Sleep(tick)
 	}
 }
 
@@ -160,6 +207,8 @@ func (s *stage) live() {
 	}
 	s.schedule()
 	s.useVolumes()
+	s.checkData()
+	s.checkReprieves()
 	s.countVolumes()
 }
 
@@ -171,26 +220,6 @@ func (s *stage) check(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
-	}
-}
-
-func (s *stage) running() *sidecar.Sidecar { return s.sidecars[len(s.sidecars)-1] }
-
-// startSidecar starts the next process of the pod. With an event for each attempt, its quick retries would use up what
-// client-go's spam filter allows a claim.
-func (s *stage) startSidecar() {
-	o := s.Options("--timeout=1m", "--create-timeout="+spacing.String(), "--clone-timeout="+spacing.String(),
-		"--retry-interval-start=250ms", "--extra-create-metadata", "--quiet-events", "-v=2",
-		fmt.Sprint("--immediate-topology=", s.backend.reach != everywhere))
-	o.Env = []string{"POD_NAME=" + s.Namespace}
-	s.sidecars = append(s.sidecars, sidecar.Start(s.t, o))
-	s.running().MustBeReady(s.t)
-}
-
-func (s *stage) stopSidecar() {
-	s.running().Terminate()
-	if code := s.running().Exits(s.t, sidecar.Patience); code != 0 {
-		s.t.Fatalf("exit code %d after SIGTERM", code)
 	}
 }
 
@@ -218,118 +247,4 @@ func (s *stage) recoverBackend() {
 		s.endOutage = nil
 	}
 	s.Driver.Change(func(cfg *memdriver.Config) { cfg.Habits = s.backend.habits })
-}
-
-func (s *stage) createClass() {
-	class := fixture.Class("c").Parameter(tierKey, s.tier)
-	if s.late {
-		class.WaitForFirstConsumer()
-	}
-	if s.retain {
-		class.Policy(corev1.PersistentVolumeReclaimRetain)
-	}
-	if key := s.backend.habits.DirectoryParameter; key != "" {
-		class.Parameter(key, "${pvc.metadata.namespace}/${pvc.metadata.name}")
-	}
-	s.class = s.Class(s.t, class)
-}
-
-func (s *stage) replaceClass(tier string) {
-	s.check(s.Client.StorageV1().StorageClasses().Delete(s.t.Context(), s.class, metav1.DeleteOptions{}))
-	s.tier = tier
-	s.createClass()
-}
-
-func (s *stage) createClaim(name string) {
-	claim := fixture.Claim(name).Class(s.class)
-	if s.living[sourceClaim] != nil {
-		claim.FromClaim(sourceClaim)
-	}
-	s.living[name] = s.Claim(s.t, claim)
-	s.note("claim %s wants volume %s", name, volumeName(s.living[name]))
-}
-
-func volumeName(claim *corev1.PersistentVolumeClaim) string { return "pvc-" + string(claim.UID) }
-
-// deleteClaim deletes the claim if it exists, and waits until it is gone.
-func (s *stage) deleteClaim(name string) {
-	claim := s.living[name]
-	if claim == nil {
-		return
-	}
-	delete(s.living, name)
-	if !s.retain {
-		maps.DeleteFunc(s.data, func(_ string, owner types.UID) bool { return owner == claim.UID })
-	}
-	s.DeleteClaim(s.t, name)
-	sidecar.Eventually(s.t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
-		_, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
-		return err != nil, sidecar.IgnoreNotFound(err)
-	})
-}
-
-func (s *stage) renewClaim(name string) {
-	s.deleteClaim(name)
-	s.createClaim(name)
-}
-
-// segmentOf returns the topology of a node. The key is the story's own, so that no other story's nodes count.
-func (s *stage) segmentOf(n node) map[string]string {
-	return map[string]string{"example.com/segment-of-" + s.Namespace: n.segment}
-}
-
-// addNode adds a node in the zone, or in a new one if that is empty. With local disks, each node is a segment.
-func (s *stage) addNode(zone string) {
-	n := node{name: fmt.Sprint(s.Namespace, "-node-", len(s.nodes)), segment: zone}
-	if s.backend.reach == oneNode {
-		n.segment = n.name
-	} else if zone == "" {
-		n.segment = fmt.Sprint("zone-", len(s.nodes))
-	}
-	s.nodes = append(s.nodes, n)
-	cluster.Create(s.t, s.Client.CoreV1().Nodes().Create, fixture.Node(n.name, s.segmentOf(n)))
-	cluster.Create(s.t, s.Client.StorageV1().CSINodes().Create, fixture.CSINode(n.name, s.Driver.Name(), s.segmentOf(n)))
-	s.t.Cleanup(func() { _ = s.deleteNode(context.WithoutCancel(s.t.Context()), n) }) // it may be gone
-}
-
-func (s *stage) removeOldestNode() {
-	n := s.nodes[s.gone]
-	s.gone++
-	s.check(s.deleteNode(s.t.Context(), n))
-	if s.backend.reach == oneNode { // the controller waits for the node's agent
-		s.Driver.Add(memdriver.Rule{Method: "CreateVolume", Hang: true, When: func(call memdriver.Call) bool {
-			preferred := call.Create().GetAccessibilityRequirements().GetPreferred()
-			return len(preferred) > 0 && slices.Contains(slices.Collect(maps.Values(preferred[0].GetSegments())), n.segment)
-		}})
-	}
-}
-
-func (s *stage) deleteNode(ctx context.Context, n node) error {
-	if err := s.Client.CoreV1().Nodes().Delete(ctx, n.name, metav1.DeleteOptions{}); err != nil {
-		return err
-	}
-	return s.Client.StorageV1().CSINodes().Delete(ctx, n.name, metav1.DeleteOptions{})
-}
-
-// schedule selects the nodes in turn for claims that have none.
-func (s *stage) schedule() {
-	if !s.late || time.Now().Before(s.scheduleAt) {
-		return
-	}
-	for _, name := range slices.Sorted(maps.Keys(s.living)) {
-		claim := s.seen.current(s.living[name])
-		if claim == nil || claim.Spec.VolumeName != "" || claim.Annotations[wellknown.AnnSelectedNode] != "" {
-			continue
-		}
-		n := s.nodes[s.gone+s.turn%(len(s.nodes)-s.gone)]
-		claim = claim.DeepCopy()
-		claim.Annotations[wellknown.AnnSelectedNode] = n.name
-		_, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Update(s.t.Context(), claim, metav1.UpdateOptions{})
-		if apierrors.IsConflict(err) {
-			continue
-		}
-		s.check(err)
-		s.note("claim %s is scheduled to %s in %s", name, n.name, n.segment)
-		s.turn, s.scheduleAt = s.turn+1, time.Now().Add(spacing/2)
-	}
 }

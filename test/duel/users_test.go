@@ -1,0 +1,100 @@
+package duel
+
+import (
+	"context"
+	"maps"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+func (s *stage) createClaim(name string) {
+	claim := fixture.Claim(name).Class(s.class)
+	// A claim that lives on must not depend on a source that goes.
+	needsNoSource := name == secondClaim && s.has(sourceDeleted)
+	switch {
+	case s.living[sourceClaim] == nil, name == sourceClaim, needsNoSource:
+	case s.origin == cloned:
+		claim.FromClaim(sourceClaim)
+	default:
+		claim.FromSnapshot(snapshot)
+	}
+	s.living[name] = s.Claim(s.t, claim)
+	s.note("claim %s has the UID %s", name, s.living[name].UID)
+}
+
+// beginToDelete deletes the claim if it exists, and with that gives up its data.
+func (s *stage) beginToDelete(name string) {
+	claim := s.living[name]
+	if claim == nil {
+		return
+	}
+	delete(s.living, name)
+	maps.DeleteFunc(s.data, func(_ file, w written) bool { return w.by == claim.UID && !w.retained })
+	s.DeleteClaim(s.t, name)
+}
+
+// deleteClaim is beginToDelete, and waits until the claim is gone.
+func (s *stage) deleteClaim(name string) {
+	s.beginToDelete(name)
+	sidecar.Eventually(s.t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
+		_, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
+		return err != nil, sidecar.IgnoreNotFound(err)
+	})
+}
+
+func (s *stage) renewClaim(name string) {
+	s.deleteClaim(name)
+	s.createClaim(name)
+}
+
+// deleteAndUndo deletes the first claim when it has data, and brings that back as the manual says. A user who has no
+// delete delay to rely on does not try.
+func (s *stage) deleteAndUndo() {
+	if s.delay != longDelay {
+		return
+	}
+	if s.living[firstClaim] == nil {
+		s.createClaim(firstClaim)
+	}
+	s.repairAndServe()
+	old, before := s.living[firstClaim], maps.Clone(s.data)
+	pv := s.seen.boundPV(old)
+	s.deleteClaim(firstClaim)
+	s.awaitPhase(pv.Name, corev1.VolumeReleased)
+	s.await(func() []string { return s.notReprieved(pv.Spec.CSI.VolumeHandle) })
+	_, err := s.Client.CoreV1().PersistentVolumes().Patch(s.t.Context(), pv.Name, types.MergePatchType,
+		[]byte(`{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}`), metav1.PatchOptions{})
+	if err != nil {
+		s.t.Fatalf("DATA LOST: the deletion of %s cannot be undone: %v", pv.Name, err)
+	}
+	s.awaitPhase(pv.Name, corev1.VolumeAvailable)
+
+	heir := s.Claim(s.t, fixture.Claim(firstClaim).Class(s.class).Volume(pv.Name))
+	s.living[firstClaim], s.writers[heir.UID] = heir, true
+	for f, w := range before {
+		if w.by == old.UID {
+			w.by = heir.UID
+			s.data[f] = w
+		}
+	}
+	s.await(s.unserved)
+}
+
+func (s *stage) awaitPhase(name string, phase corev1.PersistentVolumePhase) {
+	s.t.Helper()
+	s.await(func() []string {
+		pv, err := s.seen.pvs.Get(name)
+		if err != nil {
+			s.t.Fatalf("DATA LOST: PersistentVolume %s is gone before its delete delay has ended", name)
+		}
+		if pv.Status.Phase != phase {
+			return []string{"PersistentVolume " + name + " is not " + string(phase)}
+		}
+		return nil
+	})
+}
