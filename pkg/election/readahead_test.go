@@ -17,6 +17,7 @@ func TestReadAhead(t *testing.T) {
 		"an old result is read again":   {time.Minute, []string{"get", "get", "create a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			withServer(t, func(t *testing.T, s *leaseServer) {
 				requests := func() []string {
 					s.mu.Lock()
