@@ -44,3 +44,21 @@ func (r *Reader) CheckUnclaimed(ctx context.Context, pv *corev1.PersistentVolume
 	}
 	return r.Settings.CheckUnclaimed(pv, claim)
 }
+
+// DeletionFacts returns the objects that the deletion of the volume depends on, from the caches. unsavedPV is the name of a PersistentVolume that
+// is being created for the volume; empty for none.
+//
+// Deprecated: with these facts, provisioning.PlanDeletion makes volumes of one known directory wait for each other. The
+// deleter uses RequestFacts, and judges the other volumes itself.
+func (r *Reader) DeletionFacts(pv *corev1.PersistentVolume, unsavedPV string) provisioning.DeletionFacts {
+	f := r.RequestFacts(pv)
+	f.UnsavedPV, f.Volume = unsavedPV, r.VolumeOf(pv)
+	for _, other := range r.Sharing(f.Volume) {
+		if other.Handle == f.Volume.Handle && !other.Delayed {
+			f.SameHandle = append(f.SameHandle, other.PV)
+		} else {
+			f.SamePlace = append(f.SamePlace, other)
+		}
+	}
+	return f
+}

@@ -161,21 +161,6 @@ func foundSnapshot[T any](object *T, err error) (*T, error) {
 	return found(object, err)
 }
 
-// DeletionFacts returns the objects that the deletion of the volume depends on, from the caches. unsavedPV is the name of a PersistentVolume that
-// is being created for the volume; empty for none.
-func (r *Reader) DeletionFacts(pv *corev1.PersistentVolume, unsavedPV string) provisioning.DeletionFacts {
-	f := r.RequestFacts(pv)
-	f.UnsavedPV, f.Volume = unsavedPV, r.VolumeOf(pv)
-	for _, other := range r.Sharing(f.Volume) {
-		if other.Handle == f.Volume.Handle && !other.Delayed {
-			f.SameHandle = append(f.SameHandle, other.PV)
-		} else {
-			f.SamePlace = append(f.SamePlace, other)
-		}
-	}
-	return f
-}
-
 // RequestFacts returns the DeletionFacts that the DeleteVolume request depends on, without the other volumes.
 func (r *Reader) RequestFacts(pv *corev1.PersistentVolume) provisioning.DeletionFacts {
 	f := provisioning.DeletionFacts{PV: pv, Node: r.Node, NodeTopology: r.NodeTopology}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/client-go/discovery"
 	"k8s.io/klog/v2"
@@ -119,7 +120,9 @@ func (c *Controller) warnOfBacklog(ctx context.Context, polled []*corev1.Persist
 	if len(surplus) > 0 && !time.Now().Before(c.backlog.warnPodAt) {
 		c.backlog.warnPodAt = time.Now().Add(backlogRepeat)
 		klog.FromContext(ctx).Error(nil, "Too many volumes wait for their delete delay", "volumes", len(polled), "advice", guard.PolledAdvice)
-		c.tellPod(event)
+		if pod := c.pod; pod != nil {
+			c.events.Record(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID}}, event)
+		}
 	}
 	for _, pv := range surplus {
 		// An old release gets no event, or each restart would cost a request for each volume that waits.

@@ -12,7 +12,6 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
@@ -92,7 +91,7 @@ type Config struct {
 	// Workers is the number of PersistentVolumes that are processed concurrently (--delete-threads). Zero disables
 	// deletion.
 	Workers int
-	// Pod, optional, is that of this process. It gets warnings that would be hard to find on PersistentVolumes.
+	// Pod, optional, is that of this process. It gets a warning while too many volumes wait for their delete delay.
 	Pod *corev1.ObjectReference
 }
 
@@ -205,13 +204,6 @@ func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.events.Forget(pv.UID)
 	c.states.forget(pv.UID)
 	c.deletions.Forget(pv.UID)
-}
-
-// tellPod records the event on the pod of this process, if that is known.
-func (c *Controller) tellPod(event provisioning.Event) {
-	if c.pod != nil {
-		c.events.Record(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.pod.Namespace, Name: c.pod.Name, UID: c.pod.UID}}, event)
-	}
 }
 
 // forgetDeleted calls forget if the cache does not have pv any more: its delete event may have come while a worker was

@@ -182,7 +182,7 @@ func TestSuccessWithoutTheSecretIsTold(t *testing.T) {
 		w.add(released("pv").DeletionSecret("default", "gone").Obj())
 		w.start()
 		w.wantCalls(3)
-		w.wantEvents(2, "Warning VolumeFailedDelete", "default/gone", "handle-pv") // also on the pod
-		w.wantEvents(2)
+		w.wantEvents(1, "Warning VolumeFailedDelete", "default/gone", "handle-pv")
+		w.wantEvents(1)
 	})
 }
