@@ -101,6 +101,7 @@ var effects = map[incident]func(*stage){
 	driverRestarted:  func(s *stage) { s.check(s.Driver.Restart()) },
 	claimDeleted:     func(s *stage) { s.deleteClaim(firstClaim) },
 	claimRenewed:     func(s *stage) { s.renewClaim(firstClaim) },
+	claimReapplied:   (*stage).reapplyDuringDeletion,
 	deletionUndone:   (*stage).deleteAndUndo,
 	delayDropped:     func(s *stage) { s.delay = 0; s.replaceClass(s.tier); s.rollOut() },
 	sourceDeleted:    func(s *stage) { s.deleteClaim(firstClaim); s.beginToDelete(sourceClaim) },

@@ -109,6 +109,7 @@ const (
 
 	claimDeleted     incident = "the first claim is deleted"
 	claimRenewed     incident = "the first claim is deleted and created again"
+	claimReapplied   incident = "the first claim is deleted, and created again while the driver deletes its directory"
 	classChanged     incident = "the class gets another, valid parameter"
 	classReinstalled incident = "the class is created again as it was"
 	classRemoved     incident = "the class is deleted"
@@ -228,7 +229,7 @@ func (s story) possibleIncidents() (openings, later []incident) {
 		later = append(later, nodeAdded, nodeReplaced, nodeMoved, nodeMoved, nodeMoved, nodeMoved)
 	}
 	if s.backend.sharesDirectories() {
-		later = append(later, claimRenewed, claimRenewed, served, classMadeUnique)
+		later = append(later, claimReapplied, claimReapplied, served, classMadeUnique)
 	}
 	if s.delay > 0 {
 		later = append(later, claimDeleted, delayDropped, delayDropped)

@@ -3,12 +3,15 @@ package duel
 import (
 	"context"
 	"maps"
+	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
@@ -52,18 +55,37 @@ func (s *stage) renewClaim(name string) {
 	s.createClaim(name)
 }
 
+// serveFirstClaim returns the PersistentVolume of the first claim, once that exists and has data.
+func (s *stage) serveFirstClaim() *corev1.PersistentVolume {
+	if s.living[firstClaim] == nil {
+		s.createClaim(firstClaim)
+	}
+	s.repairAndServe()
+	return s.seen.boundPV(s.living[firstClaim])
+}
+
+// reapplyDuringDeletion creates the first claim again when DeleteVolume for its old volume has begun. With many options
+// that call does not come, so the wait for it is short.
+func (s *stage) reapplyDuringDeletion() {
+	handle := s.serveFirstClaim().Spec.CSI.VolumeHandle
+	s.deleteClaim(firstClaim)
+	isDeletion := func(call memdriver.Call) bool { return call.Key == handle }
+	for end := time.Now().Add(shortDelay + spacing); time.Now().Before(end); s.pause(tick) {
+		if slices.ContainsFunc(s.Driver.Calls("DeleteVolume"), isDeletion) {
+			break
+		}
+	}
+	s.createClaim(firstClaim)
+}
+
 // deleteAndUndo deletes the first claim when it has data, and brings that back as the manual says. A user who has no
 // delete delay to rely on does not try.
 func (s *stage) deleteAndUndo() {
 	if s.delay != longDelay {
 		return
 	}
-	if s.living[firstClaim] == nil {
-		s.createClaim(firstClaim)
-	}
-	s.repairAndServe()
+	pv := s.serveFirstClaim()
 	old, before := s.living[firstClaim], maps.Clone(s.data)
-	pv := s.seen.boundPV(old)
 	s.deleteClaim(firstClaim)
 	s.awaitPhase(pv.Name, corev1.VolumeReleased)
 	s.await(func() []string { return s.notReprieved(pv.Spec.CSI.VolumeHandle) })

@@ -14,8 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
-// In each case one guard alone stands between a volume and its deletion. A case has the name of its guard, by which
-// `make test-planted` finds it.
+// In each case the other guards of the table would let the volume be deleted. A case has the name of its guard, by
+// which `make test-planted` finds it.
 func TestGuardKeepsTheVolume(t *testing.T) {
 	t.Parallel()
 	// Each of these is done to the bound volume of the claim "data" while no sidecar runs.
