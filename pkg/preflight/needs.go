@@ -98,7 +98,7 @@ func (s Settings) driverNeeds(f Facts) (all []need) {
 		all = append(all, need{
 			file: "rbac-snapshots.yaml", kind: clusterRole, without: loss{minor, "claims with a snapshot as their source fail"},
 			lesser: map[string]loss{
-				"update volumesnapshots": {minor, "a snapshot can be deleted while it is restored"},
+				"update volumesnapshots": {minor, "a VolumeSnapshot gets no finalizer while it is restored"},
 				"list volumesnapshots":   {minor, "orphaned finalizers stay on snapshots"},
 			},
 		})
