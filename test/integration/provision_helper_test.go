@@ -145,7 +145,7 @@ func (l *provisionerProcess) runSourceProtection(stop, work context.Context, c *
 	})
 	snapshots, errSnapshots := snapshotprotect.New(snapshotprotect.Config{
 		Claims: l.caches, Client: c.Core, Snapshots: c.Snapshot, Discovery: c.Core.Discovery(), Driver: l.ns, Grants: l.caches.Grants,
-		Outstanding: creates, Interval: 100 * time.Millisecond,
+		Interval: 100 * time.Millisecond,
 	})
 	if err := errors.Join(errClones, errSnapshots); err != nil {
 		l.Fatal(err)

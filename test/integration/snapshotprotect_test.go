@@ -87,8 +87,8 @@ func (w *snapshotSources) startSweeping(driver string, creates snapshotprotect.O
 	}
 	controller, err := snapshotprotect.New(snapshotprotect.Config{
 		Claims: caches, Client: w.clients.Core, Snapshots: w.clients.Snapshot,
-		Discovery: w.clients.Core.Discovery(), Driver: driver, Grants: caches.Grants, Outstanding: creates,
-		Interval: 50 * time.Millisecond,
+		Discovery: w.clients.Core.Discovery(), Driver: driver, Grants: caches.Grants, Interval: 50 * time.Millisecond,
+		Outstanding: creates, //nolint:staticcheck // it must keep working for programs that set it
 	})
 	if err != nil {
 		w.Fatal(err)
