@@ -27,18 +27,19 @@ import (
 // An old claim's volume is finished after a new claim of that name has got the same directory.
 func TestDirectoryOfANewClaimIsNotErased(t *testing.T) {
 	t.Parallel()
-	s := withDriver(t, memdriver.Config{Habits: memdriver.Habits{DirectoryParameter: "subDir", MakingTime: time.Hour}})
-	o := s.inOnePod("--create-timeout=500ms", "--extra-create-metadata")
-	first := sidecar.Start(t, o)
+	s := withDriver(t, memdriver.Config{Habits: memdriver.Habits{DirectoryParameter: "subDir"}})
+	firstCall, endDelay := memdriver.Block("CreateVolume")
+	firstCall.Times = 1
+	s.Driver.Add(firstCall)
+	t.Cleanup(endDelay)
+	sidecar.Start(t, s.inOnePod("--create-timeout=10m", "--extra-create-metadata"))
 	class := s.Class(t, fixture.Class("c").Parameter("subDir", "${pvc.metadata.namespace}/${pvc.metadata.name}"))
 	old := volumeNameOf(s.Claim(t, fixture.Claim("data").Class(class)))
-	s.waitForCreates(1)
-	endDelay := s.Driver.Add(memdriver.Rule{Method: "CreateVolume", Key: old, Hang: true})
+	sidecar.Eventually(t, "the first call has begun", func(context.Context) (bool, error) {
+		return len(s.Driver.Calls("CreateVolume")) > 0, nil
+	})
 	s.removeClaims("data")
 	s.Claim(t, fixture.Claim("data").Class(class))
-	first.Kill()
-	s.finishVolumes()
-	sidecar.Start(t, o)
 	_, pv := s.Bound(t, "data")
 
 	endDelay()
