@@ -336,7 +336,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$
             - github.com/csi-sidecars/external-provisioner/pkg/election$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/options$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/workload$
             - github.com/csi-sidecars/external-provisioner/pkg/lookup$
             - github.com/csi-sidecars/external-provisioner/pkg/operations$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
@@ -352,7 +352,7 @@ linters:
             - k8s.io/component-helpers/
             - k8s.io/utils/ptr$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/workload$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
             - github.com/csi-sidecars/external-provisioner/pkg/operations$
@@ -363,7 +363,7 @@ linters:
           deny: *impureWithContext
         workload:
           list-mode: strict
-          files: ["**/pkg/internal/diagnose/workload/*.go", "!$test"]
+          files: ["**/pkg/internal/workload/*.go", "!$test"]
           allow:
             - $gostd
             - k8s.io/
@@ -509,7 +509,7 @@ linters:
             - "**/pkg/preflight/*.go"
             - "**/pkg/internal/diagnose/inflight/*.go"
             - "**/pkg/internal/diagnose/status/*.go"
-            - "**/pkg/internal/diagnose/query/*.go"
+            - "**/pkg/internal/query/*.go"
             - "**/pkg/internal/caches/*.go"
             - "**/pkg/internal/options/*.go"
             - "!$test"
@@ -650,7 +650,7 @@ linters:
         path: (_test\.go$|^test/|^hack/)
         text: "(pure|product|pkg):"
       - linters: [forbidigo]
-        path: ^(cmd|pkg/app|pkg/internal/diagnose/query)/
+        path: ^(cmd|pkg/app|pkg/internal/query)/
         text: "pkg:"
       - linters: [forbidigo]
         path: (/main\.go$|^pkg/app/command\.go$|_test\.go$)

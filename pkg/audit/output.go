@@ -8,7 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
 // auditNotes returns what the report does not prove.

@@ -14,8 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
 const explainHelp = `csi-provisioner explain shows why a claim is pending, or why the volume of a PersistentVolume is not

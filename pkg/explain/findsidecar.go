@@ -14,8 +14,8 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 )
 

@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/deploy"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // Rights are rights of one role in deploy/kubernetes. Denied has those that the sidecar lacks. A role whose missing

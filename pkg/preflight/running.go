@@ -7,7 +7,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // checkHealth reports what the command status says of the workload. That shows what a spec doesn't, such as a missing

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // Settings are the properties of the sidecar that determine what it needs.

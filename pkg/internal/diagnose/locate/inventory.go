@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // Inventory is what a cluster shows of its drivers and their sidecars. With an error, the field before it may lack

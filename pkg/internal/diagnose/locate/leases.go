@@ -16,7 +16,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )

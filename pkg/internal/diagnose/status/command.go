@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
 const statusHelp = `csi-provisioner status shows for each driver of the cluster whether its sidecar works, what waits and

@@ -15,7 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
