@@ -125,6 +125,10 @@ type Controller struct {
 	earlierEvents earlierEvents
 	backlog       backlog
 
+	// startedAt is when Run began. caughtUpAtStart reports that the cache of PersistentVolumes had caught up by then.
+	startedAt       time.Time
+	caughtUpAtStart bool
+
 	states states
 	queue  *loop.Loop[string] // names of PersistentVolumes to delete
 	// finalizerQueue has the names of PersistentVolumes whose finalizer has to be added or removed. It has its own workers
@@ -220,6 +224,7 @@ func (c *Controller) Len() int { return len(c.states.where(func(state) bool { re
 // Run deletes volumes until stop ends. Then it takes no new keys, tries once more to remove the PersistentVolumes of
 // deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
 func (c *Controller) Run(stop, work context.Context) error {
+	c.startedAt, c.caughtUpAtStart = time.Now(), c.cache.CaughtUp(cluster.PVs)
 	_, errClass := c.informers.OnClass(c.onClass)
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
 	_, errPV := c.informers.OnPV(c.onPV)

@@ -33,13 +33,20 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 		return
 	}
 	// An earlier process cannot be deleting a volume that is released only now. Without workers, none is ever deleted.
-	if isNew := old != nil && c.cache.CaughtUp(cluster.PVs); isNew || c.workers == 0 {
+	if isNew := old != nil && c.wasReleasedSinceStart(now); isNew || c.workers == 0 {
 		c.deletions.Idle(now.UID)
 	}
 	c.states.update(now.UID, now.Name, func(s *state) {
 		s.releaseSeen, s.foundReleased, s.standing = time.Now(), old == nil, inProgress
 		s.leaving, s.backlogReported, s.announced, s.reportedWait = false, false, "", ""
 	})
+}
+
+// wasReleasedSinceStart reports whether an update that shows the release of pv is no news from the time of an earlier
+// leader. It is not enough that the cache has caught up by now: it does so with just such updates.
+func (c *Controller) wasReleasedSinceStart(pv *corev1.PersistentVolume) bool {
+	released := pv.Status.LastPhaseTransitionTime
+	return c.caughtUpAtStart || (released != nil && released.After(c.startedAt))
 }
 
 // delayOf returns the delete delay of pv.

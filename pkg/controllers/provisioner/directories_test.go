@@ -122,7 +122,10 @@ func TestDueVolumeCountsAsCutOffAfterARestart(t *testing.T) {
 				w.calls()
 				w.api.catchUpAtLast()
 				w.pass(time.Minute)
-				w.calls(map[bool]int{false: 20, true: 30}[behind])
+				deletes, creates := w.driver.deleteCalls(), w.driver.createCalls()
+				if len(deletes) != 1 || len(creates) != 1 || creates[0].at != deletes[0].at+20*time.Second {
+					t.Errorf("deleted %v, created %v", deletes, creates)
+				}
 			})
 		})
 	}

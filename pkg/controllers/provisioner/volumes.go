@@ -108,6 +108,10 @@ func (s *states) noteRemoved(pvName, handle string) (waiting []types.UID) {
 			v.removed = append(v.removed, handle)
 			s.volumes[claim] = v
 		}
+		// Otherwise the volume would seem to wait for the cache to learn of its PersistentVolume.
+		if _, saved := v.state.(provisioning.Saved); saved && v.Name == pvName {
+			delete(s.volumes, claim)
+		}
 	}
 	for claim, holder := range s.holders {
 		if holder == pvName {
