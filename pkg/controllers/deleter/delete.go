@@ -45,8 +45,10 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 		return loop.Done()
 	}
 	// A wait that the caches show costs neither a lock nor a request.
+	var facts guard.Facts
 	if s.volume == volumeExists {
-		if v := guard.Judge(c.cachedFacts(pv)); v.Waits() {
+		facts = c.cachedFacts(pv)
+		if v := guard.Judge(facts); v.Waits() {
 			return c.wait(ctx, pv, v)
 		}
 	}
@@ -56,21 +58,21 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	}
 	defer release()
 	c.creations.PVExists(ctx, pv)
-	return c.delete(ctx, pv)
+	return c.delete(ctx, pv, facts)
 }
 
-// delete deletes the volume, once, and then the PersistentVolume. The caller holds the lock of the volume.
-func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
+// delete deletes the volume, once, and then the PersistentVolume. The caller holds the lock of the volume. facts are
+// from the caches, and are needed only while the volume exists.
+func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume, facts guard.Facts) loop.Result {
 	s := c.states.get(pv.UID)
 	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil { // a stop may have finished it before the lock
 		return loop.Done()
 	}
 	var cached guard.Verdict
 	if s.volume == volumeExists {
-		recorded := !c.operationEnded(pv)
-		f := c.cachedFacts(pv)
-		f.Recorded = recorded
-		if cached = guard.Judge(f); cached.Waits() {
+		// This is asked only now, because PVExists may just have ended the operation.
+		facts.Recorded = !c.operationEnded(pv)
+		if cached = guard.Judge(facts); cached.Waits() {
 			return c.wait(ctx, pv, cached)
 		}
 	}
