@@ -413,6 +413,7 @@ linters:
             - k8s.io/utils/ptr$
             - sigs.k8s.io/gateway-api/
             - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/cluster$

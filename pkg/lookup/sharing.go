@@ -9,11 +9,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -36,21 +36,7 @@ var (
 
 // VolumeOf returns the volume of pv.
 func (r *Reader) VolumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
-	v := provisioning.Volume{
-		Name: pv.Name, Handle: r.HandleOf(pv), PV: pv, Class: r.Cache.Class(storagehelpers.GetPersistentVolumeClass(pv)),
-		Claim: claimOf(pv), Directory: directory.OfPV(pv),
-	}
-	now := time.Now()
-	v.Delayed = r.Settings.DeletionDelay(pv, v.Class, now).Holds(now)
-	return v
-}
-
-// claimOf returns the name in the claimRef of pv; zero for none.
-func claimOf(pv *corev1.PersistentVolume) types.NamespacedName {
-	if ref := pv.Spec.ClaimRef; ref != nil {
-		return types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	}
-	return types.NamespacedName{}
+	return guard.VolumeOf(r.Settings, pv, r.HandleOf(pv), r.Cache.Class(storagehelpers.GetPersistentVolumeClass(pv)), time.Now())
 }
 
 // Sharing returns the volumes of the cached PersistentVolumes that may have the data of v, including v itself. They are
@@ -81,7 +67,7 @@ func (r *Reader) candidates(v provisioning.Volume) []*corev1.PersistentVolume {
 		pvs = append(pvs, index.PVsByDirectory(v.Directory.Path)...)
 	}
 	if hidesClaimName(v) { // an index of all claim names would cost memory with every driver
-		pvs = append(pvs, index.FindPVs(func(pv *corev1.PersistentVolume) bool { return claimOf(pv) == v.Claim })...)
+		pvs = append(pvs, index.FindPVs(func(pv *corev1.PersistentVolume) bool { return guard.ClaimOf(pv) == v.Claim })...)
 	}
 	return pvs
 }

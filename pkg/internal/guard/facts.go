@@ -7,6 +7,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -80,6 +81,24 @@ func (o Objects) Facts(v provisioning.Volume, now time.Time) Facts {
 		f.AttachedTo = attachments[0].Spec.NodeName
 	}
 	return f
+}
+
+// VolumeOf returns the volume of pv. class is the StorageClass that pv names; nil if there is none.
+func VolumeOf(
+	s provisioning.Settings, pv *corev1.PersistentVolume, handle string, class *storagev1.StorageClass, now time.Time,
+) provisioning.Volume {
+	return provisioning.Volume{
+		Name: pv.Name, Handle: handle, PV: pv, Class: class, Claim: ClaimOf(pv), Directory: directory.OfPV(pv),
+		Delayed: s.DeletionDelay(pv, class, now).Holds(now),
+	}
+}
+
+// ClaimOf returns the name in the claimRef of pv; zero for none.
+func ClaimOf(pv *corev1.PersistentVolume) types.NamespacedName {
+	if ref := pv.Spec.ClaimRef; ref != nil {
+		return types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+	}
+	return types.NamespacedName{}
 }
 
 // Index finds the volumes that share data, for a caller that has a list of PersistentVolumes and no cache.

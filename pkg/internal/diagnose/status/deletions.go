@@ -1,15 +1,17 @@
 package status
 
 import (
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/version"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 	csitranslation "k8s.io/csi-translation-lib"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -31,7 +33,7 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 	case d.ClassesErr != nil:
 		unseen = "the delete delay of its StorageClass: " + waits.Unreadable("list storageclasses", d.ClassesErr)
 	}
-	objects := d.objects(opts.Provisioning.Settings)
+	objects := d.objects(opts.Provisioning.Settings, opts.Node.Enabled)
 	server, _ := version.ParseGeneric(d.serverVersion) // nil if it is unknown
 	for _, pv := range d.waitingPVs {
 		v := d.volumeOf(pv, objects.Settings)
@@ -51,8 +53,8 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 	return all, polled
 }
 
-// objects gives the guards the lists in place of the sidecar's caches.
-func (d *driver) objects(settings provisioning.Settings) guard.Objects {
+// objects gives the guards the lists in place of the sidecar's caches. perNode means node deployment.
+func (d *driver) objects(settings provisioning.Settings, perNode bool) guard.Objects {
 	settings.Driver = d.name
 	settings.InTree, _ = csitranslation.New().GetInTreeNameFromCSIName(d.name) // empty if there is none
 	index := guard.Index{}
@@ -60,7 +62,13 @@ func (d *driver) objects(settings provisioning.Settings) guard.Objects {
 		index.Add(d.volumeOf(pv, settings))
 	}
 	return guard.Objects{
-		Settings: settings, Sharing: index.Sharing,
+		Settings: settings,
+		Sharing: func(v provisioning.Volume) []provisioning.Volume {
+			return slices.DeleteFunc(index.Sharing(v), func(other provisioning.Volume) bool {
+				// The driver of each node may hand out the same handles.
+				return perNode && !equality.Semantic.DeepEqual(v.PV.Spec.NodeAffinity, other.PV.Spec.NodeAffinity)
+			})
+		},
 		Claim: func(namespace, name string) *corev1.PersistentVolumeClaim {
 			return d.claims[types.NamespacedName{Namespace: namespace, Name: name}]
 		},
@@ -69,13 +77,5 @@ func (d *driver) objects(settings provisioning.Settings) guard.Objects {
 }
 
 func (d *driver) volumeOf(pv *corev1.PersistentVolume, settings provisioning.Settings) provisioning.Volume {
-	class := d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]
-	v := provisioning.Volume{
-		Name: pv.Name, Handle: provisioning.CSIHandle(pv), Class: class, PV: pv, Directory: directory.OfPV(pv),
-		Delayed: settings.DeletionDelay(pv, class, d.now).Holds(d.now),
-	}
-	if ref := pv.Spec.ClaimRef; ref != nil {
-		v.Claim = types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	}
-	return v
+	return guard.VolumeOf(settings, pv, provisioning.CSIHandle(pv), d.Classes[storagehelpers.GetPersistentVolumeClass(pv)], d.now)
 }

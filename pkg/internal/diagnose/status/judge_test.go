@@ -15,6 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -151,6 +152,25 @@ func TestOneDriver(t *testing.T) {
 		s.claim(fixture.Claim("c").Class("nosuch"), time.Hour) // stuck, and of neither
 		if r := judge(s, view{only: only, now: now}); r.Verdict != want {
 			t.Errorf("--driver=%s: %s (%s), want %s", only, r.Verdict, r.Summary, want)
+		}
+	}
+}
+
+// In node deployment a sidecar disregards the volumes of other nodes, whatever their handles are.
+func TestEqualHandlesOnTwoNodes(t *testing.T) {
+	t.Parallel()
+	for perNode, want := range map[bool]int{false: 1, true: 0} {
+		s := healthy()
+		for _, node := range []string{"a", "b"} {
+			s.released(node, "0", 0)
+			s.pvs[node].Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
+				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "node", Operator: corev1.NodeSelectorOpIn, Values: []string{node}}},
+			}}}}
+		}
+		all, _ := sortByDriver(s, view{now: now})
+		objects := all[name].objects(provisioning.Settings{}, perNode)
+		if others := objects.Facts(all[name].volumeOf(s.pvs["a"], objects.Settings), now).Others; len(others) != want {
+			t.Errorf("with node deployment %t, %d volumes share its data, want %d", perNode, len(others), want)
 		}
 	}
 }
