@@ -250,7 +250,7 @@ func checkArguments(o *options.Options, report *Report) {
 	}
 	for _, warning := range warnings {
 		result := Warning
-		if strings.HasPrefix(warning, "--worker-threads=0") { // The sidecar starts, as external-provisioner does, but lacks workers.
+		if warning == o.Work.MissingWorkers() {
 			result = Failed
 		}
 		report.Add(result, "Arguments", "%s", warning)

@@ -116,8 +116,8 @@ func TestEvaluate(t *testing.T) {
 func TestEachShippedRightIsAskedFor(t *testing.T) {
 	t.Parallel()
 	central := Settings{OperationLeases: true, LeaderElection: true, Topology: true, Snapshots: true, Attachments: true, Modify: true, Capacity: true, CrossNamespace: true}
-	node := Settings{Node: true, NodeImmediate: true, NodeCleanup: true}
-	f := Facts{Classes: []storagev1.StorageClass{classWithSecret("", "ns", "s")}}
+	node := Settings{Driver: "d", Node: true, NodeImmediate: true, NodeCleanup: true}
+	f := Facts{Classes: []storagev1.StorageClass{classWithSecret("d", "ns", "s")}}
 	asked := map[string]bool{}
 	for _, n := range append(central.needs(f), node.needs(f)...) {
 		rules, err := shippedRules(n)

@@ -192,10 +192,7 @@ func forAnyClaim(templates map[string]string) map[string]string {
 
 // secretNeeds returns a need for each provisioner Secret that classes of the driver name, as narrow as they allow.
 func secretNeeds(driver string, classes []storagev1.StorageClass) (all []need) {
-	for _, class := range classes {
-		if class.Provisioner != driver {
-			continue
-		}
+	for _, class := range classesOf(driver, classes) {
 		n, named := secretNeed(&class)
 		if named && !slices.ContainsFunc(all, func(other need) bool { return other.namespace == n.namespace && other.object == n.object }) {
 			all = append(all, n)

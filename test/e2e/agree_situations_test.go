@@ -128,6 +128,17 @@ var situations = []struct {
 			expect(t, dead.checked(d).Driver == dead.Driver.Name() && dead.checked(d).says(preflight.Failed, "the driver is down"), dead.checked(d))
 		}
 	}},
+	{name: "the sidecar has workers for claims, but none for deletions", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
+		const driver = "idle.csi.example.com"
+		m.addClass(fixture.Class("idle"), driver, nil)
+		pod := m.addWorkload("idle", ourImage, func(spec *corev1.PodSpec) {
+			spec.Containers[0].Args = append(spec.Containers[0].Args, "--worker-threads=0", "--create-threads=5")
+		})
+		m.lead(driver, pod.Name+"_0123456789abcdef", 0)
+		return func(t *testing.T, d *diagnosis) {
+			expect(t, strings.Contains(d.driver(driver).Sidecar.Cause, "--worker-threads=0"), d.driver(driver))
+		}
+	}},
 	{name: "a log shipper is unready", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
 		const driver = "logged.csi.example.com"
 		m.addClass(fixture.Class("logged"), driver, nil)

@@ -71,11 +71,21 @@ func (w *Work) validate(_ Environment, f *Findings) {
 	f.notNegative("shutdown-drain-timeout", w.DrainTimeout)
 	f.Positive("retry-interval-start", w.RetryStart)
 	f.Positive("retry-interval-max", w.RetryMax)
-	noCreates, noDeletes := w.Creating() == 0, w.Deleting() == 0
-	f.warnf(noCreates && noDeletes, "--worker-threads=0: no claim is provisioned and no PersistentVolume deleted")
-	f.warnf(noCreates && !noDeletes, "--worker-threads=0 without --create-threads: no claim is provisioned")
-	f.warnf(noDeletes && !noCreates, "--worker-threads=0 without --delete-threads: no PersistentVolume is deleted")
+	f.warnf(w.MissingWorkers() != "", "%s", w.MissingWorkers())
 	f.warnf(w.CloneWorkers == 0, "--cloning-protection-threads=0: the finalizers on sources of clones are never removed")
+}
+
+// MissingWorkers says which work has no workers, "" if all has. The sidecar starts all the same, as external-provisioner does.
+func (w *Work) MissingWorkers() string {
+	switch noCreates, noDeletes := w.Creating() == 0, w.Deleting() == 0; {
+	case noCreates && noDeletes:
+		return "--worker-threads=0: no claim is provisioned and no PersistentVolume deleted"
+	case noCreates:
+		return "--worker-threads=0 without --create-threads: no claim is provisioned"
+	case noDeletes:
+		return "--worker-threads=0 without --delete-threads: no PersistentVolume is deleted"
+	}
+	return ""
 }
 
 // Creating returns the number of workers for claims.

@@ -128,8 +128,8 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 // Health returns the state of a workload: that of its leader, else that of its best pod. In node deployment, node
 // selects the pod.
 func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
-	if d.Options != nil && d.Options.Work.Creating() == 0 && d.Options.Work.Deleting() == 0 {
-		return down(ReasonSidecarDown, "%s has --worker-threads=0, so it does no work: remove the flag", d)
+	if d.Options != nil && d.Options.Work.MissingWorkers() != "" {
+		return down(ReasonSidecarDown, "%s has --worker-threads=0, so claims or released volumes wait for ever: remove the flag", d)
 	}
 	var all []Health
 	for _, pod := range d.Leaders(l) {
