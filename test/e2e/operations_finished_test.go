@@ -56,7 +56,7 @@ func TestCommandsLookUpThePersistentVolumeOfARecord(t *testing.T) {
 	if got := c.run(operationsForgetDoc, "saved"); !strings.Contains(got, saved+" has its volume") || strings.Contains(got, "delete") {
 		t.Error("forget does not protect the volume of a PersistentVolume")
 	}
-	c.prints(operationsForgetDoc, "lost", "delete it in the storage system, unless a PersistentVolume has it")
+	c.prints(operationsForgetDoc, "lost", "delete it in the storage system, unless a PersistentVolume has it or another claim uses its directory")
 
 	blind, _ := shippedRights(t, "rbac-base.yaml").without(func(r deploy.Right) bool { return r.Resource == "persistentvolumes" })
 	other := sidecar.NewWorld(t, c.Cluster, memdriver.Config{})

@@ -84,7 +84,7 @@ func advice(record operations.Record, saved bool, unseen error) string {
 			"kubectl get pv %s", volume, unseen, op.VolumeName)
 	}
 	return fmt.Sprintf("If the claim still waits, its next attempt asks for the same volume. Otherwise, if the driver has "+
-		"created %s, delete it in the storage system, unless a PersistentVolume has it.", volume)
+		"created %s, delete it in the storage system, unless a PersistentVolume has it or another claim uses its directory.", volume)
 }
 
 // recordNamed returns the operation in the Lease of that name: the one in the namespace, else the only one.
