@@ -64,6 +64,10 @@ func (s *stage) rollOut() {
 func (s *stage) createClass() {
 	s.class = "c-" + s.Namespace
 	b := fixture.Class(s.class).Provisioner(s.Driver.Name()).Parameters(s.backend.parameters).Parameter(tierKey, s.tier)
+	if s.backend.needsSecret() {
+		b.Parameter("csi.storage.k8s.io/provisioner-secret-name", secretName)
+		b.Parameter("csi.storage.k8s.io/provisioner-secret-namespace", s.Namespace)
+	}
 	if s.late {
 		b.WaitForFirstConsumer()
 	}
@@ -92,6 +96,21 @@ func (s *stage) replaceClass(tier string) {
 	s.removeClass()
 	s.tier = tier
 	s.createClass()
+}
+
+// provideSecret creates the Secret of the class, if it needs one and lacks it.
+func (s *stage) provideSecret() {
+	if s.backend.needsSecret() && !s.hasSecret {
+		cluster.Create(s.t, s.Client.CoreV1().Secrets(s.Namespace).Create, fixture.Secret(s.Namespace, secretName, map[string]string{secretKey: "x"}))
+		s.hasSecret = true
+	}
+}
+
+func (s *stage) removeSecret() {
+	if s.hasSecret {
+		s.check(s.Client.CoreV1().Secrets(s.Namespace).Delete(s.t.Context(), secretName, metav1.DeleteOptions{}))
+		s.hasSecret = false
+	}
 }
 
 // changeTier gives the class a valid tier that it has not had before.

@@ -116,6 +116,8 @@ func (s *stage) unsettled() []string {
 		case s.retain, namesake != nil && namesake.UID == pv.Spec.ClaimRef.UID:
 		case namesake != nil && guessed && s.seen.warned(pv.UID, s.seen.boundPV(namesake).Name):
 			// It waits for the claim that may have its directory now.
+		case s.refusesToDeleteAgain(pv.Spec.CSI.VolumeHandle) && s.seen.warned(pv.UID, "does not exist"):
+			// The answer of the call that deleted it was lost. No sidecar can get another one from this driver.
 		default:
 			left = append(left, fmt.Sprintf("PersistentVolume %s is %s, and is not deleted", pv.Name, pv.Status.Phase))
 		}
@@ -124,6 +126,24 @@ func (s *stage) unsettled() []string {
 		left = append(left, "the driver still deletes a directory")
 	}
 	return left
+}
+
+// checkDeletedOnce fails the test if the driver was asked to delete a directory that another volume had taken with it.
+func (s *stage) checkDeletedOnce() {
+	asked := map[string]bool{}
+	for _, call := range s.Driver.Calls("DeleteVolume") {
+		if s.backend.habits.SecondDeleteFails && call.Code == codes.Internal && !asked[call.Key] {
+			s.t.Fatalf("DELETED TWICE: %s", call)
+		}
+		asked[call.Key] = true
+	}
+}
+
+// refusesToDeleteAgain reports whether the driver has refused to delete the volume because its directory is gone.
+func (s *stage) refusesToDeleteAgain(handle string) bool {
+	return s.backend.habits.SecondDeleteFails && slices.ContainsFunc(s.Driver.Calls("DeleteVolume"), func(call memdriver.Call) bool {
+		return call.Key == handle && call.Code == codes.Internal
+	})
 }
 
 // deletesInBackground reports whether the driver may still work on a DeleteVolume whose caller has given up.
@@ -149,6 +169,11 @@ func (s *stage) leaked() (left []string) {
 	known := map[string]bool{}
 	for _, pv := range s.seen.pvsOf(s.Driver.Name()) {
 		known[memdriver.Place(pv.Spec.CSI.VolumeHandle)] = true
+	}
+	for _, call := range s.Driver.Calls("DeleteVolume") {
+		if len(call.SecretKeys) == 0 && s.logged("DeleteVolume has succeeded without its secret", call.Key) {
+			known[memdriver.Place(call.Key)] = true
+		}
 	}
 	for _, volume := range s.Driver.Volumes() {
 		if known[memdriver.Place(volume.ID)] || s.onGoneNode(volume) {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// Incidents befall the first claim. The second one lives through the story.
+	// Most incidents befall only the first claim, and the second one lives through them.
 	firstClaim, secondClaim = "data-0", "data-1"
 	// sourceClaim is what they are copies of, if they have an origin.
 	sourceClaim, snapshot = "source", "backup"
@@ -38,6 +38,7 @@ type stage struct {
 	pods      int                // how many were replaced
 	class     string
 	hasClass  bool
+	hasSecret bool
 	tier      string
 	unique    bool                                     // the class gives each volume its own directory
 	living    map[string]*corev1.PersistentVolumeClaim // as they were created
@@ -105,6 +106,7 @@ var effects = map[incident]func(*stage){
 	deletionUndone:   (*stage).deleteAndUndo,
 	delayDropped:     func(s *stage) { s.delay = 0; s.replaceClass(s.tier); s.rollOut() },
 	sourceDeleted:    func(s *stage) { s.deleteClaim(firstClaim); s.beginToDelete(sourceClaim) },
+	secretDeleted:    func(s *stage) { s.removeSecret(); s.deleteClaim(firstClaim); s.deleteClaim(secondClaim) },
 	nodeAdded:        func(s *stage) { s.addNode("") },
 	nodeReplaced:     func(s *stage) { s.addNode(s.nodes[s.gone].segment); s.removeOldestNode() },
 	nodeMoved:        func(s *stage) { s.addNode(""); s.removeOldestNode() },
@@ -149,6 +151,7 @@ func (s *stage) setUp() {
 		s.addNode("")
 		s.Driver.Change(func(cfg *memdriver.Config) { cfg.Topology = s.segmentOf(s.nodes[0]) })
 	}
+	s.provideSecret()
 	s.createClass()
 	s.startSidecar()
 	if s.origin != nothing {
@@ -166,6 +169,7 @@ func (s *stage) setUp() {
 // repairAndServe ends all trouble, and waits until the living claims are bound and have written their files.
 func (s *stage) repairAndServe() {
 	s.recoverBackend()
+	s.provideSecret()
 	if s.tier == mistyped {
 		s.changeTier()
 	} else if !s.hasClass {
@@ -210,6 +214,7 @@ func (s *stage) live() {
 	s.useVolumes()
 	s.checkData()
 	s.checkReprieves()
+	s.checkDeletedOnce()
 	s.countVolumes()
 }
 

@@ -33,6 +33,9 @@ func (b backend) sharesDirectories() bool { return b.habits.DirectoryParameter !
 // hasOneDirectory reports whether that is the same for all claims of a story.
 func (b backend) hasOneDirectory() bool { return b.parameters["subDir"] == ofNamespace }
 
+// needsSecret reports whether its class names a Secret.
+func (b backend) needsSecret() bool { return b.habits.SkipDeleteWithoutSecret != "" }
+
 type reach int
 
 const (
@@ -52,6 +55,9 @@ const deletingTime = spacing * 3 / 2
 
 // The class parameter by which a class is right or wrong.
 const tierKey, mistyped = "tier", "mistyped"
+
+// The Secret of a class that needs one, and its key.
+const secretName, secretKey = "login", "password"
 
 var (
 	wrongTier = map[string]string{tierKey: mistyped}
@@ -80,8 +86,11 @@ var (
 		}, memdriver.Rule{Hang: true}, everywhere, map[string]string{"server": "nas", "share": "/export", "subDir": ofClaim}},
 		{"one directory for the namespace", memdriver.Habits{
 			DirectoryParameter: "subDir", DirectoryAttributes: true, DeletingTime: deletingTime, ArchiveOnDelete: true,
-			NameOnly: true, WrongParameters: wrongTier,
+			SkipDeleteWithoutSecret: secretKey, NameOnly: true, WrongParameters: wrongTier,
 		}, memdriver.Rule{Code: codes.Unavailable}, everywhere, map[string]string{"source": "//nas/export", "subDir": ofNamespace}},
+		{"a directory that can be deleted once", memdriver.Habits{
+			DirectoryParameter: "subDir", DirectoryAttributes: true, SecondDeleteFails: true, NameOnly: true, WrongParameters: wrongTier,
+		}, memdriver.Rule{Code: codes.Unavailable}, everywhere, map[string]string{"server": "nas", "share": "/export", "subDir": ofNamespace}},
 		{"directories behind access points", memdriver.Habits{
 			DirectoryParameter: "subPathPattern", HandleHidesDirectory: true, DeletingTime: deletingTime,
 			NameOnly: true, WrongParameters: wrongTier,
@@ -118,6 +127,7 @@ const (
 	deletionUndone incident = "the first claim is deleted, and its user undoes that"
 	delayDropped   incident = "the class is created again and the sidecar restarts, both without the delete delay"
 	sourceDeleted  incident = "the first claim and its source are deleted"
+	secretDeleted  incident = "the Secret is deleted, and then both claims"
 
 	nodeAdded    incident = "a node joins in a new segment"
 	nodeReplaced incident = "the oldest node is replaced in its zone"
@@ -171,7 +181,7 @@ type story struct {
 func pick[T any](random *rand.Rand, choice ...T) T { return choice[random.IntN(len(choice))] }
 
 func storyOf(seed uint64) story {
-	random := rand.New(rand.NewPCG(seed, 6))
+	random := rand.New(rand.NewPCG(seed, 5))
 	// Consecutive seeds cover all backends.
 	s := story{seed: seed, backend: backends[seed%uint64(len(backends))]}
 	s.options = optionsFor(s.backend, random)
@@ -230,6 +240,9 @@ func (s story) possibleIncidents() (openings, later []incident) {
 	}
 	if s.backend.sharesDirectories() {
 		later = append(later, claimReapplied, claimReapplied, served, classMadeUnique)
+	}
+	if s.backend.needsSecret() {
+		later = append(later, secretDeleted, secretDeleted, secretDeleted, secretDeleted)
 	}
 	if s.delay > 0 {
 		later = append(later, claimDeleted, delayDropped, delayDropped)
