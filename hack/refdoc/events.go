@@ -25,7 +25,7 @@ var meanings = map[string]string{
 	"OperationForgotten Warning":   "An operation was [ended by hand](../crash-safety.md#end-an-operation-by-hand). Its volume may remain.",
 	"OperationNotRecorded Warning": "The driver is called [without a Lease](../design/operations.md#when-leases-cant-be-written), so a crash can leak the volume.",
 	"OperationNotReplayed Warning": "A Lease is from a backup or can't be read. [Look for its volume](../crash-safety.md#list-operations).",
-	"Provisioning Normal":          "An attempt begins or goes on, the claim waits for the deletion of its directory, or it is left to a populator.",
+	"Provisioning Normal":          "An attempt begins or goes on, or the claim is left to a populator.",
 	"ProvisioningFailed Warning": "An attempt has failed and is [retried](queues.md#retries), or a volume " +
 		"[may be left behind](../crash-safety.md#reports).",
 	"ProvisioningSucceeded Normal":  "The volume and its PersistentVolume exist.",
@@ -35,6 +35,7 @@ var meanings = map[string]string{
 	"VolumeKept Normal":             "Another PersistentVolume has the volume. Nothing is to do.",
 	"VolumeKept Warning":            "The volume [stays](../design/deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
 	"VolumeUnreachable Warning":     "Pods that use the claim stay pending until a node joins there, or the claim is created again.",
+	"WaitForDeletion Normal":        "The claim will get the directory of an earlier volume, which the driver is still deleting.",
 	"WaitForSourceNode Normal":      "In node deployment, the node that has the source of a clone or restore has not taken the claim for 10 s.",
 }
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
@@ -28,11 +27,12 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 		"ask an administrator to run \"csi-provisioner status\""}
 	f.RecordsErr = refusal
 	if claim.DeletionTimestamp != nil {
-		list, err := q.api.Core.CoreV1().PersistentVolumeClaims(claim.Namespace).List(ctx, metav1.ListOptions{})
+		list := q.api.Core.CoreV1().PersistentVolumeClaims(claim.Namespace).List
+		claims, err := locate.All[corev1.PersistentVolumeClaim](ctx, locate.Query{Resource: "persistentvolumeclaims"}, list)
 		if err != nil {
 			return nil, err
 		}
-		f.Clones = slices.DeleteFunc(pointers(list.Items), func(other *corev1.PersistentVolumeClaim) bool {
+		f.Clones = slices.DeleteFunc(claims, func(other *corev1.PersistentVolumeClaim) bool {
 			return source.Key(other) != source.ClaimKey(claim.Namespace, claim.Name)
 		})
 	}

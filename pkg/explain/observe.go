@@ -10,12 +10,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -61,6 +61,9 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 		e.Status, e.Cause = StatusIdle, "it is bound to PersistentVolume "+e.Claim.Spec.VolumeName
 		return false
 	}
+	if said := f.LastDeferral(); said != "" && e.record == nil && e.LastFailure == nil { // No call has followed it.
+		e.tellf("The sidecar says: %s", said)
+	}
 	awaitsPod := e.Claim.DeletionTimestamp == nil && e.Claim.Spec.VolumeName == "" && f.AwaitsPod()
 	if awaitsPod || e.Claim.DeletionTimestamp != nil || f.ClassErr != nil {
 		// An Explainer without Surroundings may live long, and keeps no pods.
@@ -76,27 +79,19 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 // podCache has the pods of the namespace that was read last.
 type podCache struct {
 	namespace string
-	list      *corev1.PodList
+	pods      []*corev1.Pod
 }
 
 // of returns the pods that use a claim.
 func (c *podCache) of(ctx context.Context, client kubernetes.Interface, claim *corev1.PersistentVolumeClaim) ([]*corev1.Pod, error) {
-	if c.list == nil || c.namespace != claim.Namespace {
-		list, err := client.CoreV1().Pods(claim.Namespace).List(ctx, metav1.ListOptions{})
+	if c.namespace != claim.Namespace {
+		pods, err := locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, client.CoreV1().Pods(claim.Namespace).List)
 		if err != nil {
 			return nil, err
 		}
-		c.list, c.namespace = list, claim.Namespace
+		c.pods, c.namespace = pods, claim.Namespace
 	}
-	return slices.DeleteFunc(pointers(c.list.Items), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }), nil
-}
-
-func pointers[T any](items []T) []*T {
-	all := make([]*T, len(items))
-	for i := range items {
-		all[i] = &items[i]
-	}
-	return all
+	return slices.DeleteFunc(slices.Clone(c.pods), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }), nil
 }
 
 // observeTopology checks whether a node with the driver is in the requested topology. A driver may create a volume where no such node
@@ -143,13 +138,8 @@ func LastFailure(ctx context.Context, client kubernetes.Interface, namespace str
 
 func readEvents(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) ([]*corev1.Event, error) {
 	// The events of objects without a namespace are in the default one.
-	list, err := client.CoreV1().Events(cmp.Or(namespace, metav1.NamespaceDefault)).List(ctx, metav1.ListOptions{
-		FieldSelector: fields.Set{"involvedObject.uid": string(uid)}.String(),
-	})
-	if err != nil {
-		return nil, err
-	}
-	return pointers(list.Items), nil
+	list := client.CoreV1().Events(cmp.Or(namespace, metav1.NamespaceDefault)).List
+	return locate.All[corev1.Event](ctx, locate.Query{Resource: "events", Fields: "involvedObject.uid=" + string(uid)}, list)
 }
 
 func (f *Failure) ofAttempt() bool { return (*waits.Failure)(f).OfAttempt() }

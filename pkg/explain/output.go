@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -30,7 +30,7 @@ type (
 		Summary          string            `json:"summary"`
 		Cause            string            `json:"cause,omitempty"`
 		Checks           []reportCheck     `json:"checks"`
-		LastFailure      *reportFailure    `json:"lastFailure,omitempty"`
+		LastFailure      *waits.Failure    `json:"lastFailure,omitempty"`
 		Call             *reportCall       `json:"call,omitempty"`
 		PersistentVolume *reportPV         `json:"persistentVolume,omitempty"`
 		Finalizers       []reportFinalizer `json:"finalizers,omitempty"`
@@ -57,12 +57,6 @@ type (
 		Name   string `json:"name"`
 		Result Result `json:"result"`
 		Cause  string `json:"cause,omitempty"`
-	}
-	reportFailure struct {
-		Reason  string    `json:"reason"`
-		Message string    `json:"message"`
-		Count   int32     `json:"count"`
-		Last    time.Time `json:"last"`
 	}
 	reportCall struct {
 		Method  string          `json:"method"`
@@ -144,7 +138,7 @@ func (j *reportJSON) setExplanation(e Explanation) {
 			j.Cause = check.Cause
 		}
 	}
-	j.LastFailure = (*reportFailure)(e.LastFailure)
+	j.LastFailure = (*waits.Failure)(e.LastFailure)
 }
 
 // summary returns the status and its cause as a sentence.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
@@ -100,12 +100,13 @@ func (x *Explainer) volumeFacts(ctx context.Context, e *VolumeExplanation) (f wa
 	}
 	// The cache does not keep the status of VolumeAttachments, and the sidecar's role may only list them.
 	for _, cached := range reader.Cache.AttachmentsOf(e.PV.Name) {
-		live, err := reader.Client.StorageV1().VolumeAttachments().List(ctx, metav1.SingleObject(metav1.ObjectMeta{Name: cached.Name}))
+		named := locate.Named("volumeattachments", cached.Name)
+		live, err := locate.All[storagev1.VolumeAttachment](ctx, named, reader.Client.StorageV1().VolumeAttachments().List)
 		if err != nil {
 			e.addObserved("NoDetachError", "no detach has failed", CheckUnknown, waits.Unreadable("list volumeattachments", err))
 			break
 		}
-		f.Attachments = append(f.Attachments, pointers(live.Items)...)
+		f.Attachments = append(f.Attachments, live...)
 	}
 	return f, record, unseen
 }

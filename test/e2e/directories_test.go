@@ -332,6 +332,10 @@ func TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply(t *testing.T) {
 					return told || claim.Status.Phase == corev1.ClaimBound, err
 				})
 			}
+			_, explained, _ := runCommand(t, sidecar.Options{Kubeconfig: s.Cluster.Kubeconfig()}, "explain", "-n", s.Namespace, names[0])
+			if !strings.Contains(explained, "pv/"+old[0].Name) {
+				t.Errorf("explain does not name the deletion that claim %s waits for:\n%s", names[0], explained)
+			}
 			finishDeleting()
 
 			var written []userData

@@ -46,7 +46,7 @@ func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
 	doomed := c.deletions.Await(p.uid, v, due, c.claims.Add)
 	if doomed != "" {
 		klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same directory", "PV", klog.KRef("", doomed))
-		c.events.Record(p.claim, provisioning.Event{Type: corev1.EventTypeNormal, Reason: "Provisioning", Message: fmt.Sprintf(
+		c.events.Record(p.claim, provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForDeletion", Message: fmt.Sprintf(
 			"Waiting until the driver has deleted an earlier volume with the same directory: see \"csi-provisioner explain pv/%s\"", doomed)})
 	}
 	return doomed == ""

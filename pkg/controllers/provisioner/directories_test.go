@@ -63,7 +63,7 @@ func TestCreateWaitsForTheDeletionOfItsDirectory(t *testing.T) {
 				w.claim("c")
 				w.pass(time.Hour)
 				w.calls(tc.create)
-				if len(w.events.having("Normal Provisioning Waiting", "pv/old")) == 0 || w.pv("old") != nil {
+				if len(w.events.having("Normal WaitForDeletion", "pv/old")) == 0 || w.pv("old") != nil {
 					t.Errorf("events %v, the old PersistentVolume is %v", w.events.having(), w.pv("old"))
 				}
 				if calls := w.driver.deleteCalls(); calls[len(calls)-1].at > time.Duration(tc.create+1)*time.Second {

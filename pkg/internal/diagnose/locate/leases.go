@@ -112,9 +112,7 @@ func leftByLeader(record, leader *coordinationv1.Lease) bool {
 // Leadership reads the leader lease, and returns what it and the records tell.
 func (s Search) Leadership(ctx context.Context, records []operations.Record, now time.Time) Leadership {
 	name, leases := election.LeaseName(s.Driver), s.Client.CoordinationV1().Leases
-	var all []*coordinationv1.Lease
-	err := Each(ctx, Query{Resource: "leases", Fields: named(name).FieldSelector}, leases(metav1.NamespaceAll).List,
-		func(lease *coordinationv1.Lease) { all = append(all, lease) })
+	all, err := All[coordinationv1.Lease](ctx, Named("leases", name), leases(metav1.NamespaceAll).List)
 	if apierrors.IsForbidden(err) {
 		if lease, err := leases(s.Namespace).Get(ctx, name, metav1.GetOptions{}); err == nil {
 			all = append(all, lease)
@@ -151,12 +149,12 @@ func checkHeld(lease *coordinationv1.Lease, now time.Time) error {
 // Pod reads the holder's pod. With --leader-election-namespace it may be in another namespace than its Leases.
 func (s Search) Pod(ctx context.Context, l Leadership) (*corev1.Pod, error) {
 	for _, namespace := range []string{l.Namespace, metav1.NamespaceAll} {
-		list, err := s.Client.CoreV1().Pods(namespace).List(ctx, named(l.Pod()))
+		pods, err := All[corev1.Pod](ctx, Named("pods", l.Pod()), s.Client.CoreV1().Pods(namespace).List)
 		if err != nil {
 			return nil, fmt.Errorf("look for pod %s: %w", l.Pod(), err)
 		}
-		if len(list.Items) == 1 {
-			return &list.Items[0], nil
+		if len(pods) == 1 {
+			return pods[0], nil
 		}
 	}
 	return nil, fmt.Errorf("%q, which holds the Lease, is not the name of exactly one pod", l.Holder)
@@ -173,5 +171,3 @@ func holderOf(lease *coordinationv1.Lease) string { return ptr.Deref(lease.Spec.
 func Renewed(lease *coordinationv1.Lease) time.Time {
 	return ptr.Deref(lease.Spec.RenewTime, metav1.MicroTime{}).Time
 }
-
-func named(name string) metav1.ListOptions { return metav1.SingleObject(metav1.ObjectMeta{Name: name}) }

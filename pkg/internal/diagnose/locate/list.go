@@ -6,6 +6,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -20,6 +21,11 @@ type Query struct {
 	Resource, Fields string
 	// Fallback is the namespace that is read if all may not be.
 	Fallback string
+}
+
+// Named selects the objects with that name, in whichever namespaces are listed.
+func Named(resource, name string) Query {
+	return Query{Resource: resource, Fields: fields.OneTermEqualSelector("metadata.name", name).String()}
 }
 
 // ListError means that objects of a resource could not be read.
@@ -49,6 +55,12 @@ func Each[T any, L page](ctx context.Context, q Query, list func(context.Context
 		f(object)
 	}
 	return nil
+}
+
+// All is Each for a caller that keeps all objects.
+func All[T any, L page](ctx context.Context, q Query, list func(context.Context, metav1.ListOptions) (L, error)) (all []*T, _ error) {
+	err := Each(ctx, q, list, func(object *T) { all = append(all, object) })
+	return all, err
 }
 
 type lister[L page] interface {

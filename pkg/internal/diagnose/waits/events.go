@@ -27,11 +27,12 @@ func IsForeign(event *corev1.Event) bool {
 	return event.Type == corev1.EventTypeWarning && !slices.Contains(attemptReasons, event.Reason) && !slices.Contains(otherReasons, event.Reason)
 }
 
-// Failure is a warning about provisioning or deletion.
+// Failure is a warning about provisioning or deletion. explain prints it, so its names are API.
 type Failure struct {
-	Reason, Message string
-	Count           int32
-	Last            time.Time
+	Reason  string    `json:"reason"`
+	Message string    `json:"message"`
+	Count   int32     `json:"count"`
+	Last    time.Time `json:"last"`
 }
 
 // OfAttempt reports whether f, which may be nil, is about a failed attempt.
@@ -59,6 +60,16 @@ func (f ClaimFacts) LastFailure() *Failure {
 	// kube-controller-manager runs in-tree plugins itself.
 	inTree := strings.HasPrefix(provisioner, "kubernetes.io/") && f.Claim.Annotations[wellknown.AnnMigratedTo] == ""
 	return lastFailure(f.Events, f.AwaitsPod() || (provisioner != "" && !inTree))
+}
+
+// LastDeferral returns the last message in which the sidecar puts off the work on the claim, "" for none.
+func (f ClaimFacts) LastDeferral() (message string) {
+	for _, event := range f.Events { // They are listed in the order of their creation.
+		if event.Reason == "WaitForDeletion" || event.Reason == "WaitForSourceNode" {
+			message = event.Message
+		}
+	}
+	return message
 }
 
 const pvController = "persistentvolume-controller"
