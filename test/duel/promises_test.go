@@ -203,8 +203,9 @@ func (s *stage) skipIfUnprotected() {
 // logged reports whether a sidecar has logged the message with the detail.
 func (s *stage) logged(message, detail string) bool {
 	for _, process := range s.sidecars {
-		for line := range strings.Lines(process.Log()) {
-			if strings.Contains(line, message) && strings.Contains(line, detail) {
+		// An entry with a value of several lines goes on in lines that begin with white space.
+		for entry := range strings.Lines(strings.NewReplacer("\n\t", " ", "\n ", " ").Replace(process.Log())) {
+			if strings.Contains(entry, message) && strings.Contains(entry, detail) {
 				return true
 			}
 		}
