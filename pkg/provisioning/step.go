@@ -150,6 +150,10 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 		return Unsaved{Operation: op, PV: in.PV, Handle: in.Handle}, []Action{SavePV{}}
 	case Failed:
 		return m.callFailed(op, in, now)
+	case VolumeInUse:
+		return m.volumeInUse(op.Plan, in, now)
+	case Abandoned:
+		return m.abandon(op, in.Reason, in.Cause)
 	case Interrupted:
 		op.Calls, op.Progress.Open = unknownCalls(now), true
 		return Uncertain{op.cutOff(now)}, []Action{Requeue{}}
@@ -226,6 +230,14 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 	return nil, append(actions, RecordEvent{EventFailed(in.Err)}, Requeue{Delay: delayAfter(in.Err)})
 }
 
+// volumeInUse ends an operation whose name the driver has answered with another claim's volume. So no earlier call can
+// still make one of its own.
+func (m Machine) volumeInUse(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
+	err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
+	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err}, plan, now)
+	return next, append(actions, ReleaseSource{plan})
+}
+
 func delayAfter(err error) Delay {
 	if outcome.Busy(err) {
 		return DelayBusy
@@ -270,9 +282,7 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 	case PVRefused:
 		return m.refused(s, in, now)
 	case VolumeInUse:
-		err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
-		next, actions := m.failed(Failed{Claim: s.Plan.Claim, Err: err}, s.Plan, now)
-		return next, append(actions, ReleaseSource{s.Plan})
+		return m.volumeInUse(s.Plan, in, now)
 	case VolumeExtra:
 		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)
 		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)

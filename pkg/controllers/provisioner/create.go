@@ -66,20 +66,24 @@ func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*
 // createVolume calls the driver for the operation of the claim.
 func (c *Controller) createVolume(ctx context.Context, p *pass) provisioning.Input {
 	claim, op := p.claim, p.operation()
-	created, failed := c.callCreate(c.withMigrated(ctx, op.Plan.Translated), p)
-	if failed.Call == nil && op.Recorded && errors.Is(failed.Err, outcome.ErrPostponed) {
-		return provisioning.Withdrawn{} // the leader lease is lost, and the next leader has the record
-	}
-	if failed.Err != nil {
-		failed.Claim, failed.Deleted = claim, provisioning.IsOrphaned(p.cached)
-		if p.secret != nil {
-			failed.SecretVersion = p.secret.ResourceVersion
+	result := c.callCreate(c.withMigrated(ctx, op.Plan.Translated), p)
+	switch in := result.(type) {
+	case provisioning.Created:
+		c.metrics.provisioned(claim, time.Since(p.start))
+		c.observer.VolumeCreated(in.PV.Spec.StorageClassName, in.PV.Spec.NodeAffinity)
+	case provisioning.Failed:
+		if in.Call == nil && op.Recorded && errors.Is(in.Err, outcome.ErrPostponed) {
+			return provisioning.Withdrawn{} // the leader lease is lost, and the next leader has the record
 		}
-		return c.reportFailure(ctx, failed)
+		in.Claim, in.Deleted = claim, provisioning.IsOrphaned(p.cached)
+		if p.secret != nil {
+			in.SecretVersion = p.secret.ResourceVersion
+		}
+		return c.reportFailure(ctx, in)
+	case provisioning.VolumeInUse:
+		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: provisioning.WithReason(provisioning.ReasonBadVolume, in.Err)})
 	}
-	c.metrics.provisioned(claim, time.Since(p.start))
-	c.observer.VolumeCreated(created.PV.Spec.StorageClassName, created.PV.Spec.NodeAffinity)
-	return created
+	return result
 }
 
 // reportFailure logs and counts a failed attempt. It returns its input.
@@ -96,14 +100,15 @@ func (c *Controller) reportFailure(ctx context.Context, in provisioning.Failed) 
 	return in
 }
 
-// callCreate calls CreateVolume with the request of the plan. It returns either created, or failed with an error.
-func (c *Controller) callCreate(ctx context.Context, p *pass) (created provisioning.Created, failed provisioning.Failed) {
+// callCreate calls CreateVolume with the request of the plan. It returns Created, Failed, or the result of keepUnusable.
+func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input {
+	var failed provisioning.Failed
 	op, secrets := p.operation(), cluster.SecretValues(p.secret)
 	plan := op.Plan
 	requirement, err := c.encoder.Compact(plan.Request.GetAccessibilityRequirements())
 	if err != nil {
 		failed.Err = fmt.Errorf("encode accessibility requirements: %w", err)
-		return created, failed
+		return failed
 	}
 	start := time.Now()
 	resp, err := c.driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, secrets))
@@ -111,7 +116,7 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) (created provision
 	known, classified := errors.AsType[*outcome.Error](err)
 	if classified && known.Outcome == outcome.Unchanged { // not sent
 		failed.Err = err
-		return created, failed
+		return failed
 	}
 	loop.ObserveCall(ctx, err)
 	failed.Call = &provisioning.Call{
@@ -121,24 +126,27 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) (created provision
 	if err != nil {
 		failed.Err = c.withSourcePlace(plan, failed.Call.Outcome, err)
 		failed.Call.Outcome = outcome.Of(failed.Err)
-		return created, failed
+		return failed
 	}
 	if failed.Err = c.checkNotDeleted(p, resp.GetVolume().GetVolumeId()); failed.Err != nil {
 		failed.Call.Outcome = outcome.Of(failed.Err)
-		return created, failed
+		return failed
 	}
 	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)
 	if err == nil {
 		c.warnIfUnreachable(p, pv, resp.GetVolume().GetAccessibleTopology())
-		return provisioning.Created{PV: pv, Handle: resp.GetVolume().GetVolumeId()}, provisioning.Failed{}
+		return provisioning.Created{PV: pv, Handle: resp.GetVolume().GetVolumeId()}
 	}
 	if unusable != "" {
+		if c.mayBeAnothers(plan, unusable) {
+			return c.keepUnusable(ctx, p, unusable, err)
+		}
 		err = provisioning.AfterCleanup(plan.VolumeName(), err, c.cleanUp(ctx, op, unusable, secrets))
 	}
 	failed.Err = provisioning.WithReason(provisioning.ReasonBadVolume, err)
 	failed.Call.Outcome = outcome.Of(err)
 	failed.Call.MayBeRunning = failed.Call.Outcome == outcome.Background // the volume exists
-	return created, failed
+	return failed
 }
 
 // warnIfUnreachable tells a living claim that no node can reach its new volume. That is saved all the same: some

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -14,46 +15,85 @@ import (
 // Some drivers keep only the first characters of a name, and return the volume that they have under it. A template puts
 // the claim's UID at the end, so that several claims can then get one volume. This file lets only the first keep it.
 
-func (c *Controller) hasNameTemplate() bool { return c.settings.VolumeNameTemplate.Text != "" }
+const cutNameAdvice = "The driver probably keeps only the first characters of the name %q: " +
+	"shorten or remove --volume-name-template, or lower --volume-name-max-length to what the driver keeps"
+
+// hasEarlierName reports whether the flags would give the volume another name than the recorded one.
+func (c *Controller) hasEarlierName(plan *provisioning.Plan) bool {
+	name, err := c.settings.ClaimVolumeName(plan.Claim)
+	return err == nil && name != plan.VolumeName()
+}
+
+// nameMayCollide reports whether the name of the volume may come from a template, which an earlier process may have had.
+func (c *Controller) nameMayCollide(plan *provisioning.Plan) bool {
+	return c.settings.VolumeNameTemplate.Text != "" || c.hasEarlierName(plan)
+}
 
 // refuseTakenVolume returns the input for a new volume that is another claim's, or of which that is unknown. It
 // returns nil if the volume may be saved.
 func (c *Controller) refuseTakenVolume(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
-	if !c.hasNameTemplate() {
+	if !c.nameMayCollide(s.Plan) {
 		return nil
 	}
-	holder, err := c.holderOf(ctx, p, s)
+	holder, err := c.holderOf(ctx, p, s.Handle)
 	switch {
 	case err != nil:
 		return provisioning.PVRefused{Err: err, Orphaned: orphaned}
 	case holder == "":
 		return nil
 	}
-	err = fmt.Errorf("%w. The driver probably keeps only the first characters of the name %q: "+
-		"shorten or remove --volume-name-template, or lower --volume-name-max-length to what the driver keeps",
-		provisioning.InUseBy(holder, s.Handle), s.PV.Name)
-	if orphaned {
-		return provisioning.VolumeInUse{Err: err}
+	return c.refuse(p, holder, provisioning.InUseBy(holder, s.Handle), orphaned)
+}
+
+// mayBeAnothers reports whether the driver may have returned a volume that it has made for another claim.
+func (c *Controller) mayBeAnothers(plan *provisioning.Plan, handle string) bool {
+	return c.nameMayCollide(plan) && !strings.Contains(handle, string(plan.Claim.UID))
+}
+
+// keepUnusable is the alternative to deleting a volume that does not fit the request because of cause. Just that is to
+// be expected of another claim's volume. It is kept even without a PersistentVolume: somebody may have retained its
+// data, or the answer to the other claim's call may be on its way.
+func (c *Controller) keepUnusable(ctx context.Context, p *pass, handle string, cause error) provisioning.Input {
+	orphaned := provisioning.IsOrphaned(p.cached)
+	if holder, _ := c.holderOf(ctx, p, handle); holder != "" { // After an error the volume is kept all the same.
+		return c.refuse(p, holder, provisioning.InUseBy(holder, handle), orphaned)
 	}
-	c.states.setHolder(p.uid, holder)
+	cause = fmt.Errorf("%w; volume %q is kept, because it may have the data of another claim: "+
+		"delete it in the storage system only if nobody needs that", cause, handle)
+	if orphaned { // Nobody reads the events of a deleted claim.
+		return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: cause.Error()}
+	}
+	return c.refuse(p, "", cause, orphaned)
+}
+
+// refuse returns the input that ends an operation without its volume. holder has that volume; empty if that is unknown.
+func (c *Controller) refuse(p *pass, holder string, cause error, orphaned bool) provisioning.VolumeInUse {
+	plan := p.operation().Plan
+	err := fmt.Errorf("%w. "+cutNameAdvice, cause, plan.VolumeName())
+	if orphaned || c.hasEarlierName(plan) { // Nothing is to wait for: a living claim gets another name at its next attempt.
+		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, err)}
+	}
+	if holder != "" {
+		c.states.setHolder(p.uid, holder)
+	}
 	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, err)}
 }
 
 // holderOf returns the PersistentVolume, saved or about to be, with which another claim has the volume; empty for none.
-func (c *Controller) holderOf(ctx context.Context, p *pass, s provisioning.Unsaved) (string, error) {
-	rank := c.states.volumeOf(p.uid).rank
-	cameFirst := func(other claimVolume) bool { return other.rank < rank }
-	if unsaved := c.volumesSharing(provisioning.Volume{Handle: s.Handle}, p.uid, cameFirst); len(unsaved) > 0 {
+func (c *Controller) holderOf(ctx context.Context, p *pass, handle string) (string, error) {
+	own := c.states.volumeOf(p.uid)
+	cameFirst := func(other claimVolume) bool { return own.rank == 0 || other.rank < own.rank }
+	if unsaved := c.volumesSharing(provisioning.Volume{Handle: handle}, p.uid, cameFirst); len(unsaved) > 0 {
 		return unsaved[0].Name, nil
 	}
 	isAnothers := func(pv *corev1.PersistentVolume) bool {
-		return pv.Name != s.PV.Name && !c.settings.IsVolumeOf(pv, p.uid, "", c.translator)
+		return pv.Name != own.Name && !c.settings.IsVolumeOf(pv, p.uid, "", c.translator)
 	}
 	// The cache counts even if it is out of date: the volume may then have been deleted since the driver returned it.
-	pvs := c.reader.PVsByHandle(s.Handle)
+	pvs := c.reader.PVsByHandle(handle)
 	if !slices.ContainsFunc(pvs, isAnothers) {
 		var err error
-		if pvs, err = c.reader.OtherPVs(ctx, s.Handle, s.PV.Name); err != nil {
+		if pvs, err = c.reader.OtherPVs(ctx, handle, own.Name); err != nil {
 			return "", err
 		}
 	}
@@ -66,7 +106,7 @@ func (c *Controller) holderOf(ctx context.Context, p *pass, s provisioning.Unsav
 // checkNotDeleted returns an error if the driver may have returned another claim's volume, and deleted it before the
 // response arrived. The request must be repeated then.
 func (c *Controller) checkNotDeleted(p *pass, handle string) error {
-	if !slices.Contains(c.states.volumeOf(p.uid).removed, handle) {
+	if !slices.Contains(c.states.volumeOf(p.uid).removed, handle) || !c.nameMayCollide(p.operation().Plan) {
 		return nil
 	}
 	return outcome.With(outcome.Background, fmt.Errorf(
@@ -75,9 +115,7 @@ func (c *Controller) checkNotDeleted(p *pass, handle string) error {
 
 // onPVRemoved queues the claims that were refused the volume of pv.
 func (c *Controller) onPVRemoved(pv *corev1.PersistentVolume) {
-	if c.hasNameTemplate() {
-		for _, claim := range c.states.noteRemoved(pv.Name, c.reader.HandleOf(pv)) {
-			c.claims.Add(claim)
-		}
+	for _, claim := range c.states.noteRemoved(pv.Name, c.reader.HandleOf(pv)) {
+		c.claims.Add(claim)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -64,6 +65,80 @@ func TestFirstClaimKeepsAVolumeThatIsReturnedTwice(t *testing.T) {
 			})
 		})
 	}
+}
+
+// tooSmall is cutName for a claim that asks for more than the existing volume has.
+func tooSmall(handle string) answer {
+	return answer{edit: func(v *csi.Volume) { v.VolumeId, v.CapacityBytes = handle, 1 }}
+}
+
+func TestClaimIsToldWhoHasTheVolumeThatDoesNotFit(t *testing.T) {
+	inWorld(t, withTemplate, func(t *testing.T, w *world) {
+		w.driver.answers(cutName(0), away, tooSmall("cut"), cutName(0))
+		w.claim("first")
+		w.pass(0)
+		w.claim("second")
+		w.pass(4 * time.Minute)
+		told := w.events.having("Warning ProvisioningFailed", pvOfFirst, "--volume-name-template")
+		if len(told) != 1 || w.leaseOf("second") != nil || len(w.driver.createCalls()) != 3 {
+			t.Errorf("calls at %v, events %v", w.driver.at(), w.events.having("Warning"))
+		}
+		w.deletes(0, false)
+
+		w.releaseFirst()
+		if w.pass(2 * time.Second); w.pv(pvOfSecond) == nil {
+			t.Errorf("the second claim has no PersistentVolume after calls at %v", w.driver.at())
+		}
+	})
+}
+
+// The driver may have returned a retained volume whose PersistentVolume is gone.
+func TestVolumeThatDoesNotFitIsDeletedOnlyIfItIsSurelyOurs(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		handle           string
+		claimGoes        bool
+		deletes, reports int
+	}{
+		"the handle tells nothing":       {handle: "cut"},
+		"the claim is deleted meanwhile": {handle: "cut", claimGoes: true, reports: 1},
+		"the handle has the UID":         {handle: "volumes/c-uid-of-c", deletes: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, withTemplate, func(t *testing.T, w *world) {
+				slow := tooSmall(tc.handle)
+				slow.after = time.Second
+				w.driver.answers(slow)
+				claim := w.claim("c")
+				if w.pass(0); tc.claimGoes {
+					w.remove(claim)
+				}
+				w.pass(time.Second)
+				w.deletes(tc.deletes, false)
+				w.reports(provisioning.ReportShared, tc.reports)
+				if told := w.events.having("Warning", "may have the data of another claim"); len(told) != 1-tc.deletes {
+					t.Errorf("events %v", w.events.having("Warning"))
+				}
+			})
+		})
+	}
+}
+
+// The administrator follows the advice while a call with the cut name has no answer yet.
+func TestNameOfARemovedTemplateGetsNoTakenVolume(t *testing.T) {
+	inWorld(t, withTemplate, func(t *testing.T, w *world) {
+		w.driver.answers(cutName(0), away, cutName(0), answer{})
+		w.claim("first")
+		w.pass(0)
+		w.claim("second")
+		w.pass(0)
+		w.cfg.Settings.VolumeNameTemplate = volume.NameTemplate{}
+		w.restart()
+		w.pass(10 * time.Second)
+		if w.pv(pvOfSecond) != nil || w.pv("pvc-uid-of-second") == nil {
+			t.Errorf("the second claim has %v and %v", w.pv(pvOfSecond), w.pv("pvc-uid-of-second"))
+		}
+	})
 }
 
 func TestVolumeThatIsDeletedDuringTheCallIsNotSaved(t *testing.T) {

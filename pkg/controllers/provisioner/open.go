@@ -90,7 +90,8 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 		in.Changed = recorded.ClassChanged(class)
 	case in.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
-	case c.needsNewName(s, claim):
+	// The driver has refused the request. After any other answer the name stays, or a volume that has it could leak.
+	case s.Calls.LastInvalid && c.hasEarlierName(s.Plan):
 		recorded = withoutName(recorded)
 	case c.stillBlocked(ctx, s.Blocked, claim, class):
 		return loop.Requeue()
@@ -113,16 +114,6 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
 	}
 	return c.step(ctx, p, in)
-}
-
-// needsNewName reports whether the driver has refused the request of a living claim, and the flags give its volume
-// another name now. After any other answer the name stays, or a volume that has it could leak.
-func (c *Controller) needsNewName(s provisioning.Uncertain, claim *corev1.PersistentVolumeClaim) bool {
-	if !s.Calls.LastInvalid {
-		return false
-	}
-	name, err := c.settings.ClaimVolumeName(claim)
-	return err == nil && name != s.Plan.VolumeName()
 }
 
 // withoutName returns a copy of the plan for which provisioning.Replan chooses the name.
