@@ -67,6 +67,27 @@ func TestFirstClaimKeepsAVolumeThatIsReturnedTwice(t *testing.T) {
 	}
 }
 
+// The first claim is deleted during its call, so nothing but the state of this process stands for its PersistentVolume.
+func TestVolumeOfADeletedClaimCountsBeforeTheCacheHasIt(t *testing.T) {
+	inWorld(t, withTemplate, func(t *testing.T, w *world) {
+		w.driver.answers(append([]answer{cutName(time.Second)}, always(cutName(2*time.Second))...)...)
+		first := w.claim("first")
+		w.pass(0)
+		w.claim("second")
+		w.remove(first)
+		w.pass(0)
+		w.api.lag(true)
+		w.pass(10 * time.Second)
+		if w.pv(pvOfFirst) == nil || w.pv(pvOfSecond) != nil {
+			t.Errorf("PersistentVolumes %v and %v, want only the first", w.pv(pvOfFirst), w.pv(pvOfSecond))
+		}
+		w.api.lag(false)
+		if w.pass(2 * time.Second); w.c.states.get(first.UID) != nil {
+			t.Errorf("the first claim still has the state %T", w.c.states.get(first.UID))
+		}
+	})
+}
+
 // tooSmall is cutName for a claim that asks for more than the existing volume has.
 func tooSmall(handle string) answer {
 	return answer{edit: func(v *csi.Volume) { v.VolumeId, v.CapacityBytes = handle, 1 }}
@@ -130,6 +151,7 @@ func TestNameOfARemovedTemplateGetsNoTakenVolume(t *testing.T) {
 		w.driver.answers(cutName(0), away, cutName(0), answer{})
 		w.claim("first")
 		w.pass(0)
+		w.change("first", func(claim *corev1.PersistentVolumeClaim) { claim.Spec.VolumeName = pvOfFirst })
 		w.claim("second")
 		w.pass(0)
 		w.cfg.Settings.VolumeNameTemplate = volume.NameTemplate{}

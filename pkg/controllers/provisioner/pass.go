@@ -95,7 +95,12 @@ func (c *Controller) lockName(uid types.UID) string {
 // forgetDeleted drops the state of a deleted claim without an operation: its delete event may have come during the
 // pass, before there was a state to wake it for.
 func (c *Controller) forgetDeleted(ctx context.Context, p *pass) {
-	if c.readClaim(p); !provisioning.Outstanding(p.state) && p.cached == nil {
+	c.readClaim(p)
+	switch s, saved := p.state.(provisioning.Saved); {
+	case p.cached != nil, provisioning.Outstanding(p.state):
+	case saved && c.cache.PV(s.PV) == nil: // The state is still needed; see forgetSaved.
+		c.claims.AddAfter(p.uid, recheckAfter)
+	default:
 		c.notNeeded(ctx, p)
 	}
 	c.forgetEvents(p.uid, p.state, p.cached)

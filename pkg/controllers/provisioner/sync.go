@@ -57,8 +57,12 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 		return loop.Done() // syncUnsaved processes it
 	case provisioning.Uncertain:
 		return c.syncOpen(ctx, p, s)
+	case provisioning.Saved:
+		if p.cached == nil || p.cached.Spec.VolumeName != "" {
+			return c.forgetSaved(ctx, p, s)
+		}
 	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.Beginning, provisioning.Creating,
-		provisioning.AwaitingNode, provisioning.Saved:
+		provisioning.AwaitingNode:
 	}
 	if p.cached == nil {
 		return c.notNeeded(ctx, p)
@@ -79,9 +83,6 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 	class := c.cache.Class(volume.ClassName(claim))
 	switch s := p.state.(type) {
 	case provisioning.Saved:
-		if claim.Spec.VolumeName != "" {
-			return c.forgetBound(ctx, p, s)
-		}
 		if needed, next := c.needsNewVolume(ctx, s, claim); !needed {
 			return next
 		}
@@ -126,10 +127,17 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 	return c.attempt(ctx, p, class)
 }
 
-// forgetBound drops the state of a bound claim, but not before the cache has its PersistentVolume. Until then only the
-// state tells the deleter, and other claims, that the volume and its directory are in use.
-func (c *Controller) forgetBound(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
-	if p.cached.Spec.VolumeName == s.PV && p.cached.Status.Phase != corev1.ClaimLost && c.cache.PV(s.PV) == nil {
+// forgetSaved drops the state of a claim that is bound or gone, but not before the cache has its PersistentVolume. Until
+// then only the state tells the deleter, and other claims, that the volume and its directory are in use.
+func (c *Controller) forgetSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
+	if c.cache.PV(s.PV) != nil {
+		return c.notNeeded(ctx, p)
+	}
+	if claim := p.cached; claim != nil && claim.Spec.VolumeName == s.PV && claim.Status.Phase != corev1.ClaimLost {
+		return loop.RequeueAfter(recheckAfter) // The claim shows that it exists, which saves a request.
+	}
+	// It may have come and gone, and then the cache never gets it.
+	if pv, err := c.reader.PV(ctx, s.PV); err != nil || pv != nil {
 		return loop.RequeueAfter(recheckAfter)
 	}
 	return c.notNeeded(ctx, p)
