@@ -45,13 +45,14 @@ func TestCreateIsResumedAfterARestart(t *testing.T) {
 	g.deleteClaim("c")
 	g.driver.ClearRules()
 	eventually(t, "the claim is deleted", func() bool { return g.getClaim("c") == nil })
+	before := len(g.driver.Calls("CreateVolume")) // A second event for the claim, as after a new list, ends its backoff.
 	g.startProcess()
 	g.waitEmpty()
 	calls := g.driver.Calls("CreateVolume")
-	if len(calls) != 2 {
-		t.Fatalf("%d CreateVolume calls, want 2", len(calls))
+	if len(calls) != before+1 {
+		t.Fatalf("%d CreateVolume calls after the restart, want 1", len(calls)-before)
 	}
-	if diff := cmp.Diff(calls[0].Request, calls[1].Request, protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(calls[0].Request, calls[before].Request, protocmp.Transform()); diff != "" {
 		t.Errorf("requests (-before +after the restart):\n%s", diff)
 	}
 	if got := g.countDeletes(); got != 1 {
