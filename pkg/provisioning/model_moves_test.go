@@ -223,6 +223,15 @@ func (w world) answers(can option) {
 	can("the call panics", w.trouble == interference, input(Interrupted{}))
 	can("the call is not sent", op.Calls.Unanswered, input(Failed{Claim: modelClaim, Err: errSome, Deleted: w.gone}))
 	can("the call is withdrawn", op.Calls.Unanswered, input(Withdrawn{}))
+	nameIsCut := w.trouble == interference && !w.pv && !w.data
+	can("the driver returns another claim's volume, which does not fit", nameIsCut, func(n *world) Input {
+		n.backend = nothing
+		if n.gone {
+			return n.step(VolumeInUse{errSome})
+		}
+		return n.step(VolumeInUse{errCutName})
+	})
+	can("a volume that does not fit is kept, and the claim is gone", nameIsCut && w.gone, input(Abandoned{Reason: ReportShared}))
 }
 
 // saves are the results of SavePV.
