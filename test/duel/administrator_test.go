@@ -65,8 +65,8 @@ func (s *stage) createClass() {
 	s.class = "c-" + s.Namespace
 	b := fixture.Class(s.class).Provisioner(s.Driver.Name()).Parameters(s.backend.parameters).Parameter(tierKey, s.tier)
 	if s.backend.needsSecret() {
-		b.Parameter("csi.storage.k8s.io/provisioner-secret-name", secretName)
-		b.Parameter("csi.storage.k8s.io/provisioner-secret-namespace", s.Namespace)
+		b.Parameter(wellknown.ParamProvisionerSecretName, secretName)
+		b.Parameter(wellknown.ParamProvisionerSecretNamespace, s.Namespace)
 	}
 	if s.late {
 		b.WaitForFirstConsumer()

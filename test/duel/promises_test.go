@@ -128,6 +128,9 @@ func (s *stage) unsettled() []string {
 	return left
 }
 
+// outageMessage is the driver's answer to DeleteVolume while the storage system is down.
+const outageMessage = "the storage system is down"
+
 // checkDeletedOnce fails the test if the driver was asked to delete a directory that another volume had taken with it.
 func (s *stage) checkDeletedOnce() {
 	asked := map[string]bool{}
@@ -135,7 +138,9 @@ func (s *stage) checkDeletedOnce() {
 		if s.backend.habits.SecondDeleteFails && call.Code == codes.Internal && !asked[call.Key] {
 			s.t.Fatalf("DELETED TWICE: %s", call)
 		}
-		asked[call.Key] = true
+		if call.Message != outageMessage { // A call that the outage has refused has deleted nothing.
+			asked[call.Key] = true
+		}
 	}
 }
 

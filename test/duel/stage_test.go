@@ -243,7 +243,7 @@ func (s *stage) beginOutage() {
 	if s.endOutage == nil {
 		creates := s.backend.outage
 		creates.Method = "CreateVolume"
-		s.endOutage = s.Driver.Add(creates, memdriver.Fail("DeleteVolume", codes.Unavailable, 0))
+		s.endOutage = s.Driver.Add(creates, memdriver.Rule{Method: "DeleteVolume", Code: codes.Unavailable, Message: outageMessage})
 	}
 }
 
