@@ -27,7 +27,7 @@ const (
 	ReportUnrecorded ReportReason = "unrecorded"
 	// ReportRetained: the PersistentVolume of an orphaned operation stays, because its class says Retain.
 	ReportRetained ReportReason = "retained"
-	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory of another claim.
+	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory or the data of another claim.
 	ReportShared ReportReason = "shared"
 	// ReportKept: a PersistentVolume without a claim is deleted, and its volume is kept.
 	ReportKept ReportReason = "kept"

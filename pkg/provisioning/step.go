@@ -230,8 +230,8 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 	return nil, append(actions, RecordEvent{EventFailed(in.Err)}, Requeue{Delay: delayAfter(in.Err)})
 }
 
-// volumeInUse ends an operation whose name the driver has answered with another claim's volume. So no earlier call can
-// still make one of its own.
+// volumeInUse ends an operation for which the driver has returned another claim's volume. The driver has just one volume
+// under that name, so an earlier call that got no answer cannot have made a second.
 func (m Machine) volumeInUse(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
 	err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
 	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err}, plan, now)

@@ -45,7 +45,8 @@ func TestCreateIsResumedAfterARestart(t *testing.T) {
 	g.deleteClaim("c")
 	g.driver.ClearRules()
 	eventually(t, "the claim is deleted", func() bool { return g.getClaim("c") == nil })
-	before := len(g.driver.Calls("CreateVolume")) // A second event for the claim, as after a new list, ends its backoff.
+	// The first process may have called twice: any event for the claim or its class ends the backoff, also a late one.
+	before := len(g.driver.Calls("CreateVolume"))
 	g.startProcess()
 	g.waitEmpty()
 	calls := g.driver.Calls("CreateVolume")

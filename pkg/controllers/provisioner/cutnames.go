@@ -50,9 +50,9 @@ func (c *Controller) mayBeAnothers(plan *provisioning.Plan, handle string) bool 
 	return c.nameMayCollide(plan) && !strings.Contains(handle, string(plan.Claim.UID))
 }
 
-// keepUnusable is the alternative to deleting a volume that does not fit the request because of cause. Just that is to
-// be expected of another claim's volume. It is kept even without a PersistentVolume: somebody may have retained its
-// data, or the answer to the other claim's call may be on its way.
+// keepUnusable ends the operation without deleting a volume that does not fit the request. cause says how it differs.
+// Another claim's volume often has the wrong size or content. It is kept even if no PersistentVolume has it: somebody
+// may have retained its data, or the answer to the other claim's call may still be on its way.
 func (c *Controller) keepUnusable(ctx context.Context, p *pass, handle string, cause error) provisioning.Input {
 	orphaned := provisioning.IsOrphaned(p.cached)
 	if holder, _ := c.holderOf(ctx, p, handle); holder != "" { // After an error the volume is kept all the same.
@@ -70,7 +70,8 @@ func (c *Controller) keepUnusable(ctx context.Context, p *pass, handle string, c
 func (c *Controller) refuse(p *pass, holder string, cause error, orphaned bool) provisioning.VolumeInUse {
 	plan := p.operation().Plan
 	err := fmt.Errorf("%w. "+cutNameAdvice, cause, plan.VolumeName())
-	if orphaned || c.hasEarlierName(plan) { // Nothing is to wait for: a living claim gets another name at its next attempt.
+	// A deleted claim is not tried again, and one with an outdated name gets the new name at once. Neither has to wait.
+	if orphaned || c.hasEarlierName(plan) {
 		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, err)}
 	}
 	if holder != "" {
@@ -82,6 +83,7 @@ func (c *Controller) refuse(p *pass, holder string, cause error, orphaned bool) 
 // holderOf returns the PersistentVolume, saved or about to be, with which another claim has the volume; empty for none.
 func (c *Controller) holderOf(ctx context.Context, p *pass, handle string) (string, error) {
 	own := c.states.volumeOf(p.uid)
+	// The rank is zero while the call has not ended. Then every volume that is about to be saved came first.
 	cameFirst := func(other claimVolume) bool { return own.rank == 0 || other.rank < own.rank }
 	if unsaved := c.volumesSharing(provisioning.Volume{Handle: handle}, p.uid, cameFirst); len(unsaved) > 0 {
 		return unsaved[0].Name, nil

@@ -75,7 +75,8 @@ func (w *Work) validate(_ Environment, f *Findings) {
 	f.warnf(w.CloneWorkers == 0, "--cloning-protection-threads=0: the finalizers on sources of clones are never removed")
 }
 
-// MissingWorkers says which work has no workers, "" if all has. The sidecar starts all the same, as external-provisioner does.
+// MissingWorkers returns the warning if claims or PersistentVolumes have no workers, else "". The sidecar starts all the
+// same, as external-provisioner does.
 func (w *Work) MissingWorkers() string {
 	switch noCreates, noDeletes := w.Creating() == 0, w.Deleting() == 0; {
 	case noCreates && noDeletes:
