@@ -134,6 +134,7 @@ func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], worke
 		}
 		workers.Go(func() {
 			defer finish()
+			growStack()
 			l.step(work, process, t, wasWoken)
 		})
 	}
