@@ -69,9 +69,10 @@ type Cache struct {
 	distrusted atomic.Bool                     // the cache was ahead of the API server, and has not listed since
 	watcher    atomic.Pointer[watch.Interface] // the last watch
 	justListed atomic.Bool                     // the next watch continues a list
+	// running is the context of RunWithContext, whose logger gets panics. Informers pass none to their callbacks.
+	running atomic.Pointer[context.Context]
 
 	mu             sync.Mutex
-	logger         klog.Logger
 	lastErr        error     // nil if the watch has never failed
 	logged         time.Time // when a failure was last logged
 	forbiddenSince time.Time // the first 403 since the last successful request; zero for none
@@ -86,6 +87,7 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 		cfg.Trim = dropManagedFields
 	}
 	c := &Cache{name: cfg.Name, list: cfg.List, watch: cfg.Watch, fromWatchCache: cfg.FromWatchCache}
+	c.running.Store(new(context.Background())) //nolint:forbidigo // The cache does not run yet.
 	c.trim = c.guardTrim(cfg.Trim)
 	lw := &cache.ListWatch{ListWithContextFunc: c.listAll, WatchFuncWithContext: c.startWatch}
 	c.SharedIndexInformer = cache.NewSharedIndexInformerWithOptions(
@@ -114,9 +116,7 @@ func newTypedCache[L runtime.Object](client interface {
 
 // RunWithContext watches until ctx ends, and returns soon after. See loop.RunUntil for goroutines that may run longer.
 func (c *Cache) RunWithContext(ctx context.Context) {
-	c.mu.Lock()
-	c.logger = klog.FromContext(ctx)
-	c.mu.Unlock()
+	c.running.Store(&ctx)
 	loop.RunUntil(ctx, c.SharedIndexInformer.RunWithContext)
 }
 
@@ -198,14 +198,8 @@ func advice(resource string, err error) string {
 	return "check that the API server can be reached"
 }
 
-// guard calls f and recovers a panic.
-func (c *Cache) guard(f func()) {
-	c.mu.Lock()
-	logger := c.logger
-	c.mu.Unlock()
-	ctx := klog.NewContext(context.Background(), logger) //nolint:forbidigo // informers pass no context
-	loop.GuardFunc(ctx, c.name, f)
-}
+// guard calls f and recovers a panic. Each watch event passes through it about ten times, so it allocates nothing.
+func (c *Cache) guard(f func()) { loop.GuardFunc(*c.running.Load(), c.name, f) }
 
 // guardTrim recovers panics of trim. After a panic the object is stored as it is then.
 func (c *Cache) guardTrim(trim cache.TransformFunc) cache.TransformFunc {
