@@ -3,6 +3,7 @@ package provisioner
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -86,6 +87,38 @@ func TestVolumeOfADeletedClaimCountsBeforeTheCacheHasIt(t *testing.T) {
 			t.Errorf("the first claim still has the state %T", w.c.states.get(first.UID))
 		}
 	})
+}
+
+// While the watch lags, each deleted claim makes the sidecar read its PersistentVolume. That must not add to an outage.
+func TestReadsForADeletedClaimBackOff(t *testing.T) {
+	for name, readErr := range map[string]error{"reads succeed": nil, "reads fail": errors.New("the API server is overloaded")} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, withTemplate, func(t *testing.T, w *world) {
+				w.driver.answers(cutName(time.Second))
+				first := w.claim("first")
+				w.pass(0)
+				w.remove(first)
+				w.pass(0)
+				w.api.lag(true)
+				w.pass(2 * time.Second)
+				var reads atomic.Int32
+				w.api.failing(func(verb, resource, _ string) error {
+					if verb != "get" || resource != "persistentvolumes" {
+						return nil
+					}
+					reads.Add(1)
+					return readErr
+				})
+				if w.pass(2 * time.Minute); reads.Load() == 0 || reads.Load() > 10 {
+					t.Errorf("%d reads in two minutes, want 1 to 10", reads.Load())
+				}
+				w.api.lag(false)
+				if w.pass(0); w.c.states.get(first.UID) != nil {
+					t.Errorf("the claim still has the state %T when the cache has its PersistentVolume", w.c.states.get(first.UID))
+				}
+			})
+		})
+	}
 }
 
 // tooSmall is cutName for a claim that asks for more than the existing volume has.

@@ -27,6 +27,8 @@ type pass struct {
 
 	secret *corev1.Secret // for the next call; nil for none
 	next   loop.Result    // for the claim's key, from the last step
+	// awaitsPV is set if forgetSaved has kept the state, and has chosen when to look again.
+	awaitsPV bool
 }
 
 func (c *Controller) newPass(uid types.UID) *pass {
@@ -97,7 +99,7 @@ func (c *Controller) lockName(uid types.UID) string {
 func (c *Controller) forgetDeleted(ctx context.Context, p *pass) {
 	c.readClaim(p)
 	switch s, saved := p.state.(provisioning.Saved); {
-	case p.cached != nil, provisioning.Outstanding(p.state):
+	case p.cached != nil, provisioning.Outstanding(p.state), p.awaitsPV:
 	case saved && c.cache.PV(s.PV) == nil: // The state is still needed; see forgetSaved.
 		c.claims.AddAfter(p.uid, recheckAfter)
 	default:

@@ -146,11 +146,18 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 		return
 	}
 	uid := pv.Spec.ClaimRef.UID
-	if now != nil {
-		if _, open := c.states.get(uid).(provisioning.Uncertain); open {
+	claim := c.informers.ClaimByUID(uid)
+	unbound := claim != nil && claim.Spec.VolumeName == ""
+	if now == nil {
+		if unbound && c.settings.Ours(claim) {
 			c.claims.Add(uid)
 		}
-	} else if claim := c.informers.ClaimByUID(uid); claim != nil && claim.Spec.VolumeName == "" && c.settings.Ours(claim) {
+		return
+	}
+	state := c.states.get(uid)
+	_, open := state.(provisioning.Uncertain)
+	_, saved := state.(provisioning.Saved)
+	if awaited := saved && !unbound; open || awaited { // forgetSaved waits for the cache to have it.
 		c.claims.Add(uid)
 	}
 }

@@ -133,12 +133,13 @@ func (c *Controller) forgetSaved(ctx context.Context, p *pass, s provisioning.Sa
 	if c.cache.PV(s.PV) != nil {
 		return c.notNeeded(ctx, p)
 	}
+	p.awaitsPV = true
 	if claim := p.cached; claim != nil && claim.Spec.VolumeName == s.PV && claim.Status.Phase != corev1.ClaimLost {
 		return loop.RequeueAfter(recheckAfter) // The claim shows that it exists, which saves a request.
 	}
 	// It may have come and gone, and then the cache never gets it.
 	if pv, err := c.reader.PV(ctx, s.PV); err != nil || pv != nil {
-		return loop.RequeueAfter(recheckAfter)
+		return loop.Requeue() // onPV ends the backoff if the cache gets it.
 	}
 	return c.notNeeded(ctx, p)
 }
