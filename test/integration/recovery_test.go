@@ -45,15 +45,13 @@ func TestCreateIsResumedAfterARestart(t *testing.T) {
 	g.deleteClaim("c")
 	g.driver.ClearRules()
 	eventually(t, "the claim is deleted", func() bool { return g.getClaim("c") == nil })
-	// The first process may have called twice: any event for the claim or its class ends the backoff, also a late one.
-	before := len(g.driver.Calls("CreateVolume"))
 	g.startProcess()
 	g.waitEmpty()
 	calls := g.driver.Calls("CreateVolume")
-	if len(calls) != before+1 {
-		t.Fatalf("%d CreateVolume calls after the restart, want 1", len(calls)-before)
+	if len(calls) != 2 {
+		t.Fatalf("%d CreateVolume calls, want 2", len(calls))
 	}
-	if diff := cmp.Diff(calls[0].Request, calls[before].Request, protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(calls[0].Request, calls[1].Request, protocmp.Transform()); diff != "" {
 		t.Errorf("requests (-before +after the restart):\n%s", diff)
 	}
 	if got := g.countDeletes(); got != 1 {

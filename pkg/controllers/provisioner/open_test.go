@@ -476,3 +476,23 @@ func TestSpacingOfFinalErrors(t *testing.T) {
 		})
 	}
 }
+
+// The handlers of classes and of claims run independently. So at a start, the event for a class can come after a claim
+// was planned with it.
+func TestLateEventForAClassDoesNotEndTheBackoff(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.driver.answers(always(noAnswer)...)
+		w.claim("c")
+		w.pass(0)
+		w.c.onClass(t.Context(), nil, w.api.Class("fast"))
+		w.pass(0)
+		if calls := len(w.driver.at()); calls != 1 {
+			t.Errorf("%d calls after an event for the version that was planned with, want 1", calls)
+		}
+		w.api.tellAgain("storageclasses//fast")
+		w.pass(0)
+		if calls := len(w.driver.at()); calls != 2 {
+			t.Errorf("%d calls after an event for a later version, want 2", calls)
+		}
+	})
+}

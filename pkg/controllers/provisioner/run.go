@@ -189,6 +189,14 @@ func waitsForClass(s provisioning.State, class *storagev1.StorageClass) bool {
 	}
 	_, blocked := s.(provisioning.Blocked)
 	op, open := provisioning.OperationOf(s)
+	// The cache has a class before its handlers are called, so the event may be for the version that the plan has already.
+	if open && isSameVersion(op.Plan.Class, class) {
+		return false
+	}
 	// An orphaned operation needs its class only to name the secret, and may end if the class has changed.
 	return blocked || open && (op.Progress.OrphanedSince.IsZero() || !op.ReportedAt.IsZero() || op.Plan.ClassChanged(class))
+}
+
+func isSameVersion(a, b *storagev1.StorageClass) bool {
+	return a.UID == b.UID && a.ResourceVersion == b.ResourceVersion
 }

@@ -245,8 +245,7 @@ func (c *Controller) stillBlocked(
 	if class == nil || !time.Now().Before(s.Until) {
 		return false
 	}
-	if class.UID != s.Plan.Class.UID || class.ResourceVersion != s.Plan.Class.ResourceVersion ||
-		!sameRequest(claim, s.Plan.Claim) {
+	if !isSameVersion(class, s.Plan.Class) || !sameRequest(claim, s.Plan.Claim) {
 		return false
 	}
 	// If the driver has returned the volume of another claim, no attribute or secret would change that.
