@@ -91,6 +91,7 @@ func TestVolumeOfADeletedClaimCountsBeforeTheCacheHasIt(t *testing.T) {
 
 // While the watch lags, each deleted claim makes the sidecar read its PersistentVolume. That must not add to an outage.
 func TestReadsForADeletedClaimBackOff(t *testing.T) {
+	t.Parallel()
 	for name, readErr := range map[string]error{"reads succeed": nil, "reads fail": errors.New("the API server is overloaded")} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, withTemplate, func(t *testing.T, w *world) {
