@@ -64,372 +64,118 @@ linters:
     - unused
 
   settings:
-    # A package imports only from the layers below, and within a layer only as drawn in pkg/README.md. Strict: what is
-    # not allowed here is forbidden. Tests may use more.
+    # One rule for each layer of pkg/README.md, from the bottom up; the compiler refuses cycles within a layer. A strict
+    # rule forbids what it does not allow, and a file must pass each rule that matches it. Tests may use more.
+    # No entry of a list may be a prefix of another: depguard would overlook the shorter one.
     depguard:
       rules:
-        leaf-wellknown:
+        leaf:
           list-mode: strict
-          files: ["**/pkg/wellknown/*.go", "!$test"]
-          allow: [k8s.io/api/core/v1$, k8s.io/component-helpers/storage/volume$]
-          deny: [{pkg: $gostd, desc: this package has only strings}]
-        leaf-text:
-          list-mode: strict
-          files: ["**/pkg/text/*.go", "!$test"]
-          allow: [$gostd]
-          deny: &impure
-            - {pkg: net, desc: this package does no I/O}
-            - {pkg: os/exec, desc: this package does no I/O}
-            - {pkg: os/signal, desc: this package does no I/O}
-            - {pkg: path/filepath, desc: this package does no I/O}
-        leaf-backoff:
-          list-mode: strict
-          files: ["**/pkg/internal/backoff/*.go", "!$test"]
-          allow: [$gostd]
-        leaf-apierr:
-          list-mode: strict
-          files: ["**/pkg/internal/apierr/*.go", "!$test"]
-          allow: [$gostd, k8s.io/apimachinery/pkg/api/errors$]
-        leaf-outcome:
-          list-mode: strict
-          files: ["**/pkg/outcome/*.go", "!$test"]
+          files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff}/*.go", "!$test"]
           allow:
             - $gostd
             - google.golang.org/grpc/codes$
             - google.golang.org/grpc/status$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-          deny: *impure
+            - k8s.io/api/core/v1$
+            - k8s.io/apimachinery/pkg/api/errors$
+            - k8s.io/component-helpers/storage/volume$
         pure:
           list-mode: strict
           files:
-            - "**/pkg/topology/*.go"
-            - "**/pkg/secret/*.go"
-            - "**/pkg/source/*.go"
-            - "**/pkg/internal/directory/*.go"
+            - "**/pkg/{provisioning,secret,source,topology,volume}/*.go"
+            - "**/pkg/internal/{deletions,directory,guard}/*.go"
             - "!$test"
-          allow: &pure
-            - $gostd
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - google.golang.org/grpc/codes$
-            - google.golang.org/grpc/status$
-            - google.golang.org/protobuf/
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/component-helpers/
-            - k8s.io/utils/ptr$
-            - github.com/kubernetes-csi/external-snapshotter/client/v8/apis/
-            - sigs.k8s.io/gateway-api/apis/
-            - github.com/cespare/xxhash/v2$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-          deny: &impureWithContext
-            - {pkg: context, desc: a pure package gets values and never waits}
-            - {pkg: net, desc: this package does no I/O}
-            - {pkg: os/exec, desc: this package does no I/O}
-            - {pkg: os/signal, desc: this package does no I/O}
-            - {pkg: path/filepath, desc: this package does no I/O}
-        pure-volume:
-          list-mode: strict
-          files: ["**/pkg/volume/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/cespare/xxhash/v2$
             - github.com/container-storage-interface/spec/lib/go/csi$
             - github.com/kubernetes-csi/csi-lib-utils/accessmodes$
+            - github.com/kubernetes-csi/external-snapshotter/client/v8/apis/
             - google.golang.org/grpc/codes$
             - google.golang.org/grpc/status$
             - google.golang.org/protobuf/
             - k8s.io/api/
             - k8s.io/apimachinery/pkg/
             - k8s.io/component-helpers/
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/secret$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
-            - github.com/csi-sidecars/external-provisioner/pkg/topology$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-          deny: *impureWithContext
-        pure-provisioning:
-          list-mode: strict
-          files: ["**/pkg/provisioning/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - github.com/kubernetes-csi/external-snapshotter/client/v8/apis/
-            - google.golang.org/grpc/codes$
-            - google.golang.org/protobuf/proto$
-            - k8s.io/utils/ptr$
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
             - k8s.io/klog/v2$ # names of objects
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
+            - k8s.io/utils/ptr$
+            - sigs.k8s.io/gateway-api/apis/
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/secret$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
-            - github.com/csi-sidecars/external-provisioner/pkg/topology$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-          deny: *impureWithContext
-        pure-guard:
-          list-mode: strict
-          files: ["**/pkg/internal/guard/*.go", "**/pkg/internal/deletions/*.go", "!$test"]
-          allow:
-            - $gostd
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
             - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
+            - github.com/csi-sidecars/external-provisioner/pkg/secret$
+            - github.com/csi-sidecars/external-provisioner/pkg/source$
+            - github.com/csi-sidecars/external-provisioner/pkg/topology$
             - github.com/csi-sidecars/external-provisioner/pkg/volume$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-          deny: *impureWithContext
-        # The deciding files of a controller keep to the rules of pure packages.
-        controllers-pure-files:
-          list-mode: lax
-          files:
-            - "**/pkg/controllers/*/plan.go"
-            - "**/pkg/controllers/*/checks.go"
-            - "**/pkg/controllers/capacity/state.go"
-            - "**/pkg/nodedeployment/topology.go"
-            - "**/pkg/nodedeployment/contention.go"
-            - "**/pkg/nodedeployment/order.go"
-          deny:
-            - {pkg: context, desc: this file decides; other files read and write}
-            - {pkg: k8s.io/client-go, desc: this file decides; other files read and write}
-            - {pkg: k8s.io/klog/v2, desc: this file decides and returns notes; the controller logs them}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster, desc: this file decides; other files read and write}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/loop, desc: this file decides; the controller returns the result}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/trace, desc: this file decides; the controller begins and ends spans}
-        engine-loop:
+        engine:
           list-mode: strict
-          files: ["**/pkg/loop/*.go", "!$test"]
+          files: ["**/pkg/{features,loop,readbatch,internal/jitter}/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/prometheus/client_golang/prometheus$
             - google.golang.org/grpc/codes$
             - google.golang.org/grpc/status$
             - k8s.io/client-go/util/workqueue$
+            - k8s.io/component-base/featuregate$
             - k8s.io/klog/v2$
             - k8s.io/utils/clock$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/jitter$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
-        engine-readbatch:
+        # The half of the edge that speaks gRPC. It has no client of the API server.
+        edge-grpc:
           list-mode: strict
-          files: ["**/pkg/readbatch/*.go", "!$test"]
-          allow: [$gostd]
-        engine-features:
-          list-mode: strict
-          files: ["**/pkg/features/*.go", "!$test"]
-          allow: [$gostd, k8s.io/component-base/featuregate$, k8s.io/klog/v2$]
-        edge-driver:
-          list-mode: strict
-          files: ["**/pkg/driver/*.go", "!$test"]
+          files: ["**/pkg/{driver,trace}/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/container-storage-interface/spec/lib/go/csi$
+            - github.com/go-logr/logr$
             - github.com/kubernetes-csi/csi-lib-utils/
             - github.com/prometheus/client_golang/prometheus$
+            - go.opentelemetry.io/otel
             - golang.org/x/time/rate$
-            - google.golang.org/grpc
-            - google.golang.org/protobuf/
+            - google.golang.org/
             - k8s.io/apimachinery/pkg/util/sets$
             - k8s.io/component-base/metrics$
             - k8s.io/klog/v2$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        edge-cluster:
-          list-mode: strict
-          files: ["**/pkg/cluster/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/go-logr/logr$
-            - github.com/prometheus/client_golang/prometheus$
-            - k8s.io/
-            - github.com/kubernetes-csi/external-snapshotter/client/v8/
-            - sigs.k8s.io/gateway-api/
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
-            - github.com/csi-sidecars/external-provisioner/pkg/events$
-            - github.com/csi-sidecars/external-provisioner/pkg/loop$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/readbatch$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        edge-operations:
+        # This rule also holds for a new package, until another rule names it.
+        edge:
           list-mode: strict
-          files: ["**/pkg/operations/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - github.com/prometheus/client_golang/prometheus$
-            - golang.org/x/sync/errgroup$
-            - google.golang.org/protobuf/
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/client-go/kubernetes/typed/coordination/v1$
-            - k8s.io/client-go/metadata$
-            - k8s.io/client-go/util/flowcontrol$
-            - k8s.io/client-go/util/workqueue$
-            - k8s.io/klog/v2$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
-            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/nodesweep$
-            - github.com/csi-sidecars/external-provisioner/pkg/loop$
-            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        # The deciding files of this package do no I/O.
-        operations-pure-files:
-          list-mode: lax
-          files: ["**/pkg/operations/classify.go", "**/pkg/operations/codec.go", "**/pkg/operations/content.go", "**/pkg/operations/names.go", "**/pkg/operations/operation.go", "**/pkg/operations/slot.go"]
-          deny:
-            - {pkg: context, desc: this file decides; other files read and write}
-            - {pkg: k8s.io/client-go, desc: this file decides; other files read and write}
-            - {pkg: k8s.io/klog/v2, desc: this file decides; its caller logs}
-        edge-segments:
-          list-mode: strict
-          files: ["**/pkg/segments/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - golang.org/x/sync/singleflight$
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/client-go/
-            - k8s.io/klog/v2$
-            - github.com/csi-sidecars/external-provisioner/pkg/loop$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/topology$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        # The one package that uses OpenTelemetry.
-        edge-trace:
-          list-mode: strict
-          files: ["**/pkg/trace/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/go-logr/logr$
-            - go.opentelemetry.io/otel$
-            - go.opentelemetry.io/otel/attribute$
-            - go.opentelemetry.io/otel/codes$
-            - go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc$
-            - go.opentelemetry.io/otel/propagation$
-            - go.opentelemetry.io/otel/sdk/
-            - go.opentelemetry.io/otel/semconv/
-            - go.opentelemetry.io/otel/trace$
-            - google.golang.org/genproto/googleapis/rpc/code$
-            - google.golang.org/grpc
-            - google.golang.org/protobuf/
-            - k8s.io/klog/v2$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/text$
-        locate:
-          list-mode: strict
-          files: ["**/pkg/internal/diagnose/locate/*.go", "!$test"]
-          allow:
-            - $gostd
-            - k8s.io/
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
-            - github.com/csi-sidecars/external-provisioner/pkg/election$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/options$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/workload$
-            - github.com/csi-sidecars/external-provisioner/pkg/lookup$
-            - github.com/csi-sidecars/external-provisioner/pkg/operations$
-            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        waits:
-          list-mode: strict
-          files: ["**/pkg/internal/diagnose/waits/*.go", "!$test"]
-          allow:
-            - $gostd
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/component-helpers/
-            - k8s.io/utils/ptr$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/workload$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
-            - github.com/csi-sidecars/external-provisioner/pkg/operations$
-            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-          deny: *impureWithContext
-        workload:
-          list-mode: strict
-          files: ["**/pkg/internal/workload/*.go", "!$test"]
-          allow:
-            - $gostd
-            - k8s.io/
-            - github.com/csi-sidecars/external-provisioner/pkg/election$ # names of leases and their holders
-        edge-nodesweep:
-          list-mode: strict
-          files: ["**/pkg/internal/nodesweep/*.go", "!$test"]
-          allow:
-            - $gostd
-            - k8s.io/
-            - github.com/csi-sidecars/external-provisioner/pkg/loop$
-        edge-protection:
-          list-mode: strict
-          files: ["**/pkg/internal/protection/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/kubernetes-csi/external-snapshotter/client/v8/
-            - k8s.io/
-            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        edge-series:
-          list-mode: strict
-          files: ["**/pkg/series/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/prometheus/client_golang/prometheus$
-            - k8s.io/apimachinery/pkg/types$
-            - github.com/csi-sidecars/external-provisioner/pkg/text$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        # What is read and written on behalf of the controllers of volumes.
-        edge-volumes:
-          list-mode: strict
-          files: ["**/pkg/events/*.go", "**/pkg/lookup/*.go", "**/pkg/internal/causes/*.go", "**/pkg/nodedeployment/*.go", "!$test"]
+          files:
+            - "**/pkg/**/*.go"
+            - "!**/pkg/{app,audit,controllers,driver,election,explain,preflight,process,trace}/**"
+            - "!**/pkg/internal/{caches,diagnose,options,query,workload}/**"
+            - "!$test"
           allow:
             - $gostd
             - github.com/cespare/xxhash/v2$
             - github.com/container-storage-interface/spec/lib/go/csi$
+            - github.com/go-logr/logr$
+            - github.com/kubernetes-csi/csi-lib-utils/accessmodes$
             - github.com/kubernetes-csi/external-snapshotter/client/v8/
-            - golang.org/x/sync/singleflight$
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/client-go/
-            - k8s.io/component-helpers/storage/ephemeral$
-            - k8s.io/component-helpers/storage/volume$
-            - k8s.io/klog/v2$
-            - k8s.io/utils/ptr$
+            - github.com/prometheus/client_golang/prometheus$
+            - golang.org/x/sync/
+            - google.golang.org/grpc/codes$
+            - google.golang.org/grpc/status$
+            - google.golang.org/protobuf/
+            - k8s.io/
             - sigs.k8s.io/gateway-api/
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
-            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
-            - github.com/csi-sidecars/external-provisioner/pkg/events$
-            - github.com/csi-sidecars/external-provisioner/pkg/lookup$
-            - github.com/csi-sidecars/external-provisioner/pkg/loop$
-            - github.com/csi-sidecars/external-provisioner/pkg/nodedeployment$
-            - github.com/csi-sidecars/external-provisioner/pkg/operations$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
-            - github.com/csi-sidecars/external-provisioner/pkg/text$
-            - github.com/csi-sidecars/external-provisioner/pkg/topology$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        # No controller knows another, and none knows driver or segments: they declare what they need.
+            - github.com/csi-sidecars/external-provisioner/pkg/
+          deny:
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: only package app connects the driver}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/election, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/workload, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/process, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/segments, desc: declare an interface for what you need}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/trace, desc: the controllers begin and end spans}
         controllers:
           list-mode: strict
           files: ["**/pkg/controllers/**/*.go", "!$test"]
@@ -442,77 +188,35 @@ linters:
             - google.golang.org/grpc/codes$
             - google.golang.org/grpc/status$
             - google.golang.org/protobuf/
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/client-go/
-            - k8s.io/component-base/metrics
-            - k8s.io/component-helpers/
-            - k8s.io/klog/v2$
-            - k8s.io/utils/
+            - k8s.io/
             - sigs.k8s.io/gateway-api/
             - sigs.k8s.io/sig-storage-lib-external-provisioner/v13/
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/deletions$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
-            - github.com/csi-sidecars/external-provisioner/pkg/cluster$
-            - github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$
-            - github.com/csi-sidecars/external-provisioner/pkg/events$
-            - github.com/csi-sidecars/external-provisioner/pkg/features$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/causes$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/nodesweep$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/protection$
-            - github.com/csi-sidecars/external-provisioner/pkg/lookup$
-            - github.com/csi-sidecars/external-provisioner/pkg/loop$
-            - github.com/csi-sidecars/external-provisioner/pkg/operations$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
-            - github.com/csi-sidecars/external-provisioner/pkg/secret$
-            - github.com/csi-sidecars/external-provisioner/pkg/series$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
-            - github.com/csi-sidecars/external-provisioner/pkg/text$
-            - github.com/csi-sidecars/external-provisioner/pkg/topology$
-            - github.com/csi-sidecars/external-provisioner/pkg/trace$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        election:
-          list-mode: strict
-          files: ["**/pkg/election/*.go", "!$test"]
-          allow:
-            - $gostd
-            - golang.org/x/time/rate$
-            - k8s.io/
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
-            - github.com/csi-sidecars/external-provisioner/pkg/loop$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+            - github.com/csi-sidecars/external-provisioner/pkg/
+          deny:
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: declare an interface for what you need}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/election, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/workload, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/nodedeployment, desc: declare an interface for what you need}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/process, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/segments, desc: declare an interface for what you need}
         process:
           list-mode: strict
-          files: ["**/pkg/process/*.go", "!$test"]
+          files: ["**/pkg/{election,process,internal/workload}/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/prometheus/client_golang/prometheus
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/client-go/
-            - k8s.io/component-base/
-            - k8s.io/klog/v2$
-            - k8s.io/utils/
+            - golang.org/x/time/rate$
+            - k8s.io/
             - github.com/csi-sidecars/external-provisioner/pkg/election$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
             - github.com/csi-sidecars/external-provisioner/pkg/loop$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
-        # The commands, and what they share with the sidecar, may use everything below the controllers.
+            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         commands:
           list-mode: strict
           files:
-            - "**/pkg/explain/*.go"
-            - "**/pkg/audit/*.go"
-            - "**/pkg/preflight/*.go"
-            - "**/pkg/internal/diagnose/inflight/*.go"
-            - "**/pkg/internal/diagnose/status/*.go"
-            - "**/pkg/internal/query/*.go"
-            - "**/pkg/internal/caches/*.go"
-            - "**/pkg/internal/options/*.go"
+            - "**/pkg/{audit,explain,preflight}/**"
+            - "**/pkg/internal/{caches,diagnose,options,query}/**"
             - "!$test"
           allow:
             - $gostd
@@ -524,12 +228,61 @@ linters:
             - sigs.k8s.io/yaml$
             - github.com/csi-sidecars/external-provisioner/deploy$
             - github.com/csi-sidecars/external-provisioner/pkg/
-          deny:
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}]
         main:
           list-mode: strict
           files: ["**/cmd/**/*.go", "!**/test/**/*.go", "!$test"]
           allow: [$gostd, github.com/csi-sidecars/external-provisioner/pkg/app$]
+
+        # The remaining rules cut across the layers.
+        below-commands:
+          list-mode: lax
+          files:
+            - "**/pkg/**/*.go"
+            - "!**/pkg/{app,audit,explain,preflight}/**"
+            - "!**/pkg/internal/{caches,diagnose,options,query}/**"
+            - "!$test"
+          allow: [github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$]
+          deny:
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/app, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/audit, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/explain, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/caches, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/options, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/query, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/preflight, desc: a higher layer}
+        no-io:
+          list-mode: lax
+          files:
+            - "**/pkg/{outcome,provisioning,secret,source,text,topology,volume,wellknown}/*.go"
+            - "**/pkg/internal/{deletions,diagnose/waits,directory,guard}/*.go"
+            - "!$test"
+          deny:
+            - {pkg: context, desc: this package gets values and never waits}
+            - {pkg: k8s.io/client-go, desc: this package does no I/O}
+            - {pkg: net, desc: this package does no I/O}
+            - {pkg: os/exec, desc: this package does no I/O}
+            - {pkg: os/signal, desc: this package does no I/O}
+            - {pkg: path/filepath, desc: this package does no I/O}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster, desc: this package does no I/O}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: this package does no I/O}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/lookup, desc: this package does no I/O}
+        deciding-files:
+          list-mode: lax
+          files:
+            - "**/pkg/controllers/*/{checks,plan}.go"
+            - "**/pkg/controllers/capacity/state.go"
+            - "**/pkg/nodedeployment/{contention,order,topology}.go"
+            - "**/pkg/operations/{classify,codec,content,names,operation,slot}.go"
+          deny:
+            - {pkg: context, desc: this file decides; other files read and write}
+            - {pkg: k8s.io/client-go, desc: this file decides; other files read and write}
+            - {pkg: k8s.io/klog/v2, desc: this file decides; its caller logs}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster, desc: this file decides; other files read and write}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/loop, desc: this file decides; the controller returns the result}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/trace, desc: this file decides; the controller begins and ends spans}
         product:
           list-mode: lax
           files: ["**/pkg/**/*.go", "**/cmd/**/*.go", "!**/test/**/*.go", "!$test"]
