@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
-baseline=96d312abbd7995bfc5d9889f11ae64ef2574719b
+baseline=03a1775ce465260694e1a44ffd984f4942a416d4
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"
