@@ -58,6 +58,7 @@ func (s *controller) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest)
 		if _, _, err := s.sourceOf(r); err != nil && cfg.Habits.SourceFirst {
 			return nil, err
 		}
+		existed := s.volumeFor(cfg.Habits, r) != nil
 		volume, err := s.findOrCreate(cfg, r)
 		if err == nil && cfg.Habits.CopyAtEachCall {
 			err = content{cfg.Dir}.copyAgain(volume)
@@ -65,7 +66,11 @@ func (s *controller) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest)
 		if err != nil {
 			return nil, err
 		}
-		return &csi.CreateVolumeResponse{Volume: volume.toCSI()}, nil
+		answer := volume.toCSI()
+		if existed && cfg.Habits.SourceOnlyWhenNew {
+			answer.ContentSource = nil
+		}
+		return &csi.CreateVolumeResponse{Volume: answer}, nil
 	})
 }
 

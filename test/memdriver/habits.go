@@ -66,6 +66,8 @@ type Habits struct {
 	CopyBesideSource bool
 	// SourceFirst answers NotFound if the source is gone, even if the copy exists.
 	SourceFirst bool
+	// SourceOnlyWhenNew omits the content source from the answer if the volume existed already.
+	SourceOnlyWhenNew bool
 	// CopyAtEachCall copies the files of the source over those of the volume at each CreateVolume, also if the volume or
 	// its directory exists. It needs Config.Dir.
 	CopyAtEachCall bool

@@ -88,6 +88,7 @@ func addHabitFlags(flags *pflag.FlagSet, h *memdriver.Habits) {
 	flags.BoolVar(&h.NamesPerSegment, "names-per-segment", false, "make a second volume if a name is repeated with another preferred segment")
 	flags.BoolVar(&h.CopyBesideSource, "copy-beside-source", false, "put a clone or restored snapshot into the segment of its source")
 	flags.BoolVar(&h.SourceFirst, "source-first", false, "answer NotFound if the source is gone, even if the copy exists")
+	flags.BoolVar(&h.SourceOnlyWhenNew, "source-only-when-new", false, "omit the content source from the answer if the volume existed already")
 	flags.BoolVar(&h.CopyAtEachCall, "copy-at-each-call", false, "copy the source over the volume's files at each CreateVolume; needs --dir")
 	flags.StringVar(&h.DirectoryParameter, "directory-parameter", "", "parameter that names the directory of a volume, such as ${pvc.metadata.name}; volumes can share one")
 	flags.BoolVar(&h.DirectoryAttributes, "directory-attributes", false, "return the parameters as attributes, with the directory filled in")
