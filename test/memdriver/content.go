@@ -20,6 +20,15 @@ func (c content) volume(id string) string   { return filepath.Join(c.dir, "volum
 func (c content) archived(id string) string { return filepath.Join(c.dir, "archives", Place(id)) }
 func (c content) snapshot(id string) string { return filepath.Join(c.dir, "snapshots", id) }
 
+// has reports whether the place of the volume has content.
+func (c content) has(id string) bool {
+	if c.dir == "" {
+		return false
+	}
+	_, err := os.Stat(c.volume(id))
+	return err == nil
+}
+
 // create creates the content of a new volume: empty, or a copy of its source.
 func (c content) create(v *Volume) error {
 	if c.dir == "" {

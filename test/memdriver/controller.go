@@ -3,6 +3,7 @@ package memdriver
 import (
 	"context"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -106,7 +107,7 @@ func (s *store) create(cfg Config, r *csi.CreateVolumeRequest) (*Volume, error) 
 	}
 	id, inDirectory := cfg.Habits.directoryID(r)
 	if !inDirectory {
-		id = s.nextID("vol")
+		id = path.Join(filledIn(r, cfg.Habits.ParentParameter), s.nextID("vol"))
 	}
 	volume := &Volume{
 		ID: id, Name: r.GetName(), SizeBytes: bytes, Created: time.Now(), Segment: segment,
@@ -114,7 +115,8 @@ func (s *store) create(cfg Config, r *csi.CreateVolumeRequest) (*Volume, error) 
 		Parameters: r.GetParameters(), Mutable: maps.Clone(r.GetMutableParameters()),
 		Attributes: cfg.Habits.attributesOf(r), Published: map[string]bool{},
 	}
-	if len(s.volumesAt(id)) == 0 {
+	leftBehind := cfg.Habits.DeleteKeepsDirectory && content{cfg.Dir}.has(id)
+	if len(s.volumesAt(id)) == 0 && !leftBehind {
 		if err := (content{cfg.Dir}).create(volume); err != nil {
 			return nil, err
 		}

@@ -1,9 +1,12 @@
 package memdriver
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"net/url"
+	"path"
 	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -11,37 +14,57 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// The ID of a volume in a named directory tells where its data is, because DeleteVolume gets nothing else.
 const (
-	// directoryMark starts the ID of a volume in a named directory: share#<directory>#<name>.
-	directoryMark = "share#"
-	// accessPointMark starts such an ID with Habits.HandleHidesDirectory. Digests of the directory and of the name follow.
-	accessPointMark = "fs-0001::fsap-"
+	// directoryMark starts share#<directory>#<name>. archiveMark follows if the volume has Habits.ArchiveParameter.
+	directoryMark, archiveMark = "share#", "#archive"
+	// accountMark starts the ID with Habits.HandleNamesAccount.
+	accountMark = "group#"
+	// accessPointMark follows the file system with Habits.HandleHidesDirectory, and precedes the digests of the directory
+	// and of the name.
+	accessPointMark = "::fsap-"
 	// digestLength is the number of characters of each digest.
 	digestLength = 12
 )
 
-// directoryOf returns the directory that the parameters name, or an empty string.
-func (h Habits) directoryOf(parameters map[string]string) string {
+// The parameters that --extra-create-metadata adds.
+const (
+	reservedPrefix = "csi.storage.k8s.io/"
+	claimNamespace = reservedPrefix + "pvc/namespace"
+	claimName      = reservedPrefix + "pvc/name"
+	pvName         = reservedPrefix + "pv/name"
+)
+
+// filledIn returns a parameter of the request with its placeholders filled in, or an empty string.
+func filledIn(request *csi.CreateVolumeRequest, key string) string {
+	parameters := request.GetParameters()
 	return strings.NewReplacer(
-		"${pvc.metadata.namespace}", parameters["csi.storage.k8s.io/pvc/namespace"],
-		"${pvc.metadata.name}", parameters["csi.storage.k8s.io/pvc/name"],
-		"${pv.metadata.name}", parameters["csi.storage.k8s.io/pv/name"],
-		"${.PVC.namespace}", parameters["csi.storage.k8s.io/pvc/namespace"],
-		"${.PVC.name}", parameters["csi.storage.k8s.io/pvc/name"],
-		"${.PV.name}", parameters["csi.storage.k8s.io/pv/name"],
-	).Replace(parameters[h.DirectoryParameter])
+		"${pvc.metadata.namespace}", parameters[claimNamespace], "${.PVC.namespace}", parameters[claimNamespace],
+		"${pvc.metadata.name}", parameters[claimName], "${.PVC.name}", parameters[claimName],
+		"${pv.metadata.name}", parameters[pvName], "${.PV.name}", parameters[pvName],
+	).Replace(parameters[key])
 }
 
 // directoryID returns the ID of the requested volume if the request names its directory.
 func (h Habits) directoryID(request *csi.CreateVolumeRequest) (string, bool) {
-	directory := h.directoryOf(request.GetParameters())
+	name, parameters := request.GetName(), request.GetParameters()
+	directory := filledIn(request, h.DirectoryParameter)
 	switch {
 	case directory == "":
 		return "", false
+	case h.HandleNamesAccount:
+		account := cmp.Or(parameters["storageAccount"], "chosen")
+		return accountMark + strings.Join([]string{account, directory, "", name, parameters[claimNamespace]}, "#"), true
 	case h.HandleHidesDirectory:
-		return accessPointMark + digest(directory) + digest(request.GetName()), true
+		if parameters["ensureUniqueDirectory"] != "false" {
+			directory += "-" + name
+		}
+		fileSystem := cmp.Or(parameters["fileSystemId"], "fs-0001")
+		return fileSystem + accessPointMark + digest(path.Join(fileSystem, parameters["basePath"], directory)) + digest(name), true
+	case parameters[h.ArchiveParameter] == "archive":
+		return directoryMark + directory + "#" + name + archiveMark, true
 	}
-	return directoryMark + directory + "#" + request.GetName(), true
+	return directoryMark + directory + "#" + name, true
 }
 
 func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text)))[:digestLength] }
@@ -49,16 +72,17 @@ func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(
 // attributesOf returns the attributes of the requested volume, except its name.
 func (h Habits) attributesOf(request *csi.CreateVolumeRequest) map[string]string {
 	if !h.DirectoryAttributes {
-		return nil
+		return h.CommonAttributes
 	}
 	attributes := map[string]string{}
+	maps.Copy(attributes, h.CommonAttributes)
 	for key, value := range request.GetParameters() {
-		if !strings.HasPrefix(key, "csi.storage.k8s.io/") {
+		switch {
+		case key == h.DirectoryParameter, key == h.ParentParameter:
+			attributes[key] = filledIn(request, key)
+		case !strings.HasPrefix(key, reservedPrefix):
 			attributes[key] = value
 		}
-	}
-	if directory := h.directoryOf(request.GetParameters()); directory != "" {
-		attributes[h.DirectoryParameter] = directory
 	}
 	return attributes
 }
@@ -66,13 +90,16 @@ func (h Habits) attributesOf(request *csi.CreateVolumeRequest) map[string]string
 // Place returns a file name for where the data of a volume is. Volumes have the same place only with
 // Habits.DirectoryParameter.
 func Place(id string) string {
-	if digests, hidden := strings.CutPrefix(id, accessPointMark); hidden && len(digests) > digestLength {
+	if _, digests, hidden := strings.Cut(id, accessPointMark); hidden && len(digests) > digestLength {
 		return "directory-" + digests[:digestLength]
 	}
-	if !strings.HasPrefix(id, directoryMark) {
-		return id
+	switch fields := strings.Split(id, "#"); {
+	case strings.HasPrefix(id, directoryMark):
+		id = strings.Join(fields[:2], "#")
+	case strings.HasPrefix(id, accountMark) && len(fields) > 3:
+		id = strings.Join(fields[:3], "#")
 	}
-	return url.PathEscape(id[:strings.LastIndex(id, "#")])
+	return url.PathEscape(id)
 }
 
 // volumesAt returns the IDs of the volumes in the place of this one, which need not exist.
@@ -89,11 +116,15 @@ func (s *store) volumesAt(id string) []string {
 
 // erase removes the data in the place of the volume, and with it all volumes that are there.
 func (s *store) erase(cfg Config, id string) error {
+	if cfg.Habits.DeleteKeepsDirectory {
+		delete(s.volumes, id)
+		return nil
+	}
 	at, erased := content{cfg.Dir}, s.volumesAt(id)
 	if len(erased) == 0 && cfg.Habits.SecondDeleteFails {
 		return status.Errorf(codes.Internal, "the directory of volume %q does not exist", id)
 	}
-	if cfg.Habits.ArchiveOnDelete {
+	if cfg.Habits.ArchiveOnDelete || strings.HasSuffix(id, archiveMark) {
 		if err := at.archive(id); err != nil {
 			return err
 		}

@@ -75,18 +75,34 @@ type Habits struct {
 	// DirectoryParameter is the key of a parameter that names the directory of a volume. In its value,
 	// ${pvc.metadata.namespace}, ${pvc.metadata.name} and ${pv.metadata.name} stand for what --extra-create-metadata
 	// sends, and so do ${.PVC.namespace}, ${.PVC.name} and ${.PV.name}. The ID has the directory and the volume's name.
-	// DeleteVolume erases all volumes in the directory of the ID.
+	// DeleteVolume erases all volumes in the directory of the ID. The parameters server and source play no part, so two
+	// values of them are two names of one server.
 	DirectoryParameter string
 	// DirectoryAttributes returns the parameters, such as server and share, as attributes of the volume. That of
 	// DirectoryParameter has its placeholders filled in.
 	DirectoryAttributes bool
-	// HandleHidesDirectory gives a volume in a directory an ID that tells neither that nor its name: fs-0001::fsap-<digits>.
+	// HandleNamesAccount makes the directory a share of the account in the parameter storageAccount, or of one that the
+	// driver chooses. The ID is group#<account>#<share>##<name>#<namespace>.
+	HandleNamesAccount bool
+	// HandleHidesDirectory makes a volume an access point, whose ID tells neither its directory nor its name:
+	// <fileSystemId>::fsap-<digits>. The directory lies below the parameter basePath, and gets a suffix of its own unless
+	// the parameter ensureUniqueDirectory is "false".
 	HandleHidesDirectory bool
+	// DeleteKeepsDirectory makes DeleteVolume remove only its own volume, and no file.
+	DeleteKeepsDirectory bool
 	// SecondDeleteFails answers Internal to DeleteVolume if the directory is gone.
 	SecondDeleteFails bool
 	// ArchiveOnDelete keeps a deleted directory as an archive, which the next DeleteVolume of that directory removes first.
 	// It needs Config.Dir.
 	ArchiveOnDelete bool
+	// ArchiveParameter is the key of a parameter whose value "archive" does that only for the volumes that have it.
+	ArchiveParameter string
+
+	// ParentParameter is the key of a parameter that names what a volume lies in, such as a pool or a parent directory. The
+	// ID begins with its value, with the placeholders of DirectoryParameter filled in. Such volumes share nothing.
+	ParentParameter string
+	// CommonAttributes are attributes that all volumes have, such as one server. Such volumes share nothing.
+	CommonAttributes map[string]string
 
 	// AlwaysTopology announces VOLUME_ACCESSIBILITY_CONSTRAINTS also without Config.Topology, when volumes have none.
 	AlwaysTopology bool

@@ -19,13 +19,23 @@ type share struct {
 	*memdriver.Driver
 	t      *testing.T
 	client csi.ControllerClient
+	// parameters are added to those of each request.
+	parameters map[string]string
+}
+
+// with returns the share for requests with one more parameter.
+func (s share) with(key, value string) share {
+	parameters := map[string]string{key: value}
+	maps.Copy(parameters, s.parameters)
+	s.parameters = parameters
+	return s
 }
 
 func serveShare(t *testing.T, habits memdriver.Habits) share {
 	t.Helper()
 	habits.DirectoryParameter = "subDir"
 	driver, client, _ := serve(t, memdriver.Config{Dir: t.TempDir(), Habits: habits})
-	return share{driver, t, client}
+	return share{Driver: driver, t: t, client: client}
 }
 
 // create asks for a volume in the directory of the claim, as a clone of source unless that is empty.
@@ -33,6 +43,7 @@ func (s share) create(name, claim, source string) *csi.Volume {
 	s.t.Helper()
 	r := request(name)
 	r.Parameters = map[string]string{"server": "nas", "subDir": "of-${pvc.metadata.name}", "csi.storage.k8s.io/pvc/name": claim}
+	maps.Copy(r.Parameters, s.parameters)
 	if source != "" {
 		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Volume{
 			Volume: &csi.VolumeContentSource_VolumeSource{VolumeId: source},
@@ -76,7 +87,7 @@ func TestAttributesNameTheDirectory(t *testing.T) {
 
 func TestHandleHidesTheDirectory(t *testing.T) {
 	t.Parallel()
-	s := serveShare(t, memdriver.Habits{HandleHidesDirectory: true})
+	s := serveShare(t, memdriver.Habits{HandleHidesDirectory: true}).with("ensureUniqueDirectory", "false")
 	old, namesake, other := s.create("old", "data", "").GetVolumeId(), s.create("new", "data", "").GetVolumeId(), s.create("other", "logs", "").GetVolumeId()
 	if old == namesake || strings.Contains(old, "data") || !strings.Contains(old, "::fsap-") {
 		t.Errorf("IDs %s and %s, want two access points that do not tell the directory", old, namesake)
@@ -86,6 +97,84 @@ func TestHandleHidesTheDirectory(t *testing.T) {
 	s.delete(old, codes.OK)
 	s.wantFiles(s.Files, namesake, nil)
 	s.wantFiles(s.Files, other, map[string]string{})
+}
+
+func TestWhichVolumesShareTheirFiles(t *testing.T) {
+	t.Parallel()
+	type parameters = map[string]string
+	accounts, accessPoints := memdriver.Habits{HandleNamesAccount: true}, memdriver.Habits{HandleHidesDirectory: true}
+	reused := parameters{"ensureUniqueDirectory": "false"}
+	for name, tc := range map[string]struct {
+		habits memdriver.Habits
+		// Both volumes have the parameters in both, and the second one also those in second.
+		both, second parameters
+		firstID      string
+		shared       bool
+	}{
+		"a server under a new name": {memdriver.Habits{}, nil, parameters{"server": "new"}, "share#of-data#first", true},
+		"one share of an account":   {accounts, parameters{"csi.storage.k8s.io/pvc/namespace": "ns"}, nil, "group#chosen#of-data##first#ns", true},
+		"another account":           {accounts, nil, parameters{"storageAccount": "other"}, "group#chosen#", false},
+		"reused access points":      {accessPoints, reused, nil, "fs-0001::fsap-", true},
+		"unique access points":      {accessPoints, parameters{"fileSystemId": "fs-7"}, nil, "fs-7::fsap-", false},
+		"another base path":         {accessPoints, reused, parameters{"basePath": "/other"}, "fs-0001::fsap-", false},
+		"another file system":       {accessPoints, reused, parameters{"fileSystemId": "fs-7"}, "fs-0001::fsap-", false},
+		"one parent": {
+			memdriver.Habits{ParentParameter: "pool"}, parameters{"subDir": "", "pool": "pools/${pvc.metadata.name}"}, nil, "pools/data/vol-", false,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := serveShare(t, tc.habits)
+			s.parameters = tc.both
+			first := s.create("first", "data", "").GetVolumeId()
+			if !strings.HasPrefix(first, tc.firstID) {
+				t.Errorf("ID %s, want one that begins with %s", first, tc.firstID)
+			}
+			for key, value := range tc.second {
+				s = s.with(key, value)
+			}
+			second := s.create("second", "data", "").GetVolumeId()
+			s.write(second, "file", "text")
+			s.delete(first, codes.OK)
+			if tc.shared {
+				s.wantFiles(s.Files, second, nil)
+			} else {
+				s.wantFiles(s.Files, second, map[string]string{"file": "text"})
+			}
+		})
+	}
+}
+
+func TestCommonAttributes(t *testing.T) {
+	t.Parallel()
+	volume := serveShare(t, memdriver.Habits{CommonAttributes: map[string]string{"share": "true"}}).create("v", "data", "")
+	if want := map[string]string{"name": "v", "share": "true"}; !maps.Equal(volume.GetVolumeContext(), want) {
+		t.Errorf("attributes %v, want %v", volume.GetVolumeContext(), want)
+	}
+}
+
+func TestDeleteKeepsTheDirectoryForTheNextVolume(t *testing.T) {
+	t.Parallel()
+	s := serveShare(t, memdriver.Habits{DeleteKeepsDirectory: true})
+	old := s.create("old", "data", "").GetVolumeId()
+	s.write(old, "file", "text")
+	s.delete(old, codes.OK)
+	s.wantFiles(s.Files, s.create("new", "data", "").GetVolumeId(), map[string]string{"file": "text"})
+	if volumes := s.Volumes(); len(volumes) != 1 {
+		t.Errorf("volumes %v, want only the new one", volumes)
+	}
+}
+
+func TestOnlyAVolumeWithTheParameterArchives(t *testing.T) {
+	t.Parallel()
+	for value, want := range map[string]map[string]string{"archive": {"file": "text"}, "delete": nil} {
+		s := serveShare(t, memdriver.Habits{ArchiveParameter: "onDelete"}).with("onDelete", value)
+		id := s.create("v", "data", "").GetVolumeId()
+		s.write(id, "file", "text")
+		s.delete(id, codes.OK)
+		s.wantFiles(s.Files, id, nil)
+		s.wantFiles(s.ArchivedFiles, id, want)
+	}
 }
 
 func TestSecondDeleteOfADirectory(t *testing.T) {

@@ -25,7 +25,7 @@ type Volume struct {
 	// Parameters and Mutable are the parameters of the volume. ControllerModifyVolume changes Mutable.
 	Parameters, Mutable map[string]string
 	Capabilities        []*csi.VolumeCapability
-	// Attributes are what its volume context has beside its name. Nil without Habits.DirectoryAttributes.
+	// Attributes are what its volume context has beside its name. Only habits give it some.
 	Attributes map[string]string
 	// Ephemeral is true for an inline volume of a pod.
 	Ephemeral bool
