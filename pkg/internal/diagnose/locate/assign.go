@@ -31,11 +31,17 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 			drivers.Insert(d.Driver)
 		}
 	}
-	inv.eliminate(drivers, "no other sidecar may hold its leader lease", func(d *Deployed, driver string) bool {
-		lease := inv.LeaderLease(driver)
-		return lease != nil && lease.Namespace == d.LeaseNamespace()
-	})
-	inv.eliminate(classed, "all other drivers have their sidecar", func(_ *Deployed, driver string) bool {
+	// Only sidecars with the same namespace for their Leases exclude each other. Another may lead the driver elsewhere.
+	byNamespace := map[string][]*Deployed{}
+	for _, d := range inv.Sidecars {
+		byNamespace[d.LeaseNamespace()] = append(byNamespace[d.LeaseNamespace()], d)
+	}
+	for namespace, sidecars := range byNamespace {
+		inv.eliminate(sidecars, drivers, "no other sidecar may hold its leader lease", func(driver string) bool {
+			return slices.ContainsFunc(current(inv.leaderLeases(driver)), func(l *coordinationv1.Lease) bool { return l.Namespace == namespace })
+		})
+	}
+	inv.eliminate(inv.Sidecars, classed, "all other drivers have their sidecar", func(driver string) bool {
 		return inv.Registered.Has(driver) || len(inv.Registered) == 0
 	})
 	return drivers
@@ -81,15 +87,15 @@ func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) (driv
 
 // eliminate gives candidates to the sidecars that have neither a driver nor candidates: the drivers that fit, and that
 // are not spoken for. A sidecar serves its only candidate if no other sidecar has that one too.
-func (inv *Inventory) eliminate(drivers sets.Set[string], evidence string, fits func(*Deployed, string) bool) {
-	strangers, wanted := inv.SidecarsOf(""), map[string]int{}
-	free := drivers.Clone()
-	for _, d := range inv.Sidecars {
+func (inv *Inventory) eliminate(sidecars []*Deployed, drivers sets.Set[string], evidence string, fits func(driver string) bool) {
+	strangers := slices.DeleteFunc(slices.Clone(sidecars), func(d *Deployed) bool { return d.Driver != "" })
+	free, wanted := drivers.Clone(), map[string]int{}
+	for _, d := range sidecars {
 		free.Delete(d.Driver).Delete(d.Candidates...)
 	}
 	for _, d := range strangers {
 		if len(d.Candidates) == 0 {
-			d.Candidates = slices.DeleteFunc(sets.List(free), func(driver string) bool { return !fits(d, driver) })
+			d.Candidates = slices.DeleteFunc(sets.List(free), func(driver string) bool { return !fits(driver) })
 		}
 		for _, driver := range d.Candidates {
 			wanted[driver]++
@@ -127,8 +133,13 @@ func (inv *Inventory) Leadership(driver string, records []operations.Record, now
 
 // LeaderLease returns the leader lease of a driver, nil for none.
 func (inv *Inventory) LeaderLease(driver string) *coordinationv1.Lease {
+	return leading(inv.leaderLeases(driver))
+}
+
+// leaderLeases returns the leader leases of a driver in all namespaces.
+func (inv *Inventory) leaderLeases(driver string) []*coordinationv1.Lease {
 	name := election.LeaseName(driver)
-	return newest(slices.DeleteFunc(slices.Clone(inv.Leases), func(l *coordinationv1.Lease) bool { return l.Name != name }))
+	return slices.DeleteFunc(slices.Clone(inv.Leases), func(l *coordinationv1.Lease) bool { return l.Name != name })
 }
 
 // SidecarsOf returns the sidecars of a driver; for "" those whose driver is unknown.

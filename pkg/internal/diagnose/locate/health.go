@@ -30,6 +30,7 @@ const (
 	ReasonPodDown      = "PodDown"
 	ReasonNoRights     = "MissingRights"
 	ReasonNoLeader     = "NoLeader"
+	ReasonTwoLeaders   = "TwoLeaders"
 	ReasonNoReplicas   = "NoReplicas"
 	ReasonNotInstalled = "NotInstalled"
 )
@@ -67,6 +68,31 @@ func (inv *Inventory) Health(driver string, l Leadership, node string, now time.
 		return l.Health()
 	}
 	return inv.absent(driver, l, now)
+}
+
+// Rivalry returns the fault of a driver that has live leader leases in several namespaces, false for none. Health leaves
+// it out: each of these sidecars works, so the fault is not why an object waits.
+func (inv *Inventory) Rivalry(driver string, now time.Time) (Health, bool) {
+	live := heldAt(current(inv.leaderLeases(driver)), now)
+	if len(live) < 2 {
+		return Health{}, false
+	}
+	var leaders []string
+	for _, lease := range live {
+		l, name := LeadershipOf(driver, lease, nil, nil, now), holderOf(lease)
+		holds := func(d *Deployed) bool { return d.LeaseNamespace() == lease.Namespace && len(d.Leaders(l)) > 0 }
+		if sidecars := inv.SidecarsOf(driver); slices.ContainsFunc(sidecars, holds) {
+			name = sidecars[slices.IndexFunc(sidecars, holds)].String()
+		}
+		if l.RunsOriginal() {
+			name += " (external-provisioner)"
+		}
+		leaders = append(leaders, fmt.Sprintf("%s holds the leader lease in namespace %s", name, lease.Namespace))
+	}
+	h := down(ReasonTwoLeaders, "%d sidecars create and delete the driver's volumes, and none heeds what another waits for: %s; stop all but one",
+		len(live), strings.Join(leaders, ", and "))
+	h.Kubectl = "get leases -A --field-selector=metadata.name=" + live[0].Name
+	return h, true
 }
 
 // best returns the first of the best of at least one state. A workload that is scaled down tells the least.

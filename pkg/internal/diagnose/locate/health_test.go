@@ -117,6 +117,34 @@ func TestHealth(t *testing.T) {
 	}
 }
 
+// The answer does not depend on which of two leaders has renewed its lease last.
+func TestRivalry(t *testing.T) {
+	t.Parallel()
+	const both = "Deployment old/b (external-provisioner) holds the leader lease in namespace old, and Deployment ns/a holds"
+	for name, tc := range map[string]struct {
+		holder       string
+		ours, theirs time.Duration
+		want         string // in the cause; "" for no fault
+	}{
+		"ours has renewed last":   {holder: "b-5d8f7c6b9d-x2x7q", theirs: time.Second, want: both},
+		"theirs has renewed last": {holder: "b-5d8f7c6b9d-x2x7q", ours: time.Second, want: both},
+		"a holder that is no pod": {holder: "1796005571155-9201-d", theirs: time.Second, want: both},
+		"theirs has expired":      {holder: "b-5d8f7c6b9d-x2x7q", theirs: 20 * time.Second},
+		"theirs is released":      {ours: time.Second},
+	} {
+		old := running("b")
+		old.Pod.Namespace, old.Options = "old", nil
+		inv := &Inventory{Sidecars: []*Deployed{running("a"), old}, Registered: sets.New("d"), Leases: []*coordinationv1.Lease{
+			lease("ns", "a-5d8f7c6b9d-x2x7q_0123456789abcdef", tc.ours), lease("old", tc.holder, tc.theirs),
+		}}
+		inv.Assign()
+		h, found := inv.Rivalry("d", now)
+		if l := inv.Leadership("d", nil, now); found != (tc.want != "") || !strings.Contains(h.Cause, tc.want) || l.Err != nil || l.RunsOriginal() != found {
+			t.Errorf("%s: %+v with leader %+v, want %q", name, h, l, tc.want)
+		}
+	}
+}
+
 // check gets the driver that status finds, or the drivers to choose from.
 func TestIdentify(t *testing.T) {
 	t.Parallel()

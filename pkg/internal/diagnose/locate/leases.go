@@ -118,15 +118,33 @@ func (s Search) Leadership(ctx context.Context, records []operations.Record, now
 			all = append(all, lease)
 		}
 	}
-	return LeadershipOf(s.Driver, newest(all), err, records, now)
+	return LeadershipOf(s.Driver, leading(all), err, records, now)
 }
 
-// newest returns the leader lease that was renewed last, nil for none: an earlier installation may have left another.
-func newest(leases []*coordinationv1.Lease) *coordinationv1.Lease {
+// current returns those of a driver's leader leases that count: all that were held at the time of the last renewal, else
+// the one that was renewed last. An earlier installation may have left others. The order does not depend on who has
+// renewed last, and external-provisioner comes first, because no promise of this program holds while that one works.
+func current(leases []*coordinationv1.Lease) []*coordinationv1.Lease {
 	if len(leases) == 0 {
 		return nil
 	}
-	return slices.MaxFunc(leases, func(a, b *coordinationv1.Lease) int { return Renewed(a).Compare(Renewed(b)) })
+	newest := slices.MaxFunc(leases, func(a, b *coordinationv1.Lease) int { return Renewed(a).Compare(Renewed(b)) })
+	held := heldAt(leases, Renewed(newest))
+	if len(held) == 0 {
+		return []*coordinationv1.Lease{newest}
+	}
+	key := func(l *coordinationv1.Lease) string {
+		return fmt.Sprint(election.IsOwnProgram(holderOf(l)), l.Namespace)
+	}
+	slices.SortFunc(held, func(a, b *coordinationv1.Lease) int { return cmp.Compare(key(a), key(b)) })
+	return held
+}
+
+// leading returns the first of the current leases, nil for none.
+func leading(leases []*coordinationv1.Lease) *coordinationv1.Lease { return cmp.Or(current(leases)...) }
+
+func heldAt(leases []*coordinationv1.Lease, t time.Time) []*coordinationv1.Lease {
+	return slices.DeleteFunc(slices.Clone(leases), func(l *coordinationv1.Lease) bool { return checkHeld(l, t) != nil })
 }
 
 // checkHeld returns an error unless the leader lease has a holder who renews it.

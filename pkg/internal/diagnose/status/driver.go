@@ -132,8 +132,16 @@ func (d *driver) report() driverReport {
 	deletions, polled := d.deletions(original)
 	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
 	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
-	r.Next = r.next(d.health(""), d.view)
+	r.Next = r.next(d.overallHealth(), d.view)
 	return r
+}
+
+// overallHealth returns the state of all the driver's sidecars together.
+func (d *driver) overallHealth() locate.Health {
+	if h, found := d.Rivalry(d.name, d.now); found {
+		return h
+	}
+	return d.health("")
 }
 
 // health returns the state of the sidecar that serves the node, "" for any.

@@ -109,5 +109,8 @@ func (d *driverReport) lists() []list {
 
 // isBroken reports whether the sidecar is meant to run, and does not work.
 func (s *sidecarReport) isBroken() bool {
-	return s != nil && s.State == locate.Down && len(s.Workloads) > 0 && s.Reason != locate.ReasonNoReplicas
+	if s == nil || s.State != locate.Down {
+		return false
+	}
+	return s.Reason == locate.ReasonTwoLeaders || len(s.Workloads) > 0 && s.Reason != locate.ReasonNoReplicas
 }

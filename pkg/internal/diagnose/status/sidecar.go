@@ -35,7 +35,7 @@ const recent = 10 * time.Minute
 
 func (d *driver) sidecarReport() *sidecarReport {
 	sidecars, lease, l := d.SidecarsOf(d.name), d.LeaderLease(d.name), d.leadership()
-	r, written := newSidecarReport(d.health(""), l, sidecars), d.lastRecord()
+	r, written := newSidecarReport(d.overallHealth(), l, sidecars), d.lastRecord()
 	if lease != nil && l.Holder == ptr.Deref(lease.Spec.HolderIdentity, "") { // and not only the holder of a record
 		r.Leader = cmp.Or(l.Pod(), l.Holder)
 	}
