@@ -14,6 +14,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
@@ -85,7 +86,7 @@ func setUp(o *options.Options) (klog.Logger, error) {
 // printError prints an error with the name of the command before each line.
 func (p *program) printError(command string, err error) {
 	for line := range strings.SplitSeq(err.Error(), "\n") {
-		fmt.Fprintf(p.stderr, "%s: %s\n", command, line)
+		fmt.Fprintf(p.stderr, "%s: %s\n", command, query.Visible(line))
 	}
 }
 

@@ -1,9 +1,7 @@
 package audit
 
 import (
-	"fmt"
-	"io"
-	"slices"
+	"strconv"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -46,35 +44,34 @@ type auditAnswer struct {
 }
 
 // WriteTable implements query.Answer.
-func (a auditAnswer) WriteTable(w io.Writer, _ bool) {
-	fmt.Fprintf(w, "driver %s: %d volumes, %d PersistentVolumes, %d unbound claims\n",
-		a.Driver, a.Volumes, a.PersistentVolumes, a.UnboundClaims)
-	if len(a.InUse) > 0 {
-		fmt.Fprintf(w, "\nVolumes in use, although no PersistentVolume has their ID: %d\n", len(a.InUse))
-		fmt.Fprintln(w, "  VOLUME ID\tCAPACITY\tPUBLISHED TO\tPROBABLE PERSISTENTVOLUME")
-	}
+func (a auditAnswer) WriteTable(p *query.Page, _ bool) {
+	var inUse, others, missing [][]string
 	for _, v := range a.InUse {
 		nodes := strings.Join(v.PublishedNodes, ",")
-		fmt.Fprintf(w, "  %s\t%s\t%s\t%s\n", v.ID, size(v.CapacityBytes), query.OrNone(nodes), query.OrNone(v.Resembles))
+		inUse = append(inUse, []string{v.ID, size(v.CapacityBytes), query.OrNone(nodes), query.OrNone(v.Resembles)})
 	}
-	others := slices.DeleteFunc(slices.Clone(a.Unaccounted), func(v Volume) bool { return v.InUse })
-	fmt.Fprintf(w, "\nVolumes without a PersistentVolume: %d\n", len(others))
-	if len(others) > 0 {
-		fmt.Fprintln(w, "  VOLUME ID\tCAPACITY\tUNBOUND CLAIM")
-	}
-	for _, v := range others {
-		fmt.Fprintf(w, "  %s\t%s\t%s\n", v.ID, size(v.CapacityBytes), query.OrNone(v.Claim))
-	}
-	fmt.Fprintf(w, "\nPersistentVolumes whose volume the driver does not list: %d\n", len(a.Missing))
-	if len(a.Missing) > 0 {
-		fmt.Fprintln(w, "  NAME\tPHASE\tDELETING\tCLAIM\tVOLUME ID")
+	for _, v := range a.Unaccounted {
+		if !v.InUse {
+			others = append(others, []string{v.ID, size(v.CapacityBytes), query.OrNone(v.Claim)})
+		}
 	}
 	for _, pv := range a.Missing {
-		fmt.Fprintf(w, "  %s\t%s\t%t\t%s\t%s\n", pv.Name, pv.Phase, pv.Deleting, query.OrNone(pv.Claim), pv.VolumeID)
+		missing = append(missing, []string{pv.Name, string(pv.Phase), strconv.FormatBool(pv.Deleting), query.OrNone(pv.Claim), pv.VolumeID})
 	}
-	fmt.Fprintln(w)
+	list := func(title string, rows [][]string, header ...string) {
+		p.Blank()
+		p.Textf("%s: %d", title, len(rows))
+		p.Table("  ", header, rows)
+	}
+	p.Textf("driver %s: %d volumes, %d PersistentVolumes, %d unbound claims", a.Driver, a.Volumes, a.PersistentVolumes, a.UnboundClaims)
+	if len(inUse) > 0 {
+		list("Volumes in use, although no PersistentVolume has their ID", inUse, "VOLUME ID", "CAPACITY", "PUBLISHED TO", "PROBABLE PERSISTENTVOLUME")
+	}
+	list("Volumes without a PersistentVolume", others, "VOLUME ID", "CAPACITY", "UNBOUND CLAIM")
+	list("PersistentVolumes whose volume the driver does not list", missing, "NAME", "PHASE", "DELETING", "CLAIM", "VOLUME ID")
+	p.Blank()
 	for _, note := range a.Notes {
-		query.WriteWrapped(w, "", note)
+		p.Textf("%s", note)
 	}
 }
 

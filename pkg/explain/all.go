@@ -4,11 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,7 +13,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // maxExplained limits how many claims, and how many PersistentVolumes, are explained: each takes several requests.
@@ -126,33 +122,37 @@ func (j *reportsJSON) admit(x *Explainer, name string) bool {
 	return false
 }
 
-// WriteTable implements query.Answer. Unless wide, a cause is cut to one line.
-func (j reportsJSON) WriteTable(w io.Writer, wide bool) {
+// WriteTable implements query.Answer. Unless wide, a long cause is shortened.
+func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 	switch {
 	case len(j.Items) > 0:
-		fmt.Fprintln(w, "NAMESPACE\tNAME\tSTATUS\tCAUSE")
 	case j.Driver == "":
-		fmt.Fprintln(w, "No claim waits for a volume, and no deletion is stuck.")
+		p.Textf("No claim waits for a volume, and no deletion is stuck.")
 	default:
-		fmt.Fprintln(w, "No claim of the driver waits for a volume, and no deletion is stuck.")
+		p.Textf("No claim of the driver waits for a volume, and no deletion is stuck.")
 	}
+	var rows [][]string
 	for _, item := range j.Items {
-		name, cause := item.Object.Name, strings.Join(strings.Fields(item.StatusCause), " ")
+		name, cause := item.Object.Name, query.OneLine(item.StatusCause)
 		if item.Object.Namespace == "" {
 			name = "pv/" + name
 		}
 		if !wide {
-			cause = text.Cut(cause, query.TableWidth)
+			cause = query.Shorten(cause, query.TextWidth)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", query.OrNone(item.Object.Namespace), name, item.word, cause)
+		rows = append(rows, []string{query.OrNone(item.Object.Namespace), name, string(item.word), cause})
 	}
+	p.Table("", []string{"NAMESPACE", "NAME", "STATUS", "CAUSE"}, rows)
 	if j.Remaining > 0 {
-		fmt.Fprintf(w, "\n%s not shown.\n", query.Count(j.Remaining, "younger claim is", "younger claims are"))
+		p.Blank()
+		p.Textf("%s not shown.", query.Count(j.Remaining, "younger claim is", "younger claims are"))
 	}
 	if j.RemainingVolumes > 0 {
-		fmt.Fprintf(w, "\n%s not shown.\n", query.Count(j.RemainingVolumes, "more PersistentVolume is", "more PersistentVolumes are"))
+		p.Blank()
+		p.Textf("%s not shown.", query.Count(j.RemainingVolumes, "more PersistentVolume is", "more PersistentVolumes are"))
 	}
 	if j.Delayed > 0 {
-		fmt.Fprintf(w, "\n%s for the delete delay, as intended.\n", query.Count(j.Delayed, "released volume waits", "released volumes wait"))
+		p.Blank()
+		p.Textf("%s for the delete delay, as intended.", query.Count(j.Delayed, "released volume waits", "released volumes wait"))
 	}
 }

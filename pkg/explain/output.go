@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -39,7 +38,9 @@ type (
 
 		told []string // the notes of the short table
 		word Status   // the status in texts
-		undo string   // the instructions for Undo
+		// afterPatch and needsClaim are those of the VolumeExplanation.
+		afterPatch string
+		needsClaim bool
 	}
 	reportObject struct {
 		Kind      string    `json:"kind"`
@@ -103,13 +104,7 @@ func (j reportJSON) withClaim(e *ClaimExplanation) (_ reportJSON, err error) {
 func (j reportJSON) withVolume(e *VolumeExplanation) (_ reportJSON, err error) {
 	j.Object = reportObject{Kind: "PersistentVolume", Name: e.PV.Name, UID: e.PV.UID}
 	j.setExplanation(e.Explanation)
-	if j.Undo = e.undo; len(e.undo) > 0 {
-		j.undo = fmt.Sprintf("\nTo bring the data back, end the deletion:\n  %s\n%s\n", e.undo[0], e.afterPatch)
-	}
-	if e.needsClaim {
-		j.undo += "\nOnly if nothing will create that claim, do it by hand. Such a claim makes \"helm install\" fail.\n  " +
-			strings.Join(e.undo[1:], "\n  ") + "\n"
-	}
+	j.Undo, j.afterPatch, j.needsClaim = e.undo, e.afterPatch, e.needsClaim
 	action := map[volume.FinalizerChange]string{volume.AddFinalizer: "add", volume.RemoveFinalizer: "remove"}[e.Finalizer]
 	if action != "" {
 		j.Finalizers = append(j.Finalizers, reportFinalizer{

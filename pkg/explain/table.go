@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -23,63 +22,82 @@ var statuses = map[Result]string{
 }
 
 // WriteTable implements query.Answer.
-func (j reportJSON) WriteTable(w io.Writer, wide bool) {
-	query.WriteWrapped(w, "", j.Summary)
+func (j reportJSON) WriteTable(p *query.Page, wide bool) {
+	p.Textf("%s", j.Summary)
 	if f := j.LastFailure; f != nil && (wide || j.Status != StatusIdle) {
 		line := fmt.Sprintf("Last failure (%s, last %s ago): %s",
 			query.Count(int(f.Count), "time", "times"), duration.HumanDuration(time.Since(f.Last)), f.Reason)
 		if !strings.Contains(j.StatusCause, f.Message) {
 			line += ": " + f.Message
 		}
-		query.WriteWrapped(w, "", line)
+		p.Textf("%s", line)
 	}
 	if wide || j.Status != StatusIdle {
-		j.writeChecks(w, wide)
+		j.writeChecks(p, wide)
 	}
 	notes := j.told
 	if wide {
-		j.writeDetails(w)
+		j.writeDetails(p)
 		notes = j.Notes
 	}
 	if len(notes) > 0 {
-		fmt.Fprintln(w, "\nNotes")
+		p.Blank()
+		p.Textf("Notes")
 	}
 	for _, note := range notes {
-		query.WriteWrapped(w, "  ", note)
+		p.Labeled("  ", note)
 	}
-	fmt.Fprint(w, j.undo)
+	if len(j.Undo) == 0 {
+		return
+	}
+	p.Blank()
+	p.Textf("To bring the data back, end the deletion:")
+	p.Linef("  %s", j.Undo[0])
+	p.Textf("%s", j.afterPatch)
+	if j.needsClaim {
+		p.Blank()
+		p.Textf(`Only if nothing will create that claim, do it by hand. Such a claim makes "helm install" fail.`)
+		for _, command := range j.Undo[1:] {
+			p.Linef("  %s", command)
+		}
+	}
 }
 
 // writeDetails prints the call and the PersistentVolume.
-func (j reportJSON) writeDetails(w io.Writer) {
+func (j reportJSON) writeDetails(p *query.Page) {
 	if j.Call != nil {
-		writeCall(w, j.Call)
+		writeCall(p, j.Call)
 	}
 	if j.PersistentVolume == nil {
 		return
 	}
-	fmt.Fprintf(w, "\nPersistentVolume %s\n", j.PersistentVolume.Name)
+	p.Blank()
+	p.Textf("PersistentVolume %s", j.PersistentVolume.Name)
 	for _, use := range slices.Sorted(maps.Keys(j.PersistentVolume.Secrets)) {
-		fmt.Fprintf(w, "  %s secret %s\n", use, secretName(j.PersistentVolume.Secrets[use]))
+		p.Linef("  %s secret %s", use, secretName(j.PersistentVolume.Secrets[use]))
 	}
 }
 
 // writeChecks prints the checks as conditions; unless wide only those that add to the summary. A condition that is not
 // met shows its cause: its name would read as a statement.
-func (j reportJSON) writeChecks(w io.Writer, wide bool) {
-	met, header := 0, "\nCONDITION\tSTATUS\tMESSAGE\n"
+func (j reportJSON) writeChecks(p *query.Page, wide bool) {
+	var rows [][]string
+	met := 0
 	for _, check := range j.Checks {
 		if check.Result == CheckPassed {
 			met++
 		}
 		if wide || j.isNews(check) {
-			message := strings.Join(strings.Fields(cmp.Or(check.Cause, check.Name)), " ")
-			fmt.Fprintf(w, "%s%s\t%s\t%s\n", header, check.Type, statuses[check.Result], message)
-			header = ""
+			rows = append(rows, []string{check.Type, statuses[check.Result], query.OneLine(cmp.Or(check.Cause, check.Name))})
 		}
 	}
+	if len(rows) > 0 {
+		p.Blank()
+	}
+	p.Table("", []string{"CONDITION", "STATUS", "MESSAGE"}, rows)
 	if !wide && j.Call != nil && j.Status != StatusBlocked {
-		fmt.Fprintf(w, "\n%s met; -o wide shows all, and the request.\n", query.Count(met, "condition is", "conditions are"))
+		p.Blank()
+		p.Textf("%s met; -o wide shows all, and the request.", query.Count(met, "condition is", "conditions are"))
 	}
 }
 
@@ -94,12 +112,13 @@ func (j reportJSON) isNews(check reportCheck) bool {
 	return j.Status == StatusUnknown || check.Stage == stageCluster && check.Type != "SecretExists"
 }
 
-func writeCall(w io.Writer, call *reportCall) {
+func writeCall(p *query.Page, call *reportCall) {
 	var request bytes.Buffer
 	_ = json.Indent(&request, call.Request, "  ", "  ") // it was made of a request
-	fmt.Fprintf(w, "\n%s\n  %s\n", call.Method, request.String())
+	p.Blank()
+	p.Lines(call.Method + "\n  " + request.String())
 	if call.Secret != nil {
-		fmt.Fprintf(w, "  with the contents of secret %s, which was not read\n", secretName(call.Secret))
+		p.Labeled("  ", "with the contents of secret "+secretName(call.Secret)+", which was not read")
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"regexp"
@@ -348,12 +347,13 @@ type checkAnswer struct {
 }
 
 // WriteTable implements query.Answer.
-func (a checkAnswer) WriteTable(w io.Writer, _ bool) {
-	fmt.Fprintln(w, "RESULT\tCHECK\tMESSAGE")
+func (a checkAnswer) WriteTable(p *query.Page, _ bool) {
+	var rows [][]string
 	for _, check := range a.Checks {
-		fmt.Fprintf(w, "%s\t%s\t%s\n", check.Result, check.Type, check.Message)
+		rows = append(rows, []string{string(check.Result), check.Type, check.Message})
 	}
-	fmt.Fprintf(w, "\nIs it set up to work?\t%s\n", a.Works)
-	fmt.Fprintf(w, "Will it be crash-safe?\t%s\n", a.CrashSafe)
-	fmt.Fprintf(w, "If claims fail now, this says why: %s\n", a.status)
+	p.Table("", []string{"RESULT", "CHECK", "MESSAGE"}, rows)
+	p.Blank()
+	p.Columns("", [][]string{{"Is it set up to work?", a.Works.String()}, {"Will it be crash-safe?", a.CrashSafe.String()}})
+	p.Linef("If claims fail now, this says why: %s", a.status)
 }

@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strings"
-	"text/tabwriter"
+	"os"
 
+	"golang.org/x/term"
 	"sigs.k8s.io/yaml"
 )
 
@@ -23,35 +23,17 @@ const (
 // added.
 const ReportVersion = 1
 
-// TableWidth is the maximum length of lines with text.
-const TableWidth = 110
-
 // Answer is the output of a command. For JSON and YAML it is marshaled.
 type Answer interface {
-	// WriteTable writes the table, with all details if wide. Cells end with a tab.
-	WriteTable(w io.Writer, wide bool)
+	// WriteTable writes the table, with all details if wide.
+	WriteTable(p *Page, wide bool)
 }
 
 // Print writes an answer in the format of --output.
 func (o *Base) Print(w io.Writer, a Answer) error {
-	var text bytes.Buffer
-	var err error
-	switch o.Output {
-	case OutputTable, OutputWide:
-		table := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
-		a.WriteTable(table, o.Output == OutputWide)
-		err = table.Flush()
-	case OutputYAML:
-		var data []byte
-		data, err = yaml.Marshal(a)
-		text.Write(data)
-	default:
-		encoder := json.NewEncoder(&text)
-		encoder.SetIndent("", "  ")
-		err = encoder.Encode(a)
-	}
+	text, err := o.format(a, terminalWidth(w))
 	if err == nil {
-		_, err = text.WriteTo(w)
+		_, err = io.WriteString(w, text)
 	}
 	if err != nil {
 		return fmt.Errorf("print the answer: %w", err)
@@ -59,17 +41,44 @@ func (o *Base) Print(w io.Writer, a Answer) error {
 	return nil
 }
 
-// WriteWrapped breaks text at blanks into lines of at most TableWidth, where words allow, and writes each after indent.
-func WriteWrapped(w io.Writer, indent, text string) {
-	line := ""
-	for word := range strings.FieldsSeq(text) {
-		if line != "" && len(indent+line+" "+word) > TableWidth {
-			fmt.Fprintln(w, indent+line)
-			line = ""
-		}
-		line = strings.TrimPrefix(line+" "+word, " ")
+func (o *Base) format(a Answer, terminal int) (string, error) {
+	if o.Output == OutputTable || o.Output == OutputWide {
+		page := Page{Terminal: terminal}
+		a.WriteTable(&page, o.Output == OutputWide)
+		return page.String(), nil
 	}
-	fmt.Fprintln(w, indent+line)
+	data, err := json.MarshalIndent(a, "", "  ")
+	if err != nil {
+		return "", err
+	}
+	data = append(escapeControls(data), '\n')
+	if o.Output == OutputYAML {
+		data, err = yaml.JSONToYAML(data)
+	}
+	return string(data), err
+}
+
+// escapeControls escapes those characters of JSON that a terminal would obey, and that the encoder has left.
+func escapeControls(data []byte) []byte {
+	var escaped bytes.Buffer
+	for _, r := range string(data) {
+		if r != '\n' && actsOnTerminal(r) {
+			fmt.Fprintf(&escaped, `\u%04x`, r)
+		} else {
+			escaped.WriteRune(r)
+		}
+	}
+	return escaped.Bytes()
+}
+
+// terminalWidth returns 0 if w is no terminal.
+func terminalWidth(w io.Writer) int {
+	if file, ok := w.(*os.File); ok {
+		if width, _, err := term.GetSize(int(file.Fd())); err == nil {
+			return width
+		}
+	}
+	return 0
 }
 
 // Count returns the number with the singular or the plural.

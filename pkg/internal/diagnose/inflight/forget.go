@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -15,6 +13,7 @@ import (
 	"k8s.io/client-go/util/retry"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -23,7 +22,11 @@ import (
 type forgotten []string
 
 // WriteTable implements query.Answer.
-func (f forgotten) WriteTable(w io.Writer, _ bool) { fmt.Fprintln(w, strings.Join(f, "\n")) }
+func (f forgotten) WriteTable(p *query.Page, _ bool) {
+	for _, paragraph := range f {
+		p.Textf("%s", paragraph)
+	}
+}
 
 // forget ends the operations in the named Leases. It stops at the first error.
 func forget(ctx context.Context, search locate.Search, records []operations.Record, names []string) (forgotten, error) {

@@ -3,8 +3,6 @@ package inflight
 import (
 	"cmp"
 	"fmt"
-	"io"
-	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/duration"
@@ -13,7 +11,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // The states of an operation. The values are API.
@@ -93,23 +90,22 @@ func operationReportOf(record operations.Record, saved bool, now time.Time) oper
 const maxAnswerBytes = 80
 
 // WriteTable implements query.Answer.
-func (r operationsReport) WriteTable(w io.Writer, wide bool) {
+func (r operationsReport) WriteTable(p *query.Page, wide bool) {
 	if len(r.Operations) == 0 {
-		fmt.Fprintln(w, r.noOperation())
-	} else {
-		fmt.Fprintln(w, "LEASE\tSTATE\tAGE\tCLAIM\tVOLUME\tNAMESPACE\tNODE\tLAST ANSWER")
+		p.Textf("%s", r.noOperation())
 	}
+	var rows [][]string
 	for _, op := range r.Operations {
 		age := duration.HumanDuration(time.Duration(op.AgeSeconds) * time.Second)
-		last := strings.Join(strings.Fields(op.outcome()), " ")
+		last := query.OneLine(op.outcome())
 		if !wide {
-			last = text.Cut(last, maxAnswerBytes)
+			last = query.Shorten(last, maxAnswerBytes)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-			op.Lease, op.State, age, query.OrNone(op.Claim), query.OrNone(op.Volume), op.Namespace, query.OrNone(op.Node), last)
+		rows = append(rows, []string{op.Lease, op.State, age, query.OrNone(op.Claim), query.OrNone(op.Volume), op.Namespace, query.OrNone(op.Node), last})
 	}
+	p.Table("", []string{"LEASE", "STATE", "AGE", "CLAIM", "VOLUME", "NAMESPACE", "NODE", "LAST ANSWER"}, rows)
 	for _, note := range r.Notes {
-		query.WriteWrapped(w, "", note)
+		p.Textf("%s", note)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -137,7 +138,7 @@ func TestJudge(t *testing.T) {
 		s := healthy()
 		tc.change(s)
 		r := judge(s, view{program: "p", sameCluster: " --context=x", now: now})
-		var table strings.Builder
+		var table query.Page
 		r.WriteTable(&table, false)
 		if r.Verdict != tc.verdict || !regexp.MustCompile(tc.want).MatchString(strings.Join(strings.Fields(table.String()), " ")) {
 			t.Errorf("%s: want %s and %q, got %s:\n%s", title, tc.verdict, tc.want, r.Verdict, &table)

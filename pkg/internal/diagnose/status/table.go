@@ -3,14 +3,12 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 const (
@@ -21,69 +19,71 @@ const (
 )
 
 // WriteTable implements query.Answer.
-func (r report) WriteTable(w io.Writer, wide bool) {
-	fmt.Fprintln(w, r.Summary)
+func (r report) WriteTable(p *query.Page, wide bool) {
+	p.Textf("%s", r.Summary)
 	for _, warning := range r.Warnings {
-		query.WriteWrapped(w, "", "Warning: "+warning+".")
+		p.Textf("Warning: %s.", warning)
 	}
 	if len(r.Drivers) == 0 && len(r.Unknown) == 0 {
-		fmt.Fprintln(w, "No CSI driver has a sidecar, or anything that waits.")
+		p.Textf("No CSI driver has a sidecar, or anything that waits.")
 	}
 	for _, d := range r.Drivers {
-		d.write(w, wide)
+		d.write(p, wide)
 	}
 	if r.ClaimsNotCSI > 0 {
-		fmt.Fprintf(w, "\nLeft out: %s for storage that is not CSI.\n", query.Count(r.ClaimsNotCSI, "claim that waits", "claims that wait"))
+		p.Blank()
+		p.Textf("Left out: %s for storage that is not CSI.", query.Count(r.ClaimsNotCSI, "claim that waits", "claims that wait"))
 	}
 	for _, sentence := range r.Unknown {
-		fmt.Fprintln(w)
-		query.WriteWrapped(w, "", "Unknown: "+sentence)
+		p.Blank()
+		p.Textf("Unknown: %s", sentence)
 	}
 }
 
-func (d driverReport) write(w io.Writer, wide bool) {
+func (d driverReport) write(p *query.Page, wide bool) {
+	p.Blank()
 	switch {
 	case d.Name != "":
-		fmt.Fprintf(w, "\nDriver %s, %s\n", d.Name, query.Count(d.Volumes, "PersistentVolume", "PersistentVolumes"))
+		p.Textf("Driver %s, %s", d.Name, query.Count(d.Volumes, "PersistentVolume", "PersistentVolumes"))
 	case d.Sidecar != nil:
-		fmt.Fprintln(w, "\nA sidecar whose driver is unknown")
+		p.Textf("A sidecar whose driver is unknown")
 	default:
-		fmt.Fprintln(w, "\nWithout a driver")
+		p.Textf("Without a driver")
 	}
 	if d.Sidecar != nil {
-		d.Sidecar.write(w, d.Name, wide)
+		d.Sidecar.write(p, d.Name, wide)
 	}
 	for _, l := range d.lists() {
-		l.write(w, d.Sidecar, wide)
+		l.write(p, d.Sidecar, wide)
 	}
 	for _, warning := range d.Warnings {
-		row(w, "Warning", warning)
+		row(p, "Warning", warning)
 	}
 	if d.Next != "" {
-		fmt.Fprintf(w, "%-*s%s\n", labelWidth, "  Next", d.Next) // in one line, to be copied
+		p.Linef("%-*s%s", labelWidth, "  Next", d.Next) // in one line, to be copied
 	}
 }
 
-func (s *sidecarReport) write(w io.Writer, driver string, wide bool) {
+func (s *sidecarReport) write(p *query.Page, driver string, wide bool) {
 	state := string(s.State)
 	if s.Leader != "" {
 		state += ", leader " + s.Leader
 	}
-	row(w, "Sidecar", withCause(state, s.Cause))
+	row(p, "Sidecar", withCause(state, s.Cause))
 	for _, workload := range s.Workloads {
 		ready := unknown
 		if workload.ReadyPods != nil {
 			ready = fmt.Sprintf("%d of %d", *workload.ReadyPods, workload.Pods)
 		}
-		row(w, "Workload", fmt.Sprintf("%s %s/%s, pods ready: %s", workload.Kind, workload.Namespace, workload.Name, ready))
+		row(p, "Workload", fmt.Sprintf("%s %s/%s, pods ready: %s", workload.Kind, workload.Namespace, workload.Name, ready))
 		for _, problem := range workload.Problems {
 			if wide {
-				row(w, "", problem)
+				row(p, "", problem)
 			}
 		}
 	}
 	if len(s.PossibleWorkloads) > 0 {
-		row(w, "Workload", "unknown, perhaps "+strings.Join(s.PossibleWorkloads, " or ")+": check needs --driver="+driver)
+		row(p, "Workload", "unknown, perhaps "+strings.Join(s.PossibleWorkloads, " or ")+": check needs --driver="+driver)
 	}
 	if s.Program == unknown && len(s.Workloads) == 0 {
 		return
@@ -92,8 +92,8 @@ func (s *sidecarReport) write(w io.Writer, driver string, wide bool) {
 	if s.Program != unknown {
 		version = s.Program + " " + strings.Replace(version, unknown, "(version unknown)", 1)
 	}
-	row(w, "Version", version)
-	row(w, "Crash-safe", withCause(s.CrashSafe, s.CrashSafeCause))
+	row(p, "Version", version)
+	row(p, "Crash-safe", withCause(s.CrashSafe, s.CrashSafeCause))
 }
 
 func withCause(state, cause string) string {
@@ -104,38 +104,36 @@ func withCause(state, cause string) string {
 }
 
 // write prints nothing for a list that is known to be empty.
-func (l list) write(w io.Writer, sidecar *sidecarReport, wide bool) {
+func (l list) write(p *query.Page, sidecar *sidecarReport, wide bool) {
 	switch {
 	case l.Count == 0 && l.Incomplete:
-		row(w, l.title, unknown)
+		row(p, l.title, unknown)
 	case l.Count == 0:
 	case l.Incomplete:
-		row(w, l.title, fmt.Sprintf("at least %d, stuck: %d", l.Count, l.Stuck))
+		row(p, l.title, fmt.Sprintf("at least %d, stuck: %d", l.Count, l.Stuck))
 	default:
-		row(w, l.title, fmt.Sprintf("%d, stuck: %d", l.Count, l.Stuck))
+		row(p, l.title, fmt.Sprintf("%d, stuck: %d", l.Count, l.Stuck))
 	}
 	for i, c := range l.Causes {
 		if !wide && i == maxCauses {
-			row(w, "", query.Count(len(l.Causes)-i, "more cause", "more causes")+"; -o wide shows all")
+			row(p, "", query.Count(len(l.Causes)-i, "more cause", "more causes")+"; -o wide shows all")
 			break
 		}
 		why := c.Cause
 		if sidecar != nil && why == sidecar.Cause {
 			why = "see Sidecar"
 		} else if !wide {
-			why = text.Cut(why, maxCauseBytes)
+			why = query.Shorten(why, maxCauseBytes)
 		}
 		state, age := "waiting", duration.HumanDuration(time.Duration(c.OldestSeconds)*time.Second)
 		if c.Stuck {
 			state = "stuck"
 		}
-		row(w, fmt.Sprintf("  %d %s", c.Count, state), fmt.Sprintf("%s, oldest %s (%s): %s", cmp.Or(c.Reason, "Unknown"), c.Oldest, age, why))
+		row(p, fmt.Sprintf("  %d %s", c.Count, state), fmt.Sprintf("%s, oldest %s (%s): %s", cmp.Or(c.Reason, "Unknown"), c.Oldest, age, why))
 	}
 }
 
 // row prints a label, and its value in as many lines as that needs.
-func row(w io.Writer, label, value string) {
-	var lines strings.Builder
-	query.WriteWrapped(&lines, strings.Repeat(" ", labelWidth), value)
-	fmt.Fprintf(w, "%-*s%s", labelWidth, "  "+label, lines.String()[labelWidth:])
+func row(p *query.Page, label, value string) {
+	p.Labeled(fmt.Sprintf("%-*s", labelWidth, "  "+label), value)
 }

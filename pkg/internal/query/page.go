@@ -1,0 +1,181 @@
+package query
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
+)
+
+const (
+	// TextWidth is the maximum length of lines with text.
+	TextWidth = 110
+	// minColumn is the least width into which the last column of a table is wrapped, gap the space between two columns.
+	minColumn, gap = 30, 3
+)
+
+// Page is an answer as text for people. Drivers and tenants write parts of an answer, so all methods pass their
+// arguments through Visible. The zero value is a page for a pipe.
+type Page struct {
+	// Terminal is the width of the terminal. Without one it is 0, and each row of a table stays one line, for grep.
+	Terminal int
+
+	out strings.Builder
+}
+
+func (p *Page) String() string { return p.out.String() }
+
+// Linef adds one line that is never broken, such as a command to copy.
+func (p *Page) Linef(format string, args ...any) {
+	p.out.WriteString(Visible(fmt.Sprintf(format, args...)) + "\n")
+}
+
+// Lines adds text of our own whose lines are laid out already.
+func (p *Page) Lines(text string) {
+	for line := range strings.Lines(text) {
+		p.Linef("%s", strings.TrimSuffix(line, "\n"))
+	}
+}
+
+// Blank adds an empty line.
+func (p *Page) Blank() { p.Linef("") }
+
+// Textf adds a paragraph.
+func (p *Page) Textf(format string, args ...any) { p.Labeled("", fmt.Sprintf(format, args...)) }
+
+// Labeled adds a paragraph after a label, which may be only blanks. Further lines are indented as far as the first.
+func (p *Page) Labeled(label, text string) {
+	p.wrap(label, text, min(cmp.Or(p.Terminal, TextWidth), TextWidth))
+}
+
+// wrap breaks the text between its words. A word that is too long for its line is left to the terminal.
+func (p *Page) wrap(label, text string, width int) {
+	indent := strings.Repeat(" ", length(label))
+	line, blank := label, ""
+	for _, word := range words(text) {
+		if blank != "" && length(line+blank+word) > width {
+			p.Linef("%s", line)
+			line, blank = indent, ""
+		}
+		line, blank = line+blank+word, " "
+	}
+	p.Linef("%s", line)
+}
+
+// Table adds rows under a header, and nothing if there is no row. If the terminal is too narrow for the columns, each
+// cell gets a line of its own, after its title.
+func (p *Page) Table(indent string, header []string, rows [][]string) {
+	if len(rows) == 0 {
+		return
+	}
+	all := slices.Concat([][]string{header}, rows)
+	widths, needed := columnWidths(all), len(indent)
+	for _, width := range widths[:len(widths)-1] {
+		needed += width + gap
+	}
+	if p.Terminal == 0 || needed+min(widths[len(widths)-1], minColumn) <= p.Terminal {
+		p.Columns(indent, all)
+		return
+	}
+	for i, row := range rows {
+		if i > 0 {
+			p.Blank()
+		}
+		var cells [][]string
+		for column, cell := range row {
+			cells = append(cells, []string{header[column], cell})
+		}
+		p.Columns(indent, cells)
+	}
+}
+
+// Columns adds at least one row with aligned cells. The last cell is wrapped to fit the terminal.
+func (p *Page) Columns(indent string, rows [][]string) {
+	widths := columnWidths(rows)
+	for _, row := range rows {
+		var cells strings.Builder
+		for i, cell := range row[:len(row)-1] {
+			fmt.Fprintf(&cells, "%-*s", widths[i]+gap, Visible(cell))
+		}
+		if start, last := indent+cells.String(), row[len(row)-1]; p.Terminal > 0 && length(start+last) > p.Terminal {
+			p.wrap(start, last, p.Terminal)
+		} else {
+			p.Linef("%s", start+last)
+		}
+	}
+}
+
+func columnWidths(rows [][]string) []int {
+	widths := make([]int, len(rows[0]))
+	for _, row := range rows {
+		for i, cell := range row {
+			widths[i] = max(widths[i], length(cell))
+		}
+	}
+	return widths
+}
+
+func length(s string) int { return utf8.RuneCountInString(Visible(s)) }
+
+// actsOnTerminal reports whether a terminal would obey the character instead of showing it.
+func actsOnTerminal(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
+
+// Visible returns s with an escape such as \x1b in place of each character that a terminal would obey.
+func Visible(s string) string {
+	var shown strings.Builder
+	for _, r := range s { // An invalid byte becomes U+FFFD.
+		if actsOnTerminal(r) {
+			shown.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		} else {
+			shown.WriteRune(r)
+		}
+	}
+	return shown.String()
+}
+
+// command matches the three forms in which our messages have a command: in quotes, in parentheses, or up to the end of
+// its clause.
+const command = `"(?:kubectl|csi-provisioner) [^"]*"\S*|\(kubectl [^)]*\)\S*|kubectl .*?(?:[;.] |$)`
+
+var wordOrCommand = regexp.MustCompile(command + `|\S+`)
+
+// words splits a text at white space. A command counts as one word, so that it can be copied.
+func words(text string) []string {
+	all := wordOrCommand.FindAllString(OneLine(text), -1)
+	for i := range all {
+		all[i] = strings.TrimSpace(all[i])
+	}
+	return all
+}
+
+// OneLine returns the text with one blank in place of each run of white space.
+func OneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
+
+// Shorten returns a message as one line of about limit bytes at most. A longer one loses words in its middle, because it
+// begins with what failed and ends with the cause. It loses its commands too: their conditions may be among those words.
+func Shorten(message string, limit int) string {
+	if message = OneLine(message); len(message) <= limit {
+		return message
+	}
+	// take returns how many of the first words fit into half of the limit.
+	take := func(words []string) (n int) {
+		for room := limit / 2; n < len(words) && len(words[n]) < room && !strings.Contains(words[n], " "); n++ {
+			room -= len(words[n]) + 1
+		}
+		return n
+	}
+	all := words(message)
+	backward := slices.Clone(all)
+	slices.Reverse(backward)
+	head, tail := all[:take(all)], all[len(all)-take(backward):]
+	if len(all) == 1 && !strings.Contains(message, " ") { // Some languages have no blanks.
+		return text.Cut(message, limit)
+	}
+	return strings.Join(slices.Concat(head, []string{"..."}, tail), " ")
+}
