@@ -83,9 +83,6 @@ func checkSnapshot(f SnapshotFacts) error {
 	return checkMode(f)
 }
 
-// annContentBeingDeleted is set on a content by the snapshot controller, just before it deletes that.
-const annContentBeingDeleted = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
-
 // outlastsRestore reports whether a snapshot that is being deleted may still be restored.
 func outlastsRestore(f SnapshotFacts) bool {
 	// With the finalizer it is the source of a restore that has begun and may finish.
@@ -98,8 +95,9 @@ func outlastsRestore(f SnapshotFacts) bool {
 	if f.Content == nil {
 		return f.ReadErr != nil // a later check reports that error
 	}
-	_, announced := f.Content.Annotations[annContentBeingDeleted]
-	return f.Content.DeletionTimestamp == nil && !announced
+	// The content's annotation volumesnapshot-being-deleted does not count: the snapshot controller also sets it while
+	// it keeps the data for a Pending claim.
+	return f.Content.DeletionTimestamp == nil
 }
 
 // checkContent returns an error if the content of the snapshot cannot be restored.

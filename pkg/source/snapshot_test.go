@@ -150,12 +150,11 @@ func TestCheckSnapshot(t *testing.T) {
 			},
 			wantErr: []string{"being deleted"},
 		},
-		"a terminating snapshot whose content is about to be deleted": {
+		"a terminating snapshot whose content only has the annotation of the snapshot controller": {
 			facts: func(f *SnapshotFacts) {
 				f.Snapshot.DeletionTimestamp = &metav1.Time{}
 				f.Content.Annotations = map[string]string{"snapshot.storage.kubernetes.io/volumesnapshot-being-deleted": "yes"}
 			},
-			wantErr: []string{"being deleted"},
 		},
 		"a terminating snapshot whose content is gone": {
 			facts:   func(f *SnapshotFacts) { f.Snapshot.DeletionTimestamp, f.Content = &metav1.Time{}, nil },
