@@ -334,7 +334,7 @@ func settingsOf(o *options.Options, identity driver.Identity) Settings {
 		topologyOptional:    o.Provisioning.TopologyOptional,
 		socket:              o.Connection.CSIAddress,
 		deleteDelay:         o.Provisioning.DeleteDelay,
-		nameTemplate:        o.Provisioning.VolumeNameTemplate.Text,
+		naming:              namingOf(o.Provisioning.Settings),
 	}
 }
 

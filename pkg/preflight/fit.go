@@ -8,18 +8,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// keptOfName has the drivers that use only the first characters of a volume's name, and how many at most. They return the
-// volume that they already have under that part. Synology cuts the names of shares; the others are known from their source.
-var keptOfName = map[string]int{
-	"csi.san.synology.com": 24, "csi-vxflexos.dellemc.com": 31, "linodebs.csi.linode.com": 32, "csi.huawei.com": 31,
-}
-
 // checkFit warns of a delete delay or a name template that does not do what its user expects.
 func (r *Report) checkFit(s Settings, f Facts) {
-	if kept := keptOfName[s.Driver]; kept > 0 && s.nameTemplate != "" {
-		r.Add(Warning, "Arguments", "driver %s may keep only the first %d characters of a name, or fewer. --volume-name-template puts "+
-			"the claim's UID last, so claims with similar names get no volume of their own: remove the flag", s.Driver, kept)
-	}
+	r.checkNames(s.Driver, s.naming)
 	var classes []*storagev1.StorageClass
 	for _, class := range classesOf(s.Driver, f.Classes) {
 		classes = append(classes, &class)

@@ -41,9 +41,9 @@ type Settings struct {
 	socket string
 	// deployed is the workload with the options of its sidecar; nil for a command line.
 	deployed *locate.Deployed
-	// deleteDelay is --delete-delay, and nameTemplate is --volume-name-template.
-	deleteDelay  time.Duration
-	nameTemplate string
+	// deleteDelay is --delete-delay.
+	deleteDelay time.Duration
+	naming      naming
 	// changed means that the command line overrides arguments of the workload, so its pods prove nothing about them.
 	changed bool
 	// beside means that check runs in the container of a running sidecar.
