@@ -113,8 +113,8 @@ type (
 		// Orphaned is the result of IsOrphaned.
 		Orphaned bool
 	}
-	// VolumeInUse: the volume, or the directory of an orphaned operation, belongs to another PersistentVolume. If
-	// outcome.Slow reports true for Err, a living claim is Blocked.
+	// VolumeInUse: the volume, or the directory of an orphaned operation, belongs to another PersistentVolume, or
+	// Plan.MayBeImported reports true for Err. If outcome.Slow reports true for Err, a living claim is Blocked.
 	VolumeInUse struct{ Err error }
 	// VolumeExtra: another process has created a volume for the claim, and its PersistentVolume exists.
 	VolumeExtra struct{ Err error }

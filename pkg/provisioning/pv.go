@@ -17,10 +17,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// The faults of a volume that have rules of their own.
+var (
+	errTooSmall      = errors.New("less than requested capacity")
+	errSourceMissing = errors.New("volume content source missing")
+)
+
 // NewPV returns the PersistentVolume for the driver's response to the request of the plan. translator is only used for a translated plan.
 //
-// An error means that the volume cannot be used. unusable is its handle, and the volume must be deleted. If the response has no handle, it is
-// empty and the outcome of the error is Background.
+// An error means that the volume cannot be used. unusable is its handle, and the volume must be deleted unless Plan.MayBeImported. If the
+// response has no handle, it is empty and the outcome of the error is Background.
 func (s Settings) NewPV(plan *Plan, resp *csi.CreateVolumeResponse, translator Translator) (pv *corev1.PersistentVolume, unusable string, err error) {
 	vol := resp.GetVolume()
 	if err := checkVolume(plan.Request, vol); err != nil {
@@ -53,11 +59,21 @@ func checkVolume(req *csi.CreateVolumeRequest, vol *csi.Volume) error {
 	case size < 0:
 		return fmt.Errorf("driver returned volume %q with a negative capacity of %d bytes, requested %d", id, size, required)
 	case size > 0 && size < required:
-		return fmt.Errorf("created volume capacity %d less than requested capacity %d", size, required)
+		return fmt.Errorf("created volume capacity %d %w %d", size, errTooSmall, required)
 	case req.GetVolumeContentSource() != nil && vol.GetContentSource() == nil:
-		return fmt.Errorf("volume content source missing: driver returned volume %q without the requested content source", id)
+		return fmt.Errorf("%w: driver returned volume %q without the requested content source", errSourceMissing, id)
 	}
 	return nil
+}
+
+// MayBeImported reports whether a volume that NewPV has refused with err must be kept. A driver that imports an existing
+// volume returns it with the size that it has, and Retain asks that its data is never deleted.
+func (p *Plan) MayBeImported(err error) bool {
+	if !errors.Is(err, errTooSmall) {
+		return false
+	}
+	policy := p.Class.ReclaimPolicy
+	return policy != nil && *policy == corev1.PersistentVolumeReclaimRetain
 }
 
 // buildPV returns the PersistentVolume in its CSI form. It shares no memory with the plan.

@@ -29,7 +29,8 @@ const (
 	ReportRetained ReportReason = "retained"
 	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory or the data of another claim.
 	ReportShared ReportReason = "shared"
-	// ReportKept: a PersistentVolume without a claim is deleted, and its volume is kept.
+	// ReportKept: a PersistentVolume without a claim is deleted and its volume is kept, or a volume that is too small
+	// is kept because its class says Retain.
 	ReportKept ReportReason = "kept"
 )
 
@@ -74,6 +75,15 @@ func (m Machine) reportRetained(plan *Plan) Report {
 		Message: fmt.Sprintf(
 			"PersistentVolume %s of driver %s was finished when its claim did not need it any more. It stays, because its StorageClass says Retain. To delete the volume, set spec.persistentVolumeReclaimPolicy to Delete",
 			plan.VolumeName(), m.Driver),
+	}}
+}
+
+func (m Machine) reportTooSmall(plan *Plan, cause error) Report {
+	return Report{Plan: plan, Reason: ReportKept, Event: Event{
+		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
+		Message: fmt.Sprintf(
+			"Driver %s has returned a volume for %q that is too small. It is kept without a PersistentVolume, because its StorageClass says Retain and it may be an imported one. Look for it in the storage system, and delete it only if nobody needs its data: %v",
+			m.Driver, plan.VolumeName(), cause),
 	}}
 }
 

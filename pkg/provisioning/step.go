@@ -1,6 +1,7 @@
 package provisioning
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -187,6 +188,9 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 		event, next = eventCollecting(in.Err), Requeue{Delay: delayAfter(in.Err)}
 	case !op.nodeGoneSince.IsZero(): // the claim is rescheduled then, however long its backoff is
 		next = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
+	// Some drivers omit the content source only if the volume exists already, as it may after the call without an answer.
+	// That volume is deleted by now, so the same request can succeed.
+	case errors.Is(in.Err, errSourceMissing):
 	case op.Calls.LastFinal && outcome.Slow(in.Err):
 		op.Blocked, event = m.blocked(op.Plan, in, now), eventInfeasible(in.Err)
 	case in.Call.Code == codes.AlreadyExists && op.Progress.Replaced:
@@ -230,11 +234,14 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 	return nil, append(actions, RecordEvent{EventFailed(in.Err)}, Requeue{Delay: delayAfter(in.Err)})
 }
 
-// volumeInUse ends an operation for which the driver has returned another claim's volume. The driver has just one volume
-// under that name, so an earlier call that got no answer cannot have made a second.
+// volumeInUse ends an operation for which the driver has returned another claim's volume, or one that may be imported.
+// The driver has just one volume under that name, so an earlier call that got no answer cannot have made a second.
 func (m Machine) volumeInUse(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
 	err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
 	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err}, plan, now)
+	if plan.MayBeImported(in.Err) { // The report comes first, so that a crash cannot lose both it and the record.
+		actions = append([]Action{m.reportTooSmall(plan, in.Err)}, actions...)
+	}
 	return next, append(actions, ReleaseSource{plan})
 }
 

@@ -100,7 +100,8 @@ func (c *Controller) reportFailure(ctx context.Context, in provisioning.Failed) 
 	return in
 }
 
-// callCreate calls CreateVolume with the request of the plan. It returns Created, Failed, or the result of keepUnusable.
+// callCreate calls CreateVolume with the request of the plan. It returns Created, Failed, or the input for a volume that is
+// unusable and kept.
 func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input {
 	var failed provisioning.Failed
 	op, secrets := p.operation(), cluster.SecretValues(p.secret)
@@ -138,8 +139,11 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return provisioning.Created{PV: pv, Handle: resp.GetVolume().GetVolumeId()}
 	}
 	if unusable != "" {
-		if c.mayBeAnothers(plan, unusable) {
+		switch {
+		case c.mayBeAnothers(plan, unusable):
 			return c.keepUnusable(ctx, p, unusable, err)
+		case plan.MayBeImported(err):
+			return c.keepImported(ctx, p, unusable, err)
 		}
 		err = provisioning.AfterCleanup(plan.VolumeName(), err, c.cleanUp(ctx, op, unusable, secrets))
 	}
@@ -147,6 +151,19 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 	failed.Call.Outcome = outcome.Of(err)
 	failed.Call.MayBeRunning = failed.Call.Outcome == outcome.Background // the volume exists
 	return failed
+}
+
+// keepImported ends the operation without deleting a volume that is too small and may be imported. cause has the sizes.
+func (c *Controller) keepImported(ctx context.Context, p *pass, handle string, cause error) provisioning.Input {
+	err := fmt.Errorf("%w; volume %q is kept: create the claim again with that capacity, or expand the volume in the storage system", cause, handle)
+	// A volume that a PersistentVolume has needs no report. If that cannot be read, it gets one.
+	if holder, _ := c.holderOf(ctx, p, handle); holder != "" {
+		err = provisioning.InUseBy(holder, handle)
+	}
+	if provisioning.IsOrphaned(p.cached) { // A deleted claim is not tried again, so it does not have to wait.
+		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, err)}
+	}
+	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, err)}
 }
 
 // warnIfUnreachable tells a living claim that no node can reach its new volume. That is saved all the same: some
