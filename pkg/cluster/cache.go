@@ -62,7 +62,7 @@ type Cache struct {
 	fromWatchCache bool
 	// startsFromWatchCache is fromWatchCache for the first list only.
 	startsFromWatchCache bool
-	reader               *listReader // for large lists from the watch cache; may be nil
+	reader               *listReader // for the resources that grow with the volumes; may be nil
 
 	catchUp    catchUp
 	listedAny  atomic.Bool                     // a list with anyVersion has filled the cache

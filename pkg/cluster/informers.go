@@ -133,6 +133,9 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	}
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments
+		if client, _ := storage.RESTClient().(*rest.RESTClient); client != nil {
+			i.attachments.reader = &listReader{client, "volumeattachments", &storagev1.VolumeAttachment{}}
+		}
 	}
 	i.superviseAll()
 	return i, nil

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/pager"
 )
 
 // protobufMagic begins each answer in protobuf. A runtime.Unknown follows, which wraps the list.
@@ -27,13 +28,20 @@ const (
 	fieldItem     = 2
 )
 
+// The bounds of a page that is trimmed as it arrives. They protect the API server and etcd, which hold it whole.
+const (
+	largePageBytes = 16 << 20
+	// largePageItems matters if the objects of a page are much larger than those of the one before.
+	largePageItems = 20_000
+)
+
 // protobufObject is an object of a built-in resource.
 type protobufObject interface {
 	runtime.Object
 	Unmarshal(data []byte) error
 }
 
-// listReader lists a resource without pages, and trims each object as it arrives. Decoded at once, 5,000 volumes with
+// listReader lists a resource and trims each object as it arrives. Decoded at once, 5,000 volumes with
 // their claims would take 100 MiB.
 type listReader struct {
 	client   rest.Interface
@@ -41,35 +49,58 @@ type listReader struct {
 	example  protobufObject
 }
 
-// list returns what Cache.trimmedPage would.
-func (l *listReader) list(ctx context.Context, c *Cache, options metav1.ListOptions) (runtime.Object, error) {
-	body, err := l.client.Get().Resource(l.resource).VersionedParams(&options, scheme.ParameterCodec).Stream(ctx)
+// largePages returns the function that reads the pages of one list. The first page shows how large the objects are, and
+// the others have about largePageBytes. For each page etcd counts all keys that remain, so with small pages the time of
+// a list grows with the square of its length.
+func (l *listReader) largePages(c *Cache) pager.ListPageFunc {
+	limit := pageSize
+	return func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
+		options.Limit = int64(limit)
+		page, itemBytes, err := l.list(ctx, c, options)
+		limit = pageSize
+		if itemBytes > 0 {
+			limit = min(max(largePageBytes/itemBytes, pageSize), largePageItems)
+		}
+		return page, err
+	}
+}
+
+// list returns what Cache.trimmedPage would, and the mean size of an item. That is zero if the answer had to be decoded
+// at once, so that it must stay small.
+func (l *listReader) list(ctx context.Context, c *Cache, options metav1.ListOptions) (list runtime.Object, itemBytes int, err error) {
+	stream, err := l.client.Get().Resource(l.resource).VersionedParams(&options, scheme.ParameterCodec).Stream(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer func() { _ = stream.Close() }()
+	if list, itemBytes, err = l.read(c, bufio.NewReader(stream)); err != nil {
+		return nil, 0, fmt.Errorf("read the list of %s: %w", l.resource, err)
+	}
+	return list, itemBytes, nil
+}
+
+// readAtOnce reads a list that is not in protobuf. A proxy may answer in JSON.
+func readAtOnce(c *Cache, body io.Reader) (runtime.Object, error) {
+	data, err := io.ReadAll(body)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = body.Close() }()
-	list, err := l.read(c, bufio.NewReader(body))
+	whole, err := runtime.Decode(scheme.Codecs.UniversalDeserializer(), data)
 	if err != nil {
-		return nil, fmt.Errorf("read the list of %s: %w", l.resource, err)
+		return nil, err
 	}
-	return list, nil
+	return c.trimList(whole)
 }
 
-func (l *listReader) read(c *Cache, body *bufio.Reader) (runtime.Object, error) {
-	if magic, _ := body.Peek(len(protobufMagic)); string(magic) != protobufMagic { // a proxy may answer in JSON
-		data, err := io.ReadAll(body)
-		if err != nil {
-			return nil, err
-		}
-		whole, err := runtime.Decode(scheme.Codecs.UniversalDeserializer(), data)
-		if err != nil {
-			return nil, err
-		}
-		return c.trimList(whole)
+func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemBytes int, _ error) {
+	if magic, _ := body.Peek(len(protobufMagic)); string(magic) != protobufMagic {
+		list, err := readAtOnce(c, body)
+		return list, 0, err
 	}
 	_, _ = body.Discard(len(protobufMagic)) // it is in the buffer
 	list := &internalversion.List{}
 	var data bytes.Buffer
+	var size int
 	err := eachField(body, func(number uint64, wrapped io.Reader) error {
 		if number != fieldWrapped {
 			return nil
@@ -79,13 +110,17 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (runtime.Object, error) 
 			if _, err := data.ReadFrom(value); err != nil {
 				return err
 			}
+			size += data.Len()
 			return l.addField(c, list, number, data.Bytes())
 		})
 	})
 	if err == nil && list.ResourceVersion == "" {
 		err = io.ErrUnexpectedEOF // it must not be taken for an empty list
 	}
-	return list, err
+	if len(list.Items) > 0 {
+		itemBytes = size / len(list.Items)
+	}
+	return list, itemBytes, err
 }
 
 // addField decodes a field of the list. It keeps no reference to data.

@@ -46,7 +46,8 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list r
 func (c *Cache) listFromWatchCache(ctx context.Context, version string) (runtime.Object, error) {
 	options := metav1.ListOptions{ResourceVersion: version}
 	if c.reader != nil {
-		return c.reader.list(ctx, c, options)
+		list, _, err := c.reader.list(ctx, c, options)
+		return list, err
 	}
 	return c.trimmedPage(ctx, options)
 }
@@ -55,6 +56,9 @@ func (c *Cache) listFromWatchCache(ctx context.Context, version string) (runtime
 // consistent read: with anyVersion the API server ignores the size of a page.
 func (c *Cache) listInPages(ctx context.Context) (runtime.Object, error) {
 	pages := pager.ListPager{PageSize: pageSize, PageFn: c.trimmedPage}
+	if c.reader != nil {
+		pages.PageFn = c.reader.largePages(c)
+	}
 	list, _, err := pages.List(ctx, metav1.ListOptions{})
 	return list, err
 }
