@@ -42,6 +42,7 @@ var compared = []struct {
 	{"time to a volume, p99", func(r result) float64 { return r.SavedP99 }},
 	{"volumes made a second", func(r result) float64 { return r.VolumesPerSecond }},
 	{"volumes deleted a second", func(r result) float64 { return r.DeletionsPerSec }},
+	{"start to first volume", func(r result) float64 { return r.FirstVolume }},
 }
 
 // compare returns the ratios of the rounds. It needs at least one round.

@@ -24,7 +24,7 @@ func main() {
 	flag.Var(&b.claims, "claims", "numbers of claims in an otherwise empty cluster; empty to skip this sweep")
 	flag.Var(&b.nodes, "nodes", "numbers of nodes with one topology segment each; empty to skip this sweep")
 	flag.Var(&b.foreign, "foreign", "numbers of claims of another driver; empty to skip this sweep")
-	flag.Var(&b.own, "own", "numbers of existing volumes of the driver, which take minutes to create; empty to skip this sweep")
+	flag.Var(&b.own, "own", "numbers of existing volumes of the driver; empty to skip this sweep")
 	flag.Var(&b.fleet, "fleet", "numbers of instances with --node-deployment; empty to skip this sweep")
 	flag.BoolVar(&b.immediate, "immediate", false, "with -fleet, select no nodes for the claims, so that the instances contend for them")
 	flag.BoolVar(&b.defaultLimits, "default-limits", false, "keep the program's default rate limits instead of 1,000 requests per second")

@@ -22,6 +22,7 @@ type result struct {
 	SavedP50          float64 `json:"savedP50Milliseconds"`
 	SavedP99          float64 `json:"savedP99Milliseconds"` // from sending the claim until its PersistentVolume is seen
 	ReadySeconds      float64 `json:"readySeconds"`         // from the start until /readyz answers
+	FirstVolume       float64 `json:"firstVolumeSeconds"`   // from the start until a new PersistentVolume; only beside own volumes
 	StartCPU          float64 `json:"startCPUMilliseconds"`
 	IdleCPU           float64 `json:"idleCPUMillisecondsAnHour"`   // extrapolated from the measured time; 0 if not measured
 	CreateCPU         float64 `json:"createCPUMilliseconds"`       // per volume
@@ -50,11 +51,9 @@ func claimName(i int) string { return fmt.Sprintf("claim-%d", i) }
 // measure measures the idle program, and then the creation and deletion of n volumes.
 func (s subject) measure(ctx context.Context, w *world, n int, idle time.Duration) (result, error) {
 	r := result{Volumes: n}
-	started := time.Now()
-	if err := parallel(len(s), func(i int) error { return s[i].ready(ctx) }); err != nil {
+	if err := r.start(ctx, s, w); err != nil {
 		return result{}, err
 	}
-	r.ReadySeconds = time.Since(started).Seconds()
 	begin, err := s.quiet(ctx, w)
 	if err != nil {
 		return result{}, err
@@ -98,6 +97,21 @@ func (s subject) measure(ctx context.Context, w *world, n int, idle time.Duratio
 	}
 	r.EndBytes, err = s.memory("VmRSS")
 	return r, err
+}
+
+// start measures the program, which has just been started, until it works.
+func (r *result) start(ctx context.Context, s subject, w *world) error {
+	started := time.Now()
+	if err := parallel(len(s), func(i int) error { return s[i].ready(ctx) }); err != nil {
+		return err
+	}
+	r.ReadySeconds = time.Since(started).Seconds()
+	if w.own == 0 { // In a small cluster one volume would distort the CPU time and the memory of the start.
+		return nil
+	}
+	appeared, err := w.firstVolume(ctx)
+	r.FirstVolume = appeared.Sub(started).Seconds()
+	return err
 }
 
 // rest measures the idle program and returns its resource usage at the end.

@@ -63,10 +63,10 @@ func mebibytes(bytes int64) float64 { return float64(bytes) / (1 << 20) }
 func (r report) print(out io.Writer) {
 	fmt.Fprintf(out, "%d × %s, %s/%s\n\n", r.Machine.CPUs, cmp.Or(r.Machine.CPU, "CPU"), r.Machine.OS, r.Machine.Arch)
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(table, "over\tsize\tvolumes\tmade/s\tgone/s\tp50 ms\tp99 ms\tready s\tstart CPU s\tidle CPU s/hour\tCPU ms/create\tCPU ms/delete\tsynced MiB\tpeak MiB\tend MiB\trequests\tkB\t")
+	fmt.Fprintln(table, "over\tsize\tvolumes\tmade/s\tgone/s\tp50 ms\tp99 ms\tready s\tfirst volume s\tstart CPU s\tidle CPU s/hour\tCPU ms/create\tCPU ms/delete\tsynced MiB\tpeak MiB\tend MiB\trequests\tkB\t")
 	for _, c := range r.Results {
-		fmt.Fprintf(table, "%s\t%d\t%d\t%.0f\t%.0f\t%.0f\t%.0f\t%.1f\t%.2f\t%.1f\t%.2f\t%.2f\t%.1f\t%.1f\t%.1f\t%.2f\t%.1f\t\n",
-			c.Over, c.Size, c.Volumes, c.VolumesPerSecond, c.DeletionsPerSec, c.SavedP50, c.SavedP99, c.ReadySeconds, c.StartCPU/1000, c.IdleCPU/1000,
+		fmt.Fprintf(table, "%s\t%d\t%d\t%.0f\t%.0f\t%.0f\t%.0f\t%.1f\t%.1f\t%.2f\t%.1f\t%.2f\t%.2f\t%.1f\t%.1f\t%.1f\t%.2f\t%.1f\t\n",
+			c.Over, c.Size, c.Volumes, c.VolumesPerSecond, c.DeletionsPerSec, c.SavedP50, c.SavedP99, c.ReadySeconds, c.FirstVolume, c.StartCPU/1000, c.IdleCPU/1000,
 			c.CreateCPU, c.DeleteCPU, mebibytes(c.SyncedBytes), mebibytes(c.PeakBytes), mebibytes(c.EndBytes),
 			c.RequestsPerVolume, c.BytesPerVolume/1000)
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -97,41 +94,6 @@ func (w *world) growForeign(ctx context.Context, size int) error {
 		_, err := w.cluster.Client().CoreV1().PersistentVolumeClaims(namespace).Create(ctx, claim(fmt.Sprintf("foreign-%d", first+i), otherClass), metav1.CreateOptions{})
 		return err
 	})
-}
-
-// ownPrefix is the prefix of claims whose volumes exist before the program starts.
-const ownPrefix = "own-"
-
-func (w *world) growOwn(ctx context.Context, size int) error {
-	first := w.own
-	w.own = size
-	if err := parallel(size-first, func(i int) error { return w.createOwn(ctx, ownPrefix+strconv.Itoa(first+i)) }); err != nil {
-		return err
-	}
-	return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (bool, error) {
-		pvs, err := w.cluster.Client().CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{ResourceVersion: "0"})
-		if err != nil {
-			return false, err
-		}
-		return !slices.ContainsFunc(pvs.Items, func(pv corev1.PersistentVolume) bool { return pv.Status.Phase != corev1.VolumeBound }), nil
-	})
-}
-
-// createOwn creates a claim and its PersistentVolume as they are long after provisioning.
-func (w *world) createOwn(ctx context.Context, name string) error {
-	pvName := "pvc-" + name
-	claim := claim(name, className)
-	claim.Spec.VolumeName = pvName
-	claim.Annotations[wellknown.AnnStorageProvisioner], claim.Annotations["pv.kubernetes.io/bind-completed"] = driverName, "yes"
-	client := w.cluster.Client().CoreV1()
-	claim, err := client.PersistentVolumeClaims(namespace).Create(ctx, claim, metav1.CreateOptions{})
-	if err != nil {
-		return err
-	}
-	pv := fixture.PV(pvName).Class(className).Driver(driverName).ProvisionedBy(driverName).Handle("volume-of-" + name).
-		BoundTo(claim).Obj()
-	_, err = client.PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{})
-	return err // kube-controller-manager binds them
 }
 
 func nodeName(i int) string { return fmt.Sprintf("node-%d", i) }
