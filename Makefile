@@ -101,6 +101,10 @@ test-e2e: build cluster-binaries ## the built binary with the shipped rights on 
 test-chaos: build cluster-binaries ## the built binary, killed and frozen at every step
 	$(TEST) -count=1 -parallel=4 $(TESTARGS) ./test/chaos
 
+.PHONY: deflake
+deflake: build cluster-binaries ## the tests that changed since SINCE=<revision>, or all, COUNT=20 times, shuffled and with the race detector
+	@$(RUN_GO) run ./hack/deflake -since='$(SINCE)' $(COUNT:%=-count=%) $(JOBS:%=-jobs=%) $(PACKAGES)
+
 .PHONY: test-planted
 test-planted: cluster-binaries ## plants faults one at a time, and names the test that catches each; FAULTS= chooses
 	@$(RUN_GO) run ./test/planted $(FAULTS)
