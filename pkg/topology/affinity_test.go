@@ -31,8 +31,8 @@ func TestAffinity(t *testing.T) {
 	}{
 		"nothing":                        {nil, nil},
 		"an empty list":                  {[]*csi.Topology{}, nil},
-		"R8: only one without segments":  {[]*csi.Topology{{}}, nil},
-		"R8: only several without":       {[]*csi.Topology{{Segments: map[string]string{}}, nil}, nil},
+		"only one without segments":      {[]*csi.Topology{{}}, nil},
+		"only several without segments":  {[]*csi.Topology{{Segments: map[string]string{}}, nil}, nil},
 		"one, its keys sorted":           {[]*csi.Topology{one("zone=a,host=h").CSI()}, affinityOf(expressions{expression("host", in, "h"), expression("zone", in, "a")})},
 		"several, in the driver's order": {[]*csi.Topology{one("zone=b").CSI(), one("zone=a").CSI()}, affinityOf(expressions{expression("zone", in, "b")}, expressions{expression("zone", in, "a")})},
 		"one without segments among":     {[]*csi.Topology{one("zone=b").CSI(), {}, one("zone=a").CSI()}, affinityOf(expressions{expression("zone", in, "b")}, expressions{expression("zone", in, "a")})},

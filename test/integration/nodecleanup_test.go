@@ -53,7 +53,7 @@ func (s *environment) selectedNode(claim string) string {
 	return live.Annotations[wellknown.AnnSelectedNode]
 }
 
-// P12: a claim whose selected node does not exist or lacks the driver is rescheduled. Other claims are not changed.
+// A claim whose selected node does not exist or lacks the driver is rescheduled. Other claims are not changed.
 func TestClaimIsRescheduledFromAnUnusableNode(t *testing.T) {
 	t.Parallel()
 	s := newEnvironment(t, lateBinding)
@@ -112,7 +112,7 @@ func TestClaimStaysWhenTheDriverReturns(t *testing.T) {
 	}
 }
 
-// P13: the released PersistentVolume of a deleted node is removed.
+// The released PersistentVolume of a deleted node is removed.
 func TestPVOfADeletedNodeIsRemoved(t *testing.T) {
 	t.Parallel()
 	s := newEnvironment(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
-// P14, P15: a request that is smaller than its source fails with an error that names both sizes, or is increased with the flag.
+// A request that is smaller than its source fails with an error that names both sizes, or is increased with the flag.
 func TestRequestSmallerThanItsSource(t *testing.T) {
 	t.Parallel()
 	for name, grow := range map[string]bool{"fails": false, "is increased": true} {
@@ -53,7 +53,7 @@ func TestRequestSmallerThanItsSource(t *testing.T) {
 	}
 }
 
-// P26, R32: claims with a volume populator get one event and are not changed, also if the kind of the data source has the name of a
+// Claims with a volume populator get one event and are not changed, also if the kind of the data source has the name of a
 // supported kind in another API group.
 func TestClaimsWithPopulators(t *testing.T) {
 	t.Parallel()
@@ -89,7 +89,7 @@ func TestClaimsWithPopulators(t *testing.T) {
 	g.waitEmpty()
 }
 
-// R23: an attempt reads each object at most once.
+// An attempt reads each object at most once.
 func TestSourcesAreReadOnce(t *testing.T) {
 	t.Parallel()
 	g := newSourceEnvironment(t, memdriver.Config{}, withSecret("s"))

@@ -59,7 +59,7 @@ func (g *driverEnvironment) rejectPVs() (allow func()) {
 	return allow
 }
 
-// R9: a PersistentVolume that the API server rejects causes an event and is counted. If the claim is deleted, so is its volume;
+// A PersistentVolume that the API server rejects causes an event and is counted. If the claim is deleted, so is its volume;
 // otherwise the PersistentVolume is saved when the API server accepts it.
 func TestRejectedPV(t *testing.T) {
 	t.Parallel()
@@ -139,10 +139,10 @@ func TestInvalidDriverResponses(t *testing.T) {
 		words       []string
 		wantDeletes int
 	}{
-		"R6: no volume":                 {memdriver.NoVolume(1), nil, "ProvisioningFailed", []string{"volume"}, 0},
-		"R9: no id":                     {memdriver.EmptyID(1), nil, "ProvisioningFailed", []string{"id"}, 0},
-		"R34: too small":                {memdriver.Size(1, 1), nil, "ProvisioningFailed", []string{"infeasible", "1073741824"}, 1},
-		"R8: an empty topology segment": {memdriver.EmptySegment(1), func(cfg *kit.Setup) { cfg.Settings.Capabilities.Topology = true }, "ProvisioningSucceeded", []string{"pvc-"}, 0},
+		"no volume":                 {memdriver.NoVolume(1), nil, "ProvisioningFailed", []string{"volume"}, 0},
+		"no id":                     {memdriver.EmptyID(1), nil, "ProvisioningFailed", []string{"id"}, 0},
+		"too small":                 {memdriver.Size(1, 1), nil, "ProvisioningFailed", []string{"infeasible", "1073741824"}, 1},
+		"an empty topology segment": {memdriver.EmptySegment(1), func(cfg *kit.Setup) { cfg.Settings.Capabilities.Topology = true }, "ProvisioningSucceeded", []string{"pvc-"}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -167,7 +167,7 @@ func TestInvalidDriverResponses(t *testing.T) {
 	}
 }
 
-// P34: after InvalidArgument the same request is not repeated soon, but a changed one is sent immediately.
+// After InvalidArgument the same request is not repeated soon, but a changed one is sent immediately.
 func TestCorrectedRequestIsRetriedSoon(t *testing.T) {
 	t.Parallel()
 	for name, correct := range map[string]func(g *driverEnvironment) error{

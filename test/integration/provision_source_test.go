@@ -234,7 +234,7 @@ func TestSnapshotIsDeletedBeforeRestore(t *testing.T) {
 	}
 }
 
-// R14: a snapshot stays protected until all claims that restore it are bound.
+// A snapshot stays protected until all claims that restore it are bound.
 func TestTwoClaimsFromOneSnapshot(t *testing.T) {
 	t.Parallel()
 	g := newSourceEnvironment(t, memdriver.Config{})
@@ -276,7 +276,7 @@ func (g *driverEnvironment) grantAccess(from string) {
 	})
 }
 
-// Clones and restores across namespaces need a ReferenceGrant. R15: the snapshot is released at the end. R10: operations in progress
+// Clones and restores across namespaces need a ReferenceGrant. The snapshot is released at the end. Operations in progress
 // continue when the grant is deleted.
 func TestSourcesInAnotherNamespace(t *testing.T) {
 	t.Parallel()

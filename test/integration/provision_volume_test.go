@@ -52,7 +52,7 @@ func TestProvisionAndDelete(t *testing.T) {
 	}
 }
 
-// P2, P4: claims are created and deleted repeatedly with the same names. Nothing leaks, and each volume is deleted once.
+// Claims are created and deleted repeatedly with the same names. Nothing leaks, and each volume is deleted once.
 func TestClaimsAreDeletedImmediately(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})
@@ -154,7 +154,7 @@ func TestFinalizersFollowTheReclaimPolicy(t *testing.T) {
 	}
 }
 
-// P30: a terminating PersistentVolume with our finalizer is deleted in any phase.
+// A terminating PersistentVolume with our finalizer is deleted in any phase.
 func TestTerminatingPVsAreDeleted(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})
@@ -181,7 +181,7 @@ func TestTerminatingPVsAreDeleted(t *testing.T) {
 	}
 }
 
-// P6: an attached volume is not deleted. The deletion of its VolumeAttachment triggers that, without backoff or a counted failure.
+// An attached volume is not deleted. The deletion of its VolumeAttachment triggers that, without backoff or a counted failure.
 func TestDetachTriggersDeletion(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})
@@ -202,7 +202,7 @@ func TestDetachTriggersDeletion(t *testing.T) {
 	}
 }
 
-// R19: if reading the secret fails, the volume is not deleted until it succeeds. If the secret does not exist, the volume is deleted
+// If reading the secret fails, the volume is not deleted until it succeeds. If the secret does not exist, the volume is deleted
 // without it.
 func TestDeletionSecrets(t *testing.T) {
 	t.Parallel()
@@ -235,7 +235,7 @@ func TestDeletionSecrets(t *testing.T) {
 	}
 }
 
-// P27: with --deletion-secret-namespaces an annotation cannot refer to secrets in other namespaces.
+// With --deletion-secret-namespaces an annotation cannot refer to secrets in other namespaces.
 func TestDeletionSecretNamespaces(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})
@@ -255,7 +255,7 @@ func TestDeletionSecretNamespaces(t *testing.T) {
 	}
 }
 
-// P23: a claim is provisioned once, also with other options for volume names.
+// A claim is provisioned once, also with other options for volume names.
 func TestVolumeNameOptions(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})
@@ -281,7 +281,7 @@ func TestVolumeNameOptions(t *testing.T) {
 	g.waitEmpty()
 }
 
-// R5: short volume names may collide. The second claim gets an event, and the driver is not called.
+// Short volume names may collide. The second claim gets an event, and the driver is not called.
 func TestVolumeNameCollisions(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})

@@ -26,7 +26,7 @@ import (
 // heldFinalizer keeps a deleted object until the test removes it.
 const heldFinalizer = "example.com/held"
 
-// P1: the driver creates the volume but its response is lost, the process is killed, and the claim is deleted. The next process
+// The driver creates the volume but its response is lost, the process is killed, and the claim is deleted. The next process
 // repeats the request, saves the PersistentVolume, and deletes it with the volume.
 func TestCreateIsResumedAfterARestart(t *testing.T) {
 	t.Parallel()

@@ -218,7 +218,7 @@ func (s *environment) setCapacity(zone, size string) {
 	}
 }
 
-// P10: the selected node is deleted before it has its topology labels. The claim is rescheduled.
+// The selected node is deleted before it has its topology labels. The claim is rescheduled.
 func TestPodIsRescheduledWhenItsNodeIsDeleted(t *testing.T) {
 	t.Parallel()
 	s := newEnvironment(t, lateBinding)
@@ -240,7 +240,7 @@ func TestPodIsRescheduledWhenItsNodeIsDeleted(t *testing.T) {
 	}
 }
 
-// P8: the allowedTopologies of the class have a provider but no zone. With --keep-node-topology the volume is created in the
+// The allowedTopologies of the class have a provider but no zone. With --keep-node-topology the volume is created in the
 // zone of the pod, because the preferred segment has all keys of its node.
 func TestKeepNodeTopology(t *testing.T) {
 	t.Parallel()
@@ -283,7 +283,7 @@ func TestKeepNodeTopology(t *testing.T) {
 	}
 }
 
-// R1: if the selected node changes before CreateVolume, the volume is created for the new node.
+// If the selected node changes before CreateVolume, the volume is created for the new node.
 func TestVolumeFollowsTheSelectedNode(t *testing.T) {
 	t.Parallel()
 	for _, strict := range []bool{false, true} {
@@ -332,7 +332,7 @@ func TestVolumeFollowsTheSelectedNode(t *testing.T) {
 	}
 }
 
-// P11: the process restarts during CreateVolume and the selected node is deleted. The claim keeps its node, and the request is
+// The process restarts during CreateVolume and the selected node is deleted. The claim keeps its node, and the request is
 // repeated for the same segment.
 func TestCreateContinuesWithoutItsNode(t *testing.T) {
 	t.Parallel()

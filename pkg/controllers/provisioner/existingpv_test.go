@@ -190,7 +190,7 @@ func TestExistingPVReleasesSnapshot(t *testing.T) {
 	}
 }
 
-// P23: a claim that waits to be bound gets no second volume, also with other flags for volume names, in this process or the next.
+// A claim that waits to be bound gets no second volume, also with other flags for volume names, in this process or the next.
 func TestExistingPVWithOtherNameFormat(t *testing.T) {
 	inWorld(t, func(cfg *setup) { cfg.Settings.VolumeNamePrefix, cfg.Settings.VolumeNameUUIDLength = "foo", 5 }, func(t *testing.T, w *world) {
 		w.claim("c")

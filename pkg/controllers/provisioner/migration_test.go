@@ -31,7 +31,7 @@ func (oneWay) TranslateToCSI(pv *corev1.PersistentVolume) (*corev1.PersistentVol
 
 func (oneWay) IsMigratable(*corev1.PersistentVolume) bool { return false }
 
-// R11: a volume whose PersistentVolume cannot be translated to the in-tree form is deleted by its CSI handle. If that succeeds, the
+// A volume whose PersistentVolume cannot be translated to the in-tree form is deleted by its CSI handle. If that succeeds, the
 // operation ends; otherwise it continues.
 func TestFailedTranslationDeletesVolume(t *testing.T) {
 	t.Parallel()
