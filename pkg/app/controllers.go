@@ -24,7 +24,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -118,6 +120,9 @@ var (
 	_ deleter.Operations      = (*provisioner.Controller)(nil)
 	_ shared.Observer         = (*capacity.Controller)(nil)
 	_ causes.CachedTopologies = (*segments.Index)(nil)
+	_ optional.AllNodes       = (*segments.Index)(nil)
+	_ optional.NodeLabels     = (*segments.Index)(nil)
+	_ optional.Contender      = (*nodedeployment.Ownership)(nil)
 )
 
 // capacity returns the controller of CSIStorageCapacity objects. It reads their owner from the API server.

@@ -8,18 +8,14 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// nodeLabels is implemented by Topologies that know the labels of nodes.
-type nodeLabels interface {
-	Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error)
-}
-
 // readReach sets SourceOutOfReach. After an error that is not known.
 func (r *Reader) readReach(ctx context.Context, f *provisioning.Facts) error {
-	nodes, ok := r.Topologies.(nodeLabels)
+	nodes, ok := r.Topologies.(optional.NodeLabels)
 	if !ok || f.SelectedNode == "" || f.SourcePV == nil || f.SourcePV.Spec.NodeAffinity == nil {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -68,15 +69,10 @@ func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
 	return r.Settings.OnOtherNode(pv, r.Node, r.NodeTopology)
 }
 
-// allNodes is implemented by Topologies that know all nodes.
-type allNodes interface {
-	Unreachable(accessible []*csi.Topology) bool
-}
-
 // Unreachable reports whether it is certain that no node can reach a volume with these topologies. The instance of a
 // node does not know the others.
 func (r *Reader) Unreachable(accessible []*csi.Topology) bool {
-	nodes, ok := r.Topologies.(allNodes)
+	nodes, ok := r.Topologies.(optional.AllNodes)
 	return ok && r.Node == "" && nodes.Unreachable(accessible)
 }
 

@@ -49,15 +49,6 @@ type Ownership interface {
 	Forget(claim types.UID)
 }
 
-// contender is an Ownership that orders the nodes for a claim. That of an embedding program need not.
-type contender interface {
-	// Taken is called for each claim that another node has, and GaveBack before this node gives one back.
-	Taken(claim *corev1.PersistentVolumeClaim)
-	GaveBack(claim types.UID)
-	// Contends reports whether another node takes a claim of the class that this one gives back.
-	Contends(class *storagev1.StorageClass) bool
-}
-
 // Config describes a Controller. All fields are required unless they say otherwise.
 type Config struct {
 	*shared.Parts

@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -57,9 +58,9 @@ type Controller struct {
 	observer    shared.Observer
 	tracer      *trace.Tracer // nil without traces
 
-	node      string    // empty in central mode
-	ownership Ownership // nil in central mode
-	contender contender // ownership, if it is one
+	node      string             // empty in central mode
+	ownership Ownership          // nil in central mode
+	contender optional.Contender // ownership, if it is one
 
 	settings provisioning.Settings
 	instance provisioning.Instance
@@ -133,7 +134,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		busyWorkers:  semaphore.NewWeighted(int64(max(1, cfg.Workers))),
 		states:       newStates(),
 	}
-	c.contender, _ = cfg.Ownership.(contender)
+	c.contender, _ = cfg.Ownership.(optional.Contender)
 	if c.metrics, err = newMetrics(cfg, c.states); err != nil {
 		return nil, err
 	}

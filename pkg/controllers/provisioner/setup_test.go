@@ -10,15 +10,11 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
-	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
 )
-
-// Only tests may import nodedeployment.
-var _ contender = (*nodedeployment.Ownership)(nil)
 
 // setup configures both controllers.
 type setup = kit.Setup
