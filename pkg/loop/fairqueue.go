@@ -112,7 +112,7 @@ func (q *fairQueue[K]) Push(key K) {
 	q.changed.Signal()
 }
 
-// Touch implements workqueue.Queue. The key keeps its place unless its flow has changed.
+// Touch implements workqueue.Queue. The key keeps its position unless its flow has changed.
 func (q *fairQueue[K]) Touch(key K) {
 	flow := q.flowOf(key)
 	q.mu.Lock()

@@ -2,7 +2,7 @@ package loop
 
 import "container/list"
 
-// line is an order of waiting items. Lines nest. What decides the place of an item must not change while it waits.
+// line is an order of waiting items. Lines nest. What decides the position of an item must not change while it waits.
 type line[T comparable] interface {
 	push(item T)
 	// remove removes an item that is in the line.
@@ -14,20 +14,20 @@ type line[T comparable] interface {
 
 // fifo is a line in the order of arrival. The zero value is empty.
 type fifo[T comparable] struct {
-	items  list.List
-	places map[T]*list.Element
+	items    list.List
+	elements map[T]*list.Element
 }
 
 func (f *fifo[T]) push(item T) {
-	if f.places == nil {
-		f.places = map[T]*list.Element{}
+	if f.elements == nil {
+		f.elements = map[T]*list.Element{}
 	}
-	f.places[item] = f.items.PushBack(item)
+	f.elements[item] = f.items.PushBack(item)
 }
 
 func (f *fifo[T]) remove(item T) {
-	f.items.Remove(f.places[item])
-	delete(f.places, item)
+	f.items.Remove(f.elements[item])
+	delete(f.elements, item)
 }
 
 func (f *fifo[T]) pop() (T, bool) {
@@ -43,8 +43,8 @@ func (f *fifo[T]) empty() bool { return f.items.Len() == 0 }
 
 // all yields the items in order. A caller that changes the line must stop.
 func (f *fifo[T]) all(yield func(T) bool) {
-	for place := f.items.Front(); place != nil; place = place.Next() {
-		if item, _ := place.Value.(T); !yield(item) {
+	for element := f.items.Front(); element != nil; element = element.Next() {
+		if item, _ := element.Value.(T); !yield(item) {
 			return
 		}
 	}

@@ -7,17 +7,17 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Order is the place of this node among those that contend for a claim. The zero value means that it is not known.
+// Order is the rank of this node among those that contend for a claim. The zero value means that it is not known.
 type Order struct {
-	// Place counts from zero.
+	// Place is the rank. It counts from zero.
 	Place int
 	// Of is the number of nodes, including this one.
 	Of int
 }
 
-// OrderOf returns the place of a node among nodes for the claim with that UID; the zero Order if the node is not among them. It uses
+// OrderOf returns the rank of a node among nodes for the claim with that UID; the zero Order if the node is not among them. It uses
 // rendezvous hashing: instances that know the same nodes agree without communication, and a node that is added or removed moves the
-// others by at most one place. The names must differ. The hash must not change between releases: during an upgrade instances of two
+// others by at most one rank. The names must differ. The hash must not change between releases: during an upgrade instances of two
 // releases contend.
 func OrderOf(uid types.UID, node string, nodes []string) Order {
 	own := weight(uid, node)

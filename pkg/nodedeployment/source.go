@@ -39,8 +39,8 @@ type search struct {
 	waitReported bool
 }
 
-// turn returns how long this node leaves the claim to others or, if that is over, its place among them. usual is its
-// place for a claim without a source.
+// turn returns how long this node leaves the claim to others or, if that is over, its rank among them. usual is its
+// rank for a claim without a source.
 func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	switch {
 	case s.located.IsZero():

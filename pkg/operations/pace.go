@@ -27,7 +27,8 @@ type pace struct {
 
 	// lateAt is the last sign that a record takes longer than recordWait; zero after a sign of the opposite.
 	lateAt time.Time
-	// probe gave that sign. While it is free it is written again, to notice the recovery before a claim does.
+	// probe is the Lease whose write was slow. While it has no operation it is written again, so that the
+	// store notices the API server's recovery before a claim has to wait for it.
 	probe *slot
 }
 

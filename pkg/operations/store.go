@@ -278,7 +278,7 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 	case s.cfg.ReadOnly, e.stored == e.content && now.Sub(e.storedAt) < leaseDuration:
 		return s.proceed(e, nil), now
 	}
-	obstacle := s.place(e, now)
+	obstacle := s.assignSlot(e, now)
 	if obstacle == nil {
 		return s.proceed(e, errLimit), now
 	}
@@ -296,7 +296,7 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 	return Status{State: Waiting, Err: obstacle.cause(now)}, deadline
 }
 
-// place gives the operation a slot if it can. It returns the state of the requests that its record depends on now, nil if
+// assignSlot gives the operation a slot if it can. It returns the state of the requests that its record depends on now, nil if
 // all Leases are in use. mu is held.
 //
 // No slot is given before the first search has succeeded. An earlier process may have left a record of the claim, which
@@ -305,11 +305,11 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 //
 // An existing Lease goes before a new one, since it also works under a quota. That overwrites nothing of value: choose
 // offers only Leases whose operation has ended and holds back no deletion. If another process has taken the Lease or its
-// number meanwhile, the write conflicts, handleRead detaches the slot, and the operation is placed again.
+// number meanwhile, the write conflicts, handleRead detaches the slot, and the operation gets another one.
 //
 // While creates fail open no slot is added, so that requests don't grow with the claims. One slot keeps trying, and its
 // success ends the outage (giveUpCreating).
-func (s *Store) place(e *entry, now time.Time) *outage {
+func (s *Store) assignSlot(e *entry, now time.Time) *outage {
 	switch {
 	case !s.discovery.done: // the claim may have a record
 		return &s.discovery.failure

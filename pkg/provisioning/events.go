@@ -51,7 +51,7 @@ func EventFailed(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: err.Error()}
 }
 
-func eventCollecting(err error) Event {
+func eventRepeatsOutdated(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf("The selected node or its topology is gone. The driver may still be creating the volume there, so the request is repeated for at most an hour: %v", err)}
 }
 
@@ -113,12 +113,12 @@ func EventUnboundPVDeleted(handle string) Event {
 
 // EventUnreachable is for a new volume that no node can reach.
 func EventUnreachable(pv *corev1.PersistentVolume, accessible []*csi.Topology) Event {
-	places := make([]string, len(accessible))
+	segments := make([]string, len(accessible))
 	for i, t := range accessible {
-		places[i] = "{" + topology.SegmentOf(t.GetSegments()).String() + "}"
+		segments[i] = "{" + topology.SegmentOf(t.GetSegments()).String() + "}"
 	}
 	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeUnreachable", FromProvisioner: true, Secondary: true, Message: fmt.Sprintf(
-		"No node can reach volume %s, which the driver has created in %s. Pods that use the claim stay pending until a node joins there, or the claim is created again", pv.Name, strings.Join(places, ", "))}
+		"No node can reach volume %s, which the driver has created in %s. Pods that use the claim stay pending until a node joins there, or the claim is created again", pv.Name, strings.Join(segments, ", "))}
 }
 
 // EventPVNotRemoved is for a PersistentVolume that cannot be deleted after its volume.

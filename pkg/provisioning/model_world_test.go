@@ -333,8 +333,8 @@ func (w *world) pass(day bool) {
 	w.state = changeOperation(w.state, func(op *Operation) {
 		age(&op.Calls.since, &op.cutOffAt, &op.nodeGoneSince)
 		op.notBefore = time.Time{}
-		if day || op.collectUntil.Before(epoch.Add(maxRequestAge)) {
-			age(&op.collectUntil)
+		if day || op.repeatUntil.Before(epoch.Add(maxRequestAge)) {
+			age(&op.repeatUntil)
 		}
 		if day {
 			w.mayGiveUp = w.trouble == replacedNode

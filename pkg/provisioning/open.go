@@ -98,7 +98,7 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 	s.Progress.WaitingSince = since(s.Progress.WaitingSince, in.Standing == WaitingForNode, now)
 	s.nodeGoneSince = since(s.nodeGoneSince, in.NodeGone, now)
 	s.Operation = s.withTopology(in, spacing, now)
-	abandonsNode := in.NodeGone && !s.collects(now)
+	abandonsNode := in.NodeGone && !s.mustRepeatRecordedRequest(now)
 	switch {
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now), hasLasted(s.Progress.WaitingSince, maxIdle, now):
 		return m.abandon(s.Operation, ReportExpired, "the claim has not needed it here for 24 hours")
@@ -129,22 +129,23 @@ func (op Operation) withTopology(in Observed, spacing time.Duration, now time.Ti
 	case !outdated && in.topology == topologyUnknown:
 		return op
 	case !outdated:
-		op.collectUntil = time.Time{}
-	case !op.collectUntil.IsZero():
+		op.repeatUntil = time.Time{}
+	case !op.repeatUntil.IsZero():
 	// A restart makes external-provisioner forget the topology, so operators use one to free such a claim.
 	case op.Recovered && !op.topologySeen:
-		op.collectUntil = now.Add(spacingsToSettle * spacing)
+		op.repeatUntil = now.Add(spacingsToSettle * spacing)
 	default:
-		op.collectUntil = now.Add(maxRequestAge)
+		op.repeatUntil = now.Add(maxRequestAge)
 	}
 	op.topologySeen = true
 	return op
 }
 
-// collects reports whether the request is repeated even if its topology is outdated. The driver may be creating the
-// volume there: a request for another place would get AlreadyExists for ever, or a second volume.
-func (op Operation) collects(now time.Time) bool {
-	return !op.Calls.idle && !op.Plan.isLocal() && (op.collectUntil.IsZero() || now.Before(op.collectUntil))
+// mustRepeatRecordedRequest reports whether the request is repeated even if its topology is outdated. The driver may be
+// creating the volume there: a request for another topology would get AlreadyExists for ever, or a second volume.
+func (op Operation) mustRepeatRecordedRequest(now time.Time) bool {
+	inTime := op.repeatUntil.IsZero() || now.Before(op.repeatUntil)
+	return !op.Calls.idle && !op.Plan.isLocal() && inTime
 }
 
 // NextRequest chooses between the recorded request and that of the current plan, which is nil if none can be made.
@@ -156,7 +157,7 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	changed := classOrNodeChanged(recorded, current) || attributesChanged(recorded, current)
 	renew := op.Calls.LastFinal || hasLasted(op.Progress.RequestedAt, maxRequestAge, now)
 	if isOutdated(recorded, current.Request.GetAccessibilityRequirements()) {
-		renew = !op.collects(now)
+		renew = !op.mustRepeatRecordedRequest(now)
 	}
 	if changed || renew {
 		return PrepareCall{Plan: current, Replaces: requestsDiffer(recorded, current), Changed: changed}
@@ -181,7 +182,7 @@ func (m Machine) retried(op Operation, in Retried, now time.Time) (State, []Acti
 		p.TopologyReplaced = p.TopologyReplaced || !maps.Equal(op.Plan.FirstTopology(), in.Plan.FirstTopology())
 	}
 	if in.Replaces || in.Changed {
-		op.collectUntil = time.Time{}
+		op.repeatUntil = time.Time{}
 	}
 	op.Plan, op.Blocked = in.Plan, Blocked{}
 	return Creating{op}, append(actions, RecordOperation{})

@@ -100,7 +100,7 @@ type Operation struct {
 	cutOffAt      time.Time // the last call was cut off
 	notBefore     time.Time // of the first call after a takeover
 	nodeGoneSince time.Time
-	collectUntil  time.Time // the end of the calls with an outdated topology
+	repeatUntil   time.Time // the end of the calls with an outdated topology
 
 	// topologySeen reports that this process has compared the topology of the request with that of the cluster.
 	topologySeen bool

@@ -184,8 +184,8 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	case in.Deleted:
 	case in.Call.Outcome == outcome.Reschedule:
 		next = UnsetNode{op.Plan.SelectedNode}
-	case !op.collectUntil.IsZero() && op.collects(now):
-		event, next = eventCollecting(in.Err), Requeue{Delay: delayAfter(in.Err)}
+	case !op.repeatUntil.IsZero() && op.mustRepeatRecordedRequest(now):
+		event, next = eventRepeatsOutdated(in.Err), Requeue{Delay: delayAfter(in.Err)}
 	case !op.nodeGoneSince.IsZero(): // the claim is rescheduled then, however long its backoff is
 		next = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
 	// Some drivers omit the content source only if the volume exists already, as it may after the call without an answer.

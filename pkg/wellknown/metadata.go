@@ -45,7 +45,7 @@ const AnnAllowVolumeModeChange = "snapshot.storage.kubernetes.io/allow-volume-mo
 // LabelSnapshotNode on a VolumeSnapshotContent is the node that has the snapshot. Written by the snapshot controller.
 const LabelSnapshotNode = "snapshot.storage.kubernetes.io/managed-by"
 
-// Finalizers that we place and remove.
+// Finalizers that we add and remove.
 const (
 	// FinalizerPV keeps a PersistentVolume until its volume is deleted.
 	FinalizerPV = storagehelpers.PVDeletionProtectionFinalizer

@@ -46,7 +46,8 @@ func (c *Controller) process(ctx context.Context, key Key) loop.Result {
 	return next
 }
 
-// begin begins the work on a pair if it is due. If not, next is what follows for it.
+// begin reports whether the object for the key's StorageClass and segment must be refreshed now. If not, next tells
+// the queue when to bring the key back: after the rest of its wait, or never if there is nothing to publish or delete.
 func (c *Controller) begin(key Key, now time.Time) (next loop.Result, due bool) {
 	var wait time.Duration
 	var needed bool

@@ -176,7 +176,7 @@ func (c *Controller) newQueues(cfg Config) error {
 	return err
 }
 
-// flowOf returns the place of a claim in the fair queue. Orphaned operations are background work.
+// flowOf returns the flow of a claim in the fair queue. Orphaned operations are background work.
 func (c *Controller) flowOf(uid types.UID) loop.Flow {
 	claim := c.informers.ClaimByUID(uid)
 	background := provisioning.IsOrphaned(claim)

@@ -19,10 +19,10 @@ import (
 )
 
 // limiter limits the number of concurrent CreateVolume calls with the same key: calls for volumes from one source
-// (--max-creates-per-source). A claim over the limit waits in a queue and occupies no worker. When a place becomes
+// (--max-creates-per-source). A claim over the limit waits in a queue and occupies no worker. When a seat becomes
 // free, it is reserved for the first claim in the queue, and wake is called for that claim.
 //
-//	tryAcquire ──▶ has a place ── release ──▶ removed, or busy
+//	tryAcquire ──▶ has a seat ── release ──▶ removed, or busy
 //	  │                 ▲
 //	  └── waits ────────┘  retries before first calls
 //
@@ -43,7 +43,7 @@ type limiter struct {
 
 // keyState has the claims with one key. Each claim is in only one of the fields.
 type keyState struct {
-	places     map[types.UID]bool // true if the call is running, false if the place is reserved
+	seats      map[types.UID]bool // true if the call is running, false if the seat is reserved
 	busy       map[types.UID]bool // the driver continues the operation between two calls
 	retries    []types.UID        // waiting, and an earlier call may be running
 	firstCalls []types.UID        // waiting for the first call
@@ -71,14 +71,14 @@ func (l *limiter) markBusy(uid types.UID, key string) {
 func (l *limiter) at(key string) *keyState {
 	s := l.keys[key]
 	if s == nil {
-		s = &keyState{places: map[types.UID]bool{}, busy: map[types.UID]bool{}}
+		s = &keyState{seats: map[types.UID]bool{}, busy: map[types.UID]bool{}}
 		l.keys[key] = s
 	}
 	return s
 }
 
 // tryAcquire reports whether the claim may make a call now. Then release must be called after it. Otherwise the claim
-// is queued, and wake is called when it has a place. The key "" has no limit. retry is true if an earlier call of the
+// is queued, and wake is called when it has a seat. The key "" has no limit. retry is true if an earlier call of the
 // operation may be running.
 func (l *limiter) tryAcquire(uid types.UID, key string, retry bool) bool {
 	if l == nil || key == "" {
@@ -91,13 +91,13 @@ func (l *limiter) tryAcquire(uid types.UID, key string, retry bool) bool {
 	if slices.Contains(*queue, uid) {
 		return false
 	}
-	if _, holds := s.places[uid]; holds {
-		s.places[uid] = true
+	if _, holds := s.seats[uid]; holds {
+		s.seats[uid] = true
 		return true
 	}
 	s.remove(uid)
-	if s.hasPlace(l.limit, retry) {
-		s.places[uid], l.keyOf[uid] = true, key
+	if s.hasSeat(l.limit, retry) {
+		s.seats[uid], l.keyOf[uid] = true, key
 		return true
 	}
 	if !l.draining {
@@ -106,7 +106,7 @@ func (l *limiter) tryAcquire(uid types.UID, key string, retry bool) bool {
 	return false
 }
 
-// release removes the claim from its place or queue. If busy is true, the driver continues the operation, and the claim
+// release removes the claim from its seat or queue. If busy is true, the driver continues the operation, and the claim
 // counts as busy.
 func (l *limiter) release(uid types.UID, busy bool) {
 	if l == nil {
@@ -133,14 +133,14 @@ func (l *limiter) releaseLocked(uid types.UID, busy bool) []types.UID {
 		delete(l.keyOf, uid)
 	}
 	woken := s.reserve(l.limit)
-	if len(s.places)+len(s.busy)+len(s.retries)+len(s.firstCalls) == 0 {
+	if len(s.seats)+len(s.busy)+len(s.retries)+len(s.firstCalls) == 0 {
 		delete(l.keys, key)
 	}
 	return woken
 }
 
 // drain must be called when the queue of claims stops, since that does not process woken claims any more. Running calls
-// keep their places. Claims that wait or have a reserved place are removed, and must call tryAcquire again.
+// keep their seats. Claims that wait or have a reserved seat are removed, and must call tryAcquire again.
 func (l *limiter) drain() {
 	if l == nil {
 		return
@@ -149,12 +149,12 @@ func (l *limiter) drain() {
 	defer l.mu.Unlock()
 	l.draining = true
 	for uid, key := range l.keyOf {
-		if s := l.keys[key]; !s.places[uid] {
+		if s := l.keys[key]; !s.seats[uid] {
 			s.remove(uid)
 			delete(l.keyOf, uid)
 		}
 	}
-	maps.DeleteFunc(l.keys, func(_ string, s *keyState) bool { return len(s.places) == 0 })
+	maps.DeleteFunc(l.keys, func(_ string, s *keyState) bool { return len(s.seats) == 0 })
 }
 
 // waiting returns the number of claims in the queues.
@@ -179,11 +179,11 @@ func (l *limiter) register(registerer prometheus.Registerer) error {
 	}, func() float64 { return float64(l.waiting()) }))
 }
 
-func (s *keyState) hasPlace(limit int, retry bool) bool {
+func (s *keyState) hasSeat(limit int, retry bool) bool {
 	if retry {
-		return len(s.places) < limit
+		return len(s.seats) < limit
 	}
-	return len(s.places)+len(s.busy) < limit
+	return len(s.seats)+len(s.busy) < limit
 }
 
 func (s *keyState) queue(retry bool) *[]types.UID {
@@ -193,12 +193,12 @@ func (s *keyState) queue(retry bool) *[]types.UID {
 	return &s.firstCalls
 }
 
-// reserve reserves the free places for claims in the queues, retries first, and returns these claims.
+// reserve reserves the free seats for claims in the queues, retries first, and returns these claims.
 func (s *keyState) reserve(limit int) []types.UID {
 	var reserved []types.UID
 	for _, retry := range []bool{true, false} {
-		for queue := s.queue(retry); len(*queue) > 0 && s.hasPlace(limit, retry); *queue = (*queue)[1:] {
-			s.places[(*queue)[0]] = false
+		for queue := s.queue(retry); len(*queue) > 0 && s.hasSeat(limit, retry); *queue = (*queue)[1:] {
+			s.seats[(*queue)[0]] = false
 			reserved = append(reserved, (*queue)[0])
 		}
 	}
@@ -206,7 +206,7 @@ func (s *keyState) reserve(limit int) []types.UID {
 }
 
 func (s *keyState) remove(uid types.UID) {
-	delete(s.places, uid)
+	delete(s.seats, uid)
 	delete(s.busy, uid)
 	is := func(other types.UID) bool { return other == uid }
 	s.retries, s.firstCalls = slices.DeleteFunc(s.retries, is), slices.DeleteFunc(s.firstCalls, is)

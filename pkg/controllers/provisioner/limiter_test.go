@@ -192,7 +192,7 @@ func TestRetriesPrecedeFirstCalls(t *testing.T) {
 			w.pass(time.Millisecond)
 		}
 		w.pass(time.Hour)
-		// The second call of a would be repeated at 3 s, while b holds the place until 5 s.
+		// The second call of a would be repeated at 3 s, while b holds the seat until 5 s.
 		w.logged("0 a", "1 a", "1 b", "5 a", "9 c", "13 d", "17 e")
 		w.noPlacesLeft()
 	})
@@ -254,7 +254,7 @@ func TestStopKeepsLimitPerSource(t *testing.T) {
 			w.clone(name, "src")
 			w.pass(time.Millisecond)
 		}
-		w.clone("c", "src") // at once busy, so that its place is reserved
+		w.clone("c", "src") // at once busy, so that its seat is reserved
 		w.pass(100 * time.Millisecond)
 		w.term(drainTime)
 		if got := w.driver.mostFrom("handle-pv-of-src"); got != 1 {
@@ -286,7 +286,7 @@ func TestStopKeepsLimitBesideRunningCall(t *testing.T) {
 	})
 }
 
-// The place of a claim that is deleted while it waits goes to the next one.
+// The seat of a claim that is deleted while it waits goes to the next one.
 func TestDeletedClaimLeavesQueue(t *testing.T) {
 	inWorld(t, atMost(1), func(t *testing.T, w *world) {
 		w.driver.answers(slowly(9)...)
@@ -349,7 +349,7 @@ func TestLimitWithRandomErrors(t *testing.T) {
 	}
 }
 
-// The limit is never exceeded, each claim is in one place, and no claim waits while a place is free.
+// The limit is never exceeded, each claim is in one seat, and no claim waits while a seat is free.
 func TestLimiter(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // a seed that is always the same
@@ -364,7 +364,7 @@ func TestLimiter(t *testing.T) {
 					t.Fatal("tryAcquire does not tell what it has done")
 				}
 				if woken[uid] && !l.has(uid) {
-					t.Fatal("a place that was reserved is gone")
+					t.Fatal("a seat that was reserved is gone")
 				}
 			} else {
 				l.release(uid, random.IntN(3) == 0)
@@ -374,12 +374,12 @@ func TestLimiter(t *testing.T) {
 			if s == nil {
 				continue
 			}
-			places := len(s.places) + len(s.busy) + len(s.retries) + len(s.firstCalls)
-			if len(s.places) > limit || places != len(l.keyOf) {
+			seats := len(s.seats) + len(s.busy) + len(s.retries) + len(s.firstCalls)
+			if len(s.seats) > limit || seats != len(l.keyOf) {
 				t.Fatalf("limit %d, %+v, of %v", limit, s, l.keyOf)
 			}
-			if len(s.retries) > 0 && s.hasPlace(limit, true) || len(s.firstCalls) > 0 && s.hasPlace(limit, false) {
-				t.Fatalf("somebody waits while there is a place: limit %d, %+v", limit, s)
+			if len(s.retries) > 0 && s.hasSeat(limit, true) || len(s.firstCalls) > 0 && s.hasSeat(limit, false) {
+				t.Fatalf("somebody waits while there is a seat: limit %d, %+v", limit, s)
 			}
 		}
 		for i := range 8 {
@@ -391,7 +391,7 @@ func TestLimiter(t *testing.T) {
 	}
 }
 
-// drain removes reserved places, since the claims would not be woken, and keeps those of running calls.
+// drain removes reserved seats, since the claims would not be woken, and keeps those of running calls.
 func TestDrainKeepsRunningCalls(t *testing.T) {
 	t.Parallel()
 	l := newLimiter(2, func(types.UID) {})
@@ -401,7 +401,7 @@ func TestDrainKeepsRunningCalls(t *testing.T) {
 	l.release("ended", false)
 	l.drain()
 	if !l.has("running") || !l.tryAcquire("driven", "k", true) || l.tryAcquire("too many", "k", true) {
-		t.Errorf("running %v", l.keys["k"].places)
+		t.Errorf("running %v", l.keys["k"].seats)
 	}
 	l.release("running", false)
 	l.release("driven", false)
@@ -412,5 +412,5 @@ func TestDrainKeepsRunningCalls(t *testing.T) {
 
 func (l *limiter) has(uid types.UID) bool {
 	s := l.keys[l.keyOf[uid]]
-	return s != nil && s.places[uid]
+	return s != nil && s.seats[uid]
 }
