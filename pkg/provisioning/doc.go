@@ -4,5 +4,5 @@
 //   - Settings.Need: whether a claim needs a volume.
 //   - MakePlan: the CreateVolume request and the fields of the PersistentVolume.
 //   - Machine.Step: the state machine of an operation, from the first call to the saved PersistentVolume.
-//   - PlanDeletion: whether and how a volume is deleted.
+//   - PlanDeletion: the DeleteVolume request and its Secret. Whether a volume may be deleted is decided by package internal/guard.
 package provisioning

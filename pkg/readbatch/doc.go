@@ -7,5 +7,6 @@
 // pauses.
 //
 // client-go has nothing like it. The package is worth its code while it saves a fifth of a volume's CPU time.
-// To measure that, compare with a build without it, as docs/design/performance.md describes.
+// To measure that, build a binary in which Batcher.Observe returns at once, and compare the CPU time of a create and of
+// a delete in "make bench AGAINST=<that binary> LOAD='-claims=1000 -nodes= -foreign='".
 package readbatch
