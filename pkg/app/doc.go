@@ -1,5 +1,29 @@
-// Package app is the program csi-provisioner. Main runs its command line, and Run the sidecar alone, for a program that
-// embeds it.
+// Package app is the program csi-provisioner, and the package with which a CSI driver embeds it. The other packages of
+// this module are its parts; an embedding program does not need to know them.
+//
+// # Embedding
+//
+// Get the defaults from [NewOptions], change fields of the [Options] or let [Options.AddFlags] offer them as flags, and
+// call [Run]:
+//
+//	options := app.NewOptions(app.ReadEnvironment(os.Getenv, process.ServiceAccountDir))
+//	options.Connection.CSIAddress = "/csi/csi.sock"
+//	options.Election.Enabled = true
+//	err := app.Run(ctx, options)
+//
+// Run validates the options, logs to the logger of ctx, and stops gracefully when ctx ends. If it returns an error, such
+// as a lost lease, end the process. Signals, the log format, gRPC's log and the Go runtime stay yours. [Main] sets those
+// too, and runs the whole command line with the diagnostic commands.
+//
+// The driver is still called through its Unix socket. Run waits for it to appear, and needs it until it returns, so stop
+// the driver's server last. Several sidecars may run in one process, for different drivers.
+//
+// The pod needs what the sidecar's container would: the rights of deploy/kubernetes, and the variables NODE_NAME for
+// node deployment, and POD_NAME and NAMESPACE for storage capacity.
+//
+// Build with -tags=grpcnotrace. Without it gRPC imports html/template, and the binary is much larger.
+//
+// # Reading the code
 //
 // Start at wire in run.go: it connects the driver, the informers, the controllers and the leader election.
 package app

@@ -8,7 +8,7 @@ import (
 )
 
 // Options configure one sidecar. NewOptions returns the defaults. Flags change them, and so may a program that embeds
-// the sidecar. Run does not change them.
+// the sidecar. Run does not change them. Each field names its flag, for which "csi-provisioner run --help" gives the default.
 type Options struct {
 	// Version of the program, for the API server and for traces.
 	Version string
@@ -29,26 +29,8 @@ type Options struct {
 	flags options.Flags
 }
 
-type (
-	// Environment is the configuration outside of the command line. ReadEnvironment returns it.
-	Environment struct{ values options.Environment }
-	// ConnectionOptions configure the connections to driver and API server, and the feature gates.
-	ConnectionOptions options.Connection
-	// ProvisioningOptions configure the CreateVolume requests and the PersistentVolumes.
-	ProvisioningOptions options.Provisioning
-	// WorkOptions configure concurrency, timeouts and retries.
-	WorkOptions options.Work
-	// CapacityOptions configure CSIStorageCapacity objects.
-	CapacityOptions options.Capacity
-	// NodeOptions configure node deployment, with one instance on each node.
-	NodeOptions options.Node
-	// ElectionOptions configure leader election.
-	ElectionOptions options.Election
-	// HTTPOptions configure the HTTP server for metrics and health checks.
-	HTTPOptions options.HTTP
-	// TracesOptions configure the export of traces.
-	TracesOptions options.Traces
-)
+// Environment is the configuration outside of the command line. ReadEnvironment returns it.
+type Environment struct{ values options.Environment }
 
 // ReadEnvironment reads variables by getenv, normally os.Getenv, and the files of the service account from accountDir,
 // normally process.ServiceAccountDir.

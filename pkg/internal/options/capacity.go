@@ -9,20 +9,15 @@ import (
 )
 
 // Capacity configures CSIStorageCapacity objects. The other fields are not used or validated unless Enabled is set.
+// app.CapacityOptions documents the fields.
 type Capacity struct {
-	Enabled bool
-	// OwnerLevel selects the owner of the objects: 0 the pod, n its n-th controller, negative none.
-	OwnerLevel int
-	// PollInterval is the interval of GetCapacity calls for an object, above zero.
-	PollInterval time.Duration
-	// Workers is the number of concurrent workers; 0 disables them.
-	Workers int
-	// ImmediateBinding also publishes for StorageClasses with immediate binding.
-	ImmediateBinding bool
-	// RespectAllowedTopologies omits segments that are not in the allowedTopologies of the StorageClass.
+	Enabled                  bool
+	OwnerLevel               int
+	PollInterval             time.Duration
+	Workers                  int
+	ImmediateBinding         bool
 	RespectAllowedTopologies bool
-	// Limits are the rate limits of the client for these objects; see Connection.Limits.
-	Limits cluster.Limits
+	Limits                   cluster.Limits
 }
 
 func (*Capacity) title() string { return "Storage capacity" }

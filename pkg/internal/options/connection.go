@@ -14,24 +14,16 @@ import (
 )
 
 // Connection configures the connections to driver and API server, feature gates and GOMAXPROCS.
+// app.ConnectionOptions documents the fields.
 type Connection struct {
-	// CSIAddress is the driver's socket: an absolute path, alone or after unix://.
-	CSIAddress string
-	// Kubeconfig is a file, Master the URL of the API server. Both may be empty, as inside of a cluster.
+	CSIAddress         string
 	Kubeconfig, Master string
-	// Limits are those of each client for provisioning. If both keep their defaults, node deployment uses lower ones; to
-	// have exactly the defaults there, set the flags.
-	Limits cluster.Limits
-	// FeatureGates are the values of feature gates that are not the default, by name.
-	FeatureGates map[string]bool
+	Limits             cluster.Limits
+	FeatureGates       map[string]bool
 
-	// ShowVersion and SetMaxProcs are --version and --automaxprocs. Only the command line acts on them.
 	ShowVersion, SetMaxProcs bool
-	// AsKubectl selects the kubeconfig as kubectl does: --kubeconfig has precedence over KUBECONFIG, and ~/.kube/config is
-	// the default.
-	AsKubectl bool
-	// Context and As are like the flags of kubectl with these names.
-	Context, As string
+	AsKubectl                bool
+	Context, As              string
 }
 
 func (*Connection) title() string { return "Connection and general" }

@@ -13,13 +13,11 @@ import (
 )
 
 // HTTP configures the HTTP server for metrics and health checks.
+// app.HTTPOptions documents the fields.
 type HTTP struct {
-	// Address is host:port or :port; empty means no server. MetricsAddress is an older name of the same.
 	Address, MetricsAddress string
-	// MetricsPath begins with "/" and collides with no other path.
-	MetricsPath string
-	// Pprof serves /debug/pprof/.
-	Pprof bool
+	MetricsPath             string
+	Pprof                   bool
 }
 
 func (*HTTP) title() string { return "HTTP" }
@@ -71,8 +69,8 @@ func withBrackets(address string) string {
 }
 
 // Traces configures the export of traces.
+// app.TracesOptions documents the fields.
 type Traces struct {
-	// Endpoint is the collector, as trace.ParseEndpoint reads it; empty means no traces.
 	Endpoint string
 }
 

@@ -12,15 +12,12 @@ import (
 )
 
 // Election configures leader election.
+// app.ElectionOptions documents the fields.
 type Election struct {
-	// Enabled runs the controllers only while this process holds the lease.
-	Enabled bool
-	// Namespace of the lease, and of the Leases of operations. Empty means that of the pod, else "default".
-	Namespace string
-	// LeaseDuration > RenewDeadline > 1.2 × RetryPeriod > 0.
+	Enabled                                   bool
+	Namespace                                 string
 	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
-	// Labels are those of the lease.
-	Labels map[string]string
+	Labels                                    map[string]string
 }
 
 func (*Election) title() string { return "Leader election" }

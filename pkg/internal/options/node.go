@@ -7,14 +7,12 @@ import (
 )
 
 // Node configures node deployment, with one instance on each node. The other fields are not used unless Enabled is set.
+// app.NodeOptions documents the fields.
 type Node struct {
-	Enabled bool
-	// ImmediateBinding contends with the other nodes for claims with immediate binding. BaseDelay and MaxDelay bound the
-	// delay before that; they are not negative.
+	Enabled             bool
 	ImmediateBinding    bool
 	BaseDelay, MaxDelay time.Duration
-	// Cleanup elects one instance to clean up after lost nodes.
-	Cleanup bool
+	Cleanup             bool
 }
 
 func (*Node) title() string { return "Node deployment" }

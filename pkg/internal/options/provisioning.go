@@ -12,14 +12,10 @@ import (
 const maxCSINameLength = 128
 
 // Provisioning configures the CreateVolume requests and the PersistentVolumes.
+// app.ProvisioningOptions documents the fields.
 type Provisioning struct {
-	// Settings are those of the controllers of volumes. Run sets the fields that depend on the driver, and those of the
-	// keys below.
 	provisioning.Settings
-	// QuietEvents drops events that repeat the last one of their object.
-	QuietEvents bool
-	// CreateAnnotations and CreateLabels are the keys of the claim that are sent to the driver, CopyAnnotations and
-	// CopyLabels those that the PersistentVolume gets: patterns as volume.ParseKeys reads them.
+	QuietEvents                                                  bool
 	CreateAnnotations, CreateLabels, CopyAnnotations, CopyLabels []string
 }
 

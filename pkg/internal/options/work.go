@@ -10,25 +10,17 @@ import (
 )
 
 // Work configures concurrency, timeouts and retries.
+// app.WorkOptions documents the fields.
 type Work struct {
-	// Timeout is the deadline of CSI calls for which Timeouts has none, above zero.
-	Timeout  time.Duration
-	Timeouts driver.Timeouts
-	// RetryStart and RetryMax bound the exponential back-off, both above zero. RetryMax may be the smaller one.
-	RetryStart, RetryMax time.Duration
-	// Workers is the default of CreateWorkers, for claims, and DeleteWorkers, for PersistentVolumes. If both are zero,
-	// there are none.
+	Timeout                               time.Duration
+	Timeouts                              driver.Timeouts
+	RetryStart, RetryMax                  time.Duration
 	Workers, CreateWorkers, DeleteWorkers int
-	// MaxCreatesPerSource limits concurrent CreateVolume calls from one source; 0 means no limit.
-	MaxCreatesPerSource int
-	// CloneWorkers remove finalizers from sources of clones; 0 disables that.
-	CloneWorkers int
-	// SnapshotSweep is the interval of the sweep for orphaned finalizers on VolumeSnapshots; 0 or less disables it.
-	SnapshotSweep time.Duration
-	// OperationLeases records each CreateVolume operation in a Lease.
-	OperationLeases bool
-	// DrainTimeout limits the time for running CSI calls, and for saving their PersistentVolumes, at shutdown.
-	DrainTimeout time.Duration
+	MaxCreatesPerSource                   int
+	CloneWorkers                          int
+	SnapshotSweep                         time.Duration
+	OperationLeases                       bool
+	DrainTimeout                          time.Duration
 }
 
 func (*Work) title() string { return "Timing and concurrency" }
