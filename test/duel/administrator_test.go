@@ -77,6 +77,9 @@ func (s *stage) createClass() {
 	if key := s.backend.habits.DirectoryParameter; s.unique {
 		b.Parameter(key, s.backend.parameters[key]+"-${pv.metadata.name}").Parameter("ensureUniqueDirectory", "true")
 	}
+	if s.renamed {
+		b.Parameter("server", s.backend.parameters["server"]+".example.com")
+	}
 	class := b.Obj()
 	if s.delayByClass && s.delay > 0 {
 		class.Annotations = map[string]string{wellknown.AnnDeleteDelay: s.delay.String()}
@@ -121,11 +124,17 @@ func (s *stage) changeTier() {
 // makeDirectoriesUnique follows the manual's advice for a volume that waits behind its namesake.
 func (s *stage) makeDirectoriesUnique() {
 	s.repairAndServe()
-	s.removeClass()
-	// Objects tell their age in whole seconds, and the class must be younger than the PersistentVolumes.
-	s.pause(time.Second)
 	s.unique = true
-	s.createClass()
+	s.replaceClass(s.tier)
+}
+
+// renameServer gives the first claim a volume under the server's other name. The second claim is bound by then and
+// keeps the directory from being deleted, because a create does not wait for a deletion under another name.
+func (s *stage) renameServer() {
+	s.repairAndServe()
+	s.renamed = !s.renamed
+	s.replaceClass(s.tier)
+	s.renewClaim(firstClaim)
 }
 
 // endDelays tells the sidecar to delete the volumes that wait.

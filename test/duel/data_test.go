@@ -109,7 +109,8 @@ func (s *stage) checkReprieves() {
 		}
 		for r, seen := range s.reprieves {
 			// An earlier call for another handle may have deleted the directory before this volume was made in it.
-			hitsDirectory := memdriver.Place(call.Key) == memdriver.Place(r.handle) && call.Begin.After(seen)
+			erases := !s.backend.habits.DeleteKeepsDirectory
+			hitsDirectory := erases && memdriver.Place(call.Key) == memdriver.Place(r.handle) && call.Begin.After(seen)
 			if (call.Key == r.handle || hitsDirectory) && call.Begin.Before(r.until) {
 				s.t.Fatalf("DELETED EARLY: %s at %s; volume %s was promised until %s", call, call.Begin, r.handle, r.until)
 			}

@@ -6,6 +6,7 @@
 //   - No file that a claim has written is lost or overwritten.
 //   - No volume is deleted before the time that its event gave, unless a user said so.
 //   - No two claims get one volume, and a directory that several volumes are known to have is deleted once.
+//   - If volumes share no directory, no deletion waits for another volume unless their handles are equal.
 //   - Each living claim is bound, or has an event with a way out that works.
 //   - Each operation is recorded, and no volume is left without a PersistentVolume or a report.
 //   - A claim gets one volume, or one in each segment if its request had to be replaced.

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	defaultSeeds = "1-30"
+	defaultSeeds = "1-34"
 	// The number of stories side by side. They mostly wait, so -parallel, which counts cores, is too low. The default
 	// stories share the machine with other tests, and a long run has it to itself.
 	fewAtOnce, manyAtOnce = 10, 20
@@ -103,6 +103,15 @@ func TestDefaultStoriesHaveEachIncidentAndOption(t *testing.T) {
 	for incident := range effects {
 		if !slices.ContainsFunc(seeds, func(seed uint64) bool { return storyOf(seed).has(incident) }) {
 			t.Errorf("no story in which %s", incident)
+		}
+	}
+	// The promise that no deletion is held needs each of these without an option.
+	for _, b := range backends {
+		overtaken := func(seed uint64) bool {
+			return storyOf(seed).backend.name == b.name && storyOf(seed).has(claimOvertaken)
+		}
+		if b.onlyLooksShared() && !slices.ContainsFunc(seeds, overtaken) {
+			t.Errorf("no story of %s in which %s", b.name, claimOvertaken)
 		}
 	}
 	for _, trait := range []string{

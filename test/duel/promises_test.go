@@ -111,11 +111,9 @@ func (s *stage) unsettled() []string {
 	left := s.unfinished()
 	for _, pv := range s.seen.pvsOf(s.Driver.Name()) {
 		namesake := s.living[pv.Spec.ClaimRef.Name]
-		guessed := s.backend.sharesDirectories() && !s.backend.habits.DirectoryAttributes
 		switch {
 		case s.retain, namesake != nil && namesake.UID == pv.Spec.ClaimRef.UID:
-		case namesake != nil && guessed && s.seen.warned(pv.UID, s.seen.boundPV(namesake).Name):
-			// It waits for the claim that may have its directory now.
+		case s.waitsForDoubtfulTwin(pv):
 		case s.refusesToDeleteAgain(pv.Spec.CSI.VolumeHandle) && s.seen.warned(pv.UID, "does not exist"):
 			// The answer of the call that deleted it was lost. No sidecar can get another one from this driver.
 		default:
@@ -126,6 +124,40 @@ func (s *stage) unsettled() []string {
 		left = append(left, "the driver still deletes a directory")
 	}
 	return left
+}
+
+// waitsForDoubtfulTwin reports whether a Warning says that the volume waits for a living claim that has its directory.
+// Only a volume that had a delay may do so.
+func (s *stage) waitsForDoubtfulTwin(pv *corev1.PersistentVolume) bool {
+	if !s.backend.doubtful || !s.hadDelay {
+		return false
+	}
+	for _, claim := range s.living {
+		twin := s.seen.boundPV(claim)
+		sameFiles := twin != nil && memdriver.Place(twin.Spec.CSI.VolumeHandle) == memdriver.Place(pv.Spec.CSI.VolumeHandle)
+		if sameFiles && s.seen.warned(pv.UID, twin.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkNotHeld fails the test if a driver whose volumes share nothing has a PersistentVolume with an event about a
+// volume with another handle. A deletion that is held for good without an event fails the story as unsettled.
+func (s *stage) checkNotHeld() {
+	if s.backend.sharesDirectories() {
+		return
+	}
+	for uid, handle := range s.seen.handlesOf(s.Driver.Name()) {
+		for _, event := range s.seen.eventsOf(uid) {
+			for name, handles := range s.made {
+				isAnother := name != event.InvolvedObject.Name && !slices.Contains(handles, handle)
+				if isAnother && strings.Contains(event.Message, name) {
+					s.t.Fatalf("HELD: PersistentVolume %s shares nothing with %s: %s", event.InvolvedObject.Name, name, event.Message)
+				}
+			}
+		}
+	}
 }
 
 // outageMessage is the driver's answer to DeleteVolume while the storage system is down.

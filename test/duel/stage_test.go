@@ -40,6 +40,7 @@ type stage struct {
 	hasClass  bool
 	hasSecret bool
 	tier      string
+	renamed   bool                                     // the class has the server's other name
 	unique    bool                                     // the class gives each volume its own directory
 	living    map[string]*corev1.PersistentVolumeClaim // as they were created
 	nodes     []node                                   // all that have joined, the oldest first
@@ -54,6 +55,7 @@ type stage struct {
 	usedBy      map[string]string      // the PersistentVolume through which a volume was written to, by volume ID
 	made        map[string][]string    // volume IDs by volume name
 	reprieves   map[reprieve]time.Time // with the time at which each was first seen
+	hadDelay    bool                   // the story began with a delete delay
 	delaysEnded time.Time              // when the administrator did that; zero before
 
 	timeline strings.Builder
@@ -64,7 +66,7 @@ func newStage(t *testing.T, c *cluster.Cluster, seen *view, plot story) *stage {
 	s := &stage{
 		story: plot, t: t, seen: seen, tier: "standard", living: map[string]*corev1.PersistentVolumeClaim{},
 		data: map[file]written{}, writers: map[types.UID]bool{}, usedBy: map[string]string{},
-		made: map[string][]string{}, reprieves: map[reprieve]time.Time{},
+		made: map[string][]string{}, reprieves: map[reprieve]time.Time{}, hadDelay: plot.delay > 0,
 	}
 	t.Log(plot)
 	t.Cleanup(func() {
@@ -103,6 +105,8 @@ var effects = map[incident]func(*stage){
 	claimDeleted:     func(s *stage) { s.deleteClaim(firstClaim) },
 	claimRenewed:     func(s *stage) { s.renewClaim(firstClaim) },
 	claimReapplied:   (*stage).reapplyDuringDeletion,
+	claimOvertaken:   (*stage).deleteBesideSuccessor,
+	serverRenamed:    (*stage).renameServer,
 	deletionUndone:   (*stage).deleteAndUndo,
 	delayDropped:     func(s *stage) { s.delay = 0; s.replaceClass(s.tier); s.rollOut() },
 	sourceDeleted:    func(s *stage) { s.deleteClaim(firstClaim); s.beginToDelete(sourceClaim) },
@@ -216,6 +220,7 @@ func (s *stage) live() {
 	s.checkReprieves()
 	s.checkDeletedOnce()
 	s.countVolumes()
+	s.checkNotHeld()
 }
 
 func (s *stage) note(format string, args ...any) {

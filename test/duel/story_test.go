@@ -6,101 +6,10 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"google.golang.org/grpc/codes"
-
-	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
 // spacing is the deadline of CreateVolume, and so the unit of the sidecar's waits.
 const spacing = time.Second
-
-// backend is a kind of storage system.
-type backend struct {
-	name   string
-	habits memdriver.Habits
-	// outage is what CreateVolume does while the storage system is down.
-	outage memdriver.Rule
-	// reach is what a volume is accessible from.
-	reach reach
-	// parameters are those of its class, beside the tier.
-	parameters map[string]string
-}
-
-// sharesDirectories reports whether the class gives several volumes one directory.
-func (b backend) sharesDirectories() bool { return b.habits.DirectoryParameter != "" }
-
-// hasOneDirectory reports whether that is the same for all claims of a story.
-func (b backend) hasOneDirectory() bool { return b.parameters["subDir"] == ofNamespace }
-
-// needsSecret reports whether its class names a Secret.
-func (b backend) needsSecret() bool { return b.habits.SkipDeleteWithoutSecret != "" }
-
-type reach int
-
-const (
-	everywhere reach = iota
-	oneZone
-	oneNode
-)
-
-// The directories that a class can name.
-const (
-	ofNamespace = "${pvc.metadata.namespace}"
-	ofClaim     = ofNamespace + "/${pvc.metadata.name}"
-)
-
-// deletingTime is longer than the deadline of DeleteVolume, so that a directory goes after its call was cut off.
-const deletingTime = spacing * 3 / 2
-
-// The class parameter by which a class is right or wrong.
-const tierKey, mistyped = "tier", "mistyped"
-
-// The Secret of a class that needs one, and its key.
-const secretName, secretKey = "login", "password"
-
-var (
-	wrongTier = map[string]string{tierKey: mistyped}
-	backends  = []backend{
-		{"one request for each name", memdriver.Habits{
-			SameSegmentOnly: true, WrongParameters: wrongTier, AbortedByDefault: true, AlternateAlreadyExists: true,
-		}, memdriver.Rule{Code: codes.Aborted}, oneZone, nil},
-		{"names per zone", memdriver.Habits{
-			NamesPerSegment: true, WrongParameters: wrongTier, UnavailableByDefault: true,
-		}, memdriver.Rule{Code: codes.Unavailable}, oneZone, nil},
-		{"copies beside their source", memdriver.Habits{
-			CopyBesideSource: true, SourceFirst: true, WrongParameters: wrongTier, UnavailableByDefault: true,
-		}, memdriver.Rule{Code: codes.Unavailable}, oneZone, nil},
-		{"local disks", memdriver.Habits{
-			NamesPerSegment: true, NameOnly: true, WrongParameters: wrongTier, MessageBeforeError: true,
-		}, memdriver.Rule{Hang: true}, oneNode, nil},
-		{"a lock for each name", memdriver.Habits{
-			LockWhileMaking: true, NameOnly: true, WrongParameters: wrongTier, AlwaysTopology: true, ControllerOnly: true,
-		}, memdriver.Rule{Code: codes.DeadlineExceeded}, everywhere, nil},
-		{"directories that the handle hints at", memdriver.Habits{
-			DirectoryParameter: "subDir", DeletingTime: deletingTime, NameOnly: true, UnreachableParameters: wrongTier,
-		}, memdriver.Rule{Hang: true}, everywhere, map[string]string{"subDir": ofClaim}},
-		{"directories named after claims", memdriver.Habits{
-			DirectoryParameter: "subDir", DirectoryAttributes: true, DeletingTime: deletingTime, CopyAtEachCall: true,
-			NameOnly: true, UnreachableParameters: wrongTier,
-		}, memdriver.Rule{Hang: true}, everywhere, map[string]string{"server": "nas", "share": "/export", "subDir": ofClaim}},
-		{"one directory for the namespace", memdriver.Habits{
-			DirectoryParameter: "subDir", DirectoryAttributes: true, DeletingTime: deletingTime, ArchiveOnDelete: true,
-			SkipDeleteWithoutSecret: secretKey, NameOnly: true, WrongParameters: wrongTier,
-		}, memdriver.Rule{Code: codes.Unavailable}, everywhere, map[string]string{"source": "//nas/export", "subDir": ofNamespace}},
-		{"a directory that can be deleted once", memdriver.Habits{
-			DirectoryParameter: "subDir", DirectoryAttributes: true, SecondDeleteFails: true, NameOnly: true, WrongParameters: wrongTier,
-		}, memdriver.Rule{Code: codes.Unavailable}, everywhere, map[string]string{"server": "nas", "share": "/export", "subDir": ofNamespace}},
-		{"directories behind access points", memdriver.Habits{
-			DirectoryParameter: "subPathPattern", HandleHidesDirectory: true, DeletingTime: deletingTime,
-			NameOnly: true, WrongParameters: wrongTier,
-		}, memdriver.Rule{Code: codes.Unavailable}, everywhere, map[string]string{"subPathPattern": "${.PVC.name}", "ensureUniqueDirectory": "false"}},
-		// With the name template, these characters are the same for the first and the second claim.
-		{"short names", memdriver.Habits{
-			NameLength: len("world-12345-data"), WrongParameters: wrongTier,
-		}, memdriver.Rule{Code: codes.Unavailable}, everywhere, nil},
-	}
-)
 
 // incident is something that happens in a story.
 type incident string
@@ -119,6 +28,8 @@ const (
 	claimDeleted     incident = "the first claim is deleted"
 	claimRenewed     incident = "the first claim is deleted and created again"
 	claimReapplied   incident = "the first claim is deleted, and created again while the driver deletes its directory"
+	claimOvertaken   incident = "the first claim is created again, and its old volume must go while the new one is in the making"
+	serverRenamed    incident = "the class gets the server's other name, and the first claim is created again"
 	classChanged     incident = "the class gets another, valid parameter"
 	classReinstalled incident = "the class is created again as it was"
 	classRemoved     incident = "the class is deleted"
@@ -181,7 +92,7 @@ type story struct {
 func pick[T any](random *rand.Rand, choice ...T) T { return choice[random.IntN(len(choice))] }
 
 func storyOf(seed uint64) story {
-	random := rand.New(rand.NewPCG(seed, 5))
+	random := rand.New(rand.NewPCG(seed, 418))
 	// Consecutive seeds cover all backends.
 	s := story{seed: seed, backend: backends[seed%uint64(len(backends))]}
 	s.options = optionsFor(s.backend, random)
@@ -215,6 +126,9 @@ func optionsFor(b backend, random *rand.Rand) options {
 	o := options{retain: oneIn(6), nameTemplate: oneIn(3) || b.habits.NameLength > 0, leaderElection: oneIn(3)}
 	if !o.retain {
 		o.delay = pick(random, 0, 0, shortDelay, longDelay)
+		if b.needsDelay() { // The administrator ends a long delay, and with it the protection.
+			o.delay = shortDelay
+		}
 		o.delayByClass = o.delay > 0 && oneIn(2)
 	}
 	switch {
@@ -241,11 +155,24 @@ func (s story) possibleIncidents() (openings, later []incident) {
 	if s.backend.sharesDirectories() {
 		later = append(later, claimReapplied, claimReapplied, served, classMadeUnique)
 	}
+	if s.backend.hasSecondName() {
+		later = append(later, slices.Repeat([]incident{serverRenamed}, 10)...)
+	}
+	// A driver that cuts names may give the new claim the handle of the old one.
+	if deletesAtOnce := !s.retain && s.delay == 0; deletesAtOnce && !s.backend.sharesDirectories() && s.backend.habits.NameLength == 0 {
+		later = append(later, claimOvertaken)
+		if s.backend.onlyLooksShared() {
+			later = append(later, slices.Repeat([]incident{claimOvertaken}, 6)...)
+		}
+	}
 	if s.backend.needsSecret() {
 		later = append(later, secretDeleted, secretDeleted, secretDeleted, secretDeleted)
 	}
 	if s.delay > 0 {
-		later = append(later, claimDeleted, delayDropped, delayDropped)
+		later = append(later, claimDeleted)
+	}
+	if s.delay > 0 && !s.backend.needsDelay() {
+		later = append(later, delayDropped, delayDropped)
 	}
 	if s.delay == longDelay {
 		later = append(later, deletionUndone, deletionUndone, deletionUndone)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -76,6 +77,25 @@ func (s *stage) reapplyDuringDeletion() {
 		}
 	}
 	s.createClaim(firstClaim)
+}
+
+// deleteBesideSuccessor creates the first claim again, and lets the driver delete the old volume only when it works on
+// the new one. That work does not end before the old PersistentVolume has gone.
+func (s *stage) deleteBesideSuccessor() {
+	old := s.serveFirstClaim()
+	allowDeletion := s.Driver.Add(memdriver.Rule{
+		Method: "DeleteVolume", Key: old.Spec.CSI.VolumeHandle, Code: codes.Unavailable, Message: outageMessage,
+	})
+	s.Driver.Change(func(cfg *memdriver.Config) { cfg.Habits.MakingTime = time.Hour })
+	s.renewClaim(firstClaim)
+	s.await(s.notRequested)
+	allowDeletion()
+	s.await(func() []string {
+		if _, err := s.seen.pvs.Get(old.Name); err != nil {
+			return nil
+		}
+		return []string{"HELD: PersistentVolume " + old.Name + " is not deleted while its successor is being created"}
+	})
 }
 
 // deleteAndUndo deletes the first claim when it has data, and brings that back as the manual says. A user who has no
