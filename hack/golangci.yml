@@ -222,6 +222,7 @@ linters:
             - $gostd
             - github.com/container-storage-interface/spec/lib/go/csi$
             - github.com/spf13/
+            - golang.org/x/term$
             - google.golang.org/grpc/codes$
             - google.golang.org/grpc/status$
             - k8s.io/
