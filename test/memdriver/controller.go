@@ -50,13 +50,7 @@ func (s *controller) ControllerGetCapabilities(context.Context, *csi.ControllerG
 
 func (s *controller) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
 	return locked(s.d, CreateDelete, func(cfg Config, s *store) (*csi.CreateVolumeResponse, error) {
-		if r.GetName() == "" || len(r.GetVolumeCapabilities()) == 0 {
-			return nil, status.Error(codes.InvalidArgument, "name and capabilities are required")
-		}
-		if err := cfg.knowsMutable(r.GetMutableParameters()); err != nil {
-			return nil, err
-		}
-		if _, _, err := s.sourceOf(r); err != nil && cfg.Habits.SourceFirst {
+		if err := s.checkCreate(cfg, r); err != nil {
 			return nil, err
 		}
 		existed := s.volumeFor(cfg.Habits, r) != nil
@@ -73,6 +67,20 @@ func (s *controller) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest)
 		}
 		return &csi.CreateVolumeResponse{Volume: answer}, nil
 	})
+}
+
+// checkCreate returns why the request is refused, whether or not its volume exists.
+func (s *store) checkCreate(cfg Config, r *csi.CreateVolumeRequest) error {
+	if r.GetName() == "" || len(r.GetVolumeCapabilities()) == 0 {
+		return status.Error(codes.InvalidArgument, "name and capabilities are required")
+	}
+	if err := cfg.knowsMutable(r.GetMutableParameters()); err != nil {
+		return err
+	}
+	if _, _, err := s.sourceOf(r); err != nil && cfg.Habits.SourceFirst {
+		return err
+	}
+	return nil
 }
 
 // findOrCreate returns the volume of the request's name, which it creates if there is none.
