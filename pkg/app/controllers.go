@@ -76,6 +76,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 	parts.Tracer = b.tracer
 	parts.Registerer = b.registry
 	parts.Gate = b.gate
+	parts.Deletions.Timeout = cmp.Or(work.Timeouts.Delete, work.Timeout)
 	parts.WithMigrated = driver.WithMigrated
 	if observer, enabled := capacity.(shared.Observer); enabled {
 		parts.Observer = observer

@@ -2,11 +2,14 @@ package cluster
 
 import (
 	"context"
+	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 )
 
 // Events writes events in the background.
@@ -40,3 +43,28 @@ func (e *Events) QuietRecorder(component string) *Recorder {
 //
 // Deprecated: Use events.Component.
 func Component(driver, hostname string) string { return events.Component(driver, hostname) }
+
+// PVsByClaimName is PVsByHandle for the PersistentVolumes whose claimRef has this namespace and name, with any UID, and
+// whose volume handle contains the name.
+//
+// Deprecated: such volumes need not share anything, and each call iterates over all PersistentVolumes.
+func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentVolume {
+	return sortedByName(i.FindPVs(func(pv *corev1.PersistentVolume) bool {
+		ref := pv.Spec.ClaimRef
+		if ref == nil || name == "" || ref.Namespace != namespace || ref.Name != name {
+			return false
+		}
+		handles, _ := i.pvs.GetIndexer().GetIndexers()[indexHandle](pv) // It never fails.
+		return len(handles) > 0 && strings.Contains(handles[0], name)
+	}))
+}
+
+// PVsByDirectory is PVsByPath for a path that may begin with the server.
+//
+// Deprecated: each call iterates over all PersistentVolumes. Use PVsByPath.
+func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
+	return i.FindPVs(func(pv *corev1.PersistentVolume) bool {
+		d := directory.OfPV(pv)
+		return d.Path != "" && (d.Path == path || d.String() == path)
+	})
+}

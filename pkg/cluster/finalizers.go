@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -121,16 +122,7 @@ func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p Final
 			if outdated = p.ResourceVersion != "" && live.ResourceVersion != p.ResourceVersion; outdated {
 				return false
 			}
-			edit := AddFinalizer
-			if p.Remove {
-				edit = RemoveFinalizer
-			}
-			live.Finalizers, changed = edit(live.Finalizers, p.Finalizer)
-			if p.DeleteDelay != "" && live.Annotations[wellknown.AnnDeleteDelay] != p.DeleteDelay {
-				metav1.SetMetaDataAnnotation(&live.ObjectMeta, wellknown.AnnDeleteDelay, p.DeleteDelay)
-				changed = true
-			}
-			return changed
+			return p.apply(live)
 		})
 	switch {
 	case errors.Is(err, ErrGone) && p.Remove:
@@ -176,15 +168,38 @@ type FinalizerPatch struct {
 	// PV and UID are the name and the UID of the PersistentVolume. Required.
 	PV  string
 	UID types.UID
-	// Finalizer is the finalizer to add or remove. Required.
+	// Finalizer is the finalizer to add or remove; "" to write only annotations.
 	Finalizer string
 	// Remove removes the finalizer; false adds it.
 	Remove bool
 	// ResourceVersion is the version to change; if the PersistentVolume has another, the error is a Conflict. "" means
 	// any.
 	ResourceVersion string
-	// DeleteDelay is written to the annotation wellknown.AnnDeleteDelay with the same request; "" leaves that as it is.
-	DeleteDelay string
+	// DeleteDelay and Directory are written to the annotations wellknown.AnnDeleteDelay and AnnDirectory with the same
+	// request; "" leaves one as it is.
+	DeleteDelay, Directory string
+}
+
+func (p FinalizerPatch) annotations() map[string]string {
+	annotations := map[string]string{wellknown.AnnDeleteDelay: p.DeleteDelay, wellknown.AnnDirectory: p.Directory}
+	maps.DeleteFunc(annotations, func(_, value string) bool { return value == "" })
+	return annotations
+}
+
+// apply changes pv, which must not be from a cache, and reports whether there was anything to change.
+func (p FinalizerPatch) apply(pv *corev1.PersistentVolume) (changed bool) {
+	switch {
+	case p.Finalizer == "":
+	case p.Remove:
+		pv.Finalizers, changed = RemoveFinalizer(pv.Finalizers, p.Finalizer)
+	default:
+		pv.Finalizers, changed = AddFinalizer(pv.Finalizers, p.Finalizer)
+	}
+	for key, value := range p.annotations() {
+		changed = changed || pv.Annotations[key] != value
+		metav1.SetMetaDataAnnotation(&pv.ObjectMeta, key, value)
+	}
+	return changed
 }
 
 // PatchPVFinalizer applies p by PATCH, so that it does not overwrite other changes. If the PersistentVolume does not
@@ -226,12 +241,15 @@ func (p FinalizerPatch) body() ([]byte, error) {
 	if p.Remove {
 		key = "$deleteFromPrimitiveList/finalizers"
 	}
-	metadata := map[string]any{"uid": p.UID, key: []string{p.Finalizer}}
+	metadata := map[string]any{"uid": p.UID}
+	if p.Finalizer != "" {
+		metadata[key] = []string{p.Finalizer}
+	}
 	if p.ResourceVersion != "" {
 		metadata["resourceVersion"] = p.ResourceVersion
 	}
-	if p.DeleteDelay != "" {
-		metadata["annotations"] = map[string]string{wellknown.AnnDeleteDelay: p.DeleteDelay}
+	if annotations := p.annotations(); len(annotations) > 0 {
+		metadata["annotations"] = annotations
 	}
 	body, err := json.Marshal(map[string]any{"metadata": metadata})
 	if err != nil {

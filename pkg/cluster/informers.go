@@ -72,7 +72,6 @@ const (
 	indexSource = "source"
 	indexVolume = "volume"
 	indexHandle = "handle"
-	indexClaim  = "claim"
 	indexPath   = "path"
 	indexNS     = "namespace"
 )
@@ -101,12 +100,12 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		ahead:     make(chan error, 1),
 		claims: built(newTypedCache(core.PersistentVolumeClaims(metav1.NamespaceAll), CacheConfig{
 			Name: "persistentvolumeclaims", Example: &corev1.PersistentVolumeClaim{}, Client: cfg.Client, Resync: cfg.Resync,
-			Trim: trim.claim, Indexers: cache.Indexers{indexUID: claimUIDs, indexSource: claimSources},
+			Trim: trim.claim, Indexers: cache.Indexers{indexUID: claimUIDs, indexSource: claimSources, indexVolume: claimVolumes},
 		})),
 		pvs: built(newTypedCache(core.PersistentVolumes(), CacheConfig{
 			Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: cfg.Client, Resync: cfg.Resync,
 			Trim:     trim.pv,
-			Indexers: cache.Indexers{indexHandle: trim.pvHandles, indexClaim: trim.pvClaimNames, indexPath: pvDirectories},
+			Indexers: cache.Indexers{indexHandle: trim.pvHandles, indexPath: pvPaths},
 		})),
 		classes: built(newTypedCache(storage.StorageClasses(), CacheConfig{
 			Name: "storageclasses.storage.k8s.io", Example: &storagev1.StorageClass{}, Client: cfg.Client, Trim: trimClass,
@@ -178,6 +177,13 @@ func claimSources(obj any) ([]string, error) {
 	}
 	if key := source.Key(asClaim(obj)); key != "" {
 		return []string{key}, nil
+	}
+	return nil, nil
+}
+
+func claimVolumes(obj any) ([]string, error) {
+	if name := askedVolume(obj); name != "" {
+		return []string{name}, nil
 	}
 	return nil, nil
 }

@@ -20,7 +20,7 @@ func (i *Informers) Claim(namespace, name string) *corev1.PersistentVolumeClaim 
 }
 
 // ClaimByUID returns the claim with this UID, nil if there is none. It finds claims of other drivers only if they are being
-// deleted, have a source, or have a finalizer of this program.
+// deleted, have a source or a finalizer of this program, or wait for a volume that they name.
 func (i *Informers) ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim {
 	for _, obj := range byIndex(i.claims, indexUID, string(uid)) {
 		return asClaim(obj)
@@ -31,7 +31,16 @@ func (i *Informers) ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim {
 // ClaimsBySource returns the claims of all namespaces and drivers whose effective source has this key (source.Key),
 // sorted by namespace and name.
 func (i *Informers) ClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
-	objects := byIndex(i.claims, indexSource, key)
+	return i.indexedClaims(indexSource, key)
+}
+
+// ClaimsAskingFor is ClaimsBySource for the claims that name the PersistentVolume in volumeName, and are not bound.
+func (i *Informers) ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim {
+	return i.indexedClaims(indexVolume, pvName)
+}
+
+func (i *Informers) indexedClaims(index, key string) []*corev1.PersistentVolumeClaim {
+	objects := byIndex(i.claims, index, key)
 	claims := make([]*corev1.PersistentVolumeClaim, 0, len(objects))
 	for _, obj := range objects {
 		claims = append(claims, asClaim(obj))
@@ -64,23 +73,32 @@ func (i *Informers) PV(name string) *corev1.PersistentVolume { return asPV(get(i
 // PVsByHandle returns the PersistentVolumes with this volume handle (InformersConfig.Handle), sorted by name, with the
 // fields that PV returns.
 func (i *Informers) PVsByHandle(handle string) []*corev1.PersistentVolume {
-	return i.indexedPVs(indexHandle, handle)
-}
-
-// PVsByClaimName is PVsByHandle for the PersistentVolumes whose claimRef has this namespace and name, with any UID, and
-// whose volume handle contains the name.
-func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentVolume {
-	return i.indexedPVs(indexClaim, namespace+"/"+name)
-}
-
-// PVsByDirectory is PVsByHandle for the PersistentVolumes whose attributes name the directory with this path. They are
-// in no order: all volumes of a class may have one directory.
-func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
 	var pvs []*corev1.PersistentVolume
-	for _, obj := range byIndex(i.pvs, indexPath, path) {
+	for _, obj := range byIndex(i.pvs, indexHandle, handle) {
 		pvs = append(pvs, asPV(obj))
 	}
+	return sortedByName(pvs)
+}
+
+func sortedByName(pvs []*corev1.PersistentVolume) []*corev1.PersistentVolume {
+	slices.SortFunc(pvs, func(a, b *corev1.PersistentVolume) int { return strings.Compare(a.Name, b.Name) })
 	return pvs
+}
+
+// PVsByPath is PVsByHandle for the PersistentVolumes whose directory has this path, on any host. They are in no order:
+// all volumes of a class may have one directory.
+func (i *Informers) PVsByPath(path string) []*corev1.PersistentVolume {
+	objects := byIndex(i.pvs, indexPath, path)
+	pvs := make([]*corev1.PersistentVolume, len(objects))
+	for n, obj := range objects {
+		pvs[n] = asPV(obj)
+	}
+	return pvs
+}
+
+// ReleasedPVsByPath is PVsByPath for the PersistentVolumes that ask for the deletion of their volume.
+func (i *Informers) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
+	return i.PVsByPath(releasedPrefix + path)
 }
 
 // FindPVs returns the PersistentVolumes of this driver that match, in no order. It iterates over all PersistentVolumes.
@@ -91,15 +109,6 @@ func (i *Informers) FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1
 			pvs = append(pvs, pv)
 		}
 	}
-	return pvs
-}
-
-func (i *Informers) indexedPVs(index, key string) []*corev1.PersistentVolume {
-	var pvs []*corev1.PersistentVolume
-	for _, obj := range byIndex(i.pvs, index, key) {
-		pvs = append(pvs, asPV(obj))
-	}
-	slices.SortFunc(pvs, func(a, b *corev1.PersistentVolume) int { return strings.Compare(a.Name, b.Name) })
 	return pvs
 }
 
@@ -175,8 +184,8 @@ func byIndex(c *Cache, index, key string) []any {
 // block; objects are read-only. Calls of one handler do not overlap.
 type Handler[T any] func(old, new T) //nolint:predeclared // as in client-go
 
-// OnClaim registers a handler for claims. It is not called for claims of other drivers that are not being deleted and have
-// neither a source nor a finalizer of this program, unless an update changes that. synced reports whether the handler has
+// OnClaim registers a handler for claims. It is not called for the claims of other drivers that ClaimByUID does not
+// find, unless an update changes that. synced reports whether the handler has
 // been called for the initial list.
 func (i *Informers) OnClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
 	return register(i.claims, asClaim, irrelevant, handler)

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -251,10 +252,22 @@ func asClaim(obj any) *corev1.PersistentVolumeClaim {
 	return nil
 }
 
-// irrelevant reports whether obj is a claim of another driver without claimExtra. No controller needs it.
+// irrelevant reports whether obj is a claim of another driver that has no claimExtra and asks for no volume by name. No
+// controller needs it.
 func irrelevant(obj any) bool {
 	f, ok := obj.(*shortClaim)
-	return ok && f.extra == nil && !f.own
+	return ok && f.extra == nil && !f.own && askedVolume(obj) == ""
+}
+
+// askedVolume returns the volumeName of a claim of the cache that is not bound; empty for any other object.
+func askedVolume(obj any) string {
+	if short, ok := obj.(*shortClaim); ok && (short.volumeName == "" || short.phase == corev1.ClaimBound) {
+		return "" // This spares the conversion for nearly all claims.
+	}
+	if claim := asClaim(obj); claim != nil && guard.AsksByName(claim) {
+		return claim.Spec.VolumeName
+	}
+	return ""
 }
 
 var selectedNodeField = []byte(`"f:` + wellknown.AnnSelectedNode + `"`)

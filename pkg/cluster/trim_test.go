@@ -260,7 +260,7 @@ func fullPV(driver string) *corev1.PersistentVolume {
 			}}}},
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{
 				Driver: driver, VolumeHandle: "h", FSType: "ext4",
-				VolumeAttributes:   map[string]string{"a": "b", "subdir": "d", wellknown.AttributeIdentity: "1-2-x"},
+				VolumeAttributes:   map[string]string{"a": "b", "server": "nas", "subdir": "d", wellknown.AttributeIdentity: "1-2-x"},
 				NodeStageSecretRef: &corev1.SecretReference{Name: "s", Namespace: "ns"},
 			}},
 			ClaimRef: &corev1.ObjectReference{
@@ -285,7 +285,7 @@ func TestPVs(t *testing.T) {
 		},
 		Spec: corev1.PersistentVolumeSpec{
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{
-				Driver: testDriver, VolumeHandle: "h", VolumeAttributes: map[string]string{"subdir": "d", wellknown.AttributeIdentity: "1-2-x"},
+				Driver: testDriver, VolumeHandle: "h", VolumeAttributes: map[string]string{"server": "nas", "subdir": "d", wellknown.AttributeIdentity: "1-2-x"},
 			}},
 			ClaimRef:                      &corev1.ObjectReference{APIVersion: "v1", Kind: wellknown.KindClaim, Namespace: "ns", Name: "c", UID: "a1b2"},
 			PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete,

@@ -10,6 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -51,9 +53,8 @@ func (t *trimmer) pv(obj any) (any, error) {
 // may need any.
 func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 	pv.Labels, pv.OwnerReferences = nil, nil
-	pv.Annotations = t.sharedMap(pv.Annotations, wellknown.AnnProvisionedBy, wellknown.AnnMigratedTo,
-		wellknown.AnnBetaStorageClass, wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace,
-		wellknown.AnnDeleteDelay)
+	attributes := neededAttributes(pv)
+	pv.Annotations = t.sharedMap(pv.Annotations, neededAnnotations...)
 	for i, finalizer := range pv.Finalizers {
 		pv.Finalizers[i] = t.shared(finalizer)
 	}
@@ -67,7 +68,7 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 	spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimPolicy(t.shared(string(spec.PersistentVolumeReclaimPolicy)))
 	spec.CSI = &corev1.CSIPersistentVolumeSource{
 		Driver: t.shared(spec.CSI.Driver), VolumeHandle: spec.CSI.VolumeHandle,
-		VolumeAttributes: t.sharedMap(spec.CSI.VolumeAttributes, neededAttributes(spec.CSI.VolumeAttributes)...),
+		VolumeAttributes: t.sharedMap(spec.CSI.VolumeAttributes, attributes...),
 	}
 	if ref := spec.ClaimRef; ref != nil {
 		spec.ClaimRef = &corev1.ObjectReference{
@@ -83,11 +84,17 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 	}
 }
 
+// neededAnnotations are those that the guards of a deletion read, and those that its request is made from.
+var neededAnnotations = append(guard.Annotations(), wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace)
+
 // neededAttributes returns the keys of the attributes that tell who has made a volume and where its directory is.
-func neededAttributes(attributes map[string]string) []string {
+func neededAttributes(pv *corev1.PersistentVolume) []string {
 	keys := []string{wellknown.AttributeIdentity}
-	for key := range attributes {
-		if directory.IsPathKey(key) {
+	if directory.OfPV(pv).Path == "" {
+		return keys
+	}
+	for key := range pv.Spec.CSI.VolumeAttributes {
+		if directory.ReadsAttribute(key) {
 			keys = append(keys, key)
 		}
 	}
@@ -136,26 +143,23 @@ func (t *trimmer) pvHandles(obj any) ([]string, error) {
 	return nil, nil
 }
 
-// pvClaimNames is the index function for Informers.PVsByClaimName. Most drivers have no entry in it.
-func (t *trimmer) pvClaimNames(obj any) ([]string, error) {
+// releasedPrefix comes before the path in the key for Informers.ReleasedPVsByPath. No path begins with a slash.
+const releasedPrefix = "/released/"
+
+// pvPaths is the index function for Informers.PVsByPath and ReleasedPVsByPath. Most drivers have no entry in it.
+func pvPaths(obj any) ([]string, error) {
 	pv, ok := obj.(*corev1.PersistentVolume)
-	if !ok || pv.Spec.ClaimRef == nil {
+	if !ok {
 		return nil, nil
 	}
-	if ref := pv.Spec.ClaimRef; ref.Name != "" && strings.Contains(t.handle(pv), ref.Name) {
-		return []string{ref.Namespace + "/" + ref.Name}, nil
+	switch path := directory.OfPV(pv).Path; {
+	case path == "":
+		return nil, nil
+	case volume.ShouldDelete(pv):
+		return []string{path, releasedPrefix + path}, nil
+	default:
+		return []string{path}, nil
 	}
-	return nil, nil
-}
-
-// pvDirectories is the index function for Informers.PVsByDirectory. Most drivers have no entry in it.
-func pvDirectories(obj any) ([]string, error) {
-	if pv, ok := obj.(*corev1.PersistentVolume); ok {
-		if path := directory.OfPV(pv).Path; path != "" {
-			return []string{path}, nil
-		}
-	}
-	return nil, nil
 }
 
 // foreignPV has the stored fields of a PersistentVolume of another driver, which show that its name is in use.

@@ -10,13 +10,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// addUndo adds the commands that bring the data of a waiting volume back.
-func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f waits.VolumeFacts) error {
+// addUndo adds the commands that bring the data of a waiting volume back. holder is the claim of its namespace that
+// asks for it; nil for none.
+func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.Facts, holder *corev1.PersistentVolumeClaim) error {
 	if f.Delay.FromSeen {
 		e.tellf("The PersistentVolume does not tell when it was released. The sidecar counts from when it saw that, " +
 			"so the volume may be deleted earlier: its event has the time.")
@@ -26,18 +28,29 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f waits.V
 		return err
 	}
 	ref := pv.Spec.ClaimRef
-	switch other := f.Claim; {
-	case other == nil:
+	kubectl := cmp.Or(cmp.Or(x.Surroundings, &Surroundings{}).kubectl, "kubectl")
+	if e.undo, err = undoCommands(kubectl, pv); err != nil {
+		return err
+	}
+	switch {
+	case holder != nil:
+		e.undo[0] = undo.Bind(kubectl, pv.Name, holder)
+		e.afterPatch = "That binds it to claim " + holder.Namespace + "/" + holder.Name + ", which asks for it."
+	case f.Claim == nil:
 		e.afterPatch = "Then deploy the application again: its claim " + ref.Namespace + "/" + ref.Name + " gets this volume."
 		e.needsClaim = true
-	case other.Spec.VolumeName == pv.Name:
-		e.afterPatch = "That binds it to claim " + ref.Namespace + "/" + ref.Name + ", which asks for it."
 	default:
 		e.afterPatch = "That keeps the volume, but claim " + ref.Namespace + "/" + ref.Name + " exists again, and may have another. " +
 			"To use both, then set spec.claimRef.name of this PersistentVolume to the name of a new claim."
 	}
-	e.undo, err = undoCommands(cmp.Or(cmp.Or(x.Surroundings, &Surroundings{}).kubectl, "kubectl"), pv)
-	return err
+	for _, claim := range f.Asking {
+		if claim.Namespace != ref.Namespace && holder == nil {
+			e.tellf("Claim %s/%s of another namespace asks for the volume, which does not hold it: %s. "+
+				"If that namespace may have the data, bind the two before then: %s",
+				claim.Namespace, claim.Name, f.Delay, undo.Bind(kubectl, pv.Name, claim))
+		}
+	}
+	return nil
 }
 
 // undoCommands returns the commands that bind a released PersistentVolume to a new claim of the old name. The first one
@@ -61,7 +74,7 @@ func undoCommands(kubectl string, pv *corev1.PersistentVolume) ([]string, error)
 		return nil, fmt.Errorf("print a claim for PersistentVolume %s: %w", pv.Name, err)
 	}
 	return []string{
-		fmt.Sprintf(`%s patch pv %s --type=merge -p '{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'`, kubectl, pv.Name),
+		undo.Reserve(kubectl, pv.Name),
 		fmt.Sprintf("%[1]s get namespace %[2]s || %[1]s create namespace %[2]s", kubectl, query.Quote(ref.Namespace)),
 		fmt.Sprintf("echo %s | %s create -f -", query.Quote(string(manifest)), kubectl),
 	}, nil

@@ -47,7 +47,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	}
 	e := &VolumeExplanation{PV: pv, Explanation: Explanation{Answer: AnswerNothing}}
 	f, record, unseen := x.volumeFacts(ctx, e)
-	w, verdict := waits.OfVolume(f)
+	w, facts, verdict := waits.OfVolume(f)
 	x.explainVolume(e, verdict)
 	if unseen != nil {
 		e.doubt(guard.RecordCleared, unseen.Error())
@@ -63,16 +63,17 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	case verdict.Action != guard.Delete && e.failed(verdict.Guard.Type):
 		e.adopt(w)
 	}
-	waitsForTime := verdict.Action == guard.AwaitDelay || verdict.Guard.Type == guard.RecordCleared
-	if waitsForTime && e.Status == StatusBlocked && w.Level < waits.Failing {
+	needsNoRepair := w.Level == waits.Intended || verdict.Operation
+	if needsNoRepair && e.Status == StatusBlocked && w.Level < waits.Failing {
 		e.Status = StatusWaiting
 	}
-	if claim := f.Claim; e.failed(guard.DeleteDelayOver) || (claim != nil && claim.Spec.VolumeName == name && claim.UID != pv.Spec.ClaimRef.UID) {
-		return e, x.addUndo(ctx, e, f) // no sidecar is needed for now
+	isAskedFor := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
+	if verdict.InOwnDelay() || isAskedFor {
+		return e, x.addUndo(ctx, e, facts, verdict.Claim) // No sidecar is needed for now.
 	}
 	x.observeSidecar(&e.Explanation, record)
 	switch {
-	case e.failed(guard.RecordCleared):
+	case verdict.Operation:
 		e.tellf("\"csi-provisioner operations forget -n %s %s\" ends the wait; a call that still runs may then leak the volume.",
 			record.Lease.Namespace, record.Lease.Name)
 	case record != nil:
@@ -86,8 +87,9 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 // unseen is why records may be missing.
 func (x *Explainer) volumeFacts(ctx context.Context, e *VolumeExplanation) (f waits.VolumeFacts, record *operations.Record, unseen error) {
 	reader := x.Reader
-	objects := guard.Objects{Settings: reader.Settings, Claim: reader.Cache.Claim, Sharing: reader.Sharing, AttachmentsOf: reader.Cache.AttachmentsOf}
-	f = waits.VolumeFacts{Facts: objects.Facts(reader.VolumeOf(e.PV), time.Now()), RetryMax: x.RetryMax, IgnoreDelays: x.runsOriginal()}
+	f = waits.VolumeFacts{
+		Objects: reader.Objects(), Volume: reader.VolumeOf(e.PV), Now: time.Now(), RetryMax: x.RetryMax, IgnoreDelays: x.runsOriginal(),
+	}
 	f.Records, unseen = x.records(ctx)
 	if found, ok := waits.RecordOf(e.PV, f.Records); ok {
 		record = &found
@@ -95,9 +97,6 @@ func (x *Explainer) volumeFacts(ctx context.Context, e *VolumeExplanation) (f wa
 	events, err := x.observeEvents(ctx, &e.Explanation, e.PV)
 	f.Attempts = waits.Attempts{Sidecar: x.health("", record), Failure: waits.LastFailure(events), EventsErr: err}
 	e.LastFailure = (*Failure)(f.Failure)
-	if f.AttachedTo == "" {
-		return f, record, unseen
-	}
 	// The cache does not keep the status of VolumeAttachments, and the sidecar's role may only list them.
 	for _, cached := range reader.Cache.AttachmentsOf(e.PV.Name) {
 		named := locate.Named("volumeattachments", cached.Name)
@@ -138,9 +137,7 @@ func (x *Explainer) explainVolume(e *VolumeExplanation, v guard.Verdict) {
 		e.notef("When the driver fails, the PersistentVolume gets an event, and the call is repeated %s.", x.backoff())
 	case v.Action == guard.Keep, v.Action == guard.HandOver:
 		e.tellf("The PersistentVolume is removed without a call of the driver, and gets an event. The volume is kept.")
-	case v.Action == guard.Ignore, v.Guard.Type == guard.ClaimDeleted:
-	case v.Failing && v.Action != guard.AwaitDelay:
-		e.Answer = AnswerRefuse
+	case v.Action == guard.Ignore, v.Claim != nil:
 	default:
 		e.Answer = AnswerWait
 	}
@@ -159,7 +156,7 @@ func (x *Explainer) explainRequest(e *VolumeExplanation, v guard.Verdict) bool {
 		e.notef("The PersistentVolume gets an event with the cause. It is tried again %s.", x.backoff())
 		return false
 	}
-	if v.Action != guard.Delete && v.Guard.Type != guard.VolumeDetached { // The driver may never be called.
+	if v.Action != guard.Delete && v.Attachment == nil { // The driver may never be called.
 		return true
 	}
 	e.Request, e.Secret = d.Request(nil), d.Secret

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -62,3 +63,35 @@ func (r *Reader) DeletionFacts(pv *corev1.PersistentVolume, unsavedPV string) pr
 	}
 	return f
 }
+
+// indexesOf returns the indexes of the cache. That of an embedding program may have been written without them.
+func indexesOf(cache Cache) deletionIndexes {
+	if indexes, ok := cache.(deletionIndexes); ok {
+		return indexes
+	}
+	return unindexed{cache}
+}
+
+// unindexed implements deletionIndexes as far as the cache can iterate over its PersistentVolumes.
+type unindexed struct{ cache Cache }
+
+type pvFinder interface {
+	FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume
+}
+
+var _ pvFinder = (*cluster.Informers)(nil)
+
+func (u unindexed) PVsByPath(path string) []*corev1.PersistentVolume {
+	finder, ok := u.cache.(pvFinder)
+	if !ok {
+		return nil
+	}
+	return finder.FindPVs(func(pv *corev1.PersistentVolume) bool { return directory.OfPV(pv).Path == path })
+}
+
+// ReleasedPVsByPath may return more, because its caller leaves out those that are not released.
+func (u unindexed) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
+	return u.PVsByPath(path)
+}
+
+func (unindexed) ClaimsAskingFor(string) []*corev1.PersistentVolumeClaim { return nil }

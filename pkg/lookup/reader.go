@@ -17,6 +17,7 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
@@ -59,8 +60,8 @@ type Reader struct {
 	Node         string
 	NodeTopology *csi.Topology
 
-	listedPVs         sharedList // by sharingKeys
-	listedAttachments sharedList // by the name of the PersistentVolume
+	listedPVs         sharedList[guard.Index]
+	listedAttachments sharedList[nameIndex] // by the name of the PersistentVolume
 	currentReads      readLimit
 }
 

@@ -2,7 +2,7 @@ package lookup
 
 import (
 	"context"
-	"slices"
+	"fmt"
 	"sync/atomic"
 
 	"golang.org/x/sync/singleflight"
@@ -10,8 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
 // nameIndex has the names of objects by a key.
@@ -20,14 +19,14 @@ type nameIndex map[string][]string
 // sharedList tells of objects that a cache may lack after a takeover. One list is enough for all workers: a later change
 // has a higher version than the takeover, so the cache has caught up when it shows that change. The zero value has not
 // listed yet. Safe for concurrent use.
-type sharedList struct {
+type sharedList[Index nameIndex | guard.Index] struct {
 	listing singleflight.Group
-	index   atomic.Pointer[nameIndex] // nil before the list, and after the cache has caught up
+	index   atomic.Pointer[Index] // nil before the list, and after the cache has caught up
 }
 
-// names returns the listed names for the key; none if the cache has caught up. Their objects may be gone by now.
+// get returns the read-only index of the listed objects, which may have changed by now; nil if the cache has caught up.
 // Concurrent callers also share the error of a list, and the next caller tries again.
-func (s *sharedList) names(ctx context.Context, key string, caughtUp bool, list func(context.Context) (nameIndex, error)) ([]string, error) {
+func (s *sharedList[Index]) get(ctx context.Context, caughtUp bool, list func(context.Context) (Index, error)) (Index, error) {
 	if caughtUp {
 		s.index.Store(nil)
 		return nil, nil
@@ -42,47 +41,35 @@ func (s *sharedList) names(ctx context.Context, key string, caughtUp bool, list 
 		}
 		return index, err
 	})
-	index, _ := result.(nameIndex)
-	return slices.Clone(index[key]), err
+	index, _ := result.(Index)
+	return index, err
 }
 
-// sharingKeys returns the keys under which the index of listPVs has v, and with it the volumes that may have its data.
-// No handle has a null character.
-func sharingKeys(v provisioning.Volume) (keys []string) {
-	if v.Handle != "" {
-		keys = append(keys, v.Handle)
-	}
-	if v.Directory.Path != "" {
-		keys = append(keys, "\x00path "+v.Directory.Path)
-	}
-	if v.NamesClaim() || hidesClaimName(v) {
-		keys = append(keys, "\x00claim "+v.Claim.String())
-	}
-	return keys
+// listedVolumes returns the volumes of the driver as they were at the takeover; nil if the cache has caught up.
+func (r *Reader) listedVolumes(ctx context.Context) (guard.Index, error) {
+	return r.listedPVs.get(ctx, r.Cache.CaughtUp(cluster.PVs), r.listPVs)
 }
 
-// releasedPrefix comes before a key of sharingKeys for only those PersistentVolumes that ask for a deletion.
-const releasedPrefix = "\x00released "
-
-// listPVs returns the PersistentVolumes of the driver by their sharingKeys.
-func (r *Reader) listPVs(ctx context.Context) (nameIndex, error) {
-	index := nameIndex{}
+func (r *Reader) listPVs(ctx context.Context) (guard.Index, error) {
+	index := guard.Index{}
 	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.deletionClient().CoreV1().PersistentVolumes().List) {
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 		}
-		v := r.VolumeOf(pv)
-		if v.Handle == "" || r.OnOtherNode(pv) {
-			continue
-		}
-		for _, key := range sharingKeys(v) {
-			index[key] = append(index[key], pv.Name)
-			if volume.ShouldDelete(pv) {
-				index[releasedPrefix+key] = append(index[releasedPrefix+key], pv.Name)
-			}
+		if r.HandleOf(pv) != "" {
+			index.Add(r.VolumeOf(r.smallCopy(pv)))
 		}
 	}
 	return index, nil
+}
+
+// smallCopy returns pv in a form that lets its page be freed. For nearly all, that is the object in the cache.
+func (r *Reader) smallCopy(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
+	if cached := r.CachedPV(pv); cached != nil && pv.ResourceVersion != "" && cached.ResourceVersion == pv.ResourceVersion {
+		return cached
+	}
+	pv.ManagedFields = nil
+	return pv.DeepCopy()
 }
 
 // listAttachments returns the VolumeAttachments by the name of their PersistentVolume.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -45,11 +46,16 @@ func (r *Reader) deletionClient() kubernetes.Interface { return cmp.Or(r.Deletio
 
 // LivePV returns the current version of pv from the API server; nil if no object with its UID exists.
 func (r *Reader) LivePV(ctx context.Context, pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error) {
-	live, err := getPV(ctx, r.deletionClient(), pv.Name)
+	live, err := r.LivePVNamed(ctx, pv.Name)
 	if err != nil || live == nil || live.UID != pv.UID {
 		return nil, err
 	}
 	return live, nil
+}
+
+// LivePVNamed is LivePV for the PersistentVolume with that name, whatever its UID.
+func (r *Reader) LivePVNamed(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
+	return getPV(ctx, r.deletionClient(), name)
 }
 
 // Claimant reads the claim with the name in the claimRef of pv from the API server, whatever its UID; nil for none. pv
@@ -77,19 +83,30 @@ func (r *Reader) Unreachable(accessible []*csi.Topology) bool {
 }
 
 // AttachedError means that a volume cannot be deleted because it is attached to a node.
-type AttachedError struct{ pv, node string }
+type AttachedError struct {
+	pv         string
+	attachment *storagev1.VolumeAttachment
+}
 
 func (e *AttachedError) Error() string {
-	return fmt.Sprintf("persistentvolume %s is still attached to node %s", e.pv, e.node)
+	return fmt.Sprintf("persistentvolume %s is still attached to node %s", e.pv, e.Node())
 }
 
 // Node returns the node that the volume is attached to.
-func (e *AttachedError) Node() string { return e.node }
+func (e *AttachedError) Node() string {
+	if e.attachment == nil {
+		return ""
+	}
+	return e.attachment.Spec.NodeName
+}
+
+// Attachment returns the VolumeAttachment. It is read-only.
+func (e *AttachedError) Attachment() *storagev1.VolumeAttachment { return e.attachment }
 
 // CheckDetached returns an *AttachedError if the cache has a VolumeAttachment of the PersistentVolume.
 func (r *Reader) CheckDetached(pv *corev1.PersistentVolume) error {
 	if attachments := r.Cache.AttachmentsOf(pv.Name); len(attachments) > 0 {
-		return &AttachedError{pv: pv.Name, node: attachments[0].Spec.NodeName}
+		return &AttachedError{pv: pv.Name, attachment: attachments[0]}
 	}
 	return nil
 }
@@ -100,17 +117,17 @@ func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVol
 	if err := r.CheckDetached(pv); err != nil {
 		return err
 	}
-	names, err := r.listedAttachments.names(ctx, pv.Name, caughtUp, r.listAttachments)
+	listed, err := r.listedAttachments.get(ctx, caughtUp, r.listAttachments)
 	if err != nil {
 		return fmt.Errorf("list VolumeAttachments of PersistentVolume %s: %w", pv.Name, err)
 	}
-	for _, name := range names {
+	for _, name := range listed[pv.Name] {
 		live, err := r.deletionClient().StorageV1().VolumeAttachments().List(ctx, named(name))
 		if err != nil {
 			return fmt.Errorf("read VolumeAttachment %s: %w", name, err)
 		}
 		if len(live.Items) > 0 {
-			return &AttachedError{pv: pv.Name, node: live.Items[0].Spec.NodeName}
+			return &AttachedError{pv: pv.Name, attachment: &live.Items[0]}
 		}
 	}
 	return nil

@@ -1,7 +1,6 @@
 package provisioning
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -12,9 +11,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// ErrDelayed means that a volume is not deleted while a PersistentVolume with its data waits for its delete delay.
-var ErrDelayed = errors.New("waits for its delete delay")
 
 // DeletionDelay is the time in which the deletion of a released volume can be undone. The zero value is none.
 type DeletionDelay struct {

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
@@ -21,7 +22,8 @@ type DeletionFacts struct {
 	// Class is the StorageClass that volume.DeletionClass names, and Claim the claim that PV was bound to; nil if they do not exist.
 	Class *storagev1.StorageClass
 	Claim *corev1.PersistentVolumeClaim
-	// SameHandle has all PersistentVolumes with the volume of PV, including PV.
+	// SameHandle has all PersistentVolumes with the volume of PV, including PV. The controllers leave this field and the
+	// next three empty, because their table of guards judges the other volumes.
 	SameHandle []*corev1.PersistentVolume
 	// UnsavedPV is the name of a PersistentVolume that is being created for the volume; empty for none.
 	UnsavedPV string
@@ -147,23 +149,11 @@ func setDeletionSecret(f DeletionFacts, s Settings, t Translator, d *Deletion) e
 	return nil
 }
 
-func checkUnshared(f DeletionFacts, _ Settings, _ Translator, d *Deletion) error {
-	doomed, others := f.Volume, slices.Clone(f.SamePlace)
-	doomed.PV, doomed.Handle = d.PV, d.Handle()
-	if f.UnsavedPV != "" {
-		others = append(others, Volume{Name: f.UnsavedPV, Handle: doomed.Handle})
-	}
-	for _, pv := range f.SameHandle {
-		others = append(others, Volume{Name: pv.Name, Handle: doomed.Handle, PV: pv})
-	}
-	return CheckUnused(doomed, others)
-}
-
 // ErrClaimExists means that a PersistentVolume is in the phase Released although its claim exists.
 var ErrClaimExists = errors.New("the volume is not deleted while its claim exists")
 
-// CheckUnclaimed returns ErrClaimExists if the claim may use the volume, or asks for it by name. claim is the one with
-// the name in claimRef; nil for none. The phase Released does not tell: it lags behind when claimRef is pointed to
+// CheckUnclaimed returns ErrClaimExists if the claim may use the volume, or asks for it by name. claim is one in the
+// namespace of claimRef; nil for none. The phase Released does not tell: it lags behind when claimRef is pointed to
 // another claim.
 func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) error {
 	if claim == nil || pv.Spec.ClaimRef == nil {
@@ -174,9 +164,8 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 			return nil
 		}
 		// A claim from a backup has a new UID, so Kubernetes does not bind it. Its user wants the data back.
-		return fmt.Errorf("%w: claim %s/%s was created again and asks for PersistentVolume %s. To bind the two, run: "+
-			`kubectl patch pv %[4]s --type=merge -p '{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'`,
-			ErrClaimExists, claim.Namespace, claim.Name, pv.Name)
+		return fmt.Errorf("%w: claim %s/%s asks for PersistentVolume %s. To bind the two, run: %s",
+			ErrClaimExists, claim.Namespace, claim.Name, pv.Name, undo.Bind("kubectl", pv.Name, claim))
 	}
 	// A claim that got another volume while this one was created for it has never used it, and never can.
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
@@ -189,16 +178,4 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 // EventDeletionWaits is for a deletion that waits for something that needs no repair.
 func EventDeletionWaits(cause error) Event {
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: cause.Error()}
-}
-
-// EventSharedPlace reports a volume that loses its PersistentVolume because it may have the data of a retained one.
-func EventSharedPlace(cause *RetainedError) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume is removed and its volume is kept: %v. Delete the volume in the storage system unless a PersistentVolume has it or its directory", cause)}
-}
-
-// EventRetained is for a PersistentVolume that is removed without its volume.
-func EventRetained(cause *RetainedError) Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume is removed and its volume is kept: %v", cause)}
 }

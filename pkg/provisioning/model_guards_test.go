@@ -9,12 +9,16 @@ import (
 func init() {
 	provisioning.JudgeDeletion = func(
 		s provisioning.Settings, v provisioning.Volume, others []provisioning.Volume, recorded bool,
-	) (deletes, removesOnly bool, cause error) {
+	) (deletes, removesOnly, reports bool) {
 		f := guard.Facts{Settings: s, Volume: v, Recorded: recorded}
 		for _, other := range others {
-			f.Others = append(f.Others, guard.Other{Volume: other})
+			twin := &guard.Twin{Volume: other}
+			if other.PV != nil {
+				twin = guard.NewTwin(guard.Facts{Settings: s, Volume: other})
+			}
+			f.Twins = append(f.Twins, twin)
 		}
 		verdict := guard.Judge(f)
-		return verdict.Action == guard.Delete, verdict.Action == guard.Keep || verdict.Action == guard.HandOver, verdict.Cause
+		return verdict.Action == guard.Delete, verdict.Action == guard.Keep || verdict.Action == guard.HandOver, verdict.Warns
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
@@ -36,7 +37,7 @@ const (
 	wrongClass    trouble = "a wrong class"
 	lostNode      trouble = "a full or lost node"
 	replacedNode  trouble = "a slow volume whose node is replaced"
-	sameName      trouble = "a claim of the same name, whose volume has the same directory"
+	sameName      trouble = "a claim of the same name, whose volume may have the same directory"
 	knownPath     trouble = "another claim, whose volume is known to have the same directory"
 	takenName     trouble = "a PersistentVolume with the name of the volume"
 	refusedPV     trouble = "a refused PersistentVolume"
@@ -78,11 +79,12 @@ const (
 	successorReleased // released with Delete: nobody needs its data
 )
 
-// volumeNamed returns a volume of a class that names the directory after the claim. pv is nil for none.
+// volumeNamed returns a volume whose twins are doubtful, and whose delete delay is over. pv is nil for none.
 func volumeNamed(name string, pv *corev1.PersistentVolume) Volume {
 	return Volume{
 		Name: name, Handle: "server#ns/data#" + name, Claim: types.NamespacedName{Namespace: "ns", Name: "data"}, PV: pv,
-		Class: &storagev1.StorageClass{Parameters: map[string]string{"subDir": "${pvc.metadata.namespace}/${pvc.metadata.name}"}},
+		Class:     &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnDeleteDelay: "1s"}}},
+		Directory: directory.Directory{Family: directory.AccessPoint, Host: "fs", Path: "ns/data", Known: true},
 	}
 }
 
@@ -101,11 +103,11 @@ var successorVolumes = map[successor][]Volume{
 	successorReleased: {volumeNamed("pv-2", pvIn("2", corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete))},
 }
 
-var modelDirectory = directory.Directory{Path: "server/ns/data", Known: true}
+var modelDirectory = directory.Directory{Family: directory.FileServer, Host: "server", Path: "ns/data", Known: true}
 
 // JudgeDeletion asks the table of guards about a volume with a PersistentVolume; model_guards_test.go sets it.
-// removesOnly reports that the PersistentVolume goes without the volume.
-var JudgeDeletion func(s Settings, v Volume, others []Volume, recorded bool) (deletes, removesOnly bool, cause error)
+// removesOnly reports that the PersistentVolume goes without the volume, and reports that it gets a report.
+var JudgeDeletion func(s Settings, v Volume, others []Volume, recorded bool) (deletes, removesOnly, reports bool)
 
 // volumes returns the volume of the model with that PersistentVolume, which is nil for none, and that of the successor.
 func (w *world) volumes(pv *corev1.PersistentVolume) (own Volume, others []Volume) {
@@ -134,13 +136,12 @@ func (w *world) deleteSaved() {
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	}
 	own, others := w.volumes(pv)
-	deletes, removesOnly, cause := JudgeDeletion(modelInstance.Settings, own, others, Outstanding(w.state) || w.recorded())
-	_, guessed := errors.AsType[*RetainedError](cause)
+	deletes, removesOnly, reports := JudgeDeletion(modelInstance.Settings, own, others, Outstanding(w.state) || w.recorded())
 	switch {
 	case deletes:
 		w.erase()
 		w.erased = w.erased || !w.gone
-	case removesOnly && guessed:
+	case removesOnly && reports:
 		w.reported = true
 	case removesOnly: // the directory is the successor's from now on
 		w.backend = nothing

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -123,6 +124,9 @@ func pvAnnotations(plan *Plan) map[string]string {
 	annotations := make(map[string]string, len(plan.Annotations)+5)
 	maps.Copy(annotations, plan.Annotations)
 	annotations[wellknown.AnnProvisionedBy] = plan.Class.Provisioner
+	if named := directory.Annotation(plan.Request.GetParameters()); named != "" {
+		annotations[wellknown.AnnDirectory] = named
+	}
 	var deletion corev1.SecretReference // empty annotations mean that there is no secret
 	if plan.Secrets.Provisioner != nil {
 		deletion = *plan.Secrets.Provisioner

@@ -39,16 +39,24 @@ var ErrUnattended = errors.New("another provisioner may have served the claim me
 
 // LookFor returns the report for an operation that ends although its volume may exist.
 func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
-	unless := "unless a PersistentVolume has it"
-	if directory.ReusedBy(plan.Request.GetParameters()) != "" {
-		unless += ", and unless another claim has that directory"
-	}
+	advice := adviceFor(plan, "Look for it in the storage system and delete it there unless a PersistentVolume has it")
 	return Report{Plan: plan, Reason: reason, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"Driver %s may have a volume %q without a PersistentVolume. Look for it in the storage system and delete it there %s. Its operation has ended: %s",
-			m.Driver, plan.VolumeName(), unless, cause),
+			"Driver %s may have a volume %q without a PersistentVolume. %s. Its operation has ended: %s",
+			m.Driver, plan.VolumeName(), advice, cause),
 	}}
+}
+
+const adviceToDelete = "To delete the volume, set spec.persistentVolumeReclaimPolicy to Delete"
+
+// adviceFor returns the advice on how to get rid of the volume of the plan, unless following it could erase the data of
+// other claims, such as their whole container.
+func adviceFor(plan *Plan, usual string) string {
+	if shared := directory.OfRequest(plan.Request.GetParameters()); shared.Known {
+		return fmt.Sprintf("Look for it in the storage system, but mind that other claims can have their data in its directory, %q", shared)
+	}
+	return usual
 }
 
 func (m Machine) reportReplaced(plan *Plan) Report {
@@ -64,8 +72,8 @@ func (m Machine) reportUnattended(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportUnattended, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its claim meanwhile, so the volume may hold data. To delete the volume, set spec.persistentVolumeReclaimPolicy to Delete",
-			plan.VolumeName(), m.Driver),
+			"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its claim meanwhile, so the volume may hold data. %s",
+			plan.VolumeName(), m.Driver, adviceFor(plan, adviceToDelete)),
 	}}
 }
 
@@ -73,8 +81,8 @@ func (m Machine) reportRetained(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportRetained, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"PersistentVolume %s of driver %s was finished when its claim did not need it any more. It stays, because its StorageClass says Retain. To delete the volume, set spec.persistentVolumeReclaimPolicy to Delete",
-			plan.VolumeName(), m.Driver),
+			"PersistentVolume %s of driver %s was finished when its claim did not need it any more. It stays, because its StorageClass says Retain. %s",
+			plan.VolumeName(), m.Driver, adviceFor(plan, adviceToDelete)),
 	}}
 }
 

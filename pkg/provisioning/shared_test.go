@@ -2,45 +2,44 @@ package provisioning
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 func TestSharesData(t *testing.T) {
 	t.Parallel()
-	plain := &storagev1.StorageClass{}
+	named := Volume{Handle: "group#data#1", Claim: types.NamespacedName{Namespace: "ns", Name: "data"}}
+	namesake := Volume{Handle: "group#data#2", Claim: named.Claim}
 	for name, tc := range map[string]struct {
-		edit func(a, b *Volume)
+		a, b Volume
 		want bool
 	}{
-		"claims of one name":         {func(_, _ *Volume) {}, true},
-		"one class has the template": {func(a, _ *Volume) { a.Class = plain }, true},
-		"one class is gone":          {func(a, b *Volume) { a.Class, b.Class = plain, nil }, true},
-		"no handle yet":              {func(_, b *Volume) { b.Handle = "" }, true},
-		"the same handle":            {func(a, b *Volume) { *b = Volume{Handle: a.Handle, Class: plain} }, true},
-		"no class has the template":  {func(a, b *Volume) { a.Class, b.Class = plain, plain }, false},
-		"another namespace":          {func(_, b *Volume) { b.Claim.Namespace = "other" }, false},
-		"known to differ": {func(a, b *Volume) {
-			a.Directory, b.Directory = directory.Directory{Path: "a", Known: true}, directory.Directory{Path: "b", Known: true}
-		}, false},
-		"known to be the same":      {func(a, b *Volume) { a.Directory, *b = modelDirectory, Volume{Directory: modelDirectory} }, true},
-		"no claims":                 {func(a, b *Volume) { a.Claim, b.Claim = types.NamespacedName{}, types.NamespacedName{} }, false},
-		"one handle lacks the name": {func(_, b *Volume) { b.Handle = "vol-2" }, false},
-		"only the volume's own name has it": {func(a, b *Volume) {
-			a.Name, a.Handle, b.Name, b.Handle = "ns-data-1", "pool/ns-data-1", "ns-data-2", "pool/ns-data-2"
-		}, false},
+		"the same handle":                  {named, Volume{Handle: named.Handle}, true},
+		"the same directory":               {Volume{Directory: modelDirectory}, Volume{Directory: modelDirectory}, true},
+		"the claim's name in both handles": {named, namesake, false},
+		"no handles yet":                   {},
 	} {
-		a, b := volumeNamed("pv-1", nil), volumeNamed("pv-2", nil)
-		if tc.edit(&a, &b); a.SharesData(b) != tc.want {
+		if tc.a.SharesData(tc.b) != tc.want {
 			t.Errorf("%s: got %t", name, !tc.want)
+		}
+	}
+}
+
+func TestReportsAdviseNoDeletionOfASharedDirectory(t *testing.T) {
+	t.Parallel()
+	for share, advises := range map[string]bool{"common": false, "${pv.metadata.name}": true} {
+		plan := &Plan{Request: &csi.CreateVolumeRequest{Name: "v", Parameters: map[string]string{"containerName": share}}}
+		for _, r := range []Report{machine.LookFor(plan, ReportFailed, "why"), machine.reportUnattended(plan), machine.reportRetained(plan)} {
+			if strings.Contains(strings.ToLower(r.Event.Message), "delete") != advises {
+				t.Errorf("container %s: %s", share, r.Event.Message)
+			}
 		}
 	}
 }

@@ -132,13 +132,6 @@ func Outstanding(s State) bool {
 	return false
 }
 
-// AtWork reports whether the driver may be creating the volume right now.
-func AtWork(s State) bool {
-	_, calling := s.(Creating)
-	open, isOpen := s.(Uncertain)
-	return calling || isOpen && !open.Calls.idle
-}
-
 // ClaimOf returns the last known version of the claim; nil for the state nil.
 func ClaimOf(s State) *corev1.PersistentVolumeClaim {
 	switch s := s.(type) {

@@ -85,9 +85,8 @@ func (c *Controller) readServerVersion(ctx context.Context) {
 
 // inDelay returns the PersistentVolumes of this driver that wait for their delete delay, also those of other nodes.
 func (c *Controller) inDelay() (waiting []*corev1.PersistentVolume) {
-	now := time.Now()
 	for _, name := range c.states.where(func(s state) bool { return s.volume == volumeExists }) {
-		if pv := c.cache.PV(name); pv != nil && c.settings.OursPV(pv) && c.delayOf(pv).Holds(now) {
+		if pv := c.cache.PV(name); pv != nil && c.settings.OursPV(pv) && c.isInDelay(pv) {
 			waiting = append(waiting, pv)
 		}
 	}

@@ -25,7 +25,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // finalizerWorkers is the number of workers that change finalizers of existing PersistentVolumes.
@@ -69,18 +68,21 @@ type Operations interface {
 	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
 }
 
-// cloneOperations is a Creations that knows which volumes are being copied, as provisioner.Controller does.
-type cloneOperations interface {
-	// AwaitRecords returns when the operations of earlier processes are read, when that is given up, or when ctx ends.
-	AwaitRecords(ctx context.Context)
-	// Clones returns the operations that copy the volume of a claim. released is when that volume was released.
-	Clones(source *corev1.ObjectReference, released time.Time) []guard.Clone
-}
-
 // claimEvents are Informers that also watch claims, as cluster.Informers do.
 type claimEvents interface {
 	OnClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
 }
+
+// pvFinder is a cache that can iterate over its PersistentVolumes.
+type pvFinder interface {
+	FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume
+}
+
+// These are found by type assertions, which would fail in silence.
+var (
+	_ claimEvents = (*cluster.Informers)(nil)
+	_ pvFinder    = (*cluster.Informers)(nil)
+)
 
 // Config describes a Controller. All fields but Pod are required.
 type Config struct {
@@ -110,11 +112,12 @@ type Controller struct {
 	withMigrated func(ctx context.Context, migrated bool) context.Context
 	creations    Creations
 	operations   Operations
-	clones       cloneOperations // creations, if it is one
-	recordsRead  atomic.Bool     // clones.AwaitRecords has returned
+	clones       deletions.CloneOperations // creations, if it is one
+	recordsRead  atomic.Bool               // clones.AwaitRecords has returned
 	locks        *loop.Locks
 	deletions    *deletions.Tracker
 	workers      int
+	retryStart   time.Duration
 
 	pod      *corev1.ObjectReference // nil if it is not known
 	events   *events.Recorder
@@ -129,10 +132,16 @@ type Controller struct {
 	startedAt       time.Time
 	caughtUpAtStart bool
 
-	states states
-	queue  *loop.Loop[string] // names of PersistentVolumes to delete
-	// finalizerQueue has the names of PersistentVolumes whose finalizer has to be added or removed. It has its own workers
-	// and client, so that it does not delay deletions.
+	classReads sharedRead[*storagev1.StorageClass]
+	claimLists sharedRead[[]*corev1.PersistentVolumeClaim]
+
+	states   states
+	promises promises
+	waiters  waiters
+	holders  guard.Holders
+	queue    *loop.Loop[string] // names of PersistentVolumes to delete
+	// finalizerQueue has the names of PersistentVolumes whose finalizer or annotations have to be changed. It has its own
+	// workers, so that it does not delay deletions.
 	finalizerQueue *loop.Loop[string]
 }
 
@@ -164,10 +173,11 @@ func New(cfg Config) (*Controller, error) {
 		tracer:       cfg.Tracer,
 		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
 		workers:      cfg.Workers,
+		retryStart:   cfg.RetryStart,
 		pod:          cfg.Pod,
 		backlog:      backlog{changed: make(chan struct{}, 1)},
 	}
-	c.clones, _ = cfg.Creations.(cloneOperations)
+	c.clones, _ = cfg.Creations.(deletions.CloneOperations)
 	var err error
 	if c.metrics, err = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.countPolled); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
@@ -180,15 +190,13 @@ func New(cfg Config) (*Controller, error) {
 	})
 	c.finalizerQueue, errFinalizers = loop.New(loop.Config[string]{
 		Name: "pvfinalizers", Workers: finalizerWorkers, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Flow: c.phaseFlowOf,
 	})
 	if err := errors.Join(errWaited, errQueue, errFinalizers); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
-	cfg.Creations.OnOperationChange(func(claim types.UID) {
-		for _, name := range c.states.where(func(s state) bool { return s.awaitedClaim == claim }) {
-			c.queue.Add(name)
-		}
-	})
+	cfg.Creations.OnOperationChange(func(claim types.UID) { c.queueAll(c.waiters.take(claim)) })
+	c.deletions.OnAwaited(c.queue.Add)
 	return c, nil
 }
 
@@ -201,12 +209,22 @@ func (c *Controller) flowOf(name string) loop.Flow {
 	return loop.Flow{Class: pv.Spec.StorageClassName, Namespace: pv.Spec.ClaimRef.Namespace}
 }
 
+// phaseFlowOf lets released PersistentVolumes take turns with the bound ones, of which thousands may need a copy at once.
+func (c *Controller) phaseFlowOf(name string) (flow loop.Flow) {
+	if pv := c.cache.PV(name); pv != nil {
+		flow.Class = string(pv.Status.Phase)
+	}
+	return flow
+}
+
 // forget drops all state of a deleted PersistentVolume.
 func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.queue.Forget(pv.Name)
 	c.finalizerQueue.Forget(pv.Name)
 	c.events.Forget(pv.UID)
 	c.states.forget(pv.UID)
+	c.promises.forget(pv.Name)
+	c.waiters.set(pv.Name, "")
 	c.deletions.Forget(pv.UID)
 }
 
@@ -224,6 +242,7 @@ func (c *Controller) Len() int { return len(c.states.where(func(state) bool { re
 // Run deletes volumes until stop ends. Then it takes no new keys, tries once more to remove the PersistentVolumes of
 // deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
 func (c *Controller) Run(stop, work context.Context) error {
+	c.deletions.Start()
 	c.startedAt, c.caughtUpAtStart = time.Now(), c.cache.CaughtUp(cluster.PVs)
 	_, errClass := c.informers.OnClass(c.onClass)
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
@@ -255,7 +274,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	return nil
 }
 
-// awaitRecords queues the released PersistentVolumes again when the operations of earlier processes are known.
+// awaitRecords queues the waiting PersistentVolumes again when the operations of earlier processes are known.
 func (c *Controller) awaitRecords(ctx context.Context) {
 	if c.clones == nil {
 		return
@@ -264,75 +283,12 @@ func (c *Controller) awaitRecords(ctx context.Context) {
 		return
 	}
 	c.recordsRead.Store(true)
-	for _, name := range c.states.where(func(s state) bool { return s.awaitsRecords }) {
-		c.queue.Add(name)
-	}
+	c.queueAll(c.waiters.all())
 }
 
 // finish removes the PersistentVolume with that name if its volume is deleted.
 func (c *Controller) finish(ctx context.Context, name string) {
 	if pv := c.cache.PV(name); pv != nil && c.states.get(pv.UID).halfDone() {
 		c.sync(ctx, name)
-	}
-}
-
-// onPV queues a PersistentVolume of this driver that has to be deleted or whose finalizer has to be changed. In node
-// deployment it skips volumes of other nodes.
-func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
-	if now == nil {
-		c.forget(old)
-		c.queueSharing(old, false)
-		return
-	}
-	if retains(now) && (old == nil || !retains(old)) {
-		c.queueSharing(now, true)
-	}
-	if c.reader.HandleOf(now) != "" { // also if another provisioner deletes it: ours may share its volume
-		c.noteRelease(old, now)
-	}
-	if !c.settings.OursPV(now) {
-		return
-	}
-	elsewhere := now.Spec.CSI != nil && c.reader.OnOtherNode(now)
-	resync := old == now // must not shorten a delay
-	if s := c.states.get(now.UID); volume.ShouldDelete(now) && !elsewhere && (!resync || !s.backingOff && !s.hasTimer) {
-		c.queue.Add(now.Name)
-	}
-	if volume.NeededFinalizerChange(now) != volume.KeepFinalizer {
-		c.finalizerQueue.Add(now.Name)
-	}
-}
-
-func retains(pv *corev1.PersistentVolume) bool {
-	return pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
-}
-
-// queueSharing queues the released PersistentVolumes that have the data of pv, and so wait for it. Those that wait for
-// their own delay are queued only if pv now retains the data: at the end of the delay it might be gone already.
-func (c *Controller) queueSharing(pv *corev1.PersistentVolume, retained bool) {
-	for _, other := range c.reader.ReleasedSharing(c.reader.VolumeOf(pv)) {
-		if other.Name != pv.Name && (retained || !c.states.get(other.PV.UID).hasTimer) {
-			c.queue.Add(other.Name)
-		}
-	}
-}
-
-// onClaim queues a released PersistentVolume when a claim that asks for it by name comes or goes.
-func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
-	claim := cmp.Or(now, old)
-	if isUpdate := old != nil && now != nil; isUpdate || claim.Spec.VolumeName == "" {
-		return
-	}
-	if pv := c.cache.PV(claim.Spec.VolumeName); pv != nil && volume.ShouldDelete(pv) && pv.Spec.ClaimRef.UID != claim.UID {
-		c.queue.Add(pv.Name)
-	}
-}
-
-// onAttachment queues the PersistentVolume of a deleted VolumeAttachment, if it is released.
-func (c *Controller) onAttachment(old, now *storagev1.VolumeAttachment) {
-	if now == nil && old.Spec.Source.PersistentVolumeName != nil {
-		if pv := c.cache.PV(*old.Spec.Source.PersistentVolumeName); pv != nil && volume.ShouldDelete(pv) {
-			c.queue.Add(pv.Name)
-		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
@@ -22,139 +21,131 @@ import (
 // removalGrace is how long a stop waits for the removal of a PersistentVolume. The next process can do that as well.
 const removalGrace = 5 * time.Second
 
-var errLocked = errors.New("the deletion waits for another call of the driver for a volume of this name")
+// lockHeld is the wait for the lock of the volume, whose release queues the PersistentVolume.
+var lockHeld = judgement{Verdict: guard.Verdict{
+	Action: guard.AwaitSidecar, MayBeDeleting: true,
+	Cause: errors.New("the deletion waits for another call of the driver for a volume of this name"),
+}}
 
-// sync deletes the PersistentVolume with that name and its volume, if it is released and its reclaim policy is Delete.
+// sync deletes the volume of the PersistentVolume with that name, once, and then the PersistentVolume. It gathers the
+// facts, has them judged, and acts: first on the caches, so that a wait costs no request, and then on the API server.
 func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	pv := c.cache.PV(name)
-	if pv == nil || !c.settings.OursPV(pv) {
+	if pv == nil || !c.settings.OursPV(pv) || !volume.ShouldDelete(pv) || c.reader.OnOtherNode(pv) {
 		return loop.Done()
 	}
 	defer c.forgetDeleted(pv)
 	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
-	if !volume.ShouldDelete(pv) || c.reader.OnOtherNode(pv) {
-		return loop.Done()
+	release, ok := c.locks.Try(func() { c.queue.Add(name) }, c.settings.LockNames(pv)...)
+	if !ok {
+		return c.wait(ctx, pv, lockHeld)
 	}
-	s := c.states.update(pv.UID, pv.Name, func(s *state) { // first: the class may change while it is read
-		s.class, s.hasTimer, s.backingOff = storagehelpers.GetPersistentVolumeClass(pv), false, false
-		s.awaitsRecords = !c.recordsRead.Load()
-		s.leaving = s.leaving && s.object == finalizerRemoved // each attempt decides anew
-	})
+	defer release()
+	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
 	// The state is dropped after pv has left the cache. So s is complete if the cache still has pv after s was read.
 	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
 		return loop.Done()
 	}
-	// A wait that the caches show costs neither a lock nor a request.
-	var facts guard.Facts
-	if s.volume == volumeExists {
-		facts = c.cachedFacts(pv)
-		if v := guard.Judge(facts); v.Waits() {
-			return c.wait(ctx, pv, v)
-		}
-	}
-	release, ok := c.locks.Try(func() { c.queue.Add(name) }, c.settings.LockNames(pv)...)
-	if !ok {
-		return c.await(ctx, pv, errLocked)
-	}
-	defer release()
 	c.creations.PVExists(ctx, pv)
-	return c.delete(ctx, pv, facts)
-}
-
-// delete deletes the volume, once, and then the PersistentVolume. The caller holds the lock of the volume. facts are
-// from the caches, and are needed only while the volume exists.
-func (c *Controller) delete(ctx context.Context, pv *corev1.PersistentVolume, facts guard.Facts) loop.Result {
-	s := c.states.get(pv.UID)
-	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil { // a stop may have finished it before the lock
-		return loop.Done()
+	if s.volume == volumeDeleted {
+		ctx, span := c.startSpan(ctx, pv)
+		defer span.End()
+		return c.removeDeleted(ctx, pv, time.Now())
 	}
-	var cached guard.Verdict
-	if s.volume == volumeExists {
-		// This is asked only now, because PVExists may just have ended the operation.
-		facts.Recorded = !c.operationEnded(pv)
-		if cached = guard.Judge(facts); cached.Waits() {
-			return c.wait(ctx, pv, cached)
-		}
+
+	c.waiters.set(name, pv.Spec.ClaimRef.UID) // This comes first, because the operation may end during the judgement.
+	cached := c.judgeCached(pv)
+	if !cached.Operation {
+		c.waiters.set(name, "")
+	}
+	if cached.Waits() {
+		return c.wait(ctx, pv, cached)
 	}
 	if s.standing == delayed {
 		c.setStanding(pv, inProgress)
 	}
-	ctx, span := c.startSpan(ctx, pv)
-	defer span.End()
-	switch s.volume {
-	case volumeKept:
-		return c.removeAgain(ctx, pv)
-	case volumeDeleted:
-		return c.removeDeleted(ctx, pv, time.Now())
-	case volumeExists:
-	}
 	return c.confirmAndAct(ctx, pv, cached)
 }
 
-// confirmAndAct asks the guards again with the objects of the API server, and carries out that verdict.
-func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVolume, cached guard.Verdict) loop.Result {
+// confirmAndAct asks the guards again with the objects of the API server, and carries out the verdict if it is the same.
+func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) loop.Result {
+	ctx, span := c.startSpan(ctx, pv)
+	defer span.End()
 	start := time.Now()
-	reading, cancel := loop.UntilStop(ctx, 0)
-	defer cancel()
-	var live guard.Facts
-	call, err := c.prepare(reading, pv, cached.Action == guard.Delete)
-	if err == nil {
-		live, err = c.liveFacts(reading, pv, cached.Holder)
-	}
-	if err != nil && reading.Err() != nil {
-		err = outcome.With(outcome.NotOurs, fmt.Errorf("left to the next process: %w", err))
-	}
+	call, objects, err := c.gather(ctx, pv, cached)
 	if err != nil {
 		return c.handleVolumeError(ctx, pv, err)
 	}
-	switch v := guard.Judge(live); v.Action {
-	case guard.Ignore:
+
+	withdraw := c.announce(pv, cached)
+	defer withdraw()
+	switch live := c.judgeLive(objects); {
+	case live.Action == guard.Ignore:
 		return loop.Done()
-	case guard.AwaitDelay, guard.AwaitCluster, guard.AwaitSidecar:
-		return c.wait(ctx, pv, v)
-	case guard.Keep:
-		return c.keep(ctx, pv, v)
-	case guard.HandOver:
-		return c.handOver(ctx, pv)
-	case guard.Delete:
-	}
-	if cached.Action != guard.Delete { // the holder has gone, and the other PersistentVolumes were not read
+	case live.Waits():
+		return c.wait(ctx, pv, live)
+	case live.Action != cached.Action: // The cache is behind, so not all that this verdict needs was read or announced.
 		return c.retry(pv)
+	case live.Action == guard.Keep:
+		return c.keep(ctx, pv, live)
+	case live.Action == guard.HandOver:
+		return c.handOver(ctx, pv, live)
 	}
-	if next, deleted := c.deleteVolume(ctx, call); !deleted {
-		return next
+	if err := c.deleteVolume(ctx, call); err != nil {
+		return c.handleVolumeError(ctx, pv, err)
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeDeleted })
 	c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
 	return c.removeDeleted(ctx, pv, start)
 }
 
-// deleteVolume calls the driver, unless the caches have learned of an obstacle while the API server was read. next is
-// the result for the key if the volume is not deleted.
-func (c *Controller) deleteVolume(ctx context.Context, call *call) (next loop.Result, deleted bool) {
-	pv := call.PV
-	var sent bool
-	var err error
-	c.deletions.Begin(pv.UID, c.reader.VolumeOf(pv))
-	defer func() { c.deletions.End(pv.UID, sent, err) }()
-	switch v := guard.Judge(c.cachedFacts(pv)); {
-	case v.Waits():
-		return c.wait(ctx, pv, v), false
-	case v.Action != guard.Delete: // a cache may delay a deletion, but not decide to keep the volume
-		return c.retry(pv), false
+// gather makes the request, and reads the objects for the second judgement. A stop cancels it.
+func (c *Controller) gather(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*call, *liveObjects, error) {
+	ctx, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	var objects *liveObjects
+	call, err := c.prepare(ctx, pv, cached.Action == guard.Delete)
+	if err == nil {
+		objects, err = c.read(ctx, pv, cached)
 	}
-	err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
-	if sent = deletions.WasSent(err); sent {
+	if err != nil && ctx.Err() != nil {
+		err = outcome.With(outcome.NotOurs, fmt.Errorf("left to the next process: %w", err))
+	}
+	return call, objects, err
+}
+
+// announce tells the other workers what this one is about to do, before it looks at what they do. So of two that meet,
+// at least one sees the other: no directory is created while it is deleted, and no two volumes leave one to each other.
+// withdraw takes back what has not happened.
+func (c *Controller) announce(pv *corev1.PersistentVolume, cached judgement) (withdraw func()) {
+	if cached.Action == guard.Delete {
+		c.deletions.Begin(pv.UID, cached.facts.Volume)
+		return func() { c.deletions.End(pv.UID, false, nil) }
+	}
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeLeft })
+	return func() {
+		c.states.update(pv.UID, pv.Name, func(s *state) {
+			if isFinal := s.object == finalizerRemoved || s.keptFor != nil; !isFinal {
+				s.volume = volumeExists
+			}
+		})
+	}
+}
+
+// deleteVolume calls the driver.
+func (c *Controller) deleteVolume(ctx context.Context, call *call) error {
+	err := c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
+	sent := deletions.WasSent(err)
+	if c.deletions.End(call.PV.UID, sent, err); sent {
 		loop.ObserveCall(ctx, err)
 	}
 	switch {
 	case err == nil:
 		c.warnOfMissingSecret(ctx, call)
-		return loop.Done(), true
-	case sent && call.Note != "": // the missing secret is the likely cause
-		return c.handleVolumeError(ctx, pv, fmt.Errorf("%w (%s)", err, call.Note)), false
+	case sent && call.Note != "": // The missing secret is the likely cause.
+		return fmt.Errorf("%w (%s)", err, call.Note)
 	}
-	return c.handleVolumeError(ctx, pv, err), false
+	return err
 }
 
 // removeDeleted removes the PersistentVolume of a deleted volume. start is when the attempt began.
@@ -185,18 +176,6 @@ func (c *Controller) startSpan(ctx context.Context, pv *corev1.PersistentVolume)
 	return c.tracer.Start(ctx, "delete", s)
 }
 
-// operationEnded reports whether no Lease records the operation that created the volume. If one does, the end of the
-// operation queues the PersistentVolume again.
-func (c *Controller) operationEnded(pv *corev1.PersistentVolume) bool {
-	ref := pv.Spec.ClaimRef
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedClaim = ref.UID }) // first: the operation may end during the call
-	if !c.operations.VolumeEnded(ref.UID, pv.Name) {
-		return false
-	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedClaim = "" })
-	return true
-}
-
 // handleVolumeError reports why the volume was not deleted and returns when to try again.
 func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	if errors.Is(err, outcome.ErrPostponed) { // the leader lease was too old; the next attempt confirms the deletion again
@@ -218,5 +197,10 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 // retry returns the result for another attempt after the backoff.
 func (c *Controller) retry(pv *corev1.PersistentVolume) loop.Result {
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })
+	// A claim waits until the driver says that the directory is deleted. With a growing backoff, that wait would outlast
+	// the deletion, or give up while it goes on.
+	if c.deletions.IsAwaited(pv.UID) {
+		return loop.RequeueAfter(min(c.retryStart, c.deletions.Spacing()))
+	}
 	return loop.Requeue()
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
@@ -127,53 +126,6 @@ func TestNeighbourThatOnlyTheListShowsKeepsTheDirectory(t *testing.T) {
 		w.pass(time.Minute)
 		w.wantCalls(0)
 	})
-}
-
-func TestGuessedDirectory(t *testing.T) {
-	t.Parallel()
-	const older, younger = -time.Hour, time.Hour
-	byClaim := map[string]string{"subDir": "${pvc.metadata.name}"}
-	unique := map[string]string{"subDir": "${pvc.metadata.name}/${pv.metadata.name}"}
-	for name, tc := range map[string]struct {
-		handle     string
-		parameters map[string]string
-		classAge   time.Duration
-		waits      bool
-	}{
-		"the class names it after the claim":   {"nas#data#", byClaim, older, true},
-		"the class has always made it unique":  {"nas#data#", unique, older, false},
-		"the class was changed since":          {"nas#data#", unique, younger, true},
-		"access points of reused directories":  {"opaque-", map[string]string{"subPathPattern": "${.PVC.name}", "ensureUniqueDirectory": "false"}, older, true},
-		"access points of unique directories":  {"fs-1::fsap-", map[string]string{"subPathPattern": "${.PVC.name}"}, older, false},
-		"access points whose class is changed": {"fs-1::fsap-", nil, younger, true},
-		"disks whose class is changed":         {"vol-", nil, younger, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(w *world) {
-				class := fixture.Class("c").Obj()
-				class.Parameters, class.CreationTimestamp = tc.parameters, metav1.NewTime(time.Now().Add(tc.classAge))
-				created := metav1.Now()
-				of := func(name string, phase corev1.PersistentVolumePhase) *corev1.PersistentVolume {
-					pv := released(name).Handle(tc.handle + name).Class("c").Phase(phase).BoundTo(fixture.Claim("data").UID(name).Obj()).Obj()
-					pv.CreationTimestamp = created
-					return pv
-				}
-				w.add(class, of("old", corev1.VolumeReleased), of("new", corev1.VolumeBound))
-				w.start()
-				w.pass(time.Hour)
-				if !tc.waits {
-					w.wantCalls(1)
-					return
-				}
-				w.wantCalls(0)
-				w.wantEvents(1, "Warning VolumeFailedDelete", "PersistentVolume new")
-				w.wantRequests(0, "get", "persistentvolumes")
-				w.wantRequests(0, "get", "persistentvolumeclaims")
-				w.update(of("new", corev1.VolumeReleased))
-				w.wantCalls(2)
-			})
-		})
-	}
 }
 
 func TestSuccessWithoutTheSecretIsTold(t *testing.T) {

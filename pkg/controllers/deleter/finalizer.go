@@ -84,39 +84,58 @@ func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVol
 }
 
 // syncFinalizer adds the protection finalizer to the PersistentVolume with that name or removes it, as
-// volume.NeededFinalizerChange or its delete delay decides. The request has the resource version of the cached object.
-// It fails if the object has changed, for instance its reclaim policy, and the next sync decides again.
+// volume.NeededFinalizerChange or its delete delay decides, and writes its copies. The request has the resource version
+// of the cached object. It fails if the object has changed, for instance its reclaim policy, and the next sync decides again.
 func (c *Controller) syncFinalizer(ctx context.Context, name string) loop.Result {
 	pv := c.cache.PV(name)
 	if pv == nil || !c.settings.OursPV(pv) {
+		c.promises.forget(name)
 		return loop.Done()
 	}
 	defer c.forgetDeleted(pv)
 	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
-	if delay := c.delayOf(pv); delay.Holds(time.Now()) {
-		return c.protectDelayed(ctx, pv, delay)
+	class := c.classOf(pv)
+	// The cached class may be older than a longer delay that an administrator has put on the PersistentVolume.
+	if wanted, annotated := delayOfClass(class); annotated && isLonger(pv.Annotations[wellknown.AnnDeleteDelay], wanted) {
+		var err error
+		if class, err = c.liveClass(ctx, pv); err != nil {
+			klog.FromContext(ctx).Error(err, "Cannot read the delete delay of the StorageClass, trying again")
+			return loop.Requeue()
+		}
+	}
+	missing := c.promise(pv, class)
+	if delay := c.delayOf(pv, class); delay.Holds(time.Now()) {
+		return c.protectDelayed(ctx, pv, delay, missing)
 	}
 	change := volume.NeededFinalizerChange(pv)
-	if change == volume.KeepFinalizer {
+	needsCopies := missing != copies{} && !volume.ShouldDelete(pv) // A volume that is due needs none any more.
+	switch {
+	case change == volume.KeepFinalizer && !needsCopies:
 		return loop.Done()
-	}
-	if !c.recordCleared(klog.FromContext(ctx), pv) {
+	case change != volume.KeepFinalizer && !c.recordCleared(klog.FromContext(ctx), pv):
 		return loop.Requeue()
 	}
-	next, _ := c.changeFinalizer(ctx, pv, change, "")
+	next, _ := c.changeFinalizer(ctx, pv, change, missing)
 	return next
 }
 
 // changeFinalizer returns the result for the key, and why the finalizer is unchanged, which is already reported.
-// The same request writes the delete delay, unless that is empty.
+// The same request writes the copies.
 func (c *Controller) changeFinalizer(
-	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, deleteDelay string,
+	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing copies,
 ) (loop.Result, error) {
 	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
-	err := c.pvFinalizers.Write(ctx, c.background, cluster.FinalizerPatch{
-		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, Finalizer: wellknown.FinalizerPV,
-		Remove: change == volume.RemoveFinalizer, DeleteDelay: deleteDelay,
-	})
+	patch := cluster.FinalizerPatch{
+		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, DeleteDelay: missing.delay, Directory: missing.directory,
+	}
+	if change != volume.KeepFinalizer {
+		patch.Finalizer, patch.Remove = wellknown.FinalizerPV, change == volume.RemoveFinalizer
+	}
+	client := c.background
+	if missing != (copies{}) { // Until they are written, a restart can lose them, so they take the faster client.
+		client = c.client
+	}
+	err := c.pvFinalizers.Write(ctx, client, patch)
 	deleted := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
 	switch {
 	case errors.Is(err, cluster.ErrGone):
@@ -141,7 +160,7 @@ func (c *Controller) changeFinalizer(
 	}
 	logger.V(2).Info("Changed the finalizer")
 	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
-		c.operations.ReportPV(ctx, pv, provisioning.ReportKept, provisioning.EventUnboundPVDeleted(c.reader.HandleOf(pv)))
+		c.operations.ReportPV(ctx, pv, provisioning.ReportKept, eventUnbound(c.reader.VolumeOf(pv)))
 	}
 	return loop.Done(), nil
 }

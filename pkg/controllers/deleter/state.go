@@ -6,45 +6,41 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
 // state is the progress of the deletion of one PersistentVolume. The cache may lag behind it; the state prevents that a
 // step is repeated.
 type state struct {
-	pvName        string
-	volume        volumeState
-	object        objectState
-	removalDenied bool // a missing permission prevents that the object is deleted or loses its finalizer
-	// awaitedClaim is the claim whose operation must end before the volume is deleted; empty if it has ended.
-	awaitedClaim types.UID
-	// awaitsRecords is set if the last attempt began before the operations of earlier processes were known.
-	awaitsRecords bool
-	// waitingSince is when the deletion began to wait for other work of this process; zero if it never did.
-	waitingSince time.Time
-	// reportedWait is the message of the last event about what the deletion waits for.
-	reportedWait string
-	// leaving is set while the PersistentVolume is being removed and another one takes over its directory.
-	leaving bool
-	// backingOff is set while the next attempt waits for its delay after an error.
+	pvName   string
+	volume   volumeState
+	object   objectState
+	standing standing
+	// backingOff is set while the next attempt waits for its backoff.
 	backingOff bool
-	standing   standing
-	// class is the StorageClass, whose changes may change the delete delay.
-	class string
+	release
 
+	// removalDenied is set while a missing permission prevents that the object is deleted or loses its finalizer.
+	removalDenied bool
+	// finalizerDenied is set while a missing permission prevents syncFinalizer from changing the object. denialReported
+	// is set once an event says so.
+	finalizerDenied, denialReported bool
+}
+
+// release is the part of the state that begins anew when the PersistentVolume is released again.
+type release struct {
 	// releaseSeen is when this process saw the release. foundReleased is set if it never saw the object before that.
 	releaseSeen   time.Time
 	foundReleased bool
-	// hasTimer is set while the queue has a timer for the end of the delete delay.
-	hasTimer bool
-	// announced is the message of the event with the end of the delay. backlogReported is set once an event says that too
-	// many volumes wait.
-	announced       string
+	// keptFor is the twin because of which the volume is kept; nil for none.
+	keptFor *guard.Twin
+	// waitingSince is when the deletion began to wait for other work of this process; zero if it never did.
+	waitingSince time.Time
+	// reportedWait and announced are the messages of the last events about a wait, and about the end of the delay.
+	reportedWait, announced string
+	// backlogReported is set once an event says that too many volumes wait.
 	backlogReported bool
-
-	// finalizerDenied is set while a missing permission prevents syncFinalizer from changing the finalizer. denialReported
-	// is set once an event says so.
-	finalizerDenied bool
-	denialReported  bool
 }
 
 // standing is how the gauges count a released PersistentVolume.
@@ -56,16 +52,16 @@ const (
 	failing
 )
 
-// volumeState is what has become of the volume. It changes at most once.
+// volumeState is what has become of the volume.
 type volumeState int
 
 const (
 	volumeExists  volumeState = iota
 	volumeDeleted             // DeleteVolume succeeded
-	volumeKept                // another PersistentVolume has retained it: DeleteVolume is never called
+	volumeLeft                // it is left to a twin, and the PersistentVolume is removed without DeleteVolume
 )
 
-// objectState is how far the PersistentVolume is removed. That begins when its volume is deleted or kept.
+// objectState is how far the PersistentVolume is removed. That begins when its volume is deleted or left.
 type objectState int
 
 const (

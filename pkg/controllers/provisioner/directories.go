@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -16,23 +16,18 @@ import (
 
 // This file has the rules for requests that can get the directory of another claim.
 
-func reusesDirectory(plan *provisioning.Plan) bool {
-	return directory.ReusedBy(plan.Request.GetParameters()) != ""
-}
-
 // mayUseDirectory reports whether the next call of the operation may be sent, because the driver is not deleting its
 // directory. If not, the claim is queued when that may have changed. From here on, the state of the claim keeps the
 // deleter from beginning a deletion.
 func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
-	plan := p.operation().Plan
-	if !reusesDirectory(plan) {
+	v := requestedVolume(p.operation().Plan)
+	if !v.Directory.Known {
 		return true
 	}
-	v := c.volumeOf(plan, "")
-	c.wakeOrphans(func(orphan provisioning.Volume) bool { return orphan.Name != v.Name && v.SharesData(orphan) })
+	c.wakeOrphans(func(orphan provisioning.Volume) bool { return orphan.Name != v.Name && orphan.SharesData(v) })
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	released, err := c.reader.CurrentReleasedSharing(reading, v)
+	inherited, err := c.inheritedDeletions(reading, v)
 	if err != nil {
 		if reading.Err() == nil {
 			klog.FromContext(ctx).Error(err, "Cannot read whether the directory of the volume is being deleted, trying again")
@@ -40,29 +35,46 @@ func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
 		}
 		return false
 	}
-	due := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
-		return other.Delayed || !c.settings.OursPV(other.PV)
-	})
-	doomed := c.deletions.Await(p.uid, v, due, c.claims.Add)
-	if doomed != "" {
-		klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same directory", "PV", klog.KRef("", doomed))
-		c.events.Record(p.claim, provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForDeletion", Message: fmt.Sprintf(
-			"Waiting until the driver has deleted an earlier volume with the same directory: see \"csi-provisioner explain pv/%s\"", doomed)})
+	doomed, until := c.deletions.Await(p.uid, v, inherited, c.claims.Add)
+	if doomed == "" {
+		return true
 	}
-	return doomed == ""
+	c.claims.AddAfter(p.uid, time.Until(until))
+	klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same directory", "PV", klog.KRef("", doomed))
+	c.events.Record(p.claim, provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForDeletion", Message: fmt.Sprintf(
+		"Waiting until the driver has deleted an earlier volume with the same directory: see \"csi-provisioner explain pv/%s\"", doomed)})
+	return false
+}
+
+// inheritedDeletions returns the volumes in the directory of v for which an earlier process may have called
+// DeleteVolume, so recently that the driver could still be at it.
+func (c *Controller) inheritedDeletions(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
+	if !c.deletions.MayInherit() {
+		return nil, nil
+	}
+	released, err := c.reader.CurrentReleasedSharing(ctx, v)
+	due := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
+		return other.Delayed || !c.settings.OursPV(other.PV) || !other.Directory.Same(v.Directory)
+	})
+	if err != nil || len(due) == 0 {
+		return nil, err
+	}
+	sharing, err := c.reader.CurrentSharing(ctx, v)
+	// Only the last volume of a directory calls the driver. The others hand it over, and hold back no claim.
+	return slices.DeleteFunc(due, func(doomed provisioning.Volume) bool { return !guard.IsLast(doomed, sharing) }), err
 }
 
 // endOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
 func (c *Controller) endOfOrphan(p *pass) provisioning.Input {
 	op := p.operation()
-	if !reusesDirectory(op.Plan) {
+	v := requestedVolume(op.Plan)
+	if !v.Directory.Known {
 		return nil
 	}
-	v := c.volumeOf(op.Plan, "")
 	named := c.cache.Claim(v.Claim.Namespace, v.Claim.Name)
 	requested := c.volumesSharing(v, p.uid, func(claimVolume) bool { return true })
 	return guard.Orphan{
-		Operation: op, Volume: v, Succeeded: named != nil && named.UID != p.uid,
+		Operation: op, Volume: v, HasSuccessor: named != nil && named.UID != p.uid,
 		Others: append(c.reader.Sharing(v), requested...),
 	}.End()
 }

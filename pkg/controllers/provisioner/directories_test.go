@@ -1,6 +1,9 @@
 package provisioner
 
 import (
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,12 +29,16 @@ func inTeamDirectory(name string, after time.Duration) answer {
 	return answer{after: after, edit: func(v *csi.Volume) { v.VolumeId, v.VolumeContext = "nas#export#team#"+name, teamDirectory }}
 }
 
+func inTeam(name string, phase corev1.PersistentVolumePhase) *corev1.PersistentVolume {
+	pv := fixture.PV(name).ProvisionedBy(driverName).Handle("nas#export#team#" + name).Phase(phase).
+		BoundTo(fixture.Claim(name).UID("uid-of-" + name).Obj()).Obj()
+	pv.Spec.CSI.VolumeAttributes = teamDirectory
+	return pv
+}
+
 // neighbour stores the PersistentVolume "old" in that directory.
 func (w *world) neighbour(phase corev1.PersistentVolumePhase) {
-	pv := fixture.PV("old").ProvisionedBy(driverName).Handle("nas#export#team#old").Phase(phase).
-		BoundTo(fixture.Claim("old").UID("uid-of-old").Obj()).Obj()
-	pv.Spec.CSI.VolumeAttributes = teamDirectory
-	w.put(pv)
+	w.put(inTeam("old", phase))
 	w.pass(0)
 }
 
@@ -50,9 +57,9 @@ func TestCreateWaitsForTheDeletionOfItsDirectory(t *testing.T) {
 	}{
 		"while the call runs":               {[]answer{{after: 9 * time.Second}}, 9},
 		"after it was cut off":              {[]answer{cutOff, {after: 2 * time.Second}}, 13},
-		"and while the driver is at it":     {[]answer{cutOff, aborted, aborted, {}}, 17},
-		"not after another answer":          {append([]answer{cutOff}, always(final)...), 11},
-		"nor after a call that is not sent": {[]answer{cutOff, {code: codes.Unavailable, unsent: true}, {}}, 13},
+		"and while the driver is at it":     {[]answer{cutOff, aborted, aborted, {}}, 13},
+		"three timeouts if it then fails":   {append([]answer{cutOff}, always(final)...), 40},
+		"nor after a call that is not sent": {[]answer{cutOff, {code: codes.Unavailable, unsent: true}, {}}, 12},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
@@ -74,7 +81,8 @@ func TestCreateWaitsForTheDeletionOfItsDirectory(t *testing.T) {
 	}
 }
 
-func TestWaitForADeletionEndsWithoutAnAnswer(t *testing.T) {
+// The driver goes on deleting, whatever becomes of the PersistentVolume.
+func TestWaitForADeletionEndsThreeTimeoutsAfterItsLastCall(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*world, *corev1.PersistentVolume){
 		"retained": func(w *world, pv *corev1.PersistentVolume) {
@@ -95,8 +103,8 @@ func TestWaitForADeletionEndsWithoutAnAnswer(t *testing.T) {
 				w.claim("c")
 				w.pass(10 * time.Minute)
 				end(w, w.pv("old"))
-				w.pass(0)
-				w.calls(600)
+				w.pass(time.Hour)
+				w.calls(630)
 			})
 		})
 	}
@@ -129,6 +137,43 @@ func TestDueVolumeCountsAsCutOffAfterARestart(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The backoff has grown beyond three timeouts, and the driver may still be deleting.
+func TestNewClaimHasALongDeletionRepeatedAtOnce(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.deleteAnswers(always(aborted)...)
+		w.neighbour(corev1.VolumeReleased)
+		w.pass(10 * time.Minute)
+		w.claim("c")
+		w.pass(2 * time.Minute)
+		w.calls()
+		w.deleteAnswers(answer{})
+		w.pass(time.Second)
+		w.calls(721)
+	})
+}
+
+// Only the last volume of a directory calls the driver. Here none can even hand over.
+func TestReleasedVolumesThatHandOverHoldNoClaim(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.die()
+		for i := range 500 {
+			w.put(inTeam(fmt.Sprint("old-", i), corev1.VolumeReleased))
+		}
+		w.api.failing(func(verb, resource, name string) error {
+			if verb == "get" && resource == "persistentvolumes" && strings.HasPrefix(name, "old-") {
+				return errors.New("no connection")
+			}
+			return nil
+		})
+		w.claim("c")
+		w.start()
+		w.pass(time.Second)
+		w.calls(0)
+	})
 }
 
 // No process can have begun a deletion that a guard holds, and it may be held for ever.
@@ -260,7 +305,7 @@ func TestOrphanInAReusedDirectory(t *testing.T) {
 					t.Errorf("%d calls before, %d after", before, callsForC())
 				}
 				w.reports(provisioning.ReportShared, tc.reports)
-				if len(w.events.having("unless another claim has that directory")) != tc.reports {
+				if len(w.events.having("other claims can have their data in its directory")) != tc.reports {
 					t.Errorf("events %v", w.events.having("Look for it"))
 				}
 			})

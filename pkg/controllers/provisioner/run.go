@@ -28,6 +28,7 @@ const readyTimeout = 5 * time.Second
 // Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is
 // recorded for the next process, or when work ends. It must be called once.
 func (c *Controller) Run(stop, work context.Context) error {
+	c.deletions.Start()
 	if err := c.listen(stop); err != nil {
 		return fmt.Errorf("provisioner: %w", err)
 	}
@@ -140,7 +141,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	if now == nil {
 		c.onPVRemoved(pv)
 	} else {
-		c.wakeOrphans(func(orphan provisioning.Volume) bool { return c.reader.VolumeOf(pv).SharesData(orphan) })
+		c.wakeOrphans(func(orphan provisioning.Volume) bool { return orphan.SharesData(c.reader.VolumeOf(pv)) })
 	}
 	if pv.Spec.ClaimRef == nil {
 		return

@@ -3,13 +3,13 @@ package provisioner
 import (
 	"context"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // UpcomingVolumes returns the volumes of other claims that are about to get a PersistentVolume, or whose
@@ -19,14 +19,16 @@ func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []p
 	return c.volumesSharing(v, claim, c.isUpcoming)
 }
 
-// isUpcoming reports whether the driver is at work on the volume, or its PersistentVolume is being saved.
+// isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is being saved.
 func (c *Controller) isUpcoming(other claimVolume) bool {
 	open, isOpen := other.state.(provisioning.Uncertain)
 	if !isOpen {
 		return true
 	}
-	// An open operation may fail until another volume is deleted, or may itself wait for that.
-	return provisioning.AtWork(open) && open.Progress.OrphanedSince.IsZero() && !c.deletions.IsWaiting(other.claim)
+	// An open operation may fail until another volume is deleted, so it counts only until its last unanswered call has
+	// settled. One that itself waits for a deletion must let that go first.
+	mayBeRunning := open.Calls.Wait(time.Now(), c.machine.Spacing(open.Plan)) > 0
+	return mayBeRunning && !c.deletions.IsWaiting(other.claim)
 }
 
 // volumesSharing returns the volumes of other claims that may have the data of v, that the cache has no
@@ -34,12 +36,11 @@ func (c *Controller) isUpcoming(other claimVolume) bool {
 func (c *Controller) volumesSharing(
 	v provisioning.Volume, claim types.UID, counts func(claimVolume) bool,
 ) (sharing []provisioning.Volume) {
-	for _, other := range c.states.near(v, claim) {
+	for _, other := range c.states.sharing(v, claim) {
 		if _, saved := other.state.(provisioning.Saved); saved && c.cache.PV(other.Name) != nil {
 			continue
 		}
-		other.Class = c.cache.Class(volume.ClassName(provisioning.ClaimOf(other.state)))
-		if v.SharesData(other.Volume) && counts(other) {
+		if counts(other) {
 			sharing = append(sharing, other.Volume)
 		}
 	}
@@ -55,7 +56,7 @@ func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
 	return ""
 }
 
-// requestedVolume returns the volume that the plan asks for, without its class.
+// requestedVolume returns the volume that the plan asks for.
 func requestedVolume(plan *provisioning.Plan) provisioning.Volume {
 	return provisioning.Volume{
 		Name: plan.VolumeName(), Claim: claimName(plan.Claim), Directory: directory.OfRequest(plan.Request.GetParameters()),
@@ -66,10 +67,15 @@ func claimName(claim *corev1.PersistentVolumeClaim) types.NamespacedName {
 	return types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 }
 
-// volumeOf returns the volume of the plan, which has no PersistentVolume. handle is empty until the driver returns it.
+// volumeOf returns the volume with that handle, which the driver has returned for the plan and which has no
+// PersistentVolume.
 func (c *Controller) volumeOf(plan *provisioning.Plan, handle string) provisioning.Volume {
 	v := requestedVolume(plan)
-	v.Handle, v.Class = handle, c.cache.Class(volume.ClassName(plan.Claim))
+	v.Handle = handle
+	// The PersistentVolume that was built from the driver's answer tells more about the directory than the request.
+	if unsaved, ok := c.states.get(plan.Claim.UID).(provisioning.Unsaved); ok {
+		v.Directory = directory.OfPV(unsaved.PV)
+	}
 	return v
 }
 

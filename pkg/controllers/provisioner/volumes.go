@@ -47,20 +47,19 @@ func (s *states) putVolume(claim types.UID, state provisioning.State) {
 		now.rank = cmp.Or(before.rank, s.lastRank)
 	case provisioning.Beginning, provisioning.Creating, provisioning.Uncertain:
 		op, _ := provisioning.OperationOf(state)
-		if now.Volume = requestedVolume(op.Plan); reusesDirectory(op.Plan) {
+		if now.Volume = requestedVolume(op.Plan); now.Directory.Known {
 			s.reusing[claim] = true
 		}
 	}
 	s.volumes[claim] = now
 }
 
-// near returns the volumes of other claims that have the handle, the path or the claim's name of v, sorted by name.
-func (s *states) near(v provisioning.Volume, claim types.UID) (found []claimVolume) {
+// sharing returns the volumes of other claims whose data DeleteVolume for v may erase, sorted by name.
+func (s *states) sharing(v provisioning.Volume, claim types.UID) (found []claimVolume) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for uid, other := range s.volumes {
-		sameHandle := v.Handle != "" && other.Handle == v.Handle
-		if uid != claim && (sameHandle || other.Claim == v.Claim || other.Directory.Same(v.Directory)) {
+		if uid != claim && v.SharesData(other.Volume) {
 			found = append(found, other)
 		}
 	}

@@ -1,8 +1,10 @@
 package deletions
 
 import (
+	"cmp"
 	"errors"
 	"sync"
+	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -10,46 +12,115 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Tracker knows the DeleteVolume calls that the driver may be working on. A deletion has the UID of its
+const (
+	// A driver is taken to have finished a call three timeouts after it was cut off, as with CreateVolume operations.
+	timeoutsToSettle           = 3
+	defaultTimeout, maxTimeout = 10 * time.Second, time.Minute
+)
+
+// Tracker knows the DeleteVolume calls for directories that the driver may be working on. A deletion has the UID of its
 // PersistentVolume or, if the volume has none, that of its claim. The zero value knows of none. Safe for concurrent use.
 type Tracker struct {
+	// Timeout is that of DeleteVolume. It must not change after Start. Default: ten seconds.
+	Timeout time.Duration
+
 	mu sync.Mutex
-	// running has the calls that are about to be sent or have not returned. unanswered has those that the driver may
-	// have continued after they returned.
-	running, unanswered map[types.UID]provisioning.Volume
-	// idle has the released PersistentVolumes of which it is known that no earlier process is deleting the volume.
+	// started is when this process began to work. No earlier process has called the driver since.
+	started   time.Time
+	deletions map[types.UID]*deletion
+	// idle has the released PersistentVolumes for which no earlier process can have called DeleteVolume.
 	idle map[types.UID]bool
 	// waiters are the claims that wait for a deletion, by their UID.
 	waiters map[types.UID]waiter
+	repeat  func(pvName string)
+}
+
+type deletion struct {
+	volume provisioning.Volume
+	// running is set from Begin to End.
+	running bool
+	// settles is when the driver is taken to have finished the calls that it has not answered.
+	settles time.Time
+	// presumed is set while the only such call is one that an earlier process may have made.
+	presumed bool
+	// repeats is set while the last call got no answer and the deleter will repeat it. The pause before that may be
+	// longer than the time to settle, so a claim that comes at askedAt also waits for the next answer.
+	repeats bool
+	askedAt time.Time
 }
 
 type waiter struct {
 	deletion types.UID
+	until    time.Time
 	wake     func(claim types.UID)
+}
+
+// Start says that this process begins to work. Only the first call counts.
+func (t *Tracker) Start() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.started.IsZero() {
+		t.started = time.Now()
+	}
+}
+
+// OnAwaited registers the function that repeats the deletion of a PersistentVolume at once, because a claim has begun
+// to wait for it.
+func (t *Tracker) OnAwaited(repeat func(pvName string)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.repeat = repeat
+}
+
+// Spacing returns the longest pause between two calls for a deletion that a claim waits for.
+func (t *Tracker) Spacing() time.Duration { return min(cmp.Or(t.Timeout, defaultTimeout), maxTimeout) }
+
+func (t *Tracker) settledAfter(call time.Time) time.Time {
+	return call.Add(timeoutsToSettle * t.Spacing())
+}
+
+// MayInherit reports whether the driver may still be working on a call of an earlier process.
+func (t *Tracker) MayInherit() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Now().Before(t.settledAfter(t.started))
 }
 
 // Begin announces a DeleteVolume call for v. The caller then checks that no volume with the same data is being created,
 // and calls End whether or not it sends the call.
 func (t *Tracker) Begin(uid types.UID, v provisioning.Volume) {
+	if !v.Directory.Known { // No claim can wait for it.
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	put(&t.running, uid, v)
+	d := t.deletions[uid]
+	if d == nil {
+		d = &deletion{}
+		put(&t.deletions, uid, d)
+		if v.PV != nil && !t.idle[uid] { // What this process deletes, an earlier one may have begun to delete.
+			d.settles, d.presumed = t.settledAfter(t.started), true
+		}
+	}
+	d.volume, d.running = v, true
 }
 
 // End ends what Begin has announced. sent reports that the call was sent, and err is then its result.
 func (t *Tracker) End(uid types.UID, sent bool, err error) {
-	t.change(uid, func() {
-		v := t.running[uid]
-		delete(t.running, uid)
+	t.change(uid, func(d *deletion) {
+		if d.running = false; !sent {
+			return
+		}
+		d.presumed, d.repeats, d.askedAt = false, false, time.Time{}
+		// Any other error says nothing about an earlier call, which the driver may still be working on.
 		switch {
-		case !sent:
-		case outcome.MayBeRunning(err):
-			put(&t.unanswered, uid, v)
-		default:
-			delete(t.unanswered, uid)
-			if v.PV != nil {
+		case err == nil:
+			d.settles = time.Time{}
+			if d.volume.PV != nil {
 				put(&t.idle, uid, true)
 			}
+		case outcome.MayBeRunning(err):
+			d.settles, d.repeats = t.settledAfter(time.Now()), d.volume.PV != nil
 		}
 	})
 }
@@ -60,36 +131,51 @@ func WasSent(err error) bool {
 	return !classified || known.Outcome != outcome.Unchanged
 }
 
-// Idle says that the volume of a released PersistentVolume is not being deleted, or that its deletion will not be
-// repeated soon. No answer would end the wait of a claim then.
+// Idle says that the deleter does not call DeleteVolume for a released PersistentVolume for now, and that no earlier
+// process can have. A call of this process that got no answer still counts until it has settled.
 func (t *Tracker) Idle(pv types.UID) {
-	t.change(pv, func() {
-		delete(t.unanswered, pv)
-		put(&t.idle, pv, true)
-	})
+	t.mu.Lock()
+	put(&t.idle, pv, true)
+	t.mu.Unlock()
+	t.change(pv, (*deletion).pause)
 }
 
-// Forget drops what is known about a PersistentVolume that is gone or no longer released, or about a claim whose
-// operation has ended. A call that is running still counts until it returns.
+// Forget is Idle for a PersistentVolume that is gone or no longer released, and for a claim whose operation has ended.
+// It also frees their memory.
 func (t *Tracker) Forget(uid types.UID) {
-	t.change(uid, func() {
-		delete(t.unanswered, uid)
-		delete(t.idle, uid)
-		delete(t.waiters, uid)
-	})
+	t.change(uid, (*deletion).pause)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.idle, uid)
+	delete(t.waiters, uid)
+	for other, d := range t.deletions { // Nothing else drops those that have settled after they were forgotten.
+		if d.isOver() {
+			delete(t.deletions, other)
+		}
+	}
 }
 
-// change applies a change to a deletion, and wakes the claims that wait for it unless it is still going on.
-func (t *Tracker) change(uid types.UID, apply func()) {
+func (d *deletion) pause() {
+	if d.repeats = false; d.presumed {
+		d.settles = time.Time{}
+	}
+}
+
+func (d *deletion) isOver() bool { return !d.running && !d.repeats && !time.Now().Before(d.settles) }
+
+// change applies a change to a deletion, if there is one, and wakes the claims whose wait has become shorter.
+func (t *Tracker) change(uid types.UID, apply func(*deletion)) {
 	var woken []func()
 	t.mu.Lock()
-	apply()
-	_, running := t.running[uid]
-	_, unanswered := t.unanswered[uid]
-	for claim, w := range t.waiters {
-		if w.deletion == uid && !running && !unanswered {
-			delete(t.waiters, claim)
-			woken = append(woken, func() { w.wake(claim) })
+	if d := t.deletions[uid]; d != nil {
+		apply(d)
+		if d.isOver() {
+			delete(t.deletions, uid)
+		}
+		for claim, w := range t.waiters {
+			if w.deletion == uid && !d.running && !d.repeats && d.settles.Before(w.until) {
+				woken = append(woken, func() { w.wake(claim) })
+			}
 		}
 	}
 	t.mu.Unlock()
@@ -98,31 +184,57 @@ func (t *Tracker) change(uid types.UID, apply func()) {
 	}
 }
 
-// Await returns the name of a volume that has the data of v and that the driver may be deleting; empty for none. wake
-// is called when that may have ended. v is the volume that the claim asks for.
+// Await returns the name of a volume that has the directory of v and that the driver may be deleting; empty for none.
+// v is the volume that the claim asks for. The claim must ask again at until, or when wake is called.
 //
-// due are the volumes with its data whose PersistentVolumes ask for their deletion. An earlier process may have begun
-// that, so they count until this process knows better.
-func (t *Tracker) Await(claim types.UID, v provisioning.Volume, due []provisioning.Volume, wake func(claim types.UID)) string {
+// inherited are the released volumes of that directory for which an earlier process may have called DeleteVolume.
+func (t *Tracker) Await(
+	claim types.UID, v provisioning.Volume, inherited []provisioning.Volume, wake func(claim types.UID),
+) (doomed string, until time.Time) {
+	var repeat func(pvName string)
+	defer func() { // after the lock is released
+		if repeat != nil {
+			repeat(doomed)
+		}
+	}()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, calls := range []map[types.UID]provisioning.Volume{t.running, t.unanswered} {
-		for uid, doomed := range calls {
-			// The deletion of a claim's own unusable volume is repeated only after its next CreateVolume call.
-			if uid != claim && doomed.SharesData(v) {
-				put(&t.waiters, claim, waiter{uid, wake})
-				return doomed.Name
-			}
+	for _, other := range inherited {
+		if uid := other.PV.UID; !t.idle[uid] && t.deletions[uid] == nil {
+			put(&t.deletions, uid, &deletion{volume: other, settles: t.settledAfter(t.started), presumed: true})
 		}
 	}
-	for _, doomed := range due {
-		if !t.idle[doomed.PV.UID] {
-			put(&t.waiters, claim, waiter{doomed.PV.UID, wake})
-			return doomed.Name
+	now := time.Now()
+	for uid, d := range t.deletions {
+		// The deletion of a claim's own unusable volume is repeated only after its next CreateVolume call.
+		if uid == claim || !d.volume.Directory.Same(v.Directory) {
+			continue
 		}
+		if until = t.endOfWait(d, now); !now.Before(until) {
+			continue
+		}
+		if d.repeats && !d.running && !t.isAwaited(uid) {
+			repeat = t.repeat
+		}
+		put(&t.waiters, claim, waiter{uid, until, wake})
+		return d.volume.Name, until
 	}
 	delete(t.waiters, claim)
-	return ""
+	return "", time.Time{}
+}
+
+// endOfWait returns when the wait for a deletion ends if nothing else happens.
+func (t *Tracker) endOfWait(d *deletion, now time.Time) time.Time {
+	switch {
+	case d.running:
+		return t.settledAfter(now)
+	case d.repeats:
+		if d.askedAt.IsZero() {
+			d.askedAt = now
+		}
+		return t.settledAfter(d.askedAt)
+	}
+	return d.settles
 }
 
 // IsWaiting reports whether the claim waits for a deletion. That deletion must not wait for the claim in turn.
@@ -131,6 +243,23 @@ func (t *Tracker) IsWaiting(claim types.UID) bool {
 	defer t.mu.Unlock()
 	_, waits := t.waiters[claim]
 	return waits
+}
+
+// IsAwaited reports whether a claim waits for the deletion of a PersistentVolume.
+func (t *Tracker) IsAwaited(pv types.UID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.isAwaited(pv)
+}
+
+func (t *Tracker) isAwaited(pv types.UID) bool {
+	for _, w := range t.waiters {
+		// A claim that has not asked again in time needs no volume any more.
+		if w.deletion == pv && time.Now().Before(w.until.Add(t.Spacing())) {
+			return true
+		}
+	}
+	return false
 }
 
 func put[V any](m *map[types.UID]V, uid types.UID, value V) {

@@ -1,84 +1,57 @@
 package directory
 
-import (
-	"path"
-	"slices"
-	"strings"
+import "path"
 
-	corev1 "k8s.io/api/core/v1"
+// Family is a kind of driver that can give several volumes one directory.
+type Family uint8
 
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+// The families. The zero value is that of all other drivers.
+const (
+	// FileServer is NFS and SMB. DeleteVolume erases the directory.
+	FileServer Family = iota + 1
+	// Azure is Azure Files and Azure Blob. DeleteVolume erases the share or the container, also a fixed one.
+	Azure
+	// AccessPoint is EFS. DeleteVolume removes the access point, and erases the directory only by an option of the
+	// driver, which the sidecar cannot see.
+	AccessPoint
 )
 
-const keySubDir = "subDir"
-
-// pathKeys are the parameters and volume attributes that the NFS and SMB drivers join to a path, in this order. The
-// drivers accept them in any case.
-var pathKeys = [...]string{"server", "share", "source", keySubDir}
-
-// Directory is where a volume has its data. The zero value means that nothing is known about that.
+// Directory is where a volume has its data. The zero value is none.
 type Directory struct {
-	// Path begins with the server.
+	Family Family
+	// Host is the server, the storage account or the file system. It is empty if the driver chooses it.
+	Host string
+	// Path has no slash at either end.
 	Path string
-	// Known reports that the driver creates and deletes exactly this directory. A static PersistentVolume that has its
-	// whole path in the attribute "share" has a Path, too, but its driver only mounts it.
+	// Known reports that the driver creates and deletes exactly this directory. A volume that only uses it, as a static
+	// one does, has a Path too.
 	Known bool
+	// Archives reports that DeleteVolume renames the directory instead of erasing it.
+	Archives bool
 }
 
-// Same reports whether it is certain that two volumes have one directory.
+// Same reports whether two volumes have one directory, and one of them creates and deletes it. A volume without a host
+// matches each host.
 func (d Directory) Same(other Directory) bool {
-	return d.Path == other.Path && (d.Known || other.Known)
+	sameHost := d.Host == other.Host || d.Host == "" || other.Host == ""
+	return sameHost && d.samePath(other)
 }
 
-// Differs reports whether it is certain that two volumes have different directories.
-func (d Directory) Differs(other Directory) bool {
-	return d.Path != other.Path && d.Known && other.Known
+// MayErase reports whether DeleteVolume for a volume in d may erase the other directory. Beside the same directory,
+// that is the same path of a file server under another name, which may be a second name of the same server.
+func (d Directory) MayErase(other Directory) bool {
+	onFileServer := d.Family == FileServer && d.samePath(other)
+	return d.Known && (onFileServer || d.Same(other))
 }
 
-// OfPV returns the directory that the driver has written into the attributes of a PersistentVolume. They cannot change.
-func OfPV(pv *corev1.PersistentVolume) Directory {
-	if pv.Spec.CSI == nil {
-		return Directory{}
-	}
-	joined, subDir := join(pv.Spec.CSI.VolumeAttributes)
-	// DeleteVolume gets only the handle, so the driver can delete the directory only if the handle names it.
-	return Directory{Path: joined, Known: subDir != "" && strings.Contains(pv.Spec.CSI.VolumeHandle, subDir)}
+// Erases is MayErase for the cases that leave no doubt.
+func (d Directory) Erases(other Directory) bool {
+	return d.Known && d.Family != AccessPoint && d.Same(other)
 }
 
-// OfRequest returns the directory that the parameters of a CreateVolume request ask for.
-func OfRequest(parameters map[string]string) Directory {
-	joined, subDir := join(parameters)
-	if !strings.Contains(joined, "{") {
-		return Directory{Path: joined, Known: subDir != ""}
-	}
-	for name, key := range map[string]string{
-		"${pvc.metadata.name}":      wellknown.ParamClaimName,
-		"${pvc.metadata.namespace}": wellknown.ParamClaimNamespace,
-		"${pv.metadata.name}":       wellknown.ParamPVName,
-	} {
-		if value, carried := parameters[key]; carried {
-			joined = strings.ReplaceAll(joined, name, value)
-		}
-	}
-	// A driver may fill in the remaining placeholders from another source.
-	return Directory{Path: joined, Known: subDir != "" && !placeholder.MatchString(joined)}
+func (d Directory) samePath(other Directory) bool {
+	return d.Family == other.Family && d.Path == other.Path && (d.Known || other.Known)
 }
 
-// IsPathKey reports whether OfPV reads the volume attribute with this key.
-func IsPathKey(key string) bool {
-	return slices.ContainsFunc(pathKeys[:], func(pathKey string) bool { return strings.EqualFold(key, pathKey) })
-}
-
-// join returns the path in parameters or attributes, and its last part. Both are empty if there is none.
-func join(values map[string]string) (joined, subDir string) {
-	var parts [len(pathKeys)]string
-	for key, value := range values {
-		for i, pathKey := range pathKeys {
-			// If a key has two spellings, the choice must not depend on the order of the map.
-			if len(key) == len(pathKey) && strings.EqualFold(key, pathKey) {
-				parts[i] = max(parts[i], value)
-			}
-		}
-	}
-	return strings.Trim(path.Join(parts[:]...), "/"), strings.Trim(parts[len(parts)-1], "/")
-}
+// String returns host and path, for messages.
+func (d Directory) String() string { return path.Join(d.Host, d.Path) }

@@ -1,142 +1,123 @@
 package directory
 
 import (
+	"os"
+	"strings"
 	"testing"
-	"time"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
-type values = map[string]string
+func owned(f Family, host, path string) Directory {
+	return Directory{Family: f, Host: host, Path: path, Known: true}
+}
+
+func used(f Family, host, path string) Directory { return Directory{Family: f, Host: host, Path: path} }
 
 func TestOfPV(t *testing.T) {
 	t.Parallel()
+	archiving := owned(FileServer, "nas", "a")
+	archiving.Archives = true
 	for name, tc := range map[string]struct {
 		handle     string
 		attributes values
 		want       Directory
 	}{
-		"NFS":                       {"nas#export#a/b#pv#", values{"server": "nas", "share": "/export/", "subdir": "/a/b/"}, Directory{"nas/export/a/b", true}},
-		"SMB":                       {"nas/export#a#pv#", values{"Source": "//nas/export", "subDir": "a"}, Directory{"nas/export/a", true}},
-		"static, all in the share":  {"by-hand", values{"server": "nas", "share": "/export/a"}, Directory{"nas/export/a", false}},
-		"the handle lacks the path": {"by-hand", values{"server": "nas", "share": "export", "subDir": "x"}, Directory{"nas/export/x", false}},
-		"only a slash":              {"nas#export#/#pv", values{"server": "nas", "share": "export", "subDir": "/"}, Directory{"nas/export", false}},
-		"a disk":                    {"vol-1", values{"type": "ssd"}, Directory{}},
+		"NFS":                        {"nas#export#a/b#pv#", values{"server": "NAS", "share": "/export/", "subdir": "/a/b/"}, owned(FileServer, "nas", "export/a/b")},
+		"SMB":                        {"nas/export#a#pv#", values{"Source": "//nas/export", "subDir": "a"}, owned(FileServer, "nas", "export/a")},
+		"it archives":                {"nas##a#pv#archive", values{"server": "nas", "subDir": "a", "ondelete": "Archive"}, archiving},
+		"static, all in the share":   {"by-hand", values{"server": "nas", "share": "/export/a"}, used(FileServer, "nas", "export/a")},
+		"the handle lacks the path":  {"by-hand", values{"server": "nas", "share": "export", "subDir": "x"}, used(FileServer, "nas", "export/x")},
+		"only a slash":               {"nas#export#/#pv", values{"server": "nas", "share": "export", "subDir": "/"}, used(FileServer, "nas", "export")},
+		"Azure Files":                {"group#account#data##pv#ns", values{"shareName": "${pvc.metadata.name}"}, owned(Azure, "account", "data")},
+		"Azure Blob, static":         {"by-hand", values{"containername": "data", "storageAccount": "account"}, used(Azure, "account", "data")},
+		"Azure, a share of its own":  {"group#account#pv###ns", nil, Directory{}},
+		"only a server":              {"vol-1", values{"server": "nas"}, Directory{}},
+		"only a share":               {"vol-1", values{"share": "true"}, Directory{}},
+		"subDir without a server":    {"fs#parent#pv", values{"subDir": "parent"}, Directory{}},
+		"an access point, unlabeled": {"fs-1::fsap-1", nil, Directory{}},
+		"a disk":                     {"vol-1", values{"type": "ssd"}, Directory{}},
 	} {
 		pv := fixture.PV("pv").Handle(tc.handle).Obj()
 		pv.Spec.CSI.VolumeAttributes = tc.attributes
 		if got := OfPV(pv); got != tc.want {
-			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
+			t.Errorf("%s: got %#v, want %#v", name, got, tc.want)
 		}
 	}
+}
+
+func ofClaim(parameters values) values {
+	parameters[wellknown.ParamClaimName], parameters[wellknown.ParamClaimNamespace] = "data", "ns"
+	return parameters
+}
+
+func accessPoints() values {
+	return ofClaim(values{
+		"fileSystemId": "fs-1", "basePath": "/base/", "subPathPattern": "${.PVC.namespace}/${.PVC.name}", "ensureUniqueDirectory": "false",
+	})
 }
 
 func TestOfRequest(t *testing.T) {
 	t.Parallel()
-	const subDir = "${pvc.metadata.namespace}/${pvc.metadata.name}"
 	for name, tc := range map[string]struct {
 		parameters values
 		want       Directory
+		by         string
 	}{
-		"fixed": {values{"server": "nas", "share": "/export", "subDir": "a"}, Directory{"nas/export/a", true}},
-		"filled in": {
-			values{"source": "//nas/export", "subDir": subDir, wellknown.ParamClaimName: "data", wellknown.ParamClaimNamespace: "ns"},
-			Directory{"nas/export/ns/data", true},
-		},
-		"the request lacks the names": {values{"server": "nas", "subDir": subDir}, Directory{"nas/" + subDir, false}},
-		"the driver chooses":          {values{"server": "nas", "share": "export"}, Directory{"nas/export", false}},
-		"a disk":                      {values{"type": "ssd"}, Directory{}},
+		"by claim":          {ofClaim(values{"server": "nas", "share": "/e", "subDir": "${pvc.metadata.namespace}/${pvc.metadata.name}"}), owned(FileServer, "nas", "e/ns/data"), "subDir"},
+		"without metadata":  {values{"server": "nas", "subdir": "${pvc.metadata.name}"}, owned(FileServer, "nas", "${pvc.metadata.name}"), "subDir"},
+		"a fixed share":     {values{"shareName": "common"}, owned(Azure, "", "common"), "shareName"},
+		"a container":       {ofClaim(values{"containerName": "${pvc.metadata.name}", "storageAccount": "a"}), owned(Azure, "a", "data"), "containerName"},
+		"an access point":   {accessPoints(), owned(AccessPoint, "fs-1", "base/ns/data"), "subPathPattern"},
+		"with a suffix":     {parameters: ofClaim(values{"subPathPattern": "${.PVC.name}"})},
+		"by volume":         {parameters: ofClaim(values{"server": "nas", "subDir": "${pvc.metadata.name}-${pv.metadata.name}"})},
+		"outside the table": {parameters: ofClaim(values{"pathPattern": "${.PVC.name}", "folderName": "x", "tags": "${pvc.metadata.name}"})},
 	} {
-		if got := OfRequest(tc.parameters); got != tc.want {
-			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
+		if got, by := OfRequest(tc.parameters), ReusedBy(tc.parameters); got != tc.want || by != tc.by {
+			t.Errorf("%s: got %#v by %q, want %#v by %q", name, got, by, tc.want, tc.by)
 		}
 	}
 }
 
-func TestSameAndDiffers(t *testing.T) {
+// The annotation is a stored format: each release must read the golden file.
+func TestAnnotation(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct {
-		a, b          Directory
-		same, differs bool
-	}{
-		{Directory{"a", true}, Directory{"a", true}, true, false},
-		{Directory{"a", true}, Directory{"a", false}, true, false},
-		{Directory{"a", false}, Directory{"a", false}, false, false},
-		{Directory{"a", true}, Directory{"b", true}, false, true},
-		{Directory{"a", true}, Directory{"b", false}, false, false},
-		{Directory{}, Directory{}, false, false},
-	} {
-		for _, pair := range [][2]Directory{{tc.a, tc.b}, {tc.b, tc.a}} {
-			if same, differs := pair[0].Same(pair[1]), pair[0].Differs(pair[1]); same != tc.same || differs != tc.differs {
-				t.Errorf("%+v: same %t, differs %t", pair, same, differs)
-			}
-		}
+	golden, err := os.ReadFile("testdata/annotation.golden")
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, value, _ := strings.Cut(strings.TrimSpace(string(golden)), ": ")
+	if got := Annotation(accessPoints()); key != wellknown.AnnDirectory || got != value {
+		t.Errorf("%s is written as %q, want %s", wellknown.AnnDirectory, got, golden)
+	}
+	if got := OfPV(fixture.PV("pv").Annotation(key, value).Obj()); got != OfRequest(accessPoints()) {
+		t.Errorf("it is read as %#v", got)
+	}
+	if got := Annotation(values{"server": "nas", "subDir": "a"}); got != "" {
+		t.Errorf("a volume of NFS gets %q", got)
 	}
 }
 
-func TestReusedBy(t *testing.T) {
+func TestWhatADeletionErases(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct {
-		parameters values
-		want       string
+	for name, tc := range map[string]struct {
+		deleted, other    Directory
+		mayErase, certain bool
 	}{
-		{values{"subDir": "fixed"}, "subDir"},
-		{values{"SUBDIR": "${pvc.metadata.namespace}"}, "subDir"},
-		{values{"subDir": "${pvc.metadata.name}/${pv.metadata.name}"}, ""},
-		{values{"subDir": "${pvc.metadata.uid}"}, ""},
-		{values{"subDir": ""}, ""},
-		{values{"shareName": "${pvc.metadata.name}"}, "shareName"},
-		{values{"shareName": "fixed"}, ""},
-		{values{"folderName": "${pvc.metadata.name}"}, "folderName"},
-		{values{"containerName": "${pvc.metadata.name}"}, "containerName"},
-		{values{"pathPattern": "${.pvc.namespace}-${.pvc.name}"}, "pathPattern"},
-		{values{"subPathPattern": "${.PVC.name}", "ensureUniqueDirectory": "false"}, "subPathPattern"},
-		{values{"subPathPattern": "${.PVC.name}"}, ""},
-		{values{"tagSpecification_1": "claim={{ .PVCName }}"}, ""},
+		"one directory":        {owned(FileServer, "a", "x"), used(FileServer, "a", "x"), true, true},
+		"it only uses it":      {used(FileServer, "a", "x"), owned(FileServer, "a", "x"), false, false},
+		"another server":       {owned(FileServer, "a", "x"), owned(FileServer, "b", "x"), true, false},
+		"a nested directory":   {owned(FileServer, "a", "x"), owned(FileServer, "a", "x/y"), false, false},
+		"another account":      {owned(Azure, "a", "x"), owned(Azure, "b", "x"), false, false},
+		"any account":          {owned(Azure, "a", "x"), owned(Azure, "", "x"), true, true},
+		"another family":       {owned(Azure, "a", "x"), owned(FileServer, "a", "x"), false, false},
+		"two access points":    {owned(AccessPoint, "a", "x"), owned(AccessPoint, "a", "x"), true, false},
+		"another file system":  {owned(AccessPoint, "a", "x"), owned(AccessPoint, "b", "x"), false, false},
+		"two ordinary volumes": {},
 	} {
-		if got := ReusedBy(tc.parameters); got != tc.want {
-			t.Errorf("%v: got %q, want %q", tc.parameters, got, tc.want)
-		}
-	}
-}
-
-func TestClassesThatFollowTheClaimName(t *testing.T) {
-	t.Parallel()
-	for _, tc := range []struct {
-		key, value string
-		want       bool
-	}{
-		{"subDir", "${pvc.metadata.namespace}/${pvc.metadata.name}", true},
-		{"path", "${.PVC.namespace}-${.PVC.name}", true},
-		{"subPathPattern", "{{ .PVCName }}", true},
-		{"template", `{{ parameters.[csi.storage.k8s.io/pvc/name] }}`, true},
-		{"subDir", "${pvc.metadata.name}/${pv.metadata.name}", false},
-		{"subDir", "{{ .PVCName }}-{{ .PVName }}", false},
-		{"subDir", "${pvc.name}-${pvc.metadata.uid}", false},
-		{"subDir", "${pvc.metadata.namespace}", false},
-		{"subDir", "pvc.name", false},
-		{wellknown.ParamNodeStageSecretName, "${pvc.name}", false},
-		{wellknown.DeprecatedParamNodeStageSecretName, "${pvc.name}", false},
-	} {
-		class := fixture.Class("c").Obj()
-		class.Parameters = values{tc.key: tc.value}
-		if got := MayFollowClaimName(class); got != tc.want {
-			t.Errorf("%s: %s: got %t", tc.key, tc.value, got)
-		}
-	}
-}
-
-func TestYoungerClassCountsAsGone(t *testing.T) {
-	t.Parallel()
-	pv, class := fixture.PV("pv").Obj(), fixture.Class("c").Obj()
-	pv.CreationTimestamp = metav1.Unix(100, 0)
-	for age, wantGone := range map[time.Duration]bool{-time.Second: false, 0: false, time.Second: true} {
-		class.CreationTimestamp = metav1.NewTime(pv.CreationTimestamp.Add(age))
-		if gone := ClassOf(pv, class) == nil; gone != wantGone {
-			t.Errorf("a class that is created %s after the PersistentVolume: gone %t", age, gone)
+		if may, certain := tc.deleted.MayErase(tc.other), tc.deleted.Erases(tc.other); may != tc.mayErase || certain != tc.certain {
+			t.Errorf("%s: may erase %t, erases %t", name, may, certain)
 		}
 	}
 }

@@ -1,3 +1,4 @@
-// Package directory knows how drivers for shared file systems choose the directory of a volume. With these drivers,
-// volumes with different handles can have the same data. The package does no I/O.
+// Package directory tells in which directory a volume has its data, for the few families of drivers that can give
+// several volumes the same one. It reads only what a request or a PersistentVolume shows for certain: a volume of any
+// other driver has no directory. The package does no I/O.
 package directory

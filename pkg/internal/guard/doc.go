@@ -1,4 +1,4 @@
 // Package guard decides whether the volume of a PersistentVolume may be deleted now. One ordered table of guards serves
-// the deleter, the commands explain and status, and the model in the tests. The caller gathers Facts, asks Judge, and
-// acts on the Verdict. The package does no I/O.
+// the deleter, the commands explain and status, and the model in the tests, and also judges the twins of a volume. The
+// caller describes the cluster as Objects, asks for the Verdict, and acts on it. The package does no I/O.
 package guard

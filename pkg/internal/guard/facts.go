@@ -9,22 +9,21 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // Facts are what the deletion of a volume depends on. They are read-only.
 type Facts struct {
 	Settings provisioning.Settings
 	Now      time.Time
-	// Volume has the PersistentVolume that is judged, and Delay is its delete delay.
+	// Volume has the PersistentVolume that is judged and its class, and Delay is its delete delay.
 	Volume provisioning.Volume
 	Delay  provisioning.DeletionDelay
 	// Claim is the claim with the name in claimRef, whatever its UID; nil for none.
 	Claim *corev1.PersistentVolumeClaim
-	// Others are the other volumes that may have the same data, those that are being created included.
-	Others []Other
-	// AttachedTo is a node to which a VolumeAttachment attaches the volume; empty for none.
-	AttachedTo string
+	// Asking are the claims of all namespaces that name the PersistentVolume in volumeName, and are not bound.
+	Asking []*corev1.PersistentVolumeClaim
+	// Attachment is a VolumeAttachment of the volume; nil for none.
+	Attachment *storagev1.VolumeAttachment
 
 	// RecordsUnread reports that the operations of earlier processes are not known yet.
 	RecordsUnread bool
@@ -32,15 +31,11 @@ type Facts struct {
 	Recorded bool
 	// Clones are the operations that copy the volume.
 	Clones []Clone
-}
-
-// Other is a volume that may have the data of the judged one. Its PV is nil while it is being created.
-type Other struct {
-	provisioning.Volume
-	// Claimant is the claim with the name in claimRef; nil for none. It matters only if the volume is released.
-	Claimant *corev1.PersistentVolumeClaim
-	// Leaving reports that the deleter is removing the PersistentVolume, and will not call DeleteVolume for it.
+	// Leaving reports that the deleter is removing the PersistentVolume, and will not call DeleteVolume for it again.
 	Leaving bool
+
+	// Twins are the other volumes with the same handle or directory, those that are being created included.
+	Twins []*Twin
 }
 
 // Clone is an operation that copies a volume.
@@ -50,37 +45,28 @@ type Clone struct {
 	Until time.Time
 }
 
-// Objects are the objects of the cluster, from caches or from lists.
-type Objects struct {
-	Settings provisioning.Settings
-	// Claim returns nil if there is no claim of that name.
-	Claim func(namespace, name string) *corev1.PersistentVolumeClaim
-	// Sharing returns the volumes of the PersistentVolumes that may have the data of v. It may include v.
-	Sharing       func(v provisioning.Volume) []provisioning.Volume
-	AttachmentsOf func(pvName string) []*storagev1.VolumeAttachment
+// HadDelay reports whether the volume has had a delete delay, even if an administrator has cut that short. Others may
+// have come to use its directory since the moment at which external-provisioner would have deleted it.
+func (f *Facts) HadDelay() bool {
+	pv := f.Volume.PV
+	if pv.DeletionTimestamp != nil {
+		notDeleted := *pv
+		notDeleted.DeletionTimestamp, notDeleted.Status.Phase = nil, corev1.VolumeReleased
+		pv = &notDeleted
+	}
+	applying := f.Settings.DeletionDelay(pv, f.Volume.Class, f.Now)
+	copied := provisioning.Settings{}.DeletionDelay(pv, nil, f.Now)
+	isSet := func(d provisioning.DeletionDelay) bool { return d.Duration > 0 || d.Err != nil }
+	return isSet(applying) || isSet(copied)
 }
 
-// Facts gathers the facts about v that the objects show. The caller adds what it knows about operations.
-func (o Objects) Facts(v provisioning.Volume, now time.Time) Facts {
-	f := Facts{Settings: o.Settings, Now: now, Volume: v, Delay: o.Settings.DeletionDelay(v.PV, v.Class, now)}
-	if !volume.ShouldDelete(v.PV) {
-		return f
+// Sought returns the volume as its twins are looked up.
+func (f *Facts) Sought() provisioning.Volume {
+	v := f.Volume
+	if v.Directory.Family == directory.AccessPoint && !f.HadDelay() { // The twins of its directory are doubtful, and cannot hold it.
+		v.Directory = directory.Directory{}
 	}
-	f.Claim = o.Claim(v.Claim.Namespace, v.Claim.Name)
-	for _, sharing := range o.Sharing(v) {
-		if sharing.Name == v.Name {
-			continue
-		}
-		other := Other{Volume: sharing}
-		if volume.ShouldDelete(other.PV) {
-			other.Claimant = o.Claim(other.Claim.Namespace, other.Claim.Name)
-		}
-		f.Others = append(f.Others, other)
-	}
-	if attachments := o.AttachmentsOf(v.Name); len(attachments) > 0 {
-		f.AttachedTo = attachments[0].Spec.NodeName
-	}
-	return f
+	return v
 }
 
 // VolumeOf returns the volume of pv. class is the StorageClass that pv names; nil if there is none.
@@ -101,37 +87,7 @@ func ClaimOf(pv *corev1.PersistentVolume) types.NamespacedName {
 	return types.NamespacedName{}
 }
 
-// Index finds the volumes that share data, for a caller that has a list of PersistentVolumes and no cache.
-type Index map[indexKey][]provisioning.Volume
-
-// indexKey has one field set.
-type indexKey struct {
-	handle, path string
-	claim        types.NamespacedName
-}
-
-func keysOf(v provisioning.Volume) [3]indexKey {
-	return [...]indexKey{{handle: v.Handle}, {path: v.Directory.Path}, {claim: v.Claim}}
-}
-
-// Add adds the volume of a PersistentVolume.
-func (index Index) Add(v provisioning.Volume) {
-	for _, key := range keysOf(v) {
-		if key != (indexKey{}) {
-			index[key] = append(index[key], v)
-		}
-	}
-}
-
-// Sharing implements Objects.Sharing.
-func (index Index) Sharing(v provisioning.Volume) (sharing []provisioning.Volume) {
-	seen := map[string]bool{}
-	for _, key := range keysOf(v) {
-		for _, other := range index[key] {
-			if !seen[other.Name] && v.SharesData(other) {
-				seen[other.Name], sharing = true, append(sharing, other)
-			}
-		}
-	}
-	return sharing
+// AsksByName reports whether the claim belongs in Facts.Asking of the PersistentVolume in its volumeName.
+func AsksByName(claim *corev1.PersistentVolumeClaim) bool {
+	return claim.Spec.VolumeName != "" && claim.Status.Phase != corev1.ClaimBound
 }

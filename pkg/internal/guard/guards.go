@@ -1,70 +1,119 @@
 package guard
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
-
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The types of the guards, beside those of volume.DeletionChecks. The command explain prints them, so they are API.
+// The types of the guards at which the command explain arranges its checks. It prints all types, so they are API.
 const (
-	DriverMatches     = "DriverMatches"
-	ClaimDeleted      = "ClaimDeleted"
-	DeleteDelayOver   = "DeleteDelayOver"
-	RecordCleared     = "RecordCleared"
-	VolumeUnshared    = "VolumeUnshared"
-	VolumeDetached    = "VolumeDetached"
-	ClonesFinished    = "ClonesFinished"
-	DirectoryUnshared = "DirectoryUnshared"
+	DriverMatches  = "DriverMatches"
+	RecordCleared  = "RecordCleared"
+	VolumeUnshared = "VolumeUnshared"
 )
 
-// guard is a condition for DeleteVolume. judge returns the zero Verdict if it is met.
+// guard is a condition for DeleteVolume.
 type guard struct {
+	// kind and statement say what holds if the guard lets the volume pass.
 	kind, statement string
-	judge           func(f *Facts) Verdict
+	// reason and action are those of the Verdict if it does not, unless judge sets others.
+	reason string
+	action Action
+	// annotations are those of the PersistentVolume that judge reads. The cache drops all that no row names.
+	annotations []string
+	// notForTwins is set for the check of the driver, and for the guards that ask the twins in turn.
+	notForTwins bool
+	// judge returns a Verdict with a Cause if the guard holds the volume.
+	judge func(f *Facts) Verdict
 }
 
 // guards are in the order in which they are asked. Each relies on those before it.
 var guards = slices.Concat(
-	[]guard{{DriverMatches, "the PersistentVolume belongs to this driver", driverMatches}},
+	[]guard{{
+		kind: DriverMatches, statement: "the PersistentVolume belongs to this driver",
+		action: Ignore, notForTwins: true, judge: driverMatches,
+		annotations: []string{wellknown.AnnProvisionedBy, wellknown.AnnMigratedTo},
+	}},
 	releaseGuards(),
 	[]guard{
-		{ClaimDeleted, "its claim does not exist any more, and no claim of that name asks for it", claimDeleted},
-		{DeleteDelayOver, "it has no delete delay, or that is over", delayOver},
-		{RecordCleared, "no record of its CreateVolume call delays the deletion", recordCleared},
-		{VolumeUnshared, "no other PersistentVolume has the volume", volumeUnshared},
-		{VolumeDetached, "the volume is attached to no node", detached},
-		{ClonesFinished, "no clone of the volume is being created", clonesFinished},
-		// This one comes last, because a PersistentVolume that is removed no longer protects its directory.
-		{DirectoryUnshared, "no other volume has its directory", directoryUnshared},
+		{
+			kind: "ClaimDeleted", statement: "its claim does not exist any more, and no claim of its namespace asks for it",
+			reason: "ClaimExists", action: AwaitCluster, judge: claimDeleted,
+		},
+		{
+			kind: "DeleteDelayOver", statement: "it has no delete delay, or that is over",
+			reason: "DeleteDelay", action: AwaitDelay, judge: delayOver,
+			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnBetaStorageClass},
+		},
+		{
+			kind: RecordCleared, statement: "no record of its CreateVolume call delays the deletion",
+			reason: "InProgress", action: AwaitSidecar, judge: recordCleared,
+		},
+		{
+			kind: VolumeUnshared, statement: "no other PersistentVolume has the volume",
+			reason: "Shared", action: AwaitUser, notForTwins: true, judge: volumeUnshared,
+		},
+		{
+			kind: "VolumeDetached", statement: "the volume is attached to no node",
+			reason: "Attached", action: AwaitCluster, judge: detached,
+		},
+		{
+			kind: "ClonesFinished", statement: "no clone of the volume is being created",
+			reason: "CloneSource", action: AwaitSidecar, judge: clonesFinished,
+		},
+		// These two come last, because a PersistentVolume that is removed no longer protects its directory.
+		{
+			kind: "DirectoryUnshared", statement: "no other volume has its directory",
+			reason: "Shared", action: AwaitUser, notForTwins: true, judge: directoryUnshared,
+		},
+		{
+			kind: "NoDoubtfulTwin", statement: "it has had no delete delay, or no other volume may have its directory",
+			reason: "Shared", action: AwaitUser, notForTwins: true, judge: noDoubtfulTwin,
+			annotations: []string{wellknown.AnnDirectory},
+		},
 	},
 )
 
 // Checks returns the guards in their order.
 func Checks() []provisioning.Check {
 	checks := make([]provisioning.Check, len(guards))
-	for i, g := range guards {
-		checks[i] = g.check()
+	for i := range guards {
+		checks[i] = guards[i].check()
 	}
 	return checks
 }
 
-func (g guard) check() provisioning.Check {
+// Annotations returns the annotations of PersistentVolumes that the guards read.
+func Annotations() (keys []string) {
+	for i := range guards {
+		keys = append(keys, guards[i].annotations...)
+	}
+	return keys
+}
+
+func (g *guard) check() provisioning.Check {
 	return provisioning.Check{Type: g.kind, Statement: g.statement}
 }
 
 // Judge returns the verdict of the first guard that holds the volume.
-func Judge(f Facts) Verdict {
-	for i, g := range guards {
-		if verdict := g.judge(&f); verdict.Action != Delete {
-			verdict.Guard, verdict.Passed = g.check(), i
-			return verdict
+func Judge(f Facts) Verdict { return judge(&f, false) }
+
+func judge(f *Facts, asTwin bool) Verdict {
+	for i := range guards {
+		g := &guards[i]
+		if asTwin && g.notForTwins {
+			continue
+		}
+		if v := g.judge(f); v.Cause != nil {
+			v.Action, v.Reason = cmp.Or(v.Action, g.action), cmp.Or(v.Reason, g.reason)
+			v.Guard, v.Passed = g.check(), i
+			return v
 		}
 	}
 	return Verdict{Passed: len(guards)}
@@ -77,21 +126,21 @@ func driverMatches(f *Facts) Verdict {
 	}
 	switch by, known := pv.Annotations[wellknown.AnnProvisionedBy]; {
 	case known && !f.Settings.Serves(by):
-		return Verdict{Action: Ignore, Cause: fmt.Errorf("it was provisioned by %q, and this is driver %q", by, this)}
+		return Verdict{Cause: fmt.Errorf("it was provisioned by %q, and this is driver %q", by, this)}
 	case pv.Spec.CSI != nil:
-		return Verdict{Action: Ignore, Cause: fmt.Errorf("its driver is %q, and this is driver %q", pv.Spec.CSI.Driver, this)}
+		return Verdict{Cause: fmt.Errorf("its driver is %q, and this is driver %q", pv.Spec.CSI.Driver, this)}
 	}
-	return Verdict{Action: Ignore, Cause: fmt.Errorf("it does not name driver %q", this)}
+	return Verdict{Cause: fmt.Errorf("it does not name driver %q", this)}
 }
 
 // releaseGuards returns the conditions that the PersistentVolume alone decides.
 func releaseGuards() (all []guard) {
 	for _, check := range volume.DeletionChecks() {
-		all = append(all, guard{check.Type, check.Name, func(f *Facts) Verdict {
+		all = append(all, guard{kind: check.Type, statement: check.Name, action: Ignore, judge: func(f *Facts) Verdict {
 			if check.Passes(f.Volume.PV) {
 				return Verdict{}
 			}
-			return Verdict{Action: Ignore, Cause: errors.New(check.Cause(f.Volume.PV))}
+			return Verdict{Cause: errors.New(check.Cause(f.Volume.PV))}
 		}})
 	}
 	return all
@@ -99,21 +148,29 @@ func releaseGuards() (all []guard) {
 
 func claimDeleted(f *Facts) Verdict {
 	if err := f.Settings.CheckUnclaimed(f.Volume.PV, f.Claim); err != nil {
-		return Verdict{Action: AwaitCluster, Cause: err}
+		return Verdict{Cause: err, Claim: f.Claim}
+	}
+	for _, claim := range f.Asking {
+		// A claim of another namespace holds nothing, or any tenant could keep the volumes of the others.
+		if claim.Namespace != f.Volume.Claim.Namespace {
+			continue
+		}
+		if err := f.Settings.CheckUnclaimed(f.Volume.PV, claim); err != nil {
+			return Verdict{Cause: err, Claim: claim}
+		}
 	}
 	return Verdict{}
 }
 
 func delayOver(f *Facts) Verdict {
-	// If another PersistentVolume retains the data, the volume stays in any case. After the delay that one might be gone.
-	if !f.Delay.Holds(f.Now) || slices.ContainsFunc(f.Others, Other.retains) {
+	// If a twin retains the data, the volume stays in any case. After the delay that twin might be gone.
+	if !f.Delay.Holds(f.Now) || f.isRetainedByTwin() {
 		return Verdict{}
 	}
-	return Verdict{Action: AwaitDelay, Cause: errors.New(f.Delay.String()), Failing: f.Delay.Err != nil, Until: f.Delay.Until}
-}
-
-func (o Other) retains() bool {
-	return o.PV != nil && o.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+	if f.Delay.Err != nil {
+		return Verdict{Cause: f.Delay.Err, Reason: "InvalidDeleteDelay", Warns: true, Failing: true}
+	}
+	return Verdict{Cause: errors.New(f.Delay.String()), Until: f.Delay.Until}
 }
 
 var (
@@ -126,27 +183,30 @@ var (
 func recordCleared(f *Facts) Verdict {
 	switch {
 	case f.RecordsUnread:
-		return Verdict{Action: AwaitSidecar, Cause: errRecordsUnread, MayBeDeleting: true}
+		return Verdict{Cause: errRecordsUnread, Operation: true, MayBeDeleting: true}
 	case f.Recorded:
-		return Verdict{Action: AwaitSidecar, Cause: errRecorded}
+		return Verdict{Cause: errRecorded, Operation: true}
 	}
 	return Verdict{}
 }
 
 func detached(f *Facts) Verdict {
-	if f.AttachedTo == "" {
+	a := f.Attachment
+	if a == nil {
 		return Verdict{}
 	}
-	cause := fmt.Errorf("persistentvolume %s is still attached to node %s", f.Volume.Name, f.AttachedTo)
-	return Verdict{Action: AwaitCluster, Cause: cause}
+	cause := fmt.Errorf("persistentvolume %s is still attached to node %s by VolumeAttachment %s", f.Volume.Name, a.Spec.NodeName, a.Name)
+	if !f.Settings.Capabilities.PublishUnpublish {
+		cause = fmt.Errorf("%w. The driver attaches nothing, so that object can be deleted if it is left over and no pod uses the volume", cause)
+	}
+	return Verdict{Cause: cause, Attachment: a}
 }
 
 // clonesFinished protects a source whose finalizer another sidecar has removed too early.
 func clonesFinished(f *Facts) Verdict {
 	for _, clone := range f.Clones {
 		if clone.Until.IsZero() || f.Now.Before(clone.Until) {
-			cause := fmt.Errorf("the deletion waits while the volume is being cloned for claim %s", clone.Claim)
-			return Verdict{Action: AwaitSidecar, Cause: cause}
+			return Verdict{Cause: fmt.Errorf("the deletion waits while the volume is being cloned for claim %s", clone.Claim)}
 		}
 	}
 	return Verdict{}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
@@ -20,15 +21,15 @@ const driverName = "d"
 
 var now = time.Unix(1e6, 0)
 
-type edit func(*Other)
+type edit func(*Facts)
 
 // inDirectory returns a released volume of the claim with its name, in the directory that all such volumes share.
-func inDirectory(name string, edits ...edit) Other {
+func inDirectory(name string, edits ...edit) Facts {
 	pv := fixture.PV(name).UID(name).ProvisionedBy(driverName).Phase(corev1.VolumeReleased).
 		BoundTo(fixture.Claim(name).UID("claim-" + name).Obj()).Obj()
-	o := Other{Volume: provisioning.Volume{
+	o := Facts{Settings: provisioning.Settings{Driver: driverName}, Now: now, Volume: provisioning.Volume{
 		Name: name, Handle: "nas#dir#" + name, PV: pv, Claim: types.NamespacedName{Namespace: "default", Name: name},
-		Directory: directory.Directory{Path: "nas/dir", Known: true},
+		Directory: directory.Directory{Family: directory.FileServer, Host: "nas", Path: "dir", Known: true},
 	}}
 	for _, e := range edits {
 		e(&o)
@@ -36,22 +37,45 @@ func inDirectory(name string, edits ...edit) Other {
 	return o
 }
 
-func bound(o *Other) { o.PV.Status.Phase = corev1.VolumeBound }
-func retained(o *Other) {
-	o.PV.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+func bound(o *Facts) { o.Volume.PV.Status.Phase = corev1.VolumeBound }
+func retained(o *Facts) {
+	o.Volume.PV.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 }
-func inDelay(o *Other)      { o.Delayed = true }
-func leaving(o *Other)      { o.Leaving = true }
-func beingCreated(o *Other) { o.PV, o.Handle = nil, "" }
-func static(o *Other)       { o.Directory.Known = false }
-func givenUp(o *Other) {
-	o.PV.Finalizers, o.PV.DeletionTimestamp = nil, fixture.PV("").Terminating().Obj().DeletionTimestamp
+func inDelay(o *Facts)      { delayed(o) }
+func leaving(o *Facts)      { o.Leaving = true }
+func beingCreated(o *Facts) { o.Volume.PV, o.Volume.Handle = nil, "" }
+func static(o *Facts)       { o.Volume.Directory.Known = false }
+func givenUp(o *Facts) {
+	o.Volume.PV.Finalizers, o.Volume.PV.DeletionTimestamp = nil, fixture.PV("").Terminating().Obj().DeletionTimestamp
 }
-func sameHandle(o *Other) { o.Handle = "nas#dir#m" }
-func elsewhere(o *Other)  { o.Directory = directory.Directory{} }
-func askedFor(o *Other)   { o.Claimant = fixture.Claim(o.Name).UID("restored").Bound(o.Name).Obj() }
+func oneHandle(o *Facts) { o.Volume.Handle = "nas#dir#m" }
+func elsewhere(o *Facts) { o.Volume.Directory = directory.Directory{} }
+func askedFor(o *Facts) {
+	o.Claim = fixture.Claim(o.Volume.Name).UID("restored").Bound(o.Volume.Name).Obj()
+}
 
-func with(others ...Other) func(*Facts) { return func(f *Facts) { f.Others = others } }
+func attached(f *Facts)    { f.Attachment = fixture.Attachment("va", driverName, f.Volume.Name, "node-1") }
+func recorded(f *Facts)    { f.Recorded = true }
+func archives(f *Facts)    { f.Volume.Directory.Archives = true }
+func otherHost(f *Facts)   { f.Volume.Directory.Host = "alias" }
+func accessPoint(f *Facts) { f.Volume.Directory.Family = directory.AccessPoint }
+func hadDelay(f *Facts)    { f.Volume.PV.Annotations[wellknown.AnnDeleteDelay] = "1s" }
+func foreign(f *Facts)     { f.Volume.PV.Annotations[wellknown.AnnProvisionedBy] = "other" }
+func terminating(f *Facts) {
+	f.Volume.PV.DeletionTimestamp = fixture.PV("").Terminating().Obj().DeletionTimestamp
+}
+
+func with(others ...Facts) func(*Facts) {
+	return func(f *Facts) {
+		for _, other := range others {
+			twin := &Twin{Volume: other.Volume}
+			if other.Volume.PV != nil {
+				twin = NewTwin(other)
+			}
+			f.Twins = append(f.Twins, twin)
+		}
+	}
+}
 
 func delayed(f *Facts) {
 	f.Delay = provisioning.DeletionDelay{Duration: time.Hour, Until: now.Add(time.Hour)}
@@ -69,76 +93,90 @@ func all(edits ...func(*Facts)) func(*Facts) {
 func TestJudge(t *testing.T) {
 	t.Parallel()
 	own := func(e edit) func(*Facts) { return func(f *Facts) { f.Volume = inDirectory("m", e).Volume } }
-	restored := func(f *Facts) { f.Claim = inDirectory("m", askedFor).Claimant }
-	attached := func(f *Facts) { f.AttachedTo = "node-1" }
-	recorded := func(f *Facts) { f.Recorded = true }
+	restored := func(f *Facts) { f.Claim = inDirectory("m", askedFor).Claim }
 	cloned := func(until time.Time) func(*Facts) {
 		return func(f *Facts) { f.Clones = []Clone{{types.NamespacedName{Namespace: "ns", Name: "copy"}, until}} }
 	}
 	retainer := with(inDirectory("a", retained))
 	unused := Checks()
 	for name, tc := range map[string]struct {
-		edit          func(*Facts)
-		want          Action
-		guard, says   string
-		mayBeDeleting bool
+		edit                 func(*Facts)
+		want                 Action
+		guard, says          string
+		mayBeDeleting, warns bool
 	}{
 		"nothing holds it":     {edit: all()},
 		"another driver's":     {edit: func(f *Facts) { f.Settings.Driver = "e" }, want: Ignore, guard: DriverMatches, says: `"e"`},
 		"Retain":               {edit: own(retained), want: Ignore, guard: "ReclaimPolicyDelete"},
 		"bound":                {edit: own(bound), want: Ignore, guard: "PhaseReleased"},
 		"it has no finalizer":  {edit: own(givenUp), want: Ignore, guard: "FinalizerPresent"},
-		"a deletion is undone": {edit: own(func(o *Other) { o.PV.Spec.ClaimRef.UID = "" }), want: Ignore, guard: "ClaimRefHasUID"},
+		"a deletion is undone": {edit: own(func(o *Facts) { o.Volume.PV.Spec.ClaimRef.UID = "" }), want: Ignore, guard: "ClaimRefHasUID"},
 
-		"its claim exists":             {edit: func(f *Facts) { f.Claim = fixture.Claim("m").UID("claim-m").Obj() }, want: AwaitCluster, guard: ClaimDeleted},
-		"a restored claim asks for it": {edit: restored, want: AwaitCluster, guard: ClaimDeleted, says: "kubectl patch pv m "},
+		"its claim exists":             {edit: func(f *Facts) { f.Claim = fixture.Claim("m").UID("claim-m").Obj() }, want: AwaitCluster, guard: "ClaimDeleted"},
+		"a restored claim asks for it": {edit: restored, want: AwaitCluster, guard: "ClaimDeleted", says: "kubectl patch pv m "},
 		"a new claim has the name":     {edit: func(f *Facts) { f.Claim = fixture.Claim("m").UID("new").Obj() }},
-		"its delay":                    {edit: delayed, want: AwaitDelay, guard: DeleteDelayOver},
+		"its delay":                    {edit: delayed, want: AwaitDelay, guard: "DeleteDelayOver"},
 		"the records are not read":     {edit: func(f *Facts) { f.RecordsUnread = true }, want: AwaitSidecar, guard: RecordCleared, mayBeDeleting: true},
 		"its operation":                {edit: recorded, want: AwaitSidecar, guard: RecordCleared},
-		"attached":                     {edit: attached, want: AwaitCluster, guard: VolumeDetached, says: "node-1"},
-		"a clone":                      {edit: cloned(time.Time{}), want: AwaitSidecar, guard: ClonesFinished, says: "ns/copy"},
-		"an orphaned clone":            {edit: cloned(now.Add(time.Second)), want: AwaitSidecar, guard: ClonesFinished},
+		"attached":                     {edit: attached, want: AwaitCluster, guard: "VolumeDetached", says: "node-1"},
+		"a clone":                      {edit: cloned(time.Time{}), want: AwaitSidecar, guard: "ClonesFinished", says: "ns/copy"},
+		"an orphaned clone":            {edit: cloned(now.Add(time.Second)), want: AwaitSidecar, guard: "ClonesFinished"},
 		"that for too long":            {edit: cloned(now)},
 
-		"the handle is bound":     {edit: with(inDirectory("a", elsewhere, sameHandle, bound)), want: AwaitCluster, guard: VolumeUnshared},
-		"the handle waits":        {edit: with(inDirectory("a", elsewhere, sameHandle, inDelay)), want: AwaitDelay, guard: VolumeUnshared},
-		"the handle is asked for": {edit: with(inDirectory("a", elsewhere, sameHandle, askedFor)), want: AwaitCluster, guard: VolumeUnshared},
-		"the handle is retained":  {edit: all(delayed, with(inDirectory("a", elsewhere, sameHandle, retained))), want: Keep, guard: VolumeUnshared},
-		"the handle is due too":   {edit: with(inDirectory("a", elsewhere, sameHandle))},
+		"the handle is bound":     {edit: with(inDirectory("a", elsewhere, oneHandle, bound)), want: AwaitUser, guard: VolumeUnshared, warns: true},
+		"the handle waits":        {edit: with(inDirectory("a", elsewhere, oneHandle, inDelay)), want: AwaitDelay, guard: VolumeUnshared},
+		"the handle is asked for": {edit: with(inDirectory("a", elsewhere, oneHandle, askedFor)), want: AwaitCluster, guard: VolumeUnshared},
+		"the handle is retained":  {edit: all(delayed, with(inDirectory("a", elsewhere, oneHandle, retained))), want: Keep, guard: VolumeUnshared},
+		"the handle is due too":   {edit: with(inDirectory("a", elsewhere, oneHandle))},
 		"the handle is being saved": {
-			edit: with(inDirectory("a", elsewhere, beingCreated, sameHandle)), want: AwaitSidecar, guard: VolumeUnshared, mayBeDeleting: true,
+			edit: with(inDirectory("a", elsewhere, beingCreated, oneHandle)), want: AwaitSidecar, guard: VolumeUnshared, mayBeDeleting: true, warns: true,
 		},
-		"only the other's directory is known": {edit: all(own(static), with(inDirectory("a", bound))), want: AwaitCluster, guard: VolumeUnshared},
+		"the handle is attached":      {edit: with(inDirectory("a", elsewhere, oneHandle, attached)), want: AwaitCluster, guard: VolumeUnshared, says: "VolumeAttachment va"},
+		"the handle has an operation": {edit: with(inDirectory("a", elsewhere, oneHandle, recorded)), want: AwaitSidecar, guard: VolumeUnshared},
 
-		"the directory is bound":            {edit: with(inDirectory("a", bound), inDirectory("z")), want: HandOver, guard: DirectoryUnshared, says: "Volume a,"},
-		"also with the same handle":         {edit: with(inDirectory("a", bound, sameHandle)), want: HandOver, guard: DirectoryUnshared},
-		"a static volume has the path":      {edit: with(inDirectory("a", bound, static)), want: HandOver, guard: DirectoryUnshared},
-		"the other one waits for its delay": {edit: with(inDirectory("a", inDelay)), want: HandOver, guard: DirectoryUnshared},
-		"the other one is asked for":        {edit: with(inDirectory("a", askedFor)), want: HandOver, guard: DirectoryUnshared},
-		"a bound one skips no delay":        {edit: all(delayed, with(inDirectory("a", bound))), want: AwaitDelay, guard: DeleteDelayOver},
-		"a retained one skips the delay":    {edit: all(delayed, retainer), want: Keep, guard: DirectoryUnshared},
-		"but not a claim":                   {edit: all(retainer, restored), want: AwaitCluster, guard: ClaimDeleted},
-		"nor an attachment":                 {edit: all(retainer, attached), want: AwaitCluster, guard: VolumeDetached},
+		"another host, and no delay": {edit: with(inDirectory("a", otherHost, bound))},
+		"another host after a delay": {edit: all(hadDelay, with(inDirectory("a", otherHost, bound))), want: AwaitUser, guard: "NoDoubtfulTwin", warns: true},
+		"that delay was cut short":   {edit: all(hadDelay, terminating, with(inDirectory("a", otherHost, bound))), want: AwaitUser, guard: "NoDoubtfulTwin", warns: true},
+		"that one is due too":        {edit: all(hadDelay, with(inDirectory("a", otherHost)))},
+		"that one is retained":       {edit: all(hadDelay, delayed, with(inDirectory("a", otherHost, retained))), want: Keep, guard: "NoDoubtfulTwin", warns: true},
+		"two access points":          {edit: all(accessPoint, hadDelay, with(inDirectory("a", accessPoint, bound))), want: AwaitUser, guard: "NoDoubtfulTwin", warns: true},
+
+		"it archives, the other does not":      {edit: all(archives, with(inDirectory("z", bound))), want: AwaitUser, guard: "DirectoryUnshared"},
+		"both archive":                         {edit: all(archives, with(inDirectory("a", archives, bound))), want: HandOver, guard: "DirectoryUnshared"},
+		"it archives, and both are due":        {edit: all(archives, with(inDirectory("z"))), want: AwaitSidecar, guard: "DirectoryUnshared"},
+		"the other archives, and both are due": {edit: with(inDirectory("a", archives)), want: HandOver, guard: "DirectoryUnshared"},
+		"the last is another provisioner's":    {edit: with(inDirectory("a", bound, foreign)), want: Keep, guard: "DirectoryUnshared", warns: true},
+		"a static one is not the last":         {edit: with(inDirectory("a", bound, static), inDirectory("z")), want: HandOver, guard: "DirectoryUnshared", says: "Volume z,"},
+		"the other one is attached":            {edit: with(inDirectory("a", attached)), want: HandOver, guard: "DirectoryUnshared"},
+
+		"the directory is bound":            {edit: with(inDirectory("a", bound), inDirectory("z")), want: HandOver, guard: "DirectoryUnshared", says: "Volume a,"},
+		"also with the same handle":         {edit: with(inDirectory("a", bound, oneHandle)), want: HandOver, guard: "DirectoryUnshared"},
+		"a static volume has the path":      {edit: with(inDirectory("a", bound, static)), want: Keep, guard: "DirectoryUnshared", warns: true},
+		"the other one waits for its delay": {edit: with(inDirectory("a", inDelay)), want: HandOver, guard: "DirectoryUnshared"},
+		"the other one is asked for":        {edit: with(inDirectory("a", askedFor)), want: HandOver, guard: "DirectoryUnshared"},
+		"a bound one skips no delay":        {edit: all(delayed, with(inDirectory("a", bound))), want: AwaitDelay, guard: "DeleteDelayOver"},
+		"a retained one skips the delay":    {edit: all(delayed, retainer), want: Keep, guard: "DirectoryUnshared"},
+		"but not a claim":                   {edit: all(retainer, restored), want: AwaitCluster, guard: "ClaimDeleted"},
+		"nor an attachment":                 {edit: all(retainer, attached), want: AwaitCluster, guard: "VolumeDetached"},
 		"nor an operation":                  {edit: all(retainer, recorded), want: AwaitSidecar, guard: RecordCleared},
-		"a greater name is due too":         {edit: with(inDirectory("n"), inDirectory("z")), want: HandOver, guard: DirectoryUnshared, says: "Volume z,"},
-		"that is leaving":                   {edit: with(inDirectory("z", leaving)), want: AwaitSidecar, guard: DirectoryUnshared},
-		"that would not delete it":          {edit: with(inDirectory("z", static)), want: AwaitSidecar, guard: DirectoryUnshared},
-		"a smaller name is due too":         {edit: with(inDirectory("a")), want: AwaitSidecar, guard: DirectoryUnshared},
+		"a greater name is due too":         {edit: with(inDirectory("n"), inDirectory("z")), want: HandOver, guard: "DirectoryUnshared", says: "Volume z,"},
+		"that is leaving":                   {edit: with(inDirectory("z", leaving)), want: AwaitSidecar, guard: "DirectoryUnshared"},
+		"that would not delete it":          {edit: with(inDirectory("z", static))},
+		"a smaller name is due too":         {edit: with(inDirectory("a")), want: AwaitSidecar, guard: "DirectoryUnshared"},
 		"the other one has given it up":     {edit: with(inDirectory("z", givenUp))},
 		"the other one is being created": {
-			edit: with(inDirectory("z", beingCreated)), want: AwaitSidecar, guard: DirectoryUnshared, says: "default/z", mayBeDeleting: true,
+			edit: with(inDirectory("z", beingCreated)), want: AwaitSidecar, guard: "DirectoryUnshared", says: "default/z", mayBeDeleting: true,
 		},
 	} {
 		f := Facts{Settings: provisioning.Settings{Driver: driverName}, Now: now, Volume: inDirectory("m").Volume}
 		tc.edit(&f)
 		got := Judge(f)
-		if got.Action != tc.want || got.Guard.Type != tc.guard || got.MayBeDeleting != tc.mayBeDeleting {
+		if got.Action != tc.want || got.Guard.Type != tc.guard || got.MayBeDeleting != tc.mayBeDeleting || got.Warns != tc.warns {
 			t.Errorf("%s: got %+v, want action %d of guard %q", name, got, tc.want, tc.guard)
 			continue
 		}
-		if hasHolder := got.Action == Keep || got.Action == HandOver; hasHolder != (got.Holder != nil) {
-			t.Errorf("%s: the holder is %v", name, got.Holder)
+		if hasHolder := got.Action == Keep || got.Action == HandOver; hasHolder && got.Twin == nil {
+			t.Errorf("%s: the verdict names no twin", name)
 		}
 		if got.Action != Delete && (!strings.Contains(got.Cause.Error(), tc.says) || Checks()[got.Passed] != got.Guard) {
 			t.Errorf("%s: %d guards passed, and the cause is %q; want %q in it", name, got.Passed, got.Cause, tc.says)
@@ -153,14 +191,14 @@ func TestJudge(t *testing.T) {
 func TestIndex(t *testing.T) {
 	t.Parallel()
 	index := Index{}
-	for _, o := range []Other{inDirectory("m"), inDirectory("path"), inDirectory("twin", elsewhere, sameHandle), inDirectory("x", elsewhere)} {
+	for _, o := range []Facts{inDirectory("m"), inDirectory("path"), inDirectory("twin", elsewhere, oneHandle), inDirectory("x", elsewhere)} {
 		index.Add(o.Volume)
 	}
 	var got []string
-	for _, v := range index.Sharing(inDirectory("m").Volume) {
+	for _, v := range index.Candidates(inDirectory("m").Volume) {
 		got = append(got, v.Name)
 	}
-	if slices.Sort(got); !slices.Equal(got, []string{"m", "path", "twin"}) {
+	if slices.Sort(got); !slices.Equal(slices.Compact(got), []string{"m", "path", "twin"}) {
 		t.Errorf("got %q", got)
 	}
 }
@@ -175,15 +213,17 @@ func TestEndOfOrphan(t *testing.T) {
 		edit func(*Orphan)
 		want string
 	}{
-		"alone":                           {func(*Orphan) {}, goesOn},
-		"recovered":                       {func(o *Orphan) { o.Operation.Recovered = true }, reported},
-		"a claim has its name":            {func(o *Orphan) { o.Succeeded = true }, reported},
-		"another operation":               {sharing(beingCreated), reported},
-		"a guessed PersistentVolume":      {sharing(bound, elsewhere), reported},
-		"one that is about to vanish":     {sharing(givenUp), reported},
-		"a known one":                     {sharing(bound), silent},
-		"recovered, beside a known one":   {func(o *Orphan) { sharing(bound)(o); o.Operation.Recovered = true }, silent},
-		"recovered, in its own directory": {func(o *Orphan) { o.Operation.Recovered, o.Operation.Plan.Request.Parameters = true, nil }, goesOn},
+		"alone":                              {func(*Orphan) {}, goesOn},
+		"recovered":                          {func(o *Orphan) { o.Operation.Recovered = true }, reported},
+		"a claim has its name":               {func(o *Orphan) { o.HasSuccessor = true }, reported},
+		"another operation":                  {sharing(beingCreated), reported},
+		"a PersistentVolume on another host": {sharing(bound, otherHost), reported},
+		"a static one":                       {sharing(bound, static), reported},
+		"a request without a host":           {func(o *Orphan) { sharing(bound)(o); o.Volume.Directory.Host = "" }, reported},
+		"one that is about to vanish":        {sharing(givenUp), reported},
+		"a known one":                        {sharing(bound), silent},
+		"recovered, beside a known one":      {func(o *Orphan) { sharing(bound)(o); o.Operation.Recovered = true }, silent},
+		"recovered, in its own directory":    {func(o *Orphan) { o.Operation.Recovered, o.Operation.Plan.Request.Parameters = true, nil }, goesOn},
 	} {
 		o := Orphan{Volume: inDirectory("m", beingCreated).Volume}
 		o.Operation.Plan = &provisioning.Plan{Request: &csi.CreateVolumeRequest{Parameters: map[string]string{"subDir": "dir"}}}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // Orphan is an open operation whose claim does not need the volume any more.
@@ -12,8 +13,8 @@ type Orphan struct {
 	Operation provisioning.Operation
 	// Volume is the one that its request asks for.
 	Volume provisioning.Volume
-	// Succeeded reports that another claim has the name of its claim.
-	Succeeded bool
+	// HasSuccessor reports that another claim has the name of its claim.
+	HasSuccessor bool
 	// Others are the volumes of PersistentVolumes and of other operations that may have the same directory.
 	Others []provisioning.Volume
 }
@@ -25,8 +26,10 @@ func (o Orphan) End() provisioning.Input {
 	if parameter == "" {
 		return nil
 	}
+	// Without a report, the operation ends only if it is certain that a PersistentVolume looks after its directory.
 	for _, other := range o.Others {
-		if other.PV != nil && !HasGivenUp(other.PV) && o.Volume.Directory.Same(other.Directory) {
+		isCertain := o.Volume.Directory.Host != "" && o.Volume.Directory.Erases(other.Directory)
+		if isCertain && other.PV != nil && looksAfterDirectory(other) {
 			return provisioning.VolumeInUse{Err: fmt.Errorf("PersistentVolume %s has its directory", other.Name)}
 		}
 	}
@@ -34,7 +37,7 @@ func (o Orphan) End() provisioning.Input {
 	switch {
 	case o.Operation.Recovered: // a claim may have come and gone while no process was looking
 		why = "it was begun by an earlier process"
-	case o.Succeeded:
+	case o.HasSuccessor:
 		why = "another claim has the name " + o.Volume.Claim.String()
 	case len(o.Others) > 0:
 		why = "volume " + o.Others[0].Name + " may have its directory"
@@ -44,4 +47,9 @@ func (o Orphan) End() provisioning.Input {
 	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(
 		"the claim does not need it any more, and the request is not repeated because claims can share a directory with the parameter %s, and %s",
 		parameter, why)}
+}
+
+// looksAfterDirectory reports whether the PersistentVolume of v deletes its directory in the end, or retains it.
+func looksAfterDirectory(v provisioning.Volume) bool {
+	return Retains(v.PV) || (v.Directory.Known && !volume.DeletedWithoutVolume(v.PV))
 }

@@ -1,8 +1,6 @@
 package status
 
 import (
-	"slices"
-
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -38,13 +36,13 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 	for _, pv := range d.waitingPVs {
 		v := d.volumeOf(pv, objects.Settings)
 		f := waits.VolumeFacts{
-			Facts: objects.Facts(v, d.now), Attempts: d.attempts(pv.UID, ""), Attachments: d.attachments[pv.Name],
+			Objects: objects, Volume: v, Now: d.now, Attempts: d.attempts(pv.UID, ""), Attachments: d.attachments[pv.Name],
 			Records: d.recorded, RetryMax: opts.Work.RetryMax, UnseenDelay: unseen,
 			// A class that cannot be read would be taken for one that is gone, which gives another delay.
 			IgnoreDelays: original || d.ClassesErr != nil,
 		}
-		w, verdict := waits.OfVolume(f)
-		if verdict.Guard.Type == guard.DeleteDelayOver && guard.IsPolled(server, f.Claim != nil) {
+		w, facts, verdict := waits.OfVolume(f)
+		if verdict.InOwnDelay() && guard.IsPolled(server, facts.Claim != nil) {
 			polled++
 		}
 		words := []string{pv.Name, v.Handle, v.Claim.Namespace, v.Claim.Name}
@@ -57,18 +55,31 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 func (d *driver) objects(settings provisioning.Settings, perNode bool) guard.Objects {
 	settings.Driver = d.name
 	settings.InTree, _ = csitranslation.New().GetInTreeNameFromCSIName(d.name) // empty if there is none
+	settings.Capabilities.PublishUnpublish = true                              // It is unknown, and no advice may rest on a guess.
 	index := guard.Index{}
 	for _, pv := range d.volumes {
 		index.Add(d.volumeOf(pv, settings))
 	}
+	asking := map[string][]*corev1.PersistentVolumeClaim{}
+	for _, claim := range d.claims {
+		if guard.AsksByName(claim) {
+			asking[claim.Spec.VolumeName] = append(asking[claim.Spec.VolumeName], claim)
+		}
+	}
 	return guard.Objects{
-		Settings: settings,
-		Sharing: func(v provisioning.Volume) []provisioning.Volume {
-			return slices.DeleteFunc(index.Sharing(v), func(other provisioning.Volume) bool {
+		Settings: settings, Holders: &guard.Holders{},
+		Volume: func(name string) provisioning.Volume { return d.volumeOf(d.pvs[name], settings) },
+		Sharing: func(v provisioning.Volume) (sharing []provisioning.Volume) {
+			for _, pv := range index.Candidates(v) {
 				// The driver of each node may hand out the same handles.
-				return perNode && !equality.Semantic.DeepEqual(v.PV.Spec.NodeAffinity, other.PV.Spec.NodeAffinity)
-			})
+				onOtherNode := perNode && !equality.Semantic.DeepEqual(v.PV.Spec.NodeAffinity, pv.Spec.NodeAffinity)
+				if other := d.volumeOf(pv, settings); !onOtherNode && v.SharesData(other) {
+					sharing = append(sharing, other)
+				}
+			}
+			return sharing
 		},
+		Asking: func(pv string) []*corev1.PersistentVolumeClaim { return asking[pv] },
 		Claim: func(namespace, name string) *corev1.PersistentVolumeClaim {
 			return d.claims[types.NamespacedName{Namespace: namespace, Name: name}]
 		},

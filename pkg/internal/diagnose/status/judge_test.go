@@ -170,7 +170,8 @@ func TestEqualHandlesOnTwoNodes(t *testing.T) {
 		}
 		all, _ := sortByDriver(s, view{now: now})
 		objects := all[name].objects(provisioning.Settings{}, perNode)
-		if others := objects.Facts(all[name].volumeOf(s.pvs["a"], objects.Settings), now).Others; len(others) != want {
+		facts, _ := objects.Judge(all[name].volumeOf(s.pvs["a"], objects.Settings), now)
+		if others := facts.Twins; len(others) != want {
 			t.Errorf("with node deployment %t, %d volumes share its data, want %d", perNode, len(others), want)
 		}
 	}

@@ -20,10 +20,13 @@ func VolumeWaits(pv *corev1.PersistentVolume) bool {
 	return pv.DeletionTimestamp != nil || volume.ShouldDelete(pv)
 }
 
-// VolumeFacts are what can be seen of a PersistentVolume. OfVolume adds what the records tell to the guard.Facts.
+// VolumeFacts are what can be seen of a PersistentVolume. OfVolume adds what the records tell to the Objects.
 type VolumeFacts struct {
-	guard.Facts
+	Objects guard.Objects
+	Volume  provisioning.Volume
+	Now     time.Time
 	Attempts
+	// Attachments are those of the volume, with their status.
 	Attachments []*storagev1.VolumeAttachment
 	// Records may be those of other volumes too.
 	Records []operations.Record
@@ -31,86 +34,103 @@ type VolumeFacts struct {
 	RetryMax time.Duration
 	// IgnoreDelays takes all delete delays to be over, as external-provisioner does.
 	IgnoreDelays bool
-	// UnseenDelay names a delay that the volume may have although Delay is zero; "" for none.
+	// UnseenDelay names a delay that the volume may have although it shows none; "" for none.
 	UnseenDelay string
 }
 
-// OfVolume returns why a PersistentVolume waits, and the verdict of the deleter's guards that this follows from.
-func OfVolume(f VolumeFacts) (Wait, guard.Verdict) {
-	pv := f.Volume.PV
-	released := Wait{}.notBefore(pv.CreationTimestamp.Time, timeOf(pv.Status.LastPhaseTransitionTime), timeOf(pv.DeletionTimestamp)).Since
-	if f.IgnoreDelays {
-		f.Delay = provisioning.DeletionDelay{}
-		for i := range f.Others {
-			f.Others[i].Delayed = false
-		}
+// OfVolume returns why a PersistentVolume waits, and the facts and the verdict of the deleter's guards that this follows from.
+func OfVolume(f VolumeFacts) (Wait, guard.Facts, guard.Verdict) {
+	f.Objects.Complete, f.Objects.Upcoming = f.complete, f.upcoming
+	facts, verdict := f.Objects.Judge(f.Volume, f.Now)
+	w := f.describe(facts.Delay, verdict).notBefore(releaseOf(f.Volume.PV))
+	if !facts.Delay.Holds(f.Now) { // Only the time after the delay counts.
+		w = w.notBefore(facts.Delay.Until)
 	}
-	f.addRecords(released)
-	verdict := guard.Judge(f.Facts)
-	w := f.describe(verdict).notBefore(released)
-	if !f.Delay.Holds(f.Now) { // Only the time after the delay counts.
-		w = w.notBefore(f.Delay.Until)
-	}
-	return w, verdict
+	return w, facts, verdict
 }
 
-// addRecords adds the operations that the sidecar has in its memory, as far as their records show them.
-func (f *VolumeFacts) addRecords(released time.Time) {
-	_, f.Recorded = RecordOf(f.Volume.PV, f.Records)
+// releaseOf returns when the PersistentVolume began to wait.
+func releaseOf(pv *corev1.PersistentVolume) time.Time {
+	return Wait{}.notBefore(pv.CreationTimestamp.Time, timeOf(pv.Status.LastPhaseTransitionTime), timeOf(pv.DeletionTimestamp)).Since
+}
+
+// running returns the operations that the sidecar has in its memory, as far as their records show them.
+func (f *VolumeFacts) running(yield func(*operations.Operation) bool) {
 	for _, record := range f.Records {
-		op, ref := record.Operation, f.Volume.PV.Spec.ClaimRef
-		if op == nil || ref == nil || record.Finished() || record.Forgotten {
-			continue
-		}
-		claim, orphaned := types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}, !op.Progress.OrphanedSince.IsZero()
-		switch {
-		case op.Source.UID != ref.UID:
-		case orphaned:
-			f.Clones = append(f.Clones, guard.Clone{Claim: claim, Until: released.Add(f.RetryMax)})
-		default:
-			f.Clones = append(f.Clones, guard.Clone{Claim: claim})
-		}
-		// The record of an open operation does not tell whether the driver is at work, so only a first call counts.
-		upcoming := provisioning.Volume{Name: op.VolumeName, Claim: claim, Directory: directory.OfRequest(op.Request.GetParameters())}
-		if !op.Progress.Open && f.Volume.Directory.Same(upcoming.Directory) {
-			f.Others = append(f.Others, guard.Other{Volume: upcoming})
+		if record.Operation != nil && !record.Finished() && !record.Forgotten && !yield(record.Operation) {
+			return
 		}
 	}
+}
+
+// complete implements guard.Objects.Complete.
+func (f *VolumeFacts) complete(facts *guard.Facts) {
+	pv := facts.Volume.PV
+	if !volume.ShouldDelete(pv) {
+		return
+	}
+	if f.IgnoreDelays {
+		facts.Delay = provisioning.DeletionDelay{}
+	}
+	_, facts.Recorded = RecordOf(pv, f.Records)
+	for op := range f.running {
+		if op.Source.UID != pv.Spec.ClaimRef.UID {
+			continue
+		}
+		clone := guard.Clone{Claim: claimOf(op)}
+		if orphaned := !op.Progress.OrphanedSince.IsZero(); orphaned {
+			clone.Until = releaseOf(pv).Add(f.RetryMax)
+		}
+		facts.Clones = append(facts.Clones, clone)
+	}
+}
+
+// upcoming implements guard.Objects.Upcoming.
+func (f *VolumeFacts) upcoming(v provisioning.Volume) (found []provisioning.Volume) {
+	if !v.Directory.Known {
+		return nil
+	}
+	for op := range f.running {
+		other := provisioning.Volume{Name: op.VolumeName, Claim: claimOf(op), Directory: directory.OfRequest(op.Request.GetParameters())}
+		// The record of an open operation does not tell whether the driver is at work, so only a first call counts.
+		if !op.Progress.Open && other.Name != v.Name && v.SharesData(other) {
+			found = append(found, other)
+		}
+	}
+	return found
+}
+
+func claimOf(op *operations.Operation) types.NamespacedName {
+	return types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}
 }
 
 // describe returns the wait that a verdict means.
-func (f *VolumeFacts) describe(v guard.Verdict) Wait {
+func (f *VolumeFacts) describe(delay provisioning.DeletionDelay, v guard.Verdict) Wait {
 	pv := f.Volume.PV
-	switch kind := v.Guard.Type; {
+	switch {
 	case v.Action == guard.Ignore && pv.DeletionTimestamp != nil:
 		return waitf(Transient, "Terminating", "it has the finalizers %s, and %v", Enumerate(pv.Finalizers, ", "), v.Cause)
 	case v.Action == guard.Ignore:
 		return wait(Unknown, ReasonUnknown, v.Cause.Error())
-	case v.Action == guard.AwaitDelay && v.Failing:
-		return wait(Blocked, "InvalidDeleteDelay", v.Cause.Error())
-	case v.Action == guard.AwaitDelay:
-		return wait(Intended, "DeleteDelay", v.Cause.Error())
-	case kind == guard.VolumeDetached:
-		return f.detach()
+	case v.Failing:
+		return wait(Blocked, v.Reason, v.Cause.Error())
+	case v.Action == guard.AwaitDelay, v.Action == guard.AwaitUser:
+		return wait(Intended, v.Reason, v.Cause.Error())
+	case v.Attachment != nil:
+		return f.detach(v)
 	case f.Sidecar.State == locate.Down: // The other waits are not the whole cause then.
 		return f.outlook()
-	case kind == guard.RecordCleared:
+	case v.Operation:
 		record, _ := RecordOf(pv, f.Records)
 		return OfFinished(record, f.Now)
-	case v.Failing:
-		return wait(Blocked, "VolumeFailedDelete", v.Cause.Error())
 	case v.Action != guard.Delete:
-		return wait(Transient, guardReasons[kind], v.Cause.Error())
+		return wait(Transient, v.Reason, v.Cause.Error())
 	}
 	w := f.outlook()
-	if w.Level == Transient && f.UnseenDelay != "" && f.Delay.Until.IsZero() && pv.DeletionTimestamp == nil {
+	if w.Level == Transient && f.UnseenDelay != "" && delay.Until.IsZero() && pv.DeletionTimestamp == nil {
 		return wait(Intended, ReasonUnknown, w.Cause+": it may wait for "+f.UnseenDelay)
 	}
 	return w
-}
-
-var guardReasons = map[string]string{
-	guard.ClaimDeleted: "ClaimExists", guard.ClonesFinished: "CloneSource", guard.VolumeUnshared: "Shared", guard.DirectoryUnshared: "Shared",
 }
 
 // RecordOf returns the record that delays the deletion of the volume.
@@ -124,13 +144,12 @@ func RecordOf(pv *corev1.PersistentVolume, records []operations.Record) (operati
 }
 
 // detach returns why the volume is still attached.
-func (f *VolumeFacts) detach() Wait {
-	const reason = "Attached"
+func (f *VolumeFacts) detach(v guard.Verdict) Wait {
 	for _, a := range f.Attachments {
 		if failure := a.Status.DetachError; failure != nil {
-			return waitf(Blocked, reason, "the volume cannot be detached from node %s (VolumeAttachment %s): %s",
+			return waitf(Blocked, v.Reason, "the volume cannot be detached from node %s (VolumeAttachment %s): %s",
 				a.Spec.NodeName, a.Name, failure.Message)
 		}
 	}
-	return waitf(Transient, reason, "the volume is still attached to node %s", f.AttachedTo)
+	return waitf(Transient, v.Reason, "the volume is still attached to node %s", v.Attachment.Spec.NodeName)
 }

@@ -1,0 +1,210 @@
+package deleter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// This file has the last look at the API server before a volume or its PersistentVolume is removed.
+
+// errChanged ends an attempt. The watch brings the change, and with it the next attempt if one is needed.
+var errChanged = outcome.With(outcome.NotOurs, errors.New("the PersistentVolume has changed or is gone"))
+
+// liveObjects are the objects that were read from the API server for one deletion. A nil object does not exist.
+type liveObjects struct {
+	pv    *corev1.PersistentVolume
+	class *storagev1.StorageClass
+	// twins are by name. onlyTwins reports that the cache is not to be asked for more.
+	twins     map[string]*corev1.PersistentVolume
+	onlyTwins bool
+	claims    map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	// asking are the claims of the namespace that ask for any volume by name.
+	asking []*corev1.PersistentVolumeClaim
+	// attachments are by the name of their PersistentVolume.
+	attachments map[string]*storagev1.VolumeAttachment
+}
+
+// read reads what the verdict of the caches depends on. What may take long comes first, so that pv is read last.
+func (c *Controller) read(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*liveObjects, error) {
+	live := &liveObjects{
+		twins: map[string]*corev1.PersistentVolume{}, claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
+		attachments: map[string]*storagev1.VolumeAttachment{},
+	}
+	if err := c.readTwins(ctx, live, cached); err != nil {
+		return nil, err
+	}
+	if err := c.readAttachment(ctx, live, pv); err != nil {
+		return nil, err
+	}
+	// A delay invites users to ask for the volume, by a claim of any name. Without one, the cache must do.
+	if cached.facts.HadDelay() {
+		var err error
+		if live.asking, err = c.liveAsking(ctx, pv.Spec.ClaimRef.Namespace); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.readReleased(ctx, live, pv); err != nil {
+		return nil, err
+	}
+	// The watch may lag by longer than another process takes to give the directory to a new claim of the old name.
+	successor := live.claims[guard.ClaimOf(pv)]
+	isBound := successor != nil && successor.Spec.VolumeName != ""
+	if isBound && cached.facts.Sought().Directory.Known && c.cache.PV(successor.Spec.VolumeName) == nil {
+		return live, c.readTwin(ctx, live, successor.Spec.VolumeName)
+	}
+	return live, nil
+}
+
+func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached judgement) error {
+	// If one twin has the data, no other is read, since thousands may have one directory.
+	if live.onlyTwins = cached.Twin != nil; live.onlyTwins {
+		return c.readTwin(ctx, live, cached.Twin.Name)
+	}
+	current, err := c.reader.CurrentSharing(ctx, cached.facts.Sought())
+	if err != nil {
+		return err
+	}
+	for _, twin := range cached.facts.Twins {
+		current = append(current, twin.Volume)
+	}
+	for _, twin := range current {
+		if twin.PV != nil && twin.Name != cached.facts.Volume.Name {
+			live.twins[twin.Name] = twin.PV
+		}
+	}
+	if len(live.twins) >= guard.Crowd { // If each of them read all others, their deletions would never end.
+		return nil
+	}
+	for name := range live.twins {
+		if err := c.readTwin(ctx, live, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Controller) readTwin(ctx context.Context, live *liveObjects, name string) error {
+	twin, err := c.reader.LivePVNamed(ctx, name)
+	if live.twins[name] = twin; err != nil || twin == nil || !volume.ShouldDelete(twin) {
+		return err
+	}
+	if live.claims[guard.ClaimOf(twin)], err = c.reader.Claimant(ctx, twin); err != nil {
+		return err
+	}
+	return c.readAttachment(ctx, live, twin)
+}
+
+func (c *Controller) readAttachment(ctx context.Context, live *liveObjects, pv *corev1.PersistentVolume) error {
+	err := c.reader.CheckDetachedLive(ctx, pv)
+	if attached, ok := errors.AsType[*lookup.AttachedError](err); ok {
+		live.attachments[pv.Name] = attached.Attachment()
+		return nil
+	}
+	return err
+}
+
+// readReleased reads pv, its claim and its class, all at once. The error is errChanged if pv no longer asks for the
+// same deletion.
+func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *corev1.PersistentVolume) error {
+	var errClaim, errClass, errPV error
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		errClaim = loop.Guard(ctx, "volumes", func() (err error) {
+			live.claims[guard.ClaimOf(pv)], err = c.reader.Claimant(ctx, pv)
+			return err
+		})
+	})
+	reading.Go(func() {
+		errClass = loop.Guard(ctx, "volumes", func() (err error) {
+			live.class, err = c.liveClass(ctx, pv)
+			return err
+		})
+	})
+	live.pv, errPV = c.reader.LivePV(ctx, pv)
+	reading.Wait()
+	switch {
+	case errPV != nil:
+		return errPV
+	case !c.sameDeletion(pv, live.pv), !c.sameDeletion(pv, c.reader.CachedPV(pv)): // The other reads may have taken longer.
+		return errChanged
+	case errClass != nil:
+		return fmt.Errorf("read whether the StorageClass has a delete delay: %w", errClass)
+	}
+	c.promise(pv, live.class)
+	return errClaim
+}
+
+// sameDeletion reports whether now, which is nil if it is gone, asks for the deletion that was planned.
+func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
+	if now == nil || !c.settings.OursPV(now) || !volume.ShouldDelete(now) {
+		return false
+	}
+	sameClaim := planned.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID && guard.ClaimOf(planned) == guard.ClaimOf(now)
+	sameClass := storagehelpers.GetPersistentVolumeClass(planned) == storagehelpers.GetPersistentVolumeClass(now)
+	return sameClaim && sameClass && c.reader.HandleOf(now) == c.reader.HandleOf(planned)
+}
+
+// judgeLive judges by the objects that were read. For all others it asks the caches again, which may have learned of
+// an obstacle meanwhile. It sends no request.
+func (c *Controller) judgeLive(live *liveObjects) judgement {
+	cached := c.objects(live.pv)
+	objects := cached
+	volumeOf := func(pv *corev1.PersistentVolume) provisioning.Volume {
+		v := c.reader.VolumeOf(pv)
+		if storagehelpers.GetPersistentVolumeClass(pv) == storagehelpers.GetPersistentVolumeClass(live.pv) {
+			v.Class = live.class
+		}
+		return v
+	}
+	objects.Sharing = func(v provisioning.Volume) (sharing []provisioning.Volume) {
+		if !live.onlyTwins {
+			sharing = slices.DeleteFunc(cached.Sharing(v), func(twin provisioning.Volume) bool {
+				_, wasRead := live.twins[twin.Name]
+				return wasRead
+			})
+		}
+		for _, pv := range live.twins {
+			if pv == nil || c.reader.OnOtherNode(pv) {
+				continue
+			}
+			if twin := volumeOf(pv); twin.Handle != "" && v.SharesData(twin) {
+				sharing = append(sharing, twin)
+			}
+		}
+		return sharing
+	}
+	objects.Claim = func(namespace, name string) *corev1.PersistentVolumeClaim {
+		if claim, wasRead := live.claims[types.NamespacedName{Namespace: namespace, Name: name}]; wasRead {
+			return claim
+		}
+		return cached.Claim(namespace, name)
+	}
+	objects.Asking = func(pvName string) []*corev1.PersistentVolumeClaim {
+		asksForAnother := func(claim *corev1.PersistentVolumeClaim) bool { return claim.Spec.VolumeName != pvName }
+		return append(slices.DeleteFunc(slices.Clone(live.asking), asksForAnother), cached.Asking(pvName)...)
+	}
+	objects.AttachmentsOf = func(pvName string) []*storagev1.VolumeAttachment {
+		if attachment := live.attachments[pvName]; attachment != nil {
+			return []*storagev1.VolumeAttachment{attachment}
+		}
+		return cached.AttachmentsOf(pvName)
+	}
+	j := c.judge(objects, volumeOf(live.pv))
+	j.live = true
+	return j
+}

@@ -1,0 +1,149 @@
+package deleter
+
+import (
+	"cmp"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// This file has the event handlers, which fill the queues.
+
+// onPV queues a PersistentVolume of this driver that has to be deleted or changed, and those that wait for it. In node
+// deployment it skips volumes of other nodes.
+func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
+	isResync := old == now
+	if !isResync {
+		c.queueAll(c.waiters.take(cmp.Or(now, old).UID))
+	}
+	if now == nil {
+		c.forget(old)
+		c.holders.Forget(c.reader.VolumeOf(old))
+		return
+	}
+	if retainedBefore := old != nil && guard.Retains(old); guard.Retains(now) && !retainedBefore {
+		c.onRetained(now)
+	}
+	if c.reader.HandleOf(now) != "" { // Also if another provisioner deletes it, it may be the twin of one of ours.
+		c.noteRelease(old, now)
+	}
+	if !c.settings.OursPV(now) {
+		return
+	}
+	c.queueCopies(now, c.classOf(now))
+	if volume.NeededFinalizerChange(now) != volume.KeepFinalizer {
+		c.finalizerQueue.Add(now.Name)
+	}
+	if !volume.ShouldDelete(now) {
+		return
+	}
+	s := c.states.get(now.UID)
+	hasNextAttempt := isResync && (s.backingOff || s.standing == delayed)
+	onOtherNode := now.Spec.CSI != nil && c.reader.OnOtherNode(now)
+	if !hasNextAttempt && !onOtherNode {
+		c.queue.Add(now.Name)
+	}
+}
+
+// onRetained queues the released twins of pv at once: at the end of their delay or backoff, pv might be gone already.
+func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
+	v := c.reader.VolumeOf(pv)
+	if v.Directory.Path != "" {
+		c.holders.Reconsider(v.Directory)
+	}
+	for _, twin := range c.reader.ReleasedSharing(v) {
+		c.queue.Add(twin.Name)
+	}
+}
+
+// noteRelease starts the state of a PersistentVolume that is newly released. old is nil if this process has not seen
+// the object before.
+func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
+	wasReleased := old != nil && volume.ShouldDelete(old)
+	switch {
+	case !volume.ShouldDelete(now):
+		if wasReleased {
+			c.deletions.Forget(now.UID)
+		}
+		return
+	case wasReleased && old.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID:
+		return
+	}
+	// An earlier process cannot be deleting a volume that is released only now. Without workers, none is ever deleted.
+	if isNew := old != nil && c.wasReleasedSinceStart(now); isNew || c.workers == 0 {
+		c.deletions.Idle(now.UID)
+	}
+	c.states.update(now.UID, now.Name, func(s *state) {
+		s.release, s.standing = release{releaseSeen: time.Now(), foundReleased: old == nil}, inProgress
+	})
+}
+
+// wasReleasedSinceStart reports whether the release that an update of pv shows has happened while this process was at
+// work. The cache of a new leader may be behind. It then gets older releases as updates too, so their time must tell.
+func (c *Controller) wasReleasedSinceStart(pv *corev1.PersistentVolume) bool {
+	released := pv.Status.LastPhaseTransitionTime
+	return c.caughtUpAtStart || (released != nil && released.After(c.startedAt))
+}
+
+// onClass gives the PersistentVolumes of a class its delete delay, and queues the released ones if that has changed.
+func (c *Controller) onClass(old, now *storagev1.StorageClass) {
+	name := cmp.Or(old, now).Name
+	if now == nil {
+		c.metrics.labels.ForgetClass(name)
+	}
+	was, had := delayOfClass(old)
+	is, has := delayOfClass(now)
+	if was == is && had == has {
+		return
+	}
+	inClass := func(pv *corev1.PersistentVolume) bool {
+		return storagehelpers.GetPersistentVolumeClass(pv) == name && c.settings.OursPV(pv)
+	}
+	if pvs, ok := c.cache.(pvFinder); ok && has {
+		for _, pv := range pvs.FindPVs(inClass) {
+			c.queueCopies(pv, now)
+		}
+	}
+	for _, pvName := range c.states.where(func(s state) bool { return !s.backingOff }) {
+		if pv := c.cache.PV(pvName); pv != nil && inClass(pv) {
+			c.queue.Add(pvName)
+		}
+	}
+}
+
+// onClaim queues a released PersistentVolume when a claim that asks for it by name comes or goes.
+func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
+	claim := cmp.Or(now, old)
+	if isUpdate := old != nil && now != nil; isUpdate || claim.Spec.VolumeName == "" {
+		return
+	}
+	if pv := c.cache.PV(claim.Spec.VolumeName); pv != nil && volume.ShouldDelete(pv) && pv.Spec.ClaimRef.UID != claim.UID {
+		c.queueWithTwins(pv)
+	}
+}
+
+// onAttachment queues the PersistentVolume of a deleted VolumeAttachment, if it is released.
+func (c *Controller) onAttachment(old, now *storagev1.VolumeAttachment) {
+	if now != nil || old.Spec.Source.PersistentVolumeName == nil {
+		return
+	}
+	if pv := c.cache.PV(*old.Spec.Source.PersistentVolumeName); pv != nil && volume.ShouldDelete(pv) {
+		c.queueWithTwins(pv)
+	}
+}
+
+// queueWithTwins queues pv, and the volumes that wait because it is held.
+func (c *Controller) queueWithTwins(pv *corev1.PersistentVolume) {
+	c.queueAll(append(c.waiters.take(pv.UID), pv.Name))
+}
+
+func (c *Controller) queueAll(pvNames []string) {
+	for _, name := range pvNames {
+		c.queue.Add(name)
+	}
+}

@@ -1,0 +1,193 @@
+package directory
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// The parameters and volume attributes that name a directory. The drivers accept them in any case.
+const (
+	keyServer, keySource, keyShare, keySubDir, keyOnDelete = "server", "source", "share", "subDir", "onDelete"
+
+	keyShareName, keyContainerName, keyAccount = "shareName", "containerName", "storageAccount"
+
+	keyPattern, keyUnique, keyFileSystem, keyBasePath = "subPathPattern", "ensureUniqueDirectory", "fileSystemId", "basePath"
+)
+
+// family is a row of the table of drivers.
+type family struct {
+	// namedBy are the parameters with which a request names a directory.
+	namedBy []string
+	// placeholders are those for the name of the claim, its namespace, and the name of the volume.
+	claimName, claimNamespace, volumeName string
+	// ofRequest returns the directory for the value of that parameter, whose placeholders are filled in.
+	ofRequest func(parameters values, named string) Directory
+	// ofPV returns the directory of a PersistentVolume with a CSI source.
+	ofPV func(pv *corev1.PersistentVolume) Directory
+}
+
+var families = [...]family{
+	{
+		namedBy:   []string{keySubDir},
+		claimName: "${pvc.metadata.name}", claimNamespace: "${pvc.metadata.namespace}", volumeName: "${pv.metadata.name}",
+		ofRequest: func(parameters values, subDir string) Directory { return onFileServer(parameters, subDir, true) },
+		ofPV:      fileServerOfPV,
+	},
+	{
+		namedBy:   []string{keyShareName, keyContainerName},
+		claimName: "${pvc.metadata.name}", claimNamespace: "${pvc.metadata.namespace}", volumeName: "${pv.metadata.name}",
+		ofRequest: func(parameters values, share string) Directory {
+			return at(Azure, parameters.get(keyAccount), share, true)
+		},
+		ofPV: azureOfPV,
+	},
+	{
+		namedBy:   []string{keyPattern},
+		claimName: "${.PVC.name}", claimNamespace: "${.PVC.namespace}", volumeName: "${.PV.name}",
+		ofRequest: accessPointOfRequest,
+		ofPV:      accessPointOfPV,
+	},
+}
+
+// OfPV returns the directory of a PersistentVolume.
+func OfPV(pv *corev1.PersistentVolume) Directory {
+	if pv.Spec.CSI == nil {
+		return Directory{}
+	}
+	for i := range families {
+		if d := families[i].ofPV(pv); d.Path != "" {
+			return d
+		}
+	}
+	return Directory{}
+}
+
+// OfRequest returns the directory that the parameters of a CreateVolume request name, if other claims can get it too.
+func OfRequest(parameters map[string]string) Directory {
+	d, _ := named(parameters)
+	return d
+}
+
+// ReusedBy returns the parameter that lets a request get the directory of another claim; empty if there is none. The
+// parameters are those of the request or of its StorageClass.
+func ReusedBy(parameters map[string]string) string {
+	_, parameter := named(parameters)
+	return parameter
+}
+
+// named returns the directory of a request, and the parameter that names it.
+func named(parameters values) (Directory, string) {
+	for i := range families {
+		f := &families[i]
+		for _, key := range f.namedBy {
+			value := parameters.get(key)
+			if value == "" || strings.Contains(value, f.volumeName) { // With its own name, each volume has its own directory.
+				continue
+			}
+			// A driver fills in only what the request carries, and takes any other placeholder for a part of the name.
+			if name, carried := parameters[wellknown.ParamClaimName]; carried {
+				value = strings.ReplaceAll(value, f.claimName, name)
+			}
+			if namespace, carried := parameters[wellknown.ParamClaimNamespace]; carried {
+				value = strings.ReplaceAll(value, f.claimNamespace, namespace)
+			}
+			if d := f.ofRequest(parameters, value); d.Path != "" {
+				return d, key
+			}
+		}
+	}
+	return Directory{}, ""
+}
+
+// Annotation returns the value of wellknown.AnnDirectory for the volume of a request; empty if it needs none, because
+// it has no directory or because its PersistentVolume shows that anyway.
+func Annotation(parameters map[string]string) string {
+	if d := OfRequest(parameters); d.Family == AccessPoint {
+		return d.Host + ":/" + d.Path
+	}
+	return ""
+}
+
+// ReadsAttribute reports whether OfPV reads the volume attribute with this key.
+func ReadsAttribute(key string) bool {
+	read := [...]string{keyServer, keySource, keyShare, keySubDir, keyOnDelete, keyShareName, keyContainerName, keyAccount}
+	return slices.ContainsFunc(read[:], func(known string) bool { return strings.EqualFold(key, known) })
+}
+
+func fileServerOfPV(pv *corev1.PersistentVolume) Directory {
+	attributes := values(pv.Spec.CSI.VolumeAttributes)
+	if attributes.get(keyServer) == "" && attributes.get(keySource) == "" {
+		return Directory{}
+	}
+	subDir := strings.Trim(attributes.get(keySubDir), "/")
+	// DeleteVolume gets only the handle, so the driver can delete the directory only if the handle names it.
+	inHandle := subDir != "" && strings.Contains(pv.Spec.CSI.VolumeHandle, subDir)
+	return onFileServer(attributes, subDir, inHandle)
+}
+
+// onFileServer returns a directory of NFS, which has a server and a share, or of SMB, whose source is //server/share.
+func onFileServer(v values, subDir string, known bool) Directory {
+	source := strings.TrimLeft(strings.ReplaceAll(v.get(keySource), `\`, "/"), "/")
+	host, inSource, _ := strings.Cut(source, "/")
+	if server := strings.Trim(v.get(keyServer), "/"); server != "" {
+		host = server
+	}
+	d := at(FileServer, host, path.Join(inSource, v.get(keyShare), subDir), known)
+	d.Archives = d.Known && strings.EqualFold(v.get(keyOnDelete), "archive")
+	return d
+}
+
+func azureOfPV(pv *corev1.PersistentVolume) Directory {
+	attributes := values(pv.Spec.CSI.VolumeAttributes)
+	share := max(attributes.get(keyShareName), attributes.get(keyContainerName))
+	if share == "" {
+		return Directory{}
+	}
+	// The attribute may still have its placeholders. The handle, group#account#share#…, has what DeleteVolume erases.
+	if fields := strings.SplitN(pv.Spec.CSI.VolumeHandle, "#", 4); len(fields) >= 3 && fields[2] != "" {
+		return at(Azure, fields[1], fields[2], true)
+	}
+	return at(Azure, attributes.get(keyAccount), share, false)
+}
+
+func accessPointOfRequest(parameters values, pattern string) Directory {
+	if !strings.EqualFold(parameters.get(keyUnique), "false") { // By default the driver appends a random suffix.
+		return Directory{}
+	}
+	return at(AccessPoint, parameters.get(keyFileSystem), path.Join(parameters.get(keyBasePath), pattern), true)
+}
+
+// accessPointOfPV reads the annotation, because neither the handle nor the attributes of EFS show the directory.
+func accessPointOfPV(pv *corev1.PersistentVolume) Directory {
+	fileSystem, directory, _ := strings.Cut(pv.Annotations[wellknown.AnnDirectory], ":")
+	return at(AccessPoint, fileSystem, directory, true)
+}
+
+// at returns the directory in the one spelling that is compared; none if the path is empty.
+func at(f Family, host, directory string, known bool) Directory {
+	if directory == "" {
+		return Directory{}
+	}
+	if directory = path.Clean("/" + directory)[1:]; directory == "" {
+		return Directory{}
+	}
+	return Directory{Family: f, Host: strings.ToLower(host), Path: directory, Known: known}
+}
+
+// values are parameters or volume attributes.
+type values map[string]string
+
+// get returns the value of the key in any case.
+func (v values) get(key string) (value string) {
+	for spelling, found := range v {
+		if len(spelling) == len(key) && strings.EqualFold(spelling, key) {
+			value = max(value, found) // If a key has two spellings, the choice must not depend on the order of the map.
+		}
+	}
+	return value
+}

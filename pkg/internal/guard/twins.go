@@ -1,0 +1,224 @@
+package guard
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// Twin is another volume with the handle or the directory of the judged one. Its PV is nil while it is being created.
+type Twin struct {
+	provisioning.Volume
+	// held is its verdict by the guards that concern only itself.
+	held Verdict
+	// leaving is Facts.Leaving. vanishing reports that its PersistentVolume is about to go, and nothing uses it.
+	leaving, vanishing bool
+}
+
+// NewTwin judges a volume that has a PersistentVolume as the twin of another.
+func NewTwin(f Facts) *Twin {
+	return &Twin{
+		Volume: f.Volume, held: judge(&f, true), leaving: f.Leaving, vanishing: HasGivenUp(f.Volume.PV) && f.Attachment == nil,
+	}
+}
+
+// HasGivenUp reports whether a PersistentVolume is about to vanish, and will neither use nor delete its directory.
+func HasGivenUp(pv *corev1.PersistentVolume) bool {
+	deletes := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+	released := pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
+	return deletes && released && volume.DeletedWithoutVolume(pv)
+}
+
+// Retains reports whether the reclaim policy of pv is Retain.
+func Retains(pv *corev1.PersistentVolume) bool {
+	return pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+}
+
+func (t *Twin) beingCreated() bool { return t.PV == nil }
+
+func (t *Twin) retains() bool { return !t.beingCreated() && Retains(t.PV) }
+
+// isDue reports whether nobody needs the data of the twin any more.
+func (t *Twin) isDue() bool { return !t.beingCreated() && t.held.Action == Delete }
+
+// kinship is how a twin shares the data of the judged volume. Each has a guard of its own.
+type kinship int
+
+const (
+	// doubtful: the twin may have the same directory, or DeleteVolume may erase it.
+	doubtful kinship = iota
+	sameHandle
+	sameDirectory
+)
+
+func (f *Facts) kinshipOf(t *Twin) kinship {
+	switch {
+	case f.Volume.Directory.Erases(t.Directory): // This comes first, so that a directory is deleted only once.
+		return sameDirectory
+	case t.Handle == f.Volume.Handle:
+		return sameHandle
+	}
+	return doubtful
+}
+
+// longestStaying returns the twin of that kinship that matches and stays longest; nil for none.
+func (f *Facts) longestStaying(k kinship, matches func(*Twin) bool) (found *Twin) {
+	for _, t := range f.Twins {
+		if f.kinshipOf(t) != k || !matches(t) {
+			continue
+		}
+		if found == nil || f.compareStay(t, found) > 0 {
+			found = t
+		}
+	}
+	return found
+}
+
+// compareStay orders twins by how long they will have the directory. Each process finds the same order.
+func (f *Facts) compareStay(a, b *Twin) int {
+	return cmp.Or(
+		cmp.Compare(f.kinshipOf(a), f.kinshipOf(b)),
+		compareBool(a.retains(), b.retains()),
+		compareBool(f.willDelete(a), f.willDelete(b)),
+		compareBool(!a.isDue(), !b.isDue()),
+		compareDue(a.Volume, b.Volume),
+	)
+}
+
+// compareDue orders volumes that are due together. The greatest stays, and deletes the directory. One that archives
+// comes last, or there would be no archive.
+func compareDue(a, b provisioning.Volume) int {
+	return cmp.Or(compareBool(a.Directory.Archives, b.Directory.Archives), cmp.Compare(a.Name, b.Name))
+}
+
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// isRetainedByTwin reports whether one of the guards of sharing will answer Keep because of a twin with Retain.
+func (f *Facts) isRetainedByTwin() bool {
+	if len(f.Twins) == 0 {
+		return false
+	}
+	// A doubtful twin decides only if there is no other: a volume that is handed over is deleted after all.
+	isCertain := func(t *Twin) bool { return f.kinshipOf(t) != doubtful }
+	allDoubtful := !slices.ContainsFunc(f.Twins, isCertain)
+	return slices.ContainsFunc(f.Twins, func(t *Twin) bool { return t.retains() && (allDoubtful || isCertain(t)) })
+}
+
+// volumeUnshared judges the twins with the same handle. When all are due, each gets its DeleteVolume call.
+func volumeUnshared(f *Facts) Verdict {
+	t := f.longestStaying(sameHandle, func(t *Twin) bool { return !t.isDue() })
+	if t == nil {
+		return Verdict{}
+	}
+	shares := fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", f.Volume.Handle, t.Name)
+	if t.retains() {
+		return Verdict{Action: Keep, Twin: t, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", shares)}
+	}
+	return awaitTwin(t, shares)
+}
+
+// awaitTwin returns the verdict for a volume that waits until a twin is gone or due. shares says what they have in common.
+func awaitTwin(t *Twin, shares string) Verdict {
+	v := Verdict{Twin: t, Warns: true, Cause: fmt.Errorf("%s and is not deleted before that one is", shares)}
+	switch {
+	case t.beingCreated():
+		v.Action, v.MayBeDeleting = AwaitSidecar, true
+	case t.vanishing:
+		v.Action, v.Warns = AwaitSidecar, false
+	case t.held.Action == AwaitDelay:
+		v = Verdict{Twin: t, Action: AwaitDelay, Reason: t.held.Reason, Until: t.held.Until, Warns: t.held.Warns}
+		v.Cause = fmt.Errorf("%s, which waits for its delete delay", shares)
+	case t.held.Waits(): // The volume waits in the same way as its twin.
+		v = Verdict{Twin: t, Action: t.held.Action, Cause: fmt.Errorf("%s, which is held: %w", shares, t.held.Cause)}
+	}
+	return v
+}
+
+// directoryUnshared lets only the last volume of a directory delete it: drivers fail at a second DeleteVolume, or
+// remove the archive that the first has made.
+func directoryUnshared(f *Facts) Verdict {
+	find := func(matches func(*Twin) bool) *Twin {
+		return f.longestStaying(sameDirectory, func(t *Twin) bool { return !t.vanishing && matches(t) })
+	}
+	verdict := func(action Action, t *Twin, because string) Verdict {
+		return Verdict{Action: action, Twin: t, Cause: fmt.Errorf(
+			"directory %q is also that of PersistentVolume %s, %s", f.Volume.Directory, t.Name, because)}
+	}
+	if t := find((*Twin).retains); t != nil {
+		return verdict(Keep, t, "whose reclaim policy is Retain")
+	}
+	if t := find(f.mayTakeOver); t != nil {
+		return verdict(HandOver, t, "and is deleted with the last one that has it")
+	}
+	// The creation may fail, and then nobody would delete the directory.
+	if t := find((*Twin).beingCreated); t != nil {
+		return Verdict{Action: AwaitSidecar, Twin: t, MayBeDeleting: true, Cause: fmt.Errorf(
+			"the deletion waits while the volume of claim %s is being created in the same directory, %q", t.Claim, f.Volume.Directory)}
+	}
+	// A twin that will delete the directory and may not take it over either leaves first, or does not archive.
+	if t := find(f.willDelete); t != nil {
+		if t.leaving || t.isDue() {
+			return verdict(AwaitSidecar, t, "and is deleted when that one is gone")
+		}
+		return verdict(AwaitUser, t, "which would erase it without an archive, so it is archived when that one is gone")
+	}
+	if t := find(func(t *Twin) bool { return !t.isDue() }); t != nil {
+		v := verdict(Keep, t, "which only uses it or is another provisioner's, so that no volume will delete it")
+		v.Warns = true
+		return v
+	}
+	return Verdict{}
+}
+
+// willDelete reports whether this sidecar deletes the directory if the twin is the last to have it.
+func (f *Facts) willDelete(t *Twin) bool {
+	if t.beingCreated() || !t.Directory.Known || !f.Settings.OursPV(t.PV) {
+		return false
+	}
+	return t.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && !volume.DeletedWithoutVolume(t.PV)
+}
+
+// mayTakeOver reports whether the judged volume may leave its directory to the twin.
+func (f *Facts) mayTakeOver(t *Twin) bool {
+	losesArchive := f.Volume.Directory.Archives && !t.Directory.Archives
+	if !f.willDelete(t) || t.leaving || losesArchive {
+		return false
+	}
+	return !t.isDue() || compareDue(t.Volume, f.Volume) > 0
+}
+
+// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. They hold only a volume that has had a
+// delay: external-provisioner would have deleted any other at the same moment.
+func noDoubtfulTwin(f *Facts) Verdict {
+	t := f.longestStaying(doubtful, func(t *Twin) bool { return !t.isDue() && !t.vanishing })
+	if t == nil || !f.HadDelay() {
+		return Verdict{}
+	}
+	shares := fmt.Sprintf("volume %q in directory %q may have the data of PersistentVolume %s", f.Volume.Handle, f.Volume.Directory, t.Name)
+	if t.retains() {
+		return Verdict{Action: Keep, Twin: t, Warns: true, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", shares)}
+	}
+	v := awaitTwin(t, shares)
+	v.Warns = true
+	return v
+}
+
+// IsLast reports whether none of the others would take over the directory of v, or retain it.
+func IsLast(v provisioning.Volume, others []provisioning.Volume) bool {
+	return !slices.ContainsFunc(others, func(other provisioning.Volume) bool {
+		return other.Name != v.Name && v.Directory.Erases(other.Directory) && looksAfterDirectory(other)
+	})
+}
