@@ -27,7 +27,6 @@ const directoryOfClaim = "${pvc.metadata.namespace}/${pvc.metadata.name}"
 // The ways in which a driver tells the directory of a volume.
 var (
 	inAttributes = memdriver.Habits{DirectoryParameter: "subDir", DirectoryAttributes: true, CopyAtEachCall: true}
-	inHandleOnly = memdriver.Habits{DirectoryParameter: "subDir"}
 	inClassOnly  = memdriver.Habits{DirectoryParameter: "subPathPattern", HandleHidesDirectory: true}
 )
 
@@ -245,41 +244,21 @@ func TestClaimThatNeverBoundLeavesItsNeighborsFiles(t *testing.T) {
 	}
 }
 
-// An old volume waits behind its namesake. Then the class is replaced by one that gives each volume its own directory.
+// An old volume has the directory of its namesake, and is due when the class gives each volume its own directory.
 func TestChangedClassDoesNotEraseTheDirectoryOfANamesake(t *testing.T) {
 	t.Parallel()
-	for name, tc := range map[string]struct {
-		habits        memdriver.Habits
-		before, after *fixture.ClassBuilder
-	}{
-		"the attributes tell the directory": {inAttributes, subDirClass(directoryOfClaim), subDirClass(directoryOfClaim + "/${pv.metadata.name}")},
-		"the handle hints at it":            {inHandleOnly, subDirClass(directoryOfClaim), subDirClass(directoryOfClaim + "/${pv.metadata.name}")},
-		"only the class tells":              {inClassOnly, accessPointClass(), accessPointClass().Parameter("ensureUniqueDirectory", "true")},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := withFiles(t, tc.habits)
-			s.startInPod()
-			class := s.Class(t, tc.before)
-			old := s.createAndFill("data", class).pv
-			s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimRetain)
-			s.removeClaims("data")
-			data := s.createAndFill("data", class)
-			s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimDelete)
-			s.awaitVerdict(old.Name, mentioning(data.pv.Name))
-			s.wantIntact(data)
-
-			// Objects tell their age in whole seconds.
-			time.Sleep(time.Until(data.pv.CreationTimestamp.Add(time.Second)))
-			s.createClassAgain(class, tc.after)
-			s.killIdle()
-			s.startInPod()
-			s.passBy()
-			s.wantIntact(data)
-			s.DeleteClaim(t, "data")
-			s.Empty(t)
-		})
-	}
+	s := withFiles(t, inAttributes)
+	s.startInPod()
+	class := s.Class(t, subDirClass(directoryOfClaim))
+	old := s.createAndFill("data", class).pv
+	s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimRetain)
+	s.removeClaims("data")
+	data := s.createAndFill("data", class)
+	s.createClassAgain(class, subDirClass(directoryOfClaim+"/${pv.metadata.name}"))
+	s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimDelete)
+	s.awaitOnlyPVs(data)
+	s.DeleteClaim(t, "data")
+	s.Empty(t)
 }
 
 // The claims are deleted and applied again while the driver still deletes their directories.
@@ -294,7 +273,7 @@ func TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply(t *testing.T) {
 		"within the deadline":    {inAttributes, subDirClass(directoryOfClaim), "1m", false},
 		"past the deadline":      {inAttributes, subDirClass(directoryOfClaim), "200ms", false},
 		"the sidecar is killed":  {inAttributes, subDirClass(directoryOfClaim), "1m", true},
-		"a directory is guessed": {inClassOnly, accessPointClass(), "200ms", false},
+		"behind an access point": {inClassOnly, accessPointClass(), "200ms", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

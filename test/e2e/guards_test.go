@@ -119,6 +119,17 @@ func TestGuardKeepsTheVolume(t *testing.T) {
 		s.DeleteClaim(t, "first")
 		s.awaitOnlyPVs(data)
 	})
+	t.Run("NoDoubtfulTwin", func(t *testing.T) {
+		t.Parallel()
+		s := withFiles(t, inClassOnly)
+		s.startInPod("--delete-delay=24h")
+		class := s.Class(t, accessPointClass())
+		old := s.releaseNew("data", class)
+		data := s.createAndFill("data", class)
+		s.setDeleteDelay(class, "1s")
+		s.awaitVerdict(old.Name, mentioning(data.pv.Name))
+		s.wantKept(data)
+	})
 }
 
 // release deletes the claim of the PersistentVolume, and waits until that is released.

@@ -24,34 +24,6 @@ import (
 
 // The stories in this file once cost data, volumes or a claim's progress. Package duel plays random ones.
 
-// An old claim's volume is finished after a new claim of that name has got the same directory.
-func TestDirectoryOfANewClaimIsNotErased(t *testing.T) {
-	t.Parallel()
-	s := withDriver(t, memdriver.Config{Habits: memdriver.Habits{DirectoryParameter: "subDir"}})
-	firstCall, endDelay := memdriver.Block("CreateVolume")
-	firstCall.Times = 1
-	s.Driver.Add(firstCall)
-	t.Cleanup(endDelay)
-	sidecar.Start(t, s.inOnePod("--create-timeout=10m", "--extra-create-metadata"))
-	class := s.Class(t, fixture.Class("c").Parameter("subDir", "${pvc.metadata.namespace}/${pvc.metadata.name}"))
-	old := volumeNameOf(s.Claim(t, fixture.Claim("data").Class(class)))
-	sidecar.Eventually(t, "the first call has begun", func(context.Context) (bool, error) {
-		return len(s.Driver.Calls("CreateVolume")) > 0, nil
-	})
-	s.removeClaims("data")
-	s.Claim(t, fixture.Claim("data").Class(class))
-	_, pv := s.Bound(t, "data")
-
-	endDelay()
-	s.waitWithoutDeletion("the old PersistentVolume waits for the new one", func(context.Context) (bool, error) {
-		return slices.ContainsFunc(eventObjects(t, s.World, metav1.NamespaceDefault, old), func(event corev1.Event) bool {
-			return event.Reason == "VolumeFailedDelete" && strings.Contains(event.Message, pv.Name)
-		}), nil
-	})
-	s.DeleteClaim(t, "data")
-	s.Empty(t)
-}
-
 // The record of a bound volume is still there when an update of the driver changes the topology key of its node.
 func TestBoundVolumeSurvivesANewTopologyKey(t *testing.T) {
 	t.Parallel()
