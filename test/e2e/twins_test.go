@@ -271,3 +271,33 @@ func TestPrintedCommandBindsAClaimFromSavedYAML(t *testing.T) {
 		})
 	}
 }
+
+func TestDoubtfulTwinWithRetainKeepsTheVolumeWithAReport(t *testing.T) {
+	t.Parallel()
+	s := withFiles(t, inClassOnly)
+	s.startInPod("--delete-delay=24h")
+	class := s.Class(t, accessPointClass())
+	old := s.releaseNew("data", class)
+	data := s.createAndFill("data", class)
+	s.setReclaimPolicy(data.pv.Name, corev1.PersistentVolumeReclaimRetain)
+	s.passBy()
+	s.setDeleteDelay(class, "1s")
+	s.awaitOnlyPVs(data)
+	sidecar.Eventually(t, "the kept volume is reported", func(context.Context) (bool, error) {
+		return len(reportsOf(s.sidecar, old.Name)) > 0, nil
+	})
+}
+
+func TestDoubtfulTwinHoldsNoVolumeWithoutADelay(t *testing.T) {
+	t.Parallel()
+	habits := inClassOnly
+	habits.DeleteKeepsDirectory = true
+	s := withFiles(t, habits)
+	s.startInPod()
+	class := s.Class(t, accessPointClass().Parameter("subPathPattern", "fixed"))
+	s.createAndFill("first", class)
+	data := s.createAndFill("second", class)
+	s.DeleteClaim(t, "first")
+	s.awaitOnlyPVs(data)
+	s.wantVolumeCount(1)
+}
