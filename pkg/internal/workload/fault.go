@@ -104,13 +104,18 @@ func driverFault(pod *corev1.Pod, container, socket string) Fault {
 		case status.Name == "", status.Ready, !mayServe(&c, sidecar, socket):
 		case status.State.Running != nil:
 			return unready(DriverUnready, pod, c.Name)
-		case status.State.Waiting != nil && slices.Contains([]string{"ContainerCreating", "PodInitializing"}, status.State.Waiting.Reason):
+		case status.State.Waiting != nil && isStarting(status.State.Waiting):
 			return Fault{Kind: PodDown, Cause: fmt.Sprintf("pod %s has not started (%s)", pod.Name, status.State.Waiting.Reason)}
 		default:
 			return stopped(DriverDown, pod, status)
 		}
 	}
 	return Fault{}
+}
+
+// isStarting reports whether a container waits although nothing has failed.
+func isStarting(waiting *corev1.ContainerStateWaiting) bool {
+	return waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing"
 }
 
 // otherSidecar matches the names and images of containers that have the socket, and that provisioning does not depend on.

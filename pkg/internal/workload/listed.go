@@ -18,11 +18,14 @@ import (
 func Of(object metav1.Object) *Workload {
 	switch o := object.(type) {
 	case *appsv1.Deployment:
-		return of(Deployment, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas)
+		return of(Deployment, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas).
+			withProgress(o.Status.ObservedGeneration, o.Status.Replicas, o.Status.UpdatedReplicas, o.Status.Conditions...)
 	case *appsv1.StatefulSet:
-		return of(StatefulSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas)
+		return of(StatefulSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, o.Spec.Replicas).
+			withProgress(o.Status.ObservedGeneration, o.Status.Replicas, o.Status.UpdatedReplicas)
 	case *appsv1.DaemonSet:
-		return of(DaemonSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, nil)
+		return of(DaemonSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector, nil).
+			withProgress(o.Status.ObservedGeneration, o.Status.CurrentNumberScheduled, o.Status.UpdatedNumberScheduled)
 	}
 	pod := object.(*corev1.Pod)
 	return &Workload{Ref: Ref{Pod, pod.Name}, Pod: pod, meta: pod.ObjectMeta}

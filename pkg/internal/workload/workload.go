@@ -55,7 +55,8 @@ type Workload struct {
 	// Replicas is nil for a DaemonSet and a Pod.
 	Replicas *int32
 
-	meta metav1.ObjectMeta
+	meta     metav1.ObjectMeta
+	progress progress
 }
 
 // OwnerLevels returns the number of controllers above a pod. It is not known if the workload has a controller itself.

@@ -129,6 +129,7 @@ func (d *driver) report() driverReport {
 	if original {
 		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
 	}
+	r.Warnings = append(r.Warnings, stalledRollouts(d.now, d.SidecarsOf(d.name)...)...)
 	deletions, polled := d.deletions(original)
 	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
 	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)

@@ -58,13 +58,23 @@ func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverRe
 	for _, stranger := range s.SidecarsOf("") {
 		h := stranger.Health(locate.UnknownDriver, "", v.now)
 		isListed := slices.ContainsFunc(listed, func(d driverReport) bool { return slices.Contains(stranger.Candidates, d.Name) })
-		if h.State == locate.Down || !isListed {
+		if stalled := stalledRollouts(v.now, stranger); h.State == locate.Down || !isListed || len(stalled) > 0 {
 			r := driverReport{Sidecar: newSidecarReport(h, locate.UnknownDriver, []*locate.Deployed{stranger})}
-			r.Next = r.next(h, v)
+			r.Warnings, r.Next = stalled, r.next(h, v)
 			all = append(all, r)
 		}
 	}
 	return all
+}
+
+// stalledRollouts returns a warning for each. Nothing is stuck because of them, as long as the old pods work.
+func stalledRollouts(now time.Time, sidecars ...*locate.Deployed) (warnings []string) {
+	for _, d := range sidecars {
+		if rollout := d.Rollout(d.Pods, d.Container.Name, now); rollout.Stalled {
+			warnings = append(warnings, rollout.Cause)
+		}
+	}
+	return warnings
 }
 
 // newSidecarReport has what the workloads tell.
