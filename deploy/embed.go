@@ -3,7 +3,7 @@ package deploy
 
 import "embed"
 
-// Rights contains the files kubernetes/rbac-*.yaml.
+// Rights contains the files kubernetes/rbac-*.yaml and swap/rbac.yaml.
 //
-//go:embed kubernetes/rbac-*.yaml
+//go:embed kubernetes/rbac-*.yaml swap/rbac.yaml
 var Rights embed.FS

@@ -38,4 +38,9 @@ jobs:
         sudo apt-get install --yes --no-install-recommends prometheus
         sudo systemctl stop prometheus
         promtool --version
+    - name: Install Helm 4, without which the swap is not tested
+      if: startsWith(matrix.target, 'test')
+      uses: azure/setup-helm@v4
+      with:
+        version: v4.2.0
     - run: make ${{ matrix.target }}

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Applies the component ../swap to the manifests on standard input, and refuses a result that would break the driver.
-# It is a post-renderer for Helm, and a filter for other manifests. See docs/migrate.md.
+# It is a post-renderer for Helm, and a filter for other manifests. See docs/reference/swap.md.
 set -eu
 here=$(dirname "$0")
 dir=$(mktemp -d)

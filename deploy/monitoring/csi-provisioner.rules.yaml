@@ -296,7 +296,7 @@ groups:
     annotations:
       summary: The last csi-provisioner of a namespace or a driver has disappeared from Prometheus within the last hour.
       description: 'There is no target{{ with $labels.driver_name }} for driver {{ . }}{{ end }} in {{ or $labels.namespace "any namespace" }}.'
-      runbook: 'Run `csi-provisioner status`. Without pods, the events of the workload show why. If you have removed the driver, or rolled back to a sidecar without a metrics port, nothing is to do. The alert ends after an hour even if the cause remains, and CSIProvisionerNotMonitored follows.'
+      runbook: 'Run `csi-provisioner status`. Without pods, the events of the workload show why. If you have removed the driver, or rolled back to a sidecar without a metrics port, nothing is to do. The alert ends after an hour even if the cause remains, and CSIProvisionerNotMonitored follows. docs/install.md has an alert on available replicas, which lasts.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerabsent
   - alert: CSIProvisionerNotMonitored
     # This is CSIProvisionerAbsent with a memory of a day, and with a third term for a Prometheus without any target.

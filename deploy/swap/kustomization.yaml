@@ -1,5 +1,5 @@
 # Replaces the image of external-provisioner in the manifests of a driver, and adds the rights on Leases. The settings
-# come from a ConfigMap csi-provisioner-swap among the resources. See docs/migrate.md.
+# come from a ConfigMap csi-provisioner-swap among the resources. See docs/reference/swap.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -42,7 +42,8 @@ service account and the arguments:
   kubectl csi_provisioner check --driver=DRIVER --capabilities=CREATE_DELETE_VOLUME \
     --as=system:serviceaccount:NAMESPACE:NAME --leader-election
 
-Exit code: 0 if no check has failed, 1 if one has or the workload cannot be read, 2 for a wrong command line.`
+Exit code: 0 if no check has failed, 1 if one has or the workload cannot be read, 2 for a wrong command line. With
+--serving, it is 0 only if csi-provisioner serves the driver now.`
 
 // serviceAccountPrefix, a namespace, ":" and a name are the user name of a service account.
 const serviceAccountPrefix = "system:serviceaccount:"
@@ -52,6 +53,7 @@ type command struct {
 	query.Base
 	workload             workload.Ref // zero if the command line has the arguments of the sidecar
 	namespace, container string
+	serving, printRole   bool
 }
 
 // NewCommand returns the command check of csi-provisioner. Only package app can use it.
@@ -62,6 +64,10 @@ func NewCommand(o *options.Options) query.Command {
 		"The sidecar's `namespace`. For a workload, empty means that of the kubeconfig's context.")
 	c.Own.StringVarP(&c.container, "container", "c", "",
 		"`Name` of the sidecar's container in the workload, if it is not recognized.")
+	c.Own.BoolVar(&c.serving, "serving", false,
+		"Confirm a swap: fail unless the rollout has ended and csi-provisioner serves the driver from this workload now.")
+	c.Own.BoolVar(&c.printRole, "print-role", false,
+		"In place of the checks, print the Role for Leases and its binding to the workload's service account, for kubectl apply.")
 	c.AddDriver()
 	c.AddCapabilities()
 	c.AddShared()
@@ -81,19 +87,34 @@ func (o *command) ValidateArgs(f *options.Findings) {
 		}
 	case o.container != "":
 		f.Errorf("--container needs a workload, as in deploy/NAME")
+	case o.serving || o.printRole:
+		f.Errorf("--serving and --print-role need a workload, as in deploy/NAME")
+	}
+	if o.serving && o.printRole {
+		f.Errorf("give either --serving or --print-role")
 	}
 }
 
 // Answer implements query.Command. It returns an error with the answer if a check has failed.
 func (o *command) Answer(ctx context.Context) (query.Answer, error) {
+	if o.printRole {
+		return o.leaseRole(ctx)
+	}
 	a := checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}, status: o.Program + " status" + o.SameCluster()}
 	check := o.checkWorkload
 	if o.workload.Name == "" {
 		check = o.checkCommandLine
 	}
-	switch err := check(ctx, &a.Report); {
+	if o.serving {
+		a.Serving = &Answer{Verdict: Undecided, Reason: "the checks above have ended early"}
+	}
+	switch err := check(ctx, &a); {
 	case err != nil:
 		return nil, err
+	case o.serving && a.Serving.Verdict != Yes:
+		return a, errors.New("it is not confirmed that csi-provisioner serves the driver")
+	case o.serving: // A fault that leaves it serving, such as one of a single class, is older than the swap.
+		return a, nil
 	case a.Works.Verdict == No:
 		return a, errors.New("the sidecar would not work: see the failed checks")
 	case !a.Ready:
@@ -104,7 +125,8 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 
 // checkCommandLine checks the sidecar in this container, or else one with the arguments, the environment and the rights
 // of this command.
-func (o *command) checkCommandLine(ctx context.Context, report *Report) error {
+func (o *command) checkCommandLine(ctx context.Context, a *checkAnswer) error {
+	report := &a.Report
 	o.AdoptProcess()
 	clients, err := query.ReadOnlyClients(ctx, o.Options)
 	if err != nil {
@@ -124,23 +146,20 @@ func (o *command) checkCommandLine(ctx context.Context, report *Report) error {
 	}
 	checkArguments(o.Options, report)
 	settings.beside = o.BesideSidecar
-	checkCluster(ctx, report, clients.Core, clients, settings)
+	o.checkCluster(ctx, a, clients, clients, settings)
 	return nil
 }
 
 // checkWorkload checks the sidecar of a workload, as if it ran this program.
-func (o *command) checkWorkload(ctx context.Context, report *Report) error {
+func (o *command) checkWorkload(ctx context.Context, a *checkAnswer) error {
+	report := &a.Report
 	clients, err := query.ReadOnlyClients(ctx, o.Options)
 	if err != nil {
 		return err
 	}
-	w, err := o.readWorkload(ctx, clients.Core)
+	w, sidecar, err := o.readSidecar(ctx, clients.Core)
 	if err != nil {
 		return err
-	}
-	sidecar, err := workload.Find(ctx, clients.Core, w.Pod, o.container)
-	if err != nil {
-		return fmt.Errorf("%s: %w; give --container, or the arguments of the sidecar in place of the workload", w, err)
 	}
 	report.Add(OK, "Workload", "container %s of %s", sidecar.Container.Name, w)
 	opts, ok := o.checkSidecar(report, sidecar)
@@ -167,7 +186,7 @@ func (o *command) checkWorkload(ctx context.Context, report *Report) error {
 	if o.IsSet("csi-address") || len(sidecar.Env.Missing) > 0 || sidecar.Env.Unresolved(strings.Join(sidecar.Args, " ")) != nil {
 		settings.socket = "" // not that of the container, or not known
 	}
-	checkCluster(ctx, report, clients.Core, account, settings)
+	o.checkCluster(ctx, a, clients, account, settings)
 	return nil
 }
 
@@ -178,6 +197,8 @@ func (o *command) findDriver(ctx context.Context, report *Report, client kuberne
 	switch inventory.Identify(d); {
 	case d.Driver != "":
 		report.Add(OK, kind, "%s, because %s", d.Driver, d.Evidence)
+	case d.Lease != nil:
+		report.Add(Unknown, kind, unknown+"no CSIDriver object and no StorageClass names the driver of its leader lease")
 	case len(d.Candidates) > 0:
 		report.Add(Unknown, kind, unknown+"add --driver=%s", strings.Join(d.Candidates, " or --driver="))
 	case inventory.Err() != nil:
@@ -193,19 +214,25 @@ func (o *command) findDriver(ctx context.Context, report *Report, client kuberne
 var changesSidecar = regexp.MustCompile(
 	`^--(leader-election|http-endpoint|metrics-address|feature-gates|node-deployment|\w+-topology|topology-)`)
 
-func (o *command) readWorkload(ctx context.Context, client kubernetes.Interface) (*workload.Workload, error) {
+func (o *command) readSidecar(ctx context.Context, client kubernetes.Interface) (*workload.Workload, *workload.Sidecar, error) {
 	namespace, err := cluster.Namespace(ctx, o.Address())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if len(o.Address().Kubeconfigs) == 0 {
 		namespace = o.PodNamespace()
 	}
 	w, err := workload.Get(ctx, client, cmp.Or(o.namespace, namespace), o.workload)
 	if apierrors.IsForbidden(err) {
-		return nil, fmt.Errorf("%w; ask for the right to get %ss there", err, strings.ToLower(string(o.workload.Kind)))
+		return nil, nil, fmt.Errorf("%w; ask for the right to get %ss there", err, strings.ToLower(string(o.workload.Kind)))
+	} else if err != nil {
+		return nil, nil, err
 	}
-	return w, err
+	sidecar, err := workload.Find(ctx, client, w.Pod, o.container)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w; give --container, or the arguments of the sidecar in place of the workload", w, err)
+	}
+	return w, sidecar, nil
 }
 
 // checkSidecar checks the arguments of a workload's sidecar. ok is false if nothing else can be checked.
@@ -282,17 +309,38 @@ func (o *command) checkDriver(ctx context.Context, report *Report) driver.Identi
 	return identity
 }
 
-func checkCluster(
-	ctx context.Context, report *Report, client kubernetes.Interface, account *cluster.Clients, s Settings,
-) {
-	report.Driver = s.Driver
-	facts, err := ReadAs(ctx, client, account.Core, s)
+// checkCluster reads the facts with the caller's own clients and with those of the sidecar's account, and evaluates them.
+func (o *command) checkCluster(ctx context.Context, a *checkAnswer, own, account *cluster.Clients, s Settings) {
+	a.Driver = s.Driver
+	facts, err := ReadAs(ctx, own.Core, account.Core, s)
 	if err != nil {
-		report.AddObstacle(Failed, "APIServer", "%v", err)
+		a.AddObstacle(Failed, "APIServer", "%v", err)
 		return
 	}
 	facts.secrets = secretObstacles(ctx, account.Metadata, classesOf(s.Driver, facts.Classes), facts.notImpersonated)
-	report.Evaluate(s, facts)
+	facts.leaders = readLeaders(ctx, locate.Survey{Client: own.Caches, Caller: o.Options, SkipRights: true}, s)
+	a.Evaluate(s, facts)
+	if s.deployed != nil && facts.lacksLeaseRole() {
+		a.printRole = o.printRoleCommand(s)
+	}
+	if o.serving {
+		if !s.LeaderElection {
+			facts.provisioningPod, facts.logErr = findProvisioningPod(ctx, own.Core, s.deployed)
+		}
+		*a.Serving = serving(s, facts, a.Works)
+	}
+}
+
+// printRoleCommand returns this command with --print-role.
+func (o *command) printRoleCommand(s Settings) string {
+	command := fmt.Sprintf("%s check %s -n %s --print-role", o.Program, o.workload.Arg(), s.Sidecar.Namespace)
+	if o.container != "" {
+		command += " -c " + o.container
+	}
+	if o.IsSet("leader-election-namespace") {
+		command += " --leader-election-namespace=" + s.Namespace
+	}
+	return command + o.SameCluster()
 }
 
 // settingsOf returns the settings of the checks.
@@ -342,8 +390,11 @@ func settingsOf(o *options.Options, identity driver.Identity) Settings {
 type checkAnswer struct {
 	Version int `json:"version"`
 	Report
+	// Serving answers whether this program serves the driver now; nil without --serving.
+	Serving *Answer `json:"serving,omitempty"`
 
-	status string // the command
+	// These are commands. printRole is empty unless the Role for Leases is missing.
+	status, printRole string
 }
 
 // WriteTable implements query.Answer.
@@ -354,6 +405,13 @@ func (a checkAnswer) WriteTable(p *query.Page, _ bool) {
 	}
 	p.Table("", []string{"RESULT", "CHECK", "MESSAGE"}, rows)
 	p.Blank()
-	p.Columns("", [][]string{{"Is it set up to work?", a.Works.String()}, {"Will it be crash-safe?", a.CrashSafe.String()}})
+	answers := [][]string{{"Is it set up to work?", a.Works.String()}, {"Will it be crash-safe?", a.CrashSafe.String()}}
+	if a.Serving != nil {
+		answers = append(answers, []string{"Does csi-provisioner serve now?", a.Serving.String()})
+	}
+	p.Columns("", answers)
+	if a.printRole != "" {
+		p.Linef("This prints the missing Role for Leases: %s", a.printRole)
+	}
 	p.Linef("If claims fail now, this says why: %s", a.status)
 }

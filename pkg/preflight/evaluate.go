@@ -136,6 +136,10 @@ func (r *Report) checkLease(s Settings, f Facts) {
 	case elects && len(validation.IsDNS1123Subdomain(lease)) > 0:
 		r.add(without.impact, kind, "the driver's name makes %q, which is no valid name of a Lease, so %s: name the driver %s, "+
 			"or run one replica without election", lease, without.text, strings.ToLower(s.Driver))
+	case f.leaders.rivalry.State == locate.Down:
+		r.add(impact{result: Failed, works: No, crashSafe: No}, kind, "%s", f.leaders.rivalry.Cause)
+	case f.leaders.err != nil && !apierr.Refused(f.leaders.err):
+		r.add(undecided, kind, "%v", f.leaders.err)
 	case f.LeaseErr != nil && !apierrors.IsNotFound(f.LeaseErr):
 		r.unread(kind, f.LeaseErr, s.LeaderElection || !s.Node)
 	case s.Node && !s.LeaderElection: // an instance on each node

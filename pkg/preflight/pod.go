@@ -43,6 +43,7 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 	}
 	r.checkPodSpec(s, f, w.String(), &w.Pod.Spec, sidecar.Container)
 	r.checkHealth(s, f)
+	r.checkRollout(s, f)
 }
 
 func hasToken(sidecar *workload.Sidecar, account *corev1.ServiceAccount) bool {

@@ -16,7 +16,9 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 )
 
 // Facts are read from the API server. An error field is set if the facts before it could not be read.
@@ -63,6 +65,10 @@ type Facts struct {
 	namespaceErr error
 	// newLeaseErr is the error of creating a Lease in a dry run.
 	newLeaseErr error
+	leaders     leaders
+	// provisioningPod is the result of findProvisioningPod, which only --serving asks for.
+	provisioningPod string
+	logErr          error
 }
 
 // Read reads the facts for a sidecar with the rights of client. It returns an error only if the API server cannot be
@@ -118,6 +124,35 @@ func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Setting
 		}
 	}
 	return f, nil
+}
+
+// leaders is what the leader leases of a driver in all namespaces show.
+type leaders struct {
+	// leader holds one of them, and rivalry is Down if several are held.
+	leader  locate.Leadership
+	rivalry locate.Health
+	err     error
+}
+
+func readLeaders(ctx context.Context, survey locate.Survey, s Settings) leaders {
+	name := s.Driver
+	if name == "" && s.deployed != nil && s.deployed.Lease != nil {
+		name = s.deployed.Lease.Name // A driver of this name would have the same lease.
+	}
+	if name == "" {
+		return leaders{}
+	}
+	list := survey.Client.CoordinationV1().Leases(metav1.NamespaceAll).List
+	leases, err := locate.All[coordinationv1.Lease](ctx, locate.Named("leases", election.LeaseName(name)), list)
+	inventory, now := &locate.Inventory{Leases: leases}, time.Now()
+	// The survey only names the workloads. Its list of all pods may be too much for the memory of a sidecar's container.
+	if _, several := inventory.Rivalry(name, now); several && !s.beside {
+		inventory = survey.Read(ctx)
+		inventory.Leases = leases
+		inventory.Assign(name)
+	}
+	rivalry, _ := inventory.Rivalry(name, now)
+	return leaders{leader: inventory.Leadership(name, nil, now), rivalry: rivalry, err: err}
 }
 
 // User returns the name of a client's user. It is empty if the API server does not tell it, as before Kubernetes 1.28.

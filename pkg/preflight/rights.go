@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -130,7 +131,7 @@ func allowed(ctx context.Context, review reviewer, r right) (bool, error) {
 
 // shippedRules returns the rules of one role of a manifest.
 func shippedRules(n need) ([]rbacv1.PolicyRule, error) {
-	text, err := deploy.Rights.ReadFile("kubernetes/" + n.file)
+	text, err := deploy.Rights.ReadFile(path.Join("kubernetes", n.file))
 	if err != nil {
 		return nil, err
 	}

@@ -35,6 +35,7 @@ func (r *Report) checkHealth(s Settings, f Facts) {
 		r.add(fatal, kind, "%s", message)
 	case h.State == locate.Unknown && !h.Unproven && s.Driver != "": // Without the driver's name, its lease is unknown.
 		r.add(undecided, kind, "%s", message)
+	case s.rollout(f).Stalled: // checkRollout names the pod.
 	default:
 		hasFault := func(pod *corev1.Pod) bool {
 			return pod.DeletionTimestamp == nil && !workload.HasEnded(pod) && d.Fault(pod).Kind != workload.NoFault
@@ -43,6 +44,24 @@ func (r *Report) checkHealth(s Settings, f Facts) {
 			r.Add(Warning, kind, "not all pods are ready: %s", d.Fault(d.Pods[i]).Cause)
 		}
 	}
+}
+
+// checkRollout reports a rollout that has stalled. The checks are about the template, which then is not what runs.
+func (r *Report) checkRollout(s Settings, f Facts) {
+	switch rollout := s.rollout(f); {
+	case rollout.Stalled && s.changed: // The caller may be trying the remedy.
+		r.add(minor, "Rollout", "with the present arguments, %s", rollout.Cause)
+	case rollout.Stalled:
+		r.add(partial, "Rollout", "%s", rollout.Cause)
+	}
+}
+
+// rollout returns that of the workload, the zero value for a command line.
+func (s Settings) rollout(f Facts) workload.Rollout {
+	if s.deployed == nil {
+		return workload.Rollout{}
+	}
+	return s.deployed.Rollout(s.deployed.Pods, s.deployed.Container.Name, f.now)
 }
 
 // health returns the state of the workload, the zero value for a command line.
@@ -62,7 +81,7 @@ func (s Settings) health(f Facts) locate.Health {
 func (s Settings) leadership(f Facts) locate.Leadership {
 	switch {
 	case s.Driver == "":
-		return locate.UnknownDriver
+		return s.deployed.Leadership(f.now)
 	case s.Node && !s.LeaderElection, apierrors.IsNotFound(f.LeaseErr): // On nodes, the lease is only that of the clean-up.
 		return locate.LeadershipOf(s.Driver, nil, nil, nil, f.now)
 	case f.LeaseErr != nil:

@@ -173,6 +173,25 @@ func TestAlertRules(t *testing.T) {
 	}
 }
 
+// The manual's alert on available replicas does not end while the outage lasts, also if the workload is gone.
+func TestDocumentedAlertOnReplicas(t *testing.T) {
+	t.Parallel()
+	rule := regexp.MustCompile("- alert: CSIProvisionerUnavailable[^`]*").Find(deploy.ReadFile(t, "..", "docs", "install.md"))
+	rules := filepath.Join(t.TempDir(), "rules.yaml")
+	if err := os.WriteFile(rules, append([]byte("groups:\n- name: manual\n  rules:\n  "), bytes.ReplaceAll(rule, []byte("\n"), []byte("\n  "))...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const fires = "[{exp_labels: {severity: critical, namespace: NAMESPACE, deployment: NAME}}]"
+	cases := "rule_files: [" + strconv.Quote(rules) + "]\ntests:\n"
+	for values, alerts := range map[string]string{"1x180": "[]", "1x176 0x3": "[]", "1 0x180": fires, "1": fires} {
+		cases += fmt.Sprintf(`- interval: 1m
+  input_series: [{series: 'kube_deployment_status_replicas_available{namespace="NAMESPACE", deployment="NAME"}', values: '%s'}]
+  alert_rule_test: [{eval_time: 3h, alertname: CSIProvisionerUnavailable, exp_alerts: %s}]
+`, values, alerts)
+	}
+	runCases(t, []byte(cases))
+}
+
 func TestPodMonitorSelectsEachWorkload(t *testing.T) {
 	t.Parallel()
 	monitor := deploy.Decode[struct {

@@ -25,7 +25,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
-const migrationPage, swappedImage = "migrate.md", "example.com/csi-provisioner:v1.0.0"
+const migrationPage, componentPage, swappedImage = "migrate.md", "reference/swap.md", "example.com/csi-provisioner:v1.0.0"
 
 // swapCase is a chart in testdata/swap. Its workload "controller" has the sidecar as its first container.
 type swapCase struct {
@@ -69,7 +69,7 @@ func (tc swapCase) prepare(t *testing.T, ws *manual.Workstation) string {
 	ws.Write("my-driver/driver.yaml", manifests)
 	ws.Write("chart/templates/driver.yaml", manifests)
 	ws.Write("chart/Chart.yaml", "{apiVersion: v2, name: driver, version: 1.0.0}")
-	settings := manual.Command(t, migrationPage, "# my-driver/settings.yaml[^`]*", ws.Values) + "  " + tc.more + "\n"
+	settings := manual.Command(t, componentPage, "# my-driver/settings.yaml[^`]*", ws.Values) + "  " + tc.more + "\n"
 	if tc.port != 0 {
 		settings += `  port: "` + strconv.Itoa(int(tc.port)) + `"`
 	}
@@ -188,7 +188,7 @@ func swapCharts(t *testing.T, cases []swapCase, command func(*manual.Workstation
 func TestSwapOfCharts(t *testing.T) {
 	t.Parallel()
 	swapCharts(t, swapCases, func(ws *manual.Workstation) string {
-		filter, _, _ := strings.Cut(ws.Command(migrationPage, "deploy/helm/post-render.sh my"), "|")
+		filter, _, _ := strings.Cut(ws.Command(componentPage, "deploy/helm/post-render.sh my"), "|")
 		return filter
 	})
 }
@@ -248,8 +248,8 @@ func TestSwapOfChartsWithHelm(t *testing.T) {
 	t.Parallel()
 	requireHelm(t)
 	swapCharts(t, swapCases, func(ws *manual.Workstation) string {
-		ws.Run(ws.Command(migrationPage, "helm plugin install"))
-		return "helm template chart " + ws.Command(migrationPage, "--post-renderer csi")
+		ws.Run(ws.Command(componentPage, "helm plugin install"))
+		return "helm template chart " + ws.Command(componentPage, "--post-renderer csi")
 	})
 }
 
@@ -274,7 +274,7 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 	ws.Check(ws.Command(migrationPage, "kubectl csi_provisioner check .* --http-endpoint"), preflight.Yes, preflight.No)
 
 	// These are also the settings of releases in which the port was required.
-	ws.Write("my-driver/settings.yaml", ws.Command(migrationPage, "# my-driver/settings.yaml[^`]*")+`  port: "8080"`)
+	ws.Write("my-driver/settings.yaml", ws.Command(componentPage, "# my-driver/settings.yaml[^`]*")+`  port: "8080"`)
 	swap(ws)
 	waitForRights(t, s.World, name, shippedRights(t, "../swap/rbac.yaml"))
 	ws.Check(check, preflight.Yes, preflight.Yes)
@@ -303,30 +303,39 @@ func TestSwapWithKustomize(t *testing.T) {
 	t.Parallel()
 	swapImage(t, func(ws *manual.Workstation) {
 		manifests := string(must[[]byte](t)(os.ReadFile("testdata/chart/templates/driver.yaml")))
-		ws.Write("my-driver/driver.yaml", strings.ReplaceAll(manifests, "{{ .Release.Namespace }}", ws.Values["NAMESPACE"]))
+		ws.Write("my-driver/driver.yaml", strings.NewReplacer(
+			"{{ .Release.Namespace }}", ws.Values["NAMESPACE"], "{{ .Values.leaderElection }}", "false",
+			"{{ .Values.image.csiProvisioner.repository }}", "example.com/sig-storage/csi-provisioner", "{{ .Values.image.csiProvisioner.tag }}", "v6.3.0",
+		).Replace(manifests))
 		ws.Values["MANIFESTS"] = "my-driver/driver.yaml"
 		ws.Run("kubectl apply -f my-driver/driver.yaml")
 	}, func(ws *manual.Workstation) {
-		ws.Save(migrationPage, "my-driver/kustomization.yaml")
-		ws.Run(ws.Command(migrationPage, "kubectl apply -k"))
+		ws.Save(componentPage, "my-driver/kustomization.yaml")
+		ws.Run(ws.Command(componentPage, "kubectl apply -k"))
 	}, "kubectl apply -f .* # those")
+}
+
+// installChart installs testdata/chart from a file with these values.
+func installChart(t *testing.T, ws *manual.Workstation, values string) {
+	t.Helper()
+	chart := t.TempDir() // a copy, so that Go's test cache knows of the files
+	if err := os.CopyFS(chart, os.DirFS("testdata/chart")); err != nil {
+		t.Fatal(err)
+	}
+	ws.Values["RELEASE"], ws.Values["VERSION"], ws.Values["CHART"] = "driver", "1.0.0", "'"+chart+"'"
+	ws.Write("my-driver/values.yaml", values)
+	ws.Run("helm install driver " + ws.Values["CHART"] + " -n " + ws.Values["NAMESPACE"] + " -f my-driver/values.yaml")
 }
 
 func TestSwapWithHelm(t *testing.T) {
 	t.Parallel()
 	requireHelm(t)
 	swapImage(t, func(ws *manual.Workstation) {
-		ws.Values["RELEASE"], ws.Values["VERSION"] = "driver", "1.0.0"
-		chart := t.TempDir() // a copy, so that Go's test cache knows of the files
-		if err := os.CopyFS(chart, os.DirFS("testdata/chart")); err != nil {
-			t.Fatal(err)
-		}
-		ws.Values["CHART"] = "'" + chart + "'"
-		ws.Run("helm install driver " + ws.Values["CHART"] + " -n " + ws.Values["NAMESPACE"])
+		installChart(t, ws, "leaderElection: false\n")
 	}, func(ws *manual.Workstation) {
-		ws.Run(ws.Command(migrationPage, "helm plugin install"))
-		ws.Run(ws.Command(migrationPage, "helm upgrade"))
-	}, "helm upgrade .* --reuse-values #")
+		ws.Run(ws.Command(componentPage, "helm plugin install"))
+		ws.Run(ws.Command(componentPage, "helm upgrade"))
+	}, "helm upgrade .* --reset-values")
 }
 
 // After the first step of a rollback, a provisioner without a delay keeps the volumes that have waited.

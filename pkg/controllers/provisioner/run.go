@@ -32,7 +32,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if err := c.listen(stop); err != nil {
 		return fmt.Errorf("provisioner: %w", err)
 	}
-	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers)
+	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers) // check --serving looks for this line
 
 	storing, stopStore := context.WithCancel(work)
 	var store sync.WaitGroup

@@ -101,8 +101,22 @@ func Holds(pod *corev1.Pod, identity string) bool {
 
 var word = regexp.MustCompile(`[\w.-]+`)
 
-// Names returns the drivers that the arguments, variables and host paths of the pod spec name.
+// Names returns the drivers that the pod spec names.
 func (w *Workload) Names(drivers sets.Set[string]) sets.Set[string] {
+	return drivers.Intersection(sets.New(w.words()...))
+}
+
+// DriversWithLease returns the names that the driver with this leader lease can be shown to have. A "-" in the name of a
+// lease may stand for a ".", so such a name counts only as the pod spec spells it.
+func (w *Workload) DriversWithLease(lease string) []string {
+	if !strings.Contains(lease, "-") {
+		return []string{lease}
+	}
+	return slices.DeleteFunc(w.words(), func(name string) bool { return name == lease || election.LeaseName(name) != lease })
+}
+
+// words returns those in the arguments, variables and host paths of the pod spec.
+func (w *Workload) words() []string {
 	var texts []string
 	for _, c := range slices.Concat(w.Pod.Spec.InitContainers, w.Pod.Spec.Containers) {
 		texts = slices.Concat(texts, c.Command, c.Args)
@@ -115,7 +129,7 @@ func (w *Workload) Names(drivers sets.Set[string]) sets.Set[string] {
 			texts = append(texts, volume.HostPath.Path)
 		}
 	}
-	return drivers.Intersection(sets.New(word.FindAllString(strings.Join(texts, " "), -1)...))
+	return word.FindAllString(strings.Join(texts, " "), -1)
 }
 
 // Arg returns the workload as an argument of kubectl.

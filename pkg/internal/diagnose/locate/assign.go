@@ -1,7 +1,6 @@
 package locate
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -26,8 +25,9 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 	}
 	drivers := classed.Union(inv.Registered).Insert(others...).Delete(NoDriver)
 	for _, d := range inv.Sidecars {
-		d.Candidates = nil
+		d.Candidates, d.Lease = nil, nil
 		if d.Driver, d.Evidence = inv.evidentDriver(d, drivers); d.Driver != "" {
+			d.Lease = nil
 			drivers.Insert(d.Driver)
 		}
 	}
@@ -48,6 +48,7 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 }
 
 // evidentDriver returns the driver whose Leases the pods hold or held, else the one that they name; "" for none.
+// It sets d.Lease.
 func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) (driver, evidence string) {
 	const byLeases = "its pods hold or held the Leases of that driver"
 	byLease := map[string]string{}
@@ -67,8 +68,12 @@ func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) (driv
 			led.Insert(label)
 		case byLease[lease.Name] != "":
 			led.Insert(byLease[lease.Name])
-		case election.IsOwnProgram(holder): // no object names the driver, as when its only class is misspelt
-			unlisted.Insert(cmp.Or(label, lease.Name))
+		case !election.IsOwnProgram(holder):
+		case label != "": // No other object names the driver, as when it has no class yet, or only a misspelt one.
+			unlisted.Insert(label)
+		case !d.PerNode(): // On nodes, the lease is only that of the clean-up.
+			d.Lease = lease
+			unlisted.Insert(d.DriversWithLease(lease.Name)...)
 		}
 	}
 	named := d.Names(drivers)
@@ -79,8 +84,8 @@ func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) (driv
 		return sets.List(both)[0], byLeases
 	case len(named) == 1:
 		return sets.List(named)[0], "the pod spec names it"
-	case len(unlisted) > 0: // a label has the dots that the name of a lease lacks, and sorts after it
-		return slices.Max(sets.List(unlisted)), byLeases
+	case len(unlisted) == 1:
+		return sets.List(unlisted)[0], byLeases
 	}
 	return "", ""
 }
@@ -88,7 +93,7 @@ func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) (driv
 // eliminate gives candidates to the sidecars that have neither a driver nor candidates: the drivers that fit, and that
 // are not spoken for. A sidecar serves its only candidate if no other sidecar has that one too.
 func (inv *Inventory) eliminate(sidecars []*Deployed, drivers sets.Set[string], evidence string, fits func(driver string) bool) {
-	strangers := slices.DeleteFunc(slices.Clone(sidecars), func(d *Deployed) bool { return d.Driver != "" })
+	strangers := slices.DeleteFunc(slices.Clone(sidecars), func(d *Deployed) bool { return d.Driver != "" || d.Lease != nil })
 	free, wanted := drivers.Clone(), map[string]int{}
 	for _, d := range sidecars {
 		free.Delete(d.Driver).Delete(d.Candidates...)
@@ -117,8 +122,8 @@ func (inv *Inventory) Identify(d *Deployed) {
 		i, inv.Sidecars = len(inv.Sidecars), append(inv.Sidecars, d)
 	}
 	drivers, found := sets.List(inv.Assign()), inv.Sidecars[i]
-	switch d.Driver, d.Evidence, d.Candidates = found.Driver, found.Evidence, found.Candidates; {
-	case d.Driver != "":
+	switch d.Driver, d.Evidence, d.Candidates, d.Lease = found.Driver, found.Evidence, found.Candidates, found.Lease; {
+	case d.Driver != "", d.Lease != nil:
 	case len(drivers) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil:
 		d.Driver, d.Evidence = drivers[0], "the cluster has no other"
 	case len(d.Candidates) == 0: // It may be a second workload of any driver, as during a migration.

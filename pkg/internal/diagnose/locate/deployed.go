@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"time"
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -29,6 +30,8 @@ type Deployed struct {
 	// and Candidates has the drivers that it may serve.
 	Driver, Evidence string
 	Candidates       []string
+	// Lease is the leader lease of its pods if nothing tells the name of their driver, which is none of the known ones.
+	Lease *coordinationv1.Lease
 	// Options are those of the sidecar, nil if none can be read. OptionsErr says why some or all are missing.
 	Options    *options.Sidecar
 	OptionsErr error
@@ -106,6 +109,14 @@ func (d *Deployed) LeaseNamespace() string {
 		return d.Pod.Namespace
 	}
 	return d.Options.LeaseNamespace()
+}
+
+// Leadership returns who works for the driver of a sidecar whose Driver is unknown.
+func (d *Deployed) Leadership(now time.Time) Leadership {
+	if d == nil || d.Lease == nil {
+		return UnknownDriver
+	}
+	return LeadershipOf("", d.Lease, nil, nil, now)
 }
 
 // PerNode reports whether each pod serves only its node.

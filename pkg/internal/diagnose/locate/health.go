@@ -128,12 +128,14 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 	}
 	installed := inv.Registered.Clone()
 	for _, d := range inv.Sidecars {
-		installed.Insert(d.Driver)
+		if installed.Insert(d.Driver); d.Lease != nil {
+			installed.Insert("that of " + d.String())
+		}
 	}
 	names := strings.Join(sets.List(installed.Delete("")), ", ")
 	// A sidecar whose driver is unknown may be the one that is sought, unless it must be that of others.
 	strangers := slices.DeleteFunc(inv.SidecarsOf(""), func(d *Deployed) bool {
-		return len(d.Candidates) > 0 && !slices.Contains(d.Candidates, driver)
+		return d.Lease != nil || (len(d.Candidates) > 0 && !slices.Contains(d.Candidates, driver))
 	})
 	switch {
 	case installed.Has(driver) && len(strangers) == 0, len(installed) == 0:

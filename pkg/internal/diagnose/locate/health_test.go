@@ -100,6 +100,11 @@ func TestHealth(t *testing.T) {
 			lead(inv, 0)
 			inv.Registered, inv.Classes = sets.New[string](), Classes{"c": fixture.Class("c").Provisioner("b").Obj()}
 		}},
+		"a misspelt name, and only the lease has the right one": {driver: "b", want: "down NotInstalled", change: func(inv *Inventory, _ *Deployed) {
+			lead(inv, 0)
+			inv.Leases[0].Name = "csi-example-com"
+			inv.Registered, inv.Classes = sets.New[string](), Classes{"c": fixture.Class("c").Provisioner("b").Obj()}
+		}},
 		"a name that unseen pods may have": {driver: "b", change: func(inv *Inventory, _ *Deployed) { inv.PodsErr = errors.New("no") }, want: "unknown"},
 		"no CSI driver":                    {driver: "example.com/nfs", change: func(*Inventory, *Deployed) {}, want: "unknown"},
 	} {
@@ -153,7 +158,7 @@ func TestIdentify(t *testing.T) {
 		l.Name = driver
 		return l
 	}
-	const anonymous = "1796005571155-9201-x"
+	const anonymous, ours = "1796005571155-9201-x", "a-5d8f7c6b9d-x2x7q_0123456789abcdef"
 	for name, tc := range map[string]struct {
 		drivers []string
 		leases  []*coordinationv1.Lease
@@ -169,6 +174,8 @@ func TestIdentify(t *testing.T) {
 		"a holder with the node's name": {drivers: []string{"x", "y"}, second: true, arg: "host", leases: []*coordinationv1.Lease{heldBy("ns", "x", "n")}, want: "x []"},
 		"the other has its sidecar":     {drivers: []string{"x", "y"}, second: true, leases: []*coordinationv1.Lease{heldBy("ns", "x", "b-5d8f7c6b9d-x2x7q")}, want: "y []"},
 		"the lease in its namespace":    {drivers: []string{"x", "y"}, leases: []*coordinationv1.Lease{heldBy("ns", "x", anonymous), heldBy("other", "y", anonymous)}, want: "x []"},
+		"only the lease has the name":   {drivers: []string{"x"}, leases: []*coordinationv1.Lease{heldBy("ns", "csi-example-com", ours)}, want: " []"},
+		"the pod spec has its dots":     {arg: "--name=csi.example.com", leases: []*coordinationv1.Lease{heldBy("ns", "csi-example-com", ours)}, want: "csi.example.com []"},
 		"two leases in its namespace": {
 			drivers: []string{"x", "y", "z"}, second: true, want: " [x y]",
 			leases: []*coordinationv1.Lease{heldBy("ns", "x", anonymous), heldBy("ns", "y", anonymous)},

@@ -56,10 +56,14 @@ func (d *driver) sidecarReport() *sidecarReport {
 // under a listed driver as its possible workload, so that no driver seems to be there twice.
 func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverReport) {
 	for _, stranger := range s.SidecarsOf("") {
-		h := stranger.Health(locate.UnknownDriver, "", v.now)
+		l := stranger.Leadership(v.now)
+		h := stranger.Health(l, "", v.now)
 		isListed := slices.ContainsFunc(listed, func(d driverReport) bool { return slices.Contains(stranger.Candidates, d.Name) })
 		if stalled := stalledRollouts(v.now, stranger); h.State == locate.Down || !isListed || len(stalled) > 0 {
-			r := driverReport{Sidecar: newSidecarReport(h, locate.UnknownDriver, []*locate.Deployed{stranger})}
+			r := driverReport{Sidecar: newSidecarReport(h, l, []*locate.Deployed{stranger})}
+			if stranger.Lease != nil {
+				r.Sidecar.Leader, r.Sidecar.Program = l.Pod(), programOurs
+			}
 			r.Warnings, r.Next = stalled, r.next(h, v)
 			all = append(all, r)
 		}

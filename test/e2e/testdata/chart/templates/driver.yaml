@@ -33,8 +33,9 @@ spec:
         args: ["--drivername={{ .Release.Namespace }}.csi.example.com"]
         volumeMounts: [{name: socket, mountPath: /csi}]
       - name: external-provisioner
-        image: example.com/sig-storage/csi-provisioner:v6.3.0
-        args: ["--csi-address=$(ADDRESS)", --feature-gates=Topology=true, --immediate-topology=false, --timeout, 1m]
+        image: "{{ .Values.image.csiProvisioner.repository }}:{{ .Values.image.csiProvisioner.tag }}"
+        args: ["--csi-address=$(ADDRESS)", --feature-gates=Topology=true, --immediate-topology=false, --timeout, 1m,
+          "--leader-election={{ .Values.leaderElection }}"]
         env: [{name: ADDRESS, value: /csi/csi.sock}]
         volumeMounts: [{name: socket, mountPath: /csi}]
       volumes: [{name: socket, emptyDir: {}}]

@@ -1,0 +1,81 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/manual"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// startLeader installs a workload, runs its sidecar, and returns when the confirmation of the manual passes.
+func (tc workloadCase) startLeader(t *testing.T) (s *environment, ws *manual.Workstation, check string) {
+	t.Helper()
+	s, ws, check, template := tc.install(t)
+	s.sidecar = sidecar.Start(t, s.containerOptions(s.createReadyPodOf(s.Namespace, template), 0))
+	sidecar.Eventually(t, "the sidecar serves", func(context.Context) (bool, error) {
+		code, _ := ws.Try(check + " --serving")
+		return code == 0, nil
+	})
+	return s, ws, check
+}
+
+// external-provisioner still runs for the same driver in another namespace.
+func TestCheckNamesTwoLeaders(t *testing.T) {
+	t.Parallel()
+	s, ws, check := workloadCase{}.startLeader(t)
+	old, _, _, template := workloadCase{pod: func(spec *corev1.PodSpec) { spec.Containers[0].Image = chartImage }}.install(t)
+	cluster.Create(t, s.Client.CoordinationV1().Leases(old.Namespace).Create, &coordinationv1.Lease{
+		ObjectMeta: metav1.ObjectMeta{Name: s.leaderLeaseName()},
+		Spec: coordinationv1.LeaseSpec{
+			HolderIdentity: &old.createReadyPodOf(old.Namespace, template).Name, LeaseDurationSeconds: new(int32(3600)), RenewTime: new(metav1.NowMicro()),
+		},
+	})
+	for _, command := range []string{check, check + " --serving", strings.Replace(check, s.Namespace, old.Namespace, 1)} {
+		output := oneLine(ws.Check(command, preflight.No, preflight.No))
+		wantOutput(t, output, "Deployment "+s.Namespace+"/csi-provisioner holds")
+		wantOutput(t, output, "Deployment "+old.Namespace+"/csi-provisioner (external-provisioner) holds")
+	}
+}
+
+// The name of a leader lease lacks the dots of its driver's name, so it is never given out as that.
+func TestCheckBeforeTheFirstClass(t *testing.T) {
+	t.Parallel()
+	for name, named := range map[string]bool{"the pod spec names the driver": true, "nothing names it": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, ws, check := workloadCase{
+				prepare: func(s *environment) {
+					if err := s.Client.StorageV1().StorageClasses().Delete(t.Context(), s.className, metav1.DeleteOptions{}); err != nil {
+						t.Fatal(err)
+					}
+				},
+				pod: func(spec *corev1.PodSpec) {
+					if !named {
+						spec.InitContainers[0].Args = nil
+					}
+				},
+			}.startLeader(t)
+			var report preflight.Report
+			if err := json.Unmarshal([]byte(ws.Run(check+" -o json")), &report); err != nil {
+				t.Fatal(err)
+			}
+			if want := map[bool]string{true: s.Driver.Name()}[named]; report.Driver != want || report.Works.Verdict != preflight.Undecided {
+				t.Errorf("driver %q and %v, want driver %q and Unknown", report.Driver, report.Works, want)
+			}
+			if _, status := ws.Try("kubectl csi_provisioner status"); strings.Contains(status, "Driver "+s.leaderLeaseName()) {
+				t.Error("status takes the lease's name for the driver's")
+			}
+		})
+	}
+}
+
+func (s *environment) leaderLeaseName() string { return strings.ReplaceAll(s.Driver.Name(), ".", "-") }
