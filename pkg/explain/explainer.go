@@ -31,6 +31,8 @@ type Explainer struct {
 
 	// Surroundings is nil if a sidecar with this configuration is taken to run.
 	Surroundings *Surroundings
+
+	maxCreatesPerSource int
 }
 
 // Surroundings is what the caller has found out about the sidecar at one moment.

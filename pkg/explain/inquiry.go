@@ -218,6 +218,7 @@ func (q *inquiry) newExplainer(o *options.Options, c *caches.Caches) (_ *Explain
 			_, err := secrets.Namespace(namespace).Get(ctx, name, metav1.GetOptions{})
 			return err
 		},
+		maxCreatesPerSource: o.Work.MaxCreatesPerSource,
 	}, nil
 }
 

@@ -3,6 +3,7 @@ package explain
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,15 +29,23 @@ func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
 	f := waits.ClaimFacts{
 		Claim: claim, Driver: x.Reader.Settings.Driver, Sidecar: x.health(e.node, e.record),
 		Class: x.Reader.Cache.Class(volume.ClassName(claim)), PV: x.Reader.ExistingPV(claim),
+		MaxCreatesPerSource: x.maxCreatesPerSource,
+		Deletion: func(name string) (waits.Wait, bool) {
+			deletion, err := x.PersistentVolume(ctx, name)
+			if err != nil {
+				return waits.Wait{}, !errors.Is(err, ErrNoObject)
+			}
+			return deletion.wait, waits.VolumeWaits(deletion.PV)
+		},
 	}
 	if claim.Spec.VolumeName != "" {
 		f.PV = x.Reader.Cache.PV(claim.Spec.VolumeName)
 	}
-	if claim.DeletionTimestamp != nil {
+	if waits.ClaimWaits(claim) {
 		f.Records, f.RecordsErr = x.records(ctx)
-		if x.ClaimsBySource != nil {
-			f.Clones = x.ClaimsBySource(source.ClaimKey(claim.Namespace, claim.Name))
-		}
+	}
+	if claim.DeletionTimestamp != nil && x.ClaimsBySource != nil {
+		f.Clones = x.ClaimsBySource(source.ClaimKey(claim.Namespace, claim.Name))
 	}
 	sidecarsTurn := x.observeWait(ctx, e, f)
 	needsVolume := claim.DeletionTimestamp == nil && claim.Spec.VolumeName == ""
@@ -60,9 +69,6 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 	if !waits.ClaimWaits(e.Claim) {
 		e.Status, e.Cause = StatusIdle, "it is bound to PersistentVolume "+e.Claim.Spec.VolumeName
 		return false
-	}
-	if said := f.LastDeferral(); said != "" && e.record == nil && e.LastFailure == nil { // No call has followed it.
-		e.tellf("The sidecar says: %s", said)
 	}
 	awaitsPod := e.Claim.DeletionTimestamp == nil && e.Claim.Spec.VolumeName == "" && f.AwaitsPod()
 	if awaitsPod || e.Claim.DeletionTimestamp != nil || f.ClassErr != nil {

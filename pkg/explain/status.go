@@ -93,6 +93,9 @@ func (e *Explanation) adopt(w waits.Wait) {
 	if w.Level == waits.Failing {
 		e.Status = StatusFailing
 	}
+	if w.HeldBy != "" {
+		e.tellf(`Next: "csi-provisioner explain pv/%s"`, w.HeldBy)
+	}
 }
 
 // conclude sets the status and the cause, as far as an observation has not.

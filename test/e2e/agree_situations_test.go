@@ -94,10 +94,10 @@ func (in *installed) checked(d *diagnosis) checkedWorkload {
 	return d.checks[in.Namespace+"/controller"]
 }
 
-func expect(t *testing.T, holds bool, got ...any) {
+func expect(t *testing.T, holds bool, want string, got ...any) {
 	t.Helper()
 	if !holds {
-		t.Errorf("got %+v", got)
+		t.Errorf("want %s, got %+v", want, got)
 	}
 }
 
@@ -112,7 +112,7 @@ var situations = []struct {
 		in.lead(in.Driver.Name(), ourHolder, 55*time.Second)
 		return func(t *testing.T, d *diagnosis) {
 			status := d.driver(in.Driver.Name()).Sidecar
-			expect(t, status.State == "down" && strings.Contains(in.checked(d).Works.Reason, status.Cause), status, in.checked(d).Works)
+			expect(t, status.State == "down" && strings.Contains(in.checked(d).Works.Reason, status.Cause), "a sidecar that is down, for the same cause in both commands", status, in.checked(d).Works)
 		}
 	}},
 	{name: "one driver lacks its rights, and another is dead", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -123,9 +123,9 @@ var situations = []struct {
 		dead.report(unready, crashes)
 		dead.lead(dead.Driver.Name(), ourHolder, time.Hour)
 		return func(t *testing.T, d *diagnosis) {
-			expect(t, strings.Contains(d.driver(denied.Driver.Name()).Next, "check -n "+denied.Namespace), d.driver(denied.Driver.Name()))
-			expect(t, denied.checked(d).Driver == denied.Driver.Name() && denied.checked(d).code == 1, denied.checked(d))
-			expect(t, dead.checked(d).Driver == dead.Driver.Name() && dead.checked(d).says(preflight.Failed, "the driver is down"), dead.checked(d))
+			expect(t, strings.Contains(d.driver(denied.Driver.Name()).Next, "check -n "+denied.Namespace), "check as the next command", d.driver(denied.Driver.Name()))
+			expect(t, denied.checked(d).Driver == denied.Driver.Name() && denied.checked(d).code == 1, "check to find the driver, and to fail", denied.checked(d))
+			expect(t, dead.checked(d).Driver == dead.Driver.Name() && dead.checked(d).says(preflight.Failed, "the driver is down"), "check to find the driver, and that it is down", dead.checked(d))
 		}
 	}},
 	{name: "the sidecar has workers for claims, but none for deletions", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -136,7 +136,7 @@ var situations = []struct {
 		})
 		m.lead(driver, pod.Name+"_0123456789abcdef", 0)
 		return func(t *testing.T, d *diagnosis) {
-			expect(t, strings.Contains(d.driver(driver).Sidecar.Cause, "--worker-threads=0"), d.driver(driver))
+			expect(t, strings.Contains(d.driver(driver).Sidecar.Cause, "--worker-threads=0"), "the flag as the cause", d.driver(driver))
 		}
 	}},
 	{name: "a log shipper is unready", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -152,7 +152,7 @@ var situations = []struct {
 		m.lead(driver, pod.Name+"_0123456789abcdef", 0)
 		return func(t *testing.T, d *diagnosis) {
 			check := d.checks[m.Namespace+"/logged"]
-			expect(t, d.driver(driver).Sidecar.State == "active" && !strings.Contains(fmt.Sprint(check), "shipper"), d.driver(driver), check)
+			expect(t, d.driver(driver).Sidecar.State == "active" && !strings.Contains(fmt.Sprint(check), "shipper"), "an active sidecar, and no word of the shipper", d.driver(driver), check)
 		}
 	}},
 	{name: "the claim of a released volume is bound to another", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -165,7 +165,7 @@ var situations = []struct {
 		says := events.Event(m.t, pv.Name, "VolumeDelete")
 		return func(t *testing.T, d *diagnosis) {
 			deletions := d.driver(m.Driver.Name()).Deletions
-			expect(t, d.object(pv.Name).StatusCause == says && len(deletions.Causes) == 1 && deletions.Causes[0].Cause == says, says, d.object(pv.Name), deletions)
+			expect(t, d.object(pv.Name).StatusCause == says && len(deletions.Causes) == 1 && deletions.Causes[0].Cause == says, "the words of the sidecar in both commands", says, d.object(pv.Name), deletions)
 		}
 	}},
 	{name: "a policy engine warns, while a call is running or has failed", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -184,10 +184,10 @@ var situations = []struct {
 		}
 		return func(t *testing.T, d *diagnosis) {
 			notes := strings.Join(d.object(healthy.Name).Notes, " ")
-			expect(t, d.object(healthy.Name).Status == "inProgress" && strings.Contains(notes, "PolicyViolation"), d.object(healthy.Name))
-			expect(t, !strings.Contains(notes, "forget"), notes)
-			expect(t, strings.Contains(d.object(refused.Name).StatusCause, "wrong parameters"), d.object(refused.Name))
-			expect(t, !strings.Contains(d.table, "PolicyViolation"), "the policy's warning in status")
+			expect(t, d.object(healthy.Name).Status == "inProgress" && strings.Contains(notes, "PolicyViolation"), "a claim in progress, with the warning as a note", d.object(healthy.Name))
+			expect(t, !strings.Contains(notes, "forget"), "no advice to forget the operation", notes)
+			expect(t, strings.Contains(d.object(refused.Name).StatusCause, "wrong parameters"), "the error of the driver as the cause", d.object(refused.Name))
+			expect(t, !strings.Contains(d.table, "PolicyViolation"), "no warning of the policy in status", d.table)
 		}
 	}},
 	{name: "the volume is created, and a policy rejects its PersistentVolume", needs: cluster.AdmissionPolicies, arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -197,8 +197,8 @@ var situations = []struct {
 		says := m.Event(m.t, "unsaved", "ProvisioningFailed")
 		return func(t *testing.T, d *diagnosis) {
 			operations := d.driver(m.Driver.Name()).Operations.Causes
-			i := slices.IndexFunc(operations, func(c struct{ Reason, Cause, Oldest string }) bool { return c.Oldest == m.Namespace+"/unsaved" })
-			expect(t, strings.HasPrefix(says, "The volume is created") && i >= 0 && operations[i].Cause == says, says, operations)
+			i := slices.IndexFunc(operations, func(c diagnosedCause) bool { return c.Oldest == m.Namespace+"/unsaved" })
+			expect(t, strings.HasPrefix(says, "The volume is created") && i >= 0 && operations[i].Cause == says, "the words of the sidecar for the operation", says, operations)
 		}
 	}},
 	{name: "provisioners that are not CSI, a driver that only mounts, and a misspelt one", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -221,9 +221,9 @@ var situations = []struct {
 		m.pendingClaim(fixture.Claim("misspelt").Class(m.addClass(fixture.Class("typo"), "blokc.csi.example.com", nil)))
 		return func(t *testing.T, d *diagnosis) {
 			for _, name := range append(provisioners, "mounts.csi.example.com") {
-				expect(t, d.driver(name).Name == "", d.driver(name))
+				expect(t, d.driver(name).Name == "", "no entry for "+name, d.driver(name))
 			}
-			expect(t, d.driver("blokc.csi.example.com").WaitingClaims.Stuck == 1, d.driver("blokc.csi.example.com"))
+			expect(t, d.driver("blokc.csi.example.com").WaitingClaims.Stuck == 1, "a stuck claim under the misspelt name", d.driver("blokc.csi.example.com"))
 		}
 	}},
 	{name: "the holder of the lease is no pod", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -240,11 +240,11 @@ var situations = []struct {
 			pair.lead(driver, holder(driver), 0)
 		}
 		return func(t *testing.T, d *diagnosis) {
-			expect(t, !slices.ContainsFunc(d.status.Drivers, func(d diagnosedDriver) bool { return d.Name == "" }), "an entry without a driver")
-			expect(t, len(d.driver(alone.Driver.Name()).Sidecar.Workloads) == 1, d.driver(alone.Driver.Name()))
-			expect(t, !strings.Contains(fmt.Sprint(d.object("anonymous")), "pod 1796"), d.object("anonymous"))
-			expect(t, pair.checked(d).says(preflight.Unknown, "--driver=first.csi.example.com or --driver="+second), pair.checked(d))
-			expect(t, strings.Contains(d.table, "--driver="+second), "no --driver in status")
+			expect(t, !slices.ContainsFunc(d.status.Drivers, func(d diagnosedDriver) bool { return d.Name == "" }), "no entry without a driver", d.table)
+			expect(t, len(d.driver(alone.Driver.Name()).Sidecar.Workloads) == 1, "the one workload", d.driver(alone.Driver.Name()))
+			expect(t, !strings.Contains(fmt.Sprint(d.object("anonymous")), "pod 1796"), "no pod with the holder's name", d.object("anonymous"))
+			expect(t, pair.checked(d).says(preflight.Unknown, "--driver=first.csi.example.com or --driver="+second), "both drivers to choose from", pair.checked(d))
+			expect(t, strings.Contains(d.table, "--driver="+second), "--driver in status", d.table)
 		}
 	}},
 	{name: "claims wait for a pod, a populator and the scheduler", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -260,7 +260,7 @@ var situations = []struct {
 		return func(t *testing.T, d *diagnosis) {
 			for _, name := range []string{"unused", "populated", "unscheduled"} {
 				// In JSON such a claim has always been blocked.
-				expect(t, strings.Contains(d.object(name).Summary, name+" is waiting: ") && d.object(name).Status == "blocked", d.object(name))
+				expect(t, strings.Contains(d.object(name).Summary, name+" is waiting: ") && d.object(name).Status == "blocked", "a claim that is waiting in the text, and blocked in JSON", d.object(name))
 			}
 		}
 	}},
@@ -270,8 +270,38 @@ var situations = []struct {
 		m.addClass(fixture.Class("careful"), in.Driver.Name(), map[string]string{wellknown.AnnDeleteDelay: "72h"})
 		return func(t *testing.T, d *diagnosis) {
 			const warning = "the delete delay of StorageClass careful has no effect"
-			expect(t, strings.Contains(fmt.Sprint(d.driver(in.Driver.Name()).Warnings), warning), d.driver(in.Driver.Name()))
-			expect(t, in.checked(d).says(preflight.Warning, warning) && strings.Contains(in.checked(d).CrashSafe.Reason, "external-provisioner"), in.checked(d))
+			expect(t, strings.Contains(fmt.Sprint(d.driver(in.Driver.Name()).Warnings), warning), "a warning of status about the delay", d.driver(in.Driver.Name()))
+			expect(t, in.checked(d).says(preflight.Warning, warning) && strings.Contains(in.checked(d).CrashSafe.Reason, "external-provisioner"), "the same warning of check", in.checked(d))
+		}
+	}},
+	{name: "external-provisioner still leads the driver in another namespace", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
+		const driver = "twice.csi.example.com"
+		ours := m.another(driver, ourImage, sidecar.AccountName)
+		old := &installed{&onCall{environment: &environment{t: m.t, World: sidecar.NewWorld(m.t, m.Cluster, memdriver.Config{})}}}
+		old.addWorkload("controller", originalImage, func(*corev1.PodSpec) {})
+		old.lead(driver, "1796005571155-9201-twice-csi-example-com", 0)
+		ours.lead(driver, ourHolder, 0)
+		return func(t *testing.T, d *diagnosis) {
+			status := d.driver(driver).Sidecar
+			expect(t, status.Reason == "TwoLeaders" && status.CrashSafe == "no", "a fault, although our lease is the newer one", status)
+			for _, in := range []*installed{ours, old} {
+				expect(t, strings.Contains(status.Cause, "Deployment "+in.Namespace+"/controller"), "both workloads in the cause", status)
+				expect(t, in.checked(d).says(preflight.Failed, status.Cause), "the same fault in check", in.checked(d))
+			}
+		}
+	}},
+	{name: "an old claim gets its first pod", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
+		claim := m.Claim(m.t, fixture.Claim("old").Class(m.Class(m.t, fixture.Class("later").WaitForFirstConsumer())))
+		sidecar.Eventually(m.t, "the claim is clearly older than its pod", func(context.Context) (bool, error) {
+			return time.Since(claim.CreationTimestamp.Time) > 3*time.Second, nil
+		})
+		pod := cluster.Create(m.t, m.Client.CoreV1().Pods(m.Namespace).Create, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "first"}, Spec: corev1.PodSpec{
+			SchedulerName: "batch", Containers: []corev1.Container{{Name: "a", Image: "none"}},
+			Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource(claim.Name)}},
+		}})
+		return func(t *testing.T, d *diagnosis) {
+			cause, podAge := d.driver(m.Driver.Name()).causeOf(m.Namespace+"/old"), d.status.Time.Sub(pod.CreationTimestamp.Time)
+			expect(t, cause.Reason == "PodNotScheduled" && cause.OldestSeconds == int(podAge/time.Second), "a wait as old as the pod", cause, podAge)
 		}
 	}},
 	{name: "a template and a delay do not suit the driver and the class", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -284,8 +314,8 @@ var situations = []struct {
 		m.lead(driver, pod.Name+"_0123456789abcdef", 0)
 		return func(t *testing.T, d *diagnosis) {
 			check := d.checks[m.Namespace+"/unsuited"]
-			expect(t, check.says(preflight.Warning, "only the first 24 characters"), check)
-			expect(t, check.says(preflight.Warning, "by-claim has a delete delay") && !check.says(preflight.Warning, "by-volume"), check)
+			expect(t, check.says(preflight.Warning, "only the first 24 characters"), "a warning about the template", check)
+			expect(t, check.says(preflight.Warning, "by-claim has a delete delay") && !check.says(preflight.Warning, "by-volume"), "a warning only for the class with a directory for each claim", check)
 		}
 	}},
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -18,11 +19,8 @@ import (
 
 // diagnosis is what all commands say about one cluster, and the events in it.
 type diagnosis struct {
-	table  string // of status
-	status struct {
-		Summary string
-		Drivers []diagnosedDriver
-	}
+	table      string // of status
+	status     diagnosedStatus
 	explain    struct{ Items []explainedObject }
 	operations struct {
 		Operations []struct{ Driver, Claim, State, LastAnswer string }
@@ -32,18 +30,48 @@ type diagnosis struct {
 	events []corev1.Event
 }
 
+type diagnosedStatus struct {
+	Time    time.Time
+	Summary string
+	Drivers []diagnosedDriver
+}
+
+// driver returns the entry with that name, the zero value for none.
+func (s diagnosedStatus) driver(name string) diagnosedDriver {
+	if i := slices.IndexFunc(s.Drivers, func(driver diagnosedDriver) bool { return driver.Name == name }); i >= 0 {
+		return s.Drivers[i]
+	}
+	return diagnosedDriver{}
+}
+
 type diagnosedDriver struct {
 	Name    string
 	Sidecar struct {
-		State, Cause, Program, Leader string
-		Workloads                     []struct{ Namespace, Name string }
+		State, Reason, Cause, Program, Leader, CrashSafe string
+		Workloads                                        []struct{ Namespace, Name, State string }
 	}
 	WaitingClaims, TerminatingClaims, Deletions, Operations struct {
 		Count, Stuck int
-		Causes       []struct{ Reason, Cause, Oldest string }
+		Causes       []diagnosedCause
 	}
 	Warnings []string
 	Next     string
+}
+
+type diagnosedCause struct {
+	Reason, Cause, Oldest string
+	Stuck                 bool
+	OldestSeconds         int
+}
+
+// causeOf returns the cause whose oldest claim or PersistentVolume has that name, the zero value for none.
+func (d diagnosedDriver) causeOf(object string) diagnosedCause {
+	for _, cause := range slices.Concat(d.WaitingClaims.Causes, d.Deletions.Causes) {
+		if cause.Oldest == object {
+			return cause
+		}
+	}
+	return diagnosedCause{}
 }
 
 type explainedObject struct {
@@ -98,13 +126,7 @@ func diagnose(t *testing.T, c *cluster.Cluster) *diagnosis {
 	return d
 }
 
-// driver returns the entry of status with that name, the zero value for none.
-func (d *diagnosis) driver(name string) diagnosedDriver {
-	if i := slices.IndexFunc(d.status.Drivers, func(driver diagnosedDriver) bool { return driver.Name == name }); i >= 0 {
-		return d.status.Drivers[i]
-	}
-	return diagnosedDriver{}
-}
+func (d *diagnosis) driver(name string) diagnosedDriver { return d.status.driver(name) }
 
 // object returns the item of explain with that name, the zero value for none.
 func (d *diagnosis) object(name string) explainedObject {
@@ -123,7 +145,7 @@ func (d *diagnosis) contradictions() (all []string) {
 	}
 	for _, driver := range d.status.Drivers {
 		for _, w := range driver.Sidecar.Workloads {
-			check, down := d.checks[w.Namespace+"/"+w.Name], driver.Sidecar.State == "down"
+			check, down := d.checks[w.Namespace+"/"+w.Name], driver.Sidecar.State == "down" || w.State == "down"
 			unless(check.Driver == driver.Name, "%v: status finds driver %q, check %q", w, driver.Name, check.Driver)
 			unless(down == (check.Works.Verdict == preflight.No) && down == (check.code == 1),
 				"%v: status says %s, check %s with exit code %d", w, driver.Sidecar.State, check.Works, check.code)

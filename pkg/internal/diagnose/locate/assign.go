@@ -23,12 +23,15 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 			classed.Insert(name)
 		}
 	}
-	drivers := classed.Union(inv.Registered).Insert(others...).Delete(NoDriver)
+	// Which drivers are known must not depend on others, or the commands would not agree.
+	known := classed.Union(inv.Registered).Delete(NoDriver)
+	drivers := known.Clone().Insert(others...).Delete(NoDriver)
 	for _, d := range inv.Sidecars {
 		d.Candidates, d.Lease = nil, nil
 		if d.Driver, d.Evidence = inv.evidentDriver(d, drivers); d.Driver != "" {
 			d.Lease = nil
 			drivers.Insert(d.Driver)
+			known.Insert(d.Driver)
 		}
 	}
 	// Only sidecars with the same namespace for their Leases exclude each other. Another may lead the driver elsewhere.
@@ -44,6 +47,13 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 	inv.eliminate(inv.Sidecars, classed, "all other drivers have their sidecar", func(driver string) bool {
 		return inv.Registered.Has(driver) || len(inv.Registered) == 0
 	})
+	if len(known) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil {
+		for _, d := range inv.SidecarsOf("") {
+			if len(d.Candidates) == 1 && known.Has(d.Candidates[0]) { // Several want it, and no other is known to serve it.
+				d.Driver, d.Evidence, d.Candidates = d.Candidates[0], "the cluster has no other", nil
+			}
+		}
+	}
 	return drivers
 }
 

@@ -143,8 +143,10 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 	case len(strangers) == 0:
 		return down(ReasonNotInstalled, "no driver %s is installed: check the provisioner of the StorageClass; installed are %s", driver, names)
 	case installed.Has(driver):
-		h.Cause += fmt.Sprintf("; it may be that of %s", strangers[0])
-		if theirs := strangers[0].Health(l, "", now); theirs.State == Down {
+		isDown := func(d *Deployed) bool { return d.Health(l, "", now).State == Down }
+		suspect := strangers[max(0, slices.IndexFunc(strangers, isDown))]
+		h.Cause += fmt.Sprintf("; it may be that of %s", suspect)
+		if theirs := suspect.Health(l, "", now); theirs.State == Down {
 			h.Cause, h.Kubectl, h.Check = h.Cause+", where "+theirs.Cause, theirs.Kubectl, theirs.Check
 		}
 	default:

@@ -2,6 +2,7 @@ package locate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -32,6 +33,8 @@ func Named(resource, name string) Query {
 type ListError struct {
 	Resource string
 	Err      error
+	// readIn is a namespace whose objects were read all the same, "" for none.
+	readIn string
 }
 
 func (e *ListError) Error() string { return fmt.Sprintf("list %s: %v", e.Resource, e.Err) }
@@ -50,7 +53,7 @@ func Each[T any, L page](ctx context.Context, q Query, list func(context.Context
 	}
 	for object, err := range cluster.Items[T](ctx, selected) {
 		if err != nil {
-			return &ListError{q.Resource, err}
+			return &ListError{Resource: q.Resource, Err: err}
 		}
 		f(object)
 	}
@@ -70,8 +73,18 @@ type lister[L page] interface {
 // EachIn is Each for all namespaces. If that is refused, it returns the error, and f gets the objects of q.Fallback.
 func EachIn[T any, L page, C lister[L]](ctx context.Context, q Query, client func(namespace string) C, f func(*T)) error {
 	err := Each(ctx, q, client(metav1.NamespaceAll).List, f)
-	if apierrors.IsForbidden(err) && q.Fallback != "" {
-		_ = Each(ctx, q, client(q.Fallback).List, f) // err says that objects are missing
+	if failed, ok := errors.AsType[*ListError](err); ok && apierrors.IsForbidden(err) && q.Fallback != "" {
+		if Each(ctx, q, client(q.Fallback).List, f) == nil {
+			failed.readIn = q.Fallback
+		}
+	}
+	return err
+}
+
+// ErrIn returns an error of EachIn as far as it concerns one namespace; "" stands for all.
+func ErrIn(namespace string, err error) error {
+	if failed, ok := errors.AsType[*ListError](err); ok && namespace != "" && failed.readIn == namespace {
+		return nil
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -23,15 +24,24 @@ may not read. Exit code: 0 if nothing is stuck, 1 if something is or if that is 
 // command has the flags of the command status.
 type command struct {
 	query.Base
-	only string // the driver; "" for all
+	only      string // the driver; "" for all
+	namespace string // of the claims; "" for all
 }
 
 // NewCommand returns the command status of csi-provisioner.
 func NewCommand(o *options.Options) query.Command {
 	c := &command{Base: query.NewBase(o, time.Minute, "status", "Show what is stuck in the cluster, and why", statusHelp)}
 	c.Own.StringVar(&c.only, "driver", "", "Show only the driver with this `name`.")
+	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
+		"Show only the claims of this `namespace`, with their volumes and drivers. Rights in that namespace are enough.")
 	c.AddShared()
 	return c
+}
+
+// ValidateArgs implements query.Command.
+func (o *command) ValidateArgs(f *options.Findings) {
+	f.Namespace("namespace", o.namespace)
+	o.Base.ValidateArgs(f)
 }
 
 // Answer implements query.Command.
@@ -48,11 +58,11 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 			return nil, err
 		}
 	}
-	s, err := read(ctx, clients.Caches, caller, fallback)
+	s, err := read(ctx, clients.Caches, caller, cmp.Or(o.namespace, fallback))
 	if err != nil {
 		return nil, err
 	}
-	r := judge(s, view{only: o.only, program: o.Program, sameCluster: sameCluster, now: time.Now()})
+	r := judge(s, view{only: o.only, namespace: o.namespace, program: o.Program, sameCluster: sameCluster, now: time.Now()})
 	r.ClientVersion = o.Version
 	if r.Verdict != verdictOK {
 		return r, errors.New(r.Summary)

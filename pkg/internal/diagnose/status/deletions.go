@@ -45,6 +45,9 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 		if verdict.InOwnDelay() && guard.IsPolled(server, facts.Claim != nil) {
 			polled++
 		}
+		if d.deleting[pv.Name] = w; !d.shows(v.Claim.Namespace) {
+			continue
+		}
 		words := []string{pv.Name, v.Handle, v.Claim.Namespace, v.Claim.Name}
 		all = append(all, waiter{Wait: w, name: "pv/" + pv.Name, next: "explain pv/" + pv.Name, words: words})
 	}

@@ -24,10 +24,13 @@ type driver struct {
 	view
 	name    string
 	volumes []*corev1.PersistentVolume
-	// waitingClaims and waitingPVs are those that wait, recorded the operations.
+	// shownVolumes counts those of the view. waitingClaims are those of the view, waitingPVs those of all
+	// namespaces: a claim may wait for the volume of another.
+	shownVolumes  int
 	waitingClaims []*corev1.PersistentVolumeClaim
 	waitingPVs    []*corev1.PersistentVolume
 	recorded      []operations.Record
+	deleting      map[string]waits.Wait // by PersistentVolume; see deletionOf
 	// provisioned has the PersistentVolumes by the UID of their claim, clones the waiting claims by source.Key.
 	provisioned map[types.UID]*corev1.PersistentVolume
 	clones      map[string][]*corev1.PersistentVolumeClaim
@@ -42,6 +45,7 @@ func (all drivers) of(name string, s *snapshot, v view) *driver {
 		all[name] = &driver{
 			snapshot: s, view: v, name: name, provisioned: map[types.UID]*corev1.PersistentVolume{},
 			clones: map[string][]*corev1.PersistentVolumeClaim{}, healths: map[string]locate.Health{},
+			deleting: map[string]waits.Wait{},
 		}
 	}
 	return all[name]
@@ -58,8 +62,12 @@ func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
 		}
 		d := all.of(name, s, v)
 		d.volumes = append(d.volumes, pv)
+		namespace := ""
 		if ref := pv.Spec.ClaimRef; ref != nil {
-			d.provisioned[ref.UID] = pv
+			d.provisioned[ref.UID], namespace = pv, ref.Namespace
+		}
+		if v.shows(namespace) {
+			d.shownVolumes++
 		}
 		if waits.VolumeWaits(pv) {
 			d.waitingPVs = append(d.waitingPVs, pv)
@@ -71,11 +79,15 @@ func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
 		}
 		name, isCSI := s.driverOf(claim)
 		if !isCSI {
-			notCSI++
+			if v.shows(claim.Namespace) {
+				notCSI++
+			}
 			continue
 		}
 		d, key := all.of(name, s, v), source.Key(claim)
-		d.waitingClaims, d.clones[key] = append(d.waitingClaims, claim), append(d.clones[key], claim)
+		if d.clones[key] = append(d.clones[key], claim); v.shows(claim.Namespace) {
+			d.waitingClaims = append(d.waitingClaims, claim)
+		}
 	}
 	for _, record := range s.records {
 		d := all.of(cmp.Or(locate.Described(record).Driver, locate.NoDriver), s, v)
@@ -97,7 +109,11 @@ func (s *snapshot) driverOf(claim *corev1.PersistentVolumeClaim) (name string, i
 // isRelevant leaves out a driver that has no sidecar and for which nothing waits, such as one that only mounts.
 func (d *driver) isRelevant() bool {
 	switch {
-	case len(d.waitingClaims)+len(d.waitingPVs)+len(d.recorded) > 0:
+	case len(d.waitingClaims) > 0, slices.ContainsFunc(d.recorded, d.showsRecord):
+		return true
+	case d.namespace != "":
+		return d.shownVolumes > 0
+	case len(d.waitingPVs) > 0:
 		return true
 	case d.name == locate.NoDriver:
 		return false
@@ -108,13 +124,23 @@ func (d *driver) isRelevant() bool {
 	return hasSidecar || (mayLackSidecar && len(d.volumes) > 0)
 }
 
+func (d *driver) showsRecord(r operations.Record) bool {
+	return d.shows(locate.Described(r).Claim.Namespace)
+}
+
 func (d *driver) leadership() locate.Leadership { return d.Leadership(d.name, d.recorded, d.now) }
 
 func (d *driver) report() driverReport {
-	r := driverReport{Volumes: len(d.volumes)}
+	r := driverReport{Volumes: d.shownVolumes, VolumesIncomplete: d.pvsErr != nil}
 	if d.name != locate.NoDriver {
 		r.Name, r.Sidecar = d.name, d.sidecarReport()
 	}
+	original := r.Sidecar != nil && r.Sidecar.Program == programOriginal
+	if original {
+		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
+	}
+	deletions, polled := d.deletions(original)
+	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
 	var pending, terminating []waiter
 	for _, claim := range d.waitingClaims {
 		if claim.DeletionTimestamp == nil {
@@ -123,15 +149,9 @@ func (d *driver) report() driverReport {
 			terminating = append(terminating, d.claimWaiter(claim))
 		}
 	}
-	r.WaitingClaims = group(pending, d.claimsErr != nil, d.now)
-	r.TerminatingClaims = group(terminating, d.claimsErr != nil, d.now)
-	original := r.Sidecar != nil && r.Sidecar.Program == programOriginal
-	if original {
-		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
-	}
+	incomplete := locate.ErrIn(d.namespace, d.claimsErr) != nil
+	r.WaitingClaims, r.TerminatingClaims = group(pending, incomplete, d.now), group(terminating, incomplete, d.now)
 	r.Warnings = append(r.Warnings, stalledRollouts(d.now, d.SidecarsOf(d.name)...)...)
-	deletions, polled := d.deletions(original)
-	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
 	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
 	r.Next = r.next(d.overallHealth(), d.view)
 	return r
@@ -161,28 +181,46 @@ func (d *driver) health(node string) locate.Health {
 
 // attempts returns what is known about the work on the object with that UID.
 func (d *driver) attempts(uid types.UID, node string) waits.Attempts {
-	return waits.Attempts{Sidecar: d.health(node), Failure: waits.LastFailure(d.warnings[uid]), EventsErr: d.eventsErr}
+	return waits.Attempts{Sidecar: d.health(node), Failure: waits.LastFailure(d.events[uid]), EventsErr: d.eventsErr}
 }
 
 func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 	key := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	f := waits.ClaimFacts{
 		Claim: claim, Driver: d.name, Sidecar: d.health(volume.SelectedNode(claim)),
-		Events: d.warnings[claim.UID], EventsErr: d.eventsErr, NodeSelected: cluster.NodeSelected(claim),
+		Events: d.events[claim.UID], EventsErr: locate.ErrIn(claim.Namespace, d.eventsErr), NodeSelected: cluster.NodeSelected(claim),
 		Class: d.Classes[volume.ClassName(claim)], ClassErr: d.ClassesErr, PV: d.provisioned[claim.UID], PVErr: d.pvsErr,
+		Deletion: d.deletionOf, MaxCreatesPerSource: d.maxCreatesPerSource(),
 		Users: waits.Users{
 			Pods:    slices.DeleteFunc(slices.Clone(d.pods[key]), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }),
-			PodsErr: d.PodsErr, Clones: d.clones[source.ClaimKey(claim.Namespace, claim.Name)], Records: d.recorded, RecordsErr: d.recordsErr,
+			PodsErr: locate.ErrIn(claim.Namespace, d.PodsErr),
+			Clones:  d.clones[source.ClaimKey(claim.Namespace, claim.Name)], Records: d.recorded, RecordsErr: d.recordsErr,
 		},
 	}
 	if claim.Spec.VolumeName != "" {
 		f.PV = d.pvs[claim.Spec.VolumeName]
 	}
 	w, _ := waits.OfClaim(f)
-	return waiter{
-		Wait: w, name: key.String(), words: []string{claim.Namespace, claim.Name},
-		next: fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name),
+	next := fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name)
+	if w.HeldBy != "" {
+		next = "explain pv/" + w.HeldBy
 	}
+	return waiter{Wait: w, name: key.String(), words: []string{claim.Namespace, claim.Name}, next: next}
+}
+
+// deletionOf returns the wait of a PersistentVolume, false if it has none. Call deletions first.
+func (d *driver) deletionOf(pv string) (waits.Wait, bool) {
+	w, found := d.deleting[pv]
+	return w, found
+}
+
+func (d *driver) maxCreatesPerSource() int {
+	for _, s := range d.Sidecars {
+		if s.Driver == d.name && s.Options != nil {
+			return s.Options.Work.MaxCreatesPerSource
+		}
+	}
+	return 0
 }
 
 // operations returns those that have not finished.
@@ -190,7 +228,8 @@ func (d *driver) operations() []waiter {
 	var all []waiter
 	for _, record := range d.recorded {
 		op := locate.Described(record)
-		if record.Err == nil && (record.Finished() || locate.HasVolume(d.pvs[op.VolumeName], op, nil)) {
+		finished := record.Err == nil && (record.Finished() || locate.HasVolume(d.pvs[op.VolumeName], op, nil))
+		if finished || !d.shows(op.Claim.Namespace) {
 			continue
 		}
 		key := types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}

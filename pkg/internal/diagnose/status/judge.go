@@ -19,21 +19,25 @@ import (
 
 // view is what the caller wants to see, and when.
 type view struct {
-	only string // the driver; "" for all
+	only      string // the driver; "" for all
+	namespace string // of the claims; "" for all
 	// program begins a command of ours, and sameCluster has the flags of all commands.
 	program, sameCluster string
 	now                  time.Time
 }
 
+// shows reports whether the caller wants to see the claims of a namespace.
+func (v view) shows(namespace string) bool { return v.namespace == "" || v.namespace == namespace }
+
 // judge returns the report about a snapshot.
 func judge(s *snapshot, v view) report {
 	r := report{
-		Version: query.ReportVersion, Time: v.now.UTC().Truncate(time.Second), ServerVersion: s.serverVersion,
+		Version: query.ReportVersion, Time: v.now.UTC().Truncate(time.Second), ServerVersion: s.serverVersion, Namespace: v.namespace,
 		Drivers: []driverReport{}, Unknown: unknowns(s.err()),
 	}
 	drivers, notCSI := sortByDriver(s, v)
 	names := s.Assign(sets.List(sets.KeySet(drivers))...).Insert(locate.NoDriver)
-	blind := s.blindness()
+	blind := s.blindness(v.namespace)
 	if v.only != "" {
 		if blind == "" && !names.Has(v.only) {
 			blind = "no object that can be read names driver " + v.only
@@ -47,8 +51,9 @@ func judge(s *snapshot, v view) report {
 		}
 	}
 	if v.only == "" {
-		r.ClaimsNotCSI, r.Drivers = notCSI, append(r.Drivers, strangerReports(s, r.Drivers, v)...)
+		r.ClaimsNotCSI = notCSI
 	}
+	r.Drivers = append(r.Drivers, strangerReports(s, r.Drivers, v)...)
 	slices.SortStableFunc(r.Drivers, func(a, b driverReport) int { return stuckFirst(a.isStuck(), b.isStuck()) })
 	r.conclude(blind)
 	return r
@@ -56,11 +61,13 @@ func judge(s *snapshot, v view) report {
 
 // blindness returns why it cannot be said that nothing is stuck, "" if it can. A user who lacks other rights than those
 // on claims and PersistentVolumes lacks them always, and gets the answer for what they see. A list that has failed may
-// hide the very trouble that they look for.
-func (s *snapshot) blindness() string {
+// hide the very trouble that they look for. Whoever asks for a namespace needs only its claims.
+func (s *snapshot) blindness(namespace string) string {
 	switch {
-	case s.claimsErr != nil || s.pvsErr != nil:
-		return "not all claims and PersistentVolumes can be read"
+	case namespace == "" && (s.claimsErr != nil || s.pvsErr != nil):
+		return "not all claims and PersistentVolumes can be read; -n asks for one namespace"
+	case locate.ErrIn(namespace, s.claimsErr) != nil:
+		return "the claims of namespace " + namespace + " cannot be read"
 	case slices.ContainsFunc(leaves(s.err()), func(err error) bool { return !apierr.Refused(err) }):
 		return "a request to the API server has failed"
 	}
@@ -80,6 +87,9 @@ func (d *driverReport) isStuck() bool {
 
 // next returns the command that tells most about the trouble of a driver whose sidecar has that health, "" for none.
 func (d *driverReport) next(h locate.Health, v view) string {
+	if s := d.Sidecar; h.State != locate.Down && s.isBroken() {
+		h = s.Workloads[slices.IndexFunc(s.Workloads, s.isFault)].health
+	}
 	switch {
 	case h.Kubectl != "" && d.isStuck():
 		return "kubectl " + h.Kubectl + v.sameCluster
@@ -121,15 +131,19 @@ func (r *report) conclude(blind string) {
 			stuck = append(stuck, query.Count(l.Stuck, l.one, l.many))
 		}
 	}
+	where := ""
+	if r.Namespace != "" {
+		where = " in namespace " + r.Namespace
+	}
 	switch {
 	case len(stuck) > 0:
-		r.Verdict, r.Summary = verdictStuck, "Stuck: "+strings.Join(stuck, ", ")+"."
+		r.Verdict, r.Summary = verdictStuck, "Stuck"+where+": "+strings.Join(stuck, ", ")+"."
 	case blind != "":
 		r.Verdict, r.Summary = verdictUnknown, "Whether something is stuck is unknown: "+blind+"."
 	case len(r.Unknown) > 0, slices.ContainsFunc(r.Drivers, driverReport.hasUnknown):
-		r.Verdict, r.Summary = verdictOK, "Nothing is stuck, as far as can be seen."
+		r.Verdict, r.Summary = verdictOK, "Nothing is stuck"+where+", as far as can be seen."
 	default:
-		r.Verdict, r.Summary = verdictOK, "Nothing is stuck."
+		r.Verdict, r.Summary = verdictOK, "Nothing is stuck"+where+"."
 	}
 }
 

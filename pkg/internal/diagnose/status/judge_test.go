@@ -48,7 +48,7 @@ func (s *snapshot) fails(claim, message string) {
 	s.claim(fixture.Claim(claim).UID(claim).Class("fast").For(name), time.Second)
 	event := &corev1.Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: message}
 	event.InvolvedObject.UID = fixture.Claim(claim).UID(claim).Obj().UID
-	s.addWarning(event)
+	s.addEvent(event)
 }
 
 // failedHandOver adds the claim with the warning of kube-controller-manager.
@@ -56,7 +56,7 @@ func (s *snapshot) failedHandOver(b *fixture.ClaimBuilder, message string) {
 	s.claim(b, time.Second)
 	event := &corev1.Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: message}
 	event.Source.Component, event.InvolvedObject.UID = "persistentvolume-controller", b.Obj().UID
-	s.addWarning(event)
+	s.addEvent(event)
 }
 
 func (s *snapshot) released(pvName, delay string, age time.Duration) {
@@ -85,11 +85,20 @@ func TestJudge(t *testing.T) {
 		verdict string
 		want    string // matches the table, with single blanks
 	}{
-		"an idle leader":              {func(*snapshot) {}, verdictOK, "active, leader pod .* Crash-safe likely"},
-		"the original":                {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = new("pod") }, verdictOK, "external-provisioner .* Crash-safe no"},
-		"a new claim":                 {func(s *snapshot) { s.claim(plain(), time.Minute) }, verdictOK, "1 waiting InProgress"},
-		"an old claim":                {func(s *snapshot) { s.claim(plain(), time.Hour) }, verdictStuck, "Next p explain -n default c --context=x"},
-		"no pod for a year":           {func(s *snapshot) { s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour) }, verdictOK, "1 waiting NoPod"},
+		"an idle leader":    {func(*snapshot) {}, verdictOK, "active, leader pod .* Crash-safe likely"},
+		"the original":      {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = new("pod") }, verdictOK, "external-provisioner .* Crash-safe no"},
+		"a new claim":       {func(s *snapshot) { s.claim(plain(), time.Minute) }, verdictOK, "1 waiting InProgress"},
+		"an old claim":      {func(s *snapshot) { s.claim(plain(), time.Hour) }, verdictStuck, "Next p explain -n default c --context=x"},
+		"no pod for a year": {func(s *snapshot) { s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour) }, verdictOK, "1 waiting NoPod"},
+		"the first pod after a year": {func(s *snapshot) {
+			s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour)
+			s.addPod(&corev1.Pod{
+				ObjectMeta: metav1.ObjectMeta{Namespace: "default", CreationTimestamp: metav1.NewTime(now.Add(-time.Second))},
+				Spec: corev1.PodSpec{Volumes: []corev1.Volume{{VolumeSource: corev1.VolumeSource{
+					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "c"},
+				}}}},
+			})
+		}, verdictOK, "1 waiting PodNotScheduled"},
 		"a populator":                 {func(s *snapshot) { s.claim(plain().From("example.com", "Image", "i"), time.Hour) }, verdictOK, "1 waiting Populator"},
 		"no class":                    {func(s *snapshot) { s.claim(fixture.Claim("c").Class("nosuch"), 0) }, verdictStuck, "Without a driver .* NoStorageClass"},
 		"no leader":                   {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = nil; s.claim(plain(), 0) }, verdictStuck, "1 stuck NoLeader"},

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,15 +35,18 @@ type snapshot struct {
 	pods       map[types.NamespacedName][]*corev1.Pod
 	records    []operations.Record
 	recordsErr error
-	warnings   map[types.UID][]*corev1.Event // about provisioning and deletion
+	events     map[types.UID][]*corev1.Event // about provisioning and deletion
 	eventsErr  error
+
+	// These say whether any claim or PersistentVolume is such a one; see possibleDeferrals.
+	hasUnbound, hasCopyWithoutNode, hasDeletion bool
 }
 
 func newSnapshot() *snapshot {
 	return &snapshot{
 		claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, pvs: map[string]*corev1.PersistentVolume{},
 		attachments: map[string][]*storagev1.VolumeAttachment{}, pods: map[types.NamespacedName][]*corev1.Pod{},
-		warnings: map[types.UID][]*corev1.Event{},
+		events: map[types.UID][]*corev1.Event{},
 	}
 }
 
@@ -72,13 +76,28 @@ func read(ctx context.Context, client kubernetes.Interface, caller *options.Opti
 		list := client.StorageV1().VolumeAttachments().List
 		s.attachmentsErr = locate.Each(ctx, locate.Query{Resource: "volumeattachments"}, list, s.addAttachment)
 	})
-	reading.Go(func() {
-		q := locate.Query{Resource: "events", Fields: "type=" + corev1.EventTypeWarning, Fallback: fallback}
-		s.eventsErr = locate.EachIn(ctx, q, core.Events, s.addWarning)
-	})
+	readEvents := func(fields string) error {
+		return locate.EachIn(ctx, locate.Query{Resource: "events", Fields: fields, Fallback: fallback}, core.Events, s.addEvent)
+	}
+	reading.Go(func() { s.eventsErr = readEvents("type=" + corev1.EventTypeWarning) })
 	reading.Wait()
+	// Each list of events makes the API server read all of them, so these are listed only if a claim may have one.
+	for _, reason := range s.possibleDeferrals() {
+		s.eventsErr = cmp.Or(s.eventsErr, readEvents("reason="+reason))
+	}
 	s.records, s.recordsErr = operations.RecordsOf(s.Leases), s.LeasesErr
 	return s, context.Cause(ctx)
+}
+
+// possibleDeferrals returns the reasons of the events with which a sidecar may have put off one of the claims.
+func (s *snapshot) possibleDeferrals() (reasons []string) {
+	if s.hasUnbound && (s.hasDeletion || s.pvsErr != nil) {
+		reasons = append(reasons, waits.ReasonWaitForDeletion)
+	}
+	if s.hasCopyWithoutNode {
+		reasons = append(reasons, waits.ReasonWaitForSourceNode)
+	}
+	return reasons
 }
 
 // err joins the errors of all lists.
@@ -90,11 +109,15 @@ func (s *snapshot) addClaim(claim *corev1.PersistentVolumeClaim) {
 	if !waits.ClaimWaits(claim) {
 		claim.ManagedFields = nil // they tell only when a node was selected
 	}
+	if claim.Spec.VolumeName == "" {
+		s.hasUnbound, s.hasCopyWithoutNode = true, s.hasCopyWithoutNode || waits.MayAwaitSourceNode(claim)
+	}
 	s.claims[types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}] = claim
 }
 
 func (s *snapshot) addPV(pv *corev1.PersistentVolume) {
 	pv.ManagedFields = nil
+	s.hasDeletion = s.hasDeletion || waits.VolumeWaits(pv)
 	s.pvs[pv.Name] = pv
 }
 
@@ -114,9 +137,12 @@ func (s *snapshot) addPod(pod *corev1.Pod) {
 		}
 		if short == nil {
 			short = &corev1.Pod{
-				ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, DeletionTimestamp: pod.DeletionTimestamp},
-				Spec:       corev1.PodSpec{NodeName: pod.Spec.NodeName, SchedulerName: pod.Spec.SchedulerName, Volumes: pod.Spec.Volumes},
-				Status:     corev1.PodStatus{Phase: pod.Status.Phase, Conditions: pod.Status.Conditions},
+				ObjectMeta: metav1.ObjectMeta{
+					Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID,
+					CreationTimestamp: pod.CreationTimestamp, DeletionTimestamp: pod.DeletionTimestamp,
+				},
+				Spec:   corev1.PodSpec{NodeName: pod.Spec.NodeName, SchedulerName: pod.Spec.SchedulerName, Volumes: pod.Spec.Volumes},
+				Status: corev1.PodStatus{Phase: pod.Status.Phase, Conditions: pod.Status.Conditions},
 			}
 		}
 		claim := types.NamespacedName{Namespace: pod.Namespace, Name: name}
@@ -126,8 +152,8 @@ func (s *snapshot) addPod(pod *corev1.Pod) {
 	}
 }
 
-func (s *snapshot) addWarning(event *corev1.Event) {
+func (s *snapshot) addEvent(event *corev1.Event) {
 	if kept := *event; !waits.IsForeign(event) { // a copy, or its whole page stays in memory
-		s.warnings[kept.InvolvedObject.UID] = append(s.warnings[kept.InvolvedObject.UID], &kept)
+		s.events[kept.InvolvedObject.UID] = append(s.events[kept.InvolvedObject.UID], &kept)
 	}
 }

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"slices"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
@@ -24,6 +25,8 @@ type (
 		Verdict       string         `json:"verdict"`
 		Summary       string         `json:"summary"`
 		Drivers       []driverReport `json:"drivers"`
+		// Namespace is the only one whose claims the report has, "" for all.
+		Namespace string `json:"namespace,omitempty"`
 		// Warnings are about what harms all drivers although nothing is stuck.
 		Warnings []string `json:"warnings,omitempty"`
 		// ClaimsNotCSI is how many waiting claims are left out because their provisioner is no CSI driver.
@@ -40,6 +43,8 @@ type (
 		Deletions         waiting        `json:"deletions"`
 		TerminatingClaims waiting        `json:"terminatingClaims"`
 		Operations        waiting        `json:"operations"`
+		// VolumesIncomplete is set if not all PersistentVolumes can be read, so that Volumes may be too low.
+		VolumesIncomplete bool `json:"volumesIncomplete,omitempty"`
 		// Warnings are about what harms or misleads although nothing is stuck.
 		Warnings []string `json:"warnings,omitempty"`
 		Next     string   `json:"next,omitempty"`
@@ -69,6 +74,11 @@ type (
 		Images    []string `json:"images"`
 		// Problems are those of the first few pods that are not ready.
 		Problems []string `json:"problems,omitempty"`
+		// State and Cause are those of this workload alone. Another one may serve the driver in its place.
+		State locate.State `json:"state"`
+		Cause string       `json:"cause,omitempty"`
+
+		health locate.Health
 	}
 	// waiting are the objects of one kind that wait.
 	waiting struct {
@@ -107,10 +117,14 @@ func (d *driverReport) lists() []list {
 	}
 }
 
-// isBroken reports whether the sidecar is meant to run, and does not work.
+// isBroken reports whether a workload is meant to run and does not work, or two work against each other.
 func (s *sidecarReport) isBroken() bool {
-	if s == nil || s.State != locate.Down {
-		return false
-	}
-	return s.Reason == locate.ReasonTwoLeaders || len(s.Workloads) > 0 && s.Reason != locate.ReasonNoReplicas
+	return s != nil && (s.Reason == locate.ReasonTwoLeaders || slices.ContainsFunc(s.Workloads, s.isFault))
+}
+
+// isFault reports whether a workload is down although it should have pods. While another serves the driver, a DaemonSet
+// may well select no node.
+func (s *sidecarReport) isFault(w workloadReport) bool {
+	isIdle := w.health.Reason == locate.ReasonNoReplicas || w.Pods == 0 && s.State != locate.Down
+	return w.State == locate.Down && !isIdle
 }

@@ -35,7 +35,7 @@ const recent = 10 * time.Minute
 
 func (d *driver) sidecarReport() *sidecarReport {
 	sidecars, lease, l := d.SidecarsOf(d.name), d.LeaderLease(d.name), d.leadership()
-	r, written := newSidecarReport(d.overallHealth(), l, sidecars), d.lastRecord()
+	r, written := newSidecarReport(d.overallHealth(), l, d.now, sidecars...), d.lastRecord()
 	if lease != nil && l.Holder == ptr.Deref(lease.Spec.HolderIdentity, "") { // and not only the holder of a record
 		r.Leader = cmp.Or(l.Pod(), l.Holder)
 	}
@@ -59,8 +59,11 @@ func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverRe
 		l := stranger.Leadership(v.now)
 		h := stranger.Health(l, "", v.now)
 		isListed := slices.ContainsFunc(listed, func(d driverReport) bool { return slices.Contains(stranger.Candidates, d.Name) })
+		if isNarrowed := v.only != "" || v.namespace != ""; isNarrowed && !isListed {
+			continue
+		}
 		if stalled := stalledRollouts(v.now, stranger); h.State == locate.Down || !isListed || len(stalled) > 0 {
-			r := driverReport{Sidecar: newSidecarReport(h, l, []*locate.Deployed{stranger})}
+			r := driverReport{Sidecar: newSidecarReport(h, l, v.now, stranger)}
 			if stranger.Lease != nil {
 				r.Sidecar.Leader, r.Sidecar.Program = l.Pod(), programOurs
 			}
@@ -82,13 +85,13 @@ func stalledRollouts(now time.Time, sidecars ...*locate.Deployed) (warnings []st
 }
 
 // newSidecarReport has what the workloads tell.
-func newSidecarReport(h locate.Health, l locate.Leadership, sidecars []*locate.Deployed) *sidecarReport {
+func newSidecarReport(h locate.Health, l locate.Leadership, now time.Time, sidecars ...*locate.Deployed) *sidecarReport {
 	r := &sidecarReport{
 		State: h.State, Reason: h.Reason, Cause: h.Cause, Workloads: []workloadReport{}, Program: unknown, CrashSafe: unknown,
 	}
 	versions := sets.New[string]()
 	for _, d := range sidecars {
-		r.Workloads = append(r.Workloads, workloadReportOf(d))
+		r.Workloads = append(r.Workloads, workloadReportOf(d, d.Health(l, "", now)))
 		for _, image := range d.Images() {
 			versions.Insert(versionOf(image))
 		}
@@ -108,9 +111,10 @@ func versionOf(image string) string {
 	return cmp.Or(tag, digest[:min(len(digest), shortDigest)], "latest")
 }
 
-func workloadReportOf(d *locate.Deployed) workloadReport {
+func workloadReportOf(d *locate.Deployed, h locate.Health) workloadReport {
 	const maxProblems = 5
 	r, ready := workloadReport{Kind: string(d.Kind), Namespace: d.Pod.Namespace, Name: d.Name, Images: d.Images()}, 0
+	r.State, r.Cause, r.health = h.State, h.Cause, h
 	for _, pod := range d.Pods {
 		if workload.HasEnded(pod) {
 			continue // evicted pods stay for long
@@ -174,7 +178,7 @@ func (d *driver) lastRecord() (last time.Time) {
 
 // lastUnrecorded returns the newest event about an operation of the driver that was not recorded, nil for none.
 func (d *driver) lastUnrecorded() (last *corev1.Event) {
-	for _, event := range slices.Concat(slices.Collect(maps.Values(d.warnings))...) {
+	for _, event := range slices.Concat(slices.Collect(maps.Values(d.events))...) {
 		if event.Reason != "OperationNotRecorded" || (last != nil && !last.LastTimestamp.Before(&event.LastTimestamp)) {
 			continue
 		}

@@ -24,7 +24,7 @@ func (r report) WriteTable(p *query.Page, wide bool) {
 	for _, warning := range r.Warnings {
 		p.Textf("Warning: %s.", warning)
 	}
-	if len(r.Drivers) == 0 && len(r.Unknown) == 0 {
+	if len(r.Drivers) == 0 && len(r.Unknown) == 0 && r.Namespace == "" {
 		p.Textf("No CSI driver has a sidecar, or anything that waits.")
 	}
 	for _, d := range r.Drivers {
@@ -43,6 +43,8 @@ func (r report) WriteTable(p *query.Page, wide bool) {
 func (d driverReport) write(p *query.Page, wide bool) {
 	p.Blank()
 	switch {
+	case d.Name != "" && d.VolumesIncomplete:
+		p.Textf("Driver %s, number of PersistentVolumes unknown", d.Name)
 	case d.Name != "":
 		p.Textf("Driver %s, %s", d.Name, query.Count(d.Volumes, "PersistentVolume", "PersistentVolumes"))
 	case d.Sidecar != nil:
@@ -76,6 +78,9 @@ func (s *sidecarReport) write(p *query.Page, driver string, wide bool) {
 			ready = fmt.Sprintf("%d of %d", *workload.ReadyPods, workload.Pods)
 		}
 		row(p, "Workload", fmt.Sprintf("%s %s/%s, pods ready: %s", workload.Kind, workload.Namespace, workload.Name, ready))
+		if s.isFault(workload) && workload.Cause != s.Cause {
+			row(p, "", workload.Cause)
+		}
 		for _, problem := range workload.Problems {
 			if wide {
 				row(p, "", problem)

@@ -24,7 +24,7 @@ type ClaimFacts struct {
 	Claim   *corev1.PersistentVolumeClaim
 	Driver  string
 	Sidecar locate.Health
-	// Events are those of the claim. If its class is known, the warnings are enough.
+	// Events are those of the claim. If its class is known, the warnings and the deferrals are enough.
 	Events    []*corev1.Event
 	EventsErr error
 	Users
@@ -35,6 +35,10 @@ type ClaimFacts struct {
 	PVErr error
 	// NodeSelected is when the scheduler selected a node, zero if unknown.
 	NodeSelected time.Time
+	// Deletion returns the wait of a PersistentVolume, false if it is gone or is not to be deleted. With PVErr it may be nil.
+	Deletion func(pv string) (Wait, bool)
+	// MaxCreatesPerSource is that flag of the sidecar, 0 if it is not set or unknown.
+	MaxCreatesPerSource int
 }
 
 // OfClaim returns why a claim waits. sidecarsTurn reports that nothing else holds it up, so that the events of the
@@ -79,6 +83,9 @@ func (f ClaimFacts) AwaitsPod() bool {
 // withoutClass returns the wait of a claim whose class cannot be read. Until kube-controller-manager hands it over to a
 // provisioner, it may wait for its first pod, which may take any time.
 func (f ClaimFacts) withoutClass(a Attempts) Wait {
+	if w, deferred := f.deferral(a); deferred {
+		return w
+	}
 	_, troubled := a.trouble()
 	handedOver := volume.Provisioner(f.Claim) != "" || volume.SelectedNode(f.Claim) != ""
 	if troubled || handedOver || scheduling(f.Users).Level != Intended {
@@ -96,6 +103,9 @@ func (f ClaimFacts) need(a Attempts) (_ Wait, sidecarsTurn bool) {
 	need := settings.Need(provisioning.Candidate{Claim: f.Claim, Class: f.Class, ExistingPV: f.PV})
 	ref, err := source.Of(f.Claim, true)
 	populated := err == nil && ref.Kind == source.Populator
+	if w, deferred := f.deferral(a); deferred && need.Need == provisioning.NewVolume {
+		return w, false
+	}
 	switch trouble, troubled := a.trouble(); {
 	case f.Class == nil:
 		return wait(Blocked, "NoStorageClass", need.Cause), false

@@ -62,16 +62,6 @@ func (f ClaimFacts) LastFailure() *Failure {
 	return lastFailure(f.Events, f.AwaitsPod() || (provisioner != "" && !inTree))
 }
 
-// LastDeferral returns the last message in which the sidecar puts off the work on the claim, "" for none.
-func (f ClaimFacts) LastDeferral() (message string) {
-	for _, event := range f.Events { // They are listed in the order of their creation.
-		if event.Reason == "WaitForDeletion" || event.Reason == "WaitForSourceNode" {
-			message = event.Message
-		}
-	}
-	return message
-}
-
 const pvController = "persistentvolume-controller"
 
 // lastFailure leaves out the failures of kube-controller-manager once that has done its part. It warns with the reason

@@ -39,6 +39,8 @@ type Wait struct {
 	Cause  string
 	// Since is when the wait began.
 	Since time.Time
+	// HeldBy names the PersistentVolume whose stuck deletion is the root of the wait, "" for none.
+	HeldBy string
 }
 
 // ReasonUnknown is the Reason of a wait whose cause cannot be seen.
