@@ -83,7 +83,7 @@ linters:
           list-mode: strict
           files:
             - "**/pkg/{provisioning,secret,source,topology,volume}/*.go"
-            - "**/pkg/internal/{deletions,directory,guard}/*.go"
+            - "**/pkg/internal/{deletions,directory,guard,undo}/*.go"
             - "!$test"
           allow:
             - $gostd
@@ -103,6 +103,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/undo$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/secret$

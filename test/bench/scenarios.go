@@ -28,6 +28,8 @@ var scenarios = selection{
 	{name: "outage", size: 100, play: playOutage(codes.Internal)},
 	{name: "unavailable", size: 100, play: playOutage(codes.Unavailable)},
 	{name: "backlog", size: 200, play: playBacklog},
+	{name: "directory", size: 1000, play: playDirectory},
+	{name: "reuse", size: 50_000, play: playReuse},
 	{name: "attached", size: 10_000, play: playAttached},
 	{name: "slow-etcd", size: 300, play: playSlowEtcd, plane: smallPlane},
 	{name: "slow-start", size: 300, play: playSlowStart, plane: smallPlane},
@@ -108,12 +110,17 @@ func playBacklog(ctx context.Context, s *stage, size int) error {
 	if err := parallel(size, func(i int) error { return s.createReleased(ctx, i) }); err != nil {
 		return err
 	}
+	return s.workOffBacklog(ctx, size)
+}
+
+// workOffBacklog starts the program when so many PersistentVolumes are released, and measures until they are gone.
+func (s *stage) workOffBacklog(ctx context.Context, size int, args ...string) error {
 	if err := s.watcher.wait(ctx, func(v volumes) bool { return v.released == size }); err != nil {
 		return fmt.Errorf("wait until %d PersistentVolumes are released: %w", size, err)
 	}
 	go s.heartbeat(ctx)
 	started := time.Now()
-	if err := s.start(ctx); err != nil {
+	if err := s.start(ctx, args...); err != nil {
 		return err
 	}
 	if err := s.watcher.wait(ctx, func(v volumes) bool { return len(v.saved) == 0 }); err != nil {

@@ -222,9 +222,12 @@ func (s *stage) createReleased(ctx context.Context, i int) error {
 }
 
 func (s *stage) createPV(ctx context.Context, b *fixture.PVBuilder) error {
-	pv := b.Class(className).Driver(driverName).ProvisionedBy(driverName).Finalizer(wellknown.FinalizerPV).Obj()
-	_, err := s.cluster.Client().CoreV1().PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{})
+	_, err := s.cluster.Client().CoreV1().PersistentVolumes().Create(ctx, ownPV(b), metav1.CreateOptions{})
 	return err
+}
+
+func ownPV(b *fixture.PVBuilder) *corev1.PersistentVolume {
+	return b.Class(className).Driver(driverName).ProvisionedBy(driverName).Finalizer(wellknown.FinalizerPV).Obj()
 }
 
 // attach creates a VolumeAttachment for a volume of growOwn.

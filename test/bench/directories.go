@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+// playDirectory starts the program with deletions due that all have one directory, as the NFS driver describes it.
+func playDirectory(ctx context.Context, s *stage, size int) error {
+	if err := parallel(size, func(i int) error {
+		gone := claim(claimName(i), className)
+		gone.Namespace, gone.UID = namespace, types.UID(gone.Name)
+		pv := ownPV(fixture.PV("pvc-" + gone.Name).BoundTo(gone).Handle("nas#export#common#" + gone.Name))
+		pv.Spec.CSI.VolumeAttributes = map[string]string{"server": "nas", "share": "/export", "subDir": "common"}
+		_, err := s.cluster.Client().CoreV1().PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{})
+		return err
+	}); err != nil {
+		return err
+	}
+	return s.workOffBacklog(ctx, size, highLimits...)
+}
+
+// playReuse compares the CPU time of a create in a class that reuses directories with that in a plain one, beside
+// many volumes. The classes take turns.
+func playReuse(ctx context.Context, s *stage, size int) error {
+	const reusing, turns, claims = "reusing", 2, 150
+	class := fixture.Class(reusing).Provisioner(driverName).
+		Parameters(map[string]string{"server": "nas", "share": "/export", "subDir": "${pvc.metadata.name}"})
+	if _, err := s.cluster.Client().StorageV1().StorageClasses().Create(ctx, class.Obj(), metav1.CreateOptions{}); err != nil {
+		return fmt.Errorf("create the class: %w", err)
+	}
+	if err := s.growOwn(ctx, size); err != nil {
+		return err
+	}
+	if err := s.warmUp(ctx, append([]string{"--extra-create-metadata"}, highLimits...)...); err != nil {
+		return err
+	}
+	spent := map[string]time.Duration{}
+	for turn := range turns {
+		for _, name := range []string{className, reusing} {
+			cpu, err := s.cpuToServe(ctx, &tenant{namespace: name + "-" + strconv.Itoa(turn), class: name, claims: claims})
+			if err != nil {
+				return err
+			}
+			spent[name] += cpu
+		}
+	}
+	s.note("CPU per plain create, ms", 1000*spent[className].Seconds()/(turns*claims))
+	s.note("CPU per reusing create, ms", 1000*spent[reusing].Seconds()/(turns*claims))
+	return nil
+}
+
+// cpuToServe returns the CPU time that the program takes for the claims, from idle to idle.
+func (s *stage) cpuToServe(ctx context.Context, t *tenant) (time.Duration, error) {
+	before, err := s.program.quiet(ctx, s.world)
+	if err != nil {
+		return 0, err
+	}
+	if err := s.submit(ctx, t); err != nil {
+		return 0, err
+	}
+	if _, err := s.waitsOf(ctx, t); err != nil {
+		return 0, err
+	}
+	after, err := s.program.quiet(ctx, s.world)
+	return after.cpu - before.cpu, err
+}
