@@ -23,7 +23,7 @@ rules:
   verbs: [get, list, watch, update]
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
-  verbs: [list, watch]
+  verbs: [get, list, watch]
 # list is only for `csi-provisioner explain` in the container.
 - apiGroups: [""]
   resources: [events]

@@ -79,6 +79,10 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 		e.addObserved("PodScheduled", "a pod that uses the claim can be scheduled", CheckUnknown, waits.Unreadable("list pods", f.PodsErr))
 	}
 	e.wait, sidecarsTurn = waits.OfClaim(f)
+	// The event has the next command. It is shown also if the sidecar seems down, which then is the cause.
+	if _, event := f.LastDeferral(f.LastFailure()); event != nil && e.wait.HeldBy == "" && e.wait.Cause != event.Message {
+		e.tellf("The sidecar says: %s", event.Message)
+	}
 	return sidecarsTurn
 }
 

@@ -59,6 +59,7 @@ func (s Settings) baseNeed() need {
 		"delete persistentvolumes":      {partial, "PersistentVolumes stay after their volumes are deleted"},
 		"get persistentvolumeclaims":    noUpdates,
 		"update persistentvolumeclaims": noUpdates,
+		"get storageclasses":            {minor, "a deletion can miss a delete delay that its class has just got"},
 		"list events":                   {minor, "explain does not show the last failure when it runs in the pod"},
 		"events":                        {minor, "events are lost"},
 	}}

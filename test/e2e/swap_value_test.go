@@ -37,6 +37,7 @@ func TestSwapByValue(t *testing.T) {
 			ws.Values["NAME"] = "csi-controller"
 			check := ws.Command(migrationPage, "kubectl csi_provisioner check deploy/")
 			confirm := ws.Command(migrationPage, "kubectl csi_provisioner check .* --serving")
+			installChart(t, ws, values)
 			upgrade := ws.Command(migrationPage, "helm upgrade")
 			setTag := func(tag string) {
 				ws.Write("my-driver/values.yaml", values+strings.Replace(ws.Command(migrationPage, "# my-driver/values.yaml[^`]*"), "v1.0.0", tag, 1))
@@ -61,7 +62,6 @@ func TestSwapByValue(t *testing.T) {
 				}
 			}
 
-			installChart(t, ws, values)
 			waitForRights(t, s.World, "csi-controller", rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
 			k.runUntil(chartImage)
 			works := map[bool]preflight.Verdict{true: preflight.No, false: preflight.Yes}[elects] // The chart has no rights on Leases.

@@ -75,6 +75,7 @@ func TestClaimHasOneTrace(t *testing.T) {
 		"delete > GET persistentvolumeclaims",
 		"delete > GET persistentvolumes",
 		"delete > GET secrets",
+		"delete > GET storageclasses",
 		"delete > PATCH persistentvolumes",
 		"delete > csi.v1.Controller/DeleteVolume",
 		"provision",

@@ -74,6 +74,7 @@ func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVol
 	start := time.Now()
 	call, objects, err := c.gather(ctx, pv, cached)
 	if err != nil {
+		c.deletions.Missed(pv.UID)
 		return c.handleVolumeError(ctx, pv, err)
 	}
 
@@ -84,10 +85,10 @@ func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVol
 		return loop.Done()
 	case live.Waits():
 		return c.wait(ctx, pv, live)
+	case live.Action == guard.Keep && (cached.Action == guard.Keep || !live.Warns): // One twin with Retain is proof enough.
+		return c.keep(ctx, pv, live)
 	case live.Action != cached.Action: // The cache is behind, so not all that this verdict needs was read or announced.
 		return c.retry(pv)
-	case live.Action == guard.Keep:
-		return c.keep(ctx, pv, live)
 	case live.Action == guard.HandOver:
 		return c.handOver(ctx, pv, live)
 	}
@@ -125,7 +126,7 @@ func (c *Controller) announce(pv *corev1.PersistentVolume, cached judgement) (wi
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeLeft })
 	return func() {
 		c.states.update(pv.UID, pv.Name, func(s *state) {
-			if isFinal := s.object == finalizerRemoved || s.keptFor != nil; !isFinal {
+			if s.object != finalizerRemoved {
 				s.volume = volumeExists
 			}
 		})

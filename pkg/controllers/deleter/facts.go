@@ -66,7 +66,7 @@ func (c *Controller) addMemory(f *guard.Facts) {
 	pv := f.Volume.PV
 	s := c.states.get(pv.UID)
 	// The state is dropped when pv leaves the cache. So s is complete only if the cache still has pv after s was read.
-	f.Leaving = s.volume != volumeExists || c.reader.CachedPV(pv) == nil
+	f.Leaving = s.volume != volumeExists || s.keptFor != nil || c.reader.CachedPV(pv) == nil
 	if !volume.ShouldDelete(pv) {
 		return
 	}

@@ -43,10 +43,9 @@ type deletion struct {
 	settles time.Time
 	// presumed is set while the only such call is one that an earlier process may have made.
 	presumed bool
-	// repeats is set while the last call got no answer and the deleter will repeat it. The pause before that may be
-	// longer than the time to settle, so a claim that comes at askedAt also waits for the next answer.
+	// repeats is set from a call that got no answer to the end of the deleter's next attempt. A backoff or a slow API
+	// server can make that take longer than the time to settle, so claims wait for that attempt in any case.
 	repeats bool
-	askedAt time.Time
 }
 
 type waiter struct {
@@ -105,13 +104,17 @@ func (t *Tracker) Begin(uid types.UID, v provisioning.Volume) {
 	d.volume, d.running = v, true
 }
 
-// End ends what Begin has announced. sent reports that the call was sent, and err is then its result.
+// End ends what Begin has announced. sent reports that the call was sent, and err is then its result. Only
+// the first End counts.
 func (t *Tracker) End(uid types.UID, sent bool, err error) {
 	t.change(uid, func(d *deletion) {
-		if d.running = false; !sent {
+		if !d.running {
 			return
 		}
-		d.presumed, d.repeats, d.askedAt = false, false, time.Time{}
+		if d.running, d.repeats = false, false; !sent {
+			return
+		}
+		d.presumed = false
 		// Any other error says nothing about an earlier call, which the driver may still be working on.
 		switch {
 		case err == nil:
@@ -123,6 +126,11 @@ func (t *Tracker) End(uid types.UID, sent bool, err error) {
 			d.settles, d.repeats = t.settledAfter(time.Now()), d.volume.PV != nil
 		}
 	})
+}
+
+// Missed says that an attempt to delete a volume has failed before Begin.
+func (t *Tracker) Missed(pv types.UID) {
+	t.change(pv, func(d *deletion) { d.repeats = false })
 }
 
 // WasSent reports whether a DeleteVolume call with this result has reached the driver, or may have.
@@ -210,7 +218,10 @@ func (t *Tracker) Await(
 		if uid == claim || !d.volume.Directory.Same(v.Directory) {
 			continue
 		}
-		if until = t.endOfWait(d, now); !now.Before(until) {
+		if until = d.settles; d.running || d.repeats { // The end is not known yet.
+			until = t.settledAfter(now)
+		}
+		if !now.Before(until) {
 			continue
 		}
 		if d.repeats && !d.running && !t.isAwaited(uid) {
@@ -221,20 +232,6 @@ func (t *Tracker) Await(
 	}
 	delete(t.waiters, claim)
 	return "", time.Time{}
-}
-
-// endOfWait returns when the wait for a deletion ends if nothing else happens.
-func (t *Tracker) endOfWait(d *deletion, now time.Time) time.Time {
-	switch {
-	case d.running:
-		return t.settledAfter(now)
-	case d.repeats:
-		if d.askedAt.IsZero() {
-			d.askedAt = now
-		}
-		return t.settledAfter(d.askedAt)
-	}
-	return d.settles
 }
 
 // IsWaiting reports whether the claim waits for a deletion. That deletion must not wait for the claim in turn.

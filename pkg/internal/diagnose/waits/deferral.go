@@ -27,22 +27,33 @@ func (f ClaimFacts) deferral(a Attempts) (Wait, bool) {
 	if a.Sidecar.State == locate.Down {
 		return Wait{}, false
 	}
-	var last *corev1.Event
-	for _, event := range f.Events {
-		applies := event.Reason == ReasonWaitForDeletion || event.Reason == ReasonWaitForSourceNode && MayAwaitSourceNode(f.Claim)
-		if applies && (last == nil || !lastSeen(event).Before(lastSeen(last))) {
-			last = event
-		}
-	}
-	if last != nil && !f.attemptedSince(lastSeen(last), a.Failure) {
-		if w, lasts := f.announced(last); lasts {
-			return w.notBefore(last.FirstTimestamp.Time), true
-		}
+	if w, event := f.LastDeferral(a.Failure); event != nil {
+		return w, true
 	}
 	if a.Failure.OfAttempt() {
 		return Wait{}, false
 	}
 	return f.queued()
+}
+
+// LastDeferral returns the event in which the sidecar has put off the claim, and its wait; nil if none applies any more.
+func (f ClaimFacts) LastDeferral(failure *Failure) (Wait, *corev1.Event) {
+	var last *corev1.Event
+	for _, event := range f.Events {
+		awaitsNode := event.Reason == ReasonWaitForSourceNode && MayAwaitSourceNode(f.Claim)
+		applies := awaitsNode || event.Reason == ReasonWaitForDeletion
+		if applies && (last == nil || !lastSeen(event).Before(lastSeen(last))) {
+			last = event
+		}
+	}
+	if last == nil || f.attemptedSince(lastSeen(last), failure) {
+		return Wait{}, nil
+	}
+	w, lasts := f.announced(last)
+	if !lasts {
+		return Wait{}, nil
+	}
+	return w.notBefore(last.FirstTimestamp.Time), last
 }
 
 // attemptedSince reports whether an attempt has failed or an operation has begun since then, which ends a deferral.
