@@ -177,6 +177,15 @@ func (s *environment) deletesOf(pv *corev1.PersistentVolume) []memdriver.Call {
 	return slices.DeleteFunc(s.Driver.Calls("DeleteVolume"), func(call memdriver.Call) bool { return call.Key != pv.Spec.CSI.VolumeHandle })
 }
 
+// wantStillWaiting checks that the sidecar has neither deleted the released volume nor let go of its PersistentVolume.
+// A test of an overlap with that wait would show nothing otherwise.
+func (s *environment) wantStillWaiting(pv *corev1.PersistentVolume) {
+	s.t.Helper()
+	if calls := s.deletesOf(pv); len(calls) > 0 || len(s.usersOfDirectory([]string{pv.Name})) == 0 {
+		s.t.Fatalf("PersistentVolume %s has stopped waiting too early; calls of DeleteVolume: %v", pv.Name, calls)
+	}
+}
+
 // A claim is deleted during its restore, and the pod restarts. The driver would copy the snapshot again at a replay.
 func TestReplayDoesNotOverwriteTheFilesOfANewClaim(t *testing.T) {
 	t.Parallel()
@@ -353,6 +362,7 @@ func TestEndOfADelayLeavesTheDataOfANewClaim(t *testing.T) {
 			old := s.releaseNew("data", class)
 			s.awaitPVEvent(old.Name, corev1.EventTypeNormal, "Delete delay")
 			data := s.createAndFill(tc.newClaim, class)
+			s.wantStillWaiting(old)
 			s.setDeleteDelay(class, "1s")
 			s.awaitVerdict(old.Name, mentioning(data.pv.Name))
 			s.wantIntact(data)
@@ -429,6 +439,48 @@ func TestVolumesThatAreDueTogetherDeleteTheirDirectoryOnceAndLast(t *testing.T) 
 				t.Errorf("DeleteVolume for %v", early)
 			}
 		})
+	}
+}
+
+// After a restart, a claim waits for a deletion that the last process may have begun. But only the last volume of a
+// directory gets that call, so the many before it hold back no claim.
+func TestNewClaimDoesNotWaitBehindManyReleasedVolumes(t *testing.T) {
+	t.Parallel()
+	const claims = 60
+	s := withFiles(t, inAttributes)
+	s.startInPod()
+	class := s.Class(t, subDirClass("fixed"))
+	var names, released []string
+	for name := range s.requestMany(claims, class) {
+		_, pv := s.Bound(t, name)
+		names, released = append(names, name), append(released, pv.Name)
+	}
+	s.killIdle()
+	s.removeClaims(names...)
+	for _, pv := range released {
+		s.awaitPV(pv, "is released", isReleased)
+	}
+
+	s.Claim(t, fixture.Claim("new").Class(class))
+	s.startInPod("--kube-api-qps=3", "--kube-api-burst=10") // so that it takes long to remove the PersistentVolumes
+	data := s.fill("new", 1)
+	left := len(s.usersOfDirectory(released))
+	t.Logf("%d of %d released volumes are left", left, claims)
+	if left <= claims/2 {
+		t.Errorf("the claim was bound when only %d of %d released volumes were left, want most of them", left, claims)
+	}
+	s.Event(t, "new", "ProvisioningSucceeded") // An event about a wait would have come before this one.
+	for _, event := range eventObjects(t, s.World, s.Namespace, "new") {
+		if event.Reason == "WaitForDeletion" {
+			t.Errorf("the claim has waited: %s", event.Message)
+		}
+	}
+
+	s.killIdle()
+	s.startInPod()
+	s.awaitOnlyPVs(data)
+	if calls := s.Driver.Calls("DeleteVolume"); len(calls) > 0 {
+		t.Errorf("calls %v, want none while the new claim has the directory", calls)
 	}
 }
 

@@ -126,6 +126,7 @@ func TestGuardKeepsTheVolume(t *testing.T) {
 		class := s.Class(t, accessPointClass())
 		old := s.releaseNew("data", class)
 		data := s.createAndFill("data", class)
+		s.wantStillWaiting(old)
 		s.setDeleteDelay(class, "1s")
 		s.awaitVerdict(old.Name, mentioning(data.pv.Name))
 		s.wantKept(data)

@@ -126,6 +126,7 @@ func TestEndOfADelayLeavesAFixedShareAndARenamedServer(t *testing.T) {
 			old := s.releaseNew("old", before)
 			s.awaitPromise(old.Name, 24*time.Hour)
 			data := s.createAndFill("new", after)
+			s.wantStillWaiting(old)
 			s.setDeleteDelay(before, "1s")
 			if tc.doubtful {
 				s.awaitPVEvent(old.Name, corev1.EventTypeWarning, data.pv.Name)
@@ -279,6 +280,7 @@ func TestDoubtfulTwinWithRetainKeepsTheVolumeWithAReport(t *testing.T) {
 	class := s.Class(t, accessPointClass())
 	old := s.releaseNew("data", class)
 	data := s.createAndFill("data", class)
+	s.wantStillWaiting(old)
 	s.setReclaimPolicy(data.pv.Name, corev1.PersistentVolumeReclaimRetain)
 	s.passBy()
 	s.setDeleteDelay(class, "1s")
