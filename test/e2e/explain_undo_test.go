@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -110,4 +111,31 @@ func TestUndoForAClaimThatNamesTheVolume(t *testing.T) {
 	}
 	ws.Run(commands[0][1])
 	c.Bound(t, "data")
+}
+
+// A claim of another namespace does not hold the volume, so the administrator must learn by when to bind the two.
+func TestUndoForAClaimOfAnotherNamespace(t *testing.T) {
+	t.Parallel()
+	c := newOnCall(t, memdriver.Config{})
+	c.startDeployment("--delete-delay=24h")
+	class := c.defaultClass()
+	pv := c.releaseNew("data", class)
+	other := *c.World
+	other.Namespace = c.createNamespace()
+	other.Claim(t, fixture.Claim("moved").Class(class).Volume(pv.Name))
+
+	ws := manual.NewWorkstation(t, c.World)
+	explained := strings.Join(strings.Fields(ws.Run("kubectl csi_provisioner explain pv/"+pv.Name)), " ")
+	note := regexp.MustCompile(`Claim ` + other.Namespace + `/moved of another namespace (.*?) before then: (kubectl .*?}')`).FindStringSubmatch(explained)
+	deadline := pv.Status.LastPhaseTransitionTime.Add(24 * time.Hour).UTC().Format(time.RFC3339)
+	if note == nil || !strings.Contains(note[1], deadline) {
+		t.Fatalf("want the claim with the deadline %s and a command, got: %s", deadline, explained)
+	}
+	ws.Run(note[2])
+	if _, bound := other.Bound(t, "moved"); bound.UID != pv.UID {
+		t.Errorf("the claim has PersistentVolume %s, want %s", bound.Name, pv.Name)
+	}
+	if calls := c.Driver.Calls("DeleteVolume"); len(calls) > 0 {
+		t.Errorf("calls %v", calls)
+	}
 }
