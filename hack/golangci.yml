@@ -186,6 +186,7 @@ linters:
             - github.com/kubernetes-csi/external-snapshotter/client/v8/
             - github.com/prometheus/client_golang/prometheus$
             - golang.org/x/sync/semaphore$
+            - golang.org/x/sync/singleflight$
             - google.golang.org/grpc/codes$
             - google.golang.org/grpc/status$
             - google.golang.org/protobuf/

@@ -127,6 +127,11 @@ func (r *Reader) LiveSharing(ctx context.Context, v provisioning.Volume) ([]prov
 			names = append(names, claim.Spec.VolumeName)
 		}
 	}
+	return r.readSharing(ctx, v, names)
+}
+
+// readSharing reads these PersistentVolumes, and returns the volumes whose data DeleteVolume for v may erase.
+func (r *Reader) readSharing(ctx context.Context, v provisioning.Volume, names []string) ([]provisioning.Volume, error) {
 	var pvs []*corev1.PersistentVolume
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {

@@ -21,6 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -112,8 +113,8 @@ type Controller struct {
 	withMigrated func(ctx context.Context, migrated bool) context.Context
 	creations    Creations
 	operations   Operations
-	clones       deletions.CloneOperations // creations, if it is one
-	recordsRead  atomic.Bool               // clones.AwaitRecords has returned
+	clones       optional.CloneOperations // creations, if it is one
+	recordsRead  atomic.Bool              // clones.AwaitRecords has returned
 	locks        *loop.Locks
 	deletions    *deletions.Tracker
 	workers      int
@@ -177,7 +178,7 @@ func New(cfg Config) (*Controller, error) {
 		pod:          cfg.Pod,
 		backlog:      backlog{changed: make(chan struct{}, 1)},
 	}
-	c.clones, _ = cfg.Creations.(deletions.CloneOperations)
+	c.clones, _ = cfg.Creations.(optional.CloneOperations)
 	var err error
 	if c.metrics, err = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.countPolled); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)

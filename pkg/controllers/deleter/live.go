@@ -164,30 +164,7 @@ func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
 func (c *Controller) judgeLive(live *liveObjects) judgement {
 	cached := c.objects(live.pv)
 	objects := cached
-	volumeOf := func(pv *corev1.PersistentVolume) provisioning.Volume {
-		v := c.reader.VolumeOf(pv)
-		if storagehelpers.GetPersistentVolumeClass(pv) == storagehelpers.GetPersistentVolumeClass(live.pv) {
-			v.Class = live.class
-		}
-		return v
-	}
-	objects.Sharing = func(v provisioning.Volume) (sharing []provisioning.Volume) {
-		if !live.onlyTwins {
-			sharing = slices.DeleteFunc(cached.Sharing(v), func(twin provisioning.Volume) bool {
-				_, wasRead := live.twins[twin.Name]
-				return wasRead
-			})
-		}
-		for _, pv := range live.twins {
-			if pv == nil || c.reader.OnOtherNode(pv) {
-				continue
-			}
-			if twin := volumeOf(pv); twin.Handle != "" && v.SharesData(twin) {
-				sharing = append(sharing, twin)
-			}
-		}
-		return sharing
-	}
+	objects.Sharing = func(v provisioning.Volume) []provisioning.Volume { return c.liveSharing(live, v) }
 	objects.Claim = func(namespace, name string) *corev1.PersistentVolumeClaim {
 		if claim, wasRead := live.claims[types.NamespacedName{Namespace: namespace, Name: name}]; wasRead {
 			return claim
@@ -204,7 +181,35 @@ func (c *Controller) judgeLive(live *liveObjects) judgement {
 		}
 		return cached.AttachmentsOf(pvName)
 	}
-	j := c.judge(objects, volumeOf(live.pv))
+	j := c.judge(objects, c.liveVolume(live, live.pv))
 	j.live = true
 	return j
+}
+
+// liveVolume returns the volume of pv, with the class that was read if it has that one.
+func (c *Controller) liveVolume(live *liveObjects, pv *corev1.PersistentVolume) provisioning.Volume {
+	v := c.reader.VolumeOf(pv)
+	if storagehelpers.GetPersistentVolumeClass(pv) == storagehelpers.GetPersistentVolumeClass(live.pv) {
+		v.Class = live.class
+	}
+	return v
+}
+
+// liveSharing returns the twins of v that were read, and the cached ones that were not.
+func (c *Controller) liveSharing(live *liveObjects, v provisioning.Volume) (sharing []provisioning.Volume) {
+	if !live.onlyTwins {
+		sharing = slices.DeleteFunc(c.reader.Sharing(v), func(twin provisioning.Volume) bool {
+			_, wasRead := live.twins[twin.Name]
+			return wasRead
+		})
+	}
+	for _, pv := range live.twins {
+		if pv == nil || c.reader.OnOtherNode(pv) {
+			continue
+		}
+		if twin := c.liveVolume(live, pv); twin.Handle != "" && v.SharesData(twin) {
+			sharing = append(sharing, twin)
+		}
+	}
+	return sharing
 }

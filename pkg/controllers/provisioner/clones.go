@@ -9,13 +9,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-var _ deletions.CloneOperations = (*Controller)(nil)
+var _ optional.CloneOperations = (*Controller)(nil)
 
 // AwaitRecords returns when the operations of earlier processes are read, when that is given up, or when ctx ends. It is
 // for the deleter. Safe for concurrent use.

@@ -207,11 +207,7 @@ func (t *Tracker) Await(
 	}()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, other := range inherited {
-		if uid := other.PV.UID; !t.idle[uid] && t.deletions[uid] == nil {
-			put(&t.deletions, uid, &deletion{volume: other, settles: t.settledAfter(t.started), presumed: true})
-		}
-	}
+	t.presume(inherited)
 	now := time.Now()
 	for uid, d := range t.deletions {
 		// The deletion of a claim's own unusable volume is repeated only after its next CreateVolume call.
@@ -232,6 +228,15 @@ func (t *Tracker) Await(
 	}
 	delete(t.waiters, claim)
 	return "", time.Time{}
+}
+
+// presume adds the deletions of which nothing better is known. mu is held.
+func (t *Tracker) presume(inherited []provisioning.Volume) {
+	for _, other := range inherited {
+		if uid := other.PV.UID; !t.idle[uid] && t.deletions[uid] == nil {
+			put(&t.deletions, uid, &deletion{volume: other, settles: t.settledAfter(t.started), presumed: true})
+		}
+	}
 }
 
 // IsWaiting reports whether the claim waits for a deletion. That deletion must not wait for the claim in turn.

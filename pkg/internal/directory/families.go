@@ -89,19 +89,24 @@ func named(parameters values) (Directory, string) {
 			if value == "" || strings.Contains(value, f.volumeName) { // With its own name, each volume has its own directory.
 				continue
 			}
-			// A driver fills in only what the request carries, and takes any other placeholder for a part of the name.
-			if name, carried := parameters[wellknown.ParamClaimName]; carried {
-				value = strings.ReplaceAll(value, f.claimName, name)
-			}
-			if namespace, carried := parameters[wellknown.ParamClaimNamespace]; carried {
-				value = strings.ReplaceAll(value, f.claimNamespace, namespace)
-			}
-			if d := f.ofRequest(parameters, value); d.Path != "" {
+			if d := f.ofRequest(parameters, f.fillIn(value, parameters)); d.Path != "" {
 				return d, key
 			}
 		}
 	}
 	return Directory{}, ""
+}
+
+// fillIn replaces the placeholders in the value of a parameter.
+func (f *family) fillIn(value string, parameters values) string {
+	// A driver fills in only what the request carries, and takes any other placeholder for a part of the name.
+	if name, carried := parameters[wellknown.ParamClaimName]; carried {
+		value = strings.ReplaceAll(value, f.claimName, name)
+	}
+	if namespace, carried := parameters[wellknown.ParamClaimNamespace]; carried {
+		value = strings.ReplaceAll(value, f.claimNamespace, namespace)
+	}
+	return value
 }
 
 // Annotation returns the value of wellknown.AnnDirectory for the volume of a request; empty if it needs none, because

@@ -5,11 +5,14 @@ package optional
 
 import (
 	"context"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
 // Contender is a provisioner.Ownership that orders the nodes for a claim.
@@ -32,4 +35,12 @@ type AllNodes interface {
 type NodeLabels interface {
 	// Reaches reports whether the node satisfies the affinity of a volume.
 	Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error)
+}
+
+// CloneOperations is a deleter.Creations that knows which volumes are being copied.
+type CloneOperations interface {
+	// AwaitRecords returns when the operations of earlier processes are read, when that is given up, or when ctx ends.
+	AwaitRecords(ctx context.Context)
+	// Clones returns the operations that copy the volume of a claim. released is when that volume was released.
+	Clones(source *corev1.ObjectReference, released time.Time) []guard.Clone
 }

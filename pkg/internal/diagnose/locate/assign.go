@@ -17,12 +17,7 @@ import (
 // Assign finds the driver of each sidecar, and returns all drivers. Only a socket would tell for certain. others are the
 // drivers that the caller knows from claims and PersistentVolumes.
 func (inv *Inventory) Assign(others ...string) sets.Set[string] {
-	classed := sets.New[string]()
-	for _, class := range inv.Classes {
-		if name := DriverOfProvisioner(class.Provisioner); inv.IsCSI(name) {
-			classed.Insert(name)
-		}
-	}
+	classed := inv.driversWithClass()
 	// Which drivers are known must not depend on others, or the commands would not agree.
 	known := classed.Union(inv.Registered).Delete(NoDriver)
 	drivers := known.Clone().Insert(others...).Delete(NoDriver)
@@ -55,6 +50,16 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 		}
 	}
 	return drivers
+}
+
+func (inv *Inventory) driversWithClass() sets.Set[string] {
+	classed := sets.New[string]()
+	for _, class := range inv.Classes {
+		if name := DriverOfProvisioner(class.Provisioner); inv.IsCSI(name) {
+			classed.Insert(name)
+		}
+	}
+	return classed
 }
 
 // evidentDriver returns the driver whose Leases the pods hold or held, else the one that they name; "" for none.

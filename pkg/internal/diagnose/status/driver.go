@@ -56,21 +56,8 @@ func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
 	all = drivers{}
 	for _, pv := range s.pvs {
 		s.NoteVolume(pv)
-		name := locate.VolumeDriver(pv)
-		if name == locate.NoDriver {
-			continue
-		}
-		d := all.of(name, s, v)
-		d.volumes = append(d.volumes, pv)
-		namespace := ""
-		if ref := pv.Spec.ClaimRef; ref != nil {
-			d.provisioned[ref.UID], namespace = pv, ref.Namespace
-		}
-		if v.shows(namespace) {
-			d.shownVolumes++
-		}
-		if waits.VolumeWaits(pv) {
-			d.waitingPVs = append(d.waitingPVs, pv)
+		if name := locate.VolumeDriver(pv); name != locate.NoDriver {
+			all.of(name, s, v).addVolume(pv)
 		}
 	}
 	for _, claim := range s.claims {
@@ -94,6 +81,20 @@ func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
 		d.recorded = append(d.recorded, record)
 	}
 	return all, notCSI
+}
+
+func (d *driver) addVolume(pv *corev1.PersistentVolume) {
+	d.volumes = append(d.volumes, pv)
+	namespace := ""
+	if ref := pv.Spec.ClaimRef; ref != nil {
+		d.provisioned[ref.UID], namespace = pv, ref.Namespace
+	}
+	if d.shows(namespace) {
+		d.shownVolumes++
+	}
+	if waits.VolumeWaits(pv) {
+		d.waitingPVs = append(d.waitingPVs, pv)
+	}
 }
 
 // driverOf returns the driver of a claim: that of its PersistentVolume, else that of its class, else locate.NoDriver.

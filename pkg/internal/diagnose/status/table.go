@@ -73,19 +73,7 @@ func (s *sidecarReport) write(p *query.Page, driver string, wide bool) {
 	}
 	row(p, "Sidecar", withCause(state, s.Cause))
 	for _, workload := range s.Workloads {
-		ready := unknown
-		if workload.ReadyPods != nil {
-			ready = fmt.Sprintf("%d of %d", *workload.ReadyPods, workload.Pods)
-		}
-		row(p, "Workload", fmt.Sprintf("%s %s/%s, pods ready: %s", workload.Kind, workload.Namespace, workload.Name, ready))
-		if s.isFault(workload) && workload.Cause != s.Cause {
-			row(p, "", workload.Cause)
-		}
-		for _, problem := range workload.Problems {
-			if wide {
-				row(p, "", problem)
-			}
-		}
+		s.writeWorkload(p, workload, wide)
 	}
 	if len(s.PossibleWorkloads) > 0 {
 		row(p, "Workload", "unknown, perhaps "+strings.Join(s.PossibleWorkloads, " or ")+": check needs --driver="+driver)
@@ -99,6 +87,22 @@ func (s *sidecarReport) write(p *query.Page, driver string, wide bool) {
 	}
 	row(p, "Version", version)
 	row(p, "Crash-safe", withCause(s.CrashSafe, s.CrashSafeCause))
+}
+
+func (s *sidecarReport) writeWorkload(p *query.Page, workload workloadReport, wide bool) {
+	ready := unknown
+	if workload.ReadyPods != nil {
+		ready = fmt.Sprintf("%d of %d", *workload.ReadyPods, workload.Pods)
+	}
+	row(p, "Workload", fmt.Sprintf("%s %s/%s, pods ready: %s", workload.Kind, workload.Namespace, workload.Name, ready))
+	if s.isFault(workload) && workload.Cause != s.Cause {
+		row(p, "", workload.Cause)
+	}
+	for _, problem := range workload.Problems {
+		if wide {
+			row(p, "", problem)
+		}
+	}
 }
 
 func withCause(state, cause string) string {
