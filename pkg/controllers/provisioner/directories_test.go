@@ -60,6 +60,7 @@ func TestCreateWaitsForTheDeletionOfItsDirectory(t *testing.T) {
 		"and while the driver is at it":     {[]answer{cutOff, aborted, aborted, {}}, 13},
 		"three timeouts if it then fails":   {append([]answer{cutOff}, always(final)...), 40},
 		"nor after a call that is not sent": {[]answer{cutOff, {code: codes.Unavailable, unsent: true}, {}}, 12},
+		"also if that takes three timeouts": {[]answer{cutOff, {after: time.Minute, code: codes.Unavailable, unsent: true}, {}}, 72},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {

@@ -43,8 +43,8 @@ type deletion struct {
 	settles time.Time
 	// presumed is set while the only such call is one that an earlier process may have made.
 	presumed bool
-	// repeats is set from a call that got no answer to the end of the deleter's next attempt. A backoff or a slow API
-	// server can make that take longer than the time to settle, so claims wait for that attempt in any case.
+	// repeats is set from a call that got no answer until the deleter's next call, or until it cannot make one. A backoff
+	// or a slow API server can make that take longer than the time to settle, so claims wait for it in any case.
 	repeats bool
 }
 
@@ -111,10 +111,10 @@ func (t *Tracker) End(uid types.UID, sent bool, err error) {
 		if !d.running {
 			return
 		}
-		if d.running, d.repeats = false, false; !sent {
+		if d.running = false; !sent { // The driver has told nothing, so the repeat is still to come.
 			return
 		}
-		d.presumed = false
+		d.presumed, d.repeats = false, false
 		// Any other error says nothing about an earlier call, which the driver may still be working on.
 		switch {
 		case err == nil:
