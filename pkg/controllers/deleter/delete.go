@@ -198,6 +198,11 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 // retry returns the result for another attempt after the backoff.
 func (c *Controller) retry(pv *corev1.PersistentVolume) loop.Result {
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })
+	return c.backoff(pv)
+}
+
+// backoff returns the growing backoff, or a short and fixed one while a claim waits for the deletion.
+func (c *Controller) backoff(pv *corev1.PersistentVolume) loop.Result {
 	// A claim waits until the driver says that the directory is deleted. With a growing backoff, that wait would outlast
 	// the deletion, or give up while it goes on.
 	if c.deletions.IsAwaited(pv.UID) {

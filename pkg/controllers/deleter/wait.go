@@ -36,7 +36,7 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	case j.Action == guard.AwaitDelay, inDelay:
 		standing = delayed
 	}
-	next := nextLook(j)
+	next := c.nextLook(pv, j)
 	// The backoff of a volume in its delay must not keep a change of the class from it.
 	backingOff := next == loop.Requeue() && j.Action != guard.AwaitDelay
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing, s.backingOff = standing, backingOff })
@@ -52,14 +52,14 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 }
 
 // nextLook returns when a volume that waits is judged again, unless an event comes first.
-func nextLook(j judgement) loop.Result {
+func (c *Controller) nextLook(pv *corev1.PersistentVolume, j judgement) loop.Result {
 	switch {
 	case !j.Until.IsZero():
 		return loop.RequeueAfter(time.Until(j.Until))
 	case j.Action == guard.AwaitSidecar && !j.live:
 		return loop.RequeueAfter(pollInterval)
 	}
-	return loop.Requeue()
+	return c.backoff(pv)
 }
 
 // isCurrent reports whether the cache still has this version of pv.

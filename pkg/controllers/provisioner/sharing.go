@@ -19,14 +19,18 @@ func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []p
 	return c.volumesSharing(v, claim, c.isUpcoming)
 }
 
-// isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is being saved.
+// isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is being saved. A claim
+// that itself waits for a deletion must let that go first, also while it looks whether the wait is over.
 func (c *Controller) isUpcoming(other claimVolume) bool {
+	if _, isFirstCall := other.state.(provisioning.Beginning); isFirstCall {
+		return !c.deletions.IsWaiting(other.claim)
+	}
 	open, isOpen := other.state.(provisioning.Uncertain)
 	if !isOpen {
 		return true
 	}
 	// An open operation may fail until another volume is deleted, so it counts only until its last unanswered call has
-	// settled. One that itself waits for a deletion must let that go first.
+	// settled.
 	mayBeRunning := open.Calls.Wait(time.Now(), c.machine.Spacing(open.Plan)) > 0
 	return mayBeRunning && !c.deletions.IsWaiting(other.claim)
 }
