@@ -83,7 +83,7 @@ linters:
           list-mode: strict
           files:
             - "**/pkg/{provisioning,secret,source,topology,volume}/*.go"
-            - "**/pkg/internal/{deletions,directory,guard,undo}/*.go"
+            - "**/pkg/internal/{deletions,directory,guard,rebind,undo}/*.go"
             - "!$test"
           allow:
             - $gostd
@@ -103,6 +103,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/rebind$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/undo$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
@@ -260,7 +261,7 @@ linters:
           list-mode: lax
           files:
             - "**/pkg/{outcome,provisioning,secret,source,text,topology,volume,wellknown}/*.go"
-            - "**/pkg/internal/{deletions,diagnose/waits,directory,guard}/*.go"
+            - "**/pkg/internal/{deletions,diagnose/waits,directory,guard,rebind}/*.go"
             - "!$test"
           deny:
             - {pkg: context, desc: this package gets values and never waits}
@@ -401,7 +402,7 @@ linters:
     presets: [std-error-handling]
     rules:
       - linters: [forbidigo]
-        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning|internal/directory|internal/guard)/
+        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning|internal/directory|internal/guard|internal/rebind)/
         text: "pure:"
       - linters: [forbidigo]
         path: (_test\.go$|^test/|^hack/)

@@ -25,6 +25,9 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [volumeattributesclasses]
   verbs: [get]
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [get]
 # For `csi-provisioner check` and `status` in the container.
 - apiGroups: [storage.k8s.io]
   resources: [csidrivers]

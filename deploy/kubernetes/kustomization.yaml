@@ -13,6 +13,7 @@ resources:
 # - rbac-secrets.yaml
 # - rbac-capacity.yaml
 # - rbac-cross-namespace.yaml
+# - rbac-rebind.yaml
 # - rbac-node-immediate.yaml
 # - rbac-node-cleanup.yaml
 # - explain-rights.yaml

@@ -119,6 +119,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 // These are found by type assertions, which would fail in silence.
 var (
 	_ deleter.Operations      = (*provisioner.Controller)(nil)
+	_ optional.Rebinder       = (*provisioner.Controller)(nil)
 	_ shared.Observer         = (*capacity.Controller)(nil)
 	_ causes.CachedTopologies = (*segments.Index)(nil)
 	_ optional.AllNodes       = (*segments.Index)(nil)

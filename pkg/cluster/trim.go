@@ -103,6 +103,8 @@ type shortClaim struct {
 
 	*claimShape             // shared by all claims with these values
 	extra       *claimExtra // nil for most claims
+
+	pending *pendingClaim // nil if it has a volume
 }
 
 // claimShape has fields that are equal in many claims. It is immutable.
@@ -141,7 +143,7 @@ func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
 	f := &shortClaim{
 		namespace: t.shared(claim.Namespace), name: claim.Name, uid: string(claim.UID),
 		resourceVersion: claim.ResourceVersion, volumeName: claim.Spec.VolumeName,
-		claimShape: t.shape(claim),
+		claimShape: t.shape(claim), pending: pendingOf(claim),
 	}
 	// Most volume names end with the UID of the claim. Then both strings share memory.
 	if strings.HasSuffix(f.volumeName, f.uid) {
@@ -237,6 +239,9 @@ func (f *shortClaim) claim() *corev1.PersistentVolumeClaim {
 	if f.extra != nil {
 		claim.DeletionTimestamp, claim.Finalizers = f.extra.deletion, f.extra.finalizers
 		claim.Spec.DataSource, claim.Spec.DataSourceRef = f.extra.dataSource, f.extra.dataSourceRef
+	}
+	if f.pending != nil {
+		f.pending.addTo(claim)
 	}
 	return claim
 }

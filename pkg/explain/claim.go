@@ -126,6 +126,9 @@ func (x *Explainer) isCurrent(record operations.Record, claim *corev1.Persistent
 // explainNew explains a claim without a recorded operation.
 func (x *Explainer) explainNew(ctx context.Context, e *ClaimExplanation, class *storagev1.StorageClass) error {
 	e.addStage(stageOperation, provisioning.Check{Type: "NoOperation", Statement: "no CreateVolume operation is in flight"})
+	if explained, err := x.explainRebind(ctx, e, class); explained || err != nil {
+		return err
+	}
 	e.addStage(stageEligibility, provisioning.NeedChecks()...)
 	if x.Ownership != nil {
 		e.addStage(stageNode, provisioning.Check{Type: "NodeMatches", Statement: "this node serves the claim, or contends for it"},

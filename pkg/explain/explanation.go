@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -114,6 +115,9 @@ type ClaimExplanation struct {
 	SourceProtected bool
 
 	record *operations.Record // of the operation that is explained; nil for none
+
+	rebind       rebind.Decision
+	namespaceErr error // why that decision is not final
 }
 
 // addStage adds the checks of a stage with the result CheckNotReached.

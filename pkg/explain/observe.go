@@ -37,6 +37,7 @@ func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
 			}
 			return deletion.wait, waits.VolumeWaits(deletion.PV)
 		},
+		Rebind: e.rebind, NamespaceErr: e.namespaceErr,
 	}
 	if claim.Spec.VolumeName != "" {
 		f.PV = x.Reader.Cache.PV(claim.Spec.VolumeName)

@@ -62,6 +62,7 @@ type Reader struct {
 
 	listedPVs         sharedList[guard.Index]
 	listedAttachments sharedList[nameIndex] // by the name of the PersistentVolume
+	listedNamesakes   sharedList[nameIndex] // by namesakeKey
 	currentReads      readLimit
 }
 

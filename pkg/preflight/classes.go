@@ -9,6 +9,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -81,6 +82,9 @@ func (r *Report) noteNodes(f Facts) {
 // obstacle returns the first obstacle of a class.
 func (s Settings) obstacle(class *storagev1.StorageClass, f Facts) obstacle {
 	late := provisioning.WaitsForConsumer(class)
+	if err := rebind.CheckClass(class); err != nil {
+		return obstacle{kind: classKind, text: err.Error()}
+	}
 	switch err := parameterError(class); {
 	case err != nil && class.Provisioner == s.Driver: // parameters of an in-tree plugin are translated first
 		return obstacle{kind: classKind, text: err.Error()}

@@ -24,6 +24,7 @@ func (r *Report) Evaluate(s Settings, f Facts) {
 		r.checkCSIDriver(s, f)
 		r.checkClasses(s, f)
 		r.checkFit(s, f)
+		r.checkRebind(s, f)
 		r.checkLease(s, f)
 	} else {
 		r.add(undecided, "Driver", "the leader lease and Secrets are not checked without the driver's name: give --driver")

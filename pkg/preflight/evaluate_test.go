@@ -65,8 +65,17 @@ func TestEvaluate(t *testing.T) {
 		"no right that is optional": {func(s *Settings, f *Facts) {
 			f.Rights = []Rights{{need: need{file: "f", kind: role, namespace: "ns", without: noClones}, Denied: []string{"get x"}}}
 		}, Check{"Rights", Warning, "in namespace ns: no get x."}},
-		"rights that are unknown":  {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
-		"somebody else's rights":   {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
+		"rights that are unknown": {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
+		"somebody else's rights":  {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
+		"a default class that rebinds": {func(_ *Settings, f *Facts) {
+			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true", wellknown.AnnDeleteDelay: "1h", defaultClassKeys[0]: "true"}
+		}, Check{"StorageClasses", Warning, "use a class of its own"}},
+		"nothing to rebind": {func(_ *Settings, f *Facts) {
+			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "always"}
+		}, Check{"StorageClasses", Warning, "deleted with their claims"}},
+		"a misspelled rebind": {func(_ *Settings, f *Facts) {
+			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "yes", wellknown.AnnDeleteDelay: "1h"}
+		}, Check{"StorageClasses", Failed, `is "yes"`}},
 		"no snapshots":             {func(_ *Settings, f *Facts) { f.NoSnapshots = true }, Check{"CustomResources", Warning, "does not serve VolumeSnapshot"}},
 		"no attributes classes":    {func(s *Settings, f *Facts) { s.Modify, f.NoAttributesClasses = true, true }, Check{"CustomResources", Warning, "does not serve VolumeAttributesClass"}},
 		"no grants":                {func(_ *Settings, f *Facts) { f.NoGrants = true }, Check{"CustomResources", Failed, "does not serve ReferenceGrant"}},
@@ -118,6 +127,7 @@ func TestEachShippedRightIsAskedFor(t *testing.T) {
 	central := Settings{OperationLeases: true, LeaderElection: true, Topology: true, Snapshots: true, Attachments: true, Modify: true, Capacity: true, CrossNamespace: true}
 	node := Settings{Driver: "d", Node: true, NodeImmediate: true, NodeCleanup: true}
 	f := Facts{Classes: []storagev1.StorageClass{classWithSecret("d", "ns", "s")}}
+	f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true"}
 	asked := map[string]bool{}
 	for _, n := range append(central.needs(f), node.needs(f)...) {
 		rules, err := shippedRules(n)

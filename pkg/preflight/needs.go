@@ -22,6 +22,8 @@ type need struct {
 	lesser  map[string]loss
 	// except are resources and verbs of the role that are not needed.
 	except []string
+	// onlyPatch means that the verb update is no substitute for patch.
+	onlyPatch bool
 }
 
 const (
@@ -45,7 +47,9 @@ var (
 
 // needs returns the roles that these settings need.
 func (s Settings) needs(f Facts) []need {
-	return slices.Concat([]need{s.baseNeed()}, s.leaseNeeds(), s.driverNeeds(f), s.featureNeeds(), secretNeeds(s.Driver, f.Classes))
+	classes := classesOf(s.Driver, f.Classes)
+	return slices.Concat([]need{withRebinding(s.baseNeed(), classes)}, s.leaseNeeds(), s.driverNeeds(f), s.featureNeeds(),
+		secretNeeds(s.Driver, f.Classes), rebindNeeds(classes))
 }
 
 func (s Settings) baseNeed() need {

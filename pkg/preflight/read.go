@@ -180,7 +180,7 @@ func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
 // an admission policy.
 func tryLease(ctx context.Context, account kubernetes.Interface, namespace string) error {
 	create := right{Verb: "create", Group: coordinationv1.GroupName, Resource: "leases", Namespace: namespace}
-	switch ok, err := allowed(ctx, reviewAsSelf(account), create); {
+	switch ok, err := allowed(ctx, reviewAsSelf(account), create, false); {
 	case err != nil && !apierr.Refused(err):
 		return err
 	case !ok:

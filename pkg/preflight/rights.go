@@ -62,7 +62,7 @@ func reviewRole(ctx context.Context, review reviewer, n need) []Rights {
 	var losses []loss
 	denied := map[loss][]right{}
 	for _, r := range n.rights(rules) {
-		ok, err := allowed(ctx, review, r)
+		ok, err := allowed(ctx, review, r, n.onlyPatch)
 		if err != nil {
 			return []Rights{{need: n, Err: err}}
 		}
@@ -117,14 +117,14 @@ func describe(rights []right) (texts []string) {
 	return texts
 }
 
-func allowed(ctx context.Context, review reviewer, r right) (bool, error) {
+func allowed(ctx context.Context, review reviewer, r right, onlyPatch bool) (bool, error) {
 	ok, err := review(ctx, r)
 	if err != nil {
 		return false, fmt.Errorf("ask for the rights of the sidecar: %w", err)
 	}
-	if !ok && r.Verb == "patch" && r.Resource == "persistentvolumes" {
+	if !ok && !onlyPatch && r.Verb == "patch" && r.Resource == "persistentvolumes" {
 		r.Verb = "update" // which the sidecar uses instead
-		return allowed(ctx, review, r)
+		return allowed(ctx, review, r, onlyPatch)
 	}
 	return ok, nil
 }

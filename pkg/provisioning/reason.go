@@ -30,6 +30,8 @@ const (
 	ReasonAttributes FailureReason = "AttributesClassNotReady"
 	// ReasonNotRecorded: the operation cannot be recorded in a Lease before the call.
 	ReasonNotRecorded FailureReason = "NotRecorded"
+	// ReasonRebind: the claim may get the volume of an earlier claim of its name, and waits for a choice or a right.
+	ReasonRebind FailureReason = "NotRebound"
 	// ReasonInvalid to ReasonDriver are errors of CreateVolume.
 	ReasonInvalid     FailureReason = "InvalidRequest"
 	ReasonNoCapacity  FailureReason = "NoCapacity"

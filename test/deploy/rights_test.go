@@ -34,7 +34,9 @@ func TestRightsAreThoseOfUpstream(t *testing.T) {
 	for _, object := range deploy.Objects(t, "rbac-*.yaml") {
 		for _, right := range deploy.Rights(t, object) {
 			_, resource, _ := strings.Cut(right.String(), " ")
-			if !slices.Contains(strings.Fields(upstreamRights[resource]), right.Verb) {
+			// Only a class that opts in to a feature which external-provisioner lacks needs this one.
+			forRebind := object.File == "rbac-rebind.yaml" && right.String() == "get namespaces"
+			if !forRebind && !slices.Contains(strings.Fields(upstreamRights[resource]), right.Verb) {
 				t.Errorf("%s has a right that external-provisioner does not need: %s", object.File, right)
 			}
 			// Different files may have the same right.

@@ -52,6 +52,12 @@ func TestGuardKeepsTheVolume(t *testing.T) {
 			s.setDeleteDelay(pv.Spec.StorageClassName, "24h")
 			s.release(pv)
 		},
+		"NoClaimToRebind": func(s *environment, pv *corev1.PersistentVolume) {
+			s.setRebindOfClass(pv.Spec.StorageClassName, "true")
+			s.release(pv)
+			tooLarge := fixture.Claim("data").Class(pv.Spec.StorageClassName).Size("2Gi")
+			s.endDelayAfterClaim(userData{pv: pv}, s.Claim(s.t, tooLarge))
+		},
 		"VolumeUnshared": func(s *environment, pv *corev1.PersistentVolume) {
 			twin := fixture.PV("twin-" + s.Namespace).Driver(s.Driver.Name()).Class("static").Handle(pv.Spec.CSI.VolumeHandle)
 			cluster.Create(s.t, s.Client.CoreV1().PersistentVolumes().Create, twin.Obj())

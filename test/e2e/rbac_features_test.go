@@ -172,6 +172,19 @@ var features = map[string]feature{
 			s.waitForCapacityObjects(0)
 		},
 	},
+	"rebind": {
+		manifests: []string{baseRights, "rbac-rebind.yaml"},
+		driver:    memdriver.Config{Capabilities: []memdriver.Capability{memdriver.CreateDelete}},
+		use: func(s *environment) {
+			s.applyExample("rebind.yaml", strings.NewReplacer("csi.example.com", s.Driver.Name(), "example-", s.Namespace+"-"))
+			for range 2 {
+				s.Claim(s.t, fixture.Claim("data").Class(s.Namespace+"-rebind"))
+				s.Bound(s.t, "data")
+				s.removeClaims("data")
+			}
+			s.wantVolumeCount(1)
+		},
+	},
 	"node deployment": {
 		manifests: []string{baseRights, "rbac-capacity.yaml", "rbac-node-immediate.yaml"},
 		driver:    memdriver.Config{Capabilities: []memdriver.Capability{memdriver.CreateDelete, memdriver.Capacity}, Topology: map[string]string{zoneKey: "a"}},

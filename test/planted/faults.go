@@ -39,6 +39,15 @@ var otherFaults = []fault{
 	{"OrphanReplayed", []suite{{e2e, "^TestReplayDoesNotOverwriteTheFilesOfANewClaim$"}, stories}, []shortcut{
 		{provisioner, "endOfOrphan", "nil"},
 	}},
+	{"ReboundBeforeRelease", []suite{{e2e, "^TestRebindWaitsForTheRelease$"}}, []shortcut{
+		{"pkg/internal/rebind", "awaitsRelease", "false"},
+	}},
+	{"DeletionNotMarked", []suite{{e2e, "^TestDelayEndsWhileAnotherProcessRebinds$"}, stories}, []shortcut{
+		{"pkg/controllers/deleter", "markDeletion", "nil"},
+	}},
+	{"ReboundToAnotherTenant", []suite{{e2e, "^TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain$"}, stories}, []shortcut{
+		{"pkg/internal/rebind", "ChecksNamespace", "false"},
+	}},
 	{"TakenVolumeSaved", []suite{{e2e, "^TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames$"}, stories}, []shortcut{
 		{provisioner, "refuseTakenVolume", "nil"},
 	}},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
@@ -80,7 +81,16 @@ func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVol
 
 	withdraw := c.announce(pv, cached)
 	defer withdraw()
-	switch live := c.judgeLive(objects); {
+	live := c.judgeLive(objects)
+	if cached.Action == guard.Delete && live.Action == guard.Delete && live.facts.NeedsMark() {
+		if err := c.markDeletion(ctx, objects.pv); apierrors.IsConflict(err) {
+			return c.retry(pv)
+		} else if err != nil {
+			return c.handleVolumeError(ctx, pv, err)
+		}
+		live = c.judgeLive(objects) // The caches may have learned of an obstacle during that request.
+	}
+	switch {
 	case live.Action == guard.Ignore:
 		return loop.Done()
 	case live.Waits():
@@ -153,7 +163,7 @@ func (c *Controller) deleteVolume(ctx context.Context, call *call) error {
 func (c *Controller) removeDeleted(ctx context.Context, pv *corev1.PersistentVolume, start time.Time) loop.Result {
 	removing, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
-	if err := c.removePV(removing, pv, c.states.get(pv.UID)); err != nil {
+	if err := c.removePV(removing, pv, anyVersion); err != nil {
 		return c.handlePVError(ctx, pv, err)
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })

@@ -57,7 +57,7 @@ func (c *Controller) objects(pv *corev1.PersistentVolume) guard.Objects {
 		isSaved := func(other provisioning.Volume) bool { return other.PV != nil }
 		return slices.DeleteFunc(c.operations.UpcomingVolumes(v, own), isSaved)
 	}
-	objects.Complete = c.addMemory
+	objects.Complete, objects.Circumstances = c.addMemory, c.circumstances
 	return objects
 }
 

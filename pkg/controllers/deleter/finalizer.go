@@ -20,10 +20,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// removePV deletes the object and removes the protection finalizer from it, each once.
-func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, s state) error {
-	if s.object == objectExists && pv.DeletionTimestamp == nil {
-		if err := c.deletePV(ctx, pv); err != nil {
+// anyVersion is the resource version that makes removePV unconditional.
+const anyVersion = ""
+
+var errOtherVersion = errors.New("it has changed since it was judged")
+
+// removePV deletes the object, if it has that resource version, and removes the protection finalizer from it, each once.
+func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, version string) error {
+	if c.states.get(pv.UID).object == objectExists && pv.DeletionTimestamp == nil {
+		if err := c.deletePV(ctx, pv, version); err != nil {
 			return fmt.Errorf("delete PersistentVolume: %w", err)
 		}
 	}
@@ -45,10 +50,13 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 }
 
 // deletePV deletes the object. It returns nil if the object does not exist any more.
-func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume) error {
+func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume, version string) error {
 	err := c.pvAccess.Do(ctx, "delete", func() error {
-		sameUID := metav1.NewUIDPreconditions(string(pv.UID))
-		return c.client.CoreV1().PersistentVolumes().Delete(ctx, pv.Name, metav1.DeleteOptions{Preconditions: sameUID})
+		same := metav1.NewUIDPreconditions(string(pv.UID))
+		if version != anyVersion {
+			same.ResourceVersion = &version
+		}
+		return c.client.CoreV1().PersistentVolumes().Delete(ctx, pv.Name, metav1.DeleteOptions{Preconditions: same})
 	})
 	if apierrors.IsConflict(err) {
 		// Either an object with another UID has the name now, or an admission webhook has denied the request.
@@ -58,6 +66,8 @@ func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume) 
 			return fmt.Errorf("%w; and %w", err, readErr)
 		case live == nil:
 			return nil
+		case version != anyVersion && live.ResourceVersion != version:
+			return errOtherVersion
 		}
 	}
 	if apierrors.IsNotFound(err) {

@@ -2,6 +2,7 @@ package deleter
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,7 +19,7 @@ func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	var isRepeat bool
 	c.states.update(pv.UID, pv.Name, func(s *state) { isRepeat, s.keptFor = s.keptFor != nil, j.Twin })
 	if isRepeat {
-		return c.removeWithoutVolume(ctx, pv)
+		return c.removeWithoutVolume(ctx, pv, j)
 	}
 	if j.Warns { // No PersistentVolume will delete this volume, so it may leak.
 		c.operations.ReportPV(ctx, pv, provisioning.ReportShared, eventLeftBehind(j))
@@ -26,12 +27,12 @@ func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j ju
 		c.events.Record(pv, eventKept(j))
 	}
 	klog.FromContext(ctx).Info("Removing the PersistentVolume without its volume", "reason", j.Cause.Error())
-	return c.removeWithoutVolume(ctx, pv)
+	return c.removeWithoutVolume(ctx, pv, j)
 }
 
 // handOver removes a PersistentVolume whose directory a twin deletes later. If that fails, the next attempt decides anew.
 func (c *Controller) handOver(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
-	next := c.removeWithoutVolume(ctx, pv)
+	next := c.removeWithoutVolume(ctx, pv, j)
 	if c.states.get(pv.UID).object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
 		c.events.Record(pv, eventKept(j))
 		klog.FromContext(ctx).Info("Removed the PersistentVolume without its volume", "reason", j.Cause.Error())
@@ -39,11 +40,14 @@ func (c *Controller) handOver(ctx context.Context, pv *corev1.PersistentVolume, 
 	return next
 }
 
-func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
+// removeWithoutVolume removes only the version that was judged: since then a claim may have got the PersistentVolume.
+func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	ctx, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
 	c.deletions.Idle(pv.UID)
-	if err := c.removePV(ctx, pv, c.states.get(pv.UID)); err != nil {
+	if err := c.removePV(ctx, pv, j.facts.Volume.PV.ResourceVersion); errors.Is(err, errOtherVersion) {
+		return c.retry(pv)
+	} else if err != nil {
 		return c.handleVolumeError(ctx, pv,
 			fmt.Errorf("the volume is kept, and the PersistentVolume cannot be removed yet: %w", err))
 	}

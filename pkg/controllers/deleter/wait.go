@@ -56,7 +56,8 @@ func (c *Controller) nextLook(pv *corev1.PersistentVolume, j judgement) loop.Res
 	switch {
 	case !j.Until.IsZero():
 		return loop.RequeueAfter(time.Until(j.Until))
-	case j.Action == guard.AwaitSidecar && !j.live:
+	// No event comes when a pending claim goes, or when the provisioner passes its volume over.
+	case (j.Action == guard.AwaitSidecar || j.Reason == guard.ReasonRebind) && !j.live:
 		return loop.RequeueAfter(pollInterval)
 	}
 	return c.backoff(pv)

@@ -81,6 +81,7 @@ type Controller struct {
 	states        *states
 	sources       *sources
 	causes        *causes.Waker
+	rebinds       rebinds
 	sourceLimiter *limiter // limits the calls for volumes from one source; nil for no limit
 
 	operations       operationStore

@@ -29,6 +29,7 @@ type metrics struct {
 	endToEnd       *prometheus.HistogramVec
 	attemptsFailed *prometheus.CounterVec
 	claimsIgnored  *prometheus.CounterVec
+	rebinds        *prometheus.CounterVec
 }
 
 // endToEndBuckets range from one second, the resolution of the timestamps, to the hours that some drivers need to copy
@@ -62,6 +63,7 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 			Subsystem: "controller", Name: "persistentvolumeclaim_ignored_total",
 			Help: "PersistentVolumeClaim syncs that were skipped without an attempt, by StorageClass and reason.",
 		}, []string{"class", "reason"}),
+		rebinds: newRebindsCounter(),
 	}
 	m.labels = series.New(series.Config{
 		ClassExists:  func(name string) bool { return cfg.Reader.Cache.Class(name) != nil },
@@ -78,7 +80,7 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 	for _, collector := range append(m.gauges(states),
 		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal,
 		m.PersistentVolumeClaimProvisionDurationSeconds,
-		m.saveFailed, m.extraVolumes, m.reported, m.endToEnd, m.attemptsFailed, m.claimsIgnored,
+		m.saveFailed, m.extraVolumes, m.reported, m.endToEnd, m.attemptsFailed, m.claimsIgnored, m.rebinds,
 	) {
 		if err := cfg.Registerer.Register(collector); err != nil {
 			return nil, err
@@ -121,6 +123,22 @@ func newReported() *prometheus.CounterVec {
 		reported.WithLabelValues(string(reason)) // exported with value 0
 	}
 	return reported
+}
+
+// The values of the label result of the counter of rebinds.
+const (
+	resultRebound    = "rebound"
+	resultPassedOver = "passed_over"
+)
+
+func newRebindsCounter() *prometheus.CounterVec {
+	rebinds := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Subsystem: "controller", Name: "persistentvolumeclaim_rebind_total",
+		Help: "Claims that found a volume of an earlier claim of their name, by whether they got it or it was passed over.",
+	}, []string{"result"})
+	rebinds.WithLabelValues(resultRebound) // exported with value 0
+	rebinds.WithLabelValues(resultPassedOver)
+	return rebinds
 }
 
 // labelsOf returns the labels of the library's metrics. Like the library, it ignores annotations and dataSourceRef.

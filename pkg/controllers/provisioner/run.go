@@ -85,6 +85,7 @@ func (c *Controller) listen(ctx context.Context) error {
 func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	c.sources.onClaim(old, now)
 	if now == nil {
+		c.noteVolumeOf(old)
 		c.claims.Forget(old.UID)
 		if !provisioning.Outstanding(c.states.get(old.UID)) { // else the end of its operation does that
 			c.deletions.Forget(old.UID)
@@ -133,6 +134,7 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 // onPV ends the operations of a new PersistentVolume's volume, which another process may have saved. It queues the
 // claim of a deleted one: if that was not bound yet, there may be no other event for it.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
+	c.wakeNamesakes(old, now)
 	if old != nil && now != nil {
 		return
 	}
@@ -165,6 +167,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 
 // onClass queues the claims that wait for a change of the class.
 func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageClass) {
+	c.onRebindingClass(ctx, old, now)
 	if now == nil {
 		c.metrics.labels.ForgetClass(old.Name)
 		return

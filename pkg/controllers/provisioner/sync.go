@@ -1,6 +1,7 @@
 package provisioner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -65,7 +66,8 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 		provisioning.AwaitingNode:
 	}
 	if p.cached == nil {
-		return c.notNeeded(ctx, p)
+		next := c.notNeeded(ctx, p)
+		return cmp.Or(c.syncUnassigned(ctx, p.uid), next)
 	}
 	if m, marked := c.formerMarkerOf(p.cached); marked && p.state == nil {
 		return c.syncFormerMarker(ctx, p, m)
@@ -103,6 +105,11 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 	}
 	p.claim = claim
 	result := c.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
+	if result.Ignored != provisioning.IgnoredBinding { // Otherwise its own volume is saved.
+		if next, provision := c.rebind(ctx, claim, class); !provision {
+			return next
+		}
+	}
 	switch result.Need {
 	case provisioning.MissingClass:
 		return c.missingClass(ctx, p)

@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -20,6 +21,8 @@ type Facts struct {
 	Delay  provisioning.DeletionDelay
 	// Claim is the claim with the name in claimRef, whatever its UID; nil for none.
 	Claim *corev1.PersistentVolumeClaim
+	// Circumstances are those of Claim, if that is pending.
+	Circumstances rebind.Circumstances
 	// Asking are the claims of all namespaces that name the PersistentVolume in volumeName, and are not bound.
 	Asking []*corev1.PersistentVolumeClaim
 	// Attachment is a VolumeAttachment of the volume; nil for none.

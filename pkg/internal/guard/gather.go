@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -30,6 +31,8 @@ type Objects struct {
 	Upcoming func(v provisioning.Volume) []provisioning.Volume
 	// Complete, optional, adds what no object shows to the facts about the volume, or about a twin.
 	Complete func(f *Facts)
+	// Circumstances, optional, returns those of a pending claim.
+	Circumstances func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances
 	// Holders, optional, makes the judgement of a volume in a crowded directory cheap.
 	Holders *Holders
 }
@@ -74,6 +77,9 @@ func (o Objects) ownFacts(v provisioning.Volume, now time.Time) Facts {
 	}
 	if volume.ShouldDelete(v.PV) {
 		f.Claim, f.Asking = o.Claim(v.Claim.Namespace, v.Claim.Name), o.Asking(v.Name)
+		if o.Circumstances != nil && rebind.IsPending(f.Claim) {
+			f.Circumstances = o.Circumstances(f.Claim)
+		}
 	}
 	if o.Complete != nil {
 		o.Complete(&f)

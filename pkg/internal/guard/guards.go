@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -50,6 +51,11 @@ var guards = slices.Concat(
 			kind: "DeleteDelayOver", statement: "it has no delete delay, or that is over",
 			reason: "DeleteDelay", action: AwaitDelay, judge: delayOver,
 			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnBetaStorageClass},
+		},
+		{
+			kind: "NoClaimToRebind", statement: "no pending claim of its old name may get it back",
+			reason: ReasonRebind, action: AwaitUser, judge: noClaimToRebind,
+			annotations: []string{wellknown.AnnRebind, wellknown.AnnDeletionBegun},
 		},
 		{
 			kind: RecordCleared, statement: "no record of its CreateVolume call delays the deletion",
@@ -164,7 +170,8 @@ func claimDeleted(f *Facts) Verdict {
 
 func delayOver(f *Facts) Verdict {
 	// If a twin retains the data, the volume stays in any case. After the delay that twin might be gone.
-	if !f.Delay.Holds(f.Now) || f.isRetainedByTwin() {
+	// A class that rebinds needs the PersistentVolume itself for the whole time.
+	if !f.Delay.Holds(f.Now) || f.isRetainedByTwin() && !rebind.Enabled(f.Volume.Class) {
 		return Verdict{}
 	}
 	if f.Delay.Err != nil {

@@ -13,7 +13,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 )
+
+// Rebinder is a deleter.Creations that gives claims the volumes of earlier ones.
+type Rebinder interface {
+	Circumstances(claim types.UID) rebind.Circumstances
+}
 
 // Contender is a provisioner.Ownership that orders the nodes for a claim.
 type Contender interface {

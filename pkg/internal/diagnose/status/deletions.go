@@ -70,7 +70,8 @@ func (d *driver) objects(settings provisioning.Settings, perNode bool) guard.Obj
 		}
 	}
 	return guard.Objects{
-		Settings: settings, Holders: &guard.Holders{},
+		Circumstances: d.circumstancesOf,
+		Settings:      settings, Holders: &guard.Holders{},
 		Volume: func(name string) provisioning.Volume { return d.volumeOf(d.pvs[name], settings) },
 		Sharing: func(v provisioning.Volume) (sharing []provisioning.Volume) {
 			for _, pv := range index.Candidates(v) {

@@ -192,6 +192,7 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 		Events: d.events[claim.UID], EventsErr: locate.ErrIn(claim.Namespace, d.eventsErr), NodeSelected: cluster.NodeSelected(claim),
 		Class: d.Classes[volume.ClassName(claim)], ClassErr: d.ClassesErr, PV: d.provisioned[claim.UID], PVErr: d.pvsErr,
 		Deletion: d.deletionOf, MaxCreatesPerSource: d.maxCreatesPerSource(),
+		Rebind: d.rebindOf(claim), NamespaceErr: d.namespaces[claim.Namespace].err,
 		Users: waits.Users{
 			Pods:    slices.DeleteFunc(slices.Clone(d.pods[key]), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }),
 			PodsErr: locate.ErrIn(claim.Namespace, d.PodsErr),

@@ -40,6 +40,9 @@ type snapshot struct {
 
 	// These say whether any claim or PersistentVolume is such a one; see possibleDeferrals.
 	hasUnbound, hasCopyWithoutNode, hasDeletion bool
+	// readNamesakes sets these.
+	namesakes  map[types.NamespacedName][]*corev1.PersistentVolume
+	namespaces map[string]namespaceAge
 }
 
 func newSnapshot() *snapshot {
@@ -85,6 +88,7 @@ func read(ctx context.Context, client kubernetes.Interface, caller *options.Opti
 	for _, reason := range s.possibleDeferrals() {
 		s.eventsErr = cmp.Or(s.eventsErr, readEvents("reason="+reason))
 	}
+	s.readNamesakes(ctx, client)
 	s.records, s.recordsErr = operations.RecordsOf(s.Leases), s.LeasesErr
 	return s, context.Cause(ctx)
 }

@@ -9,6 +9,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -39,6 +40,9 @@ type ClaimFacts struct {
 	Deletion func(pv string) (Wait, bool)
 	// MaxCreatesPerSource is that flag of the sidecar, 0 if it is not set or unknown.
 	MaxCreatesPerSource int
+	// Rebind is the decision about the volumes of earlier claims of its name, and NamespaceErr why that is not final.
+	Rebind       rebind.Decision
+	NamespaceErr error
 }
 
 // OfClaim returns why a claim waits. sidecarsTurn reports that nothing else holds it up, so that the events of the
@@ -53,6 +57,8 @@ func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
 			f.Claim.Spec.VolumeName, Unreadable("read PersistentVolumes", f.PVErr))
 	case f.Claim.Spec.VolumeName != "":
 		w = binding(f.Claim, f.PV)
+	case f.Rebind.Action != rebind.Provision:
+		w, sidecarsTurn = f.rebinding(a)
 	case f.AwaitsPod():
 		w = scheduling(f.Users)
 		// The sidecar may be why no node fits: it gives claims back to the scheduler, and publishes the capacity.

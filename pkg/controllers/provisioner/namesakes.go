@@ -1,0 +1,225 @@
+package provisioner
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// This file queues and remembers the claims of classes that rebind.
+
+// uncachedFor is how long at least the name of a deleted claim's PersistentVolume is kept, for a cache that lags.
+const uncachedFor = 15 * time.Minute
+
+// pendingClaims is implemented by Informers that also find the claims which name no provisioner yet. With any other, a
+// claim gets its earlier volume only when it is handed over to this driver.
+type pendingClaims interface {
+	OnPendingClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
+	PendingClaimsOf(class string) []*corev1.PersistentVolumeClaim
+}
+
+var _ pendingClaims = (*cluster.Informers)(nil)
+
+// onRebindingClass queues the pending claims of a class that rebinds, or did so before the change. Until there is such
+// a class, the claims of other drivers cost no handler.
+func (c *Controller) onRebindingClass(ctx context.Context, old, now *storagev1.StorageClass) {
+	informers, ok := c.informers.(pendingClaims)
+	if !ok || !rebind.Applies(c.settings, old) && !rebind.Applies(c.settings, now) {
+		return
+	}
+	c.rebinds.listening.Do(func() {
+		c.rebinds.inUse.Store(true)
+		if _, err := informers.OnPendingClaim(c.onPendingClaim); err != nil {
+			klog.FromContext(ctx).V(2).Info("Not watching pending claims, the caches have stopped", "reason", err.Error())
+		}
+	})
+	for _, claim := range informers.PendingClaimsOf(cmp.Or(now, old).Name) {
+		c.queueRebinding(claim)
+	}
+}
+
+// onPendingClaim queues the claims that onClaim leaves out: those that name no provisioner yet, or another node.
+func (c *Controller) onPendingClaim(_, claim *corev1.PersistentVolumeClaim) {
+	if claim == nil {
+		return
+	}
+	selected := volume.SelectedNode(claim)
+	if ofOtherNode := c.node != "" && selected != "" && selected != c.node; ofOtherNode || !c.settings.Ours(claim) {
+		c.wakeRebinding(claim)
+	}
+}
+
+// wakeNamesakes queues the claims that may get a PersistentVolume which has changed, or may have waited for it.
+func (c *Controller) wakeNamesakes(old, now *corev1.PersistentVolume) {
+	if !c.rebinds.inUse.Load() { // onRebindingClass queues all claims when that changes.
+		return
+	}
+	for _, pv := range [...]*corev1.PersistentVolume{old, now} {
+		if pv != nil && pv.Spec.ClaimRef != nil && c.classRebinds(storagehelpers.GetPersistentVolumeClass(pv)) {
+			c.wakeRebinding(c.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name))
+		}
+	}
+}
+
+// wakeRebinding queues the claim, which may be nil, if it is pending and its class rebinds.
+func (c *Controller) wakeRebinding(claim *corev1.PersistentVolumeClaim) {
+	if rebind.IsPending(claim) && c.classRebinds(volume.ClassName(claim)) {
+		c.queueRebinding(claim)
+	}
+}
+
+func (c *Controller) queueRebinding(claim *corev1.PersistentVolumeClaim) {
+	if !c.hasOperation(claim.UID) { // An open operation would repeat its call before the end of its backoff.
+		c.rebinds.watch(claim, c.isPending)
+		c.claims.Add(claim.UID)
+	}
+}
+
+func (c *Controller) classRebinds(name string) bool {
+	return rebind.Applies(c.settings, c.cache.Class(name))
+}
+
+// isPending reports whether the cache has this claim, without a volume.
+func (c *Controller) isPending(name types.NamespacedName, uid types.UID) bool {
+	claim := c.cache.Claim(name.Namespace, name.Name)
+	return rebind.IsPending(claim) && claim.UID == uid
+}
+
+// noteVolumeOf remembers the PersistentVolume of a deleted claim if the cache lacks it. Another process may just have
+// saved it, and the next claim of that name would otherwise get an empty volume.
+func (c *Controller) noteVolumeOf(deleted *corev1.PersistentVolumeClaim) {
+	// The class is not asked: a chart may have removed it with the claim.
+	if pv := deleted.Spec.VolumeName; c.rebinds.inUse.Load() && pv != "" && c.cache.PV(pv) == nil {
+		c.rebinds.setUncached(claimName(deleted), pv)
+	}
+}
+
+// rebinds is what the controller remembers about the claims of classes that rebind. The zero value is empty. Safe for
+// concurrent use.
+type rebinds struct {
+	listening sync.Once
+	inUse     atomic.Bool // a class has asked for rebinding
+
+	mu      sync.Mutex
+	claims  map[types.UID]*watchedClaim
+	pruneAt int // the size of claims at which those are dropped that are no longer pending
+	// uncached has the PersistentVolumes that the cache lacked when their claim was deleted, by the name of that.
+	uncached       map[types.NamespacedName]uncachedPV
+	uncachedPruned time.Time
+}
+
+type watchedClaim struct {
+	name types.NamespacedName
+	// namespaceCreated is zero until a decision has needed it.
+	namespaceCreated time.Time
+	// first has the time at which each wait of the claim began, or at which it was told something.
+	first map[string]time.Time
+}
+
+type uncachedPV struct {
+	name  string
+	noted time.Time
+}
+
+// watch remembers the claim at least as long as isPending returns true for it.
+func (r *rebinds) watch(claim *corev1.PersistentVolumeClaim, isPending func(types.NamespacedName, types.UID) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.claims[claim.UID] != nil {
+		return
+	}
+	if r.claims == nil {
+		r.claims = map[types.UID]*watchedClaim{}
+	}
+	if len(r.claims) >= r.pruneAt {
+		maps.DeleteFunc(r.claims, func(uid types.UID, w *watchedClaim) bool { return !isPending(w.name, uid) })
+		r.pruneAt = 2 * len(r.claims)
+	}
+	r.claims[claim.UID] = &watchedClaim{name: claimName(claim), first: map[string]time.Time{}}
+}
+
+func (r *rebinds) nameOf(claim types.UID) (name types.NamespacedName, watched bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if w := r.claims[claim]; w != nil {
+		return w.name, true
+	}
+	return name, false
+}
+
+func (r *rebinds) setNamespace(claim types.UID, created time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if w := r.claims[claim]; w != nil {
+		w.namespaceCreated = created
+	}
+}
+
+// namespaceOf returns when the namespace of the claim was created; zero if that has not been read.
+func (r *rebinds) namespaceOf(claim types.UID) (created time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if w := r.claims[claim]; w != nil {
+		return w.namespaceCreated
+	}
+	return created
+}
+
+// note returns when it was first called with this claim and key, and whether that is now.
+func (r *rebinds) note(claim types.UID, key string) (first time.Time, isNew bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	w := r.claims[claim]
+	if w == nil { // The claim is no longer pending.
+		return time.Now(), true
+	}
+	if isNew = w.first[key].IsZero(); isNew {
+		w.first[key] = time.Now()
+	}
+	return w.first[key], isNew
+}
+
+// since returns how long the claim has been in the wait with that name.
+func (r *rebinds) since(claim types.UID, wait string) time.Duration {
+	first, _ := r.note(claim, wait)
+	return time.Since(first)
+}
+
+// firstTime reports whether it is called for the first time with this claim and news.
+func (r *rebinds) firstTime(claim types.UID, news string) bool {
+	_, isNew := r.note(claim, news)
+	return isNew
+}
+
+func (r *rebinds) setUncached(claim types.NamespacedName, pv string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.uncached == nil {
+		r.uncached = map[types.NamespacedName]uncachedPV{}
+	}
+	if time.Since(r.uncachedPruned) > uncachedFor {
+		maps.DeleteFunc(r.uncached, func(_ types.NamespacedName, pv uncachedPV) bool { return time.Since(pv.noted) > uncachedFor })
+		r.uncachedPruned = time.Now()
+	}
+	r.uncached[claim] = uncachedPV{name: pv, noted: time.Now()}
+}
+
+// uncachedOf returns what setUncached was last told about a claim of that name; empty for nothing.
+func (r *rebinds) uncachedOf(claim types.NamespacedName) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.uncached[claim].name
+}

@@ -1,0 +1,289 @@
+package provisioner
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// This file gives a claim the volume of an earlier claim of its name, as rebind.Decide says.
+
+const (
+	// volumeNodePriority is how long other nodes leave a claim to the node of its earlier volume, in node deployment.
+	volumeNodePriority = 10 * time.Second
+	// quietRebindWait is how long a claim waits for kube-controller-manager without an event. Short waits are normal.
+	quietRebindWait = 5 * time.Second
+)
+
+// syncUnassigned processes a claim that names no provisioner yet, because it waits for a node. It must not wait for
+// that to get its earlier volume, which may have taken all the room that the scheduler looks for.
+func (c *Controller) syncUnassigned(ctx context.Context, uid types.UID) loop.Result {
+	name, watched := c.rebinds.nameOf(uid)
+	if !watched {
+		return loop.Done()
+	}
+	claim := c.cache.Claim(name.Namespace, name.Name)
+	if claim == nil || claim.UID != uid {
+		return loop.Done()
+	}
+	next, _ := c.rebind(withClaim(ctx, klog.KObj(claim)), claim, c.cache.Class(volume.ClassName(claim)))
+	return next
+}
+
+// rebind must precede each first attempt to create a volume. If it returns false for provision, the claim gets an
+// earlier volume or waits, and next is the result for its key. class may be nil.
+func (c *Controller) rebind(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (next loop.Result, provision bool) {
+	if !rebind.Applies(c.settings, class) || !rebind.IsPending(claim) {
+		return loop.Done(), true
+	}
+	c.rebinds.watch(claim, c.isPending)
+	if !c.decidesRebind(claim) {
+		return c.yieldToVolumeNode(claim, class)
+	}
+	reading, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	claim, d, err := c.decideRebind(reading, claim, class)
+	switch {
+	case reading.Err() != nil:
+		return loop.Requeue(), false // the stop has canceled the requests; the next process repeats them
+	case err != nil:
+		return c.rebindFailed(ctx, claim, err), false
+	case !rebind.IsPending(claim):
+		return loop.Done(), false
+	}
+	switch d.Action {
+	case rebind.Bind:
+		return c.bindEarlier(ctx, claim, d.PV), false
+	case rebind.AwaitRelease, rebind.AwaitBinding:
+		return c.awaitBinder(claim, d), false
+	case rebind.AwaitUser:
+		return c.rebindFailed(ctx, claim, d.Cause), false
+	case rebind.Provision:
+	}
+	if err := c.passOver(ctx, claim, d.PassedOver); err != nil {
+		return c.rebindFailed(ctx, claim, err), false
+	}
+	return loop.Done(), true
+}
+
+// decideRebind decides with the objects of the API server; the caches supply only the names of volumes. It also returns
+// the newest known version of the claim, which is nil only if that is gone and there is no error.
+func (c *Controller) decideRebind(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (*corev1.PersistentVolumeClaim, rebind.Decision, error) {
+	recent := c.uncachedNamesakes(claim) // first: they are forgotten when the cache has them
+	names, err := c.reader.NamesakeNames(ctx, claim)
+	var f rebind.Facts
+	if err == nil {
+		f, err = c.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, names))
+	}
+	if err != nil {
+		return claim, rebind.Decision{}, fmt.Errorf("look for the volume of an earlier claim of this name: %w", err)
+	}
+	f.NamespaceCreated = c.rebinds.namespaceOf(claim.UID) // A claim does not outlast its namespace.
+	d, err := c.reader.DecideRebind(ctx, &f)
+	c.rebinds.setNamespace(claim.UID, f.NamespaceCreated)
+	switch {
+	case !apierrors.IsForbidden(err):
+		return f.Claim, d, err
+	case d.Action == rebind.Provision: // The claim wants no earlier volume, which is the way out of a missing right.
+		return f.Claim, d, nil
+	}
+	return f.Claim, d, errNoNamespaceRight(f, err)
+}
+
+// uncachedNamesakes returns the names of PersistentVolumes of earlier claims of this name that the cache may lack.
+func (c *Controller) uncachedNamesakes(claim *corev1.PersistentVolumeClaim) (names []string) {
+	if name := c.rebinds.uncachedOf(claimName(claim)); name != "" {
+		names = append(names, name)
+	}
+	return append(names, c.states.savedFor(claimName(claim))...)
+}
+
+// savedFor returns the names of the PersistentVolumes that were just saved for claims of that name, or may have been:
+// the response to the request can be on its way, or lost.
+func (s *states) savedFor(claim types.NamespacedName) (names []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range s.volumes {
+		_, saved := v.state.(provisioning.Saved)
+		_, saving := v.state.(provisioning.Unsaved)
+		if (saved || saving) && v.Claim == claim {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
+// bindEarlier reserves pv for the claim, unless it has changed since it was read. kube-controller-manager does the rest.
+func (c *Controller) bindEarlier(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) loop.Result {
+	if c.reader.OnOtherNode(pv) {
+		return c.awaitVolumeNode(ctx, claim, pv)
+	}
+	switch err := shared.PatchPV(ctx, c.client, pv.Name, rebind.BindPatch(pv, claim)); {
+	case apierrors.IsForbidden(err):
+		return c.rebindFailed(ctx, claim, errNoPatchRight(claim, pv, err))
+	case err != nil:
+		return c.rebindFailed(ctx, claim, err)
+	}
+	klog.FromContext(ctx).Info("Gave the claim the volume of an earlier claim of its name", "PV", klog.KObj(pv))
+	c.events.Record(claim, eventRebound(pv))
+	c.metrics.failing.remove(claim.UID)
+	c.metrics.rebinds.WithLabelValues(resultRebound).Inc()
+	return loop.Done() // The change of the PersistentVolume queues the claim.
+}
+
+// awaitBinder waits for kube-controller-manager, and says so if that takes long. A change of the PersistentVolume or
+// the claim queues the claim; the backoff is for a cache that lags.
+func (c *Controller) awaitBinder(claim *corev1.PersistentVolumeClaim, d rebind.Decision) loop.Result {
+	if left := quietRebindWait - c.rebinds.since(claim.UID, d.Cause.Error()); left > 0 {
+		return loop.RequeueAfter(left)
+	}
+	if event := eventAwaitsVolume(d.Cause); c.rebinds.firstTime(claim.UID, event.Message) {
+		c.events.Record(claim, event)
+	}
+	return loop.Requeue()
+}
+
+// rebindFailed tells why the claim gets neither an earlier volume nor a new one, and returns when to try again.
+func (c *Controller) rebindFailed(ctx context.Context, claim *corev1.PersistentVolumeClaim, err error) loop.Result {
+	// Somebody else has changed or removed an object since it was read, which is no failure of the claim.
+	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
+		klog.FromContext(ctx).V(2).Info("Deciding again about the volume of an earlier claim", "reason", err.Error())
+		return loop.Requeue()
+	}
+	klog.FromContext(ctx).Error(err, "Cannot provision the claim", "class", volume.ClassName(claim), "reason", provisioning.ReasonRebind)
+	c.metrics.attemptFailed(claim, provisioning.ReasonRebind)
+	c.events.Record(claim, provisioning.EventFailed(err))
+	return loop.Requeue()
+}
+
+// passOver prepares a claim for a new volume although there are earlier ones.
+func (c *Controller) passOver(ctx context.Context, claim *corev1.PersistentVolumeClaim, volumes []rebind.PassedOver) error {
+	for _, v := range volumes {
+		var warning provisioning.Event
+		switch {
+		case v.Reason.Unexpected():
+			warning = eventPassedOver(v)
+		case v.Reason == rebind.ClaimOptsOut:
+			// The patch also fails if another process has just given the volume to this claim.
+			err := shared.PatchPV(ctx, c.client, v.PV.Name, rebind.OptOutPatch(v.PV))
+			if apierrors.IsForbidden(err) {
+				warning = eventNotExcluded(v.PV, err)
+			} else if err != nil {
+				return err
+			}
+		}
+		if warning.Message != "" && c.rebinds.firstTime(claim.UID, warning.Message) {
+			c.events.Record(claim, warning)
+		}
+	}
+	// In node deployment, the nodes of the earlier volumes come here too.
+	provisionsHere := c.node == "" || volume.SelectedNode(claim) == c.node
+	if len(volumes) > 0 && provisionsHere && c.rebinds.firstTime(claim.UID, resultPassedOver) {
+		c.metrics.rebinds.WithLabelValues(resultPassedOver).Inc()
+	}
+	return nil
+}
+
+// decidesRebind reports whether this instance asks the API server about the claim's earlier volumes. In node deployment
+// only those do that have such a volume, or are about to create a new one.
+func (c *Controller) decidesRebind(claim *corev1.PersistentVolumeClaim) bool {
+	isHere := func(pv *corev1.PersistentVolume) bool { return !c.reader.OnOtherNode(pv) }
+	return c.node == "" || volume.SelectedNode(claim) == c.node || slices.ContainsFunc(c.reader.CachedNamesakes(claim), isHere)
+}
+
+// yieldToVolumeNode keeps this node from contending for a claim that is likely to get a volume on another one. That
+// node may be gone, so the wait ends. The node that is then selected decides anew, and tells the user.
+func (c *Controller) yieldToVolumeNode(
+	claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (next loop.Result, provision bool) {
+	f := rebind.Facts{Settings: c.settings, Claim: claim, Class: class}
+	for _, pv := range c.reader.CachedNamesakes(claim) {
+		f.Volumes = append(f.Volumes, rebind.VolumeOf(c.settings, pv, class, time.Now()))
+	}
+	if len(f.Volumes) == 0 || rebind.Decide(f).Action == rebind.Provision {
+		return loop.Done(), true
+	}
+	if left := volumeNodePriority - c.rebinds.since(claim.UID, "yield"); left > 0 {
+		return loop.RequeueAfter(left), false
+	}
+	return loop.Done(), true
+}
+
+// awaitVolumeNode waits until the node of pv gives it to the claim. A claim that is bound to the volume of a lost node
+// would have no way out, so no other node does that.
+func (c *Controller) awaitVolumeNode(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) loop.Result {
+	if left := volumeNodePriority - c.rebinds.since(claim.UID, pv.Name); left > 0 {
+		return loop.RequeueAfter(left)
+	}
+	return c.rebindFailed(ctx, claim, fmt.Errorf("the claim waits for the sidecar on the node of PersistentVolume %s, "+
+		"which an earlier claim of this name had. Start that sidecar. %s", pv.Name, rebind.FreshVolumeAdvice(claim)))
+}
+
+// Circumstances returns what this controller knows about a pending claim that may get an earlier volume. It sends no
+// request. Safe for concurrent use.
+func (c *Controller) Circumstances(claim types.UID) rebind.Circumstances {
+	return rebind.Circumstances{HasOperation: c.hasOperation(claim), NamespaceCreated: c.rebinds.namespaceOf(claim)}
+}
+
+// hasOperation reports whether the driver may have created a volume for the claim that has no PersistentVolume yet.
+func (c *Controller) hasOperation(claim types.UID) bool {
+	_, recovered := c.recovered.get(claim)
+	return recovered || provisioning.Outstanding(c.states.get(claim))
+}
+
+func errNoNamespaceRight(f rebind.Facts, err error) error {
+	var names []string
+	for _, v := range f.Volumes {
+		names = append(names, v.PV.Name)
+	}
+	return fmt.Errorf("the claim may get the volume of an earlier claim of this name %v, unless that is older than the namespace: "+
+		"grant the sidecar the right to get namespaces (rbac-rebind.yaml). %s. The API server says: %w",
+		names, rebind.FreshVolumeAdvice(f.Claim), err)
+}
+
+func errNoPatchRight(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) error {
+	return fmt.Errorf("PersistentVolume %s of the earlier claim of this name cannot be given to the claim: "+
+		"grant the sidecar the right to patch persistentvolumes (rbac-base.yaml). %s. The API server says: %w",
+		pv.Name, rebind.FreshVolumeAdvice(claim), err)
+}
+
+func eventRebound(pv *corev1.PersistentVolume) provisioning.Event {
+	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "VolumeRebound", FromProvisioner: true, Message: fmt.Sprintf(
+		"The claim gets PersistentVolume %s, which has the data of the earlier claim of this name", pv.Name)}
+}
+
+func eventAwaitsVolume(cause error) provisioning.Event {
+	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForEarlierVolume", Message: fmt.Sprintf(
+		"Waiting for the volume of an earlier claim: %v", cause)}
+}
+
+// The warnings below have the other source, so that many failures before them do not get them dropped as spam.
+
+func eventPassedOver(v rebind.PassedOver) provisioning.Event {
+	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
+		Message: fmt.Sprintf("The claim gets a new, empty volume. %s", v)}
+}
+
+func eventNotExcluded(pv *corev1.PersistentVolume, err error) provisioning.Event {
+	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
+		Message: fmt.Sprintf("The claim gets a new, empty volume, as it asks. The next claim of this name will find two, "+
+			"unless you give PersistentVolume %s the annotation %s=%s: %v", pv.Name, wellknown.AnnRebind, rebind.Never, err)}
+}

@@ -1,0 +1,55 @@
+package rebind
+
+import (
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// The values of wellknown.AnnRebind.
+const (
+	// SameNamespace rebinds only volumes that are not older than their namespace.
+	SameNamespace = "true"
+	// Always trusts the name of the namespace.
+	Always = "always"
+	// Never is the default of a class. On a claim or a PersistentVolume it excludes that object.
+	Never = "false"
+)
+
+// Enabled reports whether the class, which may be nil, asks for rebinding. A misspelled value does: its claims wait,
+// and their volumes are kept, until it is corrected.
+func Enabled(class *storagev1.StorageClass) bool {
+	if class == nil {
+		return false
+	}
+	value, annotated := class.Annotations[wellknown.AnnRebind]
+	return annotated && value != Never
+}
+
+// ChecksNamespace reports whether the claims of the class get only volumes that are not older than their namespace.
+func ChecksNamespace(class *storagev1.StorageClass) bool {
+	return class != nil && class.Annotations[wellknown.AnnRebind] == SameNamespace
+}
+
+// CheckClass returns an error if the annotation of the class has an unknown value.
+func CheckClass(class *storagev1.StorageClass) error {
+	return checkValue("StorageClass "+class.Name, class.Annotations)
+}
+
+func checkValue(owner string, annotations map[string]string) error {
+	value, annotated := annotations[wellknown.AnnRebind]
+	if !annotated || value == SameNamespace || value == Always || value == Never {
+		return nil
+	}
+	return errUnknownValue(owner, value)
+}
+
+func optsOut(annotations map[string]string) bool { return annotations[wellknown.AnnRebind] == Never }
+
+// DeletionBegun reports whether DeleteVolume may have been called for the volume of pv. The mark of an earlier release
+// says nothing: an administrator has given the volume to another claim since.
+func DeletionBegun(pv *corev1.PersistentVolume) bool {
+	ref := pv.Spec.ClaimRef
+	return ref != nil && ref.UID != "" && pv.Annotations[wellknown.AnnDeletionBegun] == string(ref.UID)
+}

@@ -1,0 +1,99 @@
+package rebind
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+var released = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// recreated returns a claim that came a minute after the release of a volume with a delay of an hour.
+func recreated() (Facts, *corev1.PersistentVolume) {
+	pv := fixture.PV("old").ProvisionedBy("d").Class("c").Annotation(wellknown.AnnDeleteDelay, "1h").
+		BoundTo(fixture.Claim("data").UID("earlier").Obj()).Phase(corev1.VolumeReleased).Obj()
+	pv.ResourceVersion, pv.CreationTimestamp.Time = "7", released.Add(-time.Hour)
+	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: released}
+	f := Facts{
+		Settings: provisioning.Settings{Driver: "d"}, Claim: fixture.Claim("data").UID("new").Class("c").Obj(),
+		Class: fixture.Class("c").Provisioner("d").Annotation(wellknown.AnnRebind, SameNamespace).Obj(),
+	}
+	f.Claim.CreationTimestamp.Time, f.NamespaceCreated = released.Add(time.Minute), pv.CreationTimestamp.Time
+	return f, pv
+}
+
+func TestDecide(t *testing.T) {
+	t.Parallel()
+	type pv = corev1.PersistentVolume
+	late := func(f *Facts) { f.Claim.CreationTimestamp.Time = released.Add(time.Hour) }
+	for name, tc := range map[string]struct {
+		change func(*Facts, *pv)
+		want   Action
+		reason Reason
+		holds  bool
+	}{
+		"in time":       {func(*Facts, *pv) {}, Bind, 0, true},
+		"late":          {func(f *Facts, _ *pv) { late(f) }, Provision, TooLate, false},
+		"late, Retain":  {func(f *Facts, v *pv) { late(f); v.Spec.PersistentVolumeReclaimPolicy = "Retain" }, Bind, 0, true},
+		"late, Bound":   {func(f *Facts, v *pv) { late(f); v.Status.Phase = corev1.VolumeBound }, AwaitRelease, 0, true},
+		"invalid delay": {func(f *Facts, v *pv) { late(f); v.Annotations[wellknown.AnnDeleteDelay] = "x" }, Bind, 0, true},
+		"no delay":      {func(_ *Facts, v *pv) { delete(v.Annotations, wellknown.AnnDeleteDelay) }, Provision, Unprotected, false},
+		"has the UID":   {func(f *Facts, v *pv) { late(f); v.Spec.ClaimRef.UID = "new" }, AwaitBinding, 0, false},
+		"reserved":      {func(_ *Facts, v *pv) { v.Spec.ClaimRef.UID = "" }, AwaitBinding, 0, true},
+		"marked":        {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "earlier" }, Provision, BeingDeleted, false},
+		"stale mark":    {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "first" }, Bind, 0, true},
+		"terminating":   {func(_ *Facts, v *pv) { v.DeletionTimestamp = &metav1.Time{} }, Provision, BeingDeleted, false},
+		"new namespace": {func(f *Facts, _ *pv) { f.NamespaceCreated = released }, Provision, OlderThanNamespace, false},
+		"always":        {func(f *Facts, _ *pv) { f.NamespaceCreated, f.Class.Annotations[wellknown.AnnRebind] = released, Always }, Bind, 0, true},
+		"class false":   {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = Never }, Provision, 0, false},
+		"class typo":    {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "True" }, AwaitUser, 0, true},
+		"class missing": {func(f *Facts, _ *pv) { f.Class = nil }, Provision, 0, true},
+		"claim false":   {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = Never }, Provision, ClaimOptsOut, false},
+		"claim typo":    {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = "False" }, AwaitUser, 0, true},
+		"volume false":  {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnRebind] = Never }, Provision, VolumeOptsOut, false},
+		"selector":      {func(f *Facts, _ *pv) { f.Claim.Spec.Selector = &metav1.LabelSelector{} }, Provision, HasOwnVolume, false},
+		"operation":     {func(f *Facts, _ *pv) { f.HasOperation = true }, Provision, 0, false},
+		"other driver":  {func(_ *Facts, v *pv) { v.Spec.CSI.Driver = "other" }, Provision, 0, false},
+		"other name":    {func(_ *Facts, v *pv) { v.Spec.ClaimRef.Namespace = "other" }, Provision, 0, false},
+		"attributes":    {func(f *Facts, _ *pv) { f.Claim.Spec.VolumeAttributesClassName = new("fast") }, AwaitUser, 0, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, pv := recreated()
+			tc.change(&f, pv)
+			f.Volumes = []Volume{VolumeOf(f.Settings, pv, f.Class, released.Add(48*time.Hour))}
+			d := Decide(f)
+			var reason Reason
+			if len(d.PassedOver) > 0 {
+				reason = d.PassedOver[0].Reason
+			}
+			if holds := MayGet(f, f.Volumes[0]); d.Action != tc.want || reason != tc.reason || holds != tc.holds || d.NeedsNamespace {
+				t.Errorf("got %+v, reason %d, holds %t; want %d, %d, %t", d, reason, holds, tc.want, tc.reason, tc.holds)
+			}
+		})
+	}
+}
+
+func TestMarkKeepsItsFormat(t *testing.T) {
+	t.Parallel()
+	stored, err := os.ReadFile("testdata/v1-mark.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, pv := recreated()
+	if written, err := json.Marshal(MarkPatch(pv)); err != nil || string(written) != strings.TrimSpace(string(stored)) {
+		t.Errorf("the mark is written as %s, %v; want %s", written, err, stored)
+	}
+	if err := json.Unmarshal(stored, pv); err != nil || !DeletionBegun(pv) {
+		t.Errorf("the stored mark is not recognized: %v, %v", pv.Annotations, err)
+	}
+}

@@ -1,0 +1,27 @@
+package rebind
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/utils/ptr"
+)
+
+// misfit returns why kube-controller-manager would not bind the claim to pv; empty if it would.
+func misfit(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) string {
+	requested, capacity := claim.Spec.Resources.Requests.Storage(), pv.Spec.Capacity.Storage()
+	wantedClass, attributesClass := ptr.Deref(claim.Spec.VolumeAttributesClassName, ""), ptr.Deref(pv.Spec.VolumeAttributesClassName, "")
+	switch {
+	case capacity.Cmp(*requested) < 0:
+		return fmt.Sprintf("it has %s, and the claim asks for %s", capacity, requested)
+	case !storagehelpers.CheckAccessModes(claim, pv):
+		return fmt.Sprintf("it has the access modes %v, and the claim asks for %v", pv.Spec.AccessModes, claim.Spec.AccessModes)
+	case storagehelpers.CheckVolumeModeMismatches(&claim.Spec, &pv.Spec):
+		return fmt.Sprintf("it has the volume mode %s, and the claim asks for %s",
+			ptr.Deref(pv.Spec.VolumeMode, corev1.PersistentVolumeFilesystem), ptr.Deref(claim.Spec.VolumeMode, corev1.PersistentVolumeFilesystem))
+	case attributesClass != wantedClass:
+		return fmt.Sprintf("it has the VolumeAttributesClass %q, and the claim asks for %q", attributesClass, wantedClass)
+	}
+	return ""
+}
