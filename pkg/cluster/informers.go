@@ -285,7 +285,7 @@ func (s *syncConditions) Synced() bool {
 }
 
 // WaitForSync blocks until all required caches are in sync, or until ctx ends; then the error wraps its cause and names
-// the missing caches. Every 30 seconds it logs which caches are missing, and why. At the end it returns memory to the
+// the missing caches. Every 30 seconds it logs which caches are missing, and why. At the end it begins to return memory to the
 // operating system: decoding the initial lists takes twice as much as the caches do.
 func (s *syncConditions) WaitForSync(ctx context.Context) error {
 	poll, report := time.NewTicker(20*time.Millisecond), time.NewTicker(30*time.Second)
@@ -293,7 +293,7 @@ func (s *syncConditions) WaitForSync(ctx context.Context) error {
 	defer report.Stop()
 	for {
 		if s.Synced() {
-			debug.FreeOSMemory()
+			go debug.FreeOSMemory() // In a large cluster that takes a second, for which no claim should wait.
 			return nil
 		}
 		select {

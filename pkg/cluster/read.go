@@ -191,6 +191,11 @@ func (i *Informers) OnClaim(handler Handler[*corev1.PersistentVolumeClaim]) (syn
 	return register(i.claims, asClaim, irrelevant, handler)
 }
 
+// OnClaimChange is OnClaim without the calls for the claims that exist already, which take long in a large cluster.
+func (i *Informers) OnClaimChange(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
+	return addHandler(i.claims, withoutInitialList{handlerFuncs(asClaim, irrelevant, handler)})
+}
+
 // OnPV is OnClaim for PersistentVolumes. The handler is not called for those of other drivers, unless an update changes that.
 func (i *Informers) OnPV(handler Handler[*corev1.PersistentVolume]) (synced func() bool, err error) {
 	return register(i.pvs, asPV, func(obj any) bool { _, foreign := obj.(*foreignPV); return foreign }, handler)
@@ -214,14 +219,37 @@ func as[T any](obj any) T {
 	return t
 }
 
-// register adds handler to c. It is not called for objects that ignore matches before and after a change; nil matches none.
-// The zero value of T means no object; convert must not return it for an object of the cache.
+// register adds handler to c; see handlerFuncs.
 func register[T comparable](c *Cache, convert func(any) T, ignore func(any) bool, handler Handler[T]) (func() bool, error) {
+	return addHandler(c, handlerFuncs(convert, ignore, handler))
+}
+
+func addHandler(c *Cache, handler cache.ResourceEventHandler) (synced func() bool, _ error) {
+	registration, err := c.AddEventHandler(handler)
+	if err != nil {
+		return nil, fmt.Errorf("watch %s: %w", c.name, err)
+	}
+	return registration.HasSynced, nil
+}
+
+// withoutInitialList is a handler that is not told of the objects that exist when it is added.
+type withoutInitialList struct{ cache.ResourceEventHandler }
+
+// OnAdd implements cache.ResourceEventHandler.
+func (h withoutInitialList) OnAdd(obj any, isInInitialList bool) {
+	if !isInInitialList {
+		h.ResourceEventHandler.OnAdd(obj, false)
+	}
+}
+
+// handlerFuncs calls handler, but not for objects that ignore matches before and after a change; nil matches none.
+// The zero value of T means no object; convert must not return it for an object of the cache.
+func handlerFuncs[T comparable](convert func(any) T, ignore func(any) bool, handler Handler[T]) cache.ResourceEventHandlerFuncs {
 	if ignore == nil {
 		ignore = func(any) bool { return false }
 	}
 	var none T
-	registration, err := c.AddEventHandler(cache.ResourceEventHandlerFuncs{
+	return cache.ResourceEventHandlerFuncs{
 		AddFunc: func(obj any) {
 			if !ignore(obj) {
 				handler(none, convert(obj))
@@ -241,9 +269,5 @@ func register[T comparable](c *Cache, convert func(any) T, ignore func(any) bool
 				handler(deleted, none)
 			}
 		},
-	})
-	if err != nil {
-		return nil, fmt.Errorf("watch %s: %w", c.name, err)
 	}
-	return registration.HasSynced, nil
 }

@@ -71,7 +71,7 @@ type Operations interface {
 
 // claimEvents are Informers that also watch claims, as cluster.Informers do.
 type claimEvents interface {
-	OnClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
+	OnClaimChange(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
 }
 
 // pvFinder is a cache that can iterate over its PersistentVolumes.
@@ -250,7 +250,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	_, errPV := c.informers.OnPV(c.onPV)
 	var errClaim error
 	if claims, ok := c.informers.(claimEvents); ok {
-		_, errClaim = claims.OnClaim(c.onClaim)
+		_, errClaim = claims.OnClaimChange(c.onClaim)
 	}
 	if err := errors.Join(errClass, errAttachment, errPV, errClaim); err != nil {
 		return fmt.Errorf("deleter: %w", err)

@@ -149,6 +149,10 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 		return
 	}
 	uid := pv.Spec.ClaimRef.UID
+	state := c.states.get(uid)
+	if now != nil && state == nil { // That is nearly each volume at the start, which so needs no look at its claim.
+		return
+	}
 	claim := c.informers.ClaimByUID(uid)
 	unbound := claim != nil && claim.Spec.VolumeName == ""
 	if now == nil {
@@ -157,7 +161,6 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 		}
 		return
 	}
-	state := c.states.get(uid)
 	_, open := state.(provisioning.Uncertain)
 	_, saved := state.(provisioning.Saved)
 	if awaited := saved && !unbound; open || awaited { // forgetSaved waits for the cache to have it.
