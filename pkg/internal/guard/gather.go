@@ -44,6 +44,8 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 		return f, Judge(f)
 	}
 	sought := f.Sought()
+	// After a start, all workers would list the twins of a crowded directory at once. In turns, the first one spares the others that.
+	defer o.Holders.takeTurn(sought.Directory)()
 	name, version := o.Holders.get(sought.Directory)
 	if name != "" && name != v.Name {
 		if holder := o.Volume(name); holder.PV != nil && sought.SharesData(holder) {

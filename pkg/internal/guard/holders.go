@@ -10,10 +10,22 @@ import (
 // Holders remembers for each crowded directory the volume that stays longest. It is only a hint: that volume is judged
 // anew each time. The zero value and nil remember none. Safe for concurrent use.
 type Holders struct {
+	// turn is held while a volume with a directory is judged, which does no I/O.
+	turn sync.Mutex
+
 	mu     sync.Mutex
 	byPath map[string]map[directory.Directory]string
 	// version counts the calls of Reconsider, so that a choice that was made before one is not remembered.
 	version int
+}
+
+// takeTurn waits until no other volume with a directory is being judged, and returns the function that ends the turn.
+func (h *Holders) takeTurn(d directory.Directory) (end func()) {
+	if h == nil || !d.Known {
+		return func() {}
+	}
+	h.turn.Lock()
+	return h.turn.Unlock
 }
 
 func (h *Holders) get(d directory.Directory) (pvName string, version int) {
