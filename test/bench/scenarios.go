@@ -18,21 +18,27 @@ type scenario struct {
 	size  int // claims or volumes, before -scale
 	play  func(ctx context.Context, s *stage, size int) error
 	plane cluster.Options
+	// situation is its line in the help.
+	situation string
 }
 
 var scenarios = selection{
-	{name: "single", size: 20, play: playSingle},
-	{name: "burst", size: 300, play: playBurst},
-	{name: "hung", size: 300, play: playHung},
-	{name: "neighbor", size: 600, play: playNeighbor},
-	{name: "outage", size: 100, play: playOutage(codes.Internal)},
-	{name: "unavailable", size: 100, play: playOutage(codes.Unavailable)},
-	{name: "backlog", size: 200, play: playBacklog},
-	{name: "directory", size: 1000, play: playDirectory},
-	{name: "reuse", size: 50_000, play: playReuse},
-	{name: "attached", size: 10_000, play: playAttached},
-	{name: "slow-etcd", size: 300, play: playSlowEtcd, plane: smallPlane},
-	{name: "slow-start", size: 300, play: playSlowStart, plane: smallPlane},
+	{name: "single", size: 20, play: playSingle, situation: "The claims come one at a time."},
+	{name: "burst", size: 300, play: playBurst, situation: "The claims come at once."},
+	{name: "hung", size: 300, play: playHung, situation: "A healthy class is served beside claims whose calls hang."},
+	{name: "neighbor", size: 600, play: playNeighbor, situation: "Another namespace is served beside the claims, and a volume takes 5 s."},
+	{name: "outage", size: 100, play: playOutage(codes.Internal), situation: "The claims fail for 70 s. The time counts from the repair."},
+	{name: "unavailable", size: 100, play: playOutage(codes.Unavailable), situation: "The same, with the code Unavailable."},
+	{name: "backlog", size: 200, play: playBacklog, situation: "The sidecar starts with deletions due, among 25 times as many volumes."},
+	{name: "directory", size: 1000, play: playDirectory, situation: "It starts with deletions due in one directory."},
+	{name: "reuse", size: 50_000, play: playReuse, situation: "Beside the volumes, a class that reuses directories takes turns with a plain one."},
+	{name: "attached", size: 10_000, play: playAttached, situation: "The sidecar starts with attached volumes."},
+	{
+		name: "slow-etcd", size: 300, play: playSlowEtcd, plane: smallPlane,
+		situation: "The claims come while etcd answers 1.2 s late. The API server has a quarter of its default seats, " +
+			"and the sidecar shares them with the leader elections of kube-system.",
+	},
+	{name: "slow-start", size: 300, play: playSlowStart, plane: smallPlane, situation: "The same, but the sidecar starts while etcd is slow."},
 }
 
 const createVolume = "CreateVolume"

@@ -23,6 +23,15 @@ func (s *selection) String() string {
 	return strings.Join(names, ",")
 }
 
+// help returns a line for each scenario, with its size in claims or volumes.
+func (s *selection) help() string {
+	var lines strings.Builder
+	for _, sc := range *s {
+		fmt.Fprintf(&lines, "\n  %s (%d): %s", sc.name, sc.size, sc.situation)
+	}
+	return lines.String()
+}
+
 // Set implements flag.Value.
 func (s *selection) Set(text string) error {
 	if text == "all" {
