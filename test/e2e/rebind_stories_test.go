@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,9 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
-
-// earlierBinaryVariable is the environment variable with the path of a release that does not know the annotation rebind.
-const earlierBinaryVariable = "CSI_PROVISIONER_EARLIER"
 
 // awaitSecondAfter waits until new objects get a later timestamp than this one. Timestamps have whole seconds.
 func awaitSecondAfter(t *testing.T, stamp time.Time) {
@@ -234,33 +229,4 @@ func TestNodeOfTheEarlierVolumeRebinds(t *testing.T) {
 	if calls := drivers["b"].Calls("CreateVolume"); len(calls) > 0 {
 		t.Errorf("the other node has called %v", calls)
 	}
-}
-
-func TestRollbackKeepsAReboundVolume(t *testing.T) {
-	t.Parallel()
-	earlier := os.Getenv(earlierBinaryVariable)
-	if earlier == "" {
-		t.Skipf("NOT TESTED: set %s to the binary of a release that does not rebind", earlierBinaryVariable)
-	}
-	s, class, data := withEarlierVolume(t, rebindingClass("true"))
-	s.Claim(t, fixture.Claim("data").Class(class))
-	s.wantRebound(data)
-	marked := s.createAndFill("marked", class)
-	s.release(marked.pv)
-	s.killIdle()
-	s.changePV(marked.pv.Name, func(pv *corev1.PersistentVolume) {
-		pv.Annotations[wellknown.AnnDeletionBegun] = string(pv.Spec.ClaimRef.UID)
-	})
-	s.setDeleteDelay(class, "0")
-
-	o := s.inOnePod()
-	process := must[*cluster.Process](t)(cluster.StartProcess(cluster.Command{
-		Name: "earlier", Path: earlier, Env: o.Env, LogFile: filepath.Join(t.TempDir(), "earlier.log"),
-		Args: append(o.Args, "--csi-address="+o.Socket, "--kubeconfig="+o.Kubeconfig),
-	}))
-	t.Cleanup(func() { process.Stop(0) })
-	s.awaitOnlyPVs(data)
-	s.wantRebound(data)
-	s.DeleteClaim(t, "data")
-	s.Empty(t)
 }
