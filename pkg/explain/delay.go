@@ -12,6 +12,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -28,6 +29,13 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 		return err
 	}
 	ref := pv.Spec.ClaimRef
+	switch {
+	case rebind.DeletionBegun(pv):
+		e.tellf("The driver may have been asked to delete the volume already, so its data may be gone.")
+	case rebind.Offers(f.Volume.Class, pv) && f.Claim == nil:
+		e.tellf("Its class rebinds: if claim %s/%s is created again in time, it gets the volume without a command, "+
+			"or a Warning that says why not.", ref.Namespace, ref.Name)
+	}
 	kubectl := cmp.Or(cmp.Or(x.Surroundings, &Surroundings{}).kubectl, "kubectl")
 	if e.undo, err = undoCommands(kubectl, pv); err != nil {
 		return err

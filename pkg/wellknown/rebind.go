@@ -6,5 +6,5 @@ package wellknown
 const AnnRebind = "provisioner.storage.kubernetes.io/rebind"
 
 // AnnDeletionBegun on a PersistentVolume is the UID in its claimRef when DeleteVolume was about to be called. While the
-// two are equal, the volume is given to no claim. It is written if the class has AnnRebind or the volume a delete delay.
+// two are equal, the volume is given to no claim.
 const AnnDeletionBegun = "provisioner.storage.kubernetes.io/deletion-begun"

@@ -40,7 +40,7 @@ func TestStories(t *testing.T) {
 	sidecar.Binary(t) // No story's clock runs during the build.
 
 	var playing sync.WaitGroup
-	seats := make(chan struct{}, min(max(fewAtOnce, len(seeds)/5), manyAtOnce))
+	seats := make(chan struct{}, atOnce(seeds))
 	for _, seed := range seeds {
 		seats <- struct{}{}
 		playing.Go(func() {
@@ -50,6 +50,8 @@ func TestStories(t *testing.T) {
 	}
 	playing.Wait()
 }
+
+func atOnce(seeds []uint64) int { return min(max(fewAtOnce, len(seeds)/5), manyAtOnce) }
 
 // playUntilRecorded plays the story, and again if the sidecar went on without Leases.
 func playUntilRecorded(t *testing.T, c *cluster.Cluster, seen *view, plot story) {

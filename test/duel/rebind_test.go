@@ -47,7 +47,7 @@ func TestRebindStories(t *testing.T) {
 	c := cluster.Shared(t)
 	sidecar.Binary(t)
 	var playing sync.WaitGroup
-	seats := make(chan struct{}, fewAtOnce)
+	seats := make(chan struct{}, atOnce(seeds))
 	for _, seed := range seeds {
 		seats <- struct{}{}
 		playing.Go(func() {
@@ -71,13 +71,15 @@ type rebindStory struct {
 	trusting  bool // the class has the value always
 	options   []sidecar.Options
 	sidecars  []*sidecar.Sidecar
+	// files has the names of the files that the claims have written, by PersistentVolume.
+	files map[string][]string
 	// foreign has the PersistentVolumes from before the namespace was last created.
 	foreign []string
 }
 
 func newRebindStory(t *testing.T, c *cluster.Cluster, seed uint64) *rebindStory {
 	t.Helper()
-	s := &rebindStory{t: t, dice: rand.New(rand.NewPCG(seed, 0))}
+	s := &rebindStory{t: t, dice: rand.New(rand.NewPCG(seed, 0)), files: map[string][]string{}}
 	s.trusting = s.chance(3)
 	s.class = fixture.Class("c").Annotation(wellknown.AnnDeleteDelay, rebindDelay.String()).
 		Annotation(wellknown.AnnRebind, map[bool]string{false: "true", true: "always"}[s.trusting])
@@ -219,16 +221,24 @@ func (s *rebindStory) awaitServed() string {
 		}
 		return false, err
 	})
-	_, pv := s.tenant.Bound(s.t, "data")
+	claim, pv := s.tenant.Bound(s.t, "data")
 	s.wantNotDeleted(pv)
+	s.check(s.Driver.WriteFile(pv.Spec.CSI.VolumeHandle, string(claim.UID), "data"))
+	s.files[pv.Name] = append(s.files[pv.Name], string(claim.UID))
 	return pv.Name
 }
 
+// wantNotDeleted fails the test if the driver was asked to delete the volume, or if a file that was written to it is gone.
 func (s *rebindStory) wantNotDeleted(pv *corev1.PersistentVolume) {
 	for _, call := range s.Driver.Calls("DeleteVolume") {
 		if call.Key == pv.Spec.CSI.VolumeHandle {
 			s.t.Fatalf("DATA LOST: the claim is bound to %s, for which the driver got %s", pv.Name, call)
 		}
+	}
+	files, err := s.Driver.Files(pv.Spec.CSI.VolumeHandle)
+	isLost := func(name string) bool { return files[name] == "" }
+	if err != nil || slices.ContainsFunc(s.files[pv.Name], isLost) {
+		s.t.Fatalf("DATA LOST: %s has the files %v, %v; want %v", pv.Name, files, err, s.files[pv.Name])
 	}
 }
 

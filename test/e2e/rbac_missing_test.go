@@ -140,6 +140,16 @@ var missingRights = map[string]missingRight{
 		},
 		wantLog: `cannot get resource "volumeattributesclasses"`,
 	},
+	"without namespaces a claim that is created again waits": {
+		feature: "rebind", resource: "namespaces",
+		check: func(s *environment) {
+			class := s.Class(s.t, rebindingClass("true"))
+			s.releaseNew("data", class)
+			s.mustFail("data", fixture.Claim("data").Class(class), "rbac-rebind.yaml")
+			s.wantVolumeCount(1)
+		},
+		wantLog: `cannot get resource "namespaces"`,
+	},
 	"without referencegrants sources in other namespaces do not work": {
 		feature: "cross-namespace", resource: "referencegrants",
 		check: func(s *environment) {

@@ -139,6 +139,14 @@ func TestClaimsThatGetANewVolume(t *testing.T) {
 			s.createAndFill("source", data.pv.Spec.StorageClassName)
 			s.Claim(s.t, claim.FromClaim("source"))
 		}},
+		"a selector": {"true", func(s *environment, claim *fixture.ClaimBuilder, _ userData) {
+			object := claim.Namespace(s.Namespace).Obj()
+			object.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"tier": "gold"}}
+			cluster.Create(s.t, s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Create, object)
+			s.waitForFailure("data", "elector") // As with any class, no volume is made for it.
+			s.removeClaims("data")
+			s.Claim(s.t, fixture.Claim("data").Class(*object.Spec.StorageClassName).Annotation(wellknown.AnnRebind, "false"))
+		}},
 		"an ephemeral claim": {"true", func(s *environment, claim *fixture.ClaimBuilder, _ userData) {
 			pod := s.podOfData("owner", map[string]string{"no": "node"})
 			object := claim.Namespace(s.Namespace).Obj()
@@ -233,11 +241,13 @@ func TestClaimWithSeveralEarlierVolumesWaitsForAChoice(t *testing.T) {
 func TestVolumeWhoseDeletionHasBegunIsPassedOver(t *testing.T) {
 	t.Parallel()
 	s, class, data := withEarlierVolume(t, rebindingClass("true"))
+	wantOutput(t, s.explain(s.Options(), "--driver="+s.Driver.Name(), "pv/"+data.pv.Name).text, "Its class rebinds")
 	s.Driver.Add(memdriver.Hang("DeleteVolume", 0))
 	s.setDeleteDelay(class, "0")
 	must[[]memdriver.Call](t)(s.Driver.WaitStarted(t.Context(), "DeleteVolume", 1))
 	s.sidecar.Kill()
 	s.setDeleteDelay(class, "24h")
+	wantOutput(t, s.explain(s.Options(), "--driver="+s.Driver.Name(), "pv/"+data.pv.Name).text, "its data may be gone")
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.startInPod()
 	s.wantNewVolume()

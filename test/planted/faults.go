@@ -25,29 +25,39 @@ const (
 	guardTable  = "pkg/internal/guard"
 )
 
-var stories = suite{"test/duel", "^TestStories$"}
+var (
+	stories       = suite{"test/duel", "^TestStories$"}
+	rebindStories = suite{"test/duel", "^TestRebindStories$"}
+)
 
 // otherFaults are those beside the deletion guards. Each begins with the cheapest test that is meant to catch it.
 var otherFaults = []fault{
+	// The sidecar writes no operation to a Lease.
 	{"NoRecord", []suite{{e2e, "^TestRecordOfABoundVolumeIsShownAsFinished$"}, stories}, []shortcut{
 		{provisioner, "recordOperation", "provisioning.Recorded{}"},
 		{provisioner, "recordChanges", "provisioning.Recorded{}"},
 	}},
+	// It creates a volume while the driver deletes its directory.
 	{"CreateBesideDeletion", []suite{{e2e, "^TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply$/within"}, stories}, []shortcut{
 		{provisioner, "mayUseDirectory", "true"},
 	}},
+	// It repeats the request of a deleted claim in a directory that another claim may have.
 	{"OrphanReplayed", []suite{{e2e, "^TestReplayDoesNotOverwriteTheFilesOfANewClaim$"}, stories}, []shortcut{
 		{provisioner, "endOfOrphan", "nil"},
 	}},
+	// It rebinds a volume that is still Bound.
 	{"ReboundBeforeRelease", []suite{{e2e, "^TestRebindWaitsForTheRelease$"}}, []shortcut{
 		{"pkg/internal/rebind", "awaitsRelease", "false"},
 	}},
-	{"DeletionNotMarked", []suite{{e2e, "^TestDelayEndsWhileAnotherProcessRebinds$"}, stories}, []shortcut{
+	// It calls DeleteVolume without the mark, so another process can rebind the volume.
+	{"DeletionNotMarked", []suite{{e2e, "^TestDelayEndsWhileAnotherProcessRebinds$"}, rebindStories}, []shortcut{
 		{"pkg/controllers/deleter", "markDeletion", "nil"},
 	}},
-	{"ReboundToAnotherTenant", []suite{{e2e, "^TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain$"}, stories}, []shortcut{
+	// It rebinds a volume that is older than its namespace.
+	{"ReboundToAnotherTenant", []suite{{e2e, "^TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain$"}, rebindStories}, []shortcut{
 		{"pkg/internal/rebind", "ChecksNamespace", "false"},
 	}},
+	// It gives a claim the volume of another one when the driver cuts names.
 	{"TakenVolumeSaved", []suite{{e2e, "^TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames$"}, stories}, []shortcut{
 		{provisioner, "refuseTakenVolume", "nil"},
 	}},

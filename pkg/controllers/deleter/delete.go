@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
@@ -83,9 +82,7 @@ func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVol
 	defer withdraw()
 	live := c.judgeLive(objects)
 	if cached.Action == guard.Delete && live.Action == guard.Delete && live.facts.NeedsMark() {
-		if err := c.markDeletion(ctx, objects.pv); apierrors.IsConflict(err) {
-			return c.retry(pv)
-		} else if err != nil {
+		if err := c.markDeletion(ctx, objects.pv); err != nil {
 			return c.handleVolumeError(ctx, pv, err)
 		}
 		live = c.judgeLive(objects) // The caches may have learned of an obstacle during that request.
@@ -191,6 +188,9 @@ func (c *Controller) startSpan(ctx context.Context, pv *corev1.PersistentVolume)
 func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	if errors.Is(err, outcome.ErrPostponed) { // the leader lease was too old; the next attempt confirms the deletion again
 		return loop.RequeueAfter(0)
+	}
+	if errors.Is(err, errOtherVersion) { // That is no failure. The next attempt judges the new version.
+		return c.retry(pv)
 	}
 	trace.Fail(ctx, err)
 	if outcome.Of(err) == outcome.NotOurs {

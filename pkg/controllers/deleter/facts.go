@@ -9,6 +9,8 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -79,4 +81,13 @@ func (c *Controller) addMemory(f *guard.Facts) {
 		f.RecordsUnread = !c.recordsRead.Load()
 		f.Clones = c.clones.Clones(pv.Spec.ClaimRef, c.releasedAt(pv))
 	}
+}
+
+// circumstances returns what the provisioner knows about a pending claim. Without that, the claim holds its earlier
+// volume in more cases, never in fewer.
+func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) (known rebind.Circumstances) {
+	if r, ok := c.creations.(optional.Rebinder); ok {
+		return r.Circumstances(claim.UID)
+	}
+	return known
 }

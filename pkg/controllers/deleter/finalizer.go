@@ -23,6 +23,7 @@ import (
 // anyVersion is the resource version that makes removePV unconditional.
 const anyVersion = ""
 
+// errOtherVersion is the result of a write that was meant only for the version of a PersistentVolume that was judged.
 var errOtherVersion = errors.New("it has changed since it was judged")
 
 // removePV deletes the object, if it has that resource version, and removes the protection finalizer from it, each once.

@@ -2,7 +2,6 @@ package deleter
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
@@ -45,9 +44,7 @@ func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.Persist
 	ctx, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
 	c.deletions.Idle(pv.UID)
-	if err := c.removePV(ctx, pv, j.facts.Volume.PV.ResourceVersion); errors.Is(err, errOtherVersion) {
-		return c.retry(pv)
-	} else if err != nil {
+	if err := c.removePV(ctx, pv, j.facts.Volume.PV.ResourceVersion); err != nil {
 		return c.handleVolumeError(ctx, pv,
 			fmt.Errorf("the volume is kept, and the PersistentVolume cannot be removed yet: %w", err))
 	}

@@ -9,22 +9,12 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// circumstances returns what the provisioner knows about a pending claim. Without that, the claim holds its earlier
-// volume in more cases, never in fewer.
-func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) (known rebind.Circumstances) {
-	if r, ok := c.creations.(optional.Rebinder); ok {
-		return r.Circumstances(claim.UID)
-	}
-	return known
-}
-
 // markDeletion says in the judged version of a PersistentVolume that its volume is about to be deleted, so that no
-// process gives it to a claim from now on. The error is a Conflict if one may have done so already.
+// process gives it to a claim from now on. The error is errOtherVersion if one may have done so already.
 func (c *Controller) markDeletion(ctx context.Context, judged *corev1.PersistentVolume) error {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
@@ -34,6 +24,8 @@ func (c *Controller) markDeletion(ctx context.Context, judged *corev1.Persistent
 	case apierrors.IsForbidden(err): // Rebinding needs the same right, so no claim gets the volume either.
 		klog.FromContext(ctx).V(2).Info("Deleting the volume without marking its PersistentVolume", "reason", err.Error())
 		return nil
+	case apierrors.IsConflict(err):
+		return errOtherVersion
 	case apierrors.IsNotFound(err), ctx.Err() != nil:
 		return errChanged
 	default:

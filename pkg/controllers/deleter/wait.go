@@ -53,11 +53,12 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 
 // nextLook returns when a volume that waits is judged again, unless an event comes first.
 func (c *Controller) nextLook(pv *corev1.PersistentVolume, j judgement) loop.Result {
+	// No event tells the deleter that other work of this process has ended, or that a pending claim has gone or is passed over.
+	endsWithoutEvent := j.Action == guard.AwaitSidecar || j.Reason == guard.ReasonRebind
 	switch {
 	case !j.Until.IsZero():
 		return loop.RequeueAfter(time.Until(j.Until))
-	// No event comes when a pending claim goes, or when the provisioner passes its volume over.
-	case (j.Action == guard.AwaitSidecar || j.Reason == guard.ReasonRebind) && !j.live:
+	case endsWithoutEvent && !j.live:
 		return loop.RequeueAfter(pollInterval)
 	}
 	return c.backoff(pv)

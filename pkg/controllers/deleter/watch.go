@@ -67,8 +67,9 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 	wasReleased := old != nil && volume.ShouldDelete(old)
 	switch {
 	case !volume.ShouldDelete(now):
-		if wasReleased {
+		if wasReleased { // It has a claim again, or Retain, so its twins can count on it.
 			c.deletions.Forget(now.UID)
+			c.states.update(now.UID, now.Name, func(s *state) { s.keptFor = nil })
 		}
 		return
 	case wasReleased && old.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID:

@@ -169,9 +169,12 @@ func claimDeleted(f *Facts) Verdict {
 }
 
 func delayOver(f *Facts) Verdict {
-	// If a twin retains the data, the volume stays in any case. After the delay that twin might be gone.
-	// A class that rebinds needs the PersistentVolume itself for the whole time.
-	if !f.Delay.Holds(f.Now) || f.isRetainedByTwin() && !rebind.Enabled(f.Volume.Class) {
+	if !f.Delay.Holds(f.Now) {
+		return Verdict{}
+	}
+	// If a twin retains the data, the volume stays in any case, and after the delay that twin might be gone. But a claim
+	// that is created again needs the PersistentVolume itself.
+	if f.isRetainedByTwin() && !rebind.Enabled(f.Volume.Class) {
 		return Verdict{}
 	}
 	if f.Delay.Err != nil {

@@ -81,6 +81,21 @@ func delayed(f *Facts) {
 	f.Delay = provisioning.DeletionDelay{Duration: time.Hour, Until: now.Add(time.Hour)}
 }
 
+// rebinds gives the volume a class that rebinds, and a delay that has just ended.
+func rebinds(f *Facts) {
+	f.Volume.Class = fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnRebind, "always").Obj()
+	f.Volume.PV.Spec.StorageClassName = "c"
+	f.Delay = provisioning.DeletionDelay{Duration: time.Hour, Until: now}
+}
+
+// createdAgain gives the volume a pending claim of its old name, which came that long before now.
+func createdAgain(ago time.Duration) edit {
+	return func(f *Facts) {
+		f.Claim = fixture.Claim(f.Volume.Name).UID("new").Class("c").Obj()
+		f.Claim.CreationTimestamp.Time = now.Add(-ago)
+	}
+}
+
 func all(edits ...func(*Facts)) func(*Facts) {
 	return func(f *Facts) {
 		for _, e := range edits {
@@ -122,6 +137,14 @@ func TestJudge(t *testing.T) {
 		"a clone":                      {edit: cloned(time.Time{}), want: AwaitSidecar, guard: "ClonesFinished", says: "ns/copy"},
 		"an orphaned clone":            {edit: cloned(now.Add(time.Second)), want: AwaitSidecar, guard: "ClonesFinished"},
 		"that for too long":            {edit: cloned(now)},
+
+		"a claim came in time":         {edit: all(rebinds, createdAgain(time.Second)), want: AwaitUser, guard: "NoClaimToRebind", says: "default/m"},
+		"it came too late":             {edit: all(rebinds, createdAgain(0))},
+		"it has an operation":          {edit: all(rebinds, createdAgain(time.Second), func(f *Facts) { f.Circumstances.HasOperation = true })},
+		"it comes before a hand-over":  {edit: all(rebinds, createdAgain(time.Second), with(inDirectory("z"))), want: AwaitUser, guard: "NoClaimToRebind"},
+		"a claim may get a twin":       {edit: with(inDirectory("a", rebinds, createdAgain(time.Second))), want: HandOver, guard: "DirectoryUnshared"},
+		"or a twin of the same handle": {edit: with(inDirectory("a", elsewhere, oneHandle, rebinds, createdAgain(time.Second))), want: AwaitUser, guard: VolumeUnshared},
+		"no twin shortens the delay":   {edit: all(rebinds, delayed, retainer), want: AwaitDelay, guard: "DeleteDelayOver"},
 
 		"the handle is bound":     {edit: with(inDirectory("a", elsewhere, oneHandle, bound)), want: AwaitUser, guard: VolumeUnshared, warns: true},
 		"the handle waits":        {edit: with(inDirectory("a", elsewhere, oneHandle, inDelay)), want: AwaitDelay, guard: VolumeUnshared},

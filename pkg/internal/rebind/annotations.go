@@ -47,6 +47,11 @@ func checkValue(owner string, annotations map[string]string) error {
 
 func optsOut(annotations map[string]string) bool { return annotations[wellknown.AnnRebind] == Never }
 
+// Offers reports whether the class, which may be nil, offers the volume of pv to the next claim of its name.
+func Offers(class *storagev1.StorageClass, pv *corev1.PersistentVolume) bool {
+	return Enabled(class) && !optsOut(pv.Annotations) && !DeletionBegun(pv)
+}
+
 // DeletionBegun reports whether DeleteVolume may have been called for the volume of pv. The mark of an earlier release
 // says nothing: an administrator has given the volume to another claim since.
 func DeletionBegun(pv *corev1.PersistentVolume) bool {

@@ -1,0 +1,95 @@
+package deleter
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+var errConflict = apierrors.NewConflict(pvResource.GroupResource(), "pv", errors.New("it has changed"))
+
+func TestOnlyAVolumeThatCanBeReboundIsMarked(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		annotation, value string
+		mark              string
+	}{
+		"a plain class": {"other", "true", ""},
+		"rebind":        {wellknown.AnnRebind, "true", "claim-pv"},
+		"no rebind":     {wellknown.AnnRebind, "false", ""},
+		"a delay":       {wellknown.AnnDeleteDelay, "1s", "claim-pv"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.add(fixture.Class("c").Provisioner(driverName).Annotation(tc.annotation, tc.value).Obj(), released("pv").Class("c").Obj())
+				w.answer = func(string) error {
+					if got := w.pv("pv").Annotations[wellknown.AnnDeletionBegun]; got != tc.mark {
+						w.Errorf("during DeleteVolume the mark is %q, want %q", got, tc.mark)
+					}
+					return nil
+				}
+				w.start()
+				w.pass(time.Minute)
+				w.wantCalls(1)
+			})
+		})
+	}
+}
+
+func TestNoDeletionWhileTheMarkCannotBeWritten(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		err   error
+		warns bool
+	}{
+		"a conflict":    {errConflict, false},
+		"another error": {errors.New("no connection"), true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				accept := w.refuse("patch", "persistentvolumes", tc.err)
+				w.add(fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnRebind, "true").Obj(), released("pv").Class("c").Obj())
+				w.start()
+				w.pass(time.Minute)
+				w.wantCalls(0)
+				if warnings := w.eventsWith("Warning"); len(warnings) > 0 != tc.warns {
+					w.Errorf("warnings: %q", warnings)
+				}
+				accept()
+				w.pass(5 * time.Minute)
+				w.wantCalls(1)
+			})
+		})
+	}
+}
+
+// Another process gives the volume to a claim just before this one removes the PersistentVolume.
+func TestHandOverRemovesOnlyTheVersionThatWasJudged(t *testing.T) {
+	inWorld(t, func(w *world) {
+		judged, rebound := inDirectory(released("pv")), inDirectory(released("pv").Phase(corev1.VolumeBound))
+		judged.ResourceVersion, rebound.ResourceVersion = "1", "2"
+		w.client.PrependReactor("delete", "persistentvolumes", func(a clienttesting.Action) (bool, runtime.Object, error) {
+			if err := w.client.Tracker().Update(pvResource, rebound, ""); err != nil {
+				return true, nil, err
+			}
+			version := a.(clienttesting.DeleteAction).GetDeleteOptions().Preconditions.ResourceVersion
+			return version != nil && *version != rebound.ResourceVersion, nil, errConflict
+		})
+		w.add(judged, inDirectory(released("neighbor").Phase(corev1.VolumeBound)))
+		w.start()
+		w.pass(time.Minute)
+		w.wantRequests(1, "delete", "persistentvolumes")
+		if pv := w.pv("pv"); pv == nil || pv.DeletionTimestamp != nil {
+			w.Errorf("the PersistentVolume of the claim is removed: %v", pv)
+		}
+		w.wantEvents(0)
+	})
+}
