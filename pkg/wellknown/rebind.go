@@ -1,8 +1,7 @@
 package wellknown
 
-// AnnRebind on a StorageClass lets a claim that is created again get the volume of the earlier claim of its name: "true"
-// if the volume is not older than the namespace, "always" in any case. "false" on a claim or a PersistentVolume excludes
-// that one.
+// AnnRebind on a StorageClass gives a claim that is created again its volume back: "true" unless the volume is older than
+// the namespace, "always" in any case. "false" on a claim or a PersistentVolume excludes that one.
 const AnnRebind = "provisioner.storage.kubernetes.io/rebind"
 
 // AnnDeletionBegun on a PersistentVolume is the UID in its claimRef when DeleteVolume was about to be called. While the
