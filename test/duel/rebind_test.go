@@ -45,6 +45,7 @@ func TestRebindStories(t *testing.T) {
 		t.Fatalf("DUEL_SEEDS: %v", err)
 	}
 	c := cluster.Shared(t)
+	seen := newView(t, c.Client())
 	sidecar.Binary(t)
 	var playing sync.WaitGroup
 	seats := make(chan struct{}, atOnce(seeds))
@@ -52,7 +53,7 @@ func TestRebindStories(t *testing.T) {
 		seats <- struct{}{}
 		playing.Go(func() {
 			defer func() { <-seats }()
-			t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { newRebindStory(t, c, seed).play() })
+			t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { newRebindStory(t, c, seen, seed).play() })
 		})
 	}
 	playing.Wait()
@@ -77,7 +78,7 @@ type rebindStory struct {
 	foreign []string
 }
 
-func newRebindStory(t *testing.T, c *cluster.Cluster, seed uint64) *rebindStory {
+func newRebindStory(t *testing.T, c *cluster.Cluster, seen *view, seed uint64) *rebindStory {
 	t.Helper()
 	s := &rebindStory{t: t, dice: rand.New(rand.NewPCG(seed, 0)), files: map[string][]string{}}
 	s.trusting = s.chance(3)
@@ -92,6 +93,7 @@ func newRebindStory(t *testing.T, c *cluster.Cluster, seed uint64) *rebindStory 
 		args = append(args, "--volume-name-template=${pvc.namespace}-${pvc.name}")
 	}
 	s.World = sidecar.NewWorld(t, c, config)
+	t.Cleanup(func() { removePVs(t, s.World, seen) })
 	s.tenant = *s.World
 	s.tenant.Namespace += "-tenant"
 	t.Cleanup(func() { c.Vacate(context.WithoutCancel(t.Context()), s.tenant.Namespace) })

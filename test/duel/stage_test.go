@@ -75,15 +75,17 @@ func newStage(t *testing.T, c *cluster.Cluster, seen *view, plot story) *stage {
 		}
 	})
 	s.World = sidecar.NewWorld(t, c, memdriver.Config{Habits: plot.backend.habits, Dir: t.TempDir()})
-	t.Cleanup(s.removePVs)
+	t.Cleanup(func() { removePVs(t, s.World, seen) })
 	t.Cleanup(s.removeClass)
 	return s
 }
 
-// removePVs removes the PersistentVolumes that the story has left, which each later sidecar would have to read.
-func (s *stage) removePVs() {
-	ctx, pvs := context.WithoutCancel(s.t.Context()), s.Client.CoreV1().PersistentVolumes()
-	for _, pv := range s.seen.pvsOf(s.Driver.Name()) {
+// removePVs removes the PersistentVolumes that a story has left, which each later sidecar would have to read, and
+// kube-controller-manager to poll.
+func removePVs(t *testing.T, w *sidecar.World, seen *view) {
+	t.Helper()
+	ctx, pvs := context.WithoutCancel(t.Context()), w.Client.CoreV1().PersistentVolumes()
+	for _, pv := range seen.pvsOf(w.Driver.Name()) {
 		_ = pvs.Delete(ctx, pv.Name, metav1.DeleteOptions{}) // The control plane is temporary.
 		_, _ = pvs.Patch(ctx, pv.Name, types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
 	}
