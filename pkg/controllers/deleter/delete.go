@@ -82,7 +82,7 @@ func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVol
 	defer withdraw()
 	live := c.judgeLive(objects)
 	if cached.Action == guard.Delete && live.Action == guard.Delete && live.facts.NeedsMark() {
-		if err := c.markDeletion(ctx, objects.pv); err != nil {
+		if err := c.markDeletion(ctx, objects); err != nil {
 			return c.handleVolumeError(ctx, pv, err)
 		}
 		live = c.judgeLive(objects) // The caches may have learned of an obstacle during that request.

@@ -14,7 +14,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
-var errConflict = apierrors.NewConflict(pvResource.GroupResource(), "pv", errors.New("it has changed"))
+var (
+	errConflict = apierrors.NewConflict(pvResource.GroupResource(), "pv", errors.New("it has changed"))
+	errPolicy   = apierrors.NewBadRequest("a policy allows no new annotations")
+)
 
 func TestOnlyAVolumeThatCanBeReboundIsMarked(t *testing.T) {
 	t.Parallel()
@@ -51,6 +54,7 @@ func TestNoDeletionWhileTheMarkCannotBeWritten(t *testing.T) {
 		warns bool
 	}{
 		"a conflict":    {errConflict, false},
+		"a policy":      {errPolicy, true},
 		"another error": {errors.New("no connection"), true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,6 +73,16 @@ func TestNoDeletionWhileTheMarkCannotBeWritten(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPolicyAgainstTheMarkStopsNoDeletionWithoutRebinding(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.refuse("patch", "persistentvolumes", errPolicy)
+		w.add(fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, "1s").Obj(), released("pv").Class("c").Obj())
+		w.start()
+		w.pass(time.Minute)
+		w.wantCalls(1)
+	})
 }
 
 // Another process gives the volume to a claim just before this one removes the PersistentVolume.
