@@ -3,6 +3,7 @@ package integration
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -243,7 +244,11 @@ func TestCapacityWithDriverErrors(t *testing.T) {
 	s := newLateBindingEnvironment(t)
 	s.createNode(s.nodeName("a"), s.zone("a"), s.ns)
 	s.createNode(s.nodeName("b"), s.zone("b"), s.ns)
-	p := s.startPublisher(func(cfg *capacity.Config) { cfg.Driver = shortTimeoutDriver{cfg.Driver} })
+	var hanging atomic.Bool
+	hangs := func(r *csi.GetCapacityRequest) bool {
+		return hanging.Load() && s.forZone("b")(memdriver.Call{Request: r})
+	}
+	p := s.startPublisher(func(cfg *capacity.Config) { cfg.Driver = shortTimeoutDriver{cfg.Driver, hangs} })
 	s.waitPublished(p, "zone=a 10Gi", "zone=b 10Gi")
 	bytes := int64(10 << 30)
 	for name, rule := range map[string]memdriver.Rule{
@@ -264,6 +269,7 @@ func TestCapacityWithDriverErrors(t *testing.T) {
 		more := func(r *csi.GetCapacityResponse) { r.AvailableCapacity = now }
 		// Polling continues, so the failure must be set before the new capacity.
 		rule.Method, rule.When = "GetCapacity", s.forZone("b")
+		hanging.Store(rule.Hang)
 		remove := p.Add(rule)
 		p.editResponse(s, "a", more)
 		eventually(t, name+": the other zone is updated", func() bool { return s.describe(s.published()[0]) == "zone=a "+is })
@@ -272,6 +278,7 @@ func TestCapacityWithDriverErrors(t *testing.T) {
 		}
 		p.editResponse(s, "b", more)
 		remove()
+		hanging.Store(false)
 		s.waitPublished(p, "zone=a "+is, "zone=b "+is)
 	}
 	p.editResponse(s, "a", func(r *csi.GetCapacityResponse) { r.AvailableCapacity = 0 })

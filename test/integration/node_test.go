@@ -38,9 +38,9 @@ func accessibleHosts(pv *corev1.PersistentVolume) []string {
 	return hosts
 }
 
-// Twenty nodes contend for a hundred claims with immediate binding.
+// Twenty nodes contend for a hundred claims with immediate binding, and each deletes its own volumes. The test runs alone:
+// with the race detector, its twenty sidecars leave no CPU to the other tests of this process.
 func TestManyNodesContendForManyClaims(t *testing.T) {
-	t.Parallel()
 	controlplane.Long(t, "twenty sidecars and their delays")
 	const nodes, claims = 20, 100
 	s := newEnvironment(t)
@@ -85,6 +85,18 @@ func TestManyNodesContendForManyClaims(t *testing.T) {
 	t.Logf("%d nodes contended for %d claims: %d conflicts, %d successful writes of claims, %d nodes with volumes", nodes, claims, conflicts, writes, busy)
 	if writes != claims {
 		t.Errorf("%d writes for %d claims, want one each", writes, claims)
+	}
+
+	for _, name := range want {
+		s.deleteClaim(name)
+	}
+	for volume := range want {
+		eventually(t, volume+" is deleted", func() bool { return s.getPV(volume) == nil })
+	}
+	for _, i := range instances {
+		if left := i.Volumes(); len(left) > 0 {
+			t.Errorf("%s still has the volumes %v", i.node, left)
+		}
 	}
 }
 

@@ -94,10 +94,17 @@ func (s *environment) startPublisherOf(name string, mem memdriver.Config, edit .
 	return p
 }
 
-// shortTimeoutDriver is a driver whose GetCapacity calls time out after a second.
-type shortTimeoutDriver struct{ capacity.Driver }
+// shortTimeoutDriver is a driver whose GetCapacity calls time out after a second if they are meant to hang. The others keep
+// the long timeout, which they may need on a busy machine.
+type shortTimeoutDriver struct {
+	capacity.Driver
+	hangs func(*csi.GetCapacityRequest) bool
+}
 
 func (d shortTimeoutDriver) GetCapacity(ctx context.Context, request *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
+	if !d.hangs(request) {
+		return d.Driver.GetCapacity(ctx, request)
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	return d.Driver.GetCapacity(ctx, request)
