@@ -171,6 +171,7 @@ func workloadCases() map[string]workloadCase {
 // The command in the manual predicts what the sidecar of a workload then does.
 func TestCheckPredictsTheSidecar(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it installs and starts a sidecar for each of its many cases")
 	cases := workloadCases()
 	maps.Copy(cases, obstacleCases())
 	for name, tc := range cases {

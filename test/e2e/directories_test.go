@@ -446,6 +446,7 @@ func TestVolumesThatAreDueTogetherDeleteTheirDirectoryOnceAndLast(t *testing.T) 
 // directory gets that call, so the many before it hold back no claim.
 func TestNewClaimDoesNotWaitBehindManyReleasedVolumes(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it creates 60 volumes")
 	const claims = 60
 	s := withFiles(t, inAttributes)
 	s.startInPod()

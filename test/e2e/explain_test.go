@@ -146,6 +146,7 @@ const secretValue = "secret-do-not-print"
 // Explain needs no rights to write or to read secrets, and calls the driver only for its identity, capabilities and capacity.
 func TestExplainMatchesTheRequest(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it starts the command and a sidecar for each of its many cases")
 	for name, tc := range explainCases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

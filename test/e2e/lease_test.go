@@ -134,6 +134,7 @@ func TestLostLeaseEndsTheProcess(t *testing.T) {
 // A leader exits after 30 s without its driver, so that a replica with a running driver can lead. Until then pending claims get an event.
 func TestLeaderWithoutDriver(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the 30 seconds that a leader waits for its driver")
 	w := newWorld(t)
 	leader := startLeader(t, w, "first")
 	w.Driver.Stop()
@@ -192,6 +193,7 @@ func leaseName(w *sidecar.World) string { return strings.ReplaceAll(w.Driver.Nam
 // outage.
 func TestLeaderWithoutAPIServer(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the renew deadline of ten seconds")
 	w := newWorld(t)
 	class := w.Class(t, fixture.Class("c"))
 	api, kubeconfig := newTCPProxy(t, w.Kubeconfig)

@@ -37,6 +37,7 @@ func waitForCleanupLeader(t *testing.T, w *sidecar.World, node string) {
 // continues to provision for its node.
 func TestOneInstanceRunsTheNodeCleanup(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the timers of the election for the node cleanup")
 	w := sidecar.NewWorld(t, cluster.Shared(t), memdriver.Config{Topology: map[string]string{"example.com/host": "h"}})
 	class := w.Class(t, fixture.Class("c"))
 	first := startOnNode(t, w, "a")

@@ -127,6 +127,7 @@ func (r missingRight) matches(right deploy.Right) bool {
 
 func TestMissingRightIsReported(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it starts a sidecar for each shipped right")
 	for name, r := range missingRights {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

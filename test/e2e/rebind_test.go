@@ -78,6 +78,7 @@ func (s *environment) setRebindOfClass(class, value string) {
 
 func TestClaimCreatedAgainAtOnceGetsItsVolume(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it deletes and creates each claim twelve times")
 	for name, b := range map[string]*fixture.ClassBuilder{
 		"delay":  rebindingClass("true"),
 		"Retain": fixture.Class("c").Annotation(wellknown.AnnRebind, "always").Policy(corev1.PersistentVolumeReclaimRetain),

@@ -197,6 +197,7 @@ func TestDocumentedStatus(t *testing.T) {
 // More than 150 volumes in their delete delay slow down kube-controller-manager, and so the claims of all drivers.
 func TestStatusWarnsOfTooManyWaitingVolumes(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it starts a control plane of its own, with over 150 volumes")
 	c := cluster.StartForTest(t, cluster.Options{NoControllerManager: true})
 	volumes, claims := c.Client().CoreV1().PersistentVolumes(), c.Client().CoreV1().PersistentVolumeClaims(metav1.NamespaceDefault)
 	// With a claim of its old name, a volume is polled in every version of Kubernetes.

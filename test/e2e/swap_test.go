@@ -19,6 +19,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -246,6 +247,7 @@ func requireHelm(t *testing.T) {
 // Helm 4 shows why a swap is refused, although it discards the errors of plugins.
 func TestSwapOfChartsWithHelm(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs Helm for each chart of TestSwapOfCharts")
 	requireHelm(t)
 	swapCharts(t, swapCases, func(ws *manual.Workstation) string {
 		ws.Run(ws.Command(componentPage, "helm plugin install"))
@@ -301,6 +303,7 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 
 func TestSwapWithKustomize(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it installs, upgrades and rolls back a driver")
 	swapImage(t, func(ws *manual.Workstation) {
 		manifests := string(must[[]byte](t)(os.ReadFile("testdata/chart/templates/driver.yaml")))
 		ws.Write("my-driver/driver.yaml", strings.NewReplacer(
@@ -329,6 +332,7 @@ func installChart(t *testing.T, ws *manual.Workstation, values string) {
 
 func TestSwapWithHelm(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it installs, upgrades and rolls back a driver")
 	requireHelm(t)
 	swapImage(t, func(ws *manual.Workstation) {
 		installChart(t, ws, "leaderElection: false\n")
