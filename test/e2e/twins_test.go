@@ -209,6 +209,22 @@ func TestClaimWaitsThreeTimeoutsAfterADeletionThatWasCutOff(t *testing.T) {
 	}
 }
 
+func TestClaimGetsItsDirectoryIfRetainIsSetWhileDeleteVolumeHangs(t *testing.T) {
+	t.Parallel()
+	cluster.Long(t, "it waits for three timeouts")
+	s := withFiles(t, inAttributes)
+	s.startInPod("--delete-timeout=3s")
+	class := s.Class(t, subDirClass(directoryOfClaim))
+	old := s.createAndFill("data", class).pv
+	s.Driver.Add(memdriver.Hang("DeleteVolume", 0))
+	s.release(old)
+	sidecar.Eventually(t, "DeleteVolume was called", func(context.Context) (bool, error) { return len(s.deletesOf(old)) > 0, nil })
+	s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimRetain)
+	s.Claim(t, fixture.Claim("data").Class(class))
+	s.Event(t, "data", "WaitForDeletion")
+	s.Bound(t, "data")
+}
+
 func TestDelayThatIsAddedLaterOutlastsItsClass(t *testing.T) {
 	t.Parallel()
 	s := withFiles(t, memdriver.Habits{})

@@ -27,16 +27,30 @@ var lockHeld = judgement{Verdict: guard.Verdict{
 	Cause: errors.New("the deletion waits for another call of the driver for a volume of this name"),
 }}
 
-// sync deletes the volume of the PersistentVolume with that name, once, and then the PersistentVolume. It gathers the
-// facts, has them judged, and acts: first on the caches, so that a wait costs no request, and then on the API server.
+// sync deletes the volume of the PersistentVolume with that name, once, and then the PersistentVolume.
 func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	pv := c.cache.PV(name)
-	if pv == nil || !c.settings.OursPV(pv) || !volume.ShouldDelete(pv) || c.reader.OnOtherNode(pv) {
+	if pv == nil {
+		return loop.Done()
+	}
+	next := c.attempt(ctx, pv)
+	// The PersistentVolume may have got Retain or a claim during a call that was then cut off. Nothing repeats that call,
+	// so a claim for the same directory must not wait for a repeat.
+	if next == loop.Done() {
+		c.deletions.Missed(pv.UID)
+	}
+	return next
+}
+
+// attempt gathers the facts, has them judged, and acts: first on the caches, so that a wait costs no request, and then on
+// the API server.
+func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
+	if !c.settings.OursPV(pv) || !volume.ShouldDelete(pv) || c.reader.OnOtherNode(pv) {
 		return loop.Done()
 	}
 	defer c.forgetDeleted(pv)
 	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
-	release, ok := c.locks.Try(func() { c.queue.Add(name) }, c.settings.LockNames(pv)...)
+	release, ok := c.locks.Try(func() { c.queue.Add(pv.Name) }, c.settings.LockNames(pv)...)
 	if !ok {
 		return c.wait(ctx, pv, lockHeld)
 	}
@@ -53,10 +67,10 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 		return c.removeDeleted(ctx, pv, time.Now())
 	}
 
-	c.waiters.set(name, pv.Spec.ClaimRef.UID) // This comes first, because the operation may end during the judgement.
+	c.waiters.set(pv.Name, pv.Spec.ClaimRef.UID) // This comes first, because the operation may end during the judgement.
 	cached := c.judgeCached(pv)
 	if !cached.Operation {
-		c.waiters.set(name, "")
+		c.waiters.set(pv.Name, "")
 	}
 	if cached.Waits() {
 		return c.wait(ctx, pv, cached)

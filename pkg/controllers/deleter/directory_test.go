@@ -9,10 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
@@ -102,6 +105,49 @@ func TestNoHandOverToAVolumeThatIsDeleted(t *testing.T) {
 		w.pass(time.Minute)
 		w.wantCalls(2)
 	})
+}
+
+// The PersistentVolume changes during or after a call that gets no answer, so that the call is never repeated.
+func TestClaimStopsWaitingForACallThatIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	const timeout = 10 * time.Second
+	for name, change := range map[string]func(*corev1.PersistentVolume){
+		"Retain is set": func(pv *corev1.PersistentVolume) {
+			pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+		},
+		"it is bound again":           func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeBound },
+		"another provisioner gets it": func(pv *corev1.PersistentVolume) { pv.Annotations[wellknown.AnnProvisionedBy] = "other" },
+		"it is replaced while the watch is down": func(pv *corev1.PersistentVolume) {
+			pv.UID, pv.Status.Phase = "restored", corev1.VolumeAvailable
+		},
+	} {
+		for when, changedAt := range map[string]time.Duration{"during": timeout / 2, "after": timeout + time.Second/2} {
+			t.Run(fmt.Sprintf("%s %s the call", name, when), func(t *testing.T) {
+				inWorld(t, func(w *world) {
+					w.script([]reply{{timeout, codes.DeadlineExceeded}})
+					w.add(inDirectory(released("pv")))
+					w.start()
+					requested := w.controller.reader.VolumeOf(inDirectory(released("new")))
+					awaited := func() string {
+						doomed, _ := w.controller.deletions.Await("claim", requested, nil, func(types.UID) {})
+						return doomed
+					}
+					w.pass(changedAt)
+					changed := w.pv("pv")
+					change(changed)
+					w.update(changed)
+
+					if w.pass(4*timeout - changedAt - time.Second); awaited() != "pv" {
+						w.Error("the claim does not wait for three timeouts after the call was cut off")
+					}
+					if w.pass(2 * time.Second); awaited() != "" {
+						w.Error("the claim still waits, more than three timeouts after the last call")
+					}
+					w.wantCalls(1)
+				})
+			})
+		}
+	}
 }
 
 func TestOutdatedCacheHandsNoDirectoryOver(t *testing.T) {

@@ -128,7 +128,7 @@ func (t *Tracker) End(uid types.UID, sent bool, err error) {
 	})
 }
 
-// Missed says that an attempt to delete a volume has failed before Begin.
+// Missed says that the repeat of a call does not come: the attempt has failed before Begin, or no other attempt follows.
 func (t *Tracker) Missed(pv types.UID) {
 	t.change(pv, func(d *deletion) { d.repeats = false })
 }
