@@ -40,7 +40,10 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 		})
 	}
 	inv.eliminate(inv.Sidecars, classed, "all other drivers have their sidecar", func(driver string) bool {
-		return inv.Registered.Has(driver) || len(inv.Registered) == 0
+		// A driver with a live leader has its sidecar even if no workload shows it, as in a managed control plane.
+		isLed := len(heldAt(inv.leaderLeases(driver), inv.readAt)) > 0
+		mayBeInstalled := inv.Registered.Has(driver) || len(inv.Registered) == 0
+		return mayBeInstalled && !isLed
 	})
 	if len(known) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil {
 		for _, d := range inv.SidecarsOf("") {

@@ -150,6 +150,19 @@ func TestRivalry(t *testing.T) {
 	}
 }
 
+// A managed cluster runs sidecars that no workload shows. Their drivers do not get the workload of another driver.
+func TestDriverWithAnUnseenLeaderGetsNoWorkload(t *testing.T) {
+	t.Parallel()
+	d := running("a")
+	inv := &Inventory{
+		Sidecars: []*Deployed{d}, Registered: sets.New("d"), Classes: Classes{"c": fixture.Class("c").Provisioner("d").Obj()},
+		Leases: []*coordinationv1.Lease{lease("kube-system", "1796005571155-9201-d", 0)}, readAt: now,
+	}
+	if inv.Assign(); d.Driver != "" || len(d.Candidates) > 0 {
+		t.Errorf("driver %q because %q, candidates %q, want none", d.Driver, d.Evidence, d.Candidates)
+	}
+}
+
 // check gets the driver that status finds, or the drivers to choose from.
 func TestIdentify(t *testing.T) {
 	t.Parallel()
@@ -158,6 +171,8 @@ func TestIdentify(t *testing.T) {
 		l.Name = driver
 		return l
 	}
+	expired := lease("other", "gone", time.Hour)
+	expired.Name = "x"
 	const anonymous, ours = "1796005571155-9201-x", "a-5d8f7c6b9d-x2x7q_0123456789abcdef"
 	for name, tc := range map[string]struct {
 		drivers []string
@@ -174,6 +189,8 @@ func TestIdentify(t *testing.T) {
 		"a holder with the node's name": {drivers: []string{"x", "y"}, second: true, arg: "host", leases: []*coordinationv1.Lease{heldBy("ns", "x", "n")}, want: "x []"},
 		"the other has its sidecar":     {drivers: []string{"x", "y"}, second: true, leases: []*coordinationv1.Lease{heldBy("ns", "x", "b-5d8f7c6b9d-x2x7q")}, want: "y []"},
 		"the lease in its namespace":    {drivers: []string{"x", "y"}, leases: []*coordinationv1.Lease{heldBy("ns", "x", anonymous), heldBy("other", "y", anonymous)}, want: "x []"},
+		"one is led from elsewhere":     {drivers: []string{"x", "y"}, leases: []*coordinationv1.Lease{heldBy("other", "x", anonymous)}, want: "y []"},
+		"one was led from elsewhere":    {drivers: []string{"x", "y"}, leases: []*coordinationv1.Lease{expired}, want: " [x y]"},
 		"only the lease has the name":   {drivers: []string{"x"}, leases: []*coordinationv1.Lease{heldBy("ns", "csi-example-com", ours)}, want: " []"},
 		"the pod spec has its dots":     {arg: "--name=csi.example.com", leases: []*coordinationv1.Lease{heldBy("ns", "csi-example-com", ours)}, want: "csi.example.com []"},
 		"two leases in its namespace": {
@@ -183,7 +200,7 @@ func TestIdentify(t *testing.T) {
 	} {
 		d := running("a")
 		d.Pod.Spec.Containers[1].Args, d.Pods[0].Spec.HostNetwork = []string{tc.arg}, tc.arg == "host"
-		inv := &Inventory{Registered: sets.New(tc.drivers...), Classes: Classes{}, Leases: tc.leases}
+		inv := &Inventory{Registered: sets.New(tc.drivers...), Classes: Classes{}, Leases: tc.leases, readAt: now}
 		for _, driver := range tc.drivers {
 			inv.Classes[driver] = fixture.Class(driver).Provisioner(driver).Obj()
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -33,6 +34,8 @@ type Inventory struct {
 	Registered    sets.Set[string]
 	RegisteredErr error
 
+	// readAt is when the lists were read.
+	readAt time.Time
 	// notCSI has the provisioners whose PersistentVolumes are of another kind; see NoteVolume.
 	notCSI sets.Set[string]
 }
@@ -57,7 +60,7 @@ type Survey struct {
 
 // Read returns the inventory. Call Assign next.
 func (s Survey) Read(ctx context.Context) *Inventory {
-	inv := &Inventory{}
+	inv := &Inventory{readAt: time.Now()}
 	var pods []*corev1.Pod
 	var workloads []*Deployed
 	var reading sync.WaitGroup
