@@ -17,12 +17,26 @@ func (b *builder) prepareElection(ctx context.Context) (*election.Leader, error)
 	if !b.options.Election.Enabled {
 		return nil, nil //nolint:nilnil // there is no election
 	}
-	leader, err := election.NewLeader(b.leaderConfig())
+	leader, err := b.newLeader()
 	if err != nil {
 		return nil, err
 	}
 	b.informers.StartFromWatchCache()
 	leader.ReadAhead(ctx)
+	return leader, nil
+}
+
+// newLeader returns a Leader whose checks are served. Call it before the caches sync, or a process that may not use the
+// lease is ready for a moment afterwards.
+func (b *builder) newLeader() (*election.Leader, error) {
+	leader, err := election.NewLeader(b.leaderConfig())
+	if err != nil {
+		return nil, err
+	}
+	if b.http != nil {
+		b.http.SetElection(leader.Healthy)
+	}
+	b.addReady("lease", leader.Ready)
 	return leader, nil
 }
 
@@ -42,10 +56,6 @@ func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all 
 		})
 		return
 	}
-	if b.http != nil {
-		b.http.SetElection(leader.Healthy)
-	}
-	b.addReady("lease", leader.Ready)
 	b.leader.Store(leader)
 	b.group.Go(ctx, "leader election", func(stop context.Context) error { return leader.Run(stop, run) })
 }

@@ -248,7 +248,7 @@ func TestReadinessOfTheLease(t *testing.T) {
 	if got := get(t, s.http.Addr(), "/readyz"); strings.Contains(got, "lease") {
 		t.Errorf("readyz %q before the election", got)
 	}
-	leader, err := election.NewLeader(r.leaderConfig())
+	leader, err := r.newLeader()
 	if err != nil {
 		t.Fatal(err)
 	}

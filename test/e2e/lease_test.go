@@ -284,6 +284,20 @@ func TestProcessesOfOnePod(t *testing.T) {
 	w.Bound(t, "data")
 }
 
+// The lease counts for /readyz before the caches do. Otherwise the process would be ready for a moment after they have synced.
+func TestForbiddenLeaseIsReportedBeforeTheCachesHaveSynced(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	o := w.Options("--leader-election")
+	o.Kubeconfig = createLimitedAccount(t, w, rights{})
+	process := sidecar.Start(t, o)
+	process.Says(t, "The leader lease may not be used", sidecar.Patience)
+	status, body, err := process.Get(t.Context(), "/readyz")
+	if status != http.StatusServiceUnavailable || !strings.Contains(body, "not ready: lease") || !strings.Contains(body, "not ready: caches") {
+		t.Errorf("/readyz answers %d %q, %v, want 503 with the lease and the caches", status, body, err)
+	}
+}
+
 // Without rights to leases the process keeps running, is healthy but not ready, and logs the missing rule.
 func TestForbiddenLeaseIsReported(t *testing.T) {
 	t.Parallel()
