@@ -47,15 +47,19 @@ func TestPromisedDelayLastsUntilItIsCopied(t *testing.T) {
 
 func TestBoundVolumesFollowTheDelayOfTheirClass(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.add(classWithDelay("1h"), released("pv").Class("c").Phase(corev1.VolumeBound).Obj())
+		pv := released("pv").Class("c").Phase(corev1.VolumeBound).Obj()
+		pv.ResourceVersion = "1"
+		w.add(classWithDelay("1h"), pv)
 		w.start()
+		w.wantOnePatchEach(pv)
+		w.client.ClearActions()
 		for _, delay := range []string{"1h", "72h", "0"} {
 			w.check(w.client.Tracker().Update(classResource, classWithDelay(delay), ""))
 			if w.pass(0); w.pv("pv").Annotations[wellknown.AnnDeleteDelay] != delay {
 				w.Errorf("the class has %s, and the PersistentVolume %v", delay, w.pv("pv").Annotations)
 			}
 		}
-		w.wantRequests(3, "patch", "persistentvolumes")
+		w.wantRequests(2, "patch", "persistentvolumes")
 	})
 }
 

@@ -56,9 +56,11 @@ func TestDelayCountsFromTheReleaseAndCostsNoRequest(t *testing.T) {
 		w.configure = delayOfADay
 		untimed := released("untimed").Obj()
 		untimed.Finalizers = nil
-		w.add(releasedAgo(released("old"), 20*time.Hour), releasedAgo(released("recent"), time.Minute), untimed)
+		old, recent := releasedAgo(released("old"), 20*time.Hour), releasedAgo(released("recent"), time.Minute)
+		old.ResourceVersion, recent.ResourceVersion, untimed.ResourceVersion = "1", "2", "3"
+		w.add(old, recent, untimed)
 		w.start()
-		w.wantRequests(3, "patch", "persistentvolumes") // the copies of the delay, and with one the finalizer of untimed
+		w.wantOnePatchEach(old, recent, untimed) // the copies of the delay, and with one the finalizer of untimed
 		w.client.ClearActions()
 		w.pass(4*time.Hour - time.Second)
 		if actions := w.client.Actions(); len(actions) != 0 {

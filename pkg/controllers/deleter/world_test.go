@@ -301,6 +301,28 @@ func (w *world) wantRequests(want int, verb, resource string) {
 	}
 }
 
+// wantOnePatchEach checks that a real API server would have accepted one patch for each of the PersistentVolumes, and
+// none for another. If two handlers queue one, the second sync may come before the cache has the result of the first.
+// It then repeats the patch, which is harmless only because it names the outdated resource version.
+func (w *world) wantOnePatchEach(pvs ...*corev1.PersistentVolume) {
+	w.Helper()
+	patches := map[string][]string{}
+	for _, action := range w.client.Actions() {
+		if patch, ok := action.(clienttesting.PatchAction); ok && action.Matches("patch", "persistentvolumes") {
+			patches[patch.GetName()] = append(patches[patch.GetName()], string(patch.GetPatch()))
+		}
+	}
+	if len(patches) != len(pvs) {
+		w.Errorf("%d PersistentVolumes were patched, want %d: %v", len(patches), len(pvs), patches)
+	}
+	for _, pv := range pvs {
+		different := slices.Compact(patches[pv.Name])
+		if len(different) != 1 || !strings.Contains(different[0], `"resourceVersion":"`+pv.ResourceVersion+`"`) {
+			w.Errorf("the patches of %s are %v, want one for version %s", pv.Name, different, pv.ResourceVersion)
+		}
+	}
+}
+
 // newClient returns a client whose access reviews allow everything, and which respects finalizers of PersistentVolumes.
 func newClient() *fake.Clientset {
 	client := fake.NewSimpleClientset()
