@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -186,11 +188,9 @@ func setMetadata(f Facts, s Settings, p *Plan) (err error) {
 	if p.Labels, p.Annotations, err = volume.CopiedToPV(f.Claim, s.CopyToPV); err != nil {
 		return err
 	}
-	if delay, ok := f.Class.Annotations[wellknown.AnnDeleteDelay]; ok {
-		if p.Annotations == nil {
-			p.Annotations = map[string]string{}
-		}
-		p.Annotations[wellknown.AnnDeleteDelay] = delay
+	if ofClass := delay.ForNewVolume(f.Claim, f.Class); ofClass != nil {
+		maps.Copy(ofClass, p.Annotations) // These are from the claim, which cannot set a key of ours.
+		p.Annotations = ofClass
 	}
 	return nil
 }

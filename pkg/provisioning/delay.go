@@ -8,6 +8,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -25,10 +26,10 @@ type DeletionDelay struct {
 	Err error
 }
 
-// DeletionDelay returns the delay of pv; none if its volume is not to be deleted, or if pv itself is being deleted.
-// class is its StorageClass, nil if that is gone. seen is when the caller first saw the release.
+// DeletionDelay returns the delay of pv; none if its volume is not to be deleted or is temporary, or if pv itself is being
+// deleted. class is its StorageClass, nil if that is gone. seen is when the caller first saw the release.
 func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, seen time.Time) DeletionDelay {
-	if pv.DeletionTimestamp != nil || !volume.ShouldDelete(pv) {
+	if pv.DeletionTimestamp != nil || !volume.ShouldDelete(pv) || delay.IsTemporary(pv) {
 		return DeletionDelay{}
 	}
 	d := s.configuredDelay(pv, class)
@@ -47,6 +48,13 @@ func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.St
 // configuredDelay returns the delay without its end. Only the annotation of the class can shorten a wait: a class or a
 // flag that merely goes missing must not permit a deletion.
 func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) DeletionDelay {
+	if delay.PredatesDays(pv, class) {
+		d, _ := annotatedDelay("PersistentVolume", &pv.ObjectMeta)
+		d.Duration, d.Err = 0, fmt.Errorf("the volume is kept: %s is %.50q, with which an earlier release kept it without a time limit. "+
+			"Write that value or its class's in hours, such as 168h; the data is then deleted at once if the volume was released longer ago",
+			d.Source, d.Value)
+		return d
+	}
 	if class != nil {
 		if ofClass, annotated := annotatedDelay("StorageClass", &class.ObjectMeta); annotated {
 			return ofClass
@@ -64,11 +72,12 @@ func annotatedDelay(kind string, owner *metav1.ObjectMeta) (d DeletionDelay, ann
 		return d, false
 	}
 	d.Source = "annotation " + wellknown.AnnDeleteDelay + " of " + kind + " " + owner.Name
-	if duration, err := time.ParseDuration(d.Value); err == nil && duration >= 0 {
+	if duration, err := delay.Parse(d.Value); err == nil {
 		d.Duration = duration
 	} else {
 		d.Err = fmt.Errorf(
-			"the volume is kept: %s is %.50q, which is no duration; set it to one such as 0, 90m or 168h", d.Source, d.Value)
+			"the volume is kept: %s is %.50q, which is no duration; set it to one such as 90m, 72h or 7d. "+
+				"That time counts from the release, and then the data is deleted", d.Source, d.Value)
 	}
 	return d, true
 }
@@ -76,7 +85,7 @@ func annotatedDelay(kind string, owner *metav1.ObjectMeta) (d DeletionDelay, ann
 // Holds reports whether the volume must not be deleted at that time.
 func (d DeletionDelay) Holds(now time.Time) bool { return d.Err != nil || now.Before(d.Until) }
 
-// String says when the volume is deleted, or why it is kept.
+// String says until when the volume is kept, or why there is no such time.
 func (d DeletionDelay) String() string {
 	if d.Err != nil {
 		return d.Err.Error()
@@ -85,7 +94,7 @@ func (d DeletionDelay) String() string {
 	if d.FromSeen {
 		start = "its release was seen"
 	}
-	return fmt.Sprintf("the volume is deleted at %s, %s after %s (%s)",
+	return fmt.Sprintf("the volume is kept until %s, %s after %s (%s), and then deleted unless something else holds it",
 		d.Until.UTC().Format(time.RFC3339), d.Duration, start, d.Source)
 }
 
@@ -96,10 +105,10 @@ func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
 		return EventDeleteFailed(d.Err)
 	case protected:
 		return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
-			"Delete delay: %s. To bring the data back, see \"csi-provisioner explain pv/%s\". Deleting the PersistentVolume ends the wait and deletes the volume",
+			"Delete delay: %s. To bring the data back, run \"csi-provisioner undelete pv/%s\". Deleting the PersistentVolume ends the wait and deletes the volume",
 			d, pvName)}
 	}
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
-		"Delete delay: %s. To bring the data back, see \"csi-provisioner explain pv/%s\". Deleting the PersistentVolume would keep the volume: the finalizer cannot be added, which needs the right to patch persistentvolumes",
+		"Delete delay: %s. To bring the data back, run \"csi-provisioner undelete pv/%s\". Deleting the PersistentVolume would keep the volume: the finalizer cannot be added, which needs the right to patch persistentvolumes",
 		d, pvName)}
 }

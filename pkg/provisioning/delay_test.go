@@ -26,6 +26,9 @@ func TestDeletionDelay(t *testing.T) {
 	copyOf := func(delay string) func(*corev1.PersistentVolume) {
 		return func(pv *corev1.PersistentVolume) { pv.Annotations[wellknown.AnnDeleteDelay] = delay }
 	}
+	temporaryFor := func(uid string) func(*corev1.PersistentVolume) {
+		return func(pv *corev1.PersistentVolume) { pv.Annotations[wellknown.AnnTemporary] = uid }
+	}
 	// The flag says 1h, and the copy on the PersistentVolume 3h.
 	for name, tc := range map[string]struct {
 		class *storagev1.StorageClass
@@ -35,11 +38,11 @@ func TestDeletionDelay(t *testing.T) {
 	}{
 		"flag": {
 			class: fixture.Class("c").Obj(), edit: copyOf("59m"),
-			wait: time.Hour, says: "at 2026-01-02T04:00:00Z, 1h0m0s after its release (--delete-delay)",
+			wait: time.Hour, says: "until 2026-01-02T04:00:00Z, 1h0m0s after its release (--delete-delay)",
 		},
 		"copy of the flag":       {edit: copyOf("60m"), wait: time.Hour, says: "--delete-delay"},
 		"class is created again": {class: fixture.Class("c").Obj(), wait: 3 * time.Hour, says: "of PersistentVolume pv"},
-		"copy is no duration":    {class: fixture.Class("c").Obj(), edit: copyOf("7d"), wait: -1, says: `of PersistentVolume pv is "7d"`},
+		"copy is no duration":    {class: fixture.Class("c").Obj(), edit: copyOf("1w"), wait: -1, says: `of PersistentVolume pv is "1w"`},
 		"class":                  {class: class("2h"), wait: 2 * time.Hour, says: "of StorageClass c"},
 		"class without wait":     {class: class("0")},
 		"class is gone":          {wait: 3 * time.Hour, says: "of PersistentVolume pv"},
@@ -50,9 +53,19 @@ func TestDeletionDelay(t *testing.T) {
 		},
 		"bound":    {edit: func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeBound }},
 		"deleted":  {class: class("?"), edit: func(pv *corev1.PersistentVolume) { pv.DeletionTimestamp = &metav1.Time{Time: seen} }},
-		"days":     {class: class("7d"), wait: -1, says: `"7d", which is no duration`},
+		"days":     {class: class("7d"), wait: 168 * time.Hour},
+		"no unit":  {class: class("72"), wait: -1, says: `"72", which is no duration`},
 		"empty":    {class: class(""), wait: -1, says: "no duration"},
 		"negative": {class: class("-1h"), wait: -1, says: "no duration"},
+
+		"an earlier release has copied days": {class: class("7d"), edit: copyOf("7d"), wait: -1, says: "earlier release"},
+		"and has not updated them":           {class: class("3d"), edit: copyOf("1w"), wait: -1, says: "earlier release"},
+		"and their class is gone":            {edit: copyOf("7d"), wait: -1, says: "earlier release"},
+		"their class has got hours":          {class: class("2h"), edit: copyOf("7d"), wait: 2 * time.Hour},
+
+		"temporary":                    {class: class("2h"), edit: temporaryFor("u")},
+		"temporary, with the flag":     {edit: temporaryFor("u")},
+		"moved from a temporary claim": {edit: temporaryFor("earlier"), wait: 3 * time.Hour},
 	} {
 		pv := fixture.PV("pv").Phase(corev1.VolumeReleased).BoundTo(fixture.Claim("c").UID("u").Obj()).
 			Finalizer(wellknown.FinalizerPV).Annotation(wellknown.AnnDeleteDelay, "3h").Obj()

@@ -122,9 +122,9 @@ func TestDeleteDelayOfAClass(t *testing.T) {
 	t.Parallel()
 	s := withDeleteDelay(t, shippedRights(t, baseRights))
 	class := s.defaultClass()
-	s.setDeleteDelay(class, "7d")
+	s.setDeleteDelay(class, "1w")
 	pv := s.releaseNew("data", class)
-	s.awaitPVEvent(pv.Name, "Warning", `"7d", which is no duration`)
+	s.awaitPVEvent(pv.Name, "Warning", `"1w", which is no duration`)
 	s.awaitSample(`controller_persistentvolume_delete_failing{class="` + class + `"} 1`)
 
 	ws := manual.NewWorkstation(t, s.World)

@@ -7,6 +7,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -53,9 +54,7 @@ type Clone struct {
 func (f *Facts) HadDelay() bool {
 	pv := f.Volume.PV
 	if pv.DeletionTimestamp != nil {
-		notDeleted := *pv
-		notDeleted.DeletionTimestamp, notDeleted.Status.Phase = nil, corev1.VolumeReleased
-		pv = &notDeleted
+		pv = delay.AsReleased(pv)
 	}
 	applying := f.Settings.DeletionDelay(pv, f.Volume.Class, f.Now)
 	copied := provisioning.Settings{}.DeletionDelay(pv, nil, f.Now)

@@ -50,7 +50,7 @@ var guards = slices.Concat(
 		{
 			kind: "DeleteDelayOver", statement: "it has no delete delay, or that is over",
 			reason: "DeleteDelay", action: AwaitDelay, judge: delayOver,
-			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnBetaStorageClass},
+			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnTemporary, wellknown.AnnBetaStorageClass},
 		},
 		{
 			kind: "NoClaimToRebind", statement: "no pending claim of its old name may get it back",

@@ -48,8 +48,8 @@ func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 		"Check allowedTopologies against the labels of the selected node, as the scheduler does, and prefer that node's whole topology in the driver's own keys.")
 	fs.BoolVar(&p.TopologyOptional, "topology-optional", false,
 		"Request no topology if the driver is registered without any topology key and the StorageClass has no allowedTopologies. If false, such claims fail.")
-	fs.DurationVar(&p.DeleteDelay, "delete-delay", 0,
-		"How long a released volume is kept before it is deleted. The annotation "+wellknown.AnnDeleteDelay+" of a StorageClass takes precedence.")
+	fs.Var((*durationWithDays)(&p.DeleteDelay), "delete-delay",
+		"How long a released volume is kept before it is deleted, such as 90m or 7d. The annotation "+wellknown.AnnDeleteDelay+" of a StorageClass takes precedence.")
 	fs.StringSliceVar(&p.DeletionSecretNamespaces, "deletion-secret-namespaces", nil,
 		"The only `namespaces` from which secrets for DeleteVolume are read, separated by commas. Empty means all.")
 	fs.BoolVar(&p.QuietEvents, "quiet-events", false,

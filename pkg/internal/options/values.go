@@ -7,8 +7,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 )
 
 // count is a flag value for an integer that is not negative.
@@ -34,6 +37,29 @@ func (c *count) String() string { return strconv.Itoa(int(*c)) }
 
 // Type is the kind of value that the usage text shows.
 func (c *count) Type() string { return "uint" }
+
+// durationWithDays is a flag value for a duration that may begin with whole days.
+type durationWithDays time.Duration
+
+// Set also accepts a negative duration, which the validation then reports together with all other mistakes.
+func (d *durationWithDays) Set(text string) error {
+	length, err := time.ParseDuration(delay.InHours(text))
+	if err != nil {
+		return delay.ErrInvalid
+	}
+	*d = durationWithDays(length)
+	return nil
+}
+
+func (d *durationWithDays) String() string {
+	if *d == 0 {
+		return "0" // With "0s", the usage text would show a default.
+	}
+	return time.Duration(*d).String()
+}
+
+// Type is the kind of value that the usage text shows.
+func (d *durationWithDays) Type() string { return "duration" }
 
 // labels is a flag value "key:value,key:value". Repeated flags are merged.
 type labels map[string]string

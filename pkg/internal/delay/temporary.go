@@ -1,0 +1,42 @@
+package delay
+
+import (
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// Owners returns the kinds in a value of wellknown.AnnTemporaryOwners.
+func Owners(value string) (kinds []string) {
+	for kind := range strings.SplitSeq(value, ",") {
+		if trimmed := strings.TrimSpace(kind); trimmed != "" {
+			kinds = append(kinds, trimmed)
+		}
+	}
+	return kinds
+}
+
+// IsTemporary reports whether pv has no delay, because it still refers to the temporary claim that it was created for.
+func IsTemporary(pv *corev1.PersistentVolume) bool {
+	ref := pv.Spec.ClaimRef
+	return ref != nil && ref.UID != "" && pv.Annotations[wellknown.AnnTemporary] == string(ref.UID)
+}
+
+// ForNewVolume returns the annotations that the PersistentVolume of the claim gets from its class; nil for none.
+func ForNewVolume(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) map[string]string {
+	var pv metav1.ObjectMeta
+	// A temporary volume gets the copy too, because a tool may move it to a claim that lasts.
+	if value, annotated := OfClass(class); annotated {
+		metav1.SetMetaDataAnnotation(&pv, wellknown.AnnDeleteDelay, InHours(value))
+	}
+	owner := metav1.GetControllerOfNoCopy(claim)
+	if owner != nil && slices.Contains(Owners(class.Annotations[wellknown.AnnTemporaryOwners]), owner.Kind) {
+		metav1.SetMetaDataAnnotation(&pv, wellknown.AnnTemporary, string(claim.UID))
+	}
+	return pv.Annotations
+}

@@ -1,0 +1,92 @@
+package delay
+
+import (
+	"errors"
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+const day = 24 * time.Hour
+
+// ErrInvalid is the error of Parse.
+var ErrInvalid = errors.New("want a duration such as 0, 90m, 72h or 7d")
+
+// Parse returns the length of a delay: a duration of Go that is not negative, and that may begin with whole days.
+func Parse(value string) (time.Duration, error) {
+	count, rest, hasDays := strings.Cut(value, "d")
+	if !hasDays {
+		count, rest = "0", value
+	} else if rest == "" {
+		rest = "0"
+	}
+	days, errDays := strconv.ParseUint(count, 10, 16)
+	length, errRest := time.ParseDuration(rest)
+	sum := time.Duration(days)*day + length // It is negative after an overflow.
+	if errDays != nil || errRest != nil || length < 0 || sum < 0 {
+		return 0, ErrInvalid
+	}
+	return sum, nil
+}
+
+// IsValid reports whether Parse accepts the value.
+func IsValid(value string) bool {
+	_, err := Parse(value)
+	return err == nil
+}
+
+// InDays reports whether the value is valid and is written with days.
+func InDays(value string) bool { return strings.Contains(value, "d") && IsValid(value) }
+
+// InHours returns the value as it is copied to a PersistentVolume: without days, which earlier releases cannot read.
+func InHours(value string) string {
+	if !InDays(value) {
+		return value
+	}
+	length, _ := Parse(value)
+	return strings.Replace(length.String(), "h0m0s", "h", 1)
+}
+
+// OfClass returns the annotation of the class, which may be nil.
+func OfClass(class *storagev1.StorageClass) (value string, annotated bool) {
+	if class != nil {
+		value, annotated = class.Annotations[wellknown.AnnDeleteDelay]
+	}
+	return value, annotated
+}
+
+// PredatesDays reports whether a release that knew no days may have kept this released volume without a time limit,
+// because it took the delay for invalid. Those days may have passed long ago, and an upgrade must delete nothing.
+func PredatesDays(pv *corev1.PersistentVolume, class *storagev1.StorageClass) bool {
+	own, hasOwn := pv.Annotations[wellknown.AnnDeleteDelay]
+	if !hasOwn || pv.Status.Phase != corev1.VolumeReleased {
+		return false
+	}
+	if ofClass, annotated := OfClass(class); annotated {
+		// The two may differ, because such a release did not replace one invalid copy by another.
+		return InDays(ofClass) && (InDays(own) || !IsValid(own))
+	}
+	return InDays(own)
+}
+
+// AsReleased returns pv as it would be if it were released and not being deleted, for asking which delay it would have.
+// The result shares memory with pv, and is read-only.
+func AsReleased(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
+	released := *pv
+	released.DeletionTimestamp, released.Status.Phase = nil, corev1.VolumeReleased
+	if ref := pv.Spec.ClaimRef; ref == nil || ref.UID == "" {
+		released.Spec.ClaimRef = &corev1.ObjectReference{UID: "next-claim"}
+	}
+	// The deleter turns days into hours when it sees the release.
+	if own := pv.Annotations[wellknown.AnnDeleteDelay]; InDays(own) && pv.Status.Phase != corev1.VolumeReleased {
+		released.Annotations = maps.Clone(pv.Annotations)
+		released.Annotations[wellknown.AnnDeleteDelay] = InHours(own)
+	}
+	return &released
+}
