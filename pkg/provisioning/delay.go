@@ -105,7 +105,7 @@ func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
 		return EventDeleteFailed(d.Err)
 	case protected:
 		return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
-			"Delete delay: %s. To bring the data back, run \"csi-provisioner undelete pv/%s\". Deleting the PersistentVolume ends the wait and deletes the volume",
+			"Delete delay: %s. To bring the data back, run \"csi-provisioner undelete pv/%s\". Deleting the PersistentVolume ends the wait and deletes the volume with its data",
 			d, pvName)}
 	}
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(

@@ -118,7 +118,7 @@ func EventUnreachable(pv *corev1.PersistentVolume, accessible []*csi.Topology) E
 		segments[i] = "{" + topology.SegmentOf(t.GetSegments()).String() + "}"
 	}
 	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeUnreachable", FromProvisioner: true, Secondary: true, Message: fmt.Sprintf(
-		"No node can reach volume %s, which the driver has created in %s. Pods that use the claim stay pending until a node joins there, or the claim is created again", pv.Name, strings.Join(segments, ", "))}
+		"No node can reach volume %s, which the driver has created in %s. Pods that use the claim stay pending until a node joins there, or the claim is created again, which gives up this volume and its data", pv.Name, strings.Join(segments, ", "))}
 }
 
 // EventPVNotRemoved is for a PersistentVolume that cannot be deleted after its volume.

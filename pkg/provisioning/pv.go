@@ -167,7 +167,7 @@ func AfterCleanup(volumeName string, unusable, err error) error {
 	case err == nil:
 		return unusable
 	case errors.Is(err, ErrUnattended):
-		return failed("%w; delete the volume in the storage system unless a PersistentVolume has it: %w", unusable, err)
+		return failed("%w; if nobody needs its data, delete the volume in the storage system unless a PersistentVolume has it: %w", unusable, err)
 	case errors.Is(err, ErrVolumeInUse):
 		return outcome.With(outcome.Failed, fmt.Errorf("%w; the volume is not deleted: %w", unusable, err))
 	}

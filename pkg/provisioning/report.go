@@ -39,7 +39,7 @@ var ErrUnattended = errors.New("another provisioner may have served the claim me
 
 // LookFor returns the report for an operation that ends although its volume may exist.
 func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
-	advice := adviceFor(plan, "Look for it in the storage system and delete it there unless a PersistentVolume has it")
+	advice := adviceFor(plan, "Look for it in the storage system and delete it there unless a PersistentVolume has it or somebody needs its data")
 	return Report{Plan: plan, Reason: reason, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
@@ -48,11 +48,14 @@ func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
 	}}
 }
 
-const adviceToDelete = "To delete the volume, set spec.persistentVolumeReclaimPolicy to Delete"
+const adviceToDelete = "To delete the volume with its data, set spec.persistentVolumeReclaimPolicy to Delete"
 
 // adviceFor returns the advice on how to get rid of the volume of the plan, unless following it could erase the data of
 // other claims, such as their whole container.
 func adviceFor(plan *Plan, usual string) string {
+	if directory.ReusesAccessPoint(plan.Request.GetParameters()) {
+		return "Look for it in the storage system, but mind that its access point may belong to another cluster"
+	}
 	if shared := directory.OfRequest(plan.Request.GetParameters()); shared.Known {
 		return fmt.Sprintf("Look for it in the storage system, but mind that other claims can have their data in its directory, %q", shared)
 	}

@@ -20,21 +20,21 @@ const eventTTL = time.Hour
 
 // announceDelay records when the volume will be deleted, unless an earlier process has. It is silent about a release
 // that is older than any event can be: a restart would else cost a request for each volume that waits.
-func (c *Controller) announceDelay(
-	ctx context.Context, pv *corev1.PersistentVolume, delay provisioning.DeletionDelay, event provisioning.Event,
+func (p *protector) announceDelay(
+	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, event provisioning.Event,
 ) {
-	s := c.states.get(pv.UID)
+	s := p.states.get(pv.UID)
 	if s.announced == event.Message {
 		return
 	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
-	if s.foundReleased && s.announced == "" && !delay.FromSeen {
-		released := delay.Until.Add(-delay.Duration)
-		if s.releaseSeen.Sub(released) > eventTTL || c.earlierEvents.has(ctx, c.background, pv.UID, event) {
+	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
+	if s.foundReleased && s.announced == "" && !wait.FromSeen {
+		released := wait.Until.Add(-wait.Duration)
+		if s.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.has(ctx, p.background, pv.UID, event) {
 			return
 		}
 	}
-	c.events.Record(pv, event)
+	p.events.Record(pv, event)
 	klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 }
 

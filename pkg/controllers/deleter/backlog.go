@@ -41,20 +41,21 @@ func (b *backlog) grown() {
 }
 
 // watchBacklog warns while too many volumes wait for their delete delay, until ctx ends.
-func (c *Controller) watchBacklog(ctx context.Context) {
+func (p *protector) watchBacklog(ctx context.Context) {
 	var recheck <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.backlog.changed:
+		case <-p.backlog.changed:
 		case <-recheck:
 		}
-		c.readServerVersion(ctx)
-		waiting := c.inDelay()
-		if recheck = nil; len(waiting) > guard.MaxPolled {
+		p.readServerVersion(ctx)
+		waiting := p.inDelay()
+		recheck = nil
+		if len(waiting) > guard.MaxPolled {
 			recheck = time.After(backlogRecheck)
-			c.warnOfBacklog(ctx, c.polled(waiting))
+			p.warnOfBacklog(ctx, p.polled(waiting))
 		}
 		select {
 		case <-ctx.Done():
@@ -63,15 +64,15 @@ func (c *Controller) watchBacklog(ctx context.Context) {
 	}
 }
 
-func (c *Controller) readServerVersion(ctx context.Context) {
-	if time.Now().Before(c.backlog.askServerAt) {
+func (p *protector) readServerVersion(ctx context.Context) {
+	if time.Now().Before(p.backlog.askServerAt) {
 		return
 	}
-	c.backlog.askServerAt = time.Now().Add(backlogRecheck)
+	p.backlog.askServerAt = time.Now().Add(backlogRecheck)
 	ctx, cancel := context.WithTimeout(ctx, backlogRecheck)
 	defer cancel()
 	var server *version.Version
-	info, err := discovery.ToServerVersionInterfaceWithContext(c.background.Discovery()).ServerVersionWithContext(ctx)
+	info, err := discovery.ToServerVersionInterfaceWithContext(p.background.Discovery()).ServerVersionWithContext(ctx)
 	if err == nil {
 		server, err = version.ParseGeneric(info.GitVersion)
 	}
@@ -79,14 +80,14 @@ func (c *Controller) readServerVersion(ctx context.Context) {
 		klog.FromContext(ctx).V(2).Info("Cannot read the version of Kubernetes, assuming that each waiting volume costs it requests", "err", err)
 		return
 	}
-	c.backlog.server.Store(server)
-	c.backlog.askServerAt = time.Now().Add(backlogRepeat)
+	p.backlog.server.Store(server)
+	p.backlog.askServerAt = time.Now().Add(backlogRepeat)
 }
 
 // inDelay returns the PersistentVolumes of this driver that wait for their delete delay, also those of other nodes.
-func (c *Controller) inDelay() (waiting []*corev1.PersistentVolume) {
-	for _, name := range c.states.where(func(s state) bool { return s.volume == volumeExists }) {
-		if pv := c.cache.PV(name); pv != nil && c.settings.OursPV(pv) && c.isInDelay(pv) {
+func (p *protector) inDelay() (waiting []*corev1.PersistentVolume) {
+	for _, name := range p.states.where(func(s state) bool { return s.volume == volumeExists }) {
+		if pv := p.cache.PV(name); pv != nil && p.settings.OursPV(pv) && p.isInDelay(pv) {
 			waiting = append(waiting, pv)
 		}
 	}
@@ -94,41 +95,41 @@ func (c *Controller) inDelay() (waiting []*corev1.PersistentVolume) {
 }
 
 // polled returns those of the waiting PersistentVolumes that cost kube-controller-manager requests. It changes waiting.
-func (c *Controller) polled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
-	server := c.backlog.server.Load()
+func (p *protector) polled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
+	server := p.backlog.server.Load()
 	return slices.DeleteFunc(waiting, func(pv *corev1.PersistentVolume) bool {
-		return !guard.IsPolled(server, c.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name) != nil)
+		return !guard.IsPolled(server, p.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name) != nil)
 	})
 }
 
 // countPolled counts for the gauge. In node deployment each node counts its own volumes, so that the sum is right.
-func (c *Controller) countPolled() float64 {
-	return float64(len(slices.DeleteFunc(c.polled(c.inDelay()), c.reader.OnOtherNode)))
+func (p *protector) countPolled() float64 {
+	return float64(len(slices.DeleteFunc(p.polled(p.inDelay()), p.reader.OnOtherNode)))
 }
 
 // warnOfBacklog records a warning on each volume beyond the limit that has none yet, and on the pod.
-func (c *Controller) warnOfBacklog(ctx context.Context, polled []*corev1.PersistentVolume) {
+func (p *protector) warnOfBacklog(ctx context.Context, polled []*corev1.PersistentVolume) {
 	if len(polled) <= guard.MaxPolled {
-		c.backlog.warnPodAt = time.Time{}
+		p.backlog.warnPodAt = time.Time{}
 		return
 	}
 	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "TooManyDelayedVolumes", FromProvisioner: true,
 		Message: "Too many delayed deletions: " + guard.TooManyPolled(len(polled))}
-	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int { return c.releasedAt(a).Compare(c.releasedAt(b)) })
-	surplus := slices.DeleteFunc(polled[guard.MaxPolled:], c.reader.OnOtherNode)
-	if len(surplus) > 0 && !time.Now().Before(c.backlog.warnPodAt) {
-		c.backlog.warnPodAt = time.Now().Add(backlogRepeat)
+	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int { return p.releasedAt(a).Compare(p.releasedAt(b)) })
+	surplus := slices.DeleteFunc(polled[guard.MaxPolled:], p.reader.OnOtherNode)
+	if len(surplus) > 0 && !time.Now().Before(p.backlog.warnPodAt) {
+		p.backlog.warnPodAt = time.Now().Add(backlogRepeat)
 		klog.FromContext(ctx).Error(nil, "Too many volumes wait for their delete delay", "volumes", len(polled), "advice", guard.PolledAdvice)
-		if pod := c.pod; pod != nil {
-			c.events.Record(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID}}, event)
+		if pod := p.pod; pod != nil {
+			p.events.Record(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID}}, event)
 		}
 	}
 	for _, pv := range surplus {
 		// An old release gets no event, or each restart would cost a request for each volume that waits.
-		if !c.states.get(pv.UID).backlogReported && time.Since(c.releasedAt(pv)) < eventTTL {
-			c.states.update(pv.UID, pv.Name, func(s *state) { s.backlogReported = true })
-			c.events.Record(pv, event)
-			c.forgetDeleted(pv)
+		if !p.states.get(pv.UID).backlogReported && time.Since(p.releasedAt(pv)) < eventTTL {
+			p.states.update(pv.UID, pv.Name, func(s *state) { s.backlogReported = true })
+			p.events.Record(pv, event)
+			p.forgetDeleted(pv)
 		}
 	}
 }

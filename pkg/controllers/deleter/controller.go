@@ -13,23 +13,17 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
-
-// finalizerWorkers is the number of workers that change finalizers of existing PersistentVolumes.
-const finalizerWorkers = 2
 
 // VolumeDriver deletes volumes. A call has its own deadline and returns the driver's error unchanged.
 type VolumeDriver interface {
@@ -100,50 +94,32 @@ type Config struct {
 
 // Controller deletes volumes. Create it with New.
 type Controller struct {
-	cache        lookup.Cache
-	settings     provisioning.Settings
-	client       kubernetes.Interface
-	background   kubernetes.Interface
-	reader       *lookup.Reader
-	informers    Informers
-	pvAccess     *cluster.Access
-	pvFinalizers *cluster.PVFinalizers
+	*common
+	protector *protector
+	informers Informers
+	pvAccess  *cluster.Access
 
 	driver       VolumeDriver
 	withMigrated func(ctx context.Context, migrated bool) context.Context
 	creations    Creations
-	operations   Operations
 	clones       optional.CloneOperations // creations, if it is one
 	recordsRead  atomic.Bool              // clones.AwaitRecords has returned
 	locks        *loop.Locks
 	deletions    *deletions.Tracker
 	workers      int
 	retryStart   time.Duration
+	retryMax     time.Duration
 
-	pod      *corev1.ObjectReference // nil if it is not known
-	events   *events.Recorder
 	observer shared.Observer
 	tracer   *trace.Tracer
 	metrics  *metrics
-
-	earlierEvents earlierEvents
-	backlog       backlog
 
 	// startedAt is when Run began. caughtUpAtStart reports that the cache of PersistentVolumes had caught up by then.
 	startedAt       time.Time
 	caughtUpAtStart bool
 
-	classReads sharedRead[*storagev1.StorageClass]
-	claimLists sharedRead[[]*corev1.PersistentVolumeClaim]
-
-	states   states
-	promises promises
-	waiters  waiters
-	holders  guard.Holders
-	queue    *loop.Loop[string] // names of PersistentVolumes to delete
-	// finalizerQueue has the names of PersistentVolumes whose finalizer or annotations have to be changed. It has its own
-	// workers, so that it does not delay deletions.
-	finalizerQueue *loop.Loop[string]
+	holders guard.Holders
+	queue   *loop.Loop[string] // names of PersistentVolumes to delete
 }
 
 // New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run
@@ -156,47 +132,39 @@ func New(cfg Config) (*Controller, error) {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 	c := &Controller{
-		cache:        cfg.Reader.Cache,
-		settings:     cfg.Reader.Settings,
-		client:       cfg.Reader.Client,
-		background:   cfg.Background,
-		reader:       cfg.Reader,
+		common: &common{
+			cache: cfg.Reader.Cache, settings: cfg.Reader.Settings, client: cfg.Reader.Client, reader: cfg.Reader,
+			pvFinalizers: cfg.Finalizers, operations: operationsOf(cfg), events: cfg.Events, states: newStates(),
+		},
 		informers:    cfg.Informers,
 		pvAccess:     cfg.PVAccess,
-		pvFinalizers: cfg.Finalizers,
 		driver:       cfg.Driver,
 		withMigrated: cfg.WithMigrated,
 		creations:    cfg.Creations,
-		operations:   operationsOf(cfg),
 		locks:        cfg.Locks,
-		events:       cfg.Events,
 		observer:     cfg.Observer,
 		tracer:       cfg.Tracer,
 		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
 		workers:      cfg.Workers,
 		retryStart:   cfg.RetryStart,
-		pod:          cfg.Pod,
-		backlog:      backlog{changed: make(chan struct{}, 1)},
+		retryMax:     max(cfg.RetryMax, cfg.RetryStart),
 	}
 	c.clones, _ = cfg.Creations.(optional.CloneOperations)
-	var err error
-	if c.metrics, err = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.countPolled); err != nil {
+	var errProtector, errMetrics, errQueue error
+	c.protector, errProtector = newProtector(cfg, c.common)
+	c.metrics, errMetrics = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.protector.countPolled)
+	if err := errors.Join(errProtector, errMetrics); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
-	var errQueue, errFinalizers error
 	c.queue, errQueue = loop.New(loop.Config[string]{
 		Name: "volumes", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 		Flow: c.flowOf, Waited: waited,
 	})
-	c.finalizerQueue, errFinalizers = loop.New(loop.Config[string]{
-		Name: "pvfinalizers", Workers: finalizerWorkers, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
-		Flow: c.phaseFlowOf,
-	})
-	if err := errors.Join(errWaited, errQueue, errFinalizers); err != nil {
+	if err := errors.Join(errWaited, errQueue); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
-	cfg.Creations.OnOperationChange(func(claim types.UID) { c.queueAll(c.waiters.take(claim)) })
+	cfg.Creations.OnOperationChange(c.queueWaitingFor)
 	c.deletions.OnAwaited(c.queue.Add)
 	return c, nil
 }
@@ -210,22 +178,10 @@ func (c *Controller) flowOf(name string) loop.Flow {
 	return loop.Flow{Class: pv.Spec.StorageClassName, Namespace: pv.Spec.ClaimRef.Namespace}
 }
 
-// phaseFlowOf lets released PersistentVolumes take turns with the bound ones, of which thousands may need a copy at once.
-func (c *Controller) phaseFlowOf(name string) (flow loop.Flow) {
-	if pv := c.cache.PV(name); pv != nil {
-		flow.Class = string(pv.Status.Phase)
-	}
-	return flow
-}
-
 // forget drops all state of a deleted PersistentVolume.
 func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.queue.Forget(pv.Name)
-	c.finalizerQueue.Forget(pv.Name)
-	c.events.Forget(pv.UID)
-	c.states.forget(pv.UID)
-	c.promises.forget(pv.Name)
-	c.waiters.set(pv.Name, "")
+	c.protector.forget(pv)
 	c.deletions.Forget(pv.UID)
 }
 
@@ -257,10 +213,9 @@ func (c *Controller) Run(stop, work context.Context) error {
 	}
 	var workers sync.WaitGroup
 	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
-	workers.Go(func() { c.finalizerQueue.Run(stop, stop, c.syncFinalizer) }) // its requests are canceled: the next process repeats them
+	workers.Go(func() { c.protector.run(stop) })
 	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
 	workers.Go(func() { c.awaitRecords(stop) })
-	workers.Go(func() { loop.Restart(stop, "delayed volumes", c.watchBacklog) })
 	<-stop.Done()
 	lastTry, cancel := context.WithTimeout(work, removalGrace)
 	defer cancel()
@@ -280,11 +235,12 @@ func (c *Controller) awaitRecords(ctx context.Context) {
 	if c.clones == nil {
 		return
 	}
-	if c.clones.AwaitRecords(ctx); ctx.Err() != nil {
+	c.clones.AwaitRecords(ctx)
+	if ctx.Err() != nil {
 		return
 	}
 	c.recordsRead.Store(true)
-	c.queueAll(c.waiters.all())
+	c.queueAll(c.states.where(func(s state) bool { return s.wakeUps.awaited != "" }))
 }
 
 // finish removes the PersistentVolume with that name if its volume is deleted.

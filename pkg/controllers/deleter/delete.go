@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -67,10 +68,14 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 		return c.removeDeleted(ctx, pv, time.Now())
 	}
 
-	c.waiters.set(pv.Name, pv.Spec.ClaimRef.UID) // This comes first, because the operation may end during the judgement.
-	cached := c.judgeCached(pv)
+	// The wake-ups come first, because the operation may end, or a twin may get Retain, during the judgement.
+	v := c.reader.VolumeOf(pv)
+	c.states.update(pv.UID, pv.Name, func(s *state) {
+		s.wakeUps = wakeUps{awaited: pv.Spec.ClaimRef.UID, handle: v.Handle, path: v.Directory.Path}
+	})
+	cached := c.judgeCached(v)
 	if !cached.Operation {
-		c.waiters.set(pv.Name, "")
+		c.setAwaited(pv, "")
 	}
 	if cached.Waits() {
 		return c.wait(ctx, pv, cached)
@@ -158,7 +163,8 @@ func (c *Controller) announce(pv *corev1.PersistentVolume, cached judgement) (wi
 func (c *Controller) deleteVolume(ctx context.Context, call *call) error {
 	err := c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
 	sent := deletions.WasSent(err)
-	if c.deletions.End(call.PV.UID, sent, err); sent {
+	c.deletions.End(call.PV.UID, sent, err)
+	if sent {
 		loop.ObserveCall(ctx, err)
 	}
 	switch {
@@ -225,12 +231,14 @@ func (c *Controller) retry(pv *corev1.PersistentVolume) loop.Result {
 	return c.backoff(pv)
 }
 
-// backoff returns the growing backoff, or a short and fixed one while a claim waits for the deletion.
+// backoff returns the backoff of the queue, or a shorter one while a claim waits for the deletion.
 func (c *Controller) backoff(pv *corev1.PersistentVolume) loop.Result {
-	// A claim waits until the driver says that the directory is deleted. With a growing backoff, that wait would outlast
-	// the deletion, or give up while it goes on.
-	if c.deletions.IsAwaited(pv.UID) {
-		return loop.RequeueAfter(min(c.retryStart, c.deletions.Spacing()))
+	if !c.deletions.IsAwaited(pv.UID) {
+		c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries = 0 })
+		return loop.Requeue()
 	}
-	return loop.Requeue()
+	// A claim waits until the driver says that the directory is deleted, so a long backoff would outlast the deletion.
+	// It still grows, or a driver that keeps answering Aborted would be called each second.
+	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries++ })
+	return loop.RequeueAfter(backoff.Delay(c.retryStart, min(c.retryMax, c.deletions.Spacing()), s.awaitedRetries-1))
 }

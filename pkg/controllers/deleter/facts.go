@@ -23,8 +23,9 @@ type judgement struct {
 	live bool
 }
 
-// judgeCached judges pv by the caches and the memory of this process. It sends no request.
-func (c *Controller) judgeCached(pv *corev1.PersistentVolume) judgement {
+// judgeCached judges v by the caches and the memory of this process. It sends no request.
+func (c *Controller) judgeCached(v provisioning.Volume) judgement {
+	pv := v.PV
 	objects := c.objects(pv)
 	objects.Holders = &c.holders
 	// The cache of claims often learns of a deletion later than the cache of PersistentVolumes learns of the release.
@@ -35,7 +36,7 @@ func (c *Controller) judgeCached(pv *corev1.PersistentVolume) judgement {
 		}
 		return nil
 	}
-	return c.judge(objects, c.reader.VolumeOf(pv))
+	return c.judge(objects, v)
 }
 
 func (c *Controller) judge(objects guard.Objects, v provisioning.Volume) (j judgement) {
@@ -72,7 +73,7 @@ func (c *Controller) addMemory(f *guard.Facts) {
 	if !volume.ShouldDelete(pv) {
 		return
 	}
-	if promised := c.promises.applyTo(pv); promised != pv {
+	if promised := s.applyTo(pv, f.Volume.Class); promised != pv {
 		f.Volume.PV, f.Volume.Directory = promised, directory.OfPV(promised)
 	}
 	f.Delay = c.settings.DeletionDelay(f.Volume.PV, f.Volume.Class, cmp.Or(s.releaseSeen, f.Now))

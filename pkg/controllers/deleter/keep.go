@@ -29,7 +29,7 @@ func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	return c.removeWithoutVolume(ctx, pv, j)
 }
 
-// handOver removes a PersistentVolume whose directory a twin deletes later. If that fails, the next attempt decides anew.
+// handOver removes a PersistentVolume whose data a twin deletes later. If that fails, the next attempt decides anew.
 func (c *Controller) handOver(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	next := c.removeWithoutVolume(ctx, pv, j)
 	if c.states.get(pv.UID).object == finalizerRemoved || c.reader.CachedPV(pv) == nil {

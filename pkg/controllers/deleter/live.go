@@ -33,8 +33,6 @@ type liveObjects struct {
 	twins     map[string]*corev1.PersistentVolume
 	onlyTwins bool
 	claims    map[types.NamespacedName]*corev1.PersistentVolumeClaim
-	// asking are the claims of the namespace that ask for any volume by name.
-	asking []*corev1.PersistentVolumeClaim
 	// attachments are by the name of their PersistentVolume.
 	attachments map[string]*storagev1.VolumeAttachment
 }
@@ -50,13 +48,6 @@ func (c *Controller) read(ctx context.Context, pv *corev1.PersistentVolume, cach
 	}
 	if err := c.readAttachment(ctx, live, pv); err != nil {
 		return nil, err
-	}
-	// A delay invites users to ask for the volume, by a claim of any name. Without one, the cache must do.
-	if cached.facts.HadDelay() {
-		var err error
-		if live.asking, err = c.liveAsking(ctx, pv.Spec.ClaimRef.Namespace); err != nil {
-			return nil, err
-		}
 	}
 	if err := c.readReleased(ctx, live, pv); err != nil {
 		return nil, err
@@ -145,7 +136,7 @@ func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *co
 	case errClass != nil:
 		return fmt.Errorf("read whether the StorageClass has a delete delay: %w", errClass)
 	}
-	c.promise(pv, live.class)
+	c.protector.promise(pv, live.class)
 	return errClaim
 }
 
@@ -170,10 +161,6 @@ func (c *Controller) judgeLive(live *liveObjects) judgement {
 			return claim
 		}
 		return cached.Claim(namespace, name)
-	}
-	objects.Asking = func(pvName string) []*corev1.PersistentVolumeClaim {
-		asksForAnother := func(claim *corev1.PersistentVolumeClaim) bool { return claim.Spec.VolumeName != pvName }
-		return append(slices.DeleteFunc(slices.Clone(live.asking), asksForAnother), cached.Asking(pvName)...)
 	}
 	objects.AttachmentsOf = func(pvName string) []*storagev1.VolumeAttachment {
 		if attachment := live.attachments[pvName]; attachment != nil {

@@ -3,7 +3,6 @@ package deleter
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"sync/atomic"
 
 	"golang.org/x/sync/singleflight"
@@ -12,9 +11,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
 // sharedRead lets deletions that run together share one request. The zero value is ready. Safe for concurrent use.
@@ -44,7 +40,7 @@ func (s *sharedRead[T]) do(key string, request func() (T, error)) (T, error) {
 
 // liveClass reads the StorageClass of pv from the API server; nil if there is none. Without the right to get it, the
 // cache counts.
-func (c *Controller) liveClass(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
+func (c *common) liveClass(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
 	name := storagehelpers.GetPersistentVolumeClass(pv)
 	if name == "" {
 		return nil, nil //nolint:nilnil // there is none
@@ -59,20 +55,4 @@ func (c *Controller) liveClass(ctx context.Context, pv *corev1.PersistentVolume)
 		return c.cache.Class(name), nil
 	}
 	return class, err
-}
-
-// liveAsking lists the claims of the namespace that ask for a volume by name. The result is read-only.
-func (c *Controller) liveAsking(ctx context.Context, namespace string) ([]*corev1.PersistentVolumeClaim, error) {
-	return c.claimLists.do(namespace, func() (asking []*corev1.PersistentVolumeClaim, _ error) {
-		claims := cmp.Or(c.reader.DeletionClient, c.client).CoreV1().PersistentVolumeClaims(namespace)
-		for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, claims.List) {
-			if err != nil {
-				return nil, fmt.Errorf("list the claims of namespace %s: %w", namespace, err)
-			}
-			if guard.AsksByName(claim) {
-				asking = append(asking, claim)
-			}
-		}
-		return asking, nil
-	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
@@ -19,11 +20,20 @@ type state struct {
 	standing standing
 	// backingOff is set while the next attempt waits for its backoff.
 	backingOff bool
+	wakeUps    wakeUps
 	release
+
+	// promised are the copies that the PersistentVolume still has to get.
+	promised copies
+	// confirmedDelay is a value of its delay that counts although delay.PredatesDays, because this process has seen the
+	// release, or a change of that value or of the class's.
+	confirmedDelay string
+	// lostDelayReported is set once an event tells the claim that its PersistentVolume is being deleted.
+	lostDelayReported bool
 
 	// removalDenied is set while a missing permission prevents that the object is deleted or loses its finalizer.
 	removalDenied bool
-	// finalizerDenied is set while a missing permission prevents syncFinalizer from changing the object. denialReported
+	// finalizerDenied is set while a missing permission prevents the protector from changing the object. denialReported
 	// is set once an event says so.
 	finalizerDenied, denialReported bool
 }
@@ -37,6 +47,8 @@ type release struct {
 	keptFor *guard.Twin
 	// waitingSince is when the deletion began to wait for other work of this process; zero if it never did.
 	waitingSince time.Time
+	// awaitedRetries counts the retries since a claim began to wait for the deletion.
+	awaitedRetries int
 	// reportedWait and announced are the messages of the last events about a wait, and about the end of the delay.
 	reportedWait, announced string
 	// backlogReported is set once an event says that too many volumes wait.
@@ -73,49 +85,87 @@ const (
 // halfDone reports whether the volume is deleted while its PersistentVolume still exists.
 func (s state) halfDone() bool { return s.volume == volumeDeleted && s.object != finalizerRemoved }
 
-// states has the state of each PersistentVolume by UID, until the PersistentVolume has left the cache. The zero value
-// is empty. Safe for concurrent use.
+// wakeUps say which events queue a PersistentVolume again. That only makes the next attempt come sooner, since each wait
+// also has a timer.
+type wakeUps struct {
+	// awaited is the UID of a twin, or of the claim whose operation the deletion waits for.
+	awaited types.UID
+	// handle and path are those of the volume. It is queued when another volume with one of them gets Retain.
+	handle, path string
+}
+
+// keys returns the keys in the index of wake-ups. If two kinds of them collide, that costs only a needless wake-up.
+func (w wakeUps) keys() []string {
+	return slices.DeleteFunc([]string{string(w.awaited), w.handle, w.path}, func(key string) bool { return key == "" })
+}
+
+const indexWakeUps = "wake-ups"
+
+// states has the state of each PersistentVolume by UID, until the PersistentVolume has left the cache. Safe for
+// concurrent use.
 type states struct {
-	mu    sync.Mutex
-	byUID map[types.UID]state
+	// writing makes one step of reading, changing and storing a state.
+	writing sync.Mutex
+	store   cache.ThreadSafeStore
+}
+
+func newStates() *states {
+	byWakeUps := func(stored any) ([]string, error) { return stored.(*state).wakeUps.keys(), nil }
+	return &states{store: cache.NewThreadSafeStore(cache.Indexers{indexWakeUps: byWakeUps}, cache.Indices{})}
 }
 
 func (s *states) get(uid types.UID) state {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.byUID[uid]
+	if stored, found := s.store.Get(string(uid)); found {
+		return *stored.(*state)
+	}
+	return state{}
 }
 
 // update changes the state of one PersistentVolume and returns the new one.
 func (s *states) update(uid types.UID, pvName string, change func(*state)) state {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.byUID == nil {
-		s.byUID = map[types.UID]state{}
-	}
-	changed := s.byUID[uid]
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	changed := s.get(uid)
 	changed.pvName = pvName
 	change(&changed)
-	s.byUID[uid] = changed
+	if changed == (state{pvName: pvName}) { // Most bound volumes have nothing to remember, and must cost no memory.
+		s.store.Delete(string(uid))
+	} else {
+		s.store.Update(string(uid), &changed)
+	}
 	return changed
 }
 
 func (s *states) forget(uid types.UID) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.byUID, uid)
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.store.Delete(string(uid))
+}
+
+// takeWaiting returns the names of the PersistentVolumes that have one of these wake-ups, and clears all their wake-ups.
+// The caller queues them. So a thousand events cost one attempt each, and not a thousand.
+func (s *states) takeWaiting(event wakeUps) (pvNames []string) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	for _, key := range event.keys() {
+		uids, _ := s.store.IndexKeys(indexWakeUps, key) // The only error is an unknown index.
+		for _, uid := range uids {
+			woken := s.get(types.UID(uid))
+			woken.wakeUps = wakeUps{}
+			s.store.Update(uid, &woken)
+			pvNames = append(pvNames, woken.pvName)
+		}
+	}
+	return pvNames
 }
 
 // where returns the names of the PersistentVolumes for whose state match returns true, sorted.
-func (s *states) where(match func(state) bool) []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var names []string
-	for _, state := range s.byUID {
-		if match(state) {
-			names = append(names, state.pvName)
+func (s *states) where(match func(state) bool) (pvNames []string) {
+	for _, stored := range s.store.List() {
+		if found := stored.(*state); match(*found) {
+			pvNames = append(pvNames, found.pvName)
 		}
 	}
-	slices.Sort(names)
-	return names
+	slices.Sort(pvNames)
+	return pvNames
 }

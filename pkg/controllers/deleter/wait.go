@@ -6,6 +6,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -27,8 +28,7 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	}
 	inDelay, standing := c.isInDelay(pv), inProgress
 	if inDelay {
-		c.finalizerQueue.Add(pv.Name) // That records the delay in the PersistentVolume, and then announces it.
-		c.backlog.grown()
+		c.protector.onDelayed(pv)
 	}
 	switch {
 	case j.Failing:
@@ -43,12 +43,17 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	c.reportWait(ctx, pv, j.Verdict)
 
 	if twin := j.Twin; twin != nil && twin.PV != nil {
-		c.waiters.set(pv.Name, twin.PV.UID)
+		c.setAwaited(pv, twin.PV.UID)
 		if !j.live && !c.isCurrent(twin.PV) { // Its event may have come before the line above.
 			c.queue.Add(pv.Name)
 		}
 	}
 	return next
+}
+
+// setAwaited says for which object the deletion waits; empty for none.
+func (c *Controller) setAwaited(pv *corev1.PersistentVolume, object types.UID) {
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.wakeUps.awaited = object })
 }
 
 // nextLook returns when a volume that waits is judged again, unless an event comes first.

@@ -6,8 +6,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -17,17 +18,18 @@ import (
 // onPV queues a PersistentVolume of this driver that has to be deleted or changed, and those that wait for it. In node
 // deployment it skips volumes of other nodes.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
+	retainedBefore := old != nil && guard.Retains(old)
+	if now != nil && guard.Retains(now) && !retainedBefore {
+		c.onRetained(now)
+	}
 	isResync := old == now
 	if !isResync {
-		c.queueAll(c.waiters.take(cmp.Or(now, old).UID))
+		c.queueWaitingFor(cmp.Or(now, old).UID)
 	}
 	if now == nil {
 		c.forget(old)
 		c.holders.Forget(c.reader.VolumeOf(old))
 		return
-	}
-	if retainedBefore := old != nil && guard.Retains(old); guard.Retains(now) && !retainedBefore {
-		c.onRetained(now)
 	}
 	if c.reader.HandleOf(now) != "" { // Also if another provisioner deletes it, it may be the twin of one of ours.
 		c.noteRelease(old, now)
@@ -35,10 +37,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	if !c.settings.OursPV(now) {
 		return
 	}
-	c.queueCopies(now, c.classOf(now))
-	if volume.NeededFinalizerChange(now) != volume.KeepFinalizer {
-		c.finalizerQueue.Add(now.Name)
-	}
+	c.protector.onPV(old, now)
 	if !volume.ShouldDelete(now) {
 		return
 	}
@@ -53,12 +52,8 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 // onRetained queues the released twins of pv at once: at the end of their delay or backoff, pv might be gone already.
 func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
 	v := c.reader.VolumeOf(pv)
-	if v.Directory.Path != "" {
-		c.holders.Reconsider(v.Directory)
-	}
-	for _, twin := range c.reader.ReleasedSharing(v) {
-		c.queue.Add(twin.Name)
-	}
+	c.holders.Reconsider(v)
+	c.queueAll(c.states.takeWaiting(wakeUps{handle: v.Handle, path: v.Directory.Path}))
 }
 
 // noteRelease starts the state of a PersistentVolume that is newly released. old is nil if this process has not seen
@@ -97,21 +92,16 @@ func (c *Controller) onClass(old, now *storagev1.StorageClass) {
 	if now == nil {
 		c.metrics.labels.ForgetClass(name)
 	}
-	was, had := delayOfClass(old)
-	is, has := delayOfClass(now)
+	was, had := delay.OfClass(old)
+	is, has := delay.OfClass(now)
 	if was == is && had == has {
 		return
 	}
-	inClass := func(pv *corev1.PersistentVolume) bool {
-		return storagehelpers.GetPersistentVolumeClass(pv) == name && c.settings.OursPV(pv)
-	}
-	if pvs, ok := c.cache.(pvFinder); ok && has {
-		for _, pv := range pvs.FindPVs(inClass) {
-			c.queueCopies(pv, now)
-		}
+	if now != nil {
+		c.protector.onClass(now)
 	}
 	for _, pvName := range c.states.where(func(s state) bool { return !s.backingOff }) {
-		if pv := c.cache.PV(pvName); pv != nil && inClass(pv) {
+		if pv := c.cache.PV(pvName); pv != nil && volume.ShouldDelete(pv) && c.isOursOfClass(pv, name) {
 			c.queue.Add(pvName)
 		}
 	}
@@ -140,7 +130,13 @@ func (c *Controller) onAttachment(old, now *storagev1.VolumeAttachment) {
 
 // queueWithTwins queues pv, and the volumes that wait because it is held.
 func (c *Controller) queueWithTwins(pv *corev1.PersistentVolume) {
-	c.queueAll(append(c.waiters.take(pv.UID), pv.Name))
+	c.queueWaitingFor(pv.UID)
+	c.queue.Add(pv.Name)
+}
+
+// queueWaitingFor queues the PersistentVolumes that wait for a twin, or for the operation of a claim, with that UID.
+func (c *Controller) queueWaitingFor(object types.UID) {
+	c.queueAll(c.states.takeWaiting(wakeUps{awaited: object}))
 }
 
 func (c *Controller) queueAll(pvNames []string) {

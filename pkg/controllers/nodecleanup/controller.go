@@ -13,11 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 // component is the controller's name in the metric of panics.
@@ -40,14 +38,6 @@ type Cache interface {
 	// AttachmentsOf returns the VolumeAttachments of a PersistentVolume; none if they are not watched.
 	AttachmentsOf(pvName string) []*storagev1.VolumeAttachment
 }
-
-// classCache is a Cache that has StorageClasses.
-type classCache interface {
-	Cache
-	Class(name string) *storagev1.StorageClass
-}
-
-var _ classCache = (*cluster.Informers)(nil)
 
 // releasedPV is a PersistentVolume for which needsNode is true, with the time when that was first seen.
 type releasedPV struct {
@@ -143,15 +133,6 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	if now != nil && needsNode(now, c.names) {
 		c.pvs[now.UID] = releasedPV{now, seen}
 	}
-}
-
-// isDelayed reports whether the PersistentVolume waits for its delete delay.
-func (c *Controller) isDelayed(r releasedPV) bool {
-	var class *storagev1.StorageClass
-	if classes, ok := c.cfg.Cache.(classCache); ok {
-		class = classes.Class(storagehelpers.GetPersistentVolumeClass(r.pv))
-	}
-	return provisioning.Settings{DeleteDelay: c.cfg.DeleteDelay}.DeletionDelay(r.pv, class, r.seen).Holds(time.Now())
 }
 
 // Run cleans up until stop ends; an object whose clean-up has begun is then finished with work. Only one instance may

@@ -50,7 +50,7 @@ func (c *Controller) round(stop, work context.Context) {
 	}
 	r.writes = maxPerRound
 	for _, pv := range snapshot(c, c.pvs) {
-		if stop.Err() == nil && !c.isDelayed(pv) {
+		if stop.Err() == nil && c.isCandidate(pv) {
 			failures.Add(loop.Guard(work, component, func() error { return r.pv(work, pv) }))
 		}
 	}
@@ -158,9 +158,11 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 		return nil
 	case err != nil:
 		return fmt.Errorf("read PersistentVolume: %w", err)
-	case live.UID != pv.UID || !needsNode(live, c.names) || len(c.cfg.Cache.AttachmentsOf(pv.Name)) > 0,
-		c.isDelayed(releasedPV{live, seen}):
+	case live.UID != pv.UID || !needsNode(live, c.names):
 		return nil
+	}
+	if allowed, err := c.mayRemove(ctx, releasedPV{live, seen}); !allowed {
+		return err
 	}
 	if live.DeletionTimestamp == nil {
 		// The precondition fails if the object was changed meanwhile, such as its reclaim policy.

@@ -68,8 +68,8 @@ func (c *Controller) inheritedDeletions(ctx context.Context, v provisioning.Volu
 func (c *Controller) endOfOrphan(p *pass) provisioning.Input {
 	op := p.operation()
 	v := requestedVolume(op.Plan)
-	if !v.Directory.Known {
-		return nil
+	if !v.Directory.Known { // Without a directory, the other claims and volumes do not matter.
+		return guard.Orphan{Operation: op, Volume: v}.End()
 	}
 	named := c.cache.Claim(v.Claim.Namespace, v.Claim.Name)
 	requested := c.volumesSharing(v, p.uid, func(claimVolume) bool { return true })

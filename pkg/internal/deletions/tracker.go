@@ -8,6 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -111,7 +112,8 @@ func (t *Tracker) End(uid types.UID, sent bool, err error) {
 		if !d.running {
 			return
 		}
-		if d.running = false; !sent { // The driver has told nothing, so the repeat is still to come.
+		d.running = false
+		if !sent { // The driver has told nothing, so the repeat is still to come.
 			return
 		}
 		d.presumed, d.repeats = false, false
@@ -164,9 +166,17 @@ func (t *Tracker) Forget(uid types.UID) {
 }
 
 func (d *deletion) pause() {
-	if d.repeats = false; d.presumed {
+	d.repeats = false
+	if d.presumed {
 		d.settles = time.Time{}
 	}
+}
+
+// holdsBack reports whether the volume v must not be created while the driver may be working on the deletion.
+func (d *deletion) holdsBack(v provisioning.Volume) bool {
+	// Each access point of a directory gets its own call, so a claim that waited for all of them might wait without end.
+	isNeighbor := v.Directory.Family == directory.AccessPoint && d.volume.Claim != v.Claim
+	return d.volume.Directory.Same(v.Directory) && !isNeighbor
 }
 
 func (d *deletion) isOver() bool { return !d.running && !d.repeats && !time.Now().Before(d.settles) }
@@ -211,10 +221,11 @@ func (t *Tracker) Await(
 	now := time.Now()
 	for uid, d := range t.deletions {
 		// The deletion of a claim's own unusable volume is repeated only after its next CreateVolume call.
-		if uid == claim || !d.volume.Directory.Same(v.Directory) {
+		if uid == claim || !d.holdsBack(v) {
 			continue
 		}
-		if until = d.settles; d.running || d.repeats { // The end is not known yet.
+		until = d.settles
+		if d.running || d.repeats { // The end is not known yet.
 			until = t.settledAfter(now)
 		}
 		if !now.Before(until) {

@@ -21,27 +21,41 @@ type Directory struct {
 	Family Family
 	// Host is the server, the storage account or the file system. It is empty if the driver chooses it.
 	Host string
+	// Secret stands for the Host of an Azure share whose handle has no account: DeleteVolume takes that from this Secret.
+	Secret string
 	// Path has no slash at either end.
 	Path string
 	// Known reports that the driver creates and deletes exactly this directory. A volume that only uses it, as a static
 	// one does, has a Path too.
 	Known bool
-	// Archives reports that DeleteVolume renames the directory instead of erasing it.
-	Archives bool
+	// Archives reports that DeleteVolume renames the directory instead of erasing it, and Retains that it leaves it alone.
+	Archives, Retains bool
+}
+
+// Keeps ranks how much of the directory DeleteVolume leaves: nothing, an archive, or the directory itself.
+func (d Directory) Keeps() int {
+	switch {
+	case d.Retains:
+		return 2
+	case d.Archives:
+		return 1
+	}
+	return 0
 }
 
 // Same reports whether two volumes have one directory, and one of them creates and deletes it. A volume without a host
-// matches each host.
+// matches each host, and one without a Secret each Secret.
 func (d Directory) Same(other Directory) bool {
-	sameHost := d.Host == other.Host || d.Host == "" || other.Host == ""
-	return sameHost && d.samePath(other)
+	return matches(d.Host, other.Host) && matches(d.Secret, other.Secret) && d.samePath(other)
 }
 
-// MayErase reports whether DeleteVolume for a volume in d may erase the other directory. Beside the same directory,
-// that is the same path of a file server under another name, which may be a second name of the same server.
+func matches(a, b string) bool { return a == b || a == "" || b == "" }
+
+// MayErase reports whether DeleteVolume for a volume in d may erase the other directory. Beside the same directory, that
+// is the same path on another file server or under another Secret: either may be a second name for the same host.
 func (d Directory) MayErase(other Directory) bool {
-	onFileServer := d.Family == FileServer && d.samePath(other)
-	return d.Known && (onFileServer || d.Same(other))
+	mayBeSameHost := d.Family == FileServer || matches(d.Host, other.Host)
+	return d.Known && mayBeSameHost && d.samePath(other)
 }
 
 // Erases is MayErase for the cases that leave no doubt.

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -65,14 +67,16 @@ func TestOfRequest(t *testing.T) {
 		want       Directory
 		by         string
 	}{
-		"by claim":          {ofClaim(values{"server": "nas", "share": "/e", "subDir": "${pvc.metadata.namespace}/${pvc.metadata.name}"}), owned(FileServer, "nas", "e/ns/data"), "subDir"},
-		"without metadata":  {values{"server": "nas", "subdir": "${pvc.metadata.name}"}, owned(FileServer, "nas", "${pvc.metadata.name}"), "subDir"},
-		"a fixed share":     {values{"shareName": "common"}, owned(Azure, "", "common"), "shareName"},
-		"a container":       {ofClaim(values{"containerName": "${pvc.metadata.name}", "storageAccount": "a"}), owned(Azure, "a", "data"), "containerName"},
-		"an access point":   {accessPoints(), owned(AccessPoint, "fs-1", "base/ns/data"), "subPathPattern"},
-		"with a suffix":     {parameters: ofClaim(values{"subPathPattern": "${.PVC.name}"})},
-		"by volume":         {parameters: ofClaim(values{"server": "nas", "subDir": "${pvc.metadata.name}-${pv.metadata.name}"})},
-		"outside the table": {parameters: ofClaim(values{"pathPattern": "${.PVC.name}", "folderName": "x", "tags": "${pvc.metadata.name}"})},
+		"by claim":            {ofClaim(values{"server": "nas", "share": "/e", "subDir": "${pvc.metadata.namespace}/${pvc.metadata.name}"}), owned(FileServer, "nas", "e/ns/data"), "subDir"},
+		"without metadata":    {values{"server": "nas", "subdir": "${pvc.metadata.name}"}, owned(FileServer, "nas", "${pvc.metadata.name}"), "subDir"},
+		"a fixed share":       {values{"shareName": "common"}, owned(Azure, "", "common"), "shareName"},
+		"a container":         {ofClaim(values{"containerName": "${pvc.metadata.name}", "storageAccount": "a"}), owned(Azure, "a", "data"), "containerName"},
+		"an access point":     {accessPoints(), owned(AccessPoint, "fs-1", "base/ns/data"), "subPathPattern"},
+		"only a parent":       {parameters: ofClaim(values{"subDir": "${pvc.metadata.namespace}"})},
+		"by claim, no server": {ofClaim(values{"subDir": "${pvc.metadata.name}"}), owned(FileServer, "", "data"), "subDir"},
+		"with a suffix":       {parameters: ofClaim(values{"subPathPattern": "${.PVC.name}"})},
+		"by volume":           {parameters: ofClaim(values{"server": "nas", "subDir": "${pvc.metadata.name}-${pv.metadata.name}"})},
+		"outside the table":   {parameters: ofClaim(values{"pathPattern": "${.PVC.name}", "folderName": "x", "tags": "${pvc.metadata.name}"})},
 	} {
 		if got, by := OfRequest(tc.parameters), ReusedBy(tc.parameters); got != tc.want || by != tc.by {
 			t.Errorf("%s: got %#v by %q, want %#v by %q", name, got, by, tc.want, tc.by)
@@ -118,6 +122,38 @@ func TestWhatADeletionErases(t *testing.T) {
 	} {
 		if may, certain := tc.deleted.MayErase(tc.other), tc.deleted.Erases(tc.other); may != tc.mayErase || certain != tc.certain {
 			t.Errorf("%s: may erase %t, erases %t", name, may, certain)
+		}
+	}
+}
+
+func TestWhichAzureVolumesHaveOneShare(t *testing.T) {
+	t.Parallel()
+	share := func(account, tenant string) *corev1.PersistentVolume {
+		pv := fixture.PV("pv").Handle("group#"+account+"#data").DeletionSecret(tenant, "keys").Obj()
+		pv.Spec.CSI.VolumeAttributes = values{"shareName": "data"}
+		return pv
+	}
+	inTree := func(secret string) *corev1.PersistentVolume {
+		pv := fixture.PV("pv").Obj()
+		pv.Spec.CSI, pv.Spec.AzureFile = nil, &corev1.AzureFilePersistentVolumeSource{SecretName: secret, ShareName: "data"}
+		return pv
+	}
+	const ofAccountA, ofAccountB = "azure-storage-account-a-secret", "azure-storage-account-b-secret"
+	for name, tc := range map[string]struct {
+		deleted, other    *corev1.PersistentVolume
+		mayErase, certain bool
+	}{
+		"one Secret":                  {share("", "x"), share("", "x"), true, true},
+		"two Secrets":                 {share("", "x"), share("", "y"), true, false},
+		"the other names its account": {share("", "x"), share("a", "y"), true, true},
+		"in-tree":                     {inTree(ofAccountA), inTree(ofAccountA), true, true},
+		"in-tree and CSI":             {inTree(ofAccountA), share("a", "x"), true, true},
+		"in-tree, two accounts":       {inTree(ofAccountA), inTree(ofAccountB), false, false},
+		"in-tree, an unknown account": {inTree(ofAccountA), inTree("by-hand"), true, true},
+	} {
+		deleted, other := OfPV(tc.deleted), OfPV(tc.other)
+		if deleted.MayErase(other) != tc.mayErase || deleted.Erases(other) != tc.certain {
+			t.Errorf("%s: may erase %t, erases %t", name, deleted.MayErase(other), deleted.Erases(other))
 		}
 	}
 }

@@ -3,6 +3,7 @@ package directory
 import (
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -19,12 +20,16 @@ const (
 	keyPattern, keyUnique, keyFileSystem, keyBasePath = "subPathPattern", "ensureUniqueDirectory", "fileSystemId", "basePath"
 )
 
+const claimNamePlaceholder = "${pvc.metadata.name}"
+
 // family is a row of the table of drivers.
 type family struct {
 	// namedBy are the parameters with which a request names a directory.
 	namedBy []string
 	// placeholders are those for the name of the claim, its namespace, and the name of the volume.
 	claimName, claimNamespace, volumeName string
+	// applies, optional, reports whether a request with that parameter and value is for a driver of this family.
+	applies func(parameters values, value string) bool
 	// ofRequest returns the directory for the value of that parameter, whose placeholders are filled in.
 	ofRequest func(parameters values, named string) Directory
 	// ofPV returns the directory of a PersistentVolume with a CSI source.
@@ -34,13 +39,14 @@ type family struct {
 var families = [...]family{
 	{
 		namedBy:   []string{keySubDir},
-		claimName: "${pvc.metadata.name}", claimNamespace: "${pvc.metadata.namespace}", volumeName: "${pv.metadata.name}",
+		claimName: claimNamePlaceholder, claimNamespace: "${pvc.metadata.namespace}", volumeName: "${pv.metadata.name}",
+		applies:   isForFileServer,
 		ofRequest: func(parameters values, subDir string) Directory { return onFileServer(parameters, subDir, true) },
 		ofPV:      fileServerOfPV,
 	},
 	{
 		namedBy:   []string{keyShareName, keyContainerName},
-		claimName: "${pvc.metadata.name}", claimNamespace: "${pvc.metadata.namespace}", volumeName: "${pv.metadata.name}",
+		claimName: claimNamePlaceholder, claimNamespace: "${pvc.metadata.namespace}", volumeName: "${pv.metadata.name}",
 		ofRequest: func(parameters values, share string) Directory {
 			return at(Azure, parameters.get(keyAccount), share, true)
 		},
@@ -56,6 +62,9 @@ var families = [...]family{
 
 // OfPV returns the directory of a PersistentVolume.
 func OfPV(pv *corev1.PersistentVolume) Directory {
+	if source := pv.Spec.AzureFile; source != nil {
+		return azureShare(pv, accountOfSecret(source.SecretName), source.ShareName)
+	}
 	if pv.Spec.CSI == nil {
 		return Directory{}
 	}
@@ -86,7 +95,7 @@ func named(parameters values) (Directory, string) {
 		f := &families[i]
 		for _, key := range f.namedBy {
 			value := parameters.get(key)
-			if value == "" || strings.Contains(value, f.volumeName) { // With its own name, each volume has its own directory.
+			if !f.isReusable(parameters, value) {
 				continue
 			}
 			if d := f.ofRequest(parameters, f.fillIn(value, parameters)); d.Path != "" {
@@ -95,6 +104,14 @@ func named(parameters values) (Directory, string) {
 		}
 	}
 	return Directory{}, ""
+}
+
+// isReusable reports whether the value of a parameter in namedBy can give two volumes one directory.
+func (f *family) isReusable(parameters values, value string) bool {
+	if value == "" || strings.Contains(value, f.volumeName) { // With its own name, each volume has its own directory.
+		return false
+	}
+	return f.applies == nil || f.applies(parameters, value)
 }
 
 // fillIn replaces the placeholders in the value of a parameter.
@@ -118,15 +135,30 @@ func Annotation(parameters map[string]string) string {
 	return ""
 }
 
+// ReusesAccessPoint reports whether EFS may answer a request with these parameters with the access point of a claim that
+// has the same name in another cluster.
+func ReusesAccessPoint(parameters map[string]string) bool {
+	reuses, _ := strconv.ParseBool(values(parameters).get("reuseAccessPoint"))
+	return reuses
+}
+
 // ReadsAttribute reports whether OfPV reads the volume attribute with this key.
 func ReadsAttribute(key string) bool {
 	read := [...]string{keyServer, keySource, keyShare, keySubDir, keyOnDelete, keyShareName, keyContainerName, keyAccount}
 	return slices.ContainsFunc(read[:], func(known string) bool { return strings.EqualFold(key, known) })
 }
 
+// isForFileServer tells NFS and SMB from the drivers for which subDir is only the parent of each volume's own directory.
+// A subDir that is named after the claim counts in any case, because a mistake there would cost data.
+func isForFileServer(parameters values, subDir string) bool {
+	return namesServer(parameters) || strings.Contains(subDir, claimNamePlaceholder)
+}
+
+func namesServer(v values) bool { return v.get(keyServer) != "" || v.get(keySource) != "" }
+
 func fileServerOfPV(pv *corev1.PersistentVolume) Directory {
 	attributes := values(pv.Spec.CSI.VolumeAttributes)
-	if attributes.get(keyServer) == "" && attributes.get(keySource) == "" {
+	if !namesServer(attributes) {
 		return Directory{}
 	}
 	subDir := strings.Trim(attributes.get(keySubDir), "/")
@@ -144,6 +176,7 @@ func onFileServer(v values, subDir string, known bool) Directory {
 	}
 	d := at(FileServer, host, path.Join(inSource, v.get(keyShare), subDir), known)
 	d.Archives = d.Known && strings.EqualFold(v.get(keyOnDelete), "archive")
+	d.Retains = d.Known && strings.EqualFold(v.get(keyOnDelete), "retain")
 	return d
 }
 
@@ -155,9 +188,28 @@ func azureOfPV(pv *corev1.PersistentVolume) Directory {
 	}
 	// The attribute may still have its placeholders. The handle, group#account#share#…, has what DeleteVolume erases.
 	if fields := strings.SplitN(pv.Spec.CSI.VolumeHandle, "#", 4); len(fields) >= 3 && fields[2] != "" {
-		return at(Azure, fields[1], fields[2], true)
+		return azureShare(pv, fields[1], fields[2])
 	}
 	return at(Azure, attributes.get(keyAccount), share, false)
+}
+
+// azureShare returns the share that DeleteVolume for pv erases. account is empty if pv does not name it.
+func azureShare(pv *corev1.PersistentVolume, account, share string) Directory {
+	d := at(Azure, account, share, true)
+	if secret := pv.Annotations[wellknown.AnnDeletionSecretName]; account == "" && secret != "" {
+		d.Secret = pv.Annotations[wellknown.AnnDeletionSecretNamespace] + "/" + secret
+	}
+	return d
+}
+
+// accountOfSecret returns the account of an in-tree volume, which only the usual name of its Secret shows; else "".
+func accountOfSecret(name string) string {
+	rest, hasPrefix := strings.CutPrefix(name, "azure-storage-account-")
+	account, hasSuffix := strings.CutSuffix(rest, "-secret")
+	if !hasPrefix || !hasSuffix {
+		return ""
+	}
+	return account
 }
 
 func accessPointOfRequest(parameters values, pattern string) Directory {

@@ -19,8 +19,8 @@ func IsPolled(server *version.Version, nameInUse bool) bool {
 }
 
 // PolledAdvice is the way out if more than MaxPolled volumes are polled.
-const PolledAdvice = "annotate the StorageClass with a shorter " + wellknown.AnnDeleteDelay +
-	", delete PersistentVolumes that nobody needs, or raise --kube-api-qps of kube-controller-manager"
+const PolledAdvice = "raise --kube-api-qps of kube-controller-manager, which keeps all data. Or delete PersistentVolumes that nobody needs, " +
+	"or annotate the StorageClass with a shorter " + wellknown.AnnDeleteDelay + ": both erase the data of waiting volumes for good"
 
 // TooManyPolled describes that so many volumes are polled, and the way out.
 func TooManyPolled(volumes int) string {

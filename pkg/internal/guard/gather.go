@@ -33,7 +33,7 @@ type Objects struct {
 	Complete func(f *Facts)
 	// Circumstances, optional, returns those of a pending claim.
 	Circumstances func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances
-	// Holders, optional, makes the judgement of a volume in a crowded directory cheap.
+	// Holders, optional, makes the judgement of a volume with many twins cheap.
 	Holders *Holders
 }
 
@@ -44,12 +44,13 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 		return f, Judge(f)
 	}
 	sought := f.Sought()
-	// After a start, all workers would list the twins of a crowded directory at once. In turns, the first one spares the others that.
-	defer o.Holders.takeTurn(sought.Directory)()
-	name, version := o.Holders.get(sought.Directory)
+	// After a start, all workers would list the twins of a crowd at once. In turns, the first one spares the others that.
+	defer o.Holders.takeTurn()()
+	alike := peersOf(sought)
+	name, version := o.Holders.get(alike, now)
 	if name != "" && name != v.Name {
-		if holder := o.Volume(name); holder.PV != nil && sought.SharesData(holder) {
-			f.Twins = []*Twin{o.twin(holder, now)}
+		if longest := o.Volume(name); longest.PV != nil && sought.SharesData(longest) {
+			f.Twins = []*Twin{o.twin(longest, now)}
 			if verdict := Judge(f); verdict.needsNoOtherTwin() {
 				return f, verdict
 			}
@@ -57,14 +58,14 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 	}
 
 	f.Twins = o.twins(sought, now)
-	if len(f.Twins) >= Crowd && sought.Directory.Known {
-		o.Holders.remember(sought.Directory, slices.MaxFunc(f.Twins, f.compareStay).Name, version)
+	if len(f.Twins) >= Crowd {
+		o.Holders.remember(alike, holder{pvName: slices.MaxFunc(f.Twins, f.compareStay).Name, chosen: now}, version)
 	}
 	return f, Judge(f)
 }
 
 // needsNoOtherTwin reports whether a verdict that was reached with one twin may stand. Another twin could prevent a
-// deletion, spare a report, or take over the directory at once.
+// deletion, spare a report, or take over the data at once.
 func (v Verdict) needsNoOtherTwin() bool {
 	isReport := v.Action == Keep && v.Warns
 	awaitsRemoval := v.Action == AwaitSidecar && v.Twin != nil
@@ -112,9 +113,13 @@ type Index map[indexKey][]*corev1.PersistentVolume
 // indexKey has one field set.
 type indexKey struct{ handle, path string }
 
+func keysOf(v provisioning.Volume) [2]indexKey {
+	return [...]indexKey{{handle: v.Handle}, {path: v.Directory.Path}}
+}
+
 // Add adds the PersistentVolume of v.
 func (index Index) Add(v provisioning.Volume) {
-	for _, key := range [...]indexKey{{handle: v.Handle}, {path: v.Directory.Path}} {
+	for _, key := range keysOf(v) {
 		if key != (indexKey{}) {
 			index[key] = append(index[key], v.PV)
 		}

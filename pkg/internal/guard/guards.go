@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -30,6 +31,9 @@ type guard struct {
 	annotations []string
 	// notForTwins is set for the check of the driver, and for the guards that ask the twins in turn.
 	notForTwins bool
+	// bindsCleanup is set if the guard also keeps the node clean-up from removing the PersistentVolume. That calls no
+	// driver, so the guards that protect others from DeleteVolume do not concern it.
+	bindsCleanup bool
 	// judge returns a Verdict with a Cause if the guard holds the volume.
 	judge func(f *Facts) Verdict
 }
@@ -38,49 +42,50 @@ type guard struct {
 var guards = slices.Concat(
 	[]guard{{
 		kind: DriverMatches, statement: "the PersistentVolume belongs to this driver",
-		action: Ignore, notForTwins: true, judge: driverMatches,
+		action: Ignore, notForTwins: true, bindsCleanup: true, judge: driverMatches,
 		annotations: []string{wellknown.AnnProvisionedBy, wellknown.AnnMigratedTo},
 	}},
 	releaseGuards(),
 	[]guard{
 		{
 			kind: "ClaimDeleted", statement: "its claim does not exist any more, and no claim of its namespace asks for it",
-			reason: "ClaimExists", action: AwaitCluster, judge: claimDeleted,
+			reason: "ClaimExists", action: AwaitCluster, bindsCleanup: true, judge: claimDeleted,
 		},
 		{
 			kind: "DeleteDelayOver", statement: "it has no delete delay, or that is over",
-			reason: "DeleteDelay", action: AwaitDelay, judge: delayOver,
+			reason: "DeleteDelay", action: AwaitDelay, bindsCleanup: true, judge: delayOver,
 			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnTemporary, wellknown.AnnBetaStorageClass},
 		},
+		// Only the node of a volume rebinds it. If that is gone, the claim waits until the clean-up has removed the volume.
 		{
 			kind: "NoClaimToRebind", statement: "no pending claim of its old name may get it back",
-			reason: ReasonRebind, action: AwaitUser, judge: noClaimToRebind,
+			reason: ReasonRebind, action: AwaitUser, bindsCleanup: false, judge: noClaimToRebind,
 			annotations: []string{wellknown.AnnRebind, wellknown.AnnDeletionBegun},
 		},
 		{
 			kind: RecordCleared, statement: "no record of its CreateVolume call delays the deletion",
-			reason: "InProgress", action: AwaitSidecar, judge: recordCleared,
+			reason: "InProgress", action: AwaitSidecar, bindsCleanup: false, judge: recordCleared,
 		},
 		{
-			kind: VolumeUnshared, statement: "no other PersistentVolume has the volume",
-			reason: "Shared", action: AwaitUser, notForTwins: true, judge: volumeUnshared,
+			kind: VolumeUnshared, statement: "no other PersistentVolume with its handle holds the volume",
+			reason: "Shared", action: AwaitUser, notForTwins: true, bindsCleanup: false, judge: volumeUnshared,
 		},
 		{
 			kind: "VolumeDetached", statement: "the volume is attached to no node",
-			reason: "Attached", action: AwaitCluster, judge: detached,
+			reason: "Attached", action: AwaitCluster, bindsCleanup: true, judge: detached,
 		},
 		{
 			kind: "ClonesFinished", statement: "no clone of the volume is being created",
-			reason: "CloneSource", action: AwaitSidecar, judge: clonesFinished,
+			reason: "CloneSource", action: AwaitSidecar, bindsCleanup: false, judge: clonesFinished,
 		},
 		// These two come last, because a PersistentVolume that is removed no longer protects its directory.
 		{
 			kind: "DirectoryUnshared", statement: "no other volume has its directory",
-			reason: "Shared", action: AwaitUser, notForTwins: true, judge: directoryUnshared,
+			reason: "Shared", action: AwaitUser, notForTwins: true, bindsCleanup: false, judge: directoryUnshared,
 		},
 		{
 			kind: "NoDoubtfulTwin", statement: "it has had no delete delay, or no other volume may have its directory",
-			reason: "Shared", action: AwaitUser, notForTwins: true, judge: noDoubtfulTwin,
+			reason: "Shared", action: AwaitUser, notForTwins: true, bindsCleanup: false, judge: noDoubtfulTwin,
 			annotations: []string{wellknown.AnnDirectory},
 		},
 	},
@@ -108,12 +113,21 @@ func (g *guard) check() provisioning.Check {
 }
 
 // Judge returns the verdict of the first guard that holds the volume.
-func Judge(f Facts) Verdict { return judge(&f, false) }
+func Judge(f Facts) Verdict { return judge(&f, func(*guard) bool { return true }) }
 
-func judge(f *Facts, asTwin bool) Verdict {
+// JudgeCleanup is Judge for the removal of a PersistentVolume whose nodes are gone. Of the Objects it needs only
+// Settings, Claim, Asking and AttachmentsOf.
+func (o Objects) JudgeCleanup(v provisioning.Volume, now time.Time) Verdict {
+	f := o.ownFacts(v, now)
+	return judge(&f, func(g *guard) bool { return g.bindsCleanup })
+}
+
+func appliesToTwins(g *guard) bool { return !g.notForTwins }
+
+func judge(f *Facts, applies func(*guard) bool) Verdict {
 	for i := range guards {
 		g := &guards[i]
-		if asTwin && g.notForTwins {
+		if !applies(g) {
 			continue
 		}
 		if v := g.judge(f); v.Cause != nil {
@@ -142,7 +156,7 @@ func driverMatches(f *Facts) Verdict {
 // releaseGuards returns the conditions that the PersistentVolume alone decides.
 func releaseGuards() (all []guard) {
 	for _, check := range volume.DeletionChecks() {
-		all = append(all, guard{kind: check.Type, statement: check.Name, action: Ignore, judge: func(f *Facts) Verdict {
+		all = append(all, guard{kind: check.Type, statement: check.Name, action: Ignore, bindsCleanup: true, judge: func(f *Facts) Verdict {
 			if check.Passes(f.Volume.PV) {
 				return Verdict{}
 			}
@@ -207,7 +221,8 @@ func detached(f *Facts) Verdict {
 	}
 	cause := fmt.Errorf("persistentvolume %s is still attached to node %s by VolumeAttachment %s", f.Volume.Name, a.Spec.NodeName, a.Name)
 	if !f.Settings.Capabilities.PublishUnpublish {
-		cause = fmt.Errorf("%w. The driver attaches nothing, so that object can be deleted if it is left over and no pod uses the volume", cause)
+		cause = fmt.Errorf("%w. The driver attaches nothing, so that object can be deleted if it is left over and no pod uses the volume. "+
+			"The volume is then deleted with its data", cause)
 	}
 	return Verdict{Cause: cause, Attachment: a}
 }

@@ -37,7 +37,8 @@ func inDirectory(name string, edits ...edit) Facts {
 	return o
 }
 
-func bound(o *Facts) { o.Volume.PV.Status.Phase = corev1.VolumeBound }
+func bound(o *Facts)     { o.Volume.PV.Status.Phase = corev1.VolumeBound }
+func available(f *Facts) { f.Volume.PV.Status.Phase = corev1.VolumeAvailable }
 func retained(o *Facts) {
 	o.Volume.PV.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 }
@@ -63,6 +64,17 @@ func hadDelay(f *Facts)    { f.Volume.PV.Annotations[wellknown.AnnDeleteDelay] =
 func foreign(f *Facts)     { f.Volume.PV.Annotations[wellknown.AnnProvisionedBy] = "other" }
 func terminating(f *Facts) {
 	f.Volume.PV.DeletionTimestamp = fixture.PV("").Terminating().Obj().DeletionTimestamp
+}
+
+func otherClass(f *Facts) { f.Volume.PV.Spec.StorageClassName = "other" }
+func otherSecret(f *Facts) {
+	f.Volume.PV.Annotations[wellknown.AnnDeletionSecretNamespace], f.Volume.PV.Annotations[wellknown.AnnDeletionSecretName] = "other", "keys"
+}
+func byHand(f *Facts) { delete(f.Volume.PV.Annotations, wellknown.AnnProvisionedBy) }
+
+// boundHandle adds a bound twin that has only the handle of the judged volume.
+func boundHandle(name string, edits ...edit) func(*Facts) {
+	return with(inDirectory(name, append(edits, elsewhere, oneHandle, bound)...))
 }
 
 func with(others ...Facts) func(*Facts) {
@@ -146,7 +158,7 @@ func TestJudge(t *testing.T) {
 		"or a twin of the same handle": {edit: with(inDirectory("a", elsewhere, oneHandle, rebinds, createdAgain(time.Second))), want: AwaitUser, guard: VolumeUnshared},
 		"no twin shortens the delay":   {edit: all(rebinds, delayed, retainer), want: AwaitDelay, guard: "DeleteDelayOver"},
 
-		"the handle is bound":     {edit: with(inDirectory("a", elsewhere, oneHandle, bound)), want: AwaitUser, guard: VolumeUnshared, warns: true},
+		"the handle is reserved":  {edit: with(inDirectory("a", elsewhere, oneHandle, available)), want: AwaitUser, guard: VolumeUnshared, warns: true},
 		"the handle waits":        {edit: with(inDirectory("a", elsewhere, oneHandle, inDelay)), want: AwaitDelay, guard: VolumeUnshared},
 		"the handle is asked for": {edit: with(inDirectory("a", elsewhere, oneHandle, askedFor)), want: AwaitCluster, guard: VolumeUnshared},
 		"the handle is retained":  {edit: all(delayed, with(inDirectory("a", elsewhere, oneHandle, retained))), want: Keep, guard: VolumeUnshared},
@@ -156,6 +168,17 @@ func TestJudge(t *testing.T) {
 		},
 		"the handle is attached":      {edit: with(inDirectory("a", elsewhere, oneHandle, attached)), want: AwaitCluster, guard: VolumeUnshared, says: "VolumeAttachment va"},
 		"the handle has an operation": {edit: with(inDirectory("a", elsewhere, oneHandle, recorded)), want: AwaitSidecar, guard: VolumeUnshared},
+
+		"the handle is bound":       {edit: boundHandle("a"), want: HandOver, guard: VolumeUnshared},
+		"beside a static twin":      {edit: all(boundHandle("a"), boundHandle("z", byHand)), want: HandOver, guard: VolumeUnshared, says: "Volume a,"},
+		"beside a twin with Retain": {edit: all(boundHandle("z"), boundHandle("a", retained)), want: Keep, guard: VolumeUnshared},
+		"the bound twin is static":  {edit: boundHandle("a", byHand), want: AwaitUser, guard: VolumeUnshared, warns: true},
+		"it has another Secret":     {edit: boundHandle("a", otherSecret), want: AwaitUser, guard: VolumeUnshared, warns: true},
+		"it has another class":      {edit: boundHandle("a", otherClass), want: AwaitUser, guard: VolumeUnshared, warns: true},
+		"it is being deleted":       {edit: boundHandle("a", terminating), want: AwaitUser, guard: VolumeUnshared, warns: true},
+		"the delay comes first":     {edit: all(delayed, boundHandle("a")), want: AwaitDelay, guard: "DeleteDelayOver"},
+		"an attachment comes first": {edit: all(attached, boundHandle("a")), want: AwaitCluster, guard: "VolumeDetached"},
+		"a clone comes first":       {edit: all(cloned(time.Time{}), boundHandle("a")), want: AwaitSidecar, guard: "ClonesFinished"},
 
 		"another host, and no delay": {edit: with(inDirectory("a", otherHost, bound))},
 		"another host after a delay": {edit: all(hadDelay, with(inDirectory("a", otherHost, bound))), want: AwaitUser, guard: "NoDoubtfulTwin", warns: true},
@@ -249,7 +272,7 @@ func TestEndOfOrphan(t *testing.T) {
 		"recovered, in its own directory":    {func(o *Orphan) { o.Operation.Recovered, o.Operation.Plan.Request.Parameters = true, nil }, goesOn},
 	} {
 		o := Orphan{Volume: inDirectory("m", beingCreated).Volume}
-		o.Operation.Plan = &provisioning.Plan{Request: &csi.CreateVolumeRequest{Parameters: map[string]string{"subDir": "dir"}}}
+		o.Operation.Plan = &provisioning.Plan{Request: &csi.CreateVolumeRequest{Parameters: map[string]string{"server": "nas", "subDir": "dir"}}}
 		tc.edit(&o)
 		got := goesOn
 		switch o.End().(type) {

@@ -1,43 +1,70 @@
 package guard
 
 import (
+	"maps"
 	"sync"
+	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Holders remembers for each crowded directory the volume that stays longest. It is only a hint: that volume is judged
-// anew each time. The zero value and nil remember none. Safe for concurrent use.
+// holderLifetime is how long a holder is remembered. By then a twin may have come that would end a wait.
+const holderLifetime = time.Minute
+
+// Holders remembers for each crowded directory or handle the volume that stays longest. It is only a hint: that volume
+// is judged anew each time. The zero value and nil remember none. Safe for concurrent use.
 type Holders struct {
-	// turn is held while a volume with a directory is judged, which does no I/O.
+	// turn is held while a volume is judged, which does no I/O.
 	turn sync.Mutex
 
-	mu     sync.Mutex
-	byPath map[string]map[directory.Directory]string
+	mu      sync.Mutex
+	byCrowd map[indexKey]map[peers]holder
 	// version counts the calls of Reconsider, so that a choice that was made before one is not remembered.
 	version int
 }
 
-// takeTurn waits until no other volume with a directory is being judged, and returns the function that ends the turn.
-func (h *Holders) takeTurn(d directory.Directory) (end func()) {
-	if h == nil || !d.Known {
+type holder struct {
+	pvName string
+	chosen time.Time
+}
+
+// peers identifies the volumes of a crowd for which the same twin stays longest.
+type peers struct {
+	crowd     indexKey
+	directory directory.Directory
+	call      deleteCall
+}
+
+func peersOf(v provisioning.Volume) peers {
+	if v.Directory.Known {
+		return peers{crowd: indexKey{path: v.Directory.Path}, directory: v.Directory}
+	}
+	return peers{crowd: indexKey{handle: v.Handle}, call: deleteCallOf(v)}
+}
+
+// takeTurn waits until no other volume is being judged, and returns the function that ends the turn.
+func (h *Holders) takeTurn() (end func()) {
+	if h == nil {
 		return func() {}
 	}
 	h.turn.Lock()
 	return h.turn.Unlock
 }
 
-func (h *Holders) get(d directory.Directory) (pvName string, version int) {
-	if h == nil || !d.Known {
+func (h *Holders) get(p peers, now time.Time) (pvName string, version int) {
+	if h == nil {
 		return "", 0
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.byPath[d.Path][d], h.version
+	if found := h.byCrowd[p.crowd][p]; now.Before(found.chosen.Add(holderLifetime)) {
+		return found.pvName, h.version
+	}
+	return "", h.version
 }
 
-func (h *Holders) remember(d directory.Directory, pvName string, version int) {
+func (h *Holders) remember(p peers, chosen holder, version int) {
 	if h == nil {
 		return
 	}
@@ -46,20 +73,22 @@ func (h *Holders) remember(d directory.Directory, pvName string, version int) {
 	if version != h.version {
 		return
 	}
-	if h.byPath == nil {
-		h.byPath = map[string]map[directory.Directory]string{}
+	if h.byCrowd == nil {
+		h.byCrowd = map[indexKey]map[peers]holder{}
 	}
-	if h.byPath[d.Path] == nil {
-		h.byPath[d.Path] = map[directory.Directory]string{}
+	if h.byCrowd[p.crowd] == nil {
+		h.byCrowd[p.crowd] = map[peers]holder{}
 	}
-	h.byPath[d.Path][d] = pvName
+	h.byCrowd[p.crowd][p] = chosen
 }
 
-// Reconsider must be called when a volume of the directory gets the reclaim policy Retain, which outlasts all others.
-func (h *Holders) Reconsider(d directory.Directory) {
+// Reconsider must be called when v gets the reclaim policy Retain, with which it outlasts all its twins.
+func (h *Holders) Reconsider(v provisioning.Volume) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.byPath, d.Path)
+	for _, crowd := range keysOf(v) {
+		delete(h.byCrowd, crowd)
+	}
 	h.version++
 }
 
@@ -67,9 +96,10 @@ func (h *Holders) Reconsider(d directory.Directory) {
 func (h *Holders) Forget(v provisioning.Volume) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, holder := range h.byPath[v.Directory.Path] {
-		if holder == v.Name {
-			delete(h.byPath, v.Directory.Path)
+	for _, crowd := range keysOf(v) {
+		maps.DeleteFunc(h.byCrowd[crowd], func(_ peers, found holder) bool { return found.pvName == v.Name })
+		if len(h.byCrowd[crowd]) == 0 {
+			delete(h.byCrowd, crowd)
 		}
 	}
 }

@@ -22,7 +22,12 @@ type Orphan struct {
 // End returns the input that ends the operation because its request must not be repeated; nil if it may be. Some
 // drivers copy the data source again at each call, and so overwrite what another claim has written to the directory.
 func (o Orphan) End() provisioning.Input {
-	parameter := directory.ReusedBy(o.Operation.Plan.Request.GetParameters())
+	parameters := o.Operation.Plan.Request.GetParameters()
+	if o.Operation.Recovered && directory.ReusesAccessPoint(parameters) {
+		return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: "the claim does not need it any more, and the request " +
+			"of an earlier process is not repeated because with reuseAccessPoint it can return the access point of another cluster"}
+	}
+	parameter := directory.ReusedBy(parameters)
 	if parameter == "" {
 		return nil
 	}

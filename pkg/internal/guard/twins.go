@@ -23,7 +23,7 @@ type Twin struct {
 // NewTwin judges a volume that has a PersistentVolume as the twin of another.
 func NewTwin(f Facts) *Twin {
 	return &Twin{
-		Volume: f.Volume, held: judge(&f, true), leaving: f.Leaving, vanishing: HasGivenUp(f.Volume.PV) && f.Attachment == nil,
+		Volume: f.Volume, held: judge(&f, appliesToTwins), leaving: f.Leaving, vanishing: HasGivenUp(f.Volume.PV) && f.Attachment == nil,
 	}
 }
 
@@ -79,21 +79,22 @@ func (f *Facts) longestStaying(k kinship, matches func(*Twin) bool) (found *Twin
 	return found
 }
 
-// compareStay orders twins by how long they will have the directory. Each process finds the same order.
+// compareStay orders twins by how long they will have the data. Each process finds the same order.
 func (f *Facts) compareStay(a, b *Twin) int {
 	return cmp.Or(
 		cmp.Compare(f.kinshipOf(a), f.kinshipOf(b)),
 		compareBool(a.retains(), b.retains()),
+		compareBool(f.inheritsHandle(a), f.inheritsHandle(b)),
 		compareBool(f.willDelete(a), f.willDelete(b)),
 		compareBool(!a.isDue(), !b.isDue()),
 		compareDue(a.Volume, b.Volume),
 	)
 }
 
-// compareDue orders volumes that are due together. The greatest stays, and deletes the directory. One that archives
-// comes last, or there would be no archive.
+// compareDue orders volumes that are due together. The greatest stays, and deletes the directory. It is one whose
+// DeleteVolume keeps most, or files that were to be archived or retained would be erased.
 func compareDue(a, b provisioning.Volume) int {
-	return cmp.Or(compareBool(a.Directory.Archives, b.Directory.Archives), cmp.Compare(a.Name, b.Name))
+	return cmp.Or(cmp.Compare(a.Directory.Keeps(), b.Directory.Keeps()), cmp.Compare(a.Name, b.Name))
 }
 
 func compareBool(a, b bool) int {
@@ -115,19 +116,6 @@ func (f *Facts) isRetainedByTwin() bool {
 	isCertain := func(t *Twin) bool { return f.kinshipOf(t) != doubtful }
 	allDoubtful := !slices.ContainsFunc(f.Twins, isCertain)
 	return slices.ContainsFunc(f.Twins, func(t *Twin) bool { return t.retains() && (allDoubtful || isCertain(t)) })
-}
-
-// volumeUnshared judges the twins with the same handle. When all are due, each gets its DeleteVolume call.
-func volumeUnshared(f *Facts) Verdict {
-	t := f.longestStaying(sameHandle, func(t *Twin) bool { return !t.isDue() })
-	if t == nil {
-		return Verdict{}
-	}
-	shares := fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", f.Volume.Handle, t.Name)
-	if t.retains() {
-		return Verdict{Action: Keep, Twin: t, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", shares)}
-	}
-	return awaitTwin(t, shares)
 }
 
 // awaitTwin returns the verdict for a volume that waits until a twin is gone or due. shares says what they have in common.
@@ -168,12 +156,12 @@ func directoryUnshared(f *Facts) Verdict {
 		return Verdict{Action: AwaitSidecar, Twin: t, MayBeDeleting: true, Cause: fmt.Errorf(
 			"the deletion waits while the volume of claim %s is being created in the same directory, %q", t.Claim, f.Volume.Directory)}
 	}
-	// A twin that will delete the directory and may not take it over either leaves first, or does not archive.
+	// A twin that will delete the directory and may not take it over either leaves first, or keeps less of it.
 	if t := find(f.willDelete); t != nil {
 		if t.leaving || t.isDue() {
 			return verdict(AwaitSidecar, t, "and is deleted when that one is gone")
 		}
-		return verdict(AwaitUser, t, "which would erase it without an archive, so it is archived when that one is gone")
+		return verdict(AwaitUser, t, "whose onDelete keeps less of it, so this volume waits until that one is gone")
 	}
 	if t := find(func(t *Twin) bool { return !t.isDue() }); t != nil {
 		v := verdict(Keep, t, "which only uses it or is another provisioner's, so that no volume will delete it")
@@ -193,8 +181,8 @@ func (f *Facts) willDelete(t *Twin) bool {
 
 // mayTakeOver reports whether the judged volume may leave its directory to the twin.
 func (f *Facts) mayTakeOver(t *Twin) bool {
-	losesArchive := f.Volume.Directory.Archives && !t.Directory.Archives
-	if !f.willDelete(t) || t.leaving || losesArchive {
+	keepsLess := t.Directory.Keeps() < f.Volume.Directory.Keeps()
+	if !f.willDelete(t) || t.leaving || keepsLess {
 		return false
 	}
 	return !t.isDue() || compareDue(t.Volume, f.Volume) > 0

@@ -29,7 +29,7 @@ const (
 	// Keep: the PersistentVolume is removed without DeleteVolume, because a twin has the data and will not delete it.
 	// That decision is final, also if the twin goes first.
 	Keep
-	// HandOver: the PersistentVolume is removed without DeleteVolume, and a twin deletes the directory later.
+	// HandOver: the PersistentVolume is removed without DeleteVolume, and a twin deletes the data later.
 	HandOver
 )
 

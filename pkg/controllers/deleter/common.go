@@ -1,0 +1,58 @@
+package deleter
+
+import (
+	"cmp"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/client-go/kubernetes"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// common is what the Controller and its protector both use.
+type common struct {
+	cache        lookup.Cache
+	settings     provisioning.Settings
+	client       kubernetes.Interface
+	reader       *lookup.Reader
+	pvFinalizers *cluster.PVFinalizers
+	operations   Operations
+	events       *events.Recorder
+
+	states     *states
+	classReads sharedRead[*storagev1.StorageClass]
+}
+
+// classOf returns the cached StorageClass of pv; nil for none.
+func (c *common) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
+	return c.cache.Class(storagehelpers.GetPersistentVolumeClass(pv))
+}
+
+// delayOf returns the delete delay of pv, which has that class.
+func (c *common) delayOf(pv *corev1.PersistentVolume, class *storagev1.StorageClass) provisioning.DeletionDelay {
+	s := c.states.get(pv.UID)
+	return c.settings.DeletionDelay(s.applyTo(pv, class), class, cmp.Or(s.releaseSeen, time.Now()))
+}
+
+// isInDelay reports whether the delete delay holds pv, according to the caches.
+func (c *common) isInDelay(pv *corev1.PersistentVolume) bool {
+	return c.delayOf(pv, c.classOf(pv)).Holds(time.Now())
+}
+
+// releasedAt returns when pv was released or, if it does not tell, when this process saw that.
+func (c *common) releasedAt(pv *corev1.PersistentVolume) time.Time {
+	if at := pv.Status.LastPhaseTransitionTime; !at.IsZero() {
+		return at.Time
+	}
+	return cmp.Or(c.states.get(pv.UID).releaseSeen, time.Now())
+}
+
+func (c *common) isOursOfClass(pv *corev1.PersistentVolume, className string) bool {
+	return storagehelpers.GetPersistentVolumeClass(pv) == className && c.settings.OursPV(pv)
+}

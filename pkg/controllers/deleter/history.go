@@ -1,0 +1,65 @@
+package deleter
+
+import (
+	"slices"
+	"sync"
+
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+)
+
+// delayHistory has the delete delays that this process has seen on each class. They tell a copy from a delay that
+// somebody has given to one volume. It outlasts a class, because that is edited by creating it again. The zero value is
+// empty. Safe for concurrent use.
+type delayHistory struct {
+	mu      sync.Mutex
+	byClass map[string]seenDelays
+}
+
+// seenDelays are the distinct values that the classes of one name have had, the latest last. They are read-only.
+type seenDelays []seenDelay
+
+type seenDelay struct {
+	value string
+	class types.UID
+}
+
+// add notes the delay of the class, and reports whether it is a valid one that replaces another value.
+func (h *delayHistory) add(class *storagev1.StorageClass) (isCorrection bool) {
+	value, annotated := delay.OfClass(class)
+	if !annotated {
+		return false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.byClass == nil {
+		h.byClass = map[string]seenDelays{}
+	}
+	before := h.byClass[class.Name]
+	others := slices.DeleteFunc(slices.Clone(before), func(seen seenDelay) bool { return seen.value == value })
+	h.byClass[class.Name] = append(others, seenDelay{value, class.UID})
+	return len(before) > 0 && before[len(before)-1].value != value && delay.IsValid(value)
+}
+
+// of returns the values of the class, which may be nil.
+func (h *delayHistory) of(class *storagev1.StorageClass) seenDelays {
+	if class == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.byClass[class.Name]
+}
+
+// includes reports whether the class has had a delay of the same length.
+func (s seenDelays) includes(value string) bool {
+	return slices.ContainsFunc(s, func(seen seenDelay) bool { return lengthOf(seen.value) == lengthOf(value) })
+}
+
+// wasWithdrawn reports whether the value is an invalid one that this very class has had. A class that an operator
+// program has created again, without the annotation, has withdrawn nothing.
+func (s seenDelays) wasWithdrawn(value string, class *storagev1.StorageClass) bool {
+	return class != nil && slices.Contains(s, seenDelay{value, class.UID}) && !delay.IsValid(value)
+}

@@ -1,0 +1,105 @@
+package deleter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// promise remembers and returns what pv lacks of the class, which is nil if it is gone.
+func (p *protector) promise(pv *corev1.PersistentVolume, class *storagev1.StorageClass) copies {
+	return p.states.update(pv.UID, pv.Name, func(s *state) {
+		s.promised = missingCopies(p.settings, pv, class, *s, p.history.of(class))
+		if s.promised != (copies{}) && p.reader.OnOtherNode(pv) { // The instance of that node writes them.
+			s.promised = copies{}
+		}
+	}).promised
+}
+
+// confirmDelay notes that no earlier release has kept pv because of the delay that applies now.
+func (p *protector) confirmDelay(pv *corev1.PersistentVolume) {
+	if pv.Status.Phase == corev1.VolumeReleased {
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.confirmedDelay = pv.Annotations[wellknown.AnnDeleteDelay] })
+	}
+}
+
+// classToCopy returns the class of pv; nil for none. It asks the API server before a delay is shortened, because the
+// cached class may be older than a longer delay that an administrator has put on the PersistentVolume.
+func (p *protector) classToCopy(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
+	cached := p.classOf(pv)
+	wanted := p.promise(pv, cached).delay
+	if wanted != "" && isLonger(pv.Annotations[wellknown.AnnDeleteDelay], wanted) {
+		return p.liveClass(ctx, pv)
+	}
+	return cached, nil
+}
+
+// protectDelayed gives a PersistentVolume that waits for its delete delay the finalizer, so that deleting it deletes the
+// volume, and a copy of the delay, so that the wait outlasts its class and the flag. Only then the event promises a time.
+func (p *protector) protectDelayed(
+	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, missing copies,
+) (next loop.Result) {
+	hasFinalizer := slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
+	if wait.Err == nil { // The flag is copied too. Whether an invalid value is, missingCopies has decided.
+		missing.delay = delay.InHours(wait.Value)
+	}
+	hasCopy := missing.delay == "" || isCopyOf(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay)
+	if !hasFinalizer || !hasCopy || missing.directory != "" {
+		var err error
+		next, err = p.changeFinalizer(ctx, pv, volume.AddFinalizer, missing)
+		switch {
+		case err == nil:
+			hasFinalizer, hasCopy = true, true
+		case !apierrors.IsForbidden(err) && !errors.Is(err, cluster.ErrNotGranted):
+			return next
+		}
+	}
+	if wait.Err != nil { // The Controller has warned.
+		return next
+	}
+	event := provisioning.EventDelayed(pv.Name, wait, hasFinalizer)
+	if !hasCopy {
+		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
+			"the delay cannot be recorded in the PersistentVolume without the right to patch it"
+	}
+	p.announceDelay(ctx, pv, wait, event)
+	return next
+}
+
+// warnOfLostDelay tells a claim once that its PersistentVolume is being deleted, as after Argo CD has pruned it.
+// Nothing else would show that the delay is gone until the data is.
+func (p *protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
+	ref := pv.Spec.ClaimRef
+	isBound := pv.Status.Phase == corev1.VolumeBound && ref != nil
+	goesWithClaim := isBound && pv.DeletionTimestamp != nil && !volume.DeletedWithoutVolume(pv)
+	if !goesWithClaim || p.reader.OnOtherNode(pv) {
+		return
+	}
+	if lost := p.delayOf(delay.AsReleased(pv), class); lost.Duration == 0 && lost.Err == nil {
+		return
+	}
+	var isRepeat bool
+	p.states.update(pv.UID, pv.Name, func(s *state) { isRepeat, s.lostDelayReported = s.lostDelayReported, true })
+	if isRepeat {
+		return
+	}
+	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}}
+	p.events.Record(claim, provisioning.Event{Type: corev1.EventTypeWarning, Reason: "DeleteDelayLost", Message: fmt.Sprintf(
+		"PersistentVolume %s is being deleted, so its data will be deleted with this claim, without the delete delay. "+
+			`To keep the data in the storage system, run: kubectl patch pv %s -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`,
+		pv.Name, pv.Name)})
+	p.events.Forget(claim.UID) // No handler of the deleter would free that memory.
+}

@@ -1,0 +1,221 @@
+package deleter
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// finalizerWorkers is the number of workers that change finalizers of existing PersistentVolumes.
+const finalizerWorkers = 2
+
+// protector is the controller that prepares PersistentVolumes for their deletion: it keeps their finalizer and their
+// annotations up to date, and tells the user of their delete delay. It never calls the driver, and has its own workers
+// so that it does not delay deletions.
+type protector struct {
+	*common
+	background kubernetes.Interface
+	pod        *corev1.ObjectReference // nil if it is not known
+	queue      *loop.Loop[string]      // names of PersistentVolumes
+
+	history       delayHistory
+	earlierEvents earlierEvents
+	backlog       backlog
+}
+
+func newProtector(cfg Config, c *common) (p *protector, err error) {
+	p = &protector{common: c, background: cfg.Background, pod: cfg.Pod, backlog: backlog{changed: make(chan struct{}, 1)}}
+	p.queue, err = loop.New(loop.Config[string]{
+		Name: "pvfinalizers", Workers: finalizerWorkers, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Flow: p.phaseFlowOf,
+	})
+	return p, err
+}
+
+// phaseFlowOf lets released PersistentVolumes take turns with the bound ones, of which thousands may need a copy at once.
+func (p *protector) phaseFlowOf(name string) (flow loop.Flow) {
+	if pv := p.cache.PV(name); pv != nil {
+		flow.Class = string(pv.Status.Phase)
+	}
+	return flow
+}
+
+// run works until ctx ends. That cancels its requests, which the next process repeats.
+func (p *protector) run(ctx context.Context) {
+	var watcher sync.WaitGroup
+	watcher.Go(func() { loop.Restart(ctx, "delayed volumes", p.watchBacklog) })
+	p.queue.Run(ctx, ctx, p.sync)
+	watcher.Wait()
+}
+
+// onPV handles a new version of a PersistentVolume of this driver. old is nil if it is the first.
+func (p *protector) onPV(old, now *corev1.PersistentVolume) {
+	if old != nil {
+		hasNewDelay := old.Annotations[wellknown.AnnDeleteDelay] != now.Annotations[wellknown.AnnDeleteDelay]
+		if hasNewDelay || old.Status.Phase != corev1.VolumeReleased {
+			p.confirmDelay(now)
+		}
+	}
+	p.review(now, p.classOf(now))
+}
+
+// onClass handles a class whose delete delay is new, changed or removed.
+func (p *protector) onClass(class *storagev1.StorageClass) {
+	isCorrection := p.history.add(class)
+	pvs, ok := p.cache.(pvFinder)
+	if !ok {
+		return
+	}
+	for _, pv := range pvs.FindPVs(func(pv *corev1.PersistentVolume) bool { return p.isOursOfClass(pv, class.Name) }) {
+		if isCorrection {
+			p.confirmDelay(pv)
+		}
+		p.review(pv, class)
+		p.forgetDeleted(pv)
+	}
+}
+
+// onDelayed has the delay of a waiting volume recorded in its PersistentVolume, and then announced.
+func (p *protector) onDelayed(pv *corev1.PersistentVolume) {
+	p.queue.Add(pv.Name)
+	p.backlog.grown()
+}
+
+// review queues pv if it has to be changed. class is nil if it is gone.
+func (p *protector) review(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
+	p.warnOfLostDelay(pv, class)
+	missing := p.promise(pv, class)
+	if missing != (copies{}) || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
+		p.queue.Add(pv.Name)
+	}
+}
+
+// retryDenied queues the PersistentVolumes that waited for the permission to change them.
+func (p *protector) retryDenied() {
+	for _, name := range p.states.where(func(s state) bool { return s.finalizerDenied }) {
+		p.queue.Add(name)
+	}
+}
+
+// forget drops the state of a deleted PersistentVolume.
+func (p *protector) forget(pv *corev1.PersistentVolume) {
+	p.queue.Forget(pv.Name)
+	p.events.Forget(pv.UID)
+	p.states.forget(pv.UID)
+}
+
+// forgetDeleted is like Controller.forgetDeleted.
+func (p *protector) forgetDeleted(pv *corev1.PersistentVolume) {
+	if p.reader.CachedPV(pv) == nil {
+		p.forget(pv)
+	}
+}
+
+// sync adds the protection finalizer to the PersistentVolume with that name or removes it, as
+// volume.NeededFinalizerChange or its delete delay decides, and writes its copies. The request has the resource version
+// of the cached object. It fails if the object has changed, for instance its reclaim policy, and the next sync decides again.
+func (p *protector) sync(ctx context.Context, name string) loop.Result {
+	pv := p.cache.PV(name)
+	if pv == nil || !p.settings.OursPV(pv) {
+		return loop.Done()
+	}
+	defer p.forgetDeleted(pv)
+	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
+	class, err := p.classToCopy(ctx, pv)
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot read the delete delay of the StorageClass, trying again")
+		return loop.Requeue()
+	}
+	missing := p.promise(pv, class)
+	if wait := p.delayOf(pv, class); wait.Holds(time.Now()) {
+		return p.protectDelayed(ctx, pv, wait, missing)
+	}
+	change := volume.NeededFinalizerChange(pv)
+	needsCopies := missing != copies{} && !volume.ShouldDelete(pv) // A volume that is due needs none any more.
+	switch {
+	case change == volume.KeepFinalizer && !needsCopies:
+		return loop.Done()
+	case change != volume.KeepFinalizer && !p.recordCleared(klog.FromContext(ctx), pv):
+		return loop.Requeue()
+	}
+	next, _ := p.changeFinalizer(ctx, pv, change, missing)
+	return next
+}
+
+// changeFinalizer returns the result for the key, and why the finalizer is unchanged, which is already reported.
+// The same request writes the copies.
+func (p *protector) changeFinalizer(
+	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing copies,
+) (loop.Result, error) {
+	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
+	patch := cluster.FinalizerPatch{
+		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, DeleteDelay: missing.delay, Directory: missing.directory,
+	}
+	if change != volume.KeepFinalizer {
+		patch.Finalizer, patch.Remove = wellknown.FinalizerPV, change == volume.RemoveFinalizer
+	}
+	client := p.background
+	if missing != (copies{}) { // Until they are written, a restart can lose them, so they take the faster client.
+		client = p.client
+	}
+	err := p.pvFinalizers.Write(ctx, client, patch)
+	deleted := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
+	switch {
+	case errors.Is(err, cluster.ErrGone):
+		return loop.Done(), err
+	case errors.Is(err, cluster.ErrNotGranted):
+		reported := p.states.get(pv.UID).denialReported
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied, s.denialReported = true, reported || deleted })
+		if deleted && !reported {
+			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
+			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
+		}
+		return loop.Wait(), err
+	case apierrors.IsConflict(err):
+		logger.V(4).Info("The PersistentVolume has changed, trying again", "err", err)
+		return loop.Requeue(), err
+	case err != nil:
+		logger.Error(err, "Cannot change the finalizer, trying again")
+		return loop.Requeue(), err
+	}
+	if p.states.get(pv.UID).finalizerDenied {
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied = false })
+	}
+	logger.V(2).Info("Changed the finalizer")
+	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+		p.operations.ReportPV(ctx, pv, provisioning.ReportKept, eventUnbound(p.reader.VolumeOf(pv)))
+	}
+	return loop.Done(), nil
+}
+
+// recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that
+// was changed to Retain must outlive the record of its creation, from which a later process would save it again, with
+// Delete.
+func (p *protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
+	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+		return true
+	}
+	err := p.operations.Retain(pv)
+	if err == nil {
+		return true
+	}
+	logger.V(2).Info("The finalizer stays for now", "err", err)
+	const usualWait = 5 * time.Second
+	if pv.DeletionTimestamp != nil && time.Since(pv.DeletionTimestamp.Time) > usualWait {
+		p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
+	}
+	return false
+}
