@@ -1,5 +1,5 @@
 # A claim of this class that is created again within three days gets its volume back. So deleting it does not reset it.
-# The sidecar needs rbac-rebind.yaml.
+# Once the class exists, `csi-provisioner check deploy/NAME --print-rights` prints the rights that the sidecar needs for it.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
@@ -7,4 +7,6 @@ metadata:
   annotations:
     provisioner.storage.kubernetes.io/rebind: "true"
     provisioner.storage.kubernetes.io/delete-delay: 72h
+    # Scratch and backup claims, which these kinds control, get no delay. Otherwise each backup leaves a copy for three days.
+    provisioner.storage.kubernetes.io/temporary-owners: Pod,DataUpload,ReplicationSource
 provisioner: csi.example.com

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -51,9 +52,10 @@ const serviceAccountPrefix = "system:serviceaccount:"
 // command has the flags of the command check.
 type command struct {
 	query.Base
-	workload             workload.Ref // zero if the command line has the arguments of the sidecar
-	namespace, container string
-	serving, printRole   bool
+	workload               workload.Ref // zero if the command line has the arguments of the sidecar
+	namespace, container   string
+	serving, untilYes      bool
+	printRole, printRights bool
 }
 
 // NewCommand returns the command check of csi-provisioner. Only package app can use it.
@@ -66,6 +68,10 @@ func NewCommand(o *options.Options) query.Command {
 		"`Name` of the sidecar's container in the workload, if it is not recognized.")
 	c.Own.BoolVar(&c.serving, "serving", false,
 		"Confirm a swap: fail unless the rollout has ended and csi-provisioner serves the driver from this workload now.")
+	c.Own.BoolVar(&c.untilYes, "until-yes", false,
+		"With --serving, repeat the checks until csi-provisioner serves the driver, for at most --wait.")
+	c.Own.BoolVar(&c.printRights, "print-rights", false,
+		"In place of the checks, print the roles and bindings for Leases, and for the delays and rebinding of the driver's StorageClasses, for kubectl apply.")
 	c.Own.BoolVar(&c.printRole, "print-role", false,
 		"In place of the checks, print the Role for Leases and its binding to the workload's service account, for kubectl apply.")
 	c.AddDriver()
@@ -87,38 +93,60 @@ func (o *command) ValidateArgs(f *options.Findings) {
 		}
 	case o.container != "":
 		f.Errorf("--container needs a workload, as in deploy/NAME")
-	case o.serving || o.printRole:
-		f.Errorf("--serving and --print-role need a workload, as in deploy/NAME")
+	case o.serving || o.prints():
+		f.Errorf("--serving, --print-rights and --print-role need a workload, as in deploy/NAME")
 	}
-	if o.serving && o.printRole {
-		f.Errorf("give either --serving or --print-role")
+	printsBoth := o.printRole && o.printRights
+	if printsBoth || (o.serving && o.prints()) {
+		f.Errorf("give only one of --serving, --print-rights and --print-role")
+	}
+	if o.untilYes && !o.serving {
+		f.Errorf("--until-yes needs --serving")
 	}
 }
 
+// prints reports whether roles are printed in place of the checks.
+func (o *command) prints() bool { return o.printRole || o.printRights }
+
 // Answer implements query.Command. It returns an error with the answer if a check has failed.
 func (o *command) Answer(ctx context.Context) (query.Answer, error) {
-	if o.printRole {
-		return o.leaseRole(ctx)
+	var a *checkAnswer
+	var err error
+	switch {
+	case o.prints():
+		return o.roles(ctx)
+	case o.untilYes:
+		a, err = awaitServing(ctx, o.check, os.Stderr)
+	default:
+		a, err = o.check(ctx)
 	}
-	a := checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}, status: o.Program + " status" + o.SameCluster()}
-	check := o.checkWorkload
-	if o.workload.Name == "" {
-		check = o.checkCommandLine
-	}
-	if o.serving {
-		a.Serving = &Answer{Verdict: Undecided, Reason: "the checks above have ended early"}
-	}
-	switch err := check(ctx, &a); {
-	case err != nil:
+	switch {
+	case a == nil:
 		return nil, err
 	case o.serving && a.Serving.Verdict != Yes:
-		return a, errors.New("it is not confirmed that csi-provisioner serves the driver")
+		return a, errors.Join(errors.New("it is not confirmed that csi-provisioner serves the driver"), err)
 	case o.serving: // A fault that leaves it serving, such as one of a single class, is older than the swap.
 		return a, nil
 	case a.Works.Verdict == No:
 		return a, errors.New("the sidecar would not work: see the failed checks")
 	case !a.Ready:
 		return a, errors.New("see the failed checks")
+	}
+	return a, nil
+}
+
+// check makes all checks once. It returns an error only if there is no answer.
+func (o *command) check(ctx context.Context) (*checkAnswer, error) {
+	a := &checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}, status: o.Program + " status" + o.SameCluster()}
+	check := o.checkWorkload
+	if o.workload.Name == "" {
+		check = o.checkCommandLine
+	}
+	if err := check(ctx, a); err != nil {
+		return nil, err
+	}
+	if o.serving && a.Serving == nil {
+		a.Serving = &Answer{Verdict: Undecided, Reason: "the checks have ended early: " + a.Works.Reason}
 	}
 	return a, nil
 }
@@ -167,15 +195,8 @@ func (o *command) checkWorkload(ctx context.Context, a *checkAnswer) error {
 		return nil
 	}
 
-	deployed := &locate.Deployed{Workload: w, Container: sidecar.Container, Options: opts}
-	deployed.Pods, deployed.PodsErr = w.Pods(ctx, clients.Core)
-	var identity driver.Identity
-	if o.Driver != "" || o.IsSet("csi-address") { // the path in the workload means nothing on this machine
-		identity = o.checkDriver(ctx, report)
-	} else {
-		identity.Name = o.findDriver(ctx, report, clients.Caches, deployed)
-	}
-
+	deployed := readDeployed(ctx, clients.Core, w, sidecar, opts)
+	identity := o.identify(ctx, report, clients.Caches, deployed)
 	account, err := o.accountClients(ctx, clients, sidecar)
 	if err != nil {
 		return err
@@ -188,6 +209,23 @@ func (o *command) checkWorkload(ctx context.Context, a *checkAnswer) error {
 	}
 	o.checkCluster(ctx, a, clients, account, settings)
 	return nil
+}
+
+// readDeployed returns the workload with its pods.
+func readDeployed(
+	ctx context.Context, client kubernetes.Interface, w *workload.Workload, sidecar *workload.Sidecar, opts *options.Sidecar,
+) *locate.Deployed {
+	d := &locate.Deployed{Workload: w, Container: sidecar.Container, Options: opts}
+	d.Pods, d.PodsErr = w.Pods(ctx, client)
+	return d
+}
+
+// identify returns the driver of a workload, and adds one check that says how it is known, or why it is not.
+func (o *command) identify(ctx context.Context, report *Report, client kubernetes.Interface, d *locate.Deployed) driver.Identity {
+	if o.Driver != "" || o.IsSet("csi-address") { // the path in the workload means nothing on this machine
+		return o.checkDriver(ctx, report)
+	}
+	return driver.Identity{Name: o.findDriver(ctx, report, client, d)}
 }
 
 // findDriver returns the driver that status finds for the workload, "" for none.
@@ -320,27 +358,13 @@ func (o *command) checkCluster(ctx context.Context, a *checkAnswer, own, account
 	facts.secrets = secretObstacles(ctx, account.Metadata, classesOf(s.Driver, facts.Classes), facts.notImpersonated)
 	facts.leaders = readLeaders(ctx, locate.Survey{Client: own.Caches, Caller: o.Options, SkipRights: true}, s)
 	a.Evaluate(s, facts)
-	if s.deployed != nil && facts.lacksLeaseRole() {
-		a.printRole = o.printRoleCommand(s)
-	}
+	a.printRights = o.rightsCommand(s, facts)
 	if o.serving {
 		if !s.LeaderElection {
 			facts.provisioningPod, facts.logErr = findProvisioningPod(ctx, own.Core, s.deployed)
 		}
-		*a.Serving = serving(s, facts, a.Works)
+		a.Serving = new(serving(s, facts, a.Works))
 	}
-}
-
-// printRoleCommand returns this command with --print-role.
-func (o *command) printRoleCommand(s Settings) string {
-	command := fmt.Sprintf("%s check %s -n %s --print-role", o.Program, o.workload.Arg(), s.Sidecar.Namespace)
-	if o.container != "" {
-		command += " -c " + o.container
-	}
-	if o.IsSet("leader-election-namespace") {
-		command += " --leader-election-namespace=" + s.Namespace
-	}
-	return command + o.SameCluster()
 }
 
 // settingsOf returns the settings of the checks.
@@ -393,8 +417,8 @@ type checkAnswer struct {
 	// Serving answers whether this program serves the driver now; nil without --serving.
 	Serving *Answer `json:"serving,omitempty"`
 
-	// These are commands. printRole is empty unless the Role for Leases is missing.
-	status, printRole string
+	// These are commands. printRights is empty unless it prints a right that is missing.
+	status, printRights string
 }
 
 // WriteTable implements query.Answer.
@@ -410,8 +434,8 @@ func (a checkAnswer) WriteTable(p *query.Page, _ bool) {
 		answers = append(answers, []string{"Does csi-provisioner serve now?", a.Serving.String()})
 	}
 	p.Columns("", answers)
-	if a.printRole != "" {
-		p.Linef("This prints the missing Role for Leases: %s", a.printRole)
+	if a.printRights != "" {
+		p.Linef("This prints missing rights, for kubectl apply: %s", a.printRights)
 	}
 	p.Linef("If claims fail now, this says why: %s", a.status)
 }

@@ -27,6 +27,8 @@ type Rights struct {
 	need
 	Denied []string
 	Err    error
+
+	denied []right // those that Denied describes
 }
 
 type right = authorizationv1.ResourceAttributes
@@ -81,7 +83,7 @@ func reviewRole(ctx context.Context, review reviewer, n need) []Rights {
 	var all []Rights
 	for _, l := range losses {
 		n.without = l
-		all = append(all, Rights{need: n, Denied: describe(denied[l])})
+		all = append(all, Rights{need: n, Denied: describe(denied[l]), denied: denied[l]})
 	}
 	return all
 }

@@ -45,18 +45,13 @@ func TestSwapByValue(t *testing.T) {
 			}
 			mustRefuse := func(answer string) {
 				t.Helper()
-				if code, output := ws.Try(confirm); code != 1 || !regexp.MustCompile(`serve now\? `+answer).MatchString(oneLine(output)) {
+				if code, output := ws.Try(check + " --serving"); code != 1 || !regexp.MustCompile(`serve now\? `+answer).MatchString(oneLine(output)) {
 					t.Fatalf("exit code %d, want 1 and the answer %q", code, answer)
 				}
 			}
 			mustConfirm := func() {
 				t.Helper()
-				var output string
-				sidecar.Eventually(t, "the swap is confirmed", func(context.Context) (bool, error) {
-					var code int
-					code, output = ws.Try(confirm)
-					return code == 0, nil
-				})
+				output := ws.Run(confirm)
 				if steps := manual.Session(t, migrationPage); !new(manual.Outputs).Match(manual.Step{Output: steps[1].Output + "…"}, output) {
 					t.Errorf("the manual shows:\n%s", steps[1].Output)
 				}
@@ -65,10 +60,10 @@ func TestSwapByValue(t *testing.T) {
 			waitForRights(t, s.World, "csi-controller", rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
 			k.runUntil(chartImage)
 			works := map[bool]preflight.Verdict{true: preflight.No, false: preflight.Yes}[elects] // The chart has no rights on Leases.
-			wantOutput(t, oneLine(ws.Check(check, works, preflight.No)), "check deployment/csi-controller -n "+s.Namespace+" --print-role")
-			ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner check .* --print-role"))
+			wantOutput(t, oneLine(ws.Check(check, works, preflight.No)), "check deployment/csi-controller -n "+s.Namespace+" --print-rights")
+			ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner check .* --print-rights"))
 			waitForRights(t, s.World, "csi-controller", shippedRights(t, "../swap/rbac.yaml"))
-			if strings.Contains(ws.Check(check, preflight.Yes, preflight.Yes), "--print-role") {
+			if strings.Contains(ws.Check(check, preflight.Yes, preflight.Yes), "--print-r") {
 				t.Error("check asks for a Role that is there")
 			}
 			mustRefuse("No: external-provisioner serves the driver")
@@ -121,7 +116,10 @@ func TestPrintedRoleFollowsTheLeases(t *testing.T) {
 		err := json.Unmarshal([]byte(output), &report)
 		return report.CrashSafe.Verdict == preflight.Yes, err
 	})
-	for _, wrong := range []string{check + " --print-role --serving", "kubectl csi_provisioner check --serving", "kubectl csi_provisioner check --print-role"} {
+	for _, wrong := range []string{
+		check + " --print-role --serving", check + " --print-rights --serving", check + " --print-rights --print-role", check + " --until-yes",
+		"kubectl csi_provisioner check --serving", "kubectl csi_provisioner check --print-role", "kubectl csi_provisioner check --print-rights",
+	} {
 		if code, _ := ws.Try(wrong); code != 2 {
 			t.Errorf("%s: exit code %d, want 2", wrong, code)
 		}
