@@ -83,7 +83,7 @@ linters:
           list-mode: strict
           files:
             - "**/pkg/{provisioning,secret,source,topology,volume}/*.go"
-            - "**/pkg/internal/{deletions,directory,guard,rebind,undo}/*.go"
+            - "**/pkg/internal/{delay,deletions,directory,guard,rebind,undo}/*.go"
             - "!$test"
           allow:
             - $gostd
@@ -101,6 +101,7 @@ linters:
             - k8s.io/utils/ptr$
             - sigs.k8s.io/gateway-api/apis/
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/delay$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/rebind$
@@ -261,7 +262,7 @@ linters:
           list-mode: lax
           files:
             - "**/pkg/{outcome,provisioning,secret,source,text,topology,volume,wellknown}/*.go"
-            - "**/pkg/internal/{deletions,diagnose/waits,directory,guard,rebind}/*.go"
+            - "**/pkg/internal/{delay,deletions,diagnose/waits,directory,guard,rebind}/*.go"
             - "!$test"
           deny:
             - {pkg: context, desc: this package gets values and never waits}
@@ -402,7 +403,7 @@ linters:
     presets: [std-error-handling]
     rules:
       - linters: [forbidigo]
-        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning|internal/directory|internal/guard|internal/rebind)/
+        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning|internal/delay|internal/directory|internal/guard|internal/rebind)/
         text: "pure:"
       - linters: [forbidigo]
         path: (_test\.go$|^test/|^hack/)
