@@ -1,0 +1,121 @@
+package retention
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// NoPromise goes with a Fate unless this program is seen to serve the driver.
+const NoPromise = "this is a setting and no promise: csi-provisioner is not seen to serve the driver, " +
+	"and external-provisioner neither delays nor rebinds"
+
+// Outcome is what happens to a volume when its claim is deleted.
+type Outcome string
+
+// The outcomes. Unknown means that it depends on --delete-delay, which is not known.
+const (
+	Deleted  Outcome = "Deleted"
+	Kept     Outcome = "Kept"
+	Retained Outcome = "Retained"
+	Unknown  Outcome = "Unknown"
+)
+
+// Fate is what deleting a claim does, according to the settings. It is part of the commands' JSON.
+type Fate struct {
+	Outcome Outcome `json:"outcome"`
+	// Delay is how long a Kept volume stays at least; empty while its delay is invalid.
+	Delay string `json:"delay,omitempty"`
+	// Rebinds reports that a claim which is created again gets the volume, for as long as that stays.
+	Rebinds bool `json:"rebinds"`
+	// Text says all this, as in "kept for 72h; rebinds".
+	Text string `json:"text"`
+
+	delay provisioning.DeletionDelay
+}
+
+// OfClass returns the fate of a new volume of the class. flag is --delete-delay; nil if it is not known.
+func OfClass(class *storagev1.StorageClass, flag *time.Duration) Fate {
+	var pv corev1.PersistentVolume
+	pv.Spec.PersistentVolumeReclaimPolicy = ptr.Deref(class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete)
+	f := keeping(&pv, class, flag)
+	owners := delay.Owners(class.Annotations[wellknown.AnnTemporaryOwners])
+	if f.Outcome == Kept && len(owners) > 0 {
+		f.Text += fmt.Sprintf(", but deleted at once if the claim's owner is one of %.200q", strings.Join(owners, ","))
+	}
+	return f.withRebinding(class, rebind.Enabled(class))
+}
+
+// OfClaim returns the fate of pv, to which the claim is bound. class is that of pv, and may be nil.
+func OfClaim(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration) Fate {
+	f := keeping(pv, class, flag)
+	own, err := delay.Parse(pv.Annotations[wellknown.AnnDeleteDelay])
+	overridden := err == nil && f.delay.Err == nil && own > f.delay.Duration
+	terminating := pv.DeletionTimestamp != nil
+	switch {
+	case f.Outcome == Retained && terminating:
+		f.Text += ", but only in the storage system: its PersistentVolume is being deleted"
+	case f.Outcome == Retained:
+	case terminating:
+		f = Fate{Outcome: Deleted, Text: "deleted at once, because its PersistentVolume is being deleted (only the reclaim policy Retain keeps the data)"}
+	case delay.IsTemporary(pv):
+		f = Fate{Outcome: Deleted, Text: "deleted at once, because its PersistentVolume has the annotation " + wellknown.AnnTemporary}
+	case overridden:
+		f.Text += fmt.Sprintf(", because the StorageClass overrides the %s of the PersistentVolume", brief(own))
+	}
+	return f.withRebinding(class, !terminating && wouldRebind(claim, pv, class))
+}
+
+// wouldRebind reports whether the claim would get pv if it were created again while the volume is kept.
+func wouldRebind(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, class *storagev1.StorageClass) bool {
+	return claim != nil && rebind.Offers(class, pv)
+}
+
+// keeping returns for how long pv would be kept after its release.
+func keeping(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration) Fate {
+	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
+		return Fate{Outcome: Retained, Text: "retained"}
+	}
+	d := provisioning.Settings{DeleteDelay: ptr.Deref(flag, 0)}.DeletionDelay(delay.AsReleased(pv), class, time.Time{})
+	_, classDecides := delay.OfClass(class)
+	certain := classDecides || flag != nil
+	length := brief(d.Duration)
+	switch {
+	case d.Err != nil:
+		return Fate{Outcome: Kept, Text: fmt.Sprintf("kept until the invalid delay %.50q is corrected", d.Value), delay: d}
+	case d.Duration > 0 && certain:
+		return Fate{Outcome: Kept, Delay: length, Text: "kept for " + length, delay: d}
+	case d.Duration > 0:
+		return Fate{Outcome: Kept, Delay: length, Text: "kept for at least " + length + " (--delete-delay is unknown)", delay: d}
+	case certain:
+		return Fate{Outcome: Deleted, Text: "deleted at once"}
+	}
+	return Fate{Outcome: Unknown, Text: "deleted at once unless the sidecar has --delete-delay, which is unknown"}
+}
+
+func (f Fate) withRebinding(class *storagev1.StorageClass, offered bool) Fate {
+	f.Rebinds = offered && f.Outcome != Deleted && rebind.CheckClass(class) == nil
+	switch {
+	case !f.Rebinds:
+		f.Text += "; does not rebind"
+	case f.Outcome == Unknown:
+		f.Text += "; rebinds only with a delay"
+	default:
+		f.Text += "; rebinds"
+	}
+	return f
+}
+
+// brief returns "72h" for what Go prints as "72h0m0s".
+func brief(d time.Duration) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+}
