@@ -1,6 +1,6 @@
 // Command drivertest tests whether a CSI driver leaks or doubles volumes when csi-provisioner crashes. It runs
 // csi-provisioner on a local control plane, with a proxy in front of the driver, and kills it during and after calls.
-// It creates real volumes, and deletes only those. `make test-driver` runs it.
+// It creates real volumes, and deletes what the driver has returned for them. `make test-driver` runs it.
 package main
 
 import (

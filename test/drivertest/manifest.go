@@ -6,13 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
@@ -46,8 +49,22 @@ func readManifest(path string) (manifest, error) {
 	if m.class == nil {
 		return manifest{}, fmt.Errorf("%s has no StorageClass", path)
 	}
+	if parameter := reusingParameter(m.class); parameter != "" {
+		return manifest{}, fmt.Errorf("the class in %s has the parameter %s, with which a volume can get an existing directory, "+
+			"and this test would erase its files: remove the parameter from a copy of the class", path, parameter)
+	}
+	// Neither the reclaim policy nor a delete delay may keep a volume of the test.
 	m.class.ReclaimPolicy = new(corev1.PersistentVolumeReclaimDelete)
+	maps.DeleteFunc(m.class.Annotations, func(key, _ string) bool { return strings.HasPrefix(key, "provisioner.storage.kubernetes.io/") })
 	return m, nil
+}
+
+// reusingParameter returns the parameter with which the class may reuse directories, "" for none.
+func reusingParameter(class *storagev1.StorageClass) string {
+	// The sidecar takes a subDir without a server for a mere parent. An unknown driver may get its server elsewhere.
+	parameters := map[string]string{"server": "unknown"}
+	maps.Copy(parameters, class.Parameters)
+	return provisioning.ReusingParameter(parameters)
 }
 
 func (m *manifest) add(document []byte) error {

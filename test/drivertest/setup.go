@@ -133,10 +133,10 @@ func create[T any](ctx context.Context, send func(context.Context, T, metav1.Cre
 }
 
 func (t *tester) startSidecar() error {
-	// The user's arguments come first: they must not lead around the proxy, or to another cluster.
+	// The user's arguments come first: they must not lead around the proxy or to another cluster, nor keep a volume.
 	args := slices.Concat([]string{"-v=2", "--retry-interval-max=10s"}, t.sidecarArgs, []string{
 		"--csi-address=" + t.socket(), "--kubeconfig=" + t.cluster.Kubeconfig(), "--master=",
-		"--leader-election-namespace=" + t.namespace(),
+		"--leader-election-namespace=" + t.namespace(), "--delete-delay=0",
 	})
 	if t.segment == nil {
 		args = append(args, "--feature-gates=Topology=false") // for a driver that announces it anyway

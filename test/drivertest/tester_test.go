@@ -125,21 +125,25 @@ func (e *environment) mustFail(ctx context.Context, t *testing.T) {
 	fmt.Fprintln(&e.output, err)
 }
 
-// Like Ceph's, the driver announces topology, and the class uses none.
+// Like Ceph's, the driver announces topology, and the class uses none. Its delay, and that of the flag, keep no volume.
 func TestIdempotentDriverPasses(t *testing.T) {
 	t.Parallel()
-	e := newEnvironment(t, plainClass, memdriver.Habits{AlwaysTopology: true})
+	example, err := os.ReadFile(root + "/deploy/examples/rebind.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := newEnvironment(t, strings.ReplaceAll(string(example), "csi.example.com", "NAME"), memdriver.Habits{AlwaysTopology: true})
 	e.mock.Change(func(cfg *memdriver.Config) { cfg.Topology = nil })
 	// Other tests are using what the two old targets would replace.
 	command := exec.CommandContext(t.Context(), "make", "--old-file=build", "--old-file=cluster-binaries",
-		"test-driver", "CSI_ADDRESS=unix://"+e.address, "CLASS="+e.classFile, "ARGS="+quick)
+		"test-driver", "CSI_ADDRESS=unix://"+e.address, "CLASS="+e.classFile, "ARGS=--delete-delay=1h "+quick)
 	command.Dir = root
 	command.Env = append(os.Environ(), "MAKEFLAGS=", "MAKELEVEL=")
 	command.Stdout, command.Stderr = &e.output, &e.output
 	if err := command.Run(); err != nil {
 		t.Error(err)
 	}
-	e.check(t, `^This test creates 6 REAL volumes of 1Gi(.*is killed.*starts again){5}.*PASSED`)
+	e.check(t, `^This test creates 6 REAL volumes of 1Gi.*ERASES that data.*Ask the driver(.*is killed.*starts again){5}.*PASSED`)
 	if calls := e.mock.Calls("NodeGetInfo"); len(calls) > 0 {
 		t.Errorf("calls %v", calls)
 	}
@@ -230,6 +234,33 @@ func TestWrongInputCreatesNothing(t *testing.T) {
 			e.mustFail(t.Context(), t)
 			e.check(t, want)
 		})
+	}
+}
+
+func TestClassThatReusesDirectoriesIsRefused(t *testing.T) {
+	t.Parallel()
+	for parameters, want := range map[string]string{
+		"server: nas, share: /export, subDir: team":                 "subDir",
+		"source: //nas/export, SUBDIR: '${pvc.metadata.namespace}'": "subDir",
+		"subDir: team":    "subDir",
+		"shareName: team": "shareName",
+		"subPathPattern: team, ensureUniqueDirectory: 'false'": "subPathPattern",
+		"reuseAccessPoint: 'true'":                             "reuseAccessPoint",
+		"server: nas, share: /export":                          "",
+		"server: nas, subDir: 'team/${pv.metadata.name}'":      "",
+	} {
+		e := newEnvironment(t, plainClass+"reclaimPolicy: Retain\nparameters: {"+parameters+"}", memdriver.Habits{})
+		if want == "" {
+			if _, err := readManifest(e.classFile); err != nil {
+				t.Errorf("%s: %v", parameters, err)
+			}
+			continue
+		}
+		e.mustFail(t.Context(), t)
+		e.check(t, "has the parameter "+want+", .* would erase")
+		if calls := e.mock.Calls("CreateVolume"); len(calls) > 0 {
+			t.Errorf("%s: calls %v", parameters, calls)
+		}
 	}
 }
 
