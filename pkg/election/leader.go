@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	coordinationv1client "k8s.io/client-go/kubernetes/typed/coordination/v1"
@@ -38,8 +39,8 @@ type Config struct {
 	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
 	// DrainTimeout is how long calls in flight may continue after the context of Run has ended. 0 means not at all.
 	DrainTimeout time.Duration
-	// Labels are added to the lease with each write. Optional.
-	Labels map[string]string
+	// Labels and Annotations are added to the lease with each write. Optional.
+	Labels, Annotations map[string]string
 	// Gate is called before each attempt to acquire the lease. It blocks while this process must not become the leader,
 	// and returns an error only after its context has ended. Optional.
 	Gate func(context.Context) error
@@ -70,6 +71,8 @@ type Leader struct {
 	standby *standby
 	// ahead has the result of ReadAhead. It is nil without one, and once the first attempt has taken it.
 	ahead chan earlyRead
+	// answered is set once an attempt has acquired the lease, or has found that another process was first.
+	answered atomic.Bool
 
 	mu      sync.Mutex
 	leading bool          // guarded by mu
@@ -121,11 +124,18 @@ func (l *Leader) Healthy() error {
 	return nil
 }
 
-// Ready returns an error if this process cannot lead because the API server refuses it: all requests for the lease so
-// far, or the last write while no other process holds the lease. An unavailable API server changes nothing.
+// Ready returns an error until the API server has answered an attempt to acquire the lease. It also does if this
+// process cannot lead because the API server refuses it: all requests for the lease so far, or the last write while no
+// other process holds the lease. After the first answer, an unavailable API server changes nothing.
 func (l *Leader) Ready() error {
-	needsWrite := !l.standby.observer.get().taken()
-	if err := l.client.refusal(needsWrite); err != nil {
+	seen := l.standby.observer.get()
+	err := l.client.refusal(!seen.taken())
+	// With Spread, a process that sees a holder makes no attempt, so the watch is its only answer.
+	onlyWatches := l.cfg.Spread > 0 && seen.lastHeld != nil
+	if err == nil && !l.answered.Load() && !onlyWatches {
+		err = errors.New("no answer from the API server yet")
+	}
+	if err != nil {
 		return fmt.Errorf("leader lease %s/%s: %w", l.cfg.Namespace, l.name, err)
 	}
 	return nil

@@ -113,7 +113,7 @@ func TestForbiddenIsLoggedAndRetried(t *testing.T) {
 	})
 }
 
-// Ready returns an error only if the API server has always refused the lease, but not during an outage.
+// Ready returns an error before the first answer and if the API server has always refused the lease, but not during a later outage.
 func TestReady(t *testing.T) {
 	t.Parallel()
 	away := errors.New("connection refused")
@@ -122,6 +122,7 @@ func TestReady(t *testing.T) {
 		held    bool             // by another replica
 		refuse  map[string]error // verb → answer
 		later   map[string]error // the same, a minute later
+		spread  time.Duration
 		wantErr string
 	}{
 		"it leads":                                   {},
@@ -129,7 +130,13 @@ func TestReady(t *testing.T) {
 		"it may not read the lease":                  {refuse: map[string]error{"get": forbidden("get")}, wantErr: "cannot get"},
 		"it has no valid token":                      {refuse: map[string]error{"get": unauthorized}, wantErr: "no token"},
 		"it may not make the lease":                  {refuse: map[string]error{"create": forbidden("create")}, wantErr: "cannot create"},
-		"the API server is away":                     {refuse: map[string]error{"get": away, "create": away, "update": away}},
+		"the API server is away":                     {refuse: map[string]error{"get": away, "create": away, "update": away}, wantErr: "no answer"},
+		"only the read is answered":                  {refuse: map[string]error{"create": away}, wantErr: "no answer"},
+		"only the watch is answered":                 {held: true, refuse: map[string]error{"get": away}, wantErr: "no answer"},
+		"the first answer is late":                   {held: true, refuse: map[string]error{"get": away}, later: map[string]error{"get": nil}},
+		"the API server is away after it answered":   {held: true, refuse: map[string]error{"watch": away}, later: map[string]error{"get": away}},
+		"another was first":                          {refuse: map[string]error{"create": apierrors.NewAlreadyExists(schema.GroupResource{}, "x")}},
+		"one of many contenders only watches":        {held: true, spread: time.Hour},
 		"the API server is away after it refused":    {refuse: map[string]error{"get": forbidden("get")}, later: map[string]error{"get": away}, wantErr: "cannot get"},
 		"the right is granted":                       {refuse: map[string]error{"get": forbidden("get")}, later: map[string]error{"get": nil}},
 		"a right is taken away while another leads":  {held: true, later: map[string]error{"get": forbidden("get")}},
@@ -143,8 +150,9 @@ func TestReady(t *testing.T) {
 					s.take("other", 3600)
 				}
 				a := newContender(t, s, "a")
-				if err := a.Ready(); err != nil {
-					t.Errorf("before anything was asked: %v", err)
+				a.cfg.Spread = tc.spread
+				if a.Ready() == nil {
+					t.Error("it is ready before anything was asked")
 				}
 				for _, refuse := range []map[string]error{tc.refuse, tc.later} {
 					for verb, err := range refuse {

@@ -50,6 +50,9 @@ func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) 
 	for l.standby.mayTry(ctx) {
 		before := l.standby.observer.get().version
 		lease, err := l.tryAcquire(trying)
+		if err == nil || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
+			l.answered.Store(true)
+		}
 		if lease != nil {
 			stopWatch()
 			return l.lead(ctx, lease, work)
@@ -163,6 +166,9 @@ func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordi
 		next.Labels = map[string]string{}
 	}
 	maps.Copy(next.Labels, l.cfg.Labels)
+	for key, value := range l.cfg.Annotations {
+		metav1.SetMetaDataAnnotation(&next.ObjectMeta, key, value)
+	}
 	delete(next.Annotations, wellknown.AnnLastHolder)
 	if until := l.predecessors().foreignUntil; !until.IsZero() {
 		annotateTime(next, wellknown.AnnForeignUntil, until)
