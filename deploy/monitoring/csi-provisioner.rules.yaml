@@ -63,7 +63,7 @@ groups:
     annotations:
       summary: Released volumes of a StorageClass are not deleted, because their last attempt has failed.
       description: '{{ $value }} PersistentVolumes of {{ or $labels.class "a StorageClass that does not exist" }}.'
-      runbook: 'Run `csi-provisioner explain -A` for the causes. A volume that waits for its delete delay does not count, but one whose delay is no duration does.'
+      runbook: 'Run `csi-provisioner explain -A` for the causes. A volume that waits for its delete delay does not count, but one whose delay is no duration does. Removing the cause erases the data, and so does a corrected delay that is over already. To keep a volume, first set its reclaim policy to Retain.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarenotdeleted
   - alert: CSIProvisionerTooManyDelayedVolumes
     # All drivers and nodes count together, because they share one kube-controller-manager. Add the label of the cluster
@@ -184,7 +184,7 @@ groups:
     annotations:
       summary: A CreateVolume request was replaced after a call that got no answer, so the driver may have made a second volume.
       description: 'Requests were replaced in {{ $labels.namespace }}.'
-      runbook: 'Run `csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name the volume. Most drivers keep one volume for a name, and then nothing is to do. If there is a second one, wait until the claim is bound or gone. Then delete that volume, unless a PersistentVolume has it.'
+      runbook: 'Run `csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name the volume. Most drivers keep one volume for a name, and then nothing is to do. If there is a second one, wait until the claim is bound or gone. Then delete that volume, unless a PersistentVolume has it or somebody needs its data.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrequestreplaced
   - alert: CSIProvisionerVolumesAreNotSaved
     expr: sum by (namespace, job) (controller_persistentvolume_save_failing) > 0

@@ -15,8 +15,8 @@ func auditNotes(r *Report, listsPublished bool) []string {
 	if len(r.Unaccounted) > 0 {
 		notes = append(notes,
 			"No PersistentVolume does not mean unused: a backend may serve several clusters, and a driver may list boot "+
-				"disks and inline volumes of pods. Find the owner of a volume in the storage system. If nobody needs it, "+
-				"delete it there unless a PersistentVolume has it, in this or another cluster.",
+				"disks and inline volumes of pods. Find the owner of a volume in the storage system. If nobody needs its data, "+
+				"delete it there unless a PersistentVolume has it, in this or another cluster. That cannot be undone.",
 			"A volume that is being provisioned is listed before its PersistentVolume exists: run the audit again.")
 		if !listsPublished {
 			notes = append(notes,

@@ -70,6 +70,10 @@ func TestEvaluate(t *testing.T) {
 		"a default class that rebinds": {func(_ *Settings, f *Facts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true", wellknown.AnnDeleteDelay: "1h", defaultClassKeys[0]: "true"}
 		}, Check{"StorageClasses", Warning, "use a class of its own"}},
+		"a delay beside a reused directory": {func(_ *Settings, f *Facts) {
+			f.Classes[0].Annotations = map[string]string{wellknown.AnnDeleteDelay: "1h"}
+			f.Classes[0].Parameters = map[string]string{"server": "nas", "subDir": "team"}
+		}, Check{"StorageClasses", Warning, "for new claims, use a class whose"}},
 		"nothing to rebind": {func(_ *Settings, f *Facts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "always"}
 		}, Check{"StorageClasses", Warning, "deleted with their claims"}},
@@ -113,6 +117,9 @@ func TestEvaluate(t *testing.T) {
 			}
 			if len(bad) != 1 || bad[0].Type != tc.want.Type || bad[0].Result != tc.want.Result || !strings.Contains(bad[0].Message, tc.want.Message) {
 				t.Errorf("checks %+v, want %+v", bad, tc.want)
+			}
+			if slices.ContainsFunc(bad, func(c Check) bool { return strings.Contains(c.Message, "delay=0") }) {
+				t.Errorf("checks %+v advise what erases the waiting volumes", bad)
 			}
 			if r.Ready != (tc.want.Result != Failed) {
 				t.Errorf("ready: %v", r.Ready)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // checkFit warns of a delete delay or a name template that does not do what its user expects.
@@ -16,8 +15,8 @@ func (r *Report) checkFit(s Settings, f Facts) {
 		classes = append(classes, &class)
 		if parameter := directory.ReusedBy(class.Parameters); parameter != "" && locate.Delays(&class, s.deleteDelay) {
 			r.Add(Warning, classKind, "StorageClass %s has a delete delay, and with its parameter %s a new claim can get the directory "+
-				"of a deleted one, with the old files: use a class whose directories have the volume's name, or annotate the class with %s=0",
-				class.Name, parameter, wellknown.AnnDeleteDelay)
+				"of a deleted one, with the old files: for new claims, use a class whose directories have the volume's name",
+				class.Name, parameter)
 		}
 	}
 	if s.leadership(f).RunsOriginal(s.deployed) {

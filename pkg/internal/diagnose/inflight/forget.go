@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -77,6 +78,7 @@ func advice(record operations.Record, saved bool, unseen error) string {
 	if op.VolumeName != "" {
 		volume = fmt.Sprintf("volume %q of claim %s/%s", op.VolumeName, op.Claim.Namespace, op.Claim.Name)
 	}
+	reusing := provisioning.ReusingParameter(op.Request.GetParameters())
 	switch {
 	case saved:
 		return fmt.Sprintf("It has finished: PersistentVolume %s has its volume, which must stay in the storage system.", op.VolumeName)
@@ -85,9 +87,12 @@ func advice(record operations.Record, saved bool, unseen error) string {
 	case unseen != nil:
 		return fmt.Sprintf("Whether a PersistentVolume has %s is unknown (%v). Keep the volume until you know: "+
 			"kubectl get pv %s", volume, unseen, op.VolumeName)
+	case reusing != "":
+		return fmt.Sprintf("Keep %s: with the parameter %s it can hold the data of other claims, also of another cluster.", volume, reusing)
 	}
 	return fmt.Sprintf("If the claim still waits, its next attempt asks for the same volume. Otherwise, if the driver has "+
-		"created %s, delete it in the storage system, unless a PersistentVolume has it or another claim uses its directory.", volume)
+		"created %s, delete it in the storage system, unless a PersistentVolume has it or another claim uses its directory. "+
+		"That erases its data, so make sure that nobody needs it.", volume)
 }
 
 // recordNamed returns the operation in the Lease of that name: the one in the namespace, else the only one.

@@ -1,0 +1,23 @@
+package inflight
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	coordinationv1 "k8s.io/api/coordination/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+)
+
+func TestNoDeletionIsAdvisedForDataOfOthers(t *testing.T) {
+	t.Parallel()
+	for parameter, shared := range map[string]bool{"reuseAccessPoint": true, "shareName": true, "encrypted": false} {
+		op := &operations.Operation{VolumeName: "v", Request: &csi.CreateVolumeRequest{Parameters: map[string]string{parameter: "true"}}}
+		got := advice(operations.Record{Operation: op, Lease: &coordinationv1.Lease{}}, false, nil)
+		deletes := strings.Contains(got, "delete it")
+		if deletes == shared || deletes != strings.Contains(got, "erases its data") {
+			t.Errorf("with %s: %s", parameter, got)
+		}
+	}
+}
