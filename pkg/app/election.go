@@ -6,9 +6,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // prepareElection returns the Leader, nil without leader election. The lease is read while the caches are filled, which
@@ -96,6 +99,9 @@ func (b *builder) leaderConfig() election.Config {
 	c.RetryPeriod = b.options.Election.RetryPeriod
 	c.DrainTimeout = b.options.Work.DrainTimeout
 	c.Gate = b.driver.Gate
+	if !b.driver.Identity().Plugin.Has(csi.PluginCapability_Service_VOLUME_ACCESSIBILITY_CONSTRAINTS) {
+		c.Annotations = map[string]string{wellknown.AnnNoTopology: c.Identity}
+	}
 	return c
 }
 

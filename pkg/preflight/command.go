@@ -204,11 +204,17 @@ func (o *command) checkWorkload(ctx context.Context, a *checkAnswer) error {
 	settings := settingsOf(opts.Options, identity)
 	settings.Workload, settings.Sidecar, settings.deployed = w, sidecar, deployed
 	settings.changed = slices.ContainsFunc(o.Given(), changesSidecar.MatchString)
-	if o.IsSet("csi-address") || len(sidecar.Env.Missing) > 0 || sidecar.Env.Unresolved(strings.Join(sidecar.Args, " ")) != nil {
-		settings.socket = "" // not that of the container, or not known
-	}
+	settings.socket = o.socketOf(sidecar, opts)
 	o.checkCluster(ctx, a, clients, account, settings)
 	return nil
+}
+
+// socketOf returns the socket that the sidecar opens in its container, "" if that is not known.
+func (o *command) socketOf(sidecar *workload.Sidecar, opts *options.Sidecar) string {
+	if o.IsSet("csi-address") || len(sidecar.Env.Missing) > 0 || sidecar.Env.Unresolved(strings.Join(sidecar.Args, " ")) != nil {
+		return ""
+	}
+	return opts.Connection.CSIAddress
 }
 
 // readDeployed returns the workload with its pods.
@@ -276,6 +282,17 @@ func (o *command) readSidecar(ctx context.Context, client kubernetes.Interface) 
 // checkSidecar checks the arguments of a workload's sidecar. ok is false if nothing else can be checked.
 func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *options.Sidecar, ok bool) {
 	opts, err := o.OfSidecar(sidecar)
+	misfit := err
+	if err == nil && lacksSocket(sidecar.Container, o.socketOf(sidecar, opts)) {
+		misfit = fmt.Errorf("no volume has the socket %s", opts.Connection.CSIAddress)
+	}
+	// A program that embeds the sidecar has flags of its own, and may set any option in its code.
+	if misfit != nil && sidecar.MayBeEmbedded() {
+		report.AddObstacle(Unknown, "Arguments", "container %s may be a driver that embeds the sidecar: in place of the workload, "+
+			"give --driver, --capabilities, --as=%s and its options as flags. If it is the sidecar alone, it would fail: %v",
+			sidecar.Container.Name, sidecar.User(), misfit)
+		return nil, false
+	}
 	if err != nil {
 		report.Add(Failed, "Arguments", "%v", err)
 		report.AddObstacle(Unknown, "Rights", "not checked, because they depend on the arguments")

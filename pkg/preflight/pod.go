@@ -37,13 +37,18 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 		r.Add(Failed, kind, "the pods of %s have no owner at level %d, so the process exits: set --capacity-ownerref-level=%d",
 			w, s.OwnerLevel, highest)
 	}
-	if path.IsAbs(strings.TrimPrefix(s.socket, "unix:")) && len(workload.SocketMounts(sidecar.Container, s.socket)) == 0 {
+	if lacksSocket(sidecar.Container, s.socket) {
 		r.Add(Failed, kind, "no volume of container %s has the socket %s, so it cannot reach the driver: "+
 			"correct --csi-address or the volumeMounts", sidecar.Container.Name, s.socket)
 	}
 	r.checkPodSpec(s, f, w.String(), &w.Pod.Spec, sidecar.Container)
 	r.checkHealth(s, f)
 	r.checkRollout(s, f)
+}
+
+// lacksSocket reports whether the socket has an absolute path that is in no volume of the container.
+func lacksSocket(c *corev1.Container, socket string) bool {
+	return path.IsAbs(strings.TrimPrefix(socket, "unix:")) && len(workload.SocketMounts(c, socket)) == 0
 }
 
 func hasToken(sidecar *workload.Sidecar, account *corev1.ServiceAccount) bool {

@@ -51,9 +51,19 @@ func (f *Facts) readForClasses(ctx context.Context, client kubernetes.Interface,
 			func(capacity *storagev1.CSIStorageCapacity) { f.withCapacity.Insert(capacity.StorageClassName) })
 	}
 	podsTell := s.deployed != nil && len(s.deployed.Pods) > 0 && !s.changed
-	if s.CapabilitiesUnknown && podsTell && (f.Nodes == 0 || f.keyless) {
-		f.servedWithoutTopology = f.findVolumeWithoutTopology(ctx, client, s)
+	if s.CapabilitiesUnknown && (f.Nodes == 0 || f.keyless) {
+		f.servedWithoutTopology = s.leaderSeesNoTopology(*f) || (podsTell && f.findVolumeWithoutTopology(ctx, client, s))
 	}
+}
+
+// leaderSeesNoTopology reports whether a pod of the workload leads, and has noted that its driver has no topology.
+// After a swap that is the only proof, because the new pods have provisioned nothing yet.
+func (s Settings) leaderSeesNoTopology(f Facts) bool {
+	if s.deployed == nil || f.Lease == nil {
+		return false
+	}
+	l := s.leadership(f)
+	return len(s.deployed.Leaders(l)) > 0 && f.Lease.Annotations[wellknown.AnnNoTopology] == l.Holder
 }
 
 // findVolumeWithoutTopology looks for a volume that a driver with topology would not have got from these pods. Older

@@ -44,8 +44,10 @@ func serving(s Settings, f Facts, works Answer) Answer {
 	switch h := s.health(f); {
 	case h.State != locate.Active && (s.LeaderElection || !h.Unproven):
 		return answer(Undecided, "%s", h.Cause)
+	case s.LeaderElection && l.PodAmong(d) == "":
+		return answer(Yes, "a pod of %s holds the leader lease", d)
 	case s.LeaderElection:
-		return answer(Yes, "pod %s holds the leader lease", l.Pod())
+		return answer(Yes, "pod %s holds the leader lease", l.PodAmong(d))
 	case slices.ContainsFunc(d.Pods, isStopping): // Without an election, it works until its last moment.
 		return answer(Undecided, "an old pod of %s is still stopping, and may run external-provisioner", d)
 	case f.provisioningPod != "":

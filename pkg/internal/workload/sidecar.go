@@ -57,6 +57,17 @@ func Find(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, con
 
 func serviceAccount(pod *corev1.Pod) string { return cmp.Or(pod.Spec.ServiceAccountName, "default") }
 
+// MayBeEmbedded reports whether the container may run another program, such as a driver, with the sidecar inside.
+func (s *Sidecar) MayBeEmbedded() bool {
+	c := s.Container
+	if len(c.Command) > 0 {
+		return !slices.Contains(usualNames, path.Base(c.Command[0]))
+	}
+	// A registry may rename the image. The usual name beside another container, the driver, is then the sign.
+	besideDriver := slices.Contains(usualNames, c.Name) && len(Running(&s.Pod.Spec)) > 1
+	return !hasUsualImage(c) && !besideDriver
+}
+
 // User returns the name under which the API server knows the service account of the sidecar.
 func (s *Sidecar) User() string {
 	return "system:serviceaccount:" + s.Namespace + ":" + s.ServiceAccount
@@ -108,15 +119,23 @@ func Container(spec *corev1.PodSpec, name string) (*corev1.Container, error) {
 // externalImage does not match nfs-subdir-external-provisioner, which has nothing to do with CSI.
 var externalImage = regexp.MustCompile(`(^|csi-)external-provisioner`)
 
+func hasUsualImage(c *corev1.Container) bool {
+	image := path.Base(c.Image)
+	return strings.Contains(image, "csi-provisioner") || externalImage.MatchString(image)
+}
+
+// usualNames are those of the sidecar's container and of its program.
+var usualNames = []string{"csi-provisioner", "external-provisioner"}
+
 // likeness ranks containers; 0 is no provisioner. The word "provisioner" alone is not enough, because drivers and
 // proxies for metrics have it in their names too.
 func likeness(c *corev1.Container) int {
 	image := path.Base(c.Image)
 	callsDriver := strings.Contains(strings.Join(slices.Concat(c.Command, c.Args), " "), "csi-address")
 	switch {
-	case strings.Contains(image, "csi-provisioner") || externalImage.MatchString(image):
+	case hasUsualImage(c):
 		return 3
-	case slices.Contains([]string{"csi-provisioner", "external-provisioner"}, c.Name):
+	case slices.Contains(usualNames, c.Name):
 		return 2
 	case callsDriver && strings.Contains(c.Name+" "+image, "provisioner"):
 		return 1

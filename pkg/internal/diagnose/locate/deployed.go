@@ -142,6 +142,26 @@ func (d *Deployed) Leaders(l Leadership) []*corev1.Pod {
 	})
 }
 
+// PodAmong returns the name of the holder's pod, "" if that is not certain. With hostNetwork the Lease may have the name of
+// the node, so only the pods of these sidecars can tell.
+func (l Leadership) PodAmong(sidecars ...*Deployed) string {
+	var fitting []*corev1.Pod
+	for _, d := range sidecars {
+		fitting = append(fitting, d.Leaders(l)...)
+	}
+	mayNameNode := slices.ContainsFunc(fitting, func(pod *corev1.Pod) bool { return pod.Spec.HostNetwork })
+	if l.Pod() == "" || !mayNameNode {
+		return l.Pod()
+	}
+	if len(fitting) > 1 { // An evicted pod may stay on the node of its successor.
+		fitting = slices.DeleteFunc(fitting, workload.HasEnded)
+	}
+	if len(fitting) != 1 {
+		return ""
+	}
+	return fitting[0].Name
+}
+
 // originalImage matches the registries of Kubernetes, and mirrors that keep their path.
 var originalImage = regexp.MustCompile(`(^|/)(sig-storage|k8scsi|kubernetes-csi|eks-distro)/`)
 

@@ -1,0 +1,89 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/deploy"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// The printed rights let the account of an old chart rebind, also after those of a second driver were applied for it.
+func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
+	t.Parallel()
+	s, ws, check, template := workloadCase{
+		denied: []string{"leases", "namespaces", "patch persistentvolumes", "get storageclasses", "update persistentvolumeclaims"},
+		class:  fixture.Class("kept").Annotation(wellknown.AnnDeleteDelay, "3d").Annotation(wellknown.AnnRebind, "true"),
+	}.install(t)
+	pod := s.createReadyPodOf(s.Namespace, template)
+	ws.Run(check + " --print-role | kubectl apply -f -")
+	waitForRights(t, s.World, "limited", shippedRights(t, "../swap/rbac.yaml"))
+	wantOutput(t, ws.Check(check, preflight.Partly, preflight.Yes), " --print-rights")
+	ws.Run(check + " --print-role | kubectl delete -f -")
+	ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner check .* --print-rights"))
+
+	other := newWorld(t)
+	deployments := s.Client.AppsV1().Deployments(s.Namespace)
+	second := must[*appsv1.Deployment](t)(deployments.Get(t.Context(), ws.Values["NAME"], metav1.GetOptions{}))
+	second.ObjectMeta = metav1.ObjectMeta{Name: "second"}
+	cluster.Create(t, deployments.Create, second)
+	printSecond := "kubectl csi_provisioner check deploy/second --print-rights -n " + s.Namespace + " --driver=" + other.Driver.Name()
+	if code, output := ws.Try(printSecond); code != 1 || strings.Contains(output, "kind:") {
+		t.Errorf("exit code %d for a driver without classes, want 1 and no roles", code)
+	}
+	other.Class(t, fixture.Class("delayed").Annotation(wellknown.AnnDeleteDelay, "1h"))
+	if output := ws.Run(printSecond + " -o json | kubectl apply -f -"); strings.Count(output, " created") != 4 {
+		t.Error("the second driver has no four objects of its own")
+	}
+
+	waitForRights(t, s.World, "limited", rights{cluster: []deploy.Right{{Verb: "get", Resource: "namespaces"}}})
+	s.sidecar = sidecar.Start(t, s.containerOptions(pod, 0))
+	for range 2 {
+		s.Claim(t, fixture.Claim("data").Class(s.className))
+		s.Bound(t, "data")
+		ws.Run("kubectl delete pvc data -n " + s.Namespace)
+	}
+	if volumes := s.Driver.Volumes(); len(volumes) != 1 || len(s.Driver.Calls("DeleteVolume")) > 0 {
+		t.Errorf("the driver has %v, want one volume for both claims", volumes)
+	}
+	if strings.Contains(ws.Check(check, preflight.Yes, preflight.Yes), "--print-r") {
+		t.Error("check asks for rights that are there")
+	}
+}
+
+// The nodes have no topology keys, as with NFS, and the new pod has provisioned nothing yet.
+func TestCheckRightAfterASwap(t *testing.T) {
+	t.Parallel()
+	for works, announcesTopology := range map[preflight.Verdict]bool{preflight.Yes: false, preflight.Undecided: true} {
+		t.Run(string(works), func(t *testing.T) {
+			t.Parallel()
+			s, ws, check, template := workloadCase{
+				driver: memdriver.Config{Habits: memdriver.Habits{AlwaysTopology: announcesTopology}},
+				args:   []string{"--immediate-topology"}, prepare: registerPlainDriver,
+			}.install(t)
+			pod := s.createReadyPodOf(s.Namespace, template)
+			if code, _ := ws.Try(check + " --serving --until-yes --wait=2s"); code != 1 {
+				t.Errorf("exit code %d without a sidecar, want 1", code)
+			}
+			s.sidecar = sidecar.Start(t, s.containerOptions(pod, 0))
+			ws.Check(ws.Command(migrationPage, "kubectl csi_provisioner check .* --until-yes"), works, preflight.Yes)
+		})
+	}
+}
+
+func TestFlagIsAddedWithoutAValueOfTheChart(t *testing.T) {
+	t.Parallel()
+	s, ws, check, template := workloadCase{}.install(t)
+	s.createReadyPodOf(s.Namespace, template)
+	ws.Values["INDEX"], ws.Values["FLAG"] = "0", "--operation-leases=false"
+	ws.Run(ws.Command("reference/swap.md", "kubectl patch deploy/"))
+	ws.Check(check, preflight.Yes, preflight.No)
+}
