@@ -27,7 +27,8 @@ import (
 
 const checkHelp = `csi-provisioner check answers whether csi-provisioner is set up to work, and to be crash-safe. It verifies arguments
 and environment, the pods, the driver, and the RBAC rights, objects and CRDs that they need. It changes nothing, and
-creates no volume: if the driver or a policy refuses requests, status shows that.
+creates no volume: if the driver or a policy refuses requests, status shows that. It also says for each StorageClass
+what deleting a claim does, and which of its settings are mistaken.
 
 Usage: csi-provisioner check [flags] deploy/NAME | sts/NAME | ds/NAME | pod/NAME
        csi-provisioner check [flags]
@@ -155,6 +156,7 @@ func (o *command) check(ctx context.Context) (*checkAnswer, error) {
 // of this command.
 func (o *command) checkCommandLine(ctx context.Context, a *checkAnswer) error {
 	report := &a.Report
+	delayGiven := o.IsSet("delete-delay") // The next line adds the flags of the running sidecar.
 	o.AdoptProcess()
 	clients, err := query.ReadOnlyClients(ctx, o.Options)
 	if err != nil {
@@ -173,7 +175,7 @@ func (o *command) checkCommandLine(ctx context.Context, a *checkAnswer) error {
 		env.Namespace, env.PodName, env.NodeName = settings.CapacityNamespace, "any", "any"
 	}
 	checkArguments(o.Options, report)
-	settings.beside = o.BesideSidecar
+	settings.beside, settings.delayGiven = o.BesideSidecar, delayGiven
 	o.checkCluster(ctx, a, clients, clients, settings)
 	return nil
 }
@@ -204,7 +206,7 @@ func (o *command) checkWorkload(ctx context.Context, a *checkAnswer) error {
 	settings := settingsOf(opts.Options, identity)
 	settings.Workload, settings.Sidecar, settings.deployed = w, sidecar, deployed
 	settings.changed = slices.ContainsFunc(o.Given(), changesSidecar.MatchString)
-	settings.socket = o.socketOf(sidecar, opts)
+	settings.socket, settings.delayGiven = o.socketOf(sidecar, opts), o.IsSet("delete-delay")
 	o.checkCluster(ctx, a, clients, account, settings)
 	return nil
 }
@@ -382,6 +384,9 @@ func (o *command) checkCluster(ctx context.Context, a *checkAnswer, own, account
 		}
 		a.Serving = new(serving(s, facts, a.Works))
 	}
+	// The claims come last, so that a list which outlasts --wait changes no answer.
+	facts.claims = readClaimMistakes(ctx, own.Caches, classesOf(s.Driver, facts.Classes))
+	a.noteRetention(s, facts)
 }
 
 // settingsOf returns the settings of the checks.

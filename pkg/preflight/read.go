@@ -66,6 +66,7 @@ type Facts struct {
 	// newLeaseErr is the error of creating a Lease in a dry run.
 	newLeaseErr error
 	leaders     leaders
+	claims      claimMistakes
 	// provisioningPod is the result of findProvisioningPod, which only --serving asks for.
 	provisioningPod string
 	logErr          error

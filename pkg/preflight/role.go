@@ -210,7 +210,7 @@ func (o *command) rightsCommand(s Settings, f Facts) string {
 	if o.IsSet("leader-election-namespace") {
 		command += " --leader-election-namespace=" + s.Namespace
 	}
-	if o.IsSet("delete-delay") {
+	if s.delayGiven {
 		command += " --delete-delay=" + s.deleteDelay.String()
 	}
 	return command + o.SameCluster()

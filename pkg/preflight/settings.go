@@ -41,8 +41,9 @@ type Settings struct {
 	socket string
 	// deployed is the workload with the options of its sidecar; nil for a command line.
 	deployed *locate.Deployed
-	// deleteDelay is --delete-delay.
+	// deleteDelay is --delete-delay. delayGiven means that it is from the command line of check.
 	deleteDelay time.Duration
+	delayGiven  bool
 	naming      naming
 	// changed means that the command line overrides arguments of the workload, so its pods prove nothing about them.
 	changed bool

@@ -26,7 +26,9 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 	pod := s.createReadyPodOf(s.Namespace, template)
 	ws.Run(check + " --print-role | kubectl apply -f -")
 	waitForRights(t, s.World, "limited", shippedRights(t, "../swap/rbac.yaml"))
-	wantOutput(t, ws.Check(check, preflight.Partly, preflight.Yes), " --print-rights")
+	before := ws.Check(check, preflight.Partly, preflight.Yes)
+	wantOutput(t, before, " --print-rights")
+	wantOutput(t, before, "no promise")
 	ws.Run(check + " --print-role | kubectl delete -f -")
 	ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner check .* --print-rights"))
 
@@ -54,8 +56,12 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 	if volumes := s.Driver.Volumes(); len(volumes) != 1 || len(s.Driver.Calls("DeleteVolume")) > 0 {
 		t.Errorf("the driver has %v, want one volume for both claims", volumes)
 	}
-	if strings.Contains(ws.Check(check, preflight.Yes, preflight.Yes), "--print-r") {
-		t.Error("check asks for rights that are there")
+	s.Claim(t, fixture.Claim("mistaken").Class(s.className).Annotation(wellknown.AnnDeleteDelay, "30d"))
+	after := ws.Check(check, preflight.Yes, preflight.Yes)
+	wantOutput(t, after, "kept for 72h; rebinds")
+	wantOutput(t, after, "claim "+s.Namespace+"/mistaken: annotation")
+	if strings.Contains(after, "--print-r") || strings.Contains(after, "no promise") {
+		t.Error("check asks for rights that are there, or does not see the sidecar")
 	}
 }
 

@@ -1,0 +1,112 @@
+package preflight
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// maxClaimMistakes limits the rows about claims, because one template can put its mistake on thousands.
+const maxClaimMistakes = 5
+
+// claimMistakes are the mistaken settings on the claims of a driver.
+type claimMistakes struct {
+	first []string
+	more  int
+	err   error
+}
+
+func readClaimMistakes(ctx context.Context, client kubernetes.Interface, classes []storagev1.StorageClass) (found claimMistakes) {
+	if len(classes) == 0 {
+		return found
+	}
+	byName := locate.Classes{}
+	for _, class := range classes {
+		byName[class.Name] = &class
+	}
+	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List) {
+		if err != nil {
+			found.err = err
+			break
+		}
+		if class := byName[volume.ClassName(claim)]; class != nil {
+			found.add(claim, class)
+		}
+	}
+	return found
+}
+
+func (m *claimMistakes) add(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) {
+	for _, mistake := range retention.ClaimMistakes(claim, class) {
+		if len(m.first) < maxClaimMistakes {
+			m.first = append(m.first, fmt.Sprintf("claim %s/%s: %s", claim.Namespace, claim.Name, mistake))
+		} else {
+			m.more++
+		}
+	}
+}
+
+// noteRetention says for each class what deleting a claim does, and which settings are mistaken. It changes no answer.
+func (r *Report) noteRetention(s Settings, f Facts) {
+	const deletion, settings = "Deletion", "Settings"
+	classes, flag := classesOf(s.Driver, f.Classes), s.knownDelay()
+	caveat := OK
+	for _, class := range classes {
+		fate := retention.OfClass(&class, flag)
+		r.Add(OK, deletion, "StorageClass %s: when a claim is deleted, its volume is %s", class.Name, fate.Text)
+		if fate.Outcome == retention.Kept || fate.Rebinds { // With any other class, both programs do the same.
+			caveat = Unknown
+		}
+	}
+	switch {
+	case len(classes) == 0:
+	case !s.isSeenToServe(f, r.Works):
+		r.Add(caveat, deletion, "%s", retention.NoPromise)
+	case s.delayGiven:
+		r.Add(caveat, deletion, "this is a setting and no promise: --delete-delay is that of this command, not of the running sidecar")
+	}
+	for _, class := range classes {
+		for _, mistake := range retention.ClassMistakes(&class, flag) {
+			r.Add(Warning, settings, "StorageClass %s: %s", class.Name, mistake)
+		}
+	}
+	for _, mistake := range f.claims.first {
+		r.Add(Warning, settings, "%s", mistake)
+	}
+	if f.claims.more > 0 {
+		r.Add(Warning, settings, "mistaken settings on claims that are not shown: %d", f.claims.more)
+	}
+	if f.claims.err != nil {
+		r.Add(Unknown, settings, "the settings on claims are not checked: %v", f.claims.err)
+	}
+}
+
+// knownDelay returns --delete-delay, or nil if the sidecar may have arguments that cannot be seen.
+func (s Settings) knownDelay() *time.Duration {
+	seesAllArguments := s.beside || (s.deployed != nil && len(s.deployed.Options.Unresolved) == 0)
+	if seesAllArguments || s.delayGiven || s.deleteDelay > 0 {
+		return &s.deleteDelay
+	}
+	return nil
+}
+
+// isSeenToServe reports whether this program is known to serve the driver with these settings.
+func (s Settings) isSeenToServe(f Facts, works Answer) bool {
+	if s.deployed != nil {
+		return serving(s, f, works).Verdict == Yes
+	}
+	// The sidecar in this container may stand by, or work beside external-provisioner.
+	l := s.leadership(f)
+	isActive := !s.LeaderElection || l.Holder != ""
+	return s.beside && isActive && works.Verdict != No && !l.RunsOriginal() && !f.leaders.leader.RunsOriginal()
+}

@@ -1,0 +1,99 @@
+package preflight
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/fake"
+	k8stesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+// wantRetention matches the rows about retention, which must leave the answers as they are.
+func wantRetention(t *testing.T, s Settings, f Facts, pattern string) {
+	t.Helper()
+	yes := Answer{Verdict: Yes}
+	r := Report{Ready: true, Works: yes, CrashSafe: yes}
+	r.noteRetention(s, f)
+	var rows []string
+	for _, c := range r.Checks {
+		rows = append(rows, fmt.Sprintf("%s %s %s", c.Result, c.Type, c.Message))
+	}
+	if got := strings.Join(rows, "\n"); !regexp.MustCompile(pattern).MatchString(got) {
+		t.Errorf("the rows do not match %q:\n%s", pattern, got)
+	}
+	if !r.Ready || r.Works != yes || r.CrashSafe != yes {
+		t.Errorf("the answers have changed: %+v", r)
+	}
+}
+
+func TestRetentionOfClasses(t *testing.T) {
+	t.Parallel()
+	const key, corrected = wellknown.AnnDeleteDelay, `deleted at once.*\nWarning Settings StorageClass c: .*annotation ` + wellknown.AnnDeleteDelay
+	annotate := func(key, value string) func(*Settings, *Facts) {
+		return func(_ *Settings, f *Facts) { f.Classes[0].Annotations = map[string]string{key: value} }
+	}
+	for name, tc := range map[string]struct {
+		change func(*Settings, *Facts)
+		want   string
+	}{
+		"a plain class": {annotate("example.com/delete-delay", "1h"), `^OK Deletion StorageClass c: .*deleted at once; does not rebind$`},
+		"a delay":       {annotate(key, "3d"), `kept for 72h; does not rebind$`},
+		"Retain and rebind": {func(s *Settings, f *Facts) {
+			annotate(wellknown.AnnRebind, "true")(s, f)
+			f.Classes[0].ReclaimPolicy = new(corev1.PersistentVolumeReclaimRetain)
+		}, `retained; rebinds$`},
+		"the sidecar's flag": {func(s *Settings, _ *Facts) { s.deleteDelay = time.Hour }, `kept for 1h.*$`},
+		"the caller's flag":  {func(s *Settings, _ *Facts) { s.deleteDelay, s.delayGiven = time.Hour, true }, `kept for 1h.*\nUnknown .*no promise`},
+		"a hidden argument":  {func(s *Settings, _ *Facts) { s.deployed.Options.Unresolved = []error{errors.New("x")} }, `which is unknown`},
+		"no workload":        {func(s *Settings, _ *Facts) { s.deployed = nil }, `which is unknown.*\n.*no promise`},
+		"in the container":   {func(s *Settings, _ *Facts) { s.deployed, s.beside = nil, true }, `at once; does not rebind$`},
+		"external-provisioner leads": {func(s *Settings, f *Facts) {
+			s.deleteDelay, f.Lease.Spec.HolderIdentity = time.Hour, new("p")
+		}, `kept for 1h.*\nUnknown .*no promise`},
+		"in a standby of external-provisioner": {func(s *Settings, f *Facts) {
+			s.deployed, s.beside, f.Lease.Spec.HolderIdentity = nil, true, new("p")
+		}, `no promise`},
+		"another driver's class": {func(_ *Settings, f *Facts) { f.Classes[0].Provisioner = "other" }, `^$`},
+		"an underscore":          {annotate("provisioner.storage.kubernetes.io/delete_delay", "72h"), corrected},
+		"another word":           {annotate("provisioner.storage.kubernetes.io/deletion-delay", "72h"), corrected},
+		"another domain":         {annotate("provisioner.storage.k8s.io/delete-delay", "72h"), corrected},
+		"a label":                {func(_ *Settings, f *Facts) { f.Classes[0].Labels = map[string]string{key: "72h"} }, corrected},
+		"a parameter":            {func(_ *Settings, f *Facts) { f.Classes[0].Parameters = map[string]string{key: "72h"} }, corrected},
+		"no unit":                {annotate(key, "72"), `Warning Settings .*"72"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, f := healthyWorkload()
+			f.Lease.Namespace, f.Lease.Spec.HolderIdentity = s.Namespace, new("p_0123456789abcdef")
+			tc.change(&s, &f)
+			wantRetention(t, s, f, tc.want)
+		})
+	}
+}
+
+func TestMistakesOnClaims(t *testing.T) {
+	t.Parallel()
+	claims := []runtime.Object{
+		fixture.Claim("right").Class("c").Obj(), fixture.Claim("foreign").Class("other").Annotation(wellknown.AnnDeleteDelay, "1h").Obj(),
+	}
+	for i := range maxClaimMistakes + 2 {
+		claims = append(claims, fixture.Claim(fmt.Sprint("data-", i)).Class("c").Annotation(wellknown.AnnDeleteDelay, "1h").Obj())
+	}
+	server := fake.NewClientset(claims...)
+	s, f := healthy()
+	f.claims = readClaimMistakes(t.Context(), server, f.Classes)
+	wantRetention(t, s, f, `(Warning Settings claim \S+/data-\d: .*no effect.*\n){5}.*not shown: 2$`)
+
+	server.PrependReactor("list", "*", func(k8stesting.Action) (bool, runtime.Object, error) { return true, nil, errors.New("no right") })
+	f.claims = readClaimMistakes(t.Context(), server, f.Classes)
+	wantRetention(t, s, f, `Unknown Settings .*no right$`)
+}
