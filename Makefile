@@ -38,17 +38,20 @@ TEST_SUITES = $(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-
 COMMON := ./pkg/... ./test/kit ./test/manual
 # Two packages at a time, each with a control plane of its own.
 PARALLEL := 12
-CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
+CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(SKIP:%=-skip='%') $(TESTARGS)
+# The tests of test/e2e that run an earlier release. `make test-long` runs them apart, so that its output names each.
+UPGRADE := ^Test(Upgrade|Downgrade)
+SKIP :=
 UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/cluster/...
 # Not in `make test`: they play random stories, or build programs and start many control planes.
 LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 # Packages start in the order of their first mention, so the longest come first.
 E2E = ./test/e2e $(LONG) $$($(RUN_GO) list ./test/... | \
-	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|fixture|integration|memdriver|node)(/|$$)')
+	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|fixture|integration|memdriver|node|parity)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days. Nor in `make test`: it copies each object in each process.
-test-cluster test-integration test-e2e test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
+test-cluster test-integration test-e2e test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
 
 .PHONY: help
 help: ## list the targets (the default)
@@ -73,7 +76,9 @@ test-long: build cluster-binaries ## these and all other tests that need no root
 	$(BUILD) -race $(COMMON)
 	@# The chaos tests run alone: on a starved machine the sidecar rightly gives up its lease, or goes on without a record.
 	@{ status=0; long=(MODE='-race -shuffle=on' PARALLEL=4 UNIT_FLAGS=-p=1); \
-		$(TEST_SUITES) "$${long[@]}" test-cluster test-unit test-release || status=1; \
+		$(TEST_SUITES) "$${long[@]}" SKIP='$(UPGRADE)' test-cluster test-unit test-release || status=1; \
+		$(TEST_SUITES) "$${long[@]}" test-upgrade test-benchmarks || status=1; \
+		$(TEST_SUITES) "$${long[@]}" AGAINST= UPDATE= test-parity || status=1; \
 		$(TEST_SUITES) "$${long[@]}" test-chaos && exit $$status; \
 	} $(KEEP_LOG)
 
@@ -97,13 +102,27 @@ test-integration: cluster-binaries ## controllers against a real API server and 
 test-e2e: build cluster-binaries ## the built binary with the shipped rights on a real control plane, and all other tests
 	$(CLUSTER_TEST) $(E2E)
 
+.PHONY: test-upgrade
+test-upgrade: cluster-binaries ## upgrade from earlier releases and downgrade to them; it builds them from the git history
+	$(TEST) -count=1 -v -parallel=$(PARALLEL) -run='$(UPGRADE)' $(TESTARGS) ./test/e2e | grep -v '^=== '
+
+.PHONY: test-parity
+test-parity: cluster-binaries ## scenarios against the recorded outcomes of external-provisioner; AGAINST=<binary> plays that, UPDATE=1 records from it
+	@# Without a package argument, go caches nothing and prints the closing line with the counts.
+	PARITY_AGAINST='$(AGAINST)' PARITY_UPDATE='$(UPDATE)' $(RUN_GO) -C test/parity test $(TEST_FLAGS) -parallel=8 $(TESTARGS)
+
+.PHONY: test-benchmarks
+test-benchmarks: ## each micro benchmark once, to show that it still works; `make bench` measures
+	$(RUN_GO) test -vet=off -short -run='^$$' -bench=. -benchtime=1x \
+		$$(grep -rl --include='*_test.go' '^func Benchmark' ./cmd ./pkg | xargs -n1 dirname | sort -u)
+
 .PHONY: test-chaos
 test-chaos: build cluster-binaries ## the built binary, killed and frozen at every step
 	$(TEST) -count=1 -parallel=4 $(TESTARGS) ./test/chaos
 
 .PHONY: deflake
-deflake: build cluster-binaries ## the tests that changed since SINCE=<revision>, or all, COUNT=20 times, shuffled and with the race detector
-	@$(RUN_GO) run ./hack/deflake -since='$(SINCE)' $(COUNT:%=-count=%) $(JOBS:%=-jobs=%) $(PACKAGES)
+deflake: build cluster-binaries ## the tests that changed since SINCE=<revision>, or all, 20 times (3 with a control plane) or COUNT times, shuffled and with the race detector
+	@$(RUN_GO) run ./hack/deflake -since='$(SINCE)' $(COUNT:%=-count=%) $(COUNT:%=-slow-count=%) $(JOBS:%=-jobs=%) $(PACKAGES)
 
 .PHONY: test-planted
 test-planted: cluster-binaries ## plants faults one at a time, and names the test that catches each; FAULTS= chooses

@@ -14,7 +14,8 @@ import (
 func main() {
 	r := runner{out: os.Stdout, goTool: "hack/go.sh", dir: "bin/deflake"}
 	since := flag.String("since", "", "repeat only the tests that have changed since this git `revision`")
-	flag.IntVar(&r.count, "count", 20, "how often each test runs; 0 only lists the tests")
+	flag.IntVar(&r.count, "count", 20, "how often each unit test runs; 0 only lists the tests")
+	flag.IntVar(&r.slowCount, "slow-count", 3, "how often each test runs that needs a control plane or builds the sidecar")
 	flag.IntVar(&r.jobs, "jobs", runtime.NumCPU(), "how many repetitions run at a time")
 	flag.BoolVar(&r.race, "race", true, "use the race detector, also in the sidecar")
 	flag.Parse()
@@ -25,7 +26,7 @@ func main() {
 }
 
 func run(r runner, since string, patterns []string) error {
-	if r.count < 0 || r.jobs < 1 {
+	if r.count < 0 || r.slowCount < 0 || r.jobs < 1 {
 		return errors.New("COUNT must be at least 0, and JOBS at least 1")
 	}
 	if len(patterns) == 0 {

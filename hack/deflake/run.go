@@ -19,7 +19,9 @@ import (
 // The packages that need more than their test binary.
 var (
 	// withSidecar get one sidecar for all repetitions, and panic if a cached object is changed in place.
-	withSidecar = []string{"test/chaos", "test/duel", "test/e2e", "test/integration"}
+	withSidecar = []string{"test/chaos", "test/duel", "test/e2e", "test/integration", "test/parity"}
+	// slow start a control plane or build the sidecar, and so are repeated less often.
+	slow = append([]string{"test/artifact", "test/cluster", "test/demo", "test/drivertest"}, withSidecar...)
 	// alone run one repetition at a time: on a starved machine the sidecar rightly gives up its lease.
 	alone = []string{"test/chaos"}
 )
@@ -33,6 +35,7 @@ type runner struct {
 	goTool      string
 	dir         string // for binaries, and the logs of failed repetitions
 	count, jobs int
+	slowCount   int // replaces count for the slow packages
 	race        bool
 }
 
@@ -83,7 +86,7 @@ func (r runner) repeat(s suite) ([]repetition, error) {
 	if slices.Contains(alone, s.dir) {
 		running.SetLimit(1)
 	}
-	repetitions := make([]repetition, r.count)
+	repetitions := make([]repetition, r.countOf(s))
 	for i := range repetitions {
 		running.Go(func() (err error) {
 			// Four tests at a time are what a core and its control plane can serve with the race detector.
@@ -95,6 +98,14 @@ func (r runner) repeat(s suite) ([]repetition, error) {
 		})
 	}
 	return repetitions, running.Wait()
+}
+
+// countOf returns how often the suite is repeated.
+func (r runner) countOf(s suite) int {
+	if slices.Contains(slow, s.dir) {
+		return r.slowCount
+	}
+	return r.count
 }
 
 // environment returns the variables for the tests of a suite. It builds the sidecar if they need one.

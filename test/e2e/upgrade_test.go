@@ -2,8 +2,9 @@ package e2e
 
 import (
 	"context"
-	"os"
+	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,23 +17,45 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
-// These tests change between this build and the real binary of an earlier release.
+// These tests change between this build and the real binary of an earlier release. Their names begin with TestUpgrade
+// or TestDowngrade, by which `make test-upgrade` finds them.
 
-const earlierBinaryVariable = "CSI_PROVISIONER_EARLIER"
+// The commits of earlier releases, named by what they lack.
+const (
+	beforeRebind = "03a1775"
+	// beforeDays takes a delay such as 7d for invalid. It does not tell an opt-out that it has copied from a user's own.
+	beforeDays = "e74288f"
+)
 
-func requireEarlierRelease(t *testing.T) {
+// buildingRelease keeps parallel tests from building the same release.
+var buildingRelease sync.Mutex
+
+// earlierRelease returns the path of the sidecar of that commit. It skips the test only if the history lacks the commit.
+func earlierRelease(t *testing.T, commit string) string {
 	t.Helper()
-	if os.Getenv(earlierBinaryVariable) == "" {
-		t.Skipf("NOT TESTED: set %s to a build of commit 03a1775", earlierBinaryVariable)
+	cluster.Long(t, "it builds an earlier release")
+	root := must[string](t)(cluster.RepoRoot())
+	buildingRelease.Lock()
+	defer buildingRelease.Unlock()
+	build := exec.CommandContext(t.Context(), filepath.Join(root, "hack", "baseline.sh"), commit)
+	out, err := build.CombinedOutput()
+	const notInHistory = 77
+	if build.ProcessState.ExitCode() == notInHistory {
+		t.Skipf("NOT TESTED: %s", out)
 	}
+	if err != nil {
+		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
+	}
+	t.Logf("The earlier release is commit %s.", commit)
+	return filepath.Join(root, "bin", "baselines", commit)
 }
 
-// startEarlierRelease is startInPod for the earlier release. stop ends it gracefully when it has no records.
-func (s *environment) startEarlierRelease(args ...string) (stop func()) {
+// startEarlierRelease is startInPod for the binary of an earlier release. stop ends it gracefully when it has no records.
+func (s *environment) startEarlierRelease(binary string, args ...string) (stop func()) {
 	s.t.Helper()
 	o := s.inOnePod(append(args, "--extra-create-metadata")...)
 	process := must[*cluster.Process](s.t)(cluster.StartProcess(cluster.Command{
-		Name: "earlier", Path: os.Getenv(earlierBinaryVariable), Env: o.Env, LogFile: filepath.Join(s.t.TempDir(), "earlier.log"),
+		Name: "earlier", Path: binary, Env: o.Env, LogFile: filepath.Join(s.t.TempDir(), "earlier.log"),
 		Args: append(o.Args, "--csi-address="+o.Socket, "--kubeconfig="+o.Kubeconfig),
 	}))
 	s.t.Cleanup(func() { process.Stop(0) })
@@ -43,9 +66,9 @@ func (s *environment) startEarlierRelease(args ...string) (stop func()) {
 }
 
 // A volume waits under the earlier release, while the next claim of its name writes to its own.
-func TestVolumesThatWaitOutlastAnUpgrade(t *testing.T) {
+func TestUpgradeKeepsVolumesThatWait(t *testing.T) {
 	t.Parallel()
-	requireEarlierRelease(t)
+	earlier := earlierRelease(t, beforeRebind)
 	azure := memdriver.Habits{DirectoryParameter: "shareName", DirectoryAttributes: true, HandleNamesAccount: true}
 	shareClass := func() *fixture.ClassBuilder {
 		return fixture.Class("c").Parameters(map[string]string{"storageAccount": "files", "shareName": "${pvc.metadata.name}"})
@@ -65,7 +88,7 @@ func TestVolumesThatWaitOutlastAnUpgrade(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := withFiles(t, tc.habits)
-			stop := s.startEarlierRelease("--delete-delay=24h")
+			stop := s.startEarlierRelease(earlier, "--delete-delay=24h")
 			class := s.Class(t, tc.class)
 			old := s.releaseNew("data", class)
 			s.awaitPromise(old.Name, 24*time.Hour)
@@ -98,9 +121,9 @@ func TestVolumesThatWaitOutlastAnUpgrade(t *testing.T) {
 	}
 }
 
-func TestRollbackKeepsAReboundVolume(t *testing.T) {
+func TestDowngradeKeepsAReboundVolume(t *testing.T) {
 	t.Parallel()
-	requireEarlierRelease(t)
+	earlier := earlierRelease(t, beforeRebind)
 	s, class, data := withEarlierVolume(t, rebindingClass("true"))
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.wantRebound(data)
@@ -112,7 +135,7 @@ func TestRollbackKeepsAReboundVolume(t *testing.T) {
 	})
 	s.setDeleteDelay(class, "0")
 
-	s.startEarlierRelease()
+	s.startEarlierRelease(earlier)
 	s.awaitOnlyPVs(data)
 	s.wantRebound(data)
 	s.DeleteClaim(t, "data")
