@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Fails if an exported name under pkg/ has changed incompatibly since the baseline. pkg/internal is exempt.
+# Fails if an exported name under pkg/ has changed incompatibly since the baseline, or is new and not listed in
+# api-additions.txt. pkg/internal is exempt.
 # Exit code 77: the history lacks the baseline, so that nothing was compared.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
-baseline=03a1775ce465260694e1a44ffd984f4942a416d4
+baseline=e74288fa52d3673507900ad2a01f6d3f473ef58e
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"
@@ -25,9 +26,23 @@ if [[ ! -f $api ]]; then
   mkdir -p bin
   mv "$old/api" "$api"
 fi
-changes=$("$apidiff" -m -incompatible "$api" "$packages")
-if [[ -n $changes ]]; then
-  echo "$changes"
+report=$("$apidiff" -m "$api" "$packages")
+
+section() { # section HEADING: the changes below that heading of the report
+  awk -v heading="$1" '/^[A-Za-z]+ changes:$/ { inside = ($0 == heading) } inside && sub(/^- /, "")' <<<"$report"
+}
+
+status=0
+incompatible=$(section 'Incompatible changes:')
+if [[ -n $incompatible ]]; then
+  echo "$incompatible"
   echo "incompatible with ${baseline:0:7}: keep the old form in the package's deprecated.go, see CONTRIBUTING.md"
-  exit 1
+  status=1
 fi
+unlisted=$(section 'Compatible changes:' | sed 's/: added$//' | sort -u | comm -23 - <(sort -u hack/api-additions.txt))
+if [[ -n $unlisted ]]; then
+  echo "$unlisted"
+  echo "new since ${baseline:0:7}: unexport it or move it to pkg/internal; if other programs need it, list it in hack/api-additions.txt"
+  status=1
+fi
+exit $status
