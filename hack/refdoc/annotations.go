@@ -2,16 +2,13 @@ package main
 
 import (
 	"fmt"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
 )
 
-var (
-	identifier = regexp.MustCompile(`\w+`)
-	// whereItIs matches a comment such as "on a claim is the node" or "on a claim lets", once it has lost its subject.
-	whereItIs = regexp.MustCompile(`^(on .*?) (?:is |(lets ))`)
-)
+var identifier = regexp.MustCompile(`\w+`)
 
 // annotationsPage returns the page of annotations, finalizers, labels and class parameters, from the constants of
 // pkg/wellknown. A constant without a comment shares that of the one before.
@@ -73,12 +70,11 @@ func annotationRows(constants []constant, keys map[string]string, prefix string)
 	return b.String()
 }
 
-// meaning returns the comment of a constant as a text without the name of the constant.
+// meaning returns the comment of a constant word for word. If it begins with the name of the constant, the last part of
+// the key stands for that, since the row has the whole key.
 func meaning(c constant) string {
-	text, found := strings.CutPrefix(c.doc, c.name+" ")
-	if !found || strings.HasPrefix(text, "and ") {
-		return c.doc
+	if rest, found := strings.CutPrefix(c.doc, c.name+" "); found {
+		return "`" + path.Base(c.value) + "` " + rest
 	}
-	text = whereItIs.ReplaceAllString(strings.TrimPrefix(text, "is "), "$1: $2")
-	return strings.ToUpper(text[:1]) + text[1:]
+	return c.doc
 }

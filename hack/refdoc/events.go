@@ -19,6 +19,7 @@ type event struct{ Reason, Type, Message string }
 // meanings explain the events, by reason and type.
 var meanings = map[string]string{
 	"CapacityUnknown Warning":      "The driver refuses GetCapacity for a StorageClass. The event is on the class, in the namespace `default`.",
+	"DeleteDelayLost Warning":      "The PersistentVolume of a bound claim is being deleted. Unless it is set to Retain, its data goes with the claim, without a delay.",
 	"DriverNotConnected Warning":   "The driver has been away for 25 s. Beyond 100 waiting claims, the sidecar's pod gets their number.",
 	"NodeGone Warning":             "[Node clean-up](topology.md#clean-up-after-lost-nodes) has rescheduled a claim, or removed a PersistentVolume.",
 	"NodeWithoutDriver Warning":    "Node clean-up has rescheduled a claim whose node has no driver.",
@@ -103,7 +104,7 @@ func eventsOf(file *ast.File, known map[string]string) ([]event, error) {
 	var errs []error
 	for _, decl := range file.Decls {
 		function, ok := decl.(*ast.FuncDecl)
-		if !ok || function.Body == nil {
+		if !ok || function.Body == nil || isDeprecated(function) {
 			continue
 		}
 		ast.Inspect(function.Body, func(node ast.Node) bool {
@@ -122,6 +123,11 @@ func eventsOf(file *ast.File, known map[string]string) ([]event, error) {
 		})
 	}
 	return events, errors.Join(errs...)
+}
+
+// isDeprecated reports whether the function is kept only for other programs. The sidecar does not record its events.
+func isDeprecated(function *ast.FuncDecl) bool {
+	return strings.Contains("\n"+function.Doc.Text(), "\nDeprecated: ")
 }
 
 // eventAt returns type, reason and message of the event that node creates. kind is nil if it creates none.

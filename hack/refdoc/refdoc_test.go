@@ -26,6 +26,13 @@ func make1(err error) event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "Failed", Message: fmt.Sprintf("x %q: %v", 1, err)}
 }
 
+// Old is not called any more.
+//
+// Deprecated: Use make1.
+func Old() event {
+	return Event{Type: corev1.EventTypeWarning, Reason: "Failed", Message: "old"}
+}
+
 func call() {
 	reason, why := reasonOne, "w"
 	if true {
@@ -71,6 +78,15 @@ func TestConstantsAreResolved(t *testing.T) {
 	got := constantsOf([]*ast.File{parse(t, source)})
 	if len(got) != 4 || got[1] != (constant{"Sum", "a.example/b", "Sum is one."}) {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestCommentsAreCopiedWordForWord(t *testing.T) {
+	t.Parallel()
+	keys := map[string]string{"AnnA": "x.io/a", "AnnB": "x.io/b"}
+	got := annotationRows([]constant{{"AnnA", "x.io/a", "AnnA on a class helps a claim that is new, unlike AnnB."}}, keys, "Ann")
+	if want := "| `x.io/a` | `a` on a class helps a claim that is new, unlike `x.io/b`. |\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
