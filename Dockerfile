@@ -1,6 +1,9 @@
 # The binary is static; it needs nothing but the certificates that HTTPS to the API server may want.
 # `make image` gives VERSION and SOURCE_DATE_EPOCH, the time of the commit; two builds of a commit are alike.
-ARG GO_IMAGE=golang:1.26
+# The default of GO_IMAGE is a stage, because Dependabot sees only an image that a FROM line spells out.
+ARG GO_IMAGE=toolchain
+FROM --platform=$BUILDPLATFORM golang:1.26 AS toolchain
+
 FROM --platform=$BUILDPLATFORM ${GO_IMAGE} AS build
 ARG TARGETOS TARGETARCH TARGETVARIANT
 WORKDIR /src

@@ -10,13 +10,20 @@ permissions:
 
 jobs:
   deflake:
-    name: make deflake
+    name: make deflake (${{ matrix.name }})
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 360 # The most that a hosted runner allows.
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+        - {name: unit, packages: ./cmd/... ./hack/... ./pkg/...}
+        - {name: cluster, packages: ./test/...}
     steps:
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
+        fetch-depth: 0 # The upgrade tests build earlier commits.
     - uses: actions/setup-go@v6
       with:
         go-version: 1.26.x
@@ -26,4 +33,15 @@ jobs:
       uses: azure/setup-helm@v4
       with:
         version: v4.2.0
-    - run: make deflake # Without SINCE, it repeats all tests.
+    - run: make deflake PACKAGES='${{ matrix.packages }}' # Without SINCE, it repeats all of their tests.
+      timeout-minutes: 340 # Less than the job's, so that there is time to upload the logs.
+    - name: Upload the logs of a failure
+      if: failure()
+      uses: actions/upload-artifact@v4
+      with:
+        name: logs-${{ matrix.name }}-${{ github.run_attempt }}
+        path: |
+          bin/deflake/*.log
+          /tmp/control-plane-*/*.log
+        if-no-files-found: ignore
+        retention-days: 14

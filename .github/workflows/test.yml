@@ -23,7 +23,7 @@ jobs:
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
-        fetch-depth: 0 # The Go API is compared with an earlier commit.
+        fetch-depth: 0 # The check of the Go API and the upgrade tests need earlier commits.
     - uses: actions/setup-go@v6
       with:
         go-version: 1.26.x
@@ -44,3 +44,15 @@ jobs:
       with:
         version: v4.2.0
     - run: make ${{ matrix.target }}
+      timeout-minutes: 80 # Less than the job's, so that there is time to upload the logs.
+    - name: Upload the logs of a failure
+      if: failure()
+      uses: actions/upload-artifact@v4
+      with:
+        name: logs-${{ matrix.target }}-${{ github.run_attempt }}
+        path: |
+          bin/*.log
+          bin/versions/*/*.log
+          /tmp/control-plane-*/*.log
+        if-no-files-found: ignore
+        retention-days: 14
