@@ -137,7 +137,7 @@ func TestUpgradeKeepsADeadline(t *testing.T) {
 	s.backdateRelease(due.Name, 25*time.Hour)
 
 	s.startInPod()
-	s.awaitPromise(waiting.pv.Name, 24*time.Hour)
+	s.passBy() // There is no event to wait for: a release of more than an hour ago is not announced again.
 	s.awaitOnlyPVs(waiting)
 }
 
