@@ -1,4 +1,4 @@
-# Permissions for `csi-provisioner status`, `explain`, `check` and the list of `operations`. Bind this ClusterRole to users who are not
+# Permissions for `csi-provisioner status`, `explain`, `check`, `deleted` and the list of `operations`. Bind this ClusterRole to users who are not
 # administrators. It grants no writes and no access to secrets. The sidecar does not need it.
 #
 # Only as the sidecar's service account can `check` try to create a Lease, and see whether the Secret of a StorageClass exists. This role does
@@ -56,7 +56,7 @@ rules:
 - apiGroups: [authorization.k8s.io]
   resources: [subjectaccessreviews]
   verbs: [create]
-# For `csi-provisioner check`.
+# For `csi-provisioner check`. The age of a namespace also tells the other commands whether a claim gets an earlier volume.
 - apiGroups: [apps]
   resources: [deployments, statefulsets, daemonsets]
   verbs: [get]

@@ -18,6 +18,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/audit"
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/deleted"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/inflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/status"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
@@ -97,6 +98,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	}
 	for _, q := range []query.Command{
 		status.NewCommand(o), explain.NewCommand(o), preflight.NewCommand(o), inflight.NewCommand(o), audit.NewCommand(o),
+		deleted.NewListCommand(o), deleted.NewUndeleteCommand(o),
 	} {
 		shared := q.Shared()
 		shared.Program = displayName(p.args[0])
@@ -110,6 +112,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 			}}
 		command.Flags().SortFlags = false
 		command.Flags().AddFlagSet(shared.Own)
+		shared.AddCompletions(command)
 		root.AddCommand(command)
 	}
 	return root

@@ -107,6 +107,7 @@ var situations = []struct {
 	needs   cluster.Feature
 	arrange func(m *mixedCluster) func(*testing.T, *diagnosis)
 }{
+	{name: "claims were deleted", arrange: arrangeDeletedClaims},
 	{name: "the leader has stopped renewing, and its pod is ready", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
 		in := m.another("stale.csi.example.com", ourImage, sidecar.AccountName)
 		in.lead(in.Driver.Name(), ourHolder, 55*time.Second)

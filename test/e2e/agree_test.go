@@ -28,6 +28,11 @@ type diagnosis struct {
 	// checks are by the namespace and name of their Deployment.
 	checks map[string]checkedWorkload
 	events []corev1.Event
+
+	deleted deletedList
+	// These have the answers of explain, and of a dry run of undelete, for each volume that deleted lists.
+	explainedVolumes map[string]explainedObject
+	undeleted        map[string]undeleteResult
 }
 
 type diagnosedStatus struct {
@@ -108,11 +113,17 @@ func diagnose(t *testing.T, c *cluster.Cluster) *diagnosis {
 		}
 		return code
 	}
-	d := &diagnosis{checks: map[string]checkedWorkload{}}
+	d := &diagnosis{checks: map[string]checkedWorkload{}, explainedVolumes: map[string]explainedObject{}, undeleted: map[string]undeleteResult{}}
 	_, d.table, _ = runCommand(t, admin, "status")
 	run(&d.status, "status")
 	run(&d.explain, "explain", "-A", "--wait=2m")
 	run(&d.operations, "operations")
+	run(&d.deleted, "deleted", "-A")
+	for _, v := range d.deleted.Volumes {
+		d.explainedVolumes[v.Volume], _ = ask[explainedObject](t, c.Kubeconfig(), "explain", "pv/"+v.Volume, "--wait=2m")
+		answer, _ := ask[undeleteAnswer](t, c.Kubeconfig(), "undelete", "pv/"+v.Volume, "--dry-run")
+		d.undeleted[v.Volume] = answer.Results[0]
+	}
 	deployments, err := c.Client().AppsV1().Deployments(metav1.NamespaceAll).List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -158,6 +169,7 @@ func (d *diagnosis) contradictions() (all []string) {
 		}
 		unless(open == driver.Operations.Count, "%s: status has %d operations, operations %d", driver.Name, driver.Operations.Count, open)
 	}
+	d.contradictionsOfDeleted(unless)
 	stuck := map[string]int{}
 	for _, o := range d.explain.Items {
 		if o.isStuck() {

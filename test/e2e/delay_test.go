@@ -200,7 +200,7 @@ func TestDeletionIsUndoneAsDocumented(t *testing.T) {
 	pv := s.releaseNew("data", class)
 	ws := manual.NewWorkstation(t, s.World)
 	ws.Values["VOLUME"] = pv.Name
-	ws.Run(ws.Command("deletion.md", "kubectl patch pv"))
+	ws.Run(ws.Command("reference/commands.md", "kubectl patch pv"))
 	s.Claim(t, fixture.Claim("data").Class(class).Volume(pv.Name))
 	s.Bound(t, "data")
 

@@ -6,11 +6,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -24,18 +26,7 @@ func BenchmarkStatus(b *testing.B) {
 	core, ctx, create := c.Client().CoreV1(), b.Context(), metav1.CreateOptions{}
 	claims := core.PersistentVolumeClaims(namespace)
 	cluster.Create(b, c.Client().StorageV1().StorageClasses().Create, fixture.Class("big").Provisioner(driver).Obj())
-	fill(b, volumes, func(name string) error {
-		claim, err := claims.Create(ctx, fixture.Claim(name).Class("big").For(driver).Volume(name).Obj(), create)
-		if err != nil {
-			return err
-		}
-		claim.Status.Phase = corev1.ClaimBound
-		if _, err := claims.UpdateStatus(ctx, claim, metav1.UpdateOptions{}); err != nil {
-			return err
-		}
-		_, err = core.PersistentVolumes().Create(ctx, fixture.PV(name).Class("big").ProvisionedBy(driver).BoundTo(claim).Obj(), create)
-		return err
-	})
+	fillBound(b, c, volumes, driver)
 	fill(b, waiting, func(name string) error {
 		claim, err := claims.Create(ctx, fixture.Claim("waiting-"+name).Class("big").For(driver).Obj(), create)
 		if err == nil {
@@ -68,6 +59,59 @@ func BenchmarkStatus(b *testing.B) {
 			return err
 		})
 		measure(b)
+	})
+}
+
+// BenchmarkDeleted runs deleted -A and status in turns, on 10,000 volumes of which 1,000 wait for their delete delay.
+func BenchmarkDeleted(b *testing.B) {
+	const volumes, waiting, driver = 10_000, 1_000, "big.csi.example.com"
+	c := cluster.StartForTest(b, cluster.Options{NoControllerManager: true})
+	pvs, ctx, binary := c.Client().CoreV1().PersistentVolumes(), b.Context(), sidecar.Binary(b)
+	class := fixture.Class("big").Provisioner(driver).Annotation(wellknown.AnnDeleteDelay, "72h").Annotation(wellknown.AnnRebind, "true")
+	cluster.Create(b, c.Client().StorageV1().StorageClasses().Create, class.Obj())
+	fillBound(b, c, volumes-waiting, driver)
+	fill(b, waiting, func(name string) error {
+		claim := fixture.Claim("gone-" + name).Namespace(metav1.NamespaceDefault).UID(name).Obj()
+		pv, err := pvs.Create(ctx, fixture.PV("released-"+name).Class("big").ProvisionedBy(driver).BoundTo(claim).Obj(), metav1.CreateOptions{})
+		if err == nil {
+			pv.Status.Phase = corev1.VolumeReleased
+			_, err = pvs.UpdateStatus(ctx, pv, metav1.UpdateOptions{})
+		}
+		return err
+	})
+	seconds := func(want string, times int, args ...string) float64 {
+		start := time.Now()
+		output, err := exec.CommandContext(ctx, binary, append(args, "--kubeconfig="+c.Kubeconfig())...).CombinedOutput()
+		if strings.Count(string(output), want) != times {
+			b.Fatalf("%v: %s", err, output)
+		}
+		return time.Since(start).Seconds()
+	}
+	var deleted, status float64
+	for b.Loop() {
+		deleted += seconds("released-", waiting, "deleted", "-A")
+		status += seconds("10000 PersistentVolumes", 1, "status")
+	}
+	b.ReportMetric(deleted/float64(b.N), "deleted-s/op")
+	b.ReportMetric(deleted/status, "deleted/status")
+}
+
+// fillBound creates n claims of the class "big", each with its PersistentVolume.
+func fillBound(b *testing.B, c *cluster.Cluster, n int, driver string) {
+	b.Helper()
+	core, ctx, create := c.Client().CoreV1(), b.Context(), metav1.CreateOptions{}
+	claims := core.PersistentVolumeClaims(metav1.NamespaceDefault)
+	fill(b, n, func(name string) error {
+		claim, err := claims.Create(ctx, fixture.Claim(name).Class("big").For(driver).Volume(name).Obj(), create)
+		if err != nil {
+			return err
+		}
+		claim.Status.Phase = corev1.ClaimBound
+		if _, err := claims.UpdateStatus(ctx, claim, metav1.UpdateOptions{}); err != nil {
+			return err
+		}
+		_, err = core.PersistentVolumes().Create(ctx, fixture.PV(name).Class("big").ProvisionedBy(driver).BoundTo(claim).Obj(), create)
+		return err
 	})
 }
 

@@ -19,6 +19,8 @@ const (
 	OutputYAML  = "yaml"
 )
 
+var outputFormats = []string{OutputTable, OutputWide, OutputJSON, OutputYAML}
+
 // ReportVersion is the version of the JSON output. Within a version fields keep their meaning, and new ones may be
 // added.
 const ReportVersion = 1

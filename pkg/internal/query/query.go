@@ -34,6 +34,8 @@ type Base struct {
 	capabilities []string
 	// BesideSidecar is set if the options are those of a sidecar that runs in this container.
 	BesideSidecar bool
+	// Completions are by the name of their flag, or Arguments.
+	Completions map[string]Completion
 }
 
 // NewBase returns the options of a command without its flags. wait is the default of --wait.
@@ -68,8 +70,8 @@ func (o *Base) AddCapabilities() {
 
 // ValidateShared checks the flags that all such commands have.
 func (o *Base) ValidateShared(f *options.Findings) {
-	if forms := []string{OutputTable, OutputWide, OutputJSON, OutputYAML}; !slices.Contains(forms, o.Output) {
-		f.Errorf("--output must be one of %s, is %q", strings.Join(forms, ", "), o.Output)
+	if !slices.Contains(outputFormats, o.Output) {
+		f.Errorf("--output must be one of %s, is %q", strings.Join(outputFormats, ", "), o.Output)
 	}
 	f.Positive("wait", o.Wait)
 	if o.Own.Changed("capabilities") && o.Driver == "" {
@@ -123,9 +125,12 @@ func ReadOnlyClients(ctx context.Context, o *options.Options) (*cluster.Clients,
 	if err != nil {
 		return nil, err
 	}
-	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return readOnly{next} })
+	config.Wrap(ReadOnly)
 	return o.Clients(config)
 }
+
+// ReadOnly returns a transport that cannot change the cluster.
+func ReadOnly(next http.RoundTripper) http.RoundTripper { return readOnly{next} }
 
 // readOnly refuses all requests to the API server but reads, dry runs and reviews of users and rights.
 type readOnly struct{ next http.RoundTripper }

@@ -1,0 +1,50 @@
+package deleted
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+)
+
+// completion offers words for each volume whose claim is gone. It goes by the phase, so that one list is enough.
+func completion(o *options.Options, wordsOf func(*corev1.PersistentVolume) []string) query.Completion {
+	return func(ctx context.Context) (words []string, _ error) {
+		c, err := connect(ctx, o, false)
+		if err != nil {
+			return nil, err
+		}
+		all, err := listPVs(ctx, c)
+		for _, pv := range all {
+			lacksClaim := pv.Spec.ClaimRef != nil && (showsRelease(pv) || pv.Spec.ClaimRef.UID == "")
+			if lacksClaim && locate.VolumeDriver(pv) != locate.NoDriver {
+				words = append(words, wordsOf(pv)...)
+			}
+		}
+		return words, err
+	}
+}
+
+func namespaceOf(pv *corev1.PersistentVolume) []string { return []string{pv.Spec.ClaimRef.Namespace} }
+
+func driverOf(pv *corev1.PersistentVolume) []string { return []string{locate.VolumeDriver(pv)} }
+
+func (o *undeleteCommand) completeArgument(ctx context.Context) ([]string, error) {
+	namespace, err := namespaceOrDefault(ctx, o.Options, o.Namespace)
+	if err != nil || o.all || len(o.Args) > 0 {
+		return nil, err
+	}
+	return completion(o.Options, func(pv *corev1.PersistentVolume) []string {
+		switch claim := guard.ClaimOf(pv); {
+		case claim.Namespace == namespace:
+			return []string{claim.Name, "pv/" + pv.Name}
+		case o.Namespace == "": // A volume needs no --namespace.
+			return []string{"pv/" + pv.Name}
+		}
+		return nil
+	})(ctx)
+}

@@ -1,0 +1,186 @@
+package deleted
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// state is what a volume is to the claim in its claimRef. The phase does not tell, because it lags behind.
+type state int
+
+const (
+	// inUse: the claim exists, and has the volume or is about to get it.
+	inUse state = iota
+	// released: the claim is gone, or has got another volume.
+	released
+	// reserved: the next claim of the name gets the volume.
+	reserved
+)
+
+// stateOf returns the state of pv, which must have a claimRef. claim is the one with that name; nil for none.
+func stateOf(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) state {
+	switch uid := pv.Spec.ClaimRef.UID; {
+	case uid == "" && claim != nil && claim.Spec.VolumeName == pv.Name && !guard.AsksByName(claim):
+		return inUse
+	case uid == "":
+		return reserved
+	case claim == nil, claim.UID != uid, hasOtherVolume(claim, pv):
+		return released
+	}
+	return inUse
+}
+
+func hasOtherVolume(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
+	return claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
+}
+
+func showsRelease(pv *corev1.PersistentVolume) bool {
+	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
+}
+
+// volume is a PersistentVolume of a CSI driver that has a claimRef.
+type volume struct {
+	pv     *corev1.PersistentVolume
+	claim  types.NamespacedName
+	state  state
+	class  *storagev1.StorageClass // nil if it is gone
+	driver *driver
+}
+
+// driver is what can be seen of the sidecar of one driver.
+type driver struct {
+	volumes []*corev1.PersistentVolume
+	records []operations.Record
+	objects guard.Objects
+	// original and ours say which program is seen to serve the driver. Both may be false.
+	original, ours bool
+	// flagSeen reports that --delete-delay is known.
+	flagSeen bool
+}
+
+// index sorts the PersistentVolumes by driver and by claim.
+func (s *snapshot) index() {
+	s.drivers, s.byClaim = map[string]*driver{}, map[types.NamespacedName][]*volume{}
+	for _, pv := range s.pvs {
+		s.NoteVolume(pv)
+		name := locate.VolumeDriver(pv)
+		if name == locate.NoDriver {
+			continue
+		}
+		if s.drivers[name] == nil {
+			s.drivers[name] = &driver{}
+		}
+		d, claim := s.drivers[name], guard.ClaimOf(pv)
+		d.volumes = append(d.volumes, pv)
+		if s.covers(pv) {
+			s.byClaim[claim] = append(s.byClaim[claim], &volume{
+				pv: pv, claim: claim, state: stateOf(pv, s.claims[claim]), driver: d,
+				class: s.Classes[storagehelpers.GetPersistentVolumeClass(pv)],
+			})
+		}
+	}
+	for _, r := range operations.RecordsOf(s.Leases) {
+		if d := s.drivers[locate.Described(r).Driver]; d != nil {
+			d.records = append(d.records, r)
+		}
+	}
+	s.Assign(slices.Collect(maps.Keys(s.drivers))...)
+	for name, d := range s.drivers {
+		s.findSidecar(name, d)
+	}
+}
+
+func (s *snapshot) findSidecar(name string, d *driver) {
+	sidecars, leadership := s.SidecarsOf(name), s.Leadership(name, d.records, s.now)
+	d.original = leadership.RunsOriginal(sidecars...)
+	d.ours = !d.original && leadership.Holder != ""
+	opts := s.caller
+	d.flagSeen = opts.IsSet("delete-delay")
+	if len(sidecars) > 0 && sidecars[0].Options != nil {
+		opts, d.flagSeen = sidecars[0].Options.Options, sidecars[0].OptionsErr == nil
+	}
+	lists := waits.Lists{Driver: name, Volumes: d.volumes, Claims: s.claims, Classes: s.Classes, Attachments: s.attachments}
+	d.objects = lists.Objects(opts.Provisioning.Settings, opts.Node.Enabled, s.now)
+	d.objects.Circumstances = func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
+		return rebind.Circumstances{NamespaceCreated: s.namespaces[claim.Namespace].created}
+	}
+}
+
+// volumes returns those that match, sorted by name.
+func (s *snapshot) volumes(matches func(*volume) bool) (found []*volume) {
+	for _, namesakes := range s.byClaim {
+		for _, v := range namesakes {
+			if matches(v) {
+				found = append(found, v)
+			}
+		}
+	}
+	slices.SortFunc(found, func(a, b *volume) int { return cmp.Compare(a.pv.Name, b.pv.Name) })
+	return found
+}
+
+func (v *volume) lacksClaim() bool { return v.state != inUse }
+
+// releasedAt returns when the claim went; zero if that is unknown.
+func (v *volume) releasedAt(now time.Time) time.Time {
+	switch {
+	case v.state != released:
+		return time.Time{}
+	case !showsRelease(v.pv): // kube-controller-manager is about to notice.
+		return now
+	}
+	return ptr.Deref(v.pv.Status.LastPhaseTransitionTime, metav1.Time{}).UTC()
+}
+
+// asReleased returns the PersistentVolume as the deleter sees it after the release. If the time of that is unknown, it
+// has the earliest possible one.
+func (v *volume) asReleased(now time.Time) *corev1.PersistentVolume {
+	pv := delay.AsReleased(v.pv)
+	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: cmp.Or(v.releasedAt(now), v.pv.CreationTimestamp.Time)}
+	// The claim that was removed from claimRef may have been the temporary one.
+	if uid := v.pv.Annotations[wellknown.AnnTemporary]; uid != "" && v.state == reserved {
+		pv.Spec.ClaimRef = &corev1.ObjectReference{UID: types.UID(uid)}
+	}
+	return pv
+}
+
+// deletionBegun reports whether the sidecar has marked the volume. A patch by hand removes the UID that the mark is
+// compared with, so on a reserved volume any mark counts.
+func (v *volume) deletionBegun() bool {
+	return rebind.DeletionBegun(v.pv) || (v.state == reserved && v.pv.Annotations[wellknown.AnnDeletionBegun] != "")
+}
+
+// mayHaveUnseenDelay reports whether --delete-delay applies to the volume, and is unknown.
+func (v *volume) mayHaveUnseenDelay() bool {
+	_, classDecides := delay.OfClass(v.class)
+	return !v.driver.original && !v.driver.flagSeen && !classDecides && !delay.IsTemporary(v.pv)
+}
+
+// sidecarNote warns if the delays of the volume's driver may not be kept; "" if they are.
+func (v *volume) sidecarNote() string {
+	switch name := v.driver.objects.Settings.Driver; {
+	case v.driver.ours, guard.Retains(v.pv):
+		return ""
+	case v.driver.original:
+		return "external-provisioner serves driver " + name + ", and ignores delete delays."
+	default:
+		return "No Lease shows that csi-provisioner serves driver " + name + ". external-provisioner would ignore delete delays."
+	}
+}

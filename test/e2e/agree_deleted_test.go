@@ -1,0 +1,69 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// contradictionsOfDeleted compares deleted with undelete, status, explain and the sidecar's events.
+func (d *diagnosis) contradictionsOfDeleted(unless func(holds bool, format string, args ...any)) {
+	pending := map[string]int{}
+	for _, v := range d.deleted.Volumes {
+		result, isKept := d.undeleted[v.Volume], v.Deletion == "retained" || v.Deletion == "reserved"
+		if !isKept {
+			pending[v.Driver]++
+		}
+		switch v.Deletion {
+		case "scheduled", "retained":
+			unless(result.Success, "deleted says %+v, undelete %+v", v, result)
+		case "due", "begun":
+			unless(!result.Success, "deleted says %+v, undelete %+v", v, result)
+		}
+		if v.Deletion != "scheduled" {
+			continue
+		}
+		explained, cause := d.explainedVolumes[v.Volume], d.driver(v.Driver).causeOf("pv/"+v.Volume)
+		_, wait := d.sidecarsWords(explained)
+		unless(explained.StatusCause == v.Cause, "deleted says %q, explain %q", v.Cause, explained.Summary)
+		unless(cause.Cause == "" || cause.Cause == v.Cause, "deleted says %q, status %q", v.Cause, cause.Cause)
+		unless(strings.Contains(wait, v.DeleteAt), "deleted says %s, the sidecar %q", v.DeleteAt, wait)
+	}
+	for _, driver := range d.status.Drivers {
+		unless(pending[driver.Name] == driver.Deletions.Count, "%s: status has %d deletions, deleted %d", driver.Name, driver.Deletions.Count, pending[driver.Name])
+	}
+}
+
+// arrangeDeletedClaims releases a volume with a delay, one with Retain, and one whose delay external-provisioner ignores.
+func arrangeDeletedClaims(m *mixedCluster) func(*testing.T, *diagnosis) {
+	delayed := func() *fixture.ClassBuilder {
+		return fixture.Class("undoable").Annotation(wellknown.AnnDeleteDelay, "3d").Annotation(wellknown.AnnRebind, "always")
+	}
+	waiting := m.releaseNew("undoable", m.Class(m.t, delayed()))
+	m.awaitPromise(waiting.Name, 72*time.Hour)
+	retained := m.releaseNew("kept", m.Class(m.t, fixture.Class("kept").Policy(corev1.PersistentVolumeReclaimRetain)))
+
+	in := m.another("rolled-back.csi.example.com", originalImage, sidecar.AccountName)
+	in.lead(in.Driver.Name(), controllerPod, 0)
+	ignored := cluster.Create(m.t, m.Client.CoreV1().PersistentVolumes().Create, fixture.PV("rolled-back").
+		ProvisionedBy(in.Driver.Name()).Class(in.Class(m.t, delayed())).Annotation(wellknown.AnnDeleteDelay, "72h").
+		BoundTo(fixture.Claim("gone").Namespace(in.Namespace).UID("gone").Obj()).Obj())
+	m.awaitPV(ignored.Name, "is released", isReleased)
+	return func(t *testing.T, d *diagnosis) {
+		got := map[string]string{}
+		for _, v := range d.deleted.Volumes {
+			got[v.Volume] = v.Deletion + ", rebinds: " + v.Rebinds
+		}
+		for pv, want := range map[string]string{waiting.Name: "scheduled, rebinds: yes", retained.Name: "retained, rebinds: no", ignored.Name: "due, rebinds: no"} {
+			expect(t, got[pv] == want, want, got[pv])
+		}
+		expect(t, strings.Contains(d.undeleted[ignored.Name].Doubt, "external-provisioner"), "a doubt that names the program", d.undeleted[ignored.Name])
+	}
+}
