@@ -83,7 +83,7 @@ linters:
           list-mode: strict
           files:
             - "**/pkg/{provisioning,secret,source,topology,volume}/*.go"
-            - "**/pkg/internal/{delay,deletions,directory,guard,rebind,undo}/*.go"
+            - "**/pkg/internal/{delay,deletions,directory,guard,rebind,retention,undo}/*.go"
             - "!$test"
           allow:
             - $gostd
@@ -262,7 +262,7 @@ linters:
           list-mode: lax
           files:
             - "**/pkg/{outcome,provisioning,secret,source,text,topology,volume,wellknown}/*.go"
-            - "**/pkg/internal/{delay,deletions,diagnose/waits,directory,guard,rebind}/*.go"
+            - "**/pkg/internal/{delay,deletions,diagnose/waits,directory,guard,rebind,retention}/*.go"
             - "!$test"
           deny:
             - {pkg: context, desc: this package gets values and never waits}
@@ -403,7 +403,7 @@ linters:
     presets: [std-error-handling]
     rules:
       - linters: [forbidigo]
-        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning|internal/delay|internal/directory|internal/guard|internal/rebind)/
+        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning|internal/delay|internal/directory|internal/guard|internal/rebind|internal/retention)/
         text: "pure:"
       - linters: [forbidigo]
         path: (_test\.go$|^test/|^hack/)

@@ -21,6 +21,7 @@ var meanings = map[string]string{
 	"CapacityUnknown Warning":      "The driver refuses GetCapacity for a StorageClass. The event is on the class, in the namespace `default`.",
 	"DeleteDelayLost Warning":      "The PersistentVolume of a bound claim is being deleted. Unless it is set to Retain, its data goes with the claim, without a delay.",
 	"DriverNotConnected Warning":   "The driver has been away for 25 s. Beyond 100 waiting claims, the sidecar's pod gets their number.",
+	"InvalidSetting Warning":       "An annotation of a StorageClass or pending claim is [misspelled, misplaced or invalid](../troubleshooting.md#is-my-data-protected).",
 	"NodeGone Warning":             "[Node clean-up](topology.md#clean-up-after-lost-nodes) has rescheduled a claim, or removed a PersistentVolume.",
 	"NodeWithoutDriver Warning":    "Node clean-up has rescheduled a claim whose node has no driver.",
 	"OperationForgotten Warning":   "An operation was [ended by hand](../crash-safety.md#end-an-operation-by-hand). Its volume may remain.",
@@ -50,7 +51,7 @@ func eventsPage(root string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	folders = append(folders, filepath.Join(root, "pkg", "provisioning"))
+	folders = append(folders, filepath.Join(root, "pkg", "provisioning"), filepath.Join(root, "pkg", "internal", "settingwatch"))
 	var events []event
 	for _, folder := range folders {
 		files, err := parseFolder(folder)
