@@ -25,6 +25,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -214,7 +215,17 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 	if err != nil {
 		return nil, err
 	}
-	return controllers{snapshots, away}, b.addNodeCleanup()
+	mistakes, err := settingwatch.New(settingwatch.Config{
+		Settings: b.settings,
+		Cache:    b.informers,
+		Recorder: b.events.Recorder(wellknown.EventComponent),
+		Node:     b.reader.Node,
+		Spread:   b.options.Spread(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return controllers{snapshots, away, mistakes}, b.addNodeCleanup()
 }
 
 // snapshotProtection returns the controller that sweeps orphaned finalizers from the sources of restores.

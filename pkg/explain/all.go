@@ -1,7 +1,6 @@
 package explain
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -41,20 +40,25 @@ type waiter struct {
 
 // listWaiters returns the objects that wait, the oldest first. Unlike the caches of a sidecar, it knows the driver of a
 // claim that waits for a node.
-func (q *inquiry) listWaiters(ctx context.Context) (all []waiter, _ error) {
-	core := q.api.Caches.CoreV1()
-	classes, err := locate.ReadClasses(ctx, q.api.Caches)
-	err = cmp.Or(err,
-		locate.EachIn(ctx, locate.Query{Resource: "persistentvolumeclaims"}, core.PersistentVolumeClaims, func(claim *corev1.PersistentVolumeClaim) {
-			if waits.ClaimWaits(claim) {
-				all = append(all, waiter{claim.Namespace, claim.Name, classes.DriverOf(claim), claim.CreationTimestamp.Time})
-			}
-		}),
-		locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, core.PersistentVolumes().List, func(pv *corev1.PersistentVolume) {
-			if waits.VolumeWaits(pv) && locate.VolumeDriver(pv) != locate.NoDriver {
-				all = append(all, waiter{"", pv.Name, locate.VolumeDriver(pv), pv.CreationTimestamp.Time})
-			}
-		}))
+func (q *inquiry) listWaiters(ctx context.Context) ([]waiter, error) {
+	if err := q.list(ctx); err != nil {
+		return nil, err
+	}
+	all, err := q.strandedWaiters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	claims := q.api.Caches.CoreV1().PersistentVolumeClaims
+	err = locate.EachIn(ctx, locate.Query{Resource: "persistentvolumeclaims"}, claims, func(claim *corev1.PersistentVolumeClaim) {
+		if waits.ClaimWaits(claim) {
+			all = append(all, waiter{claim.Namespace, claim.Name, q.classes.DriverOf(claim), claim.CreationTimestamp.Time})
+		}
+	})
+	for _, name := range slices.Sorted(maps.Keys(q.pvs)) {
+		if pv := q.pvs[name]; waits.VolumeWaits(pv) && locate.VolumeDriver(pv) != locate.NoDriver {
+			all = append(all, waiter{"", pv.Name, locate.VolumeDriver(pv), pv.CreationTimestamp.Time})
+		}
+	}
 	slices.SortStableFunc(all, func(a, b waiter) int { return a.created.Compare(b.created) })
 	return slices.DeleteFunc(all, func(w waiter) bool { return q.Driver != "" && w.driver != q.Driver }), err
 }
@@ -94,7 +98,7 @@ func (q *inquiry) explainObjects(ctx context.Context, driverName string, objects
 		if object.namespace == "" && !all.admit(view.explainer, object.name) {
 			continue
 		}
-		item, err := view.explain(ctx, object.namespace, object.name)
+		item, err := q.explain(ctx, view, object.namespace, object.name)
 		if errors.Is(err, ErrNoObject) {
 			continue // deleted meanwhile
 		}
@@ -122,6 +126,11 @@ func (j *reportsJSON) admit(x *Explainer, name string) bool {
 	return false
 }
 
+// advisesDeletion reports whether the cause must not be shortened, because its advice could lose its condition.
+func (j reportJSON) advisesDeletion() bool {
+	return slices.ContainsFunc(j.Checks, func(c reportCheck) bool { return c.Type == checkVolumesCompatible })
+}
+
 // WriteTable implements query.Answer. Unless wide, a long cause is shortened.
 func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 	switch {
@@ -137,7 +146,7 @@ func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 		if item.Object.Namespace == "" {
 			name = "pv/" + name
 		}
-		if !wide {
+		if !wide && !item.advisesDeletion() {
 			cause = query.Shorten(cause, query.TextWidth)
 		}
 		rows = append(rows, []string{query.OrNone(item.Object.Namespace), name, string(item.word), cause})

@@ -14,6 +14,7 @@ const explainHelp = `csi-provisioner explain shows why a claim is pending, or wh
 deleted: the conditions that the sidecar checks, and the CSI request that it would send. It runs the code of
 the sidecar, changes nothing in the cluster and reads no contents of secrets. It asks the driver for its
 identity, with --node-deployment for its node and, where nodes contend for a claim, for its capacity.
+For a bound claim it says what deleting it does. It names the volumes of earlier claims of the same name.
 
 Usage: csi-provisioner explain [flags] NAME | pvc/NAME | NAMESPACE/NAME    a PersistentVolumeClaim
        csi-provisioner explain [flags] pv/NAME                             a PersistentVolume

@@ -8,13 +8,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // addUndo adds the commands that bring the data of a waiting volume back. holder is the claim of its namespace that
@@ -36,6 +34,7 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 		e.tellf("Its class rebinds: if claim %s/%s is created again in time, it gets the volume without a command, "+
 			"or a Warning that says why not.", ref.Namespace, ref.Name)
 	}
+	e.undelete = x.undeleteCommand(pv, holder)
 	kubectl := cmp.Or(cmp.Or(x.Surroundings, &Surroundings{}).kubectl, "kubectl")
 	if e.undo, err = undoCommands(kubectl, pv); err != nil {
 		return err
@@ -61,23 +60,31 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 	return nil
 }
 
+// undeleteCommand returns the command undelete for a released volume; "" if that would refuse it. holder may be nil.
+func (x *Explainer) undeleteCommand(pv *corev1.PersistentVolume, holder *corev1.PersistentVolumeClaim) string {
+	s, ref := x.Surroundings, pv.Spec.ClaimRef
+	if s == nil || ref == nil || pv.DeletionTimestamp != nil || rebind.DeletionBegun(pv) {
+		return ""
+	}
+	switch namesake := x.Reader.Cache.Claim(ref.Namespace, ref.Name); {
+	case holder != nil && holder.Name != ref.Name:
+		return ""
+	case namesake != nil && namesake.Spec.VolumeName != "" && namesake.Spec.VolumeName != pv.Name:
+		return undo.UndeleteAs(s.program, pv.Name, "NAME") + s.sameCluster
+	}
+	return undo.Undelete(s.program, pv.Name) + s.sameCluster
+}
+
 // undoCommands returns the commands that bind a released PersistentVolume to a new claim of the old name. The first one
 // ends the countdown, and keeps the volume reserved for that name.
 func undoCommands(kubectl string, pv *corev1.PersistentVolume) ([]string, error) {
-	ref, class := pv.Spec.ClaimRef, storagehelpers.GetPersistentVolumeClass(pv)
+	ref := pv.Spec.ClaimRef
+	claim := undo.ClaimFor(pv, ref.Name)
 	manifest, err := json.Marshal(struct {
 		metav1.TypeMeta
 		Metadata metav1.ObjectMeta                `json:"metadata"`
 		Spec     corev1.PersistentVolumeClaimSpec `json:"spec"`
-	}{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: wellknown.KindClaim},
-		Metadata: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name},
-		Spec: corev1.PersistentVolumeClaimSpec{
-			VolumeName: pv.Name, StorageClassName: &class, VolumeAttributesClassName: pv.Spec.VolumeAttributesClassName,
-			AccessModes: pv.Spec.AccessModes, VolumeMode: pv.Spec.VolumeMode,
-			Resources: corev1.VolumeResourceRequirements{Requests: pv.Spec.Capacity},
-		},
-	})
+	}{claim.TypeMeta, claim.ObjectMeta, claim.Spec})
 	if err != nil {
 		return nil, fmt.Errorf("print a claim for PersistentVolume %s: %w", pv.Name, err)
 	}

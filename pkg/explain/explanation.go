@@ -10,6 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -118,6 +119,8 @@ type ClaimExplanation struct {
 
 	rebind       rebind.Decision
 	namespaceErr error // why that decision is not final
+
+	fate *retention.Fate // nil unless the claim is bound
 }
 
 // addStage adds the checks of a stage with the result CheckNotReached.

@@ -42,6 +42,24 @@ func (q *inquiry) driverOfObject(ctx context.Context) (string, error) {
 // reading returns an Explainer that can only read from the API server.
 func (q *inquiry) reading() *Explainer { return &Explainer{Reader: &lookup.Reader{Client: q.api.Core}} }
 
+type foundSidecar struct {
+	surroundings *Surroundings
+	options      *options.Options
+}
+
+// sidecarOf is findSidecar, once for each driver.
+func (q *inquiry) sidecarOf(ctx context.Context, name string) (*Surroundings, *options.Options) {
+	if q.Driver != "" && q.Driver != name { // The socket and the arguments tell nothing about another driver.
+		return &Surroundings{}, q.Options
+	}
+	found, known := q.sidecars[name]
+	if !known {
+		found.surroundings, found.options = q.findSidecar(ctx, name)
+		q.sidecars[name] = found
+	}
+	return found.surroundings, found.options
+}
+
 // findSidecar returns what can be seen of the driver's sidecar, and the options with which to explain its work.
 func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, *options.Options) {
 	search := locate.Search{Client: q.api.Lease, Driver: name, Namespace: q.LeaseNamespace(), Node: q.NodeName()}
@@ -52,14 +70,18 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, 
 	} else if err == nil {
 		s.RecordsErr = unseen
 	}
+	if q.BesideSidecar || q.IsSet("delete-delay") {
+		s.delayFlag = &q.Provisioning.Settings.DeleteDelay
+	}
 	if q.BesideSidecar && !q.Election.Enabled {
-		s.Running = CheckPassed
+		s.Running, s.ours = CheckPassed, q.driverErr == nil
 		return s, q.Options
 	}
 	l := search.Leadership(ctx, records, time.Now())
 	h := l.Health()
 	s.Running, s.Cause, s.Pod, s.LeaseNamespace = results[h.State], h.Cause, l.Pod(), cmp.Or(l.Namespace, s.LeaseNamespace)
 	s.original = l.RunsOriginal()
+	s.ours = l.RunsOurs()
 	switch {
 	case !q.BesideSidecar:
 	case h.State == locate.Unknown:
@@ -100,7 +122,7 @@ func (q *inquiry) observePods(ctx context.Context, s *Surroundings, search locat
 		_ = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, q.api.Caches.CoreV1().PersistentVolumes().List, inventory.NoteVolume)
 	}
 	s.health = func(node string) locate.Health { return inventory.Health(name, l, node, time.Now()) }
-	s.original = l.RunsOriginal(sidecars...)
+	s.original, s.Pod = l.RunsOriginal(sidecars...), l.PodAmong(sidecars...)
 	if len(sidecars) != 1 {
 		return nil, errors.New("no single workload is known to serve the driver")
 	}
@@ -119,6 +141,8 @@ func (q *inquiry) optionsOf(deployed *locate.Deployed, err error, s *Surrounding
 	}
 	if err != nil {
 		s.Assumed = append(s.Assumed, fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err))
+	} else {
+		s.delayFlag = &opts.Provisioning.Settings.DeleteDelay
 	}
 	return opts
 }

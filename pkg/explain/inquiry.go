@@ -3,6 +3,7 @@ package explain
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
@@ -38,6 +40,10 @@ type inquiry struct {
 	driverErr  error
 	// inventory is read when a driver has no leader; nil before.
 	inventory *locate.Inventory
+	// sidecars has the results of sidecarOf, by driver.
+	sidecars map[string]foundSidecar
+	listed
+	conflicts []waits.Conflict
 }
 
 // Answer implements query.Command.
@@ -49,7 +55,7 @@ func (o *command) Answer(ctx context.Context) (_ query.Answer, err error) {
 			return nil, err
 		}
 	}
-	q := &inquiry{command: o}
+	q := &inquiry{command: o, sidecars: map[string]foundSidecar{}}
 	if q.api, err = query.ReadOnlyClients(ctx, caller); err != nil {
 		return nil, err
 	}
@@ -65,6 +71,9 @@ func (o *command) Answer(ctx context.Context) (_ query.Answer, err error) {
 	answer, err := q.explainOne(ctx)
 	if apierrors.IsForbidden(err) && o.claim != "" && q.identity == nil && !o.BesideSidecar {
 		return q.explainLimited(ctx, err)
+	}
+	if errors.Is(err, ErrNoObject) && o.claim != "" {
+		return nil, q.withEarlier(ctx, err)
 	}
 	return answer, err
 }
@@ -102,7 +111,7 @@ func (q *inquiry) explainOne(ctx context.Context) (query.Answer, error) {
 	if q.pv != "" {
 		namespace = ""
 	}
-	report, err := s.explain(ctx, namespace, cmp.Or(q.pv, q.claim))
+	report, err := q.explain(ctx, s, namespace, cmp.Or(q.pv, q.claim))
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +126,7 @@ type driverView struct {
 }
 
 // explain explains a claim or, without a namespace, a PersistentVolume.
-func (v *driverView) explain(ctx context.Context, namespace, name string) (reportJSON, error) {
+func (q *inquiry) explain(ctx context.Context, v *driverView, namespace, name string) (reportJSON, error) {
 	if namespace == "" {
 		e, err := v.explainer.PersistentVolume(ctx, name)
 		if err != nil {
@@ -126,6 +135,9 @@ func (v *driverView) explain(ctx context.Context, namespace, name string) (repor
 		return v.report.withVolume(e)
 	}
 	e, err := v.explainer.Claim(ctx, namespace, name)
+	if err == nil {
+		err = q.complete(ctx, v.explainer, e)
+	}
 	if err != nil {
 		return reportJSON{}, err
 	}
@@ -134,8 +146,9 @@ func (v *driverView) explain(ctx context.Context, namespace, name string) (repor
 
 // open finds the sidecar of a driver and fills the caches as the sidecar does.
 func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
-	surroundings, opts := q.findSidecar(ctx, name)
+	surroundings, opts := q.sidecarOf(ctx, name)
 	surroundings.kubectl = "kubectl" + q.SameCluster()
+	surroundings.program, surroundings.sameCluster = q.Program, q.SameCluster()
 	opts.Capacity.Enabled = false // it does not affect the answer, and needs further caches
 	identity := q.identity
 	view := &driverView{report: newReport(ptr.Deref(identity, driver.Identity{Name: name}), opts.NodeName())}

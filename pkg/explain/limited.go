@@ -46,6 +46,10 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 	default:
 		e.adopt(e.wait)
 	}
+	if claim.Status.Phase == corev1.ClaimBound {
+		e.tellf("What deleting the claim does is unknown: that needs the ClusterRole of explain-rights.yaml.")
+	}
+	e.addMistakes(nil, nil)
 	e.notef("The first refusal: %v", refusal)
 	return newReport(driver.Identity{Name: volume.Provisioner(claim)}, "").withClaim(e)
 }

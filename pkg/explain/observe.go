@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -131,7 +132,8 @@ func (x *Explainer) observeEvents(ctx context.Context, e *Explanation, object me
 		e.addObserved("NoFailure", "the last attempt has not failed", CheckUnknown, waits.Unreadable("list events", err))
 	}
 	for _, event := range slices.Backward(events) { // Their names end with the time of their creation.
-		if waits.IsForeign(event) {
+		// Mistaken settings are judged anew, because their event outlives the correction.
+		if waits.IsForeign(event) && event.Reason != settingwatch.Reason {
 			e.tellf("A warning that reports no failed attempt: %s: %s", event.Reason, event.Message)
 			break
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -35,6 +36,8 @@ type (
 		Finalizers       []reportFinalizer `json:"finalizers,omitempty"`
 		Notes            []string          `json:"notes,omitempty"`
 		Undo             []string          `json:"undo,omitempty"`
+		Undelete         string            `json:"undelete,omitempty"`
+		OnDeletion       *retention.Fate   `json:"onDeletion,omitempty"`
 
 		told []string // the notes of the short table
 		word Status   // the status in texts
@@ -85,6 +88,7 @@ func newReport(id driver.Identity, node string) reportJSON {
 func (j reportJSON) withClaim(e *ClaimExplanation) (_ reportJSON, err error) {
 	j.Object = reportObject{Kind: wellknown.KindClaim, Namespace: e.Claim.Namespace, Name: e.Claim.Name, UID: e.Claim.UID}
 	j.setExplanation(e.Explanation)
+	j.OnDeletion = e.fate
 	if e.Plan == nil {
 		return j, nil
 	}
@@ -104,7 +108,7 @@ func (j reportJSON) withClaim(e *ClaimExplanation) (_ reportJSON, err error) {
 func (j reportJSON) withVolume(e *VolumeExplanation) (_ reportJSON, err error) {
 	j.Object = reportObject{Kind: "PersistentVolume", Name: e.PV.Name, UID: e.PV.UID}
 	j.setExplanation(e.Explanation)
-	j.Undo, j.afterPatch, j.needsClaim = e.undo, e.afterPatch, e.needsClaim
+	j.Undelete, j.Undo, j.afterPatch, j.needsClaim = e.undelete, e.undo, e.afterPatch, e.needsClaim
 	action := map[volume.FinalizerChange]string{volume.AddFinalizer: "add", volume.RemoveFinalizer: "remove"}[e.Finalizer]
 	if action != "" {
 		j.Finalizers = append(j.Finalizers, reportFinalizer{

@@ -47,11 +47,20 @@ func (j reportJSON) WriteTable(p *query.Page, wide bool) {
 	for _, note := range notes {
 		p.Labeled("  ", note)
 	}
+	j.writeUndo(p)
+}
+
+// writeUndo prints the commands that bring the data of a released volume back.
+func (j reportJSON) writeUndo(p *query.Page) {
+	if j.Undelete != "" {
+		p.Blank()
+		p.Linef("To bring the data back: %s", j.Undelete)
+	}
 	if len(j.Undo) == 0 {
 		return
 	}
 	p.Blank()
-	p.Textf("To bring the data back, end the deletion:")
+	p.Textf("To end the deletion by hand:")
 	p.Linef("  %s", j.Undo[0])
 	p.Textf("%s", j.afterPatch)
 	if j.needsClaim {

@@ -37,6 +37,8 @@ type VolumeExplanation struct {
 	undo       []string
 	afterPatch string
 	needsClaim bool
+	// undelete is our command that does all that; empty if it would refuse.
+	undelete string
 }
 
 // PersistentVolume explains whether the volume of a PersistentVolume would be deleted now. It has the limits and errors of Claim.
@@ -67,6 +69,9 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	if needsNoRepair && e.Status == StatusBlocked && w.Level < waits.Failing {
 		e.Status = StatusWaiting
 	}
+	if guard.Retains(pv) && pv.Status.Phase == corev1.VolumeReleased {
+		e.undelete = x.undeleteCommand(pv, nil)
+	}
 	isAskedFor := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
 	if verdict.InOwnDelay() || isAskedFor {
 		return e, x.addUndo(ctx, e, facts, verdict.Claim) // No sidecar is needed for now.
@@ -74,7 +79,8 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	x.observeSidecar(&e.Explanation, record)
 	switch {
 	case verdict.Operation:
-		e.tellf("\"csi-provisioner operations forget -n %s %s\" ends the wait; a call that still runs may then leak the volume.",
+		e.tellf("\"csi-provisioner operations forget -n %s %s\" ends the wait, and the volume is deleted with its data; "+
+			"a call that still runs may then leak the volume.",
 			record.Lease.Namespace, record.Lease.Name)
 	case record != nil:
 		e.tellf("The operation has finished, but %s.", waits.OfFinished(*record, f.Now).Cause)

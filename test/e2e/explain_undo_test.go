@@ -41,7 +41,7 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	if all := c.run(explainAllDoc, "", only); !strings.Contains(all, "no deletion is stuck") || !strings.Contains(all, "1 released volume waits") {
 		t.Error("-A takes the wait for a failure")
 	}
-	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is deleted at ", "24h0m0s after its release")
+	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is kept until ", "24h0m0s after its release")
 
 	explained := ws.Run("kubectl " + ws.Command(explainVolumeDoc.page, explainVolumeDoc.pattern))
 	commands := printedCommand.FindAllStringSubmatch(explained, -1)

@@ -7,6 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
@@ -39,6 +41,8 @@ type Fate struct {
 	Rebinds bool `json:"rebinds"`
 	// Text says all this, as in "kept for 72h; rebinds".
 	Text string `json:"text"`
+	// Served reports that this program is seen to serve the driver; see NoPromise. The caller sets it.
+	Served bool `json:"served"`
 
 	delay provisioning.DeletionDelay
 }
@@ -55,8 +59,8 @@ func OfClass(class *storagev1.StorageClass, flag *time.Duration) Fate {
 	return f.withRebinding(class, rebind.Enabled(class))
 }
 
-// OfClaim returns the fate of pv, to which the claim is bound. class is that of pv, and may be nil.
-func OfClaim(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration) Fate {
+// OfVolume returns the fate of a bound volume. class may be nil. rebinds is the decision about its NextClaim.
+func OfVolume(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration, rebinds bool) Fate {
 	f := keeping(pv, class, flag)
 	own, err := delay.Parse(pv.Annotations[wellknown.AnnDeleteDelay])
 	overridden := err == nil && f.delay.Err == nil && own > f.delay.Duration
@@ -72,12 +76,19 @@ func OfClaim(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, c
 	case overridden:
 		f.Text += fmt.Sprintf(", because the StorageClass overrides the %s of the PersistentVolume", brief(own))
 	}
-	return f.withRebinding(class, !terminating && wouldRebind(claim, pv, class))
+	return f.withRebinding(class, !terminating && rebinds)
 }
 
-// wouldRebind reports whether the claim would get pv if it were created again while the volume is kept.
-func wouldRebind(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, class *storagev1.StorageClass) bool {
-	return claim != nil && rebind.Offers(class, pv)
+// NextClaim returns the facts about a claim like the bound one that is created while pv is still kept.
+func NextClaim(s provisioning.Settings, bound *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, class *storagev1.StorageClass) rebind.Facts {
+	next := bound.DeepCopy()
+	next.UID, next.DeletionTimestamp, next.Status = "next", nil, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending}
+	if metav1.HasAnnotation(bound.ObjectMeta, storagehelpers.AnnBoundByController) { // Otherwise its manifest names the volume.
+		next.Spec.VolumeName = ""
+	}
+	metav1.SetMetaDataAnnotation(&next.ObjectMeta, wellknown.AnnStorageProvisioner, s.Driver)
+	running := provisioning.DeletionDelay{Duration: time.Hour, Until: next.CreationTimestamp.Add(time.Hour)}
+	return rebind.Facts{Settings: s, Claim: next, Class: class, Volumes: []rebind.Volume{{PV: delay.AsReleased(pv), Delay: running}}}
 }
 
 // keeping returns for how long pv would be kept after its release.

@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -34,9 +35,9 @@ var readElsewhere = map[string]string{
 // recognize reports whether the key is addressed to this program, and returns the setting that it stands for, if any.
 func recognize(key string, where place) (meant string, ours bool) {
 	prefix, name, hasPrefix := strings.Cut(strings.ToLower(key), "/")
-	if !hasPrefix {
-		// Parameters without a prefix are the driver's, and such labels are anybody's.
-		i := slices.IndexFunc(settings, func(s setting) bool { return s.name() == key })
+	if !hasPrefix || prefix == "storage.kubernetes.io" || prefix == "provisioner.kubernetes.io" {
+		// Others may use these too, so only an annotation with the very name counts. Such parameters are the driver's.
+		i := slices.IndexFunc(settings, func(s setting) bool { return s.name() == cmp.Or(name, key) })
 		if i < 0 || where != annotation {
 			return "", false
 		}
@@ -56,10 +57,10 @@ func recognize(key string, where place) (meant string, ours bool) {
 
 func (s setting) name() string { return strings.TrimPrefix(s.key, domain+"/") }
 
-// resemblesDomain reports whether the prefix is ours, perhaps abbreviated, with a typo or without one of its words.
+// resemblesDomain reports whether the prefix is ours, perhaps abbreviated or with a typo.
 func resemblesDomain(prefix string) bool {
 	prefix = strings.Replace(prefix, ".k8s.", ".kubernetes.", 1)
-	return withinTypo(prefix, domain) || prefix == "provisioner.kubernetes.io" || prefix == "storage.kubernetes.io"
+	return withinTypo(prefix, domain)
 }
 
 // withinTypo reports whether a and b differ in at most two adjacent characters.

@@ -161,7 +161,8 @@ func (e entry) onClaim(class *storagev1.StorageClass) string {
 	}
 	optsOut := !rebind.Enabled(e.corrected())
 	classGrants := rebind.Enabled(class) && (!rebind.ChecksNamespace(class) || strings.EqualFold(e.value, rebind.SameNamespace))
-	if e.isRead() && (optsOut || classGrants) {
+	// A class that cannot be seen may well grant it.
+	if e.isRead() && (optsOut || classGrants || class == nil) {
 		return ""
 	}
 	return fmt.Sprintf(`%s has no effect: the StorageClass decides whether claims get their earlier volumes, `+

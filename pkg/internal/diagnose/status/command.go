@@ -13,7 +13,8 @@ import (
 
 const statusHelp = `csi-provisioner status shows for each driver of the cluster whether its sidecar works, what waits and
 why, and the command to run next. Drivers with external-provisioner are listed too. It changes nothing
-and reads no Secret; -o yaml is the attachment for a bug report.
+and reads no Secret; -o yaml is the attachment for a bug report. For each StorageClass it says what deleting
+a claim does, and it warns of settings that are misspelled or misplaced.
 
 Usage: csi-provisioner status [flags]
 

@@ -29,6 +29,7 @@ type driver struct {
 	shownVolumes  int
 	waitingClaims []*corev1.PersistentVolumeClaim
 	waitingPVs    []*corev1.PersistentVolume
+	stranded      []waiter // pods of the view
 	recorded      []operations.Record
 	deleting      map[string]waits.Wait // by PersistentVolume; see deletionOf
 	// provisioned has the PersistentVolumes by the UID of their claim, clones the waiting claims by source.Key.
@@ -80,6 +81,7 @@ func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
 		d := all.of(cmp.Or(locate.Described(record).Driver, locate.NoDriver), s, v)
 		d.recorded = append(d.recorded, record)
 	}
+	all.addStranded(s, v)
 	return all, notCSI
 }
 
@@ -110,7 +112,7 @@ func (s *snapshot) driverOf(claim *corev1.PersistentVolumeClaim) (name string, i
 // isRelevant leaves out a driver that has no sidecar and for which nothing waits, such as one that only mounts.
 func (d *driver) isRelevant() bool {
 	switch {
-	case len(d.waitingClaims) > 0, slices.ContainsFunc(d.recorded, d.showsRecord):
+	case len(d.waitingClaims) > 0, len(d.stranded) > 0, slices.ContainsFunc(d.recorded, d.showsRecord):
 		return true
 	case d.namespace != "":
 		return d.shownVolumes > 0
@@ -139,6 +141,8 @@ func (d *driver) report() driverReport {
 	original := r.Sidecar != nil && r.Sidecar.Program == programOriginal
 	if original {
 		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
+	} else if held := d.heldSpace(); held != "" {
+		r.Warnings = []string{held}
 	}
 	deletions, polled := d.deletions(original)
 	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
@@ -154,6 +158,7 @@ func (d *driver) report() driverReport {
 	r.WaitingClaims, r.TerminatingClaims = group(pending, incomplete, d.now), group(terminating, incomplete, d.now)
 	r.Warnings = append(r.Warnings, stalledRollouts(d.now, d.SidecarsOf(d.name)...)...)
 	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
+	r.StrandedPods = group(d.stranded, false, d.now)
 	r.Next = r.next(d.overallHealth(), d.view)
 	return r
 }

@@ -29,6 +29,8 @@ type view struct {
 // shows reports whether the caller wants to see the claims of a namespace.
 func (v view) shows(namespace string) bool { return v.namespace == "" || v.namespace == namespace }
 
+func (v view) showsDriver(name string) bool { return v.only == "" || v.only == name }
+
 // judge returns the report about a snapshot.
 func judge(s *snapshot, v view) report {
 	r := report{
@@ -55,6 +57,7 @@ func judge(s *snapshot, v view) report {
 	}
 	r.Drivers = append(r.Drivers, strangerReports(s, r.Drivers, v)...)
 	slices.SortStableFunc(r.Drivers, func(a, b driverReport) int { return stuckFirst(a.isStuck(), b.isStuck()) })
+	r.addClasses(drivers, s, v)
 	r.conclude(blind)
 	return r
 }

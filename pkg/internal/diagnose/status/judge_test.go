@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -85,8 +86,14 @@ func TestJudge(t *testing.T) {
 		verdict string
 		want    string // matches the table, with single blanks
 	}{
-		"an idle leader":    {func(*snapshot) {}, verdictOK, "active, leader pod .* Crash-safe likely"},
-		"the original":      {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = new("pod") }, verdictOK, "external-provisioner .* Crash-safe no"},
+		"an idle leader": {func(*snapshot) {}, verdictOK, "active, leader pod .* Crash-safe likely"},
+		"the original":   {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = new("pod") }, verdictOK, "external-provisioner .* Crash-safe no"},
+		"a delay under the original": {func(s *snapshot) {
+			s.Leases[0].Spec.HolderIdentity, s.Classes["fast"].Annotations = new("pod"), map[string]string{wellknown.AnnDeleteDelay: "72h"}
+		}, verdictOK, "fast kept for 72h; does not rebind .* no promise"},
+		"a mistake without a sidecar": {func(s *snapshot) {
+			s.Leases, s.Classes["fast"].Labels = nil, map[string]string{wellknown.AnnDeleteDelay: "72h"}
+		}, verdictOK, "Warning: StorageClass fast: label"},
 		"a new claim":       {func(s *snapshot) { s.claim(plain(), time.Minute) }, verdictOK, "1 waiting InProgress"},
 		"an old claim":      {func(s *snapshot) { s.claim(plain(), time.Hour) }, verdictStuck, "Next p explain -n default c --context=x"},
 		"no pod for a year": {func(s *snapshot) { s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour) }, verdictOK, "1 waiting NoPod"},
@@ -105,7 +112,7 @@ func TestJudge(t *testing.T) {
 		"a delay":                     {func(s *snapshot) { s.released("a", "24h", time.Hour) }, verdictOK, "1 waiting DeleteDelay"},
 		"a delay that has just ended": {func(s *snapshot) { s.released("a", "59m", time.Hour) }, verdictOK, `1 waiting InProgress, oldest pv/a \(60s\)`},
 		"a delay that is over":        {func(s *snapshot) { s.released("a", "1m", time.Hour) }, verdictStuck, "Next p explain pv/a"},
-		"a delay that is none":        {func(s *snapshot) { s.released("a", "7d", 0) }, verdictStuck, "InvalidDeleteDelay"},
+		"a delay that is none":        {func(s *snapshot) { s.released("a", "7", 0) }, verdictStuck, "InvalidDeleteDelay"},
 		"the delay of another":        {func(s *snapshot) { s.released("a", "24h", 0); s.released("b", "1m", time.Hour) }, verdictOK, "of PersistentVolume a, which waits for its delete delay"},
 		"an orphan":                   {func(s *snapshot) { s.record("a", time.Hour) }, verdictStuck, "1 stuck Orphaned, oldest ns/gone"},
 		"a finished operation":        {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "late$"},
@@ -178,8 +185,8 @@ func TestEqualHandlesOnTwoNodes(t *testing.T) {
 			}}}}
 		}
 		all, _ := sortByDriver(s, view{now: now})
-		objects := all[name].objects(provisioning.Settings{}, perNode)
-		facts, _ := objects.Judge(all[name].volumeOf(s.pvs["a"], objects.Settings), now)
+		objects := waits.Lists{Driver: name, Volumes: all[name].volumes}.Objects(provisioning.Settings{}, perNode, now)
+		facts, _ := objects.Judge(objects.Volume("a"), now)
 		if others := facts.Twins; len(others) != want {
 			t.Errorf("with node deployment %t, %d volumes share its data, want %d", perNode, len(others), want)
 		}

@@ -43,6 +43,10 @@ type snapshot struct {
 	// readNamesakes sets these.
 	namesakes  map[types.NamespacedName][]*corev1.PersistentVolume
 	namespaces map[string]namespaceAge
+	// unscheduled are the pods in which findConflicts looks for conflicts.
+	unscheduled []*corev1.Pod
+	conflicts   []waits.Conflict
+	nodesErr    error
 }
 
 func newSnapshot() *snapshot {
@@ -89,6 +93,7 @@ func read(ctx context.Context, client kubernetes.Interface, caller *options.Opti
 		s.eventsErr = cmp.Or(s.eventsErr, readEvents("reason="+reason))
 	}
 	s.readNamesakes(ctx, client)
+	s.findConflicts(ctx, client)
 	s.records, s.recordsErr = operations.RecordsOf(s.Leases), s.LeasesErr
 	return s, context.Cause(ctx)
 }
@@ -106,7 +111,7 @@ func (s *snapshot) possibleDeferrals() (reasons []string) {
 
 // err joins the errors of all lists.
 func (s *snapshot) err() error {
-	return errors.Join(s.claimsErr, s.pvsErr, s.attachmentsErr, s.eventsErr, s.Err())
+	return errors.Join(s.claimsErr, s.pvsErr, s.attachmentsErr, s.eventsErr, s.nodesErr, s.Err())
 }
 
 func (s *snapshot) addClaim(claim *corev1.PersistentVolumeClaim) {
@@ -153,6 +158,9 @@ func (s *snapshot) addPod(pod *corev1.Pod) {
 		if users := s.pods[claim]; len(users) == 0 || users[len(users)-1] != short {
 			s.pods[claim] = append(users, short)
 		}
+	}
+	if waits.MayConflict(pod) {
+		s.unscheduled = append(s.unscheduled, short)
 	}
 }
 

@@ -54,12 +54,7 @@ func (d *driver) rebindOf(claim *corev1.PersistentVolumeClaim) rebind.Decision {
 	if own := d.provisioned[claim.UID]; own != nil && volume.NamedAfter(own.Name, claim.UID) {
 		return rebind.Decision{}
 	}
-	var settings provisioning.Settings
-	if sidecars := d.SidecarsOf(d.name); len(sidecars) > 0 && sidecars[0].Options != nil {
-		settings = sidecars[0].Options.Provisioning.Settings
-	}
-	settings.Driver = d.name
-	settings.InTree, _ = csitranslation.New().GetInTreeNameFromCSIName(d.name) // empty if there is none
+	settings := d.settings()
 	f := rebind.Facts{
 		Settings: settings, Claim: claim, Class: d.Classes[volume.ClassName(claim)], Circumstances: d.circumstancesOf(claim),
 	}
@@ -67,6 +62,17 @@ func (d *driver) rebindOf(claim *corev1.PersistentVolumeClaim) rebind.Decision {
 		f.Volumes = append(f.Volumes, rebind.VolumeOf(settings, pv, f.Class, d.now))
 	}
 	return rebind.Decide(f)
+}
+
+// settings returns those of the sidecar, or the defaults if they cannot be read.
+func (d *driver) settings() provisioning.Settings {
+	var settings provisioning.Settings
+	if sidecars := d.SidecarsOf(d.name); len(sidecars) > 0 && sidecars[0].Options != nil {
+		settings = sidecars[0].Options.Provisioning.Settings
+	}
+	settings.Driver = d.name
+	settings.InTree, _ = csitranslation.New().GetInTreeNameFromCSIName(d.name) // empty if there is none
+	return settings
 }
 
 func (d *driver) circumstancesOf(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {

@@ -29,6 +29,9 @@ type (
 		Namespace string `json:"namespace,omitempty"`
 		// Warnings are about what harms all drivers although nothing is stuck.
 		Warnings []string `json:"warnings,omitempty"`
+		// Classes are those of CSI drivers. Mistakes are the unknown, misplaced and invalid settings of them and their claims.
+		Classes  []classReport `json:"classes,omitempty"`
+		Mistakes []string      `json:"mistakes,omitempty"`
 		// ClaimsNotCSI is how many waiting claims are left out because their provisioner is no CSI driver.
 		ClaimsNotCSI int `json:"claimsNotCSI,omitempty"`
 		// Unknown says what could not be read.
@@ -43,6 +46,8 @@ type (
 		Deletions         waiting        `json:"deletions"`
 		TerminatingClaims waiting        `json:"terminatingClaims"`
 		Operations        waiting        `json:"operations"`
+		// StrandedPods have no node, because their volumes exclude each other.
+		StrandedPods waiting `json:"strandedPods,omitzero"`
 		// VolumesIncomplete is set if not all PersistentVolumes can be read, so that Volumes may be too low.
 		VolumesIncomplete bool `json:"volumesIncomplete,omitempty"`
 		// Warnings are about what harms or misleads although nothing is stuck.
@@ -114,6 +119,7 @@ func (d *driverReport) lists() []list {
 		{"Deletions", "deletion", "deletions", &d.Deletions},
 		{"Terminating claims", "terminating claim", "terminating claims", &d.TerminatingClaims},
 		{"Open operations", "operation", "operations", &d.Operations},
+		{"Stranded pods", "pod", "pods", &d.StrandedPods},
 	}
 }
 

@@ -37,7 +37,7 @@ func (d *driver) sidecarReport() *sidecarReport {
 	sidecars, lease, l := d.SidecarsOf(d.name), d.LeaderLease(d.name), d.leadership()
 	r, written := newSidecarReport(d.overallHealth(), l, d.now, sidecars...), d.lastRecord()
 	if lease != nil && l.Holder == ptr.Deref(lease.Spec.HolderIdentity, "") { // and not only the holder of a record
-		r.Leader = cmp.Or(l.Pod(), l.Holder)
+		r.Leader = cmp.Or(l.PodAmong(sidecars...), l.Holder)
 	}
 	for _, stranger := range d.SidecarsOf("") {
 		if slices.Contains(stranger.Candidates, d.name) {
@@ -65,7 +65,7 @@ func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverRe
 		if stalled := stalledRollouts(v.now, stranger); h.State == locate.Down || !isListed || len(stalled) > 0 {
 			r := driverReport{Sidecar: newSidecarReport(h, l, v.now, stranger)}
 			if stranger.Lease != nil {
-				r.Sidecar.Leader, r.Sidecar.Program = l.Pod(), programOurs
+				r.Sidecar.Leader, r.Sidecar.Program = l.PodAmong(stranger), programOurs
 			}
 			r.Warnings, r.Next = stalled, r.next(h, v)
 			all = append(all, r)

@@ -8,6 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
@@ -30,6 +31,7 @@ func (r report) WriteTable(p *query.Page, wide bool) {
 	for _, d := range r.Drivers {
 		d.write(p, wide)
 	}
+	r.writeClasses(p)
 	if r.ClaimsNotCSI > 0 {
 		p.Blank()
 		p.Textf("Left out: %s for storage that is not CSI.", query.Count(r.ClaimsNotCSI, "claim that waits", "claims that wait"))
@@ -131,7 +133,7 @@ func (l list) write(p *query.Page, sidecar *sidecarReport, wide bool) {
 		why := c.Cause
 		if sidecar != nil && why == sidecar.Cause {
 			why = "see Sidecar"
-		} else if !wide {
+		} else if !wide && c.Reason != waits.ReasonVolumesConflict { // Its advice must not lose its condition.
 			why = query.Shorten(why, maxCauseBytes)
 		}
 		state, age := "waiting", duration.HumanDuration(time.Duration(c.OldestSeconds)*time.Second)

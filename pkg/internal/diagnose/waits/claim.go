@@ -10,6 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -140,7 +141,7 @@ func binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) W
 			"provisioned for such a claim: create the PersistentVolume, or the claim again without volumeName", name)
 	case isReserved(pv, claim) && pv.Spec.ClaimRef.Namespace == claim.Namespace && pv.Spec.ClaimRef.Name == claim.Name:
 		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for an earlier claim of "+
-			"this name: remove uid and resourceVersion from its spec.claimRef", name)
+			"this name: to bind the two, run %q", name, undo.Undelete("csi-provisioner", name))
 	case isReserved(pv, claim):
 		return waitf(Blocked, reason,
 			"PersistentVolume %s, which spec.volumeName names, is reserved for claim %s/%s",

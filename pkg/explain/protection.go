@@ -1,0 +1,106 @@
+package explain
+
+import (
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// listed are the objects of all drivers, with the fields that the caches of a sidecar lack.
+type listed struct {
+	pvs     map[string]*corev1.PersistentVolume
+	classes locate.Classes
+}
+
+// list fills q.listed, once.
+func (q *inquiry) list(ctx context.Context) error {
+	if q.pvs != nil {
+		return nil
+	}
+	pvs := map[string]*corev1.PersistentVolume{}
+	err := locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, q.api.Caches.CoreV1().PersistentVolumes().List, func(pv *corev1.PersistentVolume) {
+		pv.ManagedFields = nil
+		pvs[pv.Name] = pv
+	})
+	if err != nil {
+		return err
+	}
+	classes, err := locate.ReadClasses(ctx, q.api.Caches)
+	if err == nil {
+		q.listed = listed{pvs: pvs, classes: classes}
+	}
+	return err
+}
+
+func (l listed) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
+	return l.classes[storagehelpers.GetPersistentVolumeClass(pv)]
+}
+
+// complete adds what no check of the sidecar tells about a claim: whether its data is protected, where earlier data is,
+// and what keeps its pod from running.
+func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanation) error {
+	if err := q.list(ctx); err != nil {
+		return err
+	}
+	claim, s := e.Claim, x.Surroundings
+	pv := q.pvs[claim.Spec.VolumeName]
+	if pv != nil && claim.Status.Phase == corev1.ClaimBound && x.Reader.Settings.OursPV(pv) {
+		x.addFate(ctx, e, pv, q.classOf(pv))
+	}
+	e.addMistakes(q.classes[volume.ClassName(claim)], s.delayFlag)
+	for _, sentence := range q.describeEarlier(ctx, types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, claim) {
+		e.tellf("%s", sentence)
+	}
+	if claim.Spec.VolumeName == "" && (*waits.Failure)(e.LastFailure).LacksSpace() && !s.original {
+		if held := waits.HeldSpace(x.Reader.Settings, q.pvs, q.classes, time.Now()); held != "" {
+			e.tellf("A possible cause: %s.", held)
+		}
+	}
+	if e.Status == StatusIdle && pv != nil && pv.Spec.NodeAffinity != nil {
+		q.observeConflicts(ctx, e)
+	}
+	return nil
+}
+
+// addFate says what deleting the claim does to pv, to which it is bound. class may be nil.
+func (x *Explainer) addFate(ctx context.Context, e *ClaimExplanation, pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
+	s := x.Surroundings
+	next := retention.NextClaim(x.Reader.Settings, e.Claim, pv, class)
+	decision, err := x.Reader.DecideRebind(ctx, &next)
+	fate := retention.OfVolume(pv, class, s.delayFlag, decision.Action == rebind.Bind)
+	if fate.Rebinds && err != nil {
+		fate.Rebinds = false
+		fate.Text += " only if it is not older than its namespace, which is unknown (" + waits.Unreadable("get namespaces", err) + ")"
+	}
+	fate.Served = s.ours
+	e.fate = &fate
+	e.tellf("When the claim is deleted, its volume is %s.", fate.Text)
+	switch {
+	case s.original && fate.Outcome == retention.Kept:
+		e.tellf("But this is a setting and no promise: external-provisioner serves the driver, and deletes the volume at once.")
+	case !s.ours:
+		e.tellf("But %s.", retention.NoPromise)
+	}
+}
+
+// addMistakes adds the mistaken settings of the claim and of its class, which may be nil.
+func (e *ClaimExplanation) addMistakes(class *storagev1.StorageClass, delayFlag *time.Duration) {
+	if class != nil {
+		for _, mistake := range retention.ClassMistakes(class, delayFlag) {
+			e.tellf("Warning: StorageClass %s: %s.", class.Name, mistake)
+		}
+	}
+	for _, mistake := range retention.ClaimMistakes(e.Claim, class) {
+		e.tellf("Warning: the claim's %s.", mistake)
+	}
+}
