@@ -25,7 +25,7 @@ type Call struct {
 	// Key is the name of the volume or snapshot for creations, and its ID for other calls. Empty if the call concerns
 	// neither.
 	Key string
-	// Request is a copy of the request without the values of secrets.
+	// Request is a copy of the request without the values of secrets, unless Config.RecordSecrets is set.
 	Request proto.Message
 	// SecretKeys are the keys of the secrets in the request, sorted.
 	SecretKeys []string

@@ -66,6 +66,10 @@ type Config struct {
 	RoundTo int64
 	// MutableKeys are the supported mutable parameters. Nil: all.
 	MutableKeys []string
+	// IDPrefix, if not empty, makes the ID of a volume this prefix and its name, whatever the order of the calls.
+	IDPrefix string
+	// RecordSecrets leaves the values of secrets in the recorded requests.
+	RecordSecrets bool
 	// NotReady makes Probe return ready=false.
 	NotReady bool
 	// Habits imitate what some real drivers do.

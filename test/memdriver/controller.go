@@ -117,6 +117,9 @@ func (s *store) create(cfg Config, r *csi.CreateVolumeRequest) (*Volume, error) 
 	if !inDirectory {
 		id = path.Join(filledIn(r, cfg.Habits.ParentParameter), s.nextID("vol"))
 	}
+	if cfg.IDPrefix != "" {
+		id = cfg.IDPrefix + r.GetName()
+	}
 	volume := &Volume{
 		ID: id, Name: r.GetName(), SizeBytes: bytes, Created: time.Now(), Segment: segment,
 		Source: r.GetVolumeContentSource(), Capabilities: r.GetVolumeCapabilities(),

@@ -181,6 +181,14 @@ func (d *Driver) Snapshots() []SnapshotOf {
 	return d.store.listSnapshots()
 }
 
+// AddSnapshot adds a snapshot without content or size, as if it had been taken earlier.
+func (d *Driver) AddSnapshot(id string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.store.snapshots[id] = &SnapshotOf{ID: id, Name: id}
+	d.notify()
+}
+
 // Calls returns the recorded calls of these methods, or of all methods if none is given, in the order in which they
 // started.
 func (d *Driver) Calls(methods ...string) []Call {

@@ -90,6 +90,9 @@ func (d *Driver) begin(ctx context.Context, method string, request any) Call {
 	call.Metadata, _ = metadata.FromIncomingContext(ctx)
 	if message, ok := request.(proto.Message); ok {
 		call.Request, call.SecretKeys = withoutSecrets(message)
+		if d.cfg.RecordSecrets {
+			call.Request = proto.Clone(message)
+		}
 	}
 	if call.Key != "" {
 		call.Overlaps = slices.Clone(d.running[call.Key])

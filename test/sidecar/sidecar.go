@@ -21,6 +21,8 @@ import (
 
 // Options configures a sidecar.
 type Options struct {
+	// Binary is the path of the program. Empty: that of the function Binary.
+	Binary string
 	// Socket is the socket of the driver. Empty: no --csi-address.
 	Socket string
 	// Kubeconfig is the path of a kubeconfig. Empty: no --kubeconfig.
@@ -79,8 +81,11 @@ func Start(tb testing.TB, o Options) *Sidecar {
 	// By default, the race detector waits a second for further reports when a process ends.
 	race := os.Getenv("GORACE") + " atexit_sleep_ms=50 suppressions=" + filepath.Join(root, "test/sidecar/race.supp")
 	env := []string{"KUBECONFIG=", "GOGC=", "GORACE=" + race}
+	if o.Binary == "" {
+		o.Binary = Binary(tb)
+	}
 	process, err := cluster.StartProcess(cluster.Command{
-		Name: name, Path: Binary(tb), Args: append(args, o.Args...), Env: append(env, o.Env...), LogFile: log,
+		Name: name, Path: o.Binary, Args: append(args, o.Args...), Env: append(env, o.Env...), LogFile: log,
 	})
 	if err != nil {
 		tb.Fatal(err)
