@@ -1,0 +1,49 @@
+calls:
+  pvc-$UID(c):
+  - method: CreateVolume
+    request:
+      capacityRange:
+        requiredBytes: "1073741824"
+      name: pvc-$UID(c)
+      volumeCapabilities:
+      - accessMode:
+          mode: SINGLE_NODE_WRITER
+        mount: {}
+    status: OK
+events:
+- PersistentVolumeClaim/c Normal Provisioning by $DRIVER
+- PersistentVolumeClaim/c Normal ProvisioningSucceeded by $DRIVER
+objects:
+- apiVersion: v1
+  kind: PersistentVolume
+  metadata:
+    annotations:
+      pv.kubernetes.io/provisioned-by: $DRIVER
+      volume.kubernetes.io/provisioner-deletion-secret-name: ""
+      volume.kubernetes.io/provisioner-deletion-secret-namespace: ""
+    finalizers:
+    - kubernetes.io/pv-protection
+    name: pvc-$UID(c)
+  spec:
+    accessModes:
+    - ReadWriteOnce
+    capacity:
+      storage: 1Gi
+    claimRef:
+      apiVersion: v1
+      kind: PersistentVolumeClaim
+      name: c
+      namespace: $NS
+      uid: $UID(c)
+    csi:
+      driver: $DRIVER
+      volumeAttributes:
+        backend: memory
+        storage.kubernetes.io/csiProvisionerIdentity: $TIME-$RANDOM-$DRIVER
+      volumeHandle: vol-pvc-$UID(c)
+    persistentVolumeReclaimPolicy: Retain
+    storageClassName: $NS-sc
+    volumeMode: Filesystem
+  status:
+    phase: Released
+sidecar: running

@@ -1,0 +1,21 @@
+# A claim of a class with Retain is provisioned and then deleted.
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Retain
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, phase: Bound}
+- delete: PersistentVolumeClaim/c
+- wait: {gone: PersistentVolumeClaim/c}

@@ -1,0 +1,27 @@
+# Capacity is enabled, and one of two classes has immediate binding.
+driver:
+  topology: true
+  capabilities: [CREATE_DELETE_VOLUME, GET_CAPACITY]
+  capacity: 10Gi
+args:
+- --enable-capacity
+- --capacity-ownerref-level=-1
+- --capacity-poll-interval=2s
+- --kube-api-capacity-qps=50
+- --kube-api-capacity-burst=50
+include: four-nodes.yaml
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc2}
+  provisioner: $DRIVER
+  volumeBindingMode: WaitForFirstConsumer
+  reclaimPolicy: Delete
+steps:
+- wait: {kind: CSIStorageCapacity, count: 4}

@@ -1,0 +1,99 @@
+capacityCalls:
+- method: GetCapacity
+  request:
+    accessibleTopology:
+      segments:
+        topology.$DRIVER/rack: r-1
+        topology.$DRIVER/zone: z-a
+  response:
+    availableCapacity: "10737418240"
+  status: OK
+- method: GetCapacity
+  request:
+    accessibleTopology:
+      segments:
+        topology.$DRIVER/rack: r-1
+        topology.$DRIVER/zone: z-b
+  status: OK
+- method: GetCapacity
+  request:
+    accessibleTopology:
+      segments:
+        topology.$DRIVER/rack: r-2
+        topology.$DRIVER/zone: z-a
+  response:
+    availableCapacity: "10737418240"
+  status: OK
+- method: GetCapacity
+  request:
+    accessibleTopology:
+      segments:
+        topology.$DRIVER/rack: r-2
+        topology.$DRIVER/zone: z-c
+  response:
+    availableCapacity: "7516192768"
+    maximumVolumeSize: "1073741824"
+  status: OK
+objects:
+- apiVersion: storage.k8s.io/v1
+  capacity: "0"
+  kind: CSIStorageCapacity
+  metadata:
+    generateName: csisc-
+    labels:
+      csi.storage.k8s.io/drivername: $DRIVER
+      csi.storage.k8s.io/managed-by: external-provisioner
+    name: csisc-$RANDOM
+    namespace: $NS
+  nodeTopology:
+    matchLabels:
+      topology.$DRIVER/rack: r-1
+      topology.$DRIVER/zone: z-b
+  storageClassName: $NS-sc
+- apiVersion: storage.k8s.io/v1
+  capacity: 10Gi
+  kind: CSIStorageCapacity
+  metadata:
+    generateName: csisc-
+    labels:
+      csi.storage.k8s.io/drivername: $DRIVER
+      csi.storage.k8s.io/managed-by: external-provisioner
+    name: csisc-$RANDOM
+    namespace: $NS
+  nodeTopology:
+    matchLabels:
+      topology.$DRIVER/rack: r-1
+      topology.$DRIVER/zone: z-a
+  storageClassName: $NS-sc
+- apiVersion: storage.k8s.io/v1
+  capacity: 10Gi
+  kind: CSIStorageCapacity
+  metadata:
+    generateName: csisc-
+    labels:
+      csi.storage.k8s.io/drivername: $DRIVER
+      csi.storage.k8s.io/managed-by: external-provisioner
+    name: csisc-$RANDOM
+    namespace: $NS
+  nodeTopology:
+    matchLabels:
+      topology.$DRIVER/rack: r-2
+      topology.$DRIVER/zone: z-a
+  storageClassName: $NS-sc
+- apiVersion: storage.k8s.io/v1
+  capacity: 7Gi
+  kind: CSIStorageCapacity
+  maximumVolumeSize: 1Gi
+  metadata:
+    generateName: csisc-
+    labels:
+      csi.storage.k8s.io/drivername: $DRIVER
+      csi.storage.k8s.io/managed-by: external-provisioner
+    name: csisc-$RANDOM
+    namespace: $NS
+  nodeTopology:
+    matchLabels:
+      topology.$DRIVER/rack: r-2
+      topology.$DRIVER/zone: z-c
+  storageClassName: $NS-sc
+sidecar: running

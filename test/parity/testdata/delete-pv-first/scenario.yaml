@@ -1,0 +1,24 @@
+# The PersistentVolume is deleted before its claim.
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, phase: Bound}
+- delete: PersistentVolume/pvc-$UID(c)
+- pause: 1.5s
+- delete: PersistentVolumeClaim/c
+- wait: {gone: PersistentVolumeClaim/c}
+- wait: {kind: PersistentVolume, count: 0}

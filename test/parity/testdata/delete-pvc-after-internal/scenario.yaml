@@ -1,0 +1,28 @@
+# A claim is deleted while CreateVolume fails with Internal. Then the driver recovers.
+driver:
+  answers:
+  - {method: CreateVolume, code: Internal}
+args: [--retry-interval-max=1s]
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {calls: CreateVolume, count: 2}
+- delete: PersistentVolumeClaim/c
+- wait: {gone: PersistentVolumeClaim/c}
+- pause: 5s # A retry that began before the deletion must still fail.
+- answers: []
+quiet: 5s

@@ -1,0 +1,19 @@
+# A claim has several access modes.
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce, ReadWriteMany, ReadOnlyMany]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, phase: Bound}

@@ -1,0 +1,21 @@
+# A class has mount options and parameters.
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+  parameters: {type: fast, Enc: 'true'}
+  mountOptions: [noatime, discard]
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, phase: Bound}

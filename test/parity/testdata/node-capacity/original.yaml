@@ -1,0 +1,25 @@
+capacityCalls:
+- method: GetCapacity
+  request:
+    accessibleTopology:
+      segments:
+        topology.$DRIVER/zone: z-b
+  response:
+    availableCapacity: "10737418240"
+  status: OK
+objects:
+- apiVersion: storage.k8s.io/v1
+  capacity: 10Gi
+  kind: CSIStorageCapacity
+  metadata:
+    generateName: csisc-
+    labels:
+      csi.storage.k8s.io/drivername: $DRIVER
+      csi.storage.k8s.io/managed-by: external-provisioner-$NS-n1
+    name: csisc-$RANDOM
+    namespace: $NS
+  nodeTopology:
+    matchLabels:
+      topology.$DRIVER/zone: z-b
+  storageClassName: $NS-sc
+sidecar: running

@@ -1,0 +1,22 @@
+objects:
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
+    annotations:
+      volume.beta.kubernetes.io/storage-provisioner: $DRIVER
+      volume.kubernetes.io/storage-provisioner: $DRIVER
+    finalizers:
+    - kubernetes.io/pvc-protection
+    name: c
+    namespace: $NS
+  spec:
+    accessModes:
+    - ReadWriteOnce
+    resources:
+      requests:
+        storage: 1Gi
+    storageClassName: $NS-sc
+    volumeMode: Filesystem
+  status:
+    phase: Pending
+sidecar: running

@@ -1,0 +1,26 @@
+# The sidecar is killed while the outcome of CreateVolume is unknown.
+driver:
+  answers:
+  - {method: CreateVolume, code: DeadlineExceeded}
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, event: ProvisioningFailed}
+- sidecar: kill
+- answers: []
+- sidecar: start
+- wait: {object: PersistentVolumeClaim/c, phase: Bound}

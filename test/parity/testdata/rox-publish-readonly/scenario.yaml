@@ -1,0 +1,29 @@
+# Two claims with different access modes meet --controller-publish-readonly.
+args: [--controller-publish-readonly=true]
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadOnlyMany]
+      resources:
+        requests: {storage: 1Gi}
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: d}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadOnlyMany, ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, phase: Bound}
+- wait: {object: PersistentVolumeClaim/d, phase: Bound}

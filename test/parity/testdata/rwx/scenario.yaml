@@ -1,0 +1,19 @@
+# A claim asks for ReadWriteMany.
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteMany]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, phase: Bound}

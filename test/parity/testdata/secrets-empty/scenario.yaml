@@ -1,0 +1,22 @@
+# The name of a Secret is empty.
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+  parameters:
+    csi.storage.k8s.io/provisioner-secret-name: ''
+    csi.storage.k8s.io/provisioner-secret-namespace: x
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, event: ProvisioningFailed}

@@ -1,0 +1,22 @@
+# The namespace of a Secret has a placeholder that only a name may have.
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+  parameters:
+    csi.storage.k8s.io/provisioner-secret-name: a
+    csi.storage.k8s.io/provisioner-secret-namespace: ${pvc.name}
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+- wait: {object: PersistentVolumeClaim/c, event: ProvisioningFailed}

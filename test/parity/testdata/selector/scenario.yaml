@@ -1,0 +1,21 @@
+# A claim has a selector.
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+  volumeBindingMode: Immediate
+  reclaimPolicy: Delete
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: c}
+    spec:
+      storageClassName: $NS-sc
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 1Gi}
+      selector:
+        matchLabels: {a: b}
+- wait: {object: PersistentVolumeClaim/c, event: ProvisioningFailed}

@@ -1,0 +1,45 @@
+events:
+- PersistentVolumeClaim/c Normal Provisioning by $DRIVER
+- PersistentVolumeClaim/c Warning ProvisioningFailed by $DRIVER
+objects:
+- apiVersion: snapshot.storage.k8s.io/v1
+  kind: VolumeSnapshot
+  metadata:
+    name: snap
+    namespace: $NS
+  spec:
+    source:
+      persistentVolumeClaimName: src
+  status:
+    boundVolumeSnapshotContentName: $NS-content
+    readyToUse: true
+    restoreSize: 1Gi
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
+    annotations:
+      volume.beta.kubernetes.io/storage-provisioner: $DRIVER
+      volume.kubernetes.io/storage-provisioner: $DRIVER
+    finalizers:
+    - kubernetes.io/pvc-protection
+    name: c
+    namespace: $NS
+  spec:
+    accessModes:
+    - ReadWriteOnce
+    dataSource:
+      apiGroup: snapshot.storage.k8s.io
+      kind: VolumeSnapshot
+      name: snap
+    dataSourceRef:
+      apiGroup: snapshot.storage.k8s.io
+      kind: VolumeSnapshot
+      name: snap
+    resources:
+      requests:
+        storage: 1Gi
+    storageClassName: $NS-sc
+    volumeMode: Filesystem
+  status:
+    phase: Pending
+sidecar: running

@@ -1,0 +1,194 @@
+calls:
+  pvc-$UID(c):
+  - method: CreateVolume
+    request:
+      accessibilityRequirements:
+        preferred:
+        - segments:
+            topology.$DRIVER/rack: r-1
+            topology.$DRIVER/zone: z-b
+        requisite:
+        - segments:
+            topology.$DRIVER/rack: r-1
+            topology.$DRIVER/zone: z-b
+      capacityRange:
+        requiredBytes: "1073741824"
+      name: pvc-$UID(c)
+      volumeCapabilities:
+      - accessMode:
+          mode: SINGLE_NODE_WRITER
+        mount: {}
+    status: OK
+  pvc-$UID(web-2):
+  - method: CreateVolume
+    request:
+      accessibilityRequirements:
+        preferred:
+        - segments:
+            topology.$DRIVER/rack: r-1
+            topology.$DRIVER/zone: z-b
+        requisite:
+        - segments:
+            topology.$DRIVER/rack: r-1
+            topology.$DRIVER/zone: z-b
+      capacityRange:
+        requiredBytes: "1073741824"
+      name: pvc-$UID(web-2)
+      volumeCapabilities:
+      - accessMode:
+          mode: SINGLE_NODE_WRITER
+        mount: {}
+    status: OK
+events:
+- PersistentVolumeClaim/c Normal Provisioning by $DRIVER
+- PersistentVolumeClaim/c Normal ProvisioningSucceeded by $DRIVER
+- PersistentVolumeClaim/web-2 Normal Provisioning by $DRIVER
+- PersistentVolumeClaim/web-2 Normal ProvisioningSucceeded by $DRIVER
+objects:
+- apiVersion: v1
+  kind: PersistentVolume
+  metadata:
+    annotations:
+      pv.kubernetes.io/provisioned-by: $DRIVER
+      volume.kubernetes.io/provisioner-deletion-secret-name: ""
+      volume.kubernetes.io/provisioner-deletion-secret-namespace: ""
+    finalizers:
+    - external-provisioner.volume.kubernetes.io/finalizer
+    - kubernetes.io/pv-protection
+    name: pvc-$UID(c)
+  spec:
+    accessModes:
+    - ReadWriteOnce
+    capacity:
+      storage: 1Gi
+    claimRef:
+      apiVersion: v1
+      kind: PersistentVolumeClaim
+      name: c
+      namespace: $NS
+      uid: $UID(c)
+    csi:
+      driver: $DRIVER
+      volumeAttributes:
+        backend: memory
+        storage.kubernetes.io/csiProvisionerIdentity: $TIME-$RANDOM-$DRIVER
+      volumeHandle: vol-pvc-$UID(c)
+    nodeAffinity:
+      required:
+        nodeSelectorTerms:
+        - matchExpressions:
+          - key: topology.$DRIVER/rack
+            operator: In
+            values:
+            - r-1
+          - key: topology.$DRIVER/zone
+            operator: In
+            values:
+            - z-b
+    persistentVolumeReclaimPolicy: Delete
+    storageClassName: $NS-sc
+    volumeMode: Filesystem
+  status:
+    phase: Bound
+- apiVersion: v1
+  kind: PersistentVolume
+  metadata:
+    annotations:
+      pv.kubernetes.io/provisioned-by: $DRIVER
+      volume.kubernetes.io/provisioner-deletion-secret-name: ""
+      volume.kubernetes.io/provisioner-deletion-secret-namespace: ""
+    finalizers:
+    - external-provisioner.volume.kubernetes.io/finalizer
+    - kubernetes.io/pv-protection
+    name: pvc-$UID(web-2)
+  spec:
+    accessModes:
+    - ReadWriteOnce
+    capacity:
+      storage: 1Gi
+    claimRef:
+      apiVersion: v1
+      kind: PersistentVolumeClaim
+      name: web-2
+      namespace: $NS
+      uid: $UID(web-2)
+    csi:
+      driver: $DRIVER
+      volumeAttributes:
+        backend: memory
+        storage.kubernetes.io/csiProvisionerIdentity: $TIME-$RANDOM-$DRIVER
+      volumeHandle: vol-pvc-$UID(web-2)
+    nodeAffinity:
+      required:
+        nodeSelectorTerms:
+        - matchExpressions:
+          - key: topology.$DRIVER/rack
+            operator: In
+            values:
+            - r-1
+          - key: topology.$DRIVER/zone
+            operator: In
+            values:
+            - z-b
+    persistentVolumeReclaimPolicy: Delete
+    storageClassName: $NS-sc
+    volumeMode: Filesystem
+  status:
+    phase: Bound
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
+    annotations:
+      pv.kubernetes.io/bind-completed: "yes"
+      pv.kubernetes.io/bound-by-controller: "yes"
+      volume.beta.kubernetes.io/storage-provisioner: $DRIVER
+      volume.kubernetes.io/selected-node: $NS-n1
+      volume.kubernetes.io/storage-provisioner: $DRIVER
+    finalizers:
+    - kubernetes.io/pvc-protection
+    name: c
+    namespace: $NS
+  spec:
+    accessModes:
+    - ReadWriteOnce
+    resources:
+      requests:
+        storage: 1Gi
+    storageClassName: $NS-sc
+    volumeMode: Filesystem
+    volumeName: pvc-$UID(c)
+  status:
+    accessModes:
+    - ReadWriteOnce
+    capacity:
+      storage: 1Gi
+    phase: Bound
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
+    annotations:
+      pv.kubernetes.io/bind-completed: "yes"
+      pv.kubernetes.io/bound-by-controller: "yes"
+      volume.beta.kubernetes.io/storage-provisioner: $DRIVER
+      volume.kubernetes.io/selected-node: $NS-n1
+      volume.kubernetes.io/storage-provisioner: $DRIVER
+    finalizers:
+    - kubernetes.io/pvc-protection
+    name: web-2
+    namespace: $NS
+  spec:
+    accessModes:
+    - ReadWriteOnce
+    resources:
+      requests:
+        storage: 1Gi
+    storageClassName: $NS-sc
+    volumeMode: Filesystem
+    volumeName: pvc-$UID(web-2)
+  status:
+    accessModes:
+    - ReadWriteOnce
+    capacity:
+      storage: 1Gi
+    phase: Bound
+sidecar: running
