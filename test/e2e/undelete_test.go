@@ -178,6 +178,7 @@ func TestUndeleteAsAClaimBesideTheNewOne(t *testing.T) {
 
 func TestUndeleteBindsALostClaim(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the resync of kube-controller-manager")
 	s, class, data := withDeletedClaim(t)
 	s.Claim(t, fixture.Claim("data").Class(class).Volume(data.pv.Name).Annotation(storagehelpers.AnnBindCompleted, "yes"))
 	for range 2 {
@@ -205,7 +206,7 @@ func TestUndeleteWithoutRightsOrWithWrongArguments(t *testing.T) {
 	admin, reader := s.Cluster.Kubeconfig(), createLimitedAccount(t, s.World, shippedRights(t, explainRights))
 	s.wantAnswer(reader, "deleted -o wide", 0, data.pv.Name)
 	s.wantAnswer(reader, "undelete data", 1, "Nothing has changed: ask an administrator, who may patch persistentvolumes")
-	s.wantAnswer(reader, "undelete data --dry-run", 1, "who may patch persistentvolumes")
+	s.wantAnswer(reader, "undelete data --dry-run", 1, "who may patch persistentvolumes The countdown ends at")
 	s.wantAnswer(admin, "deleted --as=nobody", 1, "ask for the ClusterRole of explain-rights.yaml")
 	s.wantAnswer(admin, "undelete data --as=nobody", 1, "ask for the ClusterRole of explain-rights.yaml")
 	s.wantAnswer(admin, "undelete -n other pv/"+data.pv.Name, 1, "moves no volume to another")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -61,6 +62,7 @@ func (u *undeleter) attempt(ctx context.Context, r request) (result, error) {
 		return done, err
 	}
 	done.Claim, done.Volume = v.claim.Name, v.pv.Name
+	_, _, done.DeleteAt = v.deletion(u.now)
 	p, err := u.plan(v, r)
 	if err != nil {
 		return done, err
@@ -71,7 +73,8 @@ func (u *undeleter) attempt(ctx context.Context, r request) (result, error) {
 			return done, err
 		}
 	}
-	done.Outcome, done.Doubt, done.notes = outcomeReserved, u.confirm(ctx, p), []string{v.sidecarNote()}
+	done.Outcome, done.DeleteAt = outcomeReserved, time.Time{}
+	done.Doubt, done.notes = u.confirm(ctx, p), []string{v.sidecarNote()}
 	if distrust := u.distrust(v); distrust != "" && v.lacksClaim() {
 		done.notes = append(done.notes, "The "+distrust+".")
 	}
@@ -155,7 +158,7 @@ func (u *undeleter) finish(ctx context.Context, p plan, r request) error {
 func (u *undeleter) next(p plan, r request) string {
 	switch {
 	case p.binds, p.creates:
-		return "Use the claim in a pod. Deleting the claim releases its volume again."
+		return "Use the claim in a pod. Kubernetes may take some seconds to show it as Bound. Deleting the claim releases its volume again."
 	case p.existing == nil:
 		return "Deploy the application again. A claim of the old name gets the volume if it asks for no more than that offers."
 	case !hasOtherVolume(p.existing, p.pv):

@@ -1,9 +1,11 @@
 package deleted
 
 import (
-	"fmt"
+	"errors"
 	"slices"
+	"time"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
@@ -36,6 +38,8 @@ type result struct {
 	Doubt      string  `json:"doubt,omitempty"`
 	Next       string  `json:"next,omitempty"`
 	Candidates []entry `json:"candidates,omitempty"`
+	// DeleteAt is the end of a countdown that the command has not stopped.
+	DeleteAt time.Time `json:"deleteAt,omitzero"`
 
 	notes []string
 }
@@ -50,11 +54,16 @@ func (r *undeleteReport) add(done result, err error) {
 
 // err returns an error unless all volumes are safe.
 func (r undeleteReport) err() error {
-	failed := slices.DeleteFunc(slices.Clone(r.Results), func(done result) bool { return done.Success })
+	var failed []string
+	for _, done := range r.Results {
+		if !done.Success {
+			failed = append(failed, done.Namespace+"/"+done.Claim)
+		}
+	}
 	if len(failed) == 0 {
 		return nil
 	}
-	return fmt.Errorf("no success for %d of %s", len(failed), query.Count(len(r.Results), "claim", "claims"))
+	return errors.New("no success for " + waits.Enumerate(failed, ", "))
 }
 
 // WriteTable implements query.Answer.
@@ -63,17 +72,24 @@ func (r undeleteReport) WriteTable(p *query.Page, _ bool) {
 		p.Textf("This is a dry run: nothing changes, and no countdown stops.")
 	}
 	advice := slices.Clone(r.Notes)
+	// An application that is deployed before all its volumes are reserved gets empty ones.
+	allReserved := !r.DryRun && !slices.ContainsFunc(r.Results, func(done result) bool {
+		return done.Outcome == outcomeRefused || done.Outcome == outcomeFailed
+	})
 	for _, done := range r.Results {
 		p.Linef("%s", done.headline())
 		for _, detail := range appendNew(nil, done.Doubt, done.Cause) {
 			p.Labeled("  ", detail)
+		}
+		if !done.DeleteAt.IsZero() {
+			p.Linef("  The countdown ends at %s.", timeCell(done.DeleteAt))
 		}
 		var rows [][]string
 		for _, e := range done.Candidates {
 			rows = append(rows, []string{e.Volume, e.Size, timeCell(e.Created), timeCell(e.Released), e.deletionCell()})
 		}
 		p.Table("  ", []string{"VOLUME", "SIZE", "CREATED", "RELEASED", "DELETION"}, rows)
-		if !r.DryRun { // Whoever followed it now would get empty volumes.
+		if allReserved {
 			advice = appendNew(advice, done.Next)
 		}
 	}
