@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
 )
 
@@ -33,7 +34,7 @@ func BenchmarkIdleMinuteOfDelayedVolumes(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	client, registry, recorder := newClient(), prometheus.NewRegistry(), record.NewFakeRecorder(2*events)
+	client, registry, recorder := fakeapi.New(), prometheus.NewRegistry(), record.NewFakeRecorder(2*events)
 	for i := range volumes {
 		name := fmt.Sprint("pv-", i)
 		// It has the copy of its delay already, because thousands of patches overflow the watch of the fake client.
@@ -68,7 +69,9 @@ func BenchmarkIdleMinuteOfDelayedVolumes(b *testing.B) {
 	before := cpu()
 	for b.Loop() {
 		for range 2 {
-			time.Sleep(30 * time.Second)
+			if !testing.Short() { // A short run only shows that the benchmark works.
+				time.Sleep(30 * time.Second)
+			}
 			_, err := registry.Gather()
 			check(err)
 		}

@@ -48,7 +48,6 @@ func TestPromisedDelayLastsUntilItIsCopied(t *testing.T) {
 func TestBoundVolumesFollowTheDelayOfTheirClass(t *testing.T) {
 	inWorld(t, func(w *world) {
 		pv := released("pv").Class("c").Phase(corev1.VolumeBound).Obj()
-		pv.ResourceVersion = "1"
 		w.add(classWithDelay("1h"), pv)
 		w.start()
 		w.wantOnePatchEach(pv)

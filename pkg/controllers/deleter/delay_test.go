@@ -57,7 +57,6 @@ func TestDelayCountsFromTheReleaseAndCostsNoRequest(t *testing.T) {
 		untimed := released("untimed").Obj()
 		untimed.Finalizers = nil
 		old, recent := releasedAgo(released("old"), 20*time.Hour), releasedAgo(released("recent"), time.Minute)
-		old.ResourceVersion, recent.ResourceVersion, untimed.ResourceVersion = "1", "2", "3"
 		w.add(old, recent, untimed)
 		w.start()
 		w.wantOnePatchEach(old, recent, untimed) // the copies of the delay, and with one the finalizer of untimed

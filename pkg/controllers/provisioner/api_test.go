@@ -1,12 +1,8 @@
 package provisioner
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -17,36 +13,44 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
 )
 
-// apiServer is an API server for tests with synctest. It keeps objects that are being deleted while they have finalizers, rejects new
-// finalizers on them, and checks UIDs and resource versions. test/integration tests the rest with a real API server.
+// apiServer puts injected errors and a log of writes before a fakeapi.Server, and feeds the caches with its changes.
+// Tests name an object by the key "<resource>/<namespace>/<name>".
 type apiServer struct {
-	mu      sync.Mutex
-	version int
-	objects map[string]metav1.Object // "<resource>/<namespace>/<name>" → as stored
-	writes  []string                 // "<verb> <resource> <name>", in order
-	deletes int                      // number of DELETE requests
+	mu      sync.Mutex // held during each write to server
+	server  *fakeapi.Server
+	writes  []string // "<verb> <resource> <name>", in order
+	deletes int      // number of DELETE requests
 	fail    func(verb, resource, name string) error
 	denied  map[string]bool // verb on persistentvolumes → denied
 
 	caches
 }
 
-func newAPIServer() *apiServer { return &apiServer{objects: map[string]metav1.Object{}} }
+// newAPIServer returns a server with the namespace "default", which is older than the volumes of any test.
+func newAPIServer() *apiServer {
+	created := metav1.NewTime(time.Now().AddDate(-1, 0, 0))
+	a := &apiServer{server: fakeapi.New(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", CreationTimestamp: created}})}
+	a.server.Tracker().OnChange = a.changed
+	return a
+}
 
 // client returns a client whose requests fail once dead returns true.
 func (a *apiServer) client(dead func() bool) *fake.Clientset {
-	client := &fake.Clientset{}
-	client.AddReactor("*", "*", func(action clienttesting.Action) (bool, runtime.Object, error) {
+	client := fakeapi.New().Clientset // only its discovery answers by itself
+	client.PrependReactor("*", "*", func(action clienttesting.Action) (bool, runtime.Object, error) {
 		if dead() {
 			return true, nil, errors.New("the process is dead")
+		}
+		if _, discovery := action.(clienttesting.ActionImpl); discovery {
+			return false, nil, nil
 		}
 		object, err := a.react(action)
 		return true, object, err
@@ -73,70 +77,21 @@ func (a *apiServer) react(action clienttesting.Action) (runtime.Object, error) {
 	if resource == "persistentvolumes" && a.denied[verb] {
 		return nil, apierrors.NewForbidden(action.GetResource().GroupResource(), name, fmt.Errorf("cannot %s resource %q", verb, resource))
 	}
-	key := resource + "/" + action.GetNamespace() + "/" + name
-	switch action := action.(type) {
-	case clienttesting.CreateAction: // also an update
-		object, ok := action.GetObject().DeepCopyObject().(metav1.Object)
-		if !ok {
-			return nil, fmt.Errorf("%T is no object", action.GetObject())
-		}
-		if review, ok := object.(*authorizationv1.SelfSubjectAccessReview); ok {
-			about := review.Spec.ResourceAttributes
-			review.Status.Allowed = !a.denied[about.Verb]
-			if about.Resource == "leases" {
-				review.Status.Allowed = a.fail == nil || !apierrors.IsForbidden(a.fail(about.Verb, about.Resource, ""))
-			}
+	if create, ok := action.(clienttesting.CreateAction); ok {
+		if review, ok := create.GetObject().(*authorizationv1.SelfSubjectAccessReview); ok {
+			review.Status.Allowed = a.allows(review.Spec.ResourceAttributes)
 			return review, nil
 		}
-		if verb == "create" {
-			return a.create(key, object)
-		}
-		return a.update(key, object)
-	case clienttesting.PatchAction:
-		return a.patch(key, action.GetPatch())
-	case clienttesting.DeleteAction:
-		return nil, a.delete(key, action.GetDeleteOptions().Preconditions)
 	}
-	if verb == "list" {
-		return a.list(action), nil
-	}
-	return a.get(key)
+	_, response, err := a.server.React(action)
+	return response, err
 }
 
-// list returns the PersistentVolumes that the field selector matches, or all VolumeAttachments or Leases.
-func (a *apiServer) list(action clienttesting.Action) runtime.Object {
-	if action.GetResource().Resource == "leases" {
-		list := &coordinationv1.LeaseList{}
-		for _, key := range slices.Sorted(maps.Keys(a.objects)) {
-			if lease, ok := a.objects[key].(*coordinationv1.Lease); ok {
-				list.Items = append(list.Items, *lease.DeepCopy())
-			}
-		}
-		return list
+func (a *apiServer) allows(about *authorizationv1.ResourceAttributes) bool {
+	if about.Resource == "leases" {
+		return a.fail == nil || !apierrors.IsForbidden(a.fail(about.Verb, about.Resource, ""))
 	}
-	if list, ok := map[string]runtime.Object{"events": &corev1.EventList{}, "pods": &corev1.PodList{}, "resourcequotas": &corev1.ResourceQuotaList{}}[action.GetResource().Resource]; ok {
-		return list // there are none
-	}
-	if action.GetResource().Resource == "volumeattachments" {
-		list := &storagev1.VolumeAttachmentList{}
-		for _, key := range slices.Sorted(maps.Keys(a.objects)) {
-			if attachment, ok := a.objects[key].(*storagev1.VolumeAttachment); ok {
-				list.Items = append(list.Items, *attachment.DeepCopy())
-			}
-		}
-		return list
-	}
-	selector := fields.Everything()
-	if action, ok := action.(clienttesting.ListAction); ok {
-		selector = action.GetListRestrictions().Fields
-	}
-	list := &corev1.PersistentVolumeList{}
-	for _, key := range slices.Sorted(maps.Keys(a.objects)) {
-		if pv, ok := a.objects[key].(*corev1.PersistentVolume); ok && selector.Matches(fields.Set{metav1.ObjectNameField: pv.Name}) {
-			list.Items = append(list.Items, *pv.DeepCopy())
-		}
-	}
-	return list
+	return !a.denied[about.Verb]
 }
 
 func nameOf(action clienttesting.Action) string {
@@ -151,121 +106,60 @@ func nameOf(action clienttesting.Action) string {
 	return ""
 }
 
-func resourceOf(key string) schema.GroupResource {
-	var resource string
-	for i := range key {
-		if key[i] == '/' {
-			resource = key[:i]
-			break
-		}
-	}
-	return schema.GroupResource{Resource: resource}
+func keyOf(object metav1.Object) string {
+	return fakeapi.ResourceOf(clone(object)).Resource + "/" + object.GetNamespace() + "/" + object.GetName()
 }
 
-func (a *apiServer) get(key string) (runtime.Object, error) {
-	object, ok := a.objects[key]
+func splitKey(key string) (resource schema.GroupVersionResource, namespace, name string) {
+	parts := strings.SplitN(key, "/", 3)
+	group := corev1.SchemeGroupVersion
+	switch parts[0] {
+	case "storageclasses", "volumeattachments", "volumeattributesclasses":
+		group = storagev1.SchemeGroupVersion
+	case "leases":
+		group = coordinationv1.SchemeGroupVersion
+	}
+	return group.WithResource(parts[0]), parts[1], parts[2]
+}
+
+func clone(object metav1.Object) fakeapi.Object {
+	return fakeapi.Clone(object.(runtime.Object)) //nolint:errcheck,forcetypeassert // API types are both
+}
+
+func (a *apiServer) get(key string) (fakeapi.Object, error) {
+	return a.server.Tracker().Get(splitKey(key))
+}
+
+// store creates or replaces an object, whatever its version. The caller holds mu.
+func (a *apiServer) store(o metav1.Object) {
+	object := clone(o)
+	resource := fakeapi.ResourceOf(object)
+	err := a.server.Tracker().Update(resource, object, object.GetNamespace())
+	if apierrors.IsNotFound(err) {
+		_, _, err = a.server.React(clienttesting.NewCreateAction(resource, object.GetNamespace(), object))
+	}
+	if err != nil {
+		panic(err)
+	}
+}
+
+// edit changes a PersistentVolume like another client. The caller holds mu.
+func (a *apiServer) edit(key string, change func(pv *corev1.PersistentVolume)) {
+	object, err := a.get(key)
+	pv, ok := object.(*corev1.PersistentVolume)
 	if !ok {
-		return nil, apierrors.NewNotFound(resourceOf(key), key)
+		panic(fmt.Sprintf("%s is no PersistentVolume: %v", key, err))
 	}
-	return clone(object).(runtime.Object), nil //nolint:errcheck,forcetypeassert // both interfaces are of one object
+	change(pv)
+	a.store(pv)
 }
 
-func clone(object metav1.Object) metav1.Object {
-	return object.(runtime.Object).DeepCopyObject().(metav1.Object) //nolint:errcheck,forcetypeassert // API types are both
-}
-
-func (a *apiServer) create(key string, object metav1.Object) (runtime.Object, error) {
-	if a.objects[key] != nil {
-		return nil, apierrors.NewAlreadyExists(resourceOf(key), key)
-	}
-	object.SetNamespace(strings.Split(key, "/")[1])
-	if object.GetUID() == "" {
-		object.SetUID(types.UID(fmt.Sprintf("uid-%d", a.version+1)))
-	}
-	if created := object.GetCreationTimestamp(); created.IsZero() {
-		object.SetCreationTimestamp(metav1.Now().Rfc3339Copy())
-	}
-	a.store(key, object)
-	return a.get(key)
-}
-
-func (a *apiServer) update(key string, object metav1.Object) (runtime.Object, error) {
-	old, ok := a.objects[key]
-	switch {
-	case !ok:
-		return nil, apierrors.NewNotFound(resourceOf(key), key)
-	case object.GetResourceVersion() != "" && object.GetResourceVersion() != old.GetResourceVersion():
-		return nil, apierrors.NewConflict(resourceOf(key), key, errors.New("the object has been modified"))
-	case old.GetDeletionTimestamp() != nil && slices.ContainsFunc(object.GetFinalizers(), func(f string) bool { return !slices.Contains(old.GetFinalizers(), f) }):
-		return nil, apierrors.NewInvalid(schema.GroupKind{Kind: "Object"}, key, nil)
-	}
-	object.SetDeletionTimestamp(old.GetDeletionTimestamp())
-	a.store(key, object)
-	return object.(runtime.Object), nil //nolint:errcheck,forcetypeassert // API types are both
-}
-
-// patch applies a patch that adds or removes a finalizer.
-func (a *apiServer) patch(key string, body []byte) (runtime.Object, error) {
-	stored, ok := a.objects[key]
-	if !ok {
-		return nil, apierrors.NewNotFound(resourceOf(key), key)
-	}
-	var patch struct {
-		Metadata struct {
-			UID     types.UID `json:"uid"`
-			Version string    `json:"resourceVersion"`
-			Add     []string  `json:"finalizers"`
-			Remove  []string  `json:"$deleteFromPrimitiveList/finalizers"`
-		} `json:"metadata"`
-	}
-	if err := json.Unmarshal(body, &patch); err != nil {
-		return nil, err
-	}
-	object := clone(stored)
-	switch {
-	case patch.Metadata.UID != object.GetUID():
-		return nil, apierrors.NewInvalid(schema.GroupKind{Kind: "Object"}, key, nil)
-	case patch.Metadata.Version != "" && patch.Metadata.Version != object.GetResourceVersion():
-		return nil, apierrors.NewConflict(resourceOf(key), key, errors.New("the object has been modified"))
-	}
-	finalizers := slices.DeleteFunc(object.GetFinalizers(), func(f string) bool { return slices.Contains(patch.Metadata.Remove, f) })
-	object.SetFinalizers(append(finalizers, patch.Metadata.Add...))
-	a.store(key, object)
-	return object.(runtime.Object), nil //nolint:errcheck,forcetypeassert // API types are both
-}
-
-func (a *apiServer) delete(key string, preconditions *metav1.Preconditions) error {
-	stored, ok := a.objects[key]
-	switch {
-	case !ok:
-		return apierrors.NewNotFound(resourceOf(key), key)
-	case preconditions != nil && preconditions.UID != nil && *preconditions.UID != stored.GetUID():
-		return apierrors.NewConflict(resourceOf(key), key, errors.New("another UID"))
-	}
-	object := clone(stored)
-	if object.GetDeletionTimestamp() == nil {
-		now := metav1.NewTime(time.Now())
-		object.SetDeletionTimestamp(&now)
-	}
-	a.store(key, object)
-	return nil
-}
-
-// store stores the object, or deletes it if it is terminating without finalizers, and updates the caches.
-func (a *apiServer) store(key string, object metav1.Object) {
-	a.version++
-	object.SetResourceVersion(strconv.Itoa(a.version))
-	now := object
-	if object.GetDeletionTimestamp() != nil && len(object.GetFinalizers()) == 0 {
-		delete(a.objects, key)
-		now = nil
-	} else {
-		a.objects[key] = object
-	}
-	a.behind = append(a.behind, change{key, now})
-	if !a.lagging {
-		a.catchUp()
-	}
+// delete deletes an object like another client.
+func (a *apiServer) delete(key string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	_, _, err := a.server.React(clienttesting.NewDeleteAction(splitKey(key)))
+	return err
 }
 
 func (a *apiServer) failing(fail func(verb, resource, name string) error) {

@@ -25,7 +25,7 @@ func BenchmarkCreate(b *testing.B) {
 	claim := fixture.Claim("c").UID("uid-of-c").Class("fast").For(driverName).Obj()
 	api.startCaches(b, cfg)
 	for _, object := range []metav1.Object{fixture.Class("fast").UID("class-1").Provisioner(driverName).Obj(), claim} {
-		api.store(keyOf(object), object)
+		api.store(object)
 	}
 	api.lag(true) // the caches are not measured
 	b.ReportAllocs()

@@ -13,7 +13,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
 )
 
 // caches are the informers of production, so that tests see trimmed objects, filtered events and resyncs. The apiServer
@@ -81,9 +81,22 @@ func yieldUntil(done func() bool) {
 	}
 }
 
+// changed passes a write on to the caches. The caller holds mu.
+func (a *apiServer) changed(object fakeapi.Object, removed bool) {
+	c := change{key: keyOf(object)}
+	if !removed {
+		c.now = object
+	}
+	a.behind = append(a.behind, c)
+	if !a.lagging {
+		a.catchUp()
+	}
+}
+
 // show sends a change to its cache, and returns when that has it: changes of different resources keep their order.
 func (a *apiServer) show(c change) {
-	watcher, before := a.watches[resourceOf(c.key).Resource], a.shown[c.key]
+	resource, _, _ := splitKey(c.key)
+	watcher, before := a.watches[resource.Resource], a.shown[c.key]
 	event, object := watch.Modified, c.now
 	switch {
 	case watcher == nil, before == nil && c.now == nil:
@@ -94,7 +107,7 @@ func (a *apiServer) show(c change) {
 		event = watch.Added
 	}
 	a.shown[c.key] = c.now
-	watcher.Action(event, clone(object).(runtime.Object)) //nolint:errcheck,forcetypeassert // API types are both
+	watcher.Action(event, clone(object))
 	yieldUntil(func() bool { return a.isCached(object) == (c.now != nil) })
 }
 
@@ -143,19 +156,26 @@ func (a *apiServer) tellAgain(key string) {
 
 // vanish removes an object whatever its finalizers, also from a lagging cache.
 func (a *apiServer) vanish(key string) {
+	a.vanishUnseen(key)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.objects, key)
 	a.show(change{key: key})
 }
 
+// vanishUnseen removes an object, if it exists, without an event for the caches.
+func (a *apiServer) vanishUnseen(key string) {
+	a.unseen(func() { _ = a.server.Tracker().Delete(splitKey(key)) })
+}
+
 // putUnseen creates or replaces an object without an event for the caches.
-func (a *apiServer) putUnseen(object metav1.Object) {
+func (a *apiServer) putUnseen(object metav1.Object) { a.unseen(func() { a.store(object) }) }
+
+func (a *apiServer) unseen(write func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	lagging, behind := a.lagging, a.behind
 	a.lagging = true
-	a.store(keyOf(object), clone(object))
+	write()
 	a.lagging, a.behind = lagging, behind
 }
 
@@ -251,6 +271,14 @@ func listen[T metav1.Object](
 
 func (a *apiServer) OnClaim(h cluster.Handler[*corev1.PersistentVolumeClaim]) (func() bool, error) {
 	return listen(a, "persistentvolumeclaims", a.Informers.OnClaim, h)
+}
+
+func (a *apiServer) OnPendingClaim(h cluster.Handler[*corev1.PersistentVolumeClaim]) (func() bool, error) {
+	return listen(a, "persistentvolumeclaims", a.Informers.OnPendingClaim, h)
+}
+
+func (a *apiServer) OnClaimChange(h cluster.Handler[*corev1.PersistentVolumeClaim]) (func() bool, error) {
+	return listen(a, "persistentvolumeclaims", a.Informers.OnClaimChange, h)
 }
 
 func (a *apiServer) OnPV(h cluster.Handler[*corev1.PersistentVolume]) (func() bool, error) {

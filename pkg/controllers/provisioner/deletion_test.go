@@ -63,16 +63,6 @@ func TestCreateAndDeleteDoNotOverlap(t *testing.T) {
 	})
 }
 
-// edit changes an object like another client.
-func (a *apiServer) edit(key string, change func(pv *corev1.PersistentVolume)) {
-	pv, ok := clone(a.objects[key]).(*corev1.PersistentVolume)
-	if !ok {
-		panic(key + " is no PersistentVolume")
-	}
-	change(pv)
-	a.store(key, pv)
-}
-
 // A PersistentVolume is released when it gets the finalizer, and the cache has it without. The finalizer is removed with the object.
 func TestFinalizerAddedDuringRelease(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
@@ -112,10 +102,8 @@ func TestDeletionChecksUID(t *testing.T) {
 		w.put(released().Obj())
 		w.pass(500 * time.Millisecond)
 		w.api.lag(true)
-		w.api.mu.Lock()
 		another := fixture.PV("pv").UID("another-uid").ProvisionedBy(driverName).Handle("another").Phase(corev1.VolumeBound).Obj()
-		w.api.objects[keyOf(another)] = another
-		w.api.mu.Unlock()
+		w.api.putUnseen(another)
 		w.pass(time.Minute)
 		w.deletes(1, true)
 		if pv := w.pv("pv"); pv.DeletionTimestamp != nil || !slices.Contains(pv.Finalizers, wellknown.FinalizerPV) {

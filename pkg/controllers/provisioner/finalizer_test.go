@@ -307,13 +307,7 @@ func TestReleasedPVGetsNoFinalizer(t *testing.T) {
 						return nil
 					}
 					done = true
-					const key = "persistentvolumes//pv"
-					pv, ok := clone(w.api.objects[key]).(*corev1.PersistentVolume)
-					if !ok {
-						return errors.New("no PersistentVolume")
-					}
-					pv.Status.Phase = corev1.VolumeReleased
-					w.api.store(key, pv)
+					w.api.edit("persistentvolumes//pv", func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeReleased })
 					w.api.lagging = true // the caches show what comes after this later
 					return nil
 				})

@@ -397,12 +397,7 @@ func TestLeaseFromBackupIsReported(t *testing.T) {
 		w.remove(restored)
 		w.remove(claim)
 		restored.UID, restored.ResourceVersion = "restored", ""
-		w.api.mu.Lock()
-		_, err := w.api.create(keyOf(restored), restored)
-		w.api.mu.Unlock()
-		if err != nil {
-			t.Fatal(err)
-		}
+		w.put(restored)
 		w.start()
 		w.pass(time.Hour)
 		w.calls(0)

@@ -136,7 +136,5 @@ func otherPV(pv *corev1.PersistentVolume, phase corev1.PersistentVolumePhase) *c
 
 // vanishUnseen deletes the object from the API server, but not from the outdated caches.
 func (w *world) vanishUnseen(object metav1.Object) {
-	w.api.mu.Lock()
-	defer w.api.mu.Unlock()
-	delete(w.api.objects, keyOf(object))
+	w.api.vanishUnseen(keyOf(object))
 }

@@ -208,31 +208,15 @@ func (w *world) pass(d time.Duration) {
 	})
 }
 
+// put creates or replaces an object. One that is terminating stays so.
 func (w *world) put(object metav1.Object) {
-	w.Helper()
 	w.api.mu.Lock()
 	defer w.api.mu.Unlock()
-	key := keyOf(object)
-	var err error
-	if w.api.objects[key] == nil {
-		_, err = w.api.create(key, clone(object))
-	} else {
-		object = clone(object)
-		object.SetResourceVersion("")
-		_, err = w.api.update(key, object)
+	object = clone(object)
+	if old, err := w.api.get(keyOf(object)); err == nil {
+		object.SetDeletionTimestamp(old.GetDeletionTimestamp())
 	}
-	if err != nil {
-		w.Fatal(err)
-	}
-}
-
-func keyOf(object metav1.Object) string {
-	resource := map[string]string{
-		"*v1.PersistentVolumeClaim": "persistentvolumeclaims", "*v1.PersistentVolume": "persistentvolumes", "*v1.StorageClass": "storageclasses",
-		"*v1.Secret": "secrets", "*v1.VolumeAttributesClass": "volumeattributesclasses", "*v1.VolumeAttachment": "volumeattachments",
-		"*v1.Lease": "leases",
-	}[fmt.Sprintf("%T", object)]
-	return resource + "/" + object.GetNamespace() + "/" + object.GetName()
+	w.api.store(object)
 }
 
 // claim creates a claim of class "fast" and returns it.
@@ -279,10 +263,7 @@ func (w *world) change(name string, edit func(*corev1.PersistentVolumeClaim)) {
 // remove deletes an object. A claim loses the finalizer of Kubernetes at once.
 func (w *world) remove(object metav1.Object) {
 	w.Helper()
-	w.api.mu.Lock()
-	err := w.api.delete(keyOf(object), nil)
-	w.api.mu.Unlock()
-	if err != nil {
+	if err := w.api.delete(keyOf(object)); err != nil {
 		w.Fatal(err)
 	}
 	if claim, ok := object.(*corev1.PersistentVolumeClaim); ok && w.live(claim.Name) != nil {
@@ -295,9 +276,7 @@ func (w *world) remove(object metav1.Object) {
 // terminate deletes a claim that keeps its finalizer, so that there is one event.
 func (w *world) terminate(name string) {
 	w.Helper()
-	w.api.mu.Lock()
-	defer w.api.mu.Unlock()
-	if err := w.api.delete("persistentvolumeclaims/default/"+name, nil); err != nil {
+	if err := w.api.delete("persistentvolumeclaims/default/" + name); err != nil {
 		w.Fatal(err)
 	}
 }
@@ -316,11 +295,12 @@ func (w *world) recorded(name string) bool {
 // leaseOf returns the Lease that records the operation of the claim with that name, nil for none.
 func (w *world) leaseOf(name string) *coordinationv1.Lease {
 	w.Helper()
-	w.api.mu.Lock()
-	defer w.api.mu.Unlock()
-	for _, object := range w.api.objects {
-		lease, ok := object.(*coordinationv1.Lease)
-		if !ok || lease.Annotations[wellknown.AnnOperation] == "" {
+	leases, err := w.api.server.CoordinationV1().Leases(leaseNamespace).List(w.Context(), metav1.ListOptions{})
+	if err != nil {
+		w.Fatal(err)
+	}
+	for _, lease := range leases.Items {
+		if lease.Annotations[wellknown.AnnOperation] == "" {
 			continue
 		}
 		op, err := operations.Decode(lease.Annotations[wellknown.AnnOperation], lease.UID)
