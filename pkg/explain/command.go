@@ -1,9 +1,6 @@
 package explain
 
 import (
-	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
@@ -71,37 +68,12 @@ func (o *command) ValidateArgs(f *options.Findings) {
 	case len(o.Args) > 1:
 		f.Errorf("explain one claim at a time, not %q", o.Args)
 	case len(o.Args) == 1:
-		if err := o.setObject(o.Args[0]); err != nil {
+		object, err := query.ParseObject(o.Args[0], o.namespace)
+		if err != nil {
 			f.Errs = append(f.Errs, err)
 		}
-		o.Args = nil
+		o.namespace, o.claim, o.pv, o.Args = object.Namespace, object.Claim, object.PV, nil
 	}
 	f.Namespace("namespace", o.namespace)
 	o.ValidateSidecar(f)
-}
-
-// The names of the kinds, as in kubectl.
-var (
-	claimKinds = []string{"pvc", "persistentvolumeclaim", "persistentvolumeclaims"}
-	pvKinds    = []string{"pv", "persistentvolume", "persistentvolumes"}
-)
-
-// setObject parses NAME, pvc/NAME, NAMESPACE/NAME or pv/NAME. A namespace with the name of a kind needs --namespace.
-func (o *command) setObject(arg string) error {
-	before, name, found := strings.Cut(arg, "/")
-	switch {
-	case !found:
-		o.claim = arg
-	case before == "" || name == "" || strings.Contains(name, "/"):
-		return fmt.Errorf("%q names nothing: write NAME, pvc/NAME, NAMESPACE/NAME or pv/NAME", arg)
-	case slices.Contains(claimKinds, before):
-		o.claim = name
-	case slices.Contains(pvKinds, before):
-		o.pv = name
-	case o.namespace != "" && o.namespace != before:
-		return fmt.Errorf("%q and --namespace=%s name two namespaces, delete one of them", arg, o.namespace)
-	default:
-		o.namespace, o.claim = before, name
-	}
-	return nil
 }

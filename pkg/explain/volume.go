@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -69,9 +70,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	if needsNoRepair && e.Status == StatusBlocked && w.Level < waits.Failing {
 		e.Status = StatusWaiting
 	}
-	if guard.Retains(pv) && pv.Status.Phase == corev1.VolumeReleased {
-		e.undelete = x.undeleteCommand(pv, nil)
-	}
+	x.noteRetention(e)
 	isAskedFor := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
 	if verdict.InOwnDelay() || isAskedFor {
 		return e, x.addUndo(ctx, e, facts, verdict.Claim) // No sidecar is needed for now.
@@ -87,6 +86,16 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	}
 	x.conclude(&e.Explanation)
 	return e, nil
+}
+
+// noteRetention adds what the guards do not say, because such a volume has no delay to wait for.
+func (x *Explainer) noteRetention(e *VolumeExplanation) {
+	switch retained := guard.Retains(e.PV); {
+	case retained && e.PV.Status.Phase == corev1.VolumeReleased:
+		e.undelete = x.undeleteCommand(e.PV, nil)
+	case !retained && delay.IsTemporary(e.PV):
+		e.tellf("It has no delete delay while it has the annotation %s: it was made for a temporary claim.", wellknown.AnnTemporary)
+	}
 }
 
 // volumeFacts gathers the facts as the deleter does from its caches. record delays the deletion, and is nil for none.
@@ -141,7 +150,9 @@ func (x *Explainer) explainVolume(e *VolumeExplanation, v guard.Verdict) {
 		e.Answer = AnswerDelete
 		e.notef("When the driver has deleted the volume, the PersistentVolume is deleted and its finalizer %s removed.", wellknown.FinalizerPV)
 		e.notef("When the driver fails, the PersistentVolume gets an event, and the call is repeated %s.", x.backoff())
-	case v.Action == guard.Keep, v.Action == guard.HandOver:
+	case v.Action == guard.HandOver:
+		e.tellf("The PersistentVolume is removed without a call of the driver. The volume is kept until the last PersistentVolume that has its data is deleted.")
+	case v.Action == guard.Keep:
 		e.tellf("The PersistentVolume is removed without a call of the driver, and gets an event. The volume is kept.")
 	case v.Action == guard.Ignore, v.Claim != nil:
 	default:

@@ -69,7 +69,7 @@ func TestMistakenSettingsAreToldBeforeADeletion(t *testing.T) {
 		c.prints(explainClaimDoc, name, "waits for nothing", tc.want, key, tc.fate)
 		inStatus = append(inStatus, regexp.QuoteMeta(tc.want))
 	}
-	t.Log(statusShows(t, manual.NewWorkstation(t, c.World), " --driver="+c.Driver.Name(), 0, inStatus...))
+	statusShows(t, manual.NewWorkstation(t, c.World), " --driver="+c.Driver.Name(), 0, inStatus...)
 }
 
 func TestProtectionIsPromisedOnlyWhileOurSidecarServes(t *testing.T) {
@@ -174,7 +174,7 @@ func TestPodWhoseVolumesExcludeEachOther(t *testing.T) {
 	c.prints(explainClaimDoc, "data", append(told, "is blocked")...)
 	c.prints(explainClaimDoc, "logs", told...)
 	wantOutput(t, c.run(explainAllDoc, "", strings.TrimSpace(only)), told[1])
-	t.Log(statusShows(t, ws, only, 1, append(told, "^Stuck: 1 pod")...))
+	statusShows(t, ws, only, 1, append(told, "^Stuck: 1 pod")...)
 
 	ws.Run("kubectl delete pvc/logs pod/app -n " + c.Namespace)
 	deploy(logs)

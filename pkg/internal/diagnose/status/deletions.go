@@ -3,6 +3,7 @@ package status
 import (
 	"k8s.io/apimachinery/pkg/util/version"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
@@ -35,6 +36,9 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 			Records: d.recorded, RetryMax: opts.Work.RetryMax, UnseenDelay: unseen,
 			// A class that cannot be read would be taken for one that is gone, which gives another delay.
 			IgnoreDelays: original || d.ClassesErr != nil,
+		}
+		if delay.IsTemporary(pv) {
+			f.UnseenDelay = ""
 		}
 		w, facts, verdict := waits.OfVolume(f)
 		if verdict.InOwnDelay() && guard.IsPolled(server, facts.Claim != nil) {

@@ -94,6 +94,10 @@ func TestJudge(t *testing.T) {
 		"a mistake without a sidecar": {func(s *snapshot) {
 			s.Leases, s.Classes["fast"].Labels = nil, map[string]string{wellknown.AnnDeleteDelay: "72h"}
 		}, verdictOK, "Warning: StorageClass fast: label"},
+		"a temporary volume": {func(s *snapshot) {
+			s.released("a", "24h", time.Hour)
+			s.pvs["a"].Annotations[wellknown.AnnTemporary] = "gone"
+		}, verdictStuck, "1 stuck InProgress"},
 		"a new claim":       {func(s *snapshot) { s.claim(plain(), time.Minute) }, verdictOK, "1 waiting InProgress"},
 		"an old claim":      {func(s *snapshot) { s.claim(plain(), time.Hour) }, verdictStuck, "Next p explain -n default c --context=x"},
 		"no pod for a year": {func(s *snapshot) { s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour) }, verdictOK, "1 waiting NoPod"},
@@ -115,7 +119,7 @@ func TestJudge(t *testing.T) {
 		"a delay that is none":        {func(s *snapshot) { s.released("a", "7", 0) }, verdictStuck, "InvalidDeleteDelay"},
 		"the delay of another":        {func(s *snapshot) { s.released("a", "24h", 0); s.released("b", "1m", time.Hour) }, verdictOK, "of PersistentVolume a, which waits for its delete delay"},
 		"an orphan":                   {func(s *snapshot) { s.record("a", time.Hour) }, verdictStuck, "1 stuck Orphaned, oldest ns/gone"},
-		"a finished operation":        {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "late$"},
+		"a finished operation":        {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "of late STORAGECLASS"},
 		"no right to see claims":      {func(s *snapshot) { s.claimsErr = refused("persistentvolumeclaims") }, verdictUnknown, "Waiting claims unknown"},
 		"no right to see events":      {func(s *snapshot) { s.eventsErr = refused("events"); s.claim(plain(), 0) }, verdictOK, "as far as can be seen.* 1 waiting Unknown"},
 		"no right to see Leases":      {func(s *snapshot) { s.Leases, s.LeasesErr = nil, refused("leases"); s.claim(plain(), 0) }, verdictOK, "Sidecar unknown"},

@@ -133,7 +133,7 @@ func (c Conflict) cause() string {
 	if !fresh.isNewBeside(kept) {
 		return cause + "Both may have data, which deleting a claim can erase. Only if one is still empty, delete that claim and then the pod, and create both again"
 	}
-	cause += fmt.Sprintf("Keep %s, which has an earlier volume. If the new claim %s is still empty, delete it and then the pod, "+
+	cause += fmt.Sprintf("Keep claim %s, which has an earlier volume. If the new claim %s is still empty, delete it and then the pod, "+
 		"and create both again; that can erase whatever is on its volume", kept.Claim.Name, fresh.Claim.Name)
 	if rebind.Offers(fresh.Class, fresh.PV) {
 		cause += fmt.Sprintf(". Before that, annotate PersistentVolume %s with %s=%s, or the claim gets it back", fresh.PV.Name, wellknown.AnnRebind, rebind.Never)

@@ -37,7 +37,7 @@ func TestConflicts(t *testing.T) {
 		"a node that is gone":           {logs: mount{"host", "3", "", 100, 101}},
 		"nodes that cannot be read":     {logs: mount{"host", "2", "", 100, 101}, nodesErr: errors.New("refused")},
 		"another zone":                  {logs: mount{"zone", "b", "", 100, 101}, level: Blocked, want: "If the new claim logs is still empty"},
-		"a node of another zone":        {logs: mount{"host", "2", "", 100, 101}, level: Transient, want: "Keep data"},
+		"a node of another zone":        {logs: mount{"host", "2", "", 100, 101}, level: Transient, want: "Keep claim data"},
 		"a claim that was there before": {logs: mount{"zone", "b", "", 50, 51}, level: Blocked, want: "Both may have data"},
 		"two rebound claims":            {logs: mount{"zone", "b", "", 100, 2}, level: Blocked, want: "Both may have data"},
 		"a new claim that would rebind": {logs: mount{"zone", "b", "rebinds", 100, 101}, level: Blocked, want: "annotate PersistentVolume logs"},
