@@ -165,8 +165,8 @@ var situations = []struct {
 		events.Namespace = metav1.NamespaceDefault
 		says := events.Event(m.t, pv.Name, "VolumeDelete")
 		return func(t *testing.T, d *diagnosis) {
-			deletions := d.driver(m.Driver.Name()).Deletions
-			expect(t, d.object(pv.Name).StatusCause == says && len(deletions.Causes) == 1 && deletions.Causes[0].Cause == says, "the words of the sidecar in both commands", says, d.object(pv.Name), deletions)
+			cause := d.driver(m.Driver.Name()).causeOf("pv/" + pv.Name)
+			expect(t, d.object(pv.Name).StatusCause == says && cause.Cause == says, "the words of the sidecar in both commands", says, d.object(pv.Name), cause)
 		}
 	}},
 	{name: "a policy engine warns, while a call is running or has failed", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {

@@ -109,8 +109,7 @@ func (s *snapshot) index() {
 
 func (s *snapshot) findSidecar(name string, d *driver) {
 	sidecars, leadership := s.SidecarsOf(name), s.Leadership(name, d.records, s.now)
-	d.original = leadership.RunsOriginal(sidecars...)
-	d.ours = !d.original && leadership.Holder != ""
+	d.original, d.ours = leadership.RunsOriginal(sidecars...), leadership.RunsOurs()
 	opts := s.caller
 	d.flagSeen = opts.IsSet("delete-delay")
 	if len(sidecars) > 0 && sidecars[0].Options != nil {
