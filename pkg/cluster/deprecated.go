@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -67,4 +68,18 @@ func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
 		d := directory.OfPV(pv)
 		return d.Path != "" && (d.Path == path || d.String() == path)
 	})
+}
+
+// OnPendingClaim is OnClaim for the claims of all drivers that have no volume before or after the change.
+//
+// Deprecated: Use OnWaitingClaim.
+func (i *Informers) OnPendingClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
+	return register(i.claims, asClaim, func(obj any) bool { return isBound(obj) || askedVolume(obj) != "" }, handler)
+}
+
+// PendingClaimsOf returns the claims of a StorageClass that have no volume, in no order.
+//
+// Deprecated: Use WaitingClaimsOf.
+func (i *Informers) PendingClaimsOf(class string) []*corev1.PersistentVolumeClaim {
+	return slices.DeleteFunc(i.WaitingClaimsOf(class), func(claim *corev1.PersistentVolumeClaim) bool { return claim.Spec.VolumeName != "" })
 }

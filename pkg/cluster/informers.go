@@ -63,7 +63,7 @@ type Informers struct {
 	attachments          *Cache // nil if they are not watched
 	grants               *Cache // nil if they are not watched
 
-	indexedClasses sync.Map // the names of the classes for which PVsOfClaimName has built an index
+	claimNamesIndexed sync.Once // see PVsOfClaimName
 
 	noStandby bool
 	ahead     chan error // for Supervise

@@ -10,66 +10,77 @@ import (
 	"k8s.io/client-go/tools/cache"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// This file finds claims without a volume, and the PersistentVolumes of earlier claims of their names. Such a claim
+// This file finds claims that are not Bound, and the PersistentVolumes of earlier claims of their names. Such a claim
 // names no provisioner yet if it waits for its first pod or for its class.
 
-// pendingClaim has the fields of a shortClaim without a volume that tell whether it may get an earlier one.
+// pendingClaim has the fields of a shortClaim that tell whether it may get an earlier volume.
 type pendingClaim struct {
-	created    metav1.Time
-	rebind     string // the value of wellknown.AnnRebind, or absent
-	selector   *metav1.LabelSelector
-	controller *metav1.OwnerReference
+	created             metav1.Time
+	labels, annotations map[string]string // those of rebind.ClaimKeys
+	selector            *metav1.LabelSelector
+	controller          *metav1.OwnerReference
 }
 
-// pendingOf returns nil for a claim that has a volume.
+// pendingOf returns nil for a claim that is Bound.
 func pendingOf(claim *corev1.PersistentVolumeClaim) *pendingClaim {
-	if claim.Spec.VolumeName != "" {
+	if rebind.IsBound(claim) {
 		return nil
 	}
-	p := &pendingClaim{
-		created: claim.CreationTimestamp, rebind: absent, selector: claim.Spec.Selector, controller: metav1.GetControllerOf(claim),
+	labels, annotations := rebind.ClaimKeys()
+	return &pendingClaim{
+		created: claim.CreationTimestamp, selector: claim.Spec.Selector, controller: metav1.GetControllerOf(claim),
+		labels: shortEntries(claim.Labels, labels), annotations: shortEntries(claim.Annotations, annotations),
 	}
-	if value, annotated := claim.Annotations[wellknown.AnnRebind]; annotated {
-		p.rebind = text.Cut(value, maxNameBytes)
+}
+
+// shortEntries returns the entries of m with these keys, with values no longer than a name; nil for none.
+func shortEntries(m map[string]string, keys []string) (kept map[string]string) {
+	for _, key := range keys {
+		if value, ok := m[key]; ok {
+			if kept == nil {
+				kept = map[string]string{}
+			}
+			kept[key] = text.Cut(value, maxNameBytes)
+		}
 	}
-	return p
+	return kept
 }
 
 // addTo sets the fields in a claim whose annotations are shared with others.
 func (p *pendingClaim) addTo(claim *corev1.PersistentVolumeClaim) {
-	claim.CreationTimestamp, claim.Spec.Selector = p.created, p.selector
+	claim.CreationTimestamp, claim.Labels, claim.Spec.Selector = p.created, p.labels, p.selector
 	if p.controller != nil {
 		claim.OwnerReferences = []metav1.OwnerReference{*p.controller}
 	}
-	if p.rebind != absent {
+	if p.annotations != nil {
 		claim.Annotations = maps.Clone(claim.Annotations)
-		metav1.SetMetaDataAnnotation(&claim.ObjectMeta, wellknown.AnnRebind, p.rebind)
+		maps.Copy(claim.Annotations, p.annotations)
 	}
 }
 
-// hasVolume reports whether an object of the claim cache names a PersistentVolume.
-func hasVolume(obj any) bool {
+// isBound reports whether an object of the claim cache is Bound.
+func isBound(obj any) bool {
 	if short, ok := obj.(*shortClaim); ok {
-		return short.volumeName != ""
+		return short.pending == nil
 	}
 	claim, ok := obj.(*corev1.PersistentVolumeClaim)
-	return !ok || claim.Spec.VolumeName != ""
+	return !ok || rebind.IsBound(claim)
 }
 
-// OnPendingClaim is OnClaim for the claims of all drivers that have no volume before or after the change. It may be
+// OnWaitingClaim is OnClaim for the claims of all drivers that are not Bound before or after the change. It may be
 // called while the caches run.
-func (i *Informers) OnPendingClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
-	return register(i.claims, asClaim, hasVolume, handler)
+func (i *Informers) OnWaitingClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
+	return register(i.claims, asClaim, isBound, handler)
 }
 
-// PendingClaimsOf returns the claims of a StorageClass that have no volume, in no order. It iterates over all claims.
-func (i *Informers) PendingClaimsOf(class string) []*corev1.PersistentVolumeClaim {
+// WaitingClaimsOf returns the claims of a StorageClass that are not Bound, in no order. It iterates over all claims.
+func (i *Informers) WaitingClaimsOf(class string) []*corev1.PersistentVolumeClaim {
 	var claims []*corev1.PersistentVolumeClaim
-	for _, obj := range slices.DeleteFunc(i.claims.GetIndexer().List(), hasVolume) {
+	for _, obj := range slices.DeleteFunc(i.claims.GetIndexer().List(), isBound) {
 		if claim := asClaim(obj); storagehelpers.GetPersistentVolumeClaimClass(claim) == class {
 			claims = append(claims, claim)
 		}
@@ -78,24 +89,27 @@ func (i *Informers) PendingClaimsOf(class string) []*corev1.PersistentVolumeClai
 }
 
 // PVsOfClaimName returns the PersistentVolumes of this driver and a StorageClass whose claimRef has that name, with any
-// UID, in no order. The first call for a class builds its index, so that other classes cost no memory.
+// UID, in no order. The first call builds the index, so that it costs no memory where no class rebinds.
 func (i *Informers) PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume {
-	keysOf := func(obj any) ([]string, error) {
-		pv, own := obj.(*corev1.PersistentVolume)
-		if !own || pv.Spec.ClaimRef == nil || storagehelpers.GetPersistentVolumeClass(pv) != class {
-			return nil, nil
-		}
-		return []string{pv.Spec.ClaimRef.Namespace + "/" + pv.Spec.ClaimRef.Name}, nil
-	}
-	index := "claimName of " + class
-	if _, indexed := i.indexedClasses.Load(class); !indexed {
+	const index = "claimName"
+	i.claimNamesIndexed.Do(func() {
 		// Unlike the informer, its store takes an index after a stop too. It refuses only one that it has already.
-		_ = i.pvs.GetIndexer().AddIndexers(i.pvs.guardIndexers(cache.Indexers{index: keysOf}))
-		i.indexedClasses.Store(class, true)
-	}
+		_ = i.pvs.GetIndexer().AddIndexers(i.pvs.guardIndexers(cache.Indexers{index: pvClaimNames}))
+	})
 	var pvs []*corev1.PersistentVolume
 	for _, obj := range byIndex(i.pvs, index, claim.String()) {
-		pvs = append(pvs, asPV(obj))
+		if pv := asPV(obj); storagehelpers.GetPersistentVolumeClass(pv) == class {
+			pvs = append(pvs, pv)
+		}
 	}
 	return pvs
+}
+
+// pvClaimNames is the index function for PVsOfClaimName.
+func pvClaimNames(obj any) ([]string, error) {
+	pv, own := obj.(*corev1.PersistentVolume)
+	if !own || pv.Spec.ClaimRef == nil {
+		return nil, nil
+	}
+	return []string{pv.Spec.ClaimRef.Namespace + "/" + pv.Spec.ClaimRef.Name}, nil
 }

@@ -104,7 +104,7 @@ type shortClaim struct {
 	*claimShape             // shared by all claims with these values
 	extra       *claimExtra // nil for most claims
 
-	pending *pendingClaim // nil if it has a volume
+	pending *pendingClaim // nil if it is Bound
 }
 
 // claimShape has fields that are equal in many claims. It is immutable.

@@ -8,6 +8,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -84,8 +85,10 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 	}
 }
 
-// neededAnnotations are those that the guards of a deletion read, and those that its request is made from.
-var neededAnnotations = append(guard.Annotations(), wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace)
+// neededAnnotations are those that the guards of a deletion read, those that its request is made from, and the one that
+// tells a volume which Kubernetes has chosen from one that was rebound.
+var neededAnnotations = append(guard.Annotations(),
+	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace, storagehelpers.AnnBoundByController)
 
 // neededAttributes returns the keys of the attributes that tell who has made a volume and where its directory is.
 func neededAttributes(pv *corev1.PersistentVolume) []string {

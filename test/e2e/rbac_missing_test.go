@@ -145,7 +145,7 @@ var missingRights = map[string]missingRight{
 		check: func(s *environment) {
 			class := s.Class(s.t, rebindingClass("true"))
 			s.releaseNew("data", class)
-			s.mustFail("data", fixture.Claim("data").Class(class), "rbac-rebind.yaml")
+			s.mustFail("data", fixture.Claim("data").Class(class), "get namespaces")
 			s.wantVolumeCount(1)
 		},
 		wantLog: `cannot get resource "namespaces"`,

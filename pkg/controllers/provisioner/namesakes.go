@@ -24,41 +24,57 @@ import (
 // uncachedFor is how long at least the name of a deleted claim's PersistentVolume is kept, for a cache that lags.
 const uncachedFor = 15 * time.Minute
 
-// pendingClaims is implemented by Informers that also find the claims which name no provisioner yet. With any other, a
+// waitingClaims is implemented by Informers that also find the claims which name no provisioner yet. With any other, a
 // claim gets its earlier volume only when it is handed over to this driver.
-type pendingClaims interface {
-	OnPendingClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
-	PendingClaimsOf(class string) []*corev1.PersistentVolumeClaim
+type waitingClaims interface {
+	OnWaitingClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
+	WaitingClaimsOf(class string) []*corev1.PersistentVolumeClaim
 }
 
-var _ pendingClaims = (*cluster.Informers)(nil)
+var _ waitingClaims = (*cluster.Informers)(nil)
 
 // onRebindingClass queues the pending claims of a class that rebinds, or did so before the change. Until there is such
 // a class, the claims of other drivers cost no handler.
 func (c *Controller) onRebindingClass(ctx context.Context, old, now *storagev1.StorageClass) {
-	informers, ok := c.informers.(pendingClaims)
+	informers, ok := c.informers.(waitingClaims)
 	if !ok || !rebind.Applies(c.settings, old) && !rebind.Applies(c.settings, now) {
 		return
 	}
 	c.rebinds.listening.Do(func() {
 		c.rebinds.inUse.Store(true)
-		if _, err := informers.OnPendingClaim(c.onPendingClaim); err != nil {
+		if _, err := informers.OnWaitingClaim(c.onWaitingClaim); err != nil {
 			klog.FromContext(ctx).V(2).Info("Not watching pending claims, the caches have stopped", "reason", err.Error())
 		}
 	})
-	for _, claim := range informers.PendingClaimsOf(cmp.Or(now, old).Name) {
+	for _, claim := range informers.WaitingClaimsOf(cmp.Or(now, old).Name) {
 		c.queueRebinding(claim)
 	}
 }
 
-// onPendingClaim queues the claims that onClaim leaves out: those that name no provisioner yet, or another node.
-func (c *Controller) onPendingClaim(_, claim *corev1.PersistentVolumeClaim) {
-	if claim == nil {
+// onWaitingClaim queues a claim that has become Bound, and those that onClaim leaves out: they name a volume, another
+// node, or no provisioner yet.
+func (c *Controller) onWaitingClaim(old, now *corev1.PersistentVolumeClaim) {
+	if now == nil {
+		c.rebinds.forget(old.UID)
 		return
 	}
-	selected := volume.SelectedNode(claim)
-	if ofOtherNode := c.node != "" && selected != "" && selected != c.node; ofOtherNode || !c.settings.Ours(claim) {
-		c.wakeRebinding(claim)
+	selected := volume.SelectedNode(now)
+	ofOtherNode := c.node != "" && selected != "" && selected != c.node
+	switch {
+	case rebind.IsBound(now):
+		c.onBound(old)
+	case ofOtherNode, !c.settings.Ours(now), now.Spec.VolumeName != "":
+		c.wakeRebinding(now)
+	}
+}
+
+// onBound queues a claim for concludeRebind. before is its last version that was not Bound.
+func (c *Controller) onBound(before *corev1.PersistentVolumeClaim) {
+	if c.classRebinds(volume.ClassName(before)) {
+		c.rebinds.watch(before, c.cachedClaim)
+	}
+	if c.rebinds.update(before.UID, func(w *watchedClaim) { w.beforeBound = before }) {
+		c.claims.Add(before.UID)
 	}
 }
 
@@ -74,16 +90,16 @@ func (c *Controller) wakeNamesakes(old, now *corev1.PersistentVolume) {
 	}
 }
 
-// wakeRebinding queues the claim, which may be nil, if it is pending and its class rebinds.
+// wakeRebinding queues the claim, which may be nil, if it waits for a volume and its class rebinds.
 func (c *Controller) wakeRebinding(claim *corev1.PersistentVolumeClaim) {
-	if rebind.IsPending(claim) && c.classRebinds(volume.ClassName(claim)) {
+	if rebind.IsWaiting(claim) && c.classRebinds(volume.ClassName(claim)) {
 		c.queueRebinding(claim)
 	}
 }
 
 func (c *Controller) queueRebinding(claim *corev1.PersistentVolumeClaim) {
 	if !c.hasOperation(claim.UID) { // An open operation would repeat its call before the end of its backoff.
-		c.rebinds.watch(claim, c.isPending)
+		c.rebinds.watch(claim, c.cachedClaim)
 		c.claims.Add(claim.UID)
 	}
 }
@@ -92,10 +108,12 @@ func (c *Controller) classRebinds(name string) bool {
 	return rebind.Applies(c.settings, c.cache.Class(name))
 }
 
-// isPending reports whether the cache has this claim, without a volume.
-func (c *Controller) isPending(name types.NamespacedName, uid types.UID) bool {
-	claim := c.cache.Claim(name.Namespace, name.Name)
-	return rebind.IsPending(claim) && claim.UID == uid
+// cachedClaim returns the claim with this name and UID, whichever provisioner it names; nil for none.
+func (c *Controller) cachedClaim(name types.NamespacedName, uid types.UID) *corev1.PersistentVolumeClaim {
+	if claim := c.cache.Claim(name.Namespace, name.Name); claim != nil && claim.UID == uid {
+		return claim
+	}
+	return nil
 }
 
 // noteVolumeOf remembers the PersistentVolume of a deleted claim if the cache lacks it. Another process may just have
@@ -115,7 +133,7 @@ type rebinds struct {
 
 	mu      sync.Mutex
 	claims  map[types.UID]*watchedClaim
-	pruneAt int // the size of claims at which those are dropped that are no longer pending
+	pruneAt int // the size of claims at which those are dropped that are gone
 	// uncached has the PersistentVolumes that the cache lacked when their claim was deleted, by the name of that.
 	uncached       map[types.NamespacedName]uncachedPV
 	uncachedPruned time.Time
@@ -125,6 +143,11 @@ type watchedClaim struct {
 	name types.NamespacedName
 	// namespaceCreated is zero until a decision has needed it.
 	namespaceCreated time.Time
+	reading          rebind.Reading
+	// given is the PersistentVolume that this process has reserved for the claim, or may have; nil for none.
+	given *corev1.PersistentVolume
+	// beforeBound is nil until the claim is Bound. It is then the version before, of which the cache had more fields.
+	beforeBound *corev1.PersistentVolumeClaim
 	// first has the time at which each wait of the claim began, or at which it was told something.
 	first map[string]time.Time
 }
@@ -134,8 +157,8 @@ type uncachedPV struct {
 	noted time.Time
 }
 
-// watch remembers the claim at least as long as isPending returns true for it.
-func (r *rebinds) watch(claim *corev1.PersistentVolumeClaim, isPending func(types.NamespacedName, types.UID) bool) {
+// watch remembers the claim until forget is called, or find returns nil for it.
+func (r *rebinds) watch(claim *corev1.PersistentVolumeClaim, find func(types.NamespacedName, types.UID) *corev1.PersistentVolumeClaim) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.claims[claim.UID] != nil {
@@ -145,37 +168,33 @@ func (r *rebinds) watch(claim *corev1.PersistentVolumeClaim, isPending func(type
 		r.claims = map[types.UID]*watchedClaim{}
 	}
 	if len(r.claims) >= r.pruneAt {
-		maps.DeleteFunc(r.claims, func(uid types.UID, w *watchedClaim) bool { return !isPending(w.name, uid) })
+		maps.DeleteFunc(r.claims, func(uid types.UID, w *watchedClaim) bool { return find(w.name, uid) == nil })
 		r.pruneAt = 2 * len(r.claims)
 	}
-	r.claims[claim.UID] = &watchedClaim{name: claimName(claim), first: map[string]time.Time{}}
+	r.claims[claim.UID] = &watchedClaim{name: claimName(claim), reading: rebind.Reading{At: time.Now()}, first: map[string]time.Time{}}
 }
 
-func (r *rebinds) nameOf(claim types.UID) (name types.NamespacedName, watched bool) {
+func (r *rebinds) forget(claim types.UID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if w := r.claims[claim]; w != nil {
-		return w.name, true
-	}
-	return name, false
+	delete(r.claims, claim)
 }
 
-func (r *rebinds) setNamespace(claim types.UID, created time.Time) {
+// update calls change if the claim is watched, and reports whether it is.
+func (r *rebinds) update(claim types.UID, change func(*watchedClaim)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if w := r.claims[claim]; w != nil {
-		w.namespaceCreated = created
+	w := r.claims[claim]
+	if w != nil {
+		change(w)
 	}
+	return w != nil
 }
 
-// namespaceOf returns when the namespace of the claim was created; zero if that has not been read.
-func (r *rebinds) namespaceOf(claim types.UID) (created time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if w := r.claims[claim]; w != nil {
-		return w.namespaceCreated
-	}
-	return created
+// get returns what is known about the claim; zero if it is not watched. Only note may use the field first.
+func (r *rebinds) get(claim types.UID) (known watchedClaim) {
+	r.update(claim, func(w *watchedClaim) { known = *w })
+	return known
 }
 
 // note returns when it was first called with this claim and key, and whether that is now.
@@ -183,7 +202,7 @@ func (r *rebinds) note(claim types.UID, key string) (first time.Time, isNew bool
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w := r.claims[claim]
-	if w == nil { // The claim is no longer pending.
+	if w == nil { // The claim is gone.
 		return time.Now(), true
 	}
 	if isNew = w.first[key].IsZero(); isNew {

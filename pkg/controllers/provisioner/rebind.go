@@ -13,6 +13,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -32,12 +33,8 @@ const (
 // syncUnassigned processes a claim that names no provisioner yet, because it waits for a node. It must not wait for
 // that to get its earlier volume, which may have taken all the room that the scheduler looks for.
 func (c *Controller) syncUnassigned(ctx context.Context, uid types.UID) loop.Result {
-	name, watched := c.rebinds.nameOf(uid)
-	if !watched {
-		return loop.Done()
-	}
-	claim := c.cache.Claim(name.Namespace, name.Name)
-	if claim == nil || claim.UID != uid {
+	claim := c.cachedClaim(c.rebinds.get(uid).name, uid)
+	if claim == nil {
 		return loop.Done()
 	}
 	next, _ := c.rebind(withClaim(ctx, klog.KObj(claim)), claim, c.cache.Class(volume.ClassName(claim)))
@@ -49,28 +46,53 @@ func (c *Controller) syncUnassigned(ctx context.Context, uid types.UID) loop.Res
 func (c *Controller) rebind(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (next loop.Result, provision bool) {
-	if !rebind.Applies(c.settings, class) || !rebind.IsPending(claim) {
+	if !rebind.Applies(c.settings, class) || !rebind.IsWaiting(claim) {
 		return loop.Done(), true
 	}
-	c.rebinds.watch(claim, c.isPending)
-	if !c.decidesRebind(claim) {
-		return c.yieldToVolumeNode(claim, class)
+	c.rebinds.watch(claim, c.cachedClaim)
+	cached := c.cachedRebindFacts(claim, class)
+	// Each claim names its volume for a moment while it is being bound, which must cost no request.
+	leftToBinder := claim.Spec.VolumeName != "" && rebind.Decide(cached).Action == rebind.Provision
+	if leftToBinder || rebind.AwaitsHandover(c.settings, claim, class) {
+		return loop.Done(), true // Neither claim is one that Settings.Need gives a new volume.
 	}
+	if !c.decidesRebind(cached) {
+		return c.yieldToVolumeNode(cached)
+	}
+	if d, waits := c.rebinds.get(claim.UID).reading.StillWaits(cached, time.Now()); waits {
+		return c.awaitBinder(claim, d), false
+	}
+	return c.rebindLive(ctx, cached)
+}
+
+// cachedRebindFacts returns the facts as the caches have them, which lack the size and the modes of volumes.
+func (c *Controller) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) rebind.Facts {
+	f := rebind.Facts{Settings: c.settings, Claim: claim, Class: class}
+	f.NamespaceCreated = c.rebinds.get(claim.UID).namespaceCreated
+	for _, pv := range c.reader.CachedNamesakes(claim) {
+		f.Volumes = append(f.Volumes, rebind.VolumeOf(c.settings, pv, class, time.Now()))
+	}
+	return f
+}
+
+// rebindLive is rebind for a claim about which the API server must be asked.
+func (c *Controller) rebindLive(ctx context.Context, cached rebind.Facts) (next loop.Result, provision bool) {
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	claim, d, err := c.decideRebind(reading, claim, class)
+	claim, d, err := c.decideRebind(reading, cached.Claim, cached.Class)
 	switch {
 	case reading.Err() != nil:
 		return loop.Requeue(), false // the stop has canceled the requests; the next process repeats them
 	case err != nil:
 		return c.rebindFailed(ctx, claim, err), false
-	case !rebind.IsPending(claim):
+	case !rebind.IsWaiting(claim):
 		return loop.Done(), false
 	}
+	c.rebinds.update(claim.UID, func(w *watchedClaim) { w.reading = rebind.Reading{At: time.Now(), Cached: cached, Decision: d} })
 	switch d.Action {
 	case rebind.Bind:
 		return c.bindEarlier(ctx, claim, d.PV), false
-	case rebind.AwaitRelease, rebind.AwaitBinding:
+	case rebind.AwaitHandover, rebind.AwaitRelease, rebind.AwaitBinding:
 		return c.awaitBinder(claim, d), false
 	case rebind.AwaitUser:
 		return c.rebindFailed(ctx, claim, d.Cause), false
@@ -79,7 +101,7 @@ func (c *Controller) rebind(
 	if err := c.passOver(ctx, claim, d.PassedOver); err != nil {
 		return c.rebindFailed(ctx, claim, err), false
 	}
-	return loop.Done(), true
+	return loop.Done(), rebind.IsPending(claim) // The cache may not show yet that Kubernetes has chosen a volume.
 }
 
 // decideRebind decides with the objects of the API server; the caches supply only the names of volumes. It also returns
@@ -96,9 +118,9 @@ func (c *Controller) decideRebind(
 	if err != nil {
 		return claim, rebind.Decision{}, fmt.Errorf("look for the volume of an earlier claim of this name: %w", err)
 	}
-	f.NamespaceCreated = c.rebinds.namespaceOf(claim.UID) // A claim does not outlast its namespace.
+	f.NamespaceCreated = c.rebinds.get(claim.UID).namespaceCreated // A claim does not outlast its namespace.
 	d, err := c.reader.DecideRebind(ctx, &f)
-	c.rebinds.setNamespace(claim.UID, f.NamespaceCreated)
+	c.rebinds.update(claim.UID, func(w *watchedClaim) { w.namespaceCreated = f.NamespaceCreated })
 	switch {
 	case !apierrors.IsForbidden(err):
 		return f.Claim, d, err
@@ -136,21 +158,25 @@ func (c *Controller) bindEarlier(ctx context.Context, claim *corev1.PersistentVo
 	if c.reader.OnOtherNode(pv) {
 		return c.awaitVolumeNode(ctx, claim, pv)
 	}
-	switch err := shared.PatchPV(ctx, c.client, pv.Name, rebind.BindPatch(pv, claim)); {
+	err := shared.PatchPV(ctx, c.client, pv.Name, rebind.BindPatch(pv, claim))
+	if mayHaveArrived := !apierr.Refused(err) && !apierrors.IsConflict(err); mayHaveArrived {
+		c.rebinds.update(claim.UID, func(w *watchedClaim) { w.given = pv })
+	}
+	switch {
 	case apierrors.IsForbidden(err):
 		return c.rebindFailed(ctx, claim, errNoPatchRight(claim, pv, err))
 	case err != nil:
 		return c.rebindFailed(ctx, claim, err)
 	}
-	klog.FromContext(ctx).Info("Gave the claim the volume of an earlier claim of its name", "PV", klog.KObj(pv))
-	c.events.Record(claim, eventRebound(pv))
+	klog.FromContext(ctx).Info("Reserved the volume of an earlier claim of its name for the claim", "PV", klog.KObj(pv))
 	c.metrics.failing.remove(claim.UID)
-	c.metrics.rebinds.WithLabelValues(resultRebound).Inc()
-	return loop.Done() // The change of the PersistentVolume queues the claim.
+	d := rebind.Reserved(pv)
+	c.rebinds.update(claim.UID, func(w *watchedClaim) { w.reading.Decision = d })
+	return c.awaitBinder(claim, d)
 }
 
 // awaitBinder waits for kube-controller-manager, and says so if that takes long. A change of the PersistentVolume or
-// the claim queues the claim; the backoff is for a cache that lags.
+// the claim queues the claim; the timer is for a watch that is stuck.
 func (c *Controller) awaitBinder(claim *corev1.PersistentVolumeClaim, d rebind.Decision) loop.Result {
 	if left := quietRebindWait - c.rebinds.since(claim.UID, d.Cause.Error()); left > 0 {
 		return loop.RequeueAfter(left)
@@ -158,7 +184,8 @@ func (c *Controller) awaitBinder(claim *corev1.PersistentVolumeClaim, d rebind.D
 	if event := eventAwaitsVolume(d.Cause); c.rebinds.firstTime(claim.UID, event.Message) {
 		c.events.Record(claim, event)
 	}
-	return loop.Requeue()
+	trusted := rebind.CacheTrust - time.Since(c.rebinds.get(claim.UID).reading.At)
+	return loop.RequeueAfter(max(trusted, recheckAfter))
 }
 
 // rebindFailed tells why the claim gets neither an earlier volume nor a new one, and returns when to try again.
@@ -177,51 +204,57 @@ func (c *Controller) rebindFailed(ctx context.Context, claim *corev1.PersistentV
 // passOver prepares a claim for a new volume although there are earlier ones.
 func (c *Controller) passOver(ctx context.Context, claim *corev1.PersistentVolumeClaim, volumes []rebind.PassedOver) error {
 	for _, v := range volumes {
-		var warning provisioning.Event
-		switch {
-		case v.Reason.Unexpected():
-			warning = eventPassedOver(v)
-		case v.Reason == rebind.ClaimOptsOut:
-			// The patch also fails if another process has just given the volume to this claim.
-			err := shared.PatchPV(ctx, c.client, v.PV.Name, rebind.OptOutPatch(v.PV))
-			if apierrors.IsForbidden(err) {
-				warning = eventNotExcluded(v.PV, err)
-			} else if err != nil {
-				return err
-			}
+		if v.Reason != rebind.ClaimOptsOut {
+			continue
 		}
-		if warning.Message != "" && c.rebinds.firstTime(claim.UID, warning.Message) {
-			c.events.Record(claim, warning)
+		// The patch also fails if another process has just given the volume to this claim.
+		err := shared.PatchPV(ctx, c.client, v.PV.Name, rebind.OptOutPatch(v.PV))
+		if apierrors.IsForbidden(err) {
+			c.warnOnce(claim, v.PV, eventNotExcluded(v.PV, err))
+		} else if err != nil {
+			return err
 		}
+	}
+	for _, v := range rebind.Unexpected(volumes) {
+		c.warnOnce(claim, v.PV, eventPassedOver(v))
 	}
 	// In node deployment, the nodes of the earlier volumes come here too.
 	provisionsHere := c.node == "" || volume.SelectedNode(claim) == c.node
-	if len(volumes) > 0 && provisionsHere && c.rebinds.firstTime(claim.UID, resultPassedOver) {
-		c.metrics.rebinds.WithLabelValues(resultPassedOver).Inc()
+	if len(volumes) > 0 && provisionsHere {
+		c.countOnce(claim, resultPassedOver)
 	}
 	return nil
 }
 
+// warnOnce records the event unless the claim has had a Warning about pv, and reports whether it did.
+func (c *Controller) warnOnce(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, event provisioning.Event) bool {
+	isNew := c.rebinds.firstTime(claim.UID, "warned of "+pv.Name)
+	if isNew {
+		c.events.Record(claim, event)
+	}
+	return isNew
+}
+
+func (c *Controller) countOnce(claim *corev1.PersistentVolumeClaim, result string) {
+	if c.rebinds.firstTime(claim.UID, result) {
+		c.metrics.rebinds.WithLabelValues(result).Inc()
+	}
+}
+
 // decidesRebind reports whether this instance asks the API server about the claim's earlier volumes. In node deployment
 // only those do that have such a volume, or are about to create a new one.
-func (c *Controller) decidesRebind(claim *corev1.PersistentVolumeClaim) bool {
-	isHere := func(pv *corev1.PersistentVolume) bool { return !c.reader.OnOtherNode(pv) }
-	return c.node == "" || volume.SelectedNode(claim) == c.node || slices.ContainsFunc(c.reader.CachedNamesakes(claim), isHere)
+func (c *Controller) decidesRebind(cached rebind.Facts) bool {
+	isHere := func(v rebind.Volume) bool { return !c.reader.OnOtherNode(v.PV) }
+	return c.node == "" || volume.SelectedNode(cached.Claim) == c.node || slices.ContainsFunc(cached.Volumes, isHere)
 }
 
 // yieldToVolumeNode keeps this node from contending for a claim that is likely to get a volume on another one. That
 // node may be gone, so the wait ends. The node that is then selected decides anew, and tells the user.
-func (c *Controller) yieldToVolumeNode(
-	claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
-) (next loop.Result, provision bool) {
-	f := rebind.Facts{Settings: c.settings, Claim: claim, Class: class}
-	for _, pv := range c.reader.CachedNamesakes(claim) {
-		f.Volumes = append(f.Volumes, rebind.VolumeOf(c.settings, pv, class, time.Now()))
-	}
+func (c *Controller) yieldToVolumeNode(f rebind.Facts) (next loop.Result, provision bool) {
 	if len(f.Volumes) == 0 || rebind.Decide(f).Action == rebind.Provision {
 		return loop.Done(), true
 	}
-	if left := volumeNodePriority - c.rebinds.since(claim.UID, "yield"); left > 0 {
+	if left := volumeNodePriority - c.rebinds.since(f.Claim.UID, "yield"); left > 0 {
 		return loop.RequeueAfter(left), false
 	}
 	return loop.Done(), true
@@ -240,7 +273,7 @@ func (c *Controller) awaitVolumeNode(ctx context.Context, claim *corev1.Persiste
 // Circumstances returns what this controller knows about a pending claim that may get an earlier volume. It sends no
 // request. Safe for concurrent use.
 func (c *Controller) Circumstances(claim types.UID) rebind.Circumstances {
-	return rebind.Circumstances{HasOperation: c.hasOperation(claim), NamespaceCreated: c.rebinds.namespaceOf(claim)}
+	return rebind.Circumstances{HasOperation: c.hasOperation(claim), NamespaceCreated: c.rebinds.get(claim).namespaceCreated}
 }
 
 // hasOperation reports whether the driver may have created a volume for the claim that has no PersistentVolume yet.
@@ -249,25 +282,23 @@ func (c *Controller) hasOperation(claim types.UID) bool {
 	return recovered || provisioning.Outstanding(c.states.get(claim))
 }
 
+// printsRights follows the name of a missing right. The name of one of our manifests would not help the user of a chart.
+const printsRights = `, which "csi-provisioner check deploy/NAME --print-rights" prints`
+
 func errNoNamespaceRight(f rebind.Facts, err error) error {
 	var names []string
 	for _, v := range f.Volumes {
 		names = append(names, v.PV.Name)
 	}
 	return fmt.Errorf("the claim may get the volume of an earlier claim of this name %v, unless that is older than the namespace: "+
-		"grant the sidecar the right to get namespaces (rbac-rebind.yaml). %s. The API server says: %w",
+		"grant the sidecar the right to get namespaces"+printsRights+". %s. The API server says: %w",
 		names, rebind.FreshVolumeAdvice(f.Claim), err)
 }
 
 func errNoPatchRight(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) error {
 	return fmt.Errorf("PersistentVolume %s of the earlier claim of this name cannot be given to the claim: "+
-		"grant the sidecar the right to patch persistentvolumes (rbac-base.yaml). %s. The API server says: %w",
+		"grant the sidecar the right to patch persistentvolumes"+printsRights+". %s. The API server says: %w",
 		pv.Name, rebind.FreshVolumeAdvice(claim), err)
-}
-
-func eventRebound(pv *corev1.PersistentVolume) provisioning.Event {
-	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "VolumeRebound", FromProvisioner: true, Message: fmt.Sprintf(
-		"The claim gets PersistentVolume %s, which has the data of the earlier claim of this name", pv.Name)}
 }
 
 func eventAwaitsVolume(cause error) provisioning.Event {
@@ -279,7 +310,7 @@ func eventAwaitsVolume(cause error) provisioning.Event {
 
 func eventPassedOver(v rebind.PassedOver) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
-		Message: fmt.Sprintf("The claim gets a new, empty volume. %s", v)}
+		Message: fmt.Sprintf("The claim gets a new volume. %s", v.Warning())}
 }
 
 func eventNotExcluded(pv *corev1.PersistentVolume, err error) provisioning.Event {

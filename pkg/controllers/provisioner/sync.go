@@ -26,6 +26,7 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 		return loop.Requeue()
 	}
 	defer c.busyWorkers.Release(1)
+	concluded := c.concludeRebind(ctx, uid)
 	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) (next loop.Result) {
 		next = loop.Requeue() // after a panic
 		defer func() { c.releaseLimits(p, next) }()
@@ -34,7 +35,7 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 			c.unsaved.Add(uid)
 			next = loop.Done()
 		}
-		return next
+		return cmp.Or(next, concluded)
 	})
 }
 

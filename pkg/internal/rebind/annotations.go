@@ -1,13 +1,15 @@
 package rebind
 
 import (
+	"strings"
+
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The values of wellknown.AnnRebind.
+// The values of wellknown.AnnRebind. They count in any letter case.
 const (
 	// SameNamespace rebinds only volumes that are not older than their namespace.
 	SameNamespace = "true"
@@ -23,13 +25,13 @@ func Enabled(class *storagev1.StorageClass) bool {
 	if class == nil {
 		return false
 	}
-	value, annotated := class.Annotations[wellknown.AnnRebind]
-	return annotated && value != Never
+	_, annotated := class.Annotations[wellknown.AnnRebind]
+	return annotated && !optsOut(class.Annotations)
 }
 
 // ChecksNamespace reports whether the claims of the class get only volumes that are not older than their namespace.
 func ChecksNamespace(class *storagev1.StorageClass) bool {
-	return class != nil && class.Annotations[wellknown.AnnRebind] == SameNamespace
+	return class != nil && says(class.Annotations, SameNamespace)
 }
 
 // CheckClass returns an error if the annotation of the class has an unknown value.
@@ -39,17 +41,32 @@ func CheckClass(class *storagev1.StorageClass) error {
 
 func checkValue(owner string, annotations map[string]string) error {
 	value, annotated := annotations[wellknown.AnnRebind]
-	if !annotated || value == SameNamespace || value == Always || value == Never {
+	if !annotated || says(annotations, SameNamespace) || says(annotations, Always) || says(annotations, Never) {
 		return nil
 	}
 	return errUnknownValue(owner, value)
 }
 
-func optsOut(annotations map[string]string) bool { return annotations[wellknown.AnnRebind] == Never }
+func says(annotations map[string]string, value string) bool {
+	return strings.EqualFold(annotations[wellknown.AnnRebind], value)
+}
+
+func optsOut(annotations map[string]string) bool { return says(annotations, Never) }
+
+// Excluded reports whether pv has opted out of rebinding, by a user's annotation or by a copy that still counts.
+func Excluded(pv *corev1.PersistentVolume) bool {
+	return optsOut(pv.Annotations) && !hasStaleOptOut(pv)
+}
+
+// hasStaleOptOut reports whether a claim's opt-out was copied to pv, and an administrator has restored the volume since.
+func hasStaleOptOut(pv *corev1.PersistentVolume) bool {
+	uid, copied := pv.Annotations[wellknown.AnnRebindCopiedFor]
+	return copied && pv.Spec.ClaimRef != nil && uid != string(pv.Spec.ClaimRef.UID)
+}
 
 // Offers reports whether the class, which may be nil, offers the volume of pv to the next claim of its name.
 func Offers(class *storagev1.StorageClass, pv *corev1.PersistentVolume) bool {
-	return Enabled(class) && !optsOut(pv.Annotations) && !DeletionBegun(pv)
+	return Enabled(class) && !Excluded(pv) && !DeletionBegun(pv)
 }
 
 // DeletionBegun reports whether DeleteVolume may have been called for the volume of pv. The mark of an earlier release

@@ -7,9 +7,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -45,10 +45,16 @@ type Volume struct {
 // VolumeOf returns the Volume of pv, for a caller that has not seen its release before now. class may be nil.
 func VolumeOf(s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, now time.Time) Volume {
 	// Only a volume that asks for its deletion has a delay, so the question is put as if this one did.
-	released := *pv
-	released.DeletionTimestamp, released.Status.Phase = nil, corev1.VolumeReleased
-	released.Spec.ClaimRef = &corev1.ObjectReference{UID: "any"}
-	return Volume{PV: pv, Delay: s.DeletionDelay(&released, class, now)}
+	return Volume{PV: pv, Delay: s.DeletionDelay(delay.AsReleased(pv), class, now)}
+}
+
+func (v Volume) isRetained() bool {
+	return v.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+}
+
+// phaseChanged returns when the volume was last bound or released; its creation if Kubernetes does not tell.
+func (v Volume) phaseChanged() time.Time {
+	return cmp.Or(v.PV.Status.LastPhaseTransitionTime, &v.PV.CreationTimestamp).Time
 }
 
 // Action is what happens to a claim.
@@ -66,6 +72,8 @@ const (
 	AwaitBinding
 	// AwaitUser: the claim waits until somebody chooses a volume or corrects an object.
 	AwaitUser
+	// AwaitHandover: kube-controller-manager has not named the provisioner yet, and may choose an Available volume.
+	AwaitHandover
 )
 
 // Decision is the result of Decide. With any action but Provision, CreateVolume must not be called.
@@ -81,43 +89,6 @@ type Decision struct {
 	NeedsNamespace bool
 }
 
-// PassedOver is a volume that a claim does not get.
-type PassedOver struct {
-	PV     *corev1.PersistentVolume
-	Reason Reason
-}
-
-// Reason is why a volume is passed over.
-type Reason int
-
-// The reasons.
-const (
-	// candidate is no reason: the claim may get the volume.
-	candidate Reason = iota
-	// Unprotected: the volume has neither Retain nor a delete delay.
-	Unprotected
-	// TooLate: the claim was created after the end of the delay.
-	TooLate
-	// VolumeOptsOut and ClaimOptsOut: that object has the value Never. With the latter, the volume must get it too, or the
-	// next claim would find two volumes.
-	VolumeOptsOut
-	ClaimOptsOut
-	// HasOwnVolume: the claim is of a kind that never gets an earlier volume.
-	HasOwnVolume
-	// BeingDeleted: DeleteVolume may have been called, or the PersistentVolume is being deleted.
-	BeingDeleted
-	// OlderThanNamespace: another tenant may have the name of the namespace now.
-	OlderThanNamespace
-)
-
-// Unexpected reports whether the user may count on the volume, and so must be warned.
-func (r Reason) Unexpected() bool { return r == BeingDeleted || r == OlderThanNamespace }
-
-// IsPending reports whether the claim waits for any volume, as opposed to one that it names.
-func IsPending(claim *corev1.PersistentVolumeClaim) bool {
-	return claim != nil && claim.Spec.VolumeName == "" && claim.DeletionTimestamp == nil
-}
-
 // Applies reports whether this driver serves the class, which may be nil, and the class asks for rebinding.
 func Applies(s provisioning.Settings, class *storagev1.StorageClass) bool {
 	return Enabled(class) && s.Serves(class.Provisioner)
@@ -126,28 +97,53 @@ func Applies(s provisioning.Settings, class *storagev1.StorageClass) bool {
 // Decide returns what happens to the claim.
 func Decide(f Facts) Decision {
 	// An operation must run to its end, or its volume would leak.
-	if !IsPending(f.Claim) || !Applies(f.Settings, f.Class) || f.HasOperation {
+	if !IsWaiting(f.Claim) || !Applies(f.Settings, f.Class) || f.HasOperation {
+		return Decision{}
+	}
+	volumes := f.namesakes()
+	if namesVolume(f.Claim) {
+		return f.decideNamed(volumes)
+	}
+	if err := CheckClass(f.Class); err != nil {
+		return Decision{Action: AwaitUser, Cause: err}
+	}
+	if i := slices.IndexFunc(volumes, f.isPromised); i >= 0 {
+		return f.awaitBinding(volumes[i])
+	}
+	return f.decideAmong(volumes)
+}
+
+// decideNamed decides about a claim that names its volume. That settles the choice, and gives no right to the volume.
+func (f Facts) decideNamed(volumes []Volume) Decision {
+	i := slices.IndexFunc(volumes, func(v Volume) bool { return v.PV.Name == f.Claim.Spec.VolumeName })
+	if i < 0 {
+		return Decision{}
+	}
+	// Kubernetes binds a volume that is reserved by name alone, but not to a claim that is Lost.
+	uid := volumes[i].PV.Spec.ClaimRef.UID
+	if needsNoHelp := uid == f.Claim.UID || uid == "" && f.Claim.Status.Phase != corev1.ClaimLost; needsNoHelp {
 		return Decision{}
 	}
 	if err := CheckClass(f.Class); err != nil {
 		return Decision{Action: AwaitUser, Cause: err}
 	}
-	volumes := slices.DeleteFunc(slices.Clone(f.Volumes), func(v Volume) bool { return !f.isNamesake(v.PV) })
-	slices.SortFunc(volumes, func(a, b Volume) int { return cmp.Compare(a.PV.Name, b.PV.Name) })
+	d := f.decideAmong(volumes[i : i+1])
+	if d.Action == Provision {
+		return Decision{Action: AwaitUser, Cause: errNamedInVain(f.Claim, d.PassedOver[0])}
+	}
+	return d
+}
 
-	var d Decision
-	var candidates []*corev1.PersistentVolume
+func (f Facts) decideAmong(volumes []Volume) (d Decision) {
+	var candidates []Volume
 	for _, v := range volumes {
-		if f.isPromised(v.PV) {
-			return f.awaitBinding(v.PV)
-		}
 		reason := f.reasonAgainst(v)
 		if reason == candidate {
-			candidates = append(candidates, v.PV)
+			candidates = append(candidates, v)
 		} else {
-			d.PassedOver = append(d.PassedOver, PassedOver{PV: v.PV, Reason: reason})
+			d.PassedOver = append(d.PassedOver, PassedOver{Volume: v, Reason: reason})
 		}
-		affected := reason == candidate || reason == ClaimOptsOut
+		affected := reason == candidate || reason == ClaimOptsOut || reason == FilledElsewhere
 		d.NeedsNamespace = d.NeedsNamespace || affected && f.lacksNamespace()
 	}
 	if len(candidates) > 0 {
@@ -166,6 +162,13 @@ func MayGet(f Facts, v Volume) bool {
 
 func (f Facts) lacksNamespace() bool { return ChecksNamespace(f.Class) && f.NamespaceCreated.IsZero() }
 
+// namesakes returns the volumes that concern the claim, sorted by name.
+func (f Facts) namesakes() []Volume {
+	volumes := slices.DeleteFunc(slices.Clone(f.Volumes), func(v Volume) bool { return !f.isNamesake(v.PV) })
+	slices.SortFunc(volumes, func(a, b Volume) int { return cmp.Compare(a.PV.Name, b.PV.Name) })
+	return volumes
+}
+
 // isNamesake reports whether pv is of the claim's driver and class, and refers to a claim of its name.
 func (f Facts) isNamesake(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
@@ -173,84 +176,55 @@ func (f Facts) isNamesake(pv *corev1.PersistentVolume) bool {
 		f.Settings.OursPV(pv) && storagehelpers.GetPersistentVolumeClass(pv) == volume.ClassName(f.Claim)
 }
 
-// isPromised reports whether kube-controller-manager has the order to bind pv to the claim, whatever this package
+// isPromised reports whether kube-controller-manager has the order to bind v to the claim, whatever this package
 // decides: claimRef has the claim's UID, or an administrator has removed the UID and the volume fits.
-func (f Facts) isPromised(pv *corev1.PersistentVolume) bool {
-	uid := pv.Spec.ClaimRef.UID
-	return pv.DeletionTimestamp == nil && (uid == f.Claim.UID || uid == "" && misfit(f.Claim, pv) == "")
+func (f Facts) isPromised(v Volume) bool {
+	uid := v.PV.Spec.ClaimRef.UID
+	return v.PV.DeletionTimestamp == nil && (uid == f.Claim.UID || uid == "" && misfit(f.Claim, v.PV) == "")
 }
 
-func (f Facts) awaitBinding(pv *corev1.PersistentVolume) Decision {
+func (f Facts) awaitBinding(v Volume) Decision {
 	// A volume that does not fit is never bound. The user can still give it up.
-	if difference := misfit(f.Claim, pv); difference != "" {
-		if optsOut(f.Claim.Annotations) || optsOut(pv.Annotations) {
+	if difference := misfit(f.Claim, v.PV); difference != "" {
+		if optsOut(f.Claim.Annotations) || Excluded(v.PV) {
 			return Decision{}
 		}
-		return Decision{Action: AwaitUser, Cause: errMisfit(f.Claim, pv, difference)}
+		return Decision{Action: AwaitUser, Cause: errMisfit(f.Claim, v, difference)}
 	}
+	return Reserved(v.PV)
+}
+
+// Reserved returns the decision about a claim for which pv is reserved, as it is after BindPatch.
+func Reserved(pv *corev1.PersistentVolume) Decision {
 	return Decision{Action: AwaitBinding, PV: pv, Cause: errNotBound(pv)}
 }
 
-// reasonAgainst returns why the claim does not get the volume of an earlier claim of its name.
-func (f Facts) reasonAgainst(v Volume) Reason {
-	pv := v.PV
-	wanted := !optsOut(f.Claim.Annotations) && !needsOwnVolume(f.Claim)
-	retained := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
-	switch {
-	case optsOut(pv.Annotations):
-		return VolumeOptsOut
-	case !retained && v.Delay.Duration == 0 && v.Delay.Err == nil && !DeletionBegun(pv):
-		return Unprotected
-	case wanted && DeletionBegun(pv):
-		return BeingDeleted
-	case DeletionBegun(pv), !retained && !f.cameInTime(v):
-		return TooLate
-	case ChecksNamespace(f.Class) && pv.CreationTimestamp.Time.Before(f.NamespaceCreated):
-		if !wanted {
-			return HasOwnVolume // Nobody misses it, and this claim has no say about it.
-		}
-		return OlderThanNamespace
-	case optsOut(f.Claim.Annotations):
-		return ClaimOptsOut
-	case !wanted:
-		return HasOwnVolume
-	case pv.DeletionTimestamp != nil:
-		return BeingDeleted
-	}
-	return candidate
-}
-
-// cameInTime reports whether the claim was created before the end of the volume's delay. When the sidecar gets to see
-// the claim does not matter.
-func (f Facts) cameInTime(v Volume) bool {
-	delayHasBegun := v.PV.Status.Phase == corev1.VolumeReleased
-	return !delayHasBegun || v.Delay.Holds(f.Claim.CreationTimestamp.Time)
-}
-
-// needsOwnVolume reports whether the claim asks for certain content or a certain volume, or lives only as long as a pod.
-func needsOwnVolume(claim *corev1.PersistentVolumeClaim) bool {
-	owner := metav1.GetControllerOfNoCopy(claim)
-	ephemeral := owner != nil && owner.APIVersion == "v1" && owner.Kind == "Pod"
-	return ephemeral || claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil || claim.Spec.Selector != nil
-}
-
 // choose returns what happens to a claim that has at least one candidate.
-func (f Facts) choose(candidates []*corev1.PersistentVolume) (Action, *corev1.PersistentVolume, error) {
+func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, error) {
 	// With a misspelled "false", the claim would get the data that its user wants to be rid of.
 	if err := checkValue("the claim", f.Claim.Annotations); err != nil {
 		return AwaitUser, nil, err
 	}
-	if i := slices.IndexFunc(candidates, awaitsRelease); i >= 0 {
-		return AwaitRelease, candidates[i], errNotReleased(candidates[i])
+	// Such a volume probably has the latest data, but only an administrator knows whose that is.
+	if older := slices.DeleteFunc(slices.Clone(candidates), f.isOfThisTenant); len(older) > 0 {
+		return AwaitUser, nil, errNeedsAdministrator(f.Claim, slices.MaxFunc(older, compareRelease))
+	}
+	for _, v := range candidates {
+		if awaitsRelease(v.PV) {
+			return AwaitRelease, v.PV, errNotReleased(v.PV)
+		}
 	}
 	if len(candidates) > 1 {
 		return AwaitUser, nil, errSeveral(f.Claim, candidates)
 	}
-	pv := candidates[0]
-	if difference := misfit(f.Claim, pv); difference != "" {
-		return AwaitUser, nil, errMisfit(f.Claim, pv, difference)
+	v := candidates[0]
+	if difference := misfit(f.Claim, v.PV); difference != "" {
+		return AwaitUser, nil, errMisfit(f.Claim, v, difference)
 	}
-	return Bind, pv, nil
+	if AwaitsHandover(f.Settings, f.Claim, f.Class) {
+		return AwaitHandover, v.PV, errNotHandedOver(v.PV)
+	}
+	return Bind, v.PV, nil
 }
 
 // awaitsRelease reports whether the phase of pv does not show yet that the claim in its claimRef is gone.

@@ -24,7 +24,7 @@ func recreated() (Facts, *corev1.PersistentVolume) {
 	pv.ResourceVersion, pv.CreationTimestamp.Time = "7", released.Add(-time.Hour)
 	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: released}
 	f := Facts{
-		Settings: provisioning.Settings{Driver: "d"}, Claim: fixture.Claim("data").UID("new").Class("c").Obj(),
+		Settings: provisioning.Settings{Driver: "d"}, Claim: fixture.Claim("data").UID("new").Class("c").For("d").Obj(),
 		Class: fixture.Class("c").Provisioner("d").Annotation(wellknown.AnnRebind, SameNamespace).Obj(),
 	}
 	f.Claim.CreationTimestamp.Time, f.NamespaceCreated = released.Add(time.Minute), pv.CreationTimestamp.Time
@@ -52,13 +52,13 @@ func TestDecide(t *testing.T) {
 		"marked":        {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "earlier" }, Provision, BeingDeleted, false},
 		"stale mark":    {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "first" }, Bind, 0, true},
 		"terminating":   {func(_ *Facts, v *pv) { v.DeletionTimestamp = &metav1.Time{} }, Provision, BeingDeleted, false},
-		"new namespace": {func(f *Facts, _ *pv) { f.NamespaceCreated = released }, Provision, OlderThanNamespace, false},
+		"new namespace": {func(f *Facts, _ *pv) { f.NamespaceCreated = released.Add(time.Second) }, Provision, OlderThanNamespace, false},
 		"always":        {func(f *Facts, _ *pv) { f.NamespaceCreated, f.Class.Annotations[wellknown.AnnRebind] = released, Always }, Bind, 0, true},
 		"class false":   {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = Never }, Provision, 0, false},
-		"class typo":    {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "True" }, AwaitUser, 0, true},
+		"class typo":    {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "yes" }, AwaitUser, 0, true},
 		"class missing": {func(f *Facts, _ *pv) { f.Class = nil }, Provision, 0, true},
 		"claim false":   {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = Never }, Provision, ClaimOptsOut, false},
-		"claim typo":    {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = "False" }, AwaitUser, 0, true},
+		"claim typo":    {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = "no" }, AwaitUser, 0, true},
 		"volume false":  {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnRebind] = Never }, Provision, VolumeOptsOut, false},
 		"selector":      {func(f *Facts, _ *pv) { f.Claim.Spec.Selector = &metav1.LabelSelector{} }, Provision, HasOwnVolume, false},
 		"operation":     {func(f *Facts, _ *pv) { f.HasOperation = true }, Provision, 0, false},

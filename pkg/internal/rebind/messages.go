@@ -7,16 +7,48 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // maxNamed is the number of volumes that a message names, so that the way out still fits into an event.
 const maxNamed = 4
 
-// FreshVolumeAdvice says how the claim gets a new volume in place of an earlier one.
+// FreshVolumeAdvice says how the claim gets a new volume in place of an earlier one. The danger comes before the command,
+// because a long event is cut at its end.
 func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
+	if namesVolume(claim) {
+		return noOtherVolume
+	}
+	return "Unless it has Retain, a volume that the claim gives up is erased when its delay is over, which may be at once. " + optOutAdvice(claim)
+}
+
+const noOtherVolume = "The claim names this volume, and can get no other"
+
+func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
+	if namesVolume(claim) {
+		return noOtherVolume
+	}
 	return fmt.Sprintf("For a new, empty volume, run: kubectl annotate --overwrite -n %s pvc %s %s=%s",
 		claim.Namespace, claim.Name, wellknown.AnnRebind, Never)
+}
+
+// expires reports whether the volume is deleted if nothing holds it.
+func (v Volume) expires() bool { return !v.isRetained() && v.PV.Spec.ClaimRef.UID != "" }
+
+// deadline says when the delay of a volume that expires is over.
+func (v Volume) deadline() string {
+	switch {
+	case v.Delay.Err != nil:
+		return "when its value is corrected, or later"
+	case v.PV.Status.Phase != corev1.VolumeReleased, v.Delay.FromSeen, v.Delay.Until.IsZero():
+		return v.Delay.Duration.String() + " after its release"
+	}
+	return "at " + v.Delay.Until.UTC().Format(time.RFC3339)
+}
+
+func (v Volume) retainCommand() string {
+	return fmt.Sprintf(`kubectl patch pv %s -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`, v.PV.Name)
 }
 
 func errUnknownValue(owner, value string) error {
@@ -32,23 +64,49 @@ func errNotBound(pv *corev1.PersistentVolume) error {
 	return fmt.Errorf("PersistentVolume %s is reserved for the claim, and waits to be bound by kube-controller-manager", pv.Name)
 }
 
-func errMisfit(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, difference string) error {
-	return fmt.Errorf("PersistentVolume %s of the earlier claim of this name does not fit: %s. "+
-		"To get its data, create the claim again so that it fits, after you have set the reclaim policy of the volume to Retain if its delete delay is over. %s",
-		pv.Name, difference, FreshVolumeAdvice(claim))
+func errNotHandedOver(pv *corev1.PersistentVolume) error {
+	return fmt.Errorf("kube-controller-manager has not named the provisioner on the claim yet. "+
+		"The claim then gets PersistentVolume %s, unless Kubernetes finds an Available volume first", pv.Name)
 }
 
-func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []*corev1.PersistentVolume) error {
+func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string) error {
+	const advice = "of the earlier claim of this name does not fit: %s. To get its data, create the claim again so that it fits. %s"
+	if !v.expires() {
+		return fmt.Errorf("PersistentVolume %s "+advice, v.PV.Name, difference, optOutAdvice(claim))
+	}
+	return fmt.Errorf("the delete delay of PersistentVolume %s ends %s. After that, deleting this claim deletes the data, "+
+		"unless you first run: %s. That volume "+advice, v.PV.Name, v.deadline(), v.retainCommand(), difference, FreshVolumeAdvice(claim))
+}
+
+func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume) error {
+	return fmt.Errorf("PersistentVolume %s is older than the namespace, but was bound or released since, so it probably has the latest data. "+
+		"It is kept while this claim waits. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
+}
+
+func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
+	return "If the data is yours, an administrator can run: " + undo.Bind("kubectl", v.PV.Name, claim)
+}
+
+func errNamedInVain(claim *corev1.PersistentVolumeClaim, p PassedOver) error {
+	if DeletionBegun(p.PV) || p.PV.DeletionTimestamp != nil { // The data may be gone, so nobody is told to bind it.
+		p.Reason = BeingDeleted
+		return fmt.Errorf("%s. %s", p, noOtherVolume)
+	}
+	return fmt.Errorf("%s. %s. %s", p, noOtherVolume, bindAdvice(claim, p.Volume))
+}
+
+func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []Volume) error {
 	var named []string
-	for _, pv := range candidates[:min(len(candidates), maxNamed)] {
-		named = append(named, fmt.Sprintf("%s (created %s)", pv.Name, pv.CreationTimestamp.UTC().Format(time.RFC3339)))
+	for _, v := range candidates[:min(len(candidates), maxNamed)] {
+		named = append(named, fmt.Sprintf("%s (created %s)", v.PV.Name, v.PV.CreationTimestamp.UTC().Format(time.RFC3339)))
 	}
 	if more := len(candidates) - len(named); more > 0 {
 		named = append(named, fmt.Sprintf("and %d more", more))
 	}
 	return fmt.Errorf("the claim waits for a choice among the volumes of earlier claims of this name: %s. "+
+		"Unless it has Retain, each volume that the claim does not get is erased when its delay is over, which may be at once. "+
 		"For each PersistentVolume that it is not to get, run: kubectl annotate --overwrite pv VOLUME %s=%s. %s",
-		strings.Join(named, ", "), wellknown.AnnRebind, Never, FreshVolumeAdvice(claim))
+		strings.Join(named, ", "), wellknown.AnnRebind, Never, optOutAdvice(claim))
 }
 
 // String says why the claim does not get the volume.
@@ -56,13 +114,28 @@ func (p PassedOver) String() string {
 	return fmt.Sprintf("PersistentVolume %s of an earlier claim of this name is passed over: %s", p.PV.Name, reasonTexts[p.Reason])
 }
 
+// Warning is String with how long the data is kept, and how to get it. It does not call that data the latest: after an
+// undo by hand, the volume that is passed over is the empty one.
+func (p PassedOver) Warning() string {
+	if p.Reason == BeingDeleted {
+		return p.String()
+	}
+	kept := "It is kept without a deadline"
+	if p.expires() {
+		kept = fmt.Sprintf("Its delete delay ends %s. To keep it longer, run: %s", p.deadline(), p.retainCommand())
+	}
+	return fmt.Sprintf("%s. %s. If its data is yours and you need it, an administrator can run: %s",
+		p, kept, "csi-provisioner explain pv/"+p.PV.Name)
+}
+
 var reasonTexts = map[Reason]string{
-	Unprotected:   "it has neither the reclaim policy Retain nor a delete delay",
-	TooLate:       "the claim was created after the end of its delete delay",
-	VolumeOptsOut: "it has the annotation " + wellknown.AnnRebind + "=" + Never,
-	ClaimOptsOut:  "the claim has the annotation " + wellknown.AnnRebind + "=" + Never,
-	HasOwnVolume:  "the claim has a data source or a selector, is ephemeral, or asks for a new volume",
-	BeingDeleted:  "its deletion has begun",
-	OlderThanNamespace: "it is older than the namespace, whose name may belong to another tenant now. " +
-		"If the data is yours, an administrator can give it to the claim",
+	Unprotected:        "it has neither the reclaim policy Retain nor a delete delay",
+	TooLate:            "the claim was created after the end of its delete delay",
+	VolumeOptsOut:      "it has the annotation " + wellknown.AnnRebind + "=" + Never,
+	ClaimOptsOut:       "the claim has the annotation " + wellknown.AnnRebind + "=" + Never,
+	HasOwnVolume:       "the claim is ephemeral, has a selector, is filled from elsewhere, or asks for a new volume",
+	BeingDeleted:       "its deletion has begun",
+	OlderThanNamespace: "it is older than the namespace, whose name may belong to another tenant now",
+	FilledElsewhere:    "the claim is filled from a data source, a backup or an import",
+	BoundElsewhere:     "Kubernetes has bound the claim to another volume",
 }

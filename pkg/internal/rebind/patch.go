@@ -3,6 +3,7 @@ package rebind
 import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -15,8 +16,8 @@ type Patch struct {
 }
 
 type patchedMetadata struct {
-	ResourceVersion string            `json:"resourceVersion"`
-	Annotations     map[string]string `json:"annotations,omitempty"`
+	ResourceVersion string             `json:"resourceVersion"`
+	Annotations     map[string]*string `json:"annotations,omitempty"` // A nil value removes one.
 }
 
 type patchedSpec struct {
@@ -30,20 +31,40 @@ type patchedReference struct {
 
 // BindPatch gives pv to the claim.
 func BindPatch(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) Patch {
-	return Patch{
-		Metadata: patchedMetadata{ResourceVersion: pv.ResourceVersion},
-		Spec:     patchedSpec{ClaimRef: patchedReference{UID: claim.UID, ResourceVersion: claim.ResourceVersion}},
-	}
+	patch := annotate(pv, keepReserved())
+	patch.Spec.ClaimRef = patchedReference{UID: claim.UID, ResourceVersion: claim.ResourceVersion}
+	return patch
 }
 
-// OptOutPatch excludes pv from rebinding.
-func OptOutPatch(pv *corev1.PersistentVolume) Patch { return annotate(pv, wellknown.AnnRebind, Never) }
+// keepReserved removes the annotation with which kube-controller-manager clears claimRef if it has chosen another volume
+// for the claim. Any claim could then take the data.
+func keepReserved() map[string]*string {
+	return map[string]*string{storagehelpers.AnnBoundByController: nil}
+}
+
+// OptOutPatch excludes pv, which must have a claimRef, until it is given to another claim. Other releases read it.
+func OptOutPatch(pv *corev1.PersistentVolume) Patch {
+	return annotate(pv, map[string]*string{
+		wellknown.AnnRebind: new(Never), wellknown.AnnRebindCopiedFor: new(string(pv.Spec.ClaimRef.UID)),
+	})
+}
+
+// StaleOptOutPatch removes what OptOutPatch has written, so that a later opt-out of a user counts. It returns false
+// unless pv has been bound again since.
+func StaleOptOutPatch(pv *corev1.PersistentVolume) (Patch, bool) {
+	// No sidecar may have run while the volume was Bound.
+	wasBound := pv.Status.Phase == corev1.VolumeBound || pv.Status.Phase == corev1.VolumeReleased
+	if !wasBound || !hasStaleOptOut(pv) || pv.Spec.ClaimRef.UID == "" {
+		return Patch{}, false
+	}
+	return annotate(pv, map[string]*string{wellknown.AnnRebind: nil, wellknown.AnnRebindCopiedFor: nil}), true
+}
 
 // MarkPatch says that DeleteVolume is about to be called for pv, which must have a claimRef. Later releases read it.
 func MarkPatch(pv *corev1.PersistentVolume) Patch {
-	return annotate(pv, wellknown.AnnDeletionBegun, string(pv.Spec.ClaimRef.UID))
+	return annotate(pv, map[string]*string{wellknown.AnnDeletionBegun: new(string(pv.Spec.ClaimRef.UID))})
 }
 
-func annotate(pv *corev1.PersistentVolume, key, value string) Patch {
-	return Patch{Metadata: patchedMetadata{ResourceVersion: pv.ResourceVersion, Annotations: map[string]string{key: value}}}
+func annotate(pv *corev1.PersistentVolume, annotations map[string]*string) Patch {
+	return Patch{Metadata: patchedMetadata{ResourceVersion: pv.ResourceVersion, Annotations: annotations}}
 }
