@@ -6,19 +6,25 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/apimachinery/pkg/watch"
+	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
 )
 
@@ -28,54 +34,145 @@ func BenchmarkIdleMinuteOfDelayedVolumes(b *testing.B) {
 	const volumes = 10_000
 	// Each volume gets an event about its delay, and each beyond the limit a warning that too many wait.
 	const events = volumes + (volumes - guard.MaxPolled)
-	check := func(err error) {
-		b.Helper()
-		if err != nil {
-			b.Fatal(err)
-		}
-	}
-	client, registry, recorder := fakeapi.New(), prometheus.NewRegistry(), record.NewFakeRecorder(2*events)
+	client := fakeapi.New()
 	for i := range volumes {
 		name := fmt.Sprint("pv-", i)
-		// It has the copy of its delay already, because thousands of patches overflow the watch of the fake client.
-		pv := released(name).Handle(name).Annotation(wellknown.AnnDeleteDelay, "24h")
-		check(client.Tracker().Add(releasedAgo(pv, 0)))
+		check(b, client.Tracker().Add(releasedAgo(released(name).Annotation(wellknown.AnnDeleteDelay, "24h"), 0)))
 	}
-	informers, err := cluster.NewInformers(cluster.InformersConfig{
-		Client: client, Driver: driverName, NoStandby: true, Resync: 50 * time.Second,
-	})
-	check(err)
-	go informers.Run(b.Context())
-	check(informers.WaitForSync(b.Context()))
-	setup := kit.Setup{
-		Client: client, Cache: informers, Recorder: recorder, Registerer: registry, RetryStart: time.Second, RetryMax: time.Hour,
-		Settings: provisioning.Settings{Driver: driverName, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1, DeleteDelay: day},
-	}
-	w := &world{}
-	c, err := New(Config{Parts: setup.Parts(), Informers: informers, Driver: w, Creations: w, Workers: 10})
-	check(err)
-	go func() { _ = c.Run(b.Context(), b.Context()) }() // without it, the wait below fails
-	check(wait.PollUntilContextTimeout(b.Context(), 100*time.Millisecond, time.Minute, true, func(context.Context) (bool, error) {
-		return len(recorder.Events) == events, nil
-	}))
+	setup, recorder := benchSetup(b, client), record.NewFakeRecorder(2*events)
+	registry := prometheus.NewRegistry()
+	setup.Recorder, setup.Registerer, setup.Settings.DeleteDelay = recorder, registry, day
+	defer runUntil(b, setup, func() bool { return len(recorder.Events) == events })()
 	client.ClearActions()
 	runtime.GC()
 
-	cpu := func() time.Duration {
-		var usage syscall.Rusage
-		check(syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
-		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-	}
-	before := cpu()
+	before := cpuTime(b)
 	for b.Loop() {
 		for range 2 {
 			if !testing.Short() { // A short run only shows that the benchmark works.
 				time.Sleep(30 * time.Second)
 			}
 			_, err := registry.Gather()
-			check(err)
+			check(b, err)
 		}
 	}
-	b.ReportMetric(100*(cpu()-before).Seconds()/b.Elapsed().Seconds(), "%core")
+	b.ReportMetric(100*(cpuTime(b)-before).Seconds()/b.Elapsed().Seconds(), "%core")
 	b.ReportMetric(float64(len(client.Actions())+len(recorder.Events)-events), "requests")
+}
+
+// BenchmarkOneHandle compares the CPU time of a start beside 500 and beside 5,000 volumes that have one handle, until the
+// released ones are removed. Linear growth is a ratio of 10, and quadratic growth one of 100.
+func BenchmarkOneHandle(b *testing.B) {
+	small := 500
+	if testing.Short() {
+		small = 50
+	}
+	// The watch of the fake client panics when it is full.
+	defer func(size int32) { watch.DefaultChanSize = size }(watch.DefaultChanSize)
+	watch.DefaultChanSize = 20_000
+	for _, tc := range []struct {
+		name            string
+		policy          corev1.PersistentVolumeReclaimPolicy
+		percentReleased int
+	}{{"static", retain, 2}, {"retained", retain, 50}, {"pile", corev1.PersistentVolumeReclaimDelete, 98}} {
+		cpuFor := func(b *testing.B, volumes int) time.Duration {
+			client, pile := fakeapi.New(), volumes*tc.percentReleased/100
+			for i := range volumes {
+				pv := inBucket(fmt.Sprint("pv-", i)).Obj()
+				if i >= pile {
+					pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeBound, tc.policy
+				}
+				if guard.Retains(pv) {
+					pv.Finalizers = nil
+				}
+				check(b, client.Tracker().Add(pv))
+			}
+			setup, recorder := benchSetup(b, client), record.NewFakeRecorder(volumes)
+			setup.Recorder = recorder
+			runtime.GC()
+			before := cpuTime(b)
+			runUntil(b, setup, func() bool { return len(recorder.Events) == pile })()
+			return cpuTime(b) - before
+		}
+		b.Run("volumes="+tc.name, func(b *testing.B) {
+			var few, many time.Duration
+			for b.Loop() {
+				few, many = few+cpuFor(b, small), many+cpuFor(b, 10*small)
+			}
+			b.ReportMetric(many.Seconds()/float64(b.N), "cpu-sec")
+			b.ReportMetric(many.Seconds()/few.Seconds(), "ratio")
+		})
+	}
+}
+
+// BenchmarkDelayedDeletions counts the lists of claims that 20 deletions after a delay cost, beside 5,000 claims.
+func BenchmarkDelayedDeletions(b *testing.B) {
+	const deletions, claims = 20, 5000
+	var lists int
+	for b.Loop() {
+		client := fakeapi.New()
+		for i := range claims {
+			check(b, client.Tracker().Add(fixture.Claim(fmt.Sprint("other-", i)).Obj()))
+		}
+		for i := range deletions {
+			check(b, client.Tracker().Add(releasedAgo(released(fmt.Sprint("pv-", i)), 2*day)))
+		}
+		setup := benchSetup(b, client)
+		setup.Settings.DeleteDelay = day
+		client.ClearActions()
+		count := func(verb, resource string) int {
+			return len(slices.DeleteFunc(client.Actions(), func(a clienttesting.Action) bool { return !a.Matches(verb, resource) }))
+		}
+		runUntil(b, setup, func() bool { return count("delete", "persistentvolumes") == deletions })()
+		lists += count("list", "persistentvolumeclaims")
+	}
+	b.ReportMetric(float64(lists)/float64(b.N), "lists")
+}
+
+// benchSetup returns a setup whose caches are filled.
+func benchSetup(b *testing.B, client *fakeapi.Server) kit.Setup {
+	informers, err := cluster.NewInformers(cluster.InformersConfig{
+		Client: client, Driver: driverName, NoStandby: true, Resync: 50 * time.Second,
+	})
+	check(b, err)
+	go informers.Run(b.Context())
+	check(b, informers.WaitForSync(b.Context()))
+	return kit.Setup{
+		Client: client, Cache: informers, Recorder: &record.FakeRecorder{}, RetryStart: time.Second, RetryMax: time.Hour,
+		Settings: provisioning.Settings{
+			Driver: driverName, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1,
+			Capabilities: provisioning.Capabilities{ControllerService: true, CreateDeleteVolume: true},
+		},
+	}
+}
+
+// runUntil starts a Controller, and returns when the condition holds.
+func runUntil(b *testing.B, setup kit.Setup, done func() bool) (stop func()) {
+	w := &world{}
+	c, err := New(Config{Parts: setup.Parts(), Informers: setup.Cache.(Informers), Driver: w, Creations: w, Workers: 10})
+	check(b, err)
+	work := klog.NewContext(b.Context(), klog.Logger{})
+	running, cancel := context.WithCancel(work)
+	ended := make(chan error, 1)
+	go func() { ended <- c.Run(running, work) }()
+	check(b, wait.PollUntilContextTimeout(work, 10*time.Millisecond, 5*time.Minute, true, func(context.Context) (bool, error) {
+		return done(), nil
+	}))
+	return func() {
+		cancel()
+		check(b, <-ended)
+	}
+}
+
+func cpuTime(b *testing.B) time.Duration {
+	var usage syscall.Rusage
+	check(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+func check(b *testing.B, err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
 }

@@ -17,7 +17,10 @@ import (
 const retain = corev1.PersistentVolumeReclaimRetain
 
 // twin returns a bound PersistentVolume with the volume of released("pv").
-func twin() *fixture.PVBuilder { return released("twin").Handle("handle-pv").Phase(corev1.VolumeBound) }
+// twin has the volume of "pv". Its class is another, so it does not take the volume over.
+func twin() *fixture.PVBuilder {
+	return released("twin").Class("static").Handle("handle-pv").Phase(corev1.VolumeBound)
+}
 
 // A tool moves a volume to another claim, while the phase still says Released.
 func TestReboundVolumeIsKept(t *testing.T) {

@@ -124,17 +124,18 @@ func TestCallersShareOnlyAReadThatBeginsAfterThem(t *testing.T) {
 	})
 }
 
+// Only the claim of the old name is read from the API server.
 func TestClaimOfAnyNameHoldsTheVolumeThatItAsksFor(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		namespace string
-		cached    bool
-		calls     int
-	}{{"default", true, 0}, {"default", false, 0}, {"other", true, 1}} {
+		namespace, name string
+		cached          bool
+		calls           int
+	}{{"default", "copy", true, 0}, {"default", "pv", false, 0}, {"other", "copy", true, 1}} {
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.configure = delayOfADay
-				claim := fixture.Claim("copy").UID("restored").Volume("pv").Obj()
+				claim := fixture.Claim(tc.name).UID("restored").Volume("pv").Obj()
 				claim.Namespace = tc.namespace
 				w.add(releasedAgo(released("pv"), 2*day))
 				if !tc.cached {
@@ -144,7 +145,7 @@ func TestClaimOfAnyNameHoldsTheVolumeThatItAsksFor(t *testing.T) {
 				w.start()
 				w.pass(time.Hour)
 				w.wantCalls(tc.calls)
-				w.wantEvents(1-tc.calls, "kubectl patch pv pv ", `"name":"copy","uid":"restored"`)
+				w.wantEvents(1-tc.calls, "kubectl patch pv pv ", `"name":"`+tc.name+`","uid":"restored"`)
 			})
 		})
 	}

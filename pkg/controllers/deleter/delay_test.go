@@ -78,7 +78,7 @@ func TestDelayCountsFromTheReleaseAndCostsNoRequest(t *testing.T) {
 func TestDelayFollowsTheClass(t *testing.T) {
 	inWorld(t, func(w *world) {
 		class := fixture.Class("c").Obj()
-		metav1.SetMetaDataAnnotation(&class.ObjectMeta, wellknown.AnnDeleteDelay, "7d")
+		metav1.SetMetaDataAnnotation(&class.ObjectMeta, wellknown.AnnDeleteDelay, "1w")
 		classes := storagev1.SchemeGroupVersion.WithResource("storageclasses")
 		w.add(class, releasedAgo(released("pv").Class("c").Annotation(wellknown.AnnDeleteDelay, "30h"), 0))
 		w.start()

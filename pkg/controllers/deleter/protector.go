@@ -13,6 +13,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -98,7 +100,8 @@ func (p *protector) onDelayed(pv *corev1.PersistentVolume) {
 func (p *protector) review(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
 	p.warnOfLostDelay(pv, class)
 	missing := p.promise(pv, class)
-	if missing != (copies{}) || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
+	_, hasStaleOptOut := rebind.StaleOptOutPatch(pv)
+	if missing != (copies{}) || hasStaleOptOut || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
 		p.queue.Add(pv.Name)
 	}
 }
@@ -124,9 +127,8 @@ func (p *protector) forgetDeleted(pv *corev1.PersistentVolume) {
 	}
 }
 
-// sync adds the protection finalizer to the PersistentVolume with that name or removes it, as
-// volume.NeededFinalizerChange or its delete delay decides, and writes its copies. The request has the resource version
-// of the cached object. It fails if the object has changed, for instance its reclaim policy, and the next sync decides again.
+// sync brings the PersistentVolume with that name up to date. Each request has the resource version of the cached object.
+// It fails if the object has changed, for instance its reclaim policy, and the next sync decides again.
 func (p *protector) sync(ctx context.Context, name string) loop.Result {
 	pv := p.cache.PV(name)
 	if pv == nil || !p.settings.OursPV(pv) {
@@ -134,6 +136,28 @@ func (p *protector) sync(ctx context.Context, name string) loop.Result {
 	}
 	defer p.forgetDeleted(pv)
 	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
+	if next := p.protect(ctx, pv); next != loop.Done() {
+		return next
+	}
+	return p.removeStaleOptOut(ctx, pv)
+}
+
+// removeStaleOptOut removes the opt-out that was copied from a claim, once the volume has been bound again.
+func (p *protector) removeStaleOptOut(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
+	patch, isStale := rebind.StaleOptOutPatch(pv)
+	if !isStale || p.reader.OnOtherNode(pv) {
+		return loop.Done()
+	}
+	if err := shared.PatchPV(ctx, p.background, pv.Name, patch); err != nil {
+		klog.FromContext(ctx).V(2).Info("Cannot remove an opt-out that no longer counts, trying again", "reason", err.Error())
+		return loop.Requeue()
+	}
+	return loop.Done()
+}
+
+// protect adds the finalizer or removes it, as volume.NeededFinalizerChange or the delete delay decides, and writes the
+// copies.
+func (p *protector) protect(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	class, err := p.classToCopy(ctx, pv)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the delete delay of the StorageClass, trying again")

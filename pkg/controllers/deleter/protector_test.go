@@ -217,3 +217,23 @@ func TestClaimIsWarnedWhenItsVolumeIsPruned(t *testing.T) {
 		})
 	}
 }
+
+func TestCopiedOptOutGoesWhenTheVolumeIsBoundAgain(t *testing.T) {
+	inWorld(t, func(w *world) {
+		wantOptOut := func(value, copiedFor string) {
+			w.Helper()
+			if got := w.pv("pv").Annotations; got[wellknown.AnnRebind] != value || got[wellknown.AnnRebindCopiedFor] != copiedFor {
+				w.Errorf("the annotations are %v, want %q copied for %q", got, value, copiedFor)
+			}
+		}
+		w.add(withOwnDelay("72h").Annotation(wellknown.AnnRebind, "false").Annotation(wellknown.AnnRebindCopiedFor, "claim-pv").Obj())
+		w.start()
+		wantOptOut("false", "claim-pv")
+		w.editPV(func(pv *corev1.PersistentVolume) {
+			pv.Spec.ClaimRef.UID, pv.Status.Phase = "restored", corev1.VolumeBound
+		})
+		wantOptOut("", "")
+		w.editPV(func(pv *corev1.PersistentVolume) { pv.Annotations[wellknown.AnnRebind] = "false" })
+		wantOptOut("false", "")
+	})
+}

@@ -57,10 +57,10 @@ func TestCreateWaitsForTheDeletionOfItsDirectory(t *testing.T) {
 	}{
 		"while the call runs":               {[]answer{{after: 9 * time.Second}}, 9},
 		"after it was cut off":              {[]answer{cutOff, {after: 2 * time.Second}}, 13},
-		"and while the driver is at it":     {[]answer{cutOff, aborted, aborted, {}}, 13},
+		"and while the driver is at it":     {[]answer{cutOff, aborted, aborted, {}}, 17},
 		"three timeouts if it then fails":   {append([]answer{cutOff}, always(final)...), 40},
-		"nor after a call that is not sent": {[]answer{cutOff, {code: codes.Unavailable, unsent: true}, {}}, 12},
-		"also if that takes three timeouts": {[]answer{cutOff, {after: time.Minute, code: codes.Unavailable, unsent: true}, {}}, 72},
+		"nor after a call that is not sent": {[]answer{cutOff, {code: codes.Unavailable, unsent: true}, {}}, 13},
+		"also if that takes three timeouts": {[]answer{cutOff, {after: time.Minute, code: codes.Unavailable, unsent: true}, {}}, 73},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
@@ -105,7 +105,7 @@ func TestWaitForADeletionEndsThreeTimeoutsAfterItsLastCall(t *testing.T) {
 				w.pass(10 * time.Minute)
 				end(w, w.pv("old"))
 				w.pass(time.Hour)
-				w.calls(630)
+				w.calls(625) // The last call was at 595 seconds.
 			})
 		})
 	}
@@ -151,8 +151,8 @@ func TestNewClaimHasALongDeletionRepeatedAtOnce(t *testing.T) {
 		w.pass(2 * time.Minute)
 		w.calls()
 		w.deleteAnswers(answer{})
-		w.pass(time.Second)
-		w.calls(721)
+		w.pass(10 * time.Second)
+		w.calls(725)
 	})
 }
 

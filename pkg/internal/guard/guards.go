@@ -60,7 +60,7 @@ var guards = slices.Concat(
 		{
 			kind: "NoClaimToRebind", statement: "no pending claim of its old name may get it back",
 			reason: ReasonRebind, action: AwaitUser, bindsCleanup: false, judge: noClaimToRebind,
-			annotations: []string{wellknown.AnnRebind, wellknown.AnnDeletionBegun},
+			annotations: []string{wellknown.AnnRebind, wellknown.AnnRebindCopiedFor, wellknown.AnnDeletionBegun},
 		},
 		{
 			kind: RecordCleared, statement: "no record of its CreateVolume call delays the deletion",

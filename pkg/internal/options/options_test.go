@@ -165,3 +165,13 @@ func TestTopologyNeedsGateAndCapability(t *testing.T) {
 		t.Error("the flag does not reach the gate")
 	}
 }
+
+func TestDeleteDelayTakesDays(t *testing.T) {
+	t.Parallel()
+	if got := parse(t, Environment{}, "--delete-delay=1d12h").Provisioning.DeleteDelay; got != 36*time.Hour {
+		t.Errorf("got %s", got)
+	}
+	if err := new(durationWithDays).Set("72"); err == nil {
+		t.Error("a number without a unit is accepted")
+	}
+}
