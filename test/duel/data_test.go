@@ -80,7 +80,7 @@ type reprieve struct {
 	until  time.Time
 }
 
-var promisedTime = regexp.MustCompile(`deleted at (\d{4}-\d\d-\d\dT[\d:]{8}Z)`)
+var promisedTime = regexp.MustCompile(`(?:deleted at|kept until) (\d{4}-\d\d-\d\dT[\d:]{8}Z)`)
 
 // noteReprieves collects what the events of the PersistentVolumes promise.
 func (s *stage) noteReprieves() {

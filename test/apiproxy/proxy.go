@@ -1,0 +1,57 @@
+// Package apiproxy puts a test between a program and the API server.
+package apiproxy
+
+import (
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"testing"
+
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+)
+
+// Hooks are optional, and are called concurrently.
+type Hooks struct {
+	// Request sees each request first. One that it has answered is not forwarded.
+	Request func(http.ResponseWriter, *http.Request) (answered bool)
+	// Response may change a response of the API server.
+	Response func(*http.Response) error
+}
+
+// Start runs a proxy until the test ends, and returns a kubeconfig for it. Requests have the rights of kubeconfig.
+func Start(tb testing.TB, kubeconfig string, hooks Hooks) string {
+	tb.Helper()
+	check := func(err error) {
+		if err != nil {
+			tb.Fatalf("start a proxy of the API server: %v", err)
+		}
+	}
+	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
+	check(err)
+	target, err := url.Parse(config.Host)
+	check(err)
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy.Transport, err = rest.TransportFor(config)
+	check(err)
+	proxy.ErrorLog = log.New(io.Discard, "", 0) // Watches end with an error.
+	proxy.ModifyResponse = hooks.Response
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		answered := hooks.Request != nil && hooks.Request(w, r)
+		if !answered {
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	tb.Cleanup(server.Close)
+	file := filepath.Join(tb.TempDir(), "kubeconfig")
+	check(clientcmd.WriteToFile(clientcmdapi.Config{
+		Clusters: map[string]*clientcmdapi.Cluster{"proxy": {Server: server.URL}},
+		Contexts: map[string]*clientcmdapi.Context{"proxy": {Cluster: "proxy"}}, CurrentContext: "proxy",
+	}, file))
+	return file
+}
