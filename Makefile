@@ -42,13 +42,13 @@ CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(SKIP:%=-skip='%') $(TESTARGS
 # The tests of test/e2e that run an earlier release. `make test-long` runs them apart, so that its output names each.
 UPGRADE := ^Test(Upgrade|Downgrade)
 SKIP :=
-UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fixture/... ./test/memdriver/...
+UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fakeapi/... ./test/fixture/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/cluster/...
 # Not in `make test`: they play random stories, or build programs and start many control planes.
 LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 # Packages start in the order of their first mention, so the longest come first.
 E2E = ./test/e2e $(LONG) $$($(RUN_GO) list ./test/... | \
-	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|fixture|integration|memdriver|node|parity)(/|$$)')
+	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|fakeapi|fixture|integration|memdriver|node|parity)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days. Nor in `make test`: it copies each object in each process.
 test-cluster test-integration test-e2e test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
