@@ -18,7 +18,11 @@ const answerRebind Answer = "rebind"
 // false, the claim is treated like that of any other class. class may be nil.
 func (x *Explainer) explainRebind(ctx context.Context, e *ClaimExplanation, class *storagev1.StorageClass) (explained bool, _ error) {
 	// A claim whose own volume is saved only waits to be bound.
-	if !rebind.Applies(x.Reader.Settings, class) || !rebind.IsPending(e.Claim) || x.Reader.ProvisionedPV(e.Claim) != nil {
+	if !rebind.Applies(x.Reader.Settings, class) || !rebind.IsWaiting(e.Claim) || x.Reader.ProvisionedPV(e.Claim) != nil {
+		return false, nil
+	}
+	if x.runsOriginal() {
+		e.tellf("Its class asks for rebinding, which has no effect: external-provisioner serves the driver.")
 		return false, nil
 	}
 	names, err := x.Reader.NamesakeNames(ctx, e.Claim)
@@ -38,7 +42,7 @@ func (x *Explainer) explainRebind(ctx context.Context, e *ClaimExplanation, clas
 		e.tellf("%s.", passedOver)
 	}
 	if d.Action == rebind.Provision {
-		if len(d.PassedOver) == 0 {
+		if len(d.PassedOver) == 0 && rebind.IsPending(e.Claim) {
 			e.notef("No earlier claim of this name has left a volume of StorageClass %s.", class.Name)
 		}
 		return false, nil
@@ -54,6 +58,9 @@ func (x *Explainer) explainRebind(ctx context.Context, e *ClaimExplanation, clas
 	case d.Action == rebind.AwaitUser:
 		e.passUntil(check, d.Cause.Error())
 		e.Answer = AnswerRefuse
+	case d.Action == rebind.AwaitHandover: // Kubernetes may still choose another volume.
+		e.passAll()
+		e.Answer = AnswerNothing
 	default:
 		e.passAll()
 		e.Answer = answerRebind

@@ -184,3 +184,16 @@ func TestPodWhoseVolumesExcludeEachOther(t *testing.T) {
 	}
 	statusShows(t, ws, only, 0, "^Nothing is stuck")
 }
+
+func TestExplainKnowsThatAClaimGetsTheVolumeThatItNames(t *testing.T) {
+	t.Parallel()
+	c := newOnCall(t, memdriver.Config{})
+	c.startDeployment()
+	class := c.Class(t, rebindingClass("true"))
+	fits, small := c.releaseNew("fits", class), c.releaseNew("large", class)
+	c.pod.Stop(sidecar.Patience)
+	c.Claim(t, fixture.Claim("fits").Class(class).Volume(fits.Name))
+	c.Claim(t, fixture.Claim("large").Class(class).Volume(small.Name).Size("5Gi"))
+	c.prints(explainClaimDoc, "fits", "is blocked", "sidecar", "It gets PersistentVolume "+fits.Name)
+	c.prints(explainClaimDoc, "large", "is blocked", "does not fit", "can get no other")
+}

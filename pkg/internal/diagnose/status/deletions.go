@@ -10,8 +10,8 @@ import (
 )
 
 // deletions returns the PersistentVolumes that wait, and how many of them kube-controller-manager polls during their
-// delete delay. original means that external-provisioner serves the driver.
-func (d *driver) deletions(original bool) (all []waiter, polled int) {
+// delete delay.
+func (d *driver) deletions() (all []waiter, polled int) {
 	if len(d.waitingPVs) == 0 {
 		return nil, 0
 	}
@@ -20,7 +20,7 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 		opts, unseen = sidecars[0].Options.Options, ""
 	}
 	switch {
-	case original:
+	case d.original:
 		unseen = ""
 	case d.ClassesErr != nil:
 		unseen = "the delete delay of its StorageClass: " + waits.Unreadable("list storageclasses", d.ClassesErr)
@@ -35,7 +35,7 @@ func (d *driver) deletions(original bool) (all []waiter, polled int) {
 			Objects: objects, Volume: v, Now: d.now, Attempts: d.attempts(pv.UID, ""), Attachments: d.attachments[pv.Name],
 			Records: d.recorded, RetryMax: opts.Work.RetryMax, UnseenDelay: unseen,
 			// A class that cannot be read would be taken for one that is gone, which gives another delay.
-			IgnoreDelays: original || d.ClassesErr != nil,
+			IgnoreDelays: d.original || d.ClassesErr != nil,
 		}
 		if delay.IsTemporary(pv) {
 			f.UnseenDelay = ""

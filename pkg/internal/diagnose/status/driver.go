@@ -36,6 +36,8 @@ type driver struct {
 	provisioned map[types.UID]*corev1.PersistentVolume
 	clones      map[string][]*corev1.PersistentVolumeClaim
 	healths     map[string]locate.Health // by node
+	// original means that external-provisioner serves the driver, which neither delays nor rebinds.
+	original bool
 }
 
 type drivers map[string]*driver
@@ -138,13 +140,13 @@ func (d *driver) report() driverReport {
 	if d.name != locate.NoDriver {
 		r.Name, r.Sidecar = d.name, d.sidecarReport()
 	}
-	original := r.Sidecar != nil && r.Sidecar.Program == programOriginal
-	if original {
+	d.original = r.Sidecar != nil && r.Sidecar.Program == programOriginal
+	if d.original {
 		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
 	} else if held := d.heldSpace(); held != "" {
 		r.Warnings = []string{held}
 	}
-	deletions, polled := d.deletions(original)
+	deletions, polled := d.deletions()
 	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
 	var pending, terminating []waiter
 	for _, claim := range d.waitingClaims {

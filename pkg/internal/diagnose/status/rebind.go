@@ -31,7 +31,7 @@ func (s *snapshot) readNamesakes(ctx context.Context, client kubernetes.Interfac
 	for _, pv := range s.pvs {
 		name := guard.ClaimOf(pv)
 		claim := s.claims[name]
-		if !rebind.IsPending(claim) || !rebind.Enabled(s.Classes[volume.ClassName(claim)]) {
+		if !rebind.IsWaiting(claim) || !rebind.Enabled(s.Classes[volume.ClassName(claim)]) {
 			continue
 		}
 		s.namesakes[name] = append(s.namesakes[name], pv)
@@ -50,6 +50,9 @@ func (s *snapshot) readNamesakes(ctx context.Context, client kubernetes.Interfac
 
 // rebindOf returns what the sidecar decides about the claim and the volumes of earlier ones.
 func (d *driver) rebindOf(claim *corev1.PersistentVolumeClaim) rebind.Decision {
+	if d.original {
+		return rebind.Decision{}
+	}
 	// A claim whose own volume is saved only waits to be bound.
 	if own := d.provisioned[claim.UID]; own != nil && volume.NamedAfter(own.Name, claim.UID) {
 		return rebind.Decision{}

@@ -56,10 +56,10 @@ func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
 	case f.Claim.Spec.VolumeName != "" && f.PVErr != nil:
 		w = waitf(Unknown, ReasonUnknown, "it is not bound to PersistentVolume %s, which spec.volumeName names: %s",
 			f.Claim.Spec.VolumeName, Unreadable("read PersistentVolumes", f.PVErr))
-	case f.Claim.Spec.VolumeName != "":
-		w = binding(f.Claim, f.PV)
 	case f.Rebind.Action != rebind.Provision:
 		w, sidecarsTurn = f.rebinding(a)
+	case f.Claim.Spec.VolumeName != "":
+		w = binding(f.Claim, f.PV)
 	case f.AwaitsPod():
 		w = scheduling(f.Users)
 		// The sidecar may be why no node fits: it gives claims back to the scheduler, and publishes the capacity.
@@ -146,6 +146,9 @@ func binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) W
 		return waitf(Blocked, reason,
 			"PersistentVolume %s, which spec.volumeName names, is reserved for claim %s/%s",
 			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
+	case claim.Status.Phase == corev1.ClaimLost && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == "":
+		return waitf(Blocked, reason, "it is Lost, and Kubernetes does not bind such a claim to PersistentVolume %s, which is reserved "+
+			"by name alone: to bind the two, run %q", name, undo.Undelete("csi-provisioner", name))
 	default:
 		return waitf(Transient, reason,
 			"kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names", name)
