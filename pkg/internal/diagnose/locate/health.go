@@ -160,7 +160,7 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
 	if d.Options != nil && d.Options.Work.MissingWorkers() != "" {
 		return down(ReasonSidecarDown, "%s has --worker-threads=0, so claims or released volumes wait for ever: remove the flag, "+
-			"which also resumes the deletion of released volumes", d)
+			"which also lets it erase the released volumes that are due", d)
 	}
 	var all []Health
 	for _, pod := range d.Leaders(l) {
@@ -177,7 +177,7 @@ func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
 	var h Health
 	switch {
 	case d.Replicas != nil && *d.Replicas == 0 && !slices.ContainsFunc(all, func(h Health) bool { return h.State == Active }):
-		h = down(ReasonNoReplicas, "%s has zero replicas: scale it up, which also resumes the deletion of released volumes", d)
+		h = down(ReasonNoReplicas, "%s has zero replicas: scale it up, which also lets it erase the released volumes that are due", d)
 		h.Kubectl = fmt.Sprintf("scale -n %s %s --replicas=1", d.Pod.Namespace, d.Arg())
 		return h
 	case len(all) > 0:
