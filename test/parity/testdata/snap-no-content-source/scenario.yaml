@@ -1,10 +1,10 @@
 # The driver never confirms the source of a restored volume.
+difference: A volume that is too small or lacks its content source
 driver:
   capabilities: [CREATE_DELETE_VOLUME, CREATE_DELETE_SNAPSHOT, CLONE_VOLUME]
   answers:
   - {method: CreateVolume, noContentSource: true}
   snapshots: [snap-1]
-args: [--retry-interval-max=1s]
 objects:
 - apiVersion: storage.k8s.io/v1
   kind: StorageClass
@@ -43,3 +43,4 @@ steps:
       dataSource: {apiGroup: snapshot.storage.k8s.io, kind: VolumeSnapshot, name: snap}
 - wait: {object: PersistentVolumeClaim/c, event: ProvisioningFailed}
 endless: true
+quiet: 5s
