@@ -47,9 +47,11 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 	// After a start, all workers would list the twins of a crowd at once. In turns, the first one spares the others that.
 	defer o.Holders.takeTurn()()
 	alike := peersOf(sought)
-	name, version := o.Holders.get(alike, now)
-	if name != "" && name != v.Name {
-		if longest := o.Volume(name); longest.PV != nil && sought.SharesData(longest) {
+	known, version := o.Holders.get(alike, now)
+	if known.pvName != "" && known.pvName != v.Name {
+		longest := o.Volume(known.pvName)
+		isAsChosen := longest.PV != nil && Retains(longest.PV) == known.retained
+		if isAsChosen && sought.SharesData(longest) {
 			f.Twins = []*Twin{o.twin(longest, now)}
 			if verdict := Judge(f); verdict.needsNoOtherTwin() {
 				return f, verdict
@@ -59,7 +61,8 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 
 	f.Twins = o.twins(sought, now)
 	if len(f.Twins) >= Crowd {
-		o.Holders.remember(alike, holder{pvName: slices.MaxFunc(f.Twins, f.compareStay).Name, chosen: now}, version)
+		longest := slices.MaxFunc(f.Twins, f.compareStay)
+		o.Holders.remember(alike, holder{pvName: longest.Name, chosen: now, retained: longest.retains()}, version)
 	}
 	return f, Judge(f)
 }

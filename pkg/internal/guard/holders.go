@@ -27,6 +27,8 @@ type Holders struct {
 type holder struct {
 	pvName string
 	chosen time.Time
+	// retained reports that it had Retain, so that no other twin can stay longer.
+	retained bool
 }
 
 // peers identifies the volumes of a crowd for which the same twin stays longest.
@@ -52,16 +54,16 @@ func (h *Holders) takeTurn() (end func()) {
 	return h.turn.Unlock
 }
 
-func (h *Holders) get(p peers, now time.Time) (pvName string, version int) {
+func (h *Holders) get(p peers, now time.Time) (_ holder, version int) {
 	if h == nil {
-		return "", 0
+		return holder{}, 0
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if found := h.byCrowd[p.crowd][p]; now.Before(found.chosen.Add(holderLifetime)) {
-		return found.pvName, h.version
+		return found, h.version
 	}
-	return "", h.version
+	return holder{}, h.version
 }
 
 func (h *Holders) remember(p peers, chosen holder, version int) {
@@ -70,7 +72,7 @@ func (h *Holders) remember(p peers, chosen holder, version int) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if version != h.version {
+	if version != h.version && !chosen.retained {
 		return
 	}
 	if h.byCrowd == nil {
@@ -86,9 +88,7 @@ func (h *Holders) remember(p peers, chosen holder, version int) {
 func (h *Holders) Reconsider(v provisioning.Volume) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, crowd := range keysOf(v) {
-		delete(h.byCrowd, crowd)
-	}
+	h.drop(v, func(found holder) bool { return !found.retained })
 	h.version++
 }
 
@@ -96,8 +96,13 @@ func (h *Holders) Reconsider(v provisioning.Volume) {
 func (h *Holders) Forget(v provisioning.Volume) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.drop(v, func(found holder) bool { return found.pvName == v.Name })
+}
+
+// drop forgets the holders that match, of the directory and of the handle of v. mu is held.
+func (h *Holders) drop(v provisioning.Volume, matches func(holder) bool) {
 	for _, crowd := range keysOf(v) {
-		maps.DeleteFunc(h.byCrowd[crowd], func(_ peers, found holder) bool { return found.pvName == v.Name })
+		maps.DeleteFunc(h.byCrowd[crowd], func(_ peers, found holder) bool { return matches(found) })
 		if len(h.byCrowd[crowd]) == 0 {
 			delete(h.byCrowd, crowd)
 		}
