@@ -32,6 +32,10 @@ var scenarios = selection{
 	{name: "backlog", size: 200, play: playBacklog, situation: "The sidecar starts with deletions due, among 25 times as many volumes."},
 	{name: "directory", size: 1000, play: playDirectory, situation: "It starts with deletions due in one directory."},
 	{name: "reuse", size: 50_000, play: playReuse, situation: "Beside the volumes, a class that reuses directories takes turns with a plain one."},
+	{
+		name: "rebind", size: 300, play: playRebind, plane: defaultBinder,
+		situation: "The claims are created again in a class that rebinds. kube-controller-manager has its default rate limit.",
+	},
 	{name: "attached", size: 10_000, play: playAttached, situation: "The sidecar starts with attached volumes."},
 	{
 		name: "slow-etcd", size: 300, play: playSlowEtcd, plane: smallPlane,

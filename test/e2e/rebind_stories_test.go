@@ -210,6 +210,7 @@ func TestPodFollowsItsEarlierVolumeToAnotherZone(t *testing.T) {
 	join(home)
 	s.startInPod()
 	s.wantRebound(data)
+	s.waitForAnnotation("data", wellknown.AnnSelectedNode, false)
 	s.awaitPodOn("app", home)
 }
 

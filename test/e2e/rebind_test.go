@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -89,16 +90,16 @@ func TestClaimCreatedAgainAtOnceGetsItsVolume(t *testing.T) {
 			class := s.Class(t, b)
 			s.startInPod()
 			data := s.createAndFill("data", class)
-			for range 12 {
+			for round := range 12 {
 				s.removeClaims("data")
 				s.Claim(t, fixture.Claim("data").Class(class))
 				s.wantRebound(data)
+				s.awaitSample(`controller_persistentvolumeclaim_rebind_total{result="rebound"} ` + strconv.Itoa(round+1))
 			}
 			if calls := s.Driver.Calls("CreateVolume"); len(calls) != 1 {
 				t.Errorf("calls: %v", calls)
 			}
 			wantOutput(t, s.Event(t, "data", "VolumeRebound"), data.pv.Name)
-			s.awaitSample(`controller_persistentvolumeclaim_rebind_total{result="rebound"} 12`)
 		})
 	}
 }
@@ -126,6 +127,7 @@ func TestRebindWaitsForTheRelease(t *testing.T) {
 		return slices.ContainsFunc(eventObjects(t, s.World, s.Namespace, "data"), isWait), err
 	})
 	endLag()
+	s.changePV(data.pv.Name, func(pv *corev1.PersistentVolume) { pv.Annotations["changed"] = "as by a release" })
 	s.wantRebound(data)
 }
 
@@ -266,8 +268,7 @@ func TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain(t *testing.T) {
 	earlier := fixture.Claim("data").Namespace(tenant.Namespace).UID("of-an-earlier-tenant").Obj()
 	pv := cluster.Create(t, s.Client.CoreV1().PersistentVolumes().Create,
 		fixture.PV("earlier-"+s.Namespace).ProvisionedBy(s.Driver.Name()).Class(class).BoundTo(earlier).Obj())
-	s.awaitPV(pv.Name, "is released", isReleased)
-	awaitSecondAfter(t, pv.CreationTimestamp.Time)
+	awaitSecondAfter(t, s.awaitPV(pv.Name, "is released", isReleased).Status.LastPhaseTransitionTime.Time)
 	cluster.Create(t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: tenant.Namespace}})
 	t.Cleanup(func() { s.Cluster.Vacate(context.WithoutCancel(t.Context()), tenant.Namespace) })
 	in := &environment{World: &tenant, t: t}

@@ -57,6 +57,26 @@ var otherFaults = []fault{
 	{"ReboundToAnotherTenant", []suite{{e2e, "^TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain$"}, rebindStories}, []shortcut{
 		{"pkg/internal/rebind", "ChecksNamespace", "false"},
 	}},
+	// It rebinds a claim while kube-controller-manager still looks for an Available volume.
+	{"ReboundBeforeHandover", []suite{{provisioner, "^TestRebindLetsAnAvailableVolumeWin$"}}, []shortcut{
+		{"pkg/internal/rebind", "AwaitsHandover", "false"},
+	}},
+	// It leaves the annotation with which kube-controller-manager offers the volume to any claim.
+	{"ReservationCleared", []suite{{e2e, "^TestEarlierVolumeStaysReservedWhenTheBinderChoosesAnother$"}}, []shortcut{
+		{"pkg/internal/rebind", "keepReserved", "nil"},
+	}},
+	// It passes over a volume that an administrator has restored into a newer namespace.
+	{"RestoredVolumePassedOver", []suite{{provisioner, "^TestRebindWaitsForAVolumeThatWasRestoredIntoTheNamespace$"}}, []shortcut{
+		{"pkg/internal/rebind", "changedInThisNamespace", "false"},
+	}},
+	// It lets a copied opt-out count after the volume was restored.
+	{"OptOutLasts", []suite{{provisioner, "^TestRebindOffersAVolumeAgainThatWasRestoredByHand$"}}, []shortcut{
+		{"pkg/internal/rebind", "hasStaleOptOut", "false"},
+	}},
+	// It gives the kept volume to a claim that a backup is restored into.
+	{"RestoreOverwrites", []suite{{provisioner, "^TestRebindLeavesOutAClaimThatIsFilledFromElsewhere$"}}, []shortcut{
+		{"pkg/internal/rebind", "isFilledElsewhere", "false"},
+	}},
 	// It gives a claim the volume of another one when the driver cuts names.
 	{"TakenVolumeSaved", []suite{{e2e, "^TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames$"}, stories}, []shortcut{
 		{provisioner, "refuseTakenVolume", "nil"},

@@ -273,8 +273,8 @@ func (a *apiServer) OnClaim(h cluster.Handler[*corev1.PersistentVolumeClaim]) (f
 	return listen(a, "persistentvolumeclaims", a.Informers.OnClaim, h)
 }
 
-func (a *apiServer) OnPendingClaim(h cluster.Handler[*corev1.PersistentVolumeClaim]) (func() bool, error) {
-	return listen(a, "persistentvolumeclaims", a.Informers.OnPendingClaim, h)
+func (a *apiServer) OnWaitingClaim(h cluster.Handler[*corev1.PersistentVolumeClaim]) (func() bool, error) {
+	return listen(a, "persistentvolumeclaims", a.Informers.OnWaitingClaim, h)
 }
 
 func (a *apiServer) OnClaimChange(h cluster.Handler[*corev1.PersistentVolumeClaim]) (func() bool, error) {

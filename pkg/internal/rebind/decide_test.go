@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -55,6 +56,13 @@ func TestDecide(t *testing.T) {
 		"new namespace": {func(f *Facts, _ *pv) { f.NamespaceCreated = released.Add(time.Second) }, Provision, OlderThanNamespace, false},
 		"always":        {func(f *Facts, _ *pv) { f.NamespaceCreated, f.Class.Annotations[wellknown.AnnRebind] = released, Always }, Bind, 0, true},
 		"class false":   {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = Never }, Provision, 0, false},
+		"class FALSE":   {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "FALSE" }, Provision, 0, false},
+		"class True": {func(f *Facts, _ *pv) {
+			f.NamespaceCreated, f.Class.Annotations[wellknown.AnnRebind] = released.Add(time.Second), "True"
+		}, Provision, OlderThanNamespace, false},
+		"used since":    {func(f *Facts, _ *pv) { f.NamespaceCreated = released }, AwaitUser, 0, true},
+		"no handover":   {func(f *Facts, _ *pv) { f.Claim.Annotations = nil }, AwaitHandover, 0, true},
+		"temporary":     {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnTemporary] = "earlier" }, Provision, Unprotected, false},
 		"class typo":    {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "yes" }, AwaitUser, 0, true},
 		"class missing": {func(f *Facts, _ *pv) { f.Class = nil }, Provision, 0, true},
 		"claim false":   {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = Never }, Provision, ClaimOptsOut, false},
@@ -95,5 +103,96 @@ func TestMarkKeepsItsFormat(t *testing.T) {
 	}
 	if err := json.Unmarshal(stored, pv); err != nil || !DeletionBegun(pv) {
 		t.Errorf("the stored mark is not recognized: %v, %v", pv.Annotations, err)
+	}
+}
+
+func decideAbout(f Facts, pvs ...*corev1.PersistentVolume) Decision {
+	for _, pv := range pvs {
+		f.Volumes = append(f.Volumes, VolumeOf(f.Settings, pv, f.Class, released))
+	}
+	return Decide(f)
+}
+
+func TestNamingAVolumeGivesNoRightToIt(t *testing.T) {
+	t.Parallel()
+	type pv = corev1.PersistentVolume
+	for name, tc := range map[string]struct {
+		change func(*Facts, *pv)
+		want   Action
+	}{
+		"a candidate":     {func(*Facts, *pv) {}, Bind},
+		"reserved":        {func(_ *Facts, v *pv) { v.Spec.ClaimRef.UID = "" }, Provision},
+		"reserved, Lost":  {func(f *Facts, v *pv) { v.Spec.ClaimRef.UID, f.Claim.Status.Phase = "", corev1.ClaimLost }, Bind},
+		"other name":      {func(f *Facts, _ *pv) { f.Claim.Name = "other" }, Provision},
+		"other namespace": {func(f *Facts, _ *pv) { f.Claim.Namespace = "other" }, Provision},
+		"other class":     {func(_ *Facts, v *pv) { v.Spec.StorageClassName = "other" }, Provision},
+		"other tenant":    {func(f *Facts, _ *pv) { f.NamespaceCreated = released.Add(time.Second) }, AwaitUser},
+		"used since":      {func(f *Facts, _ *pv) { f.NamespaceCreated = released }, AwaitUser},
+		"late":            {func(f *Facts, _ *pv) { f.Claim.CreationTimestamp.Time = released.Add(time.Hour) }, AwaitUser},
+		"misfit":          {func(_ *Facts, v *pv) { v.Spec.Capacity = nil }, AwaitUser},
+		"marked":          {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "earlier" }, AwaitUser},
+		"claim false":     {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = Never }, AwaitUser},
+		"volume false":    {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnRebind] = Never }, AwaitUser},
+	} {
+		f, pv := recreated()
+		f.Claim.Spec.VolumeName = pv.Name
+		tc.change(&f, pv)
+		if d := decideAbout(f, pv); d.Action != tc.want || d.Cause != nil && strings.Contains(d.Cause.Error(), "new, empty") {
+			t.Errorf("%s: action %d, %v; want %d and no promise of a new volume", name, d.Action, d.Cause, tc.want)
+		}
+	}
+}
+
+func TestMisfitTellsHowToKeepTheDataFirst(t *testing.T) {
+	t.Parallel()
+	f, pv := recreated()
+	pv.Spec.Capacity = nil
+	first, _, _ := strings.Cut(decideAbout(f, pv).Cause.Error(), "does not fit")
+	if !strings.Contains(first, "2030-01-01T01:00:00Z") || !strings.Contains(first, `"Retain"`) {
+		t.Errorf("the Warning begins with %q", first)
+	}
+	pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	if warning := decideAbout(f, pv).Cause.Error(); strings.Contains(warning, "delay") || strings.Contains(warning, "Retain") {
+		t.Errorf("with Retain the Warning is %q", warning)
+	}
+}
+
+func TestCommandsFitIntoAnEvent(t *testing.T) {
+	t.Parallel()
+	f, pv := recreated()
+	long := strings.Repeat("x", 63)
+	f.Claim.Namespace, f.Claim.Name, f.Claim.UID = long, long, "00000000-0000-0000-0000-000000000000"
+	pv.Name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name, pv.Spec.Capacity = long[:40], long, long, nil
+	newer := f
+	newer.NamespaceCreated = released
+	for _, d := range []Decision{decideAbout(f, pv), decideAbout(f, pv, pv, pv, pv, pv), decideAbout(newer, pv)} {
+		if length := len(d.Cause.Error()); length > text.MaxEventBytes {
+			t.Errorf("%d bytes: %v", length, d.Cause)
+		}
+	}
+}
+
+func TestOptOutKeepsItsFormats(t *testing.T) {
+	t.Parallel()
+	for file, lasts := range map[string]bool{"testdata/v1-opt-out.json": true, "testdata/v2-opt-out.json": false} {
+		stored, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, pv := recreated()
+		if written, err := json.Marshal(OptOutPatch(pv)); !lasts && string(written) != strings.TrimSpace(string(stored)) {
+			t.Errorf("the opt-out is written as %s, %v; want %s", written, err, stored)
+		}
+		if err := json.Unmarshal(stored, pv); err != nil {
+			t.Fatal(err)
+		}
+		pv.Status.Phase = corev1.VolumeBound // The copy can come before the release.
+		if _, stale := StaleOptOutPatch(pv); stale || !Excluded(pv) {
+			t.Errorf("%s does not count", file)
+		}
+		pv.Spec.ClaimRef.UID = "restored"
+		if _, stale := StaleOptOutPatch(pv); stale == lasts || Excluded(pv) != lasts {
+			t.Errorf("%s, bound again: removed %t, counts %t", file, stale, Excluded(pv))
+		}
 	}
 }

@@ -79,8 +79,8 @@ func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string)
 }
 
 func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume) error {
-	return fmt.Errorf("PersistentVolume %s is older than the namespace, but was bound or released since, so it probably has the latest data. "+
-		"It is kept while this claim waits. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
+	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
+		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
 }
 
 func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
