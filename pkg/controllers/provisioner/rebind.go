@@ -221,7 +221,7 @@ func (c *Controller) passOver(ctx context.Context, claim *corev1.PersistentVolum
 	// In node deployment, the nodes of the earlier volumes come here too.
 	provisionsHere := c.node == "" || volume.SelectedNode(claim) == c.node
 	if len(volumes) > 0 && provisionsHere {
-		c.countOnce(claim, resultPassedOver)
+		c.countPassedOver(claim)
 	}
 	return nil
 }
@@ -235,9 +235,9 @@ func (c *Controller) warnOnce(claim *corev1.PersistentVolumeClaim, pv *corev1.Pe
 	return isNew
 }
 
-func (c *Controller) countOnce(claim *corev1.PersistentVolumeClaim, result string) {
-	if c.rebinds.firstTime(claim.UID, result) {
-		c.metrics.rebinds.WithLabelValues(result).Inc()
+func (c *Controller) countPassedOver(claim *corev1.PersistentVolumeClaim) {
+	if c.rebinds.firstTime(claim.UID, resultPassedOver) {
+		c.metrics.rebinds.WithLabelValues(resultPassedOver).Inc()
 	}
 }
 

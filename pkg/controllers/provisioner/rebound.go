@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -26,36 +27,50 @@ func (c *Controller) concludeRebind(ctx context.Context, uid types.UID) loop.Res
 		return loop.Done()
 	}
 	if claim := c.cachedClaim(w.name, uid); claim != nil {
-		rebound := w.given != nil && w.given.Name == claim.Spec.VolumeName
-		if c.rebinds.firstTime(uid, "concluded") {
-			c.tellOutcome(w.beforeBound, claim.Spec.VolumeName, rebound)
-		}
-		if rebound && w.given.Spec.NodeAffinity != nil {
-			if err := c.dropSelectedNode(ctx, w.beforeBound); err != nil {
-				klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the rebound claim, trying again", "PVC", klog.KObj(claim))
-				return loop.Requeue()
-			}
+		if err := c.conclude(ctx, w, claim.Spec.VolumeName); err != nil {
+			klog.FromContext(ctx).Error(err, "Cannot finish the rebinding of the bound claim, trying again", "PVC", klog.KObj(claim))
+			return loop.Requeue()
 		}
 	}
 	c.rebinds.forget(uid)
 	return loop.Done()
 }
 
-func (c *Controller) tellOutcome(claim *corev1.PersistentVolumeClaim, boundTo string, rebound bool) {
-	if rebound {
+// conclude may be repeated after an error.
+func (c *Controller) conclude(ctx context.Context, w watchedClaim, boundTo string) error {
+	claim, rebound := w.beforeBound, w.given != nil && w.given.Name == boundTo
+	if rebound && c.rebinds.firstTime(claim.UID, resultRebound) {
 		c.events.Record(claim, eventRebound(boundTo))
-		c.countOnce(claim, resultRebound)
+		c.metrics.rebinds.WithLabelValues(resultRebound).Inc()
 	}
-	cached := c.cachedRebindFacts(claim, c.cache.Class(volume.ClassName(claim)))
-	for _, v := range rebind.Missed(cached, boundTo, rebound) {
+	if err := c.warnOfMissed(ctx, claim, boundTo, rebound); err != nil {
+		return err
+	}
+	if rebound && w.given.Spec.NodeAffinity != nil {
+		return c.dropSelectedNode(ctx, claim)
+	}
+	return nil
+}
+
+// warnOfMissed names the earlier volumes that the claim has not got. It reads only those that the cache lacks.
+func (c *Controller) warnOfMissed(ctx context.Context, claim *corev1.PersistentVolumeClaim, boundTo string, rebound bool) error {
+	uncached := slices.DeleteFunc(c.uncachedNamesakes(claim), func(name string) bool { return name == boundTo || c.cache.PV(name) != nil })
+	f := c.cachedRebindFacts(claim, c.cache.Class(volume.ClassName(claim)))
+	live, err := c.reader.RebindFacts(ctx, claim, f.Class, uncached)
+	if err != nil {
+		return err
+	}
+	f.Volumes = append(f.Volumes, live.Volumes...)
+	for _, v := range rebind.Missed(f, boundTo, rebound) {
 		if c.reader.OnOtherNode(v.PV) { // The sidecar of that node warns.
 			continue
 		}
 		warned := c.warnOnce(claim, v.PV, eventBoundElsewhere(boundTo, v))
 		if warned && !rebound {
-			c.countOnce(claim, resultPassedOver)
+			c.countPassedOver(claim)
 		}
 	}
+	return nil
 }
 
 // dropSelectedNode removes a node that was selected for a new volume, because TopoLVM deletes a claim together with that

@@ -205,9 +205,10 @@ func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, er
 	if err := checkValue("the claim", f.Claim.Annotations); err != nil {
 		return AwaitUser, nil, err
 	}
-	// Such a volume probably has the latest data, but only an administrator knows whose that is.
+	slices.SortStableFunc(candidates, func(a, b Volume) int { return compareRelease(b, a) }) // A message names only the first few.
+	// An older volume probably has the latest data, but only an administrator knows whose that is.
 	if older := slices.DeleteFunc(slices.Clone(candidates), f.isOfThisTenant); len(older) > 0 {
-		return AwaitUser, nil, errNeedsAdministrator(f.Claim, slices.MaxFunc(older, compareRelease))
+		return AwaitUser, nil, errNeedsAdministrator(f.Claim, older[0], candidates[0])
 	}
 	for _, v := range candidates {
 		if awaitsRelease(v.PV) {

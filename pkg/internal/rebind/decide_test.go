@@ -196,3 +196,15 @@ func TestOptOutKeepsItsFormats(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitingClaimIsToldOfTheVolumeThatWasReleasedLast(t *testing.T) {
+	t.Parallel()
+	f, old := recreated()
+	last := old.DeepCopy()
+	last.Name, last.CreationTimestamp.Time, last.Status.LastPhaseTransitionTime.Time = "the-last", released, released.Add(time.Second)
+	for _, f.NamespaceCreated = range []time.Time{f.NamespaceCreated, released} {
+		if warning := decideAbout(f, old, old, old, old, last).Cause.Error(); !strings.Contains(warning, last.Name) {
+			t.Errorf("the Warning is %q", warning)
+		}
+	}
+}

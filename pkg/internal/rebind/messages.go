@@ -78,7 +78,13 @@ func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string)
 		"unless you first run: %s. That volume "+advice, v.PV.Name, v.deadline(), v.retainCommand(), difference, FreshVolumeAdvice(claim))
 }
 
-func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume) error {
+// errNeedsAdministrator is for a volume that is older than its namespace. last is the candidate that was released last.
+func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v, last Volume) error {
+	if last.PV != v.PV {
+		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may %s, which predates the namespace. %s. %s. "+
+			"To give up only the older one, run: kubectl annotate --overwrite pv %[2]s %[5]s=%[6]s",
+			last.PV.Name, v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim), wellknown.AnnRebind, Never)
+	}
 	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
 		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
 }
@@ -103,7 +109,7 @@ func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []Volume) error 
 	if more := len(candidates) - len(named); more > 0 {
 		named = append(named, fmt.Sprintf("and %d more", more))
 	}
-	return fmt.Errorf("the claim waits for a choice among the volumes of earlier claims of this name: %s. "+
+	return fmt.Errorf("the claim waits for a choice among the volumes of earlier claims of this name, last released first: %s. "+
 		"Unless it has Retain, each volume that the claim does not get is erased when its delay is over, which may be at once. "+
 		"For each PersistentVolume that it is not to get, run: kubectl annotate --overwrite pv VOLUME %s=%s. %s",
 		strings.Join(named, ", "), wellknown.AnnRebind, Never, optOutAdvice(claim))

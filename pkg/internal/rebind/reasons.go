@@ -127,6 +127,9 @@ func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
 // Missed returns the volumes that a claim must be warned of, now that it is Bound to the PersistentVolume with that name.
 // f.Claim is its last version before that. rebound reports that it has got an earlier volume.
 func Missed(f Facts, boundTo string, rebound bool) []PassedOver {
+	if !Applies(f.Settings, f.Class) {
+		return nil
+	}
 	// Kubernetes writes volumeName too, so that no longer shows what the user has asked for.
 	pending := *f.Claim
 	pending.Spec.VolumeName = ""
