@@ -20,9 +20,17 @@
 // processes whose caches may lag. They promise this:
 //
 //   - DATA LOST: A claim is never bound to a volume for which DeleteVolume was called, and a volume keeps its files.
-//   - EMPTY IN SILENCE: A claim that came in time gets no empty volume without a Warning.
+//   - EMPTY IN SILENCE: A claim that came in time gets no other volume without a Warning that names the earlier one.
 //   - OTHER TENANT: With the value "true", no volume is rebound into a namespace that was created again.
 //   - NOT SERVED: Each claim is bound, or has an event with a way out that works.
+//
+// In those of TestCompanyStories no delay ends, and the claim meets Available volumes, a second tenant, an undo by hand,
+// a saved claim that names its volume, a restoring tool and temporary claims. They also promise this:
+//
+//   - WRONG VOLUME: Unless it is restored or Kubernetes chooses an Available volume, the claim gets the latest data of its
+//     name, at once or by the advice of a Warning.
+//   - SHARED: A claim of another name or namespace gets an empty volume, and so does one that is restored or temporary.
+//   - LEAKED: The volume of a temporary claim does not wait for the delay.
 //
 // A seed always gives the same story. DUEL_SEEDS chooses them, such as 7 or 100-400.
 package duel

@@ -31,7 +31,13 @@ func TestMain(m *testing.M) {
 }
 
 func TestStories(t *testing.T) {
-	seeds, err := parseSeeds(cmp.Or(os.Getenv("DUEL_SEEDS"), defaultSeeds))
+	playSeeds(t, defaultSeeds, func(c *cluster.Cluster, seen *view, seed uint64) { playUntilRecorded(t, c, seen, storyOf(seed)) })
+}
+
+// playSeeds plays the seeds of DUEL_SEEDS, or else the default ones, side by side.
+func playSeeds(t *testing.T, defaults string, play func(c *cluster.Cluster, seen *view, seed uint64)) {
+	t.Helper()
+	seeds, err := parseSeeds(cmp.Or(os.Getenv("DUEL_SEEDS"), defaults))
 	if err != nil {
 		t.Fatalf("DUEL_SEEDS: %v", err)
 	}
@@ -45,7 +51,7 @@ func TestStories(t *testing.T) {
 		seats <- struct{}{}
 		playing.Go(func() {
 			defer func() { <-seats }()
-			playUntilRecorded(t, c, seen, storyOf(seed))
+			play(c, seen, seed)
 		})
 	}
 	playing.Wait()

@@ -1,31 +1,22 @@
 package duel
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"log"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
-	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -40,29 +31,16 @@ const (
 
 // In each of these stories one claim of a class that rebinds is deleted and created again, several times.
 func TestRebindStories(t *testing.T) {
-	seeds, err := parseSeeds(cmp.Or(os.Getenv("DUEL_SEEDS"), "1-10"))
-	if err != nil {
-		t.Fatalf("DUEL_SEEDS: %v", err)
-	}
-	c := cluster.Shared(t)
-	seen := newView(t, c.Client())
-	sidecar.Binary(t)
-	var playing sync.WaitGroup
-	seats := make(chan struct{}, atOnce(seeds))
-	for _, seed := range seeds {
-		seats <- struct{}{}
-		playing.Go(func() {
-			defer func() { <-seats }()
-			t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { newRebindStory(t, c, seen, seed).play() })
-		})
-	}
-	playing.Wait()
+	playSeeds(t, "1-10", func(c *cluster.Cluster, seen *view, seed uint64) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { newRebindStory(t, c, seen, seed, rebindDelay).play() })
+	})
 }
 
 // rebindStory plays one such story. One goroutine uses it.
 type rebindStory struct {
 	*sidecar.World
 	t    *testing.T
+	seen *view
 	dice *rand.Rand
 	// tenant has the namespace of the claim, which may be created again.
 	tenant sidecar.World
@@ -78,14 +56,15 @@ type rebindStory struct {
 	foreign []string
 }
 
-func newRebindStory(t *testing.T, c *cluster.Cluster, seen *view, seed uint64) *rebindStory {
+func newRebindStory(t *testing.T, c *cluster.Cluster, seen *view, seed uint64, delay time.Duration) *rebindStory {
 	t.Helper()
-	s := &rebindStory{t: t, dice: rand.New(rand.NewPCG(seed, 0)), files: map[string][]string{}}
+	s := &rebindStory{t: t, seen: seen, dice: rand.New(rand.NewPCG(seed, 0)), files: map[string][]string{}}
 	s.trusting = s.chance(3)
-	s.class = fixture.Class("c").Annotation(wellknown.AnnDeleteDelay, rebindDelay.String()).
+	s.class = fixture.Class("c").Annotation(wellknown.AnnDeleteDelay, delay.String()).
 		Annotation(wellknown.AnnRebind, map[bool]string{false: "true", true: "always"}[s.trusting])
 	config, args := memdriver.Config{Dir: t.TempDir()}, []string{"--extra-create-metadata"}
-	if s.chance(3) {
+	// The stories with the long delay tell volumes apart by their files, so those share no directory.
+	if s.chance(3) && delay != longDelay {
 		config.Habits = memdriver.Habits{DirectoryParameter: "subDir", DirectoryAttributes: true}
 		s.class.Parameter("subDir", "${pvc.metadata.name}").Parameter("server", "nas").Parameter("share", "/export")
 	}
@@ -119,11 +98,16 @@ func (s *rebindStory) check(err error) {
 	}
 }
 
-func (s *rebindStory) play() {
+// install creates the namespace, the class and the claim, and returns the PersistentVolume.
+func (s *rebindStory) install() string {
 	s.createNamespace()
 	s.className = s.Class(s.t, s.class)
 	s.tenant.Claim(s.t, fixture.Claim("data").Class(s.className))
-	pv := s.awaitServed()
+	return s.awaitServed()
+}
+
+func (s *rebindStory) play() {
+	pv := s.install()
 	for range rebindRounds {
 		promised := time.Now().Truncate(time.Second).Add(rebindDelay) // The release cannot be earlier than now.
 		claim := s.recreate()
@@ -131,10 +115,7 @@ func (s *rebindStory) play() {
 		pv = s.awaitServed()
 		s.t.Logf("claim %s of %v has %s", claim.UID, claim.CreationTimestamp, pv)
 		if pv != earlier && claim.CreationTimestamp.Time.Before(promised) {
-			sidecar.Eventually(s.t, "EMPTY IN SILENCE: the claim that came in time has a Warning", func(ctx context.Context) (bool, error) {
-				warnings, err := s.warnings(ctx, claim)
-				return len(warnings) > 0, err
-			})
+			s.wantWarningOf(claim, earlier)
 		}
 		if !s.trusting && slices.Contains(s.foreign, pv) {
 			s.t.Fatalf("OTHER TENANT: %s is from before the namespace was created again", pv)
@@ -147,7 +128,7 @@ func (s *rebindStory) play() {
 
 // recreate deletes the claim, lets something happen, and returns the next claim of its name.
 func (s *rebindStory) recreate() *corev1.PersistentVolumeClaim {
-	ctx, core := s.t.Context(), s.Client.CoreV1()
+	ctx := s.t.Context()
 	reinstalled, otherTenant := s.chance(4), s.chance(8)
 	_, pv := s.tenant.Bound(s.t, "data")
 	s.wantNotDeleted(pv)
@@ -155,10 +136,7 @@ func (s *rebindStory) recreate() *corev1.PersistentVolumeClaim {
 	if reinstalled {
 		s.check(s.Client.StorageV1().StorageClasses().Delete(ctx, s.className, metav1.DeleteOptions{}))
 	}
-	sidecar.Eventually(s.t, "the claim is gone", func(ctx context.Context) (bool, error) {
-		_, err := core.PersistentVolumeClaims(s.tenant.Namespace).Get(ctx, "data", metav1.GetOptions{})
-		return err != nil, sidecar.IgnoreNotFound(err)
-	})
+	awaitClaimGone(s.t, &s.tenant, "data")
 	if otherTenant {
 		s.replaceNamespace(pv.Name)
 	}
@@ -183,6 +161,10 @@ func (s *rebindStory) recreate() *corev1.PersistentVolumeClaim {
 		s.sidecars[victim] = sidecar.Start(s.t, s.options[victim])
 	}
 	return claim
+}
+
+func (s *rebindStory) wantWarningOf(claim *corev1.PersistentVolumeClaim, pv string) {
+	await.Until(s.t, "EMPTY IN SILENCE: the claim has a Warning that names "+pv, func() bool { return s.seen.warned(claim.UID, pv) })
 }
 
 func (s *rebindStory) createNamespace() {
@@ -213,16 +195,18 @@ func (s *rebindStory) awaitServed() string {
 		if err != nil || claim.Status.Phase == corev1.ClaimBound {
 			return true, err
 		}
-		warnings, err := s.warnings(ctx, claim)
-		if slices.ContainsFunc(warnings, func(e corev1.Event) bool {
-			return strings.Contains(e.Message, "pvc data "+wellknown.AnnRebind+"=false")
-		}) {
+		if s.seen.warned(claim.UID, "pvc data "+wellknown.AnnRebind+"=false") {
 			err = cluster.Modify(ctx, "data", claims.Get, claims.Update, func(live *corev1.PersistentVolumeClaim) {
 				live.Annotations[wellknown.AnnRebind] = "false"
 			})
 		}
 		return false, err
 	})
+	return s.write()
+}
+
+// write waits until the claim is bound, writes a file, and returns the PersistentVolume.
+func (s *rebindStory) write() string {
 	claim, pv := s.tenant.Bound(s.t, "data")
 	s.wantNotDeleted(pv)
 	s.check(s.Driver.WriteFile(pv.Spec.CSI.VolumeHandle, string(claim.UID), "data"))
@@ -244,41 +228,14 @@ func (s *rebindStory) wantNotDeleted(pv *corev1.PersistentVolume) {
 	}
 }
 
-// warnings returns those of the sidecar. kube-controller-manager also warns of a claim that comes before its class.
-func (s *rebindStory) warnings(ctx context.Context, claim *corev1.PersistentVolumeClaim) ([]corev1.Event, error) {
-	list, err := s.Client.CoreV1().Events(claim.Namespace).List(ctx, metav1.ListOptions{
-		FieldSelector: "type=Warning,source!=persistentvolume-controller,involvedObject.uid=" + string(claim.UID),
-	})
-	if err != nil {
-		return nil, err
-	}
-	return list.Items, nil
-}
-
 // withLaggingVolumes returns a kubeconfig with which the watch of PersistentVolumes is late.
 func (s *rebindStory) withLaggingVolumes(kubeconfig string, lag time.Duration) string {
-	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	s.check(err)
-	target, err := url.Parse(config.Host)
-	s.check(err)
-	proxy := httputil.NewSingleHostReverseProxy(target)
-	proxy.Transport, err = rest.TransportFor(config)
-	s.check(err)
-	proxy.ErrorLog = log.New(io.Discard, "", 0) // Watches end with an error.
-	proxy.ModifyResponse = func(r *http.Response) error {
+	return apiproxy.Start(s.t, kubeconfig, apiproxy.Hooks{Response: func(r *http.Response) error {
 		if address := r.Request.URL; strings.HasSuffix(address.Path, "/persistentvolumes") && address.Query().Has("watch") {
 			r.Body = &laggingBody{ReadCloser: r.Body, lag: lag}
 		}
 		return nil
-	}
-	server := httptest.NewServer(proxy)
-	s.t.Cleanup(server.Close)
-	file := filepath.Join(s.t.TempDir(), "kubeconfig")
-	s.check(clientcmd.WriteToFile(clientcmdapi.Config{
-		Clusters: map[string]*clientcmdapi.Cluster{"proxy": {Server: server.URL}},
-		Contexts: map[string]*clientcmdapi.Context{"proxy": {Cluster: "proxy"}}, CurrentContext: "proxy",
-	}, file))
-	return file
+	}})
 }
 
 // laggingBody stalls for the lag, and then flows for as long, so that the backlog stays bounded.

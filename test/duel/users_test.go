@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"testing"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -45,8 +46,13 @@ func (s *stage) beginToDelete(name string) {
 // deleteClaim is beginToDelete, and waits until the claim is gone.
 func (s *stage) deleteClaim(name string) {
 	s.beginToDelete(name)
-	sidecar.Eventually(s.t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
-		_, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
+	awaitClaimGone(s.t, s.World, name)
+}
+
+func awaitClaimGone(t *testing.T, w *sidecar.World, name string) {
+	t.Helper()
+	sidecar.Eventually(t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
+		_, err := w.Client.CoreV1().PersistentVolumeClaims(w.Namespace).Get(ctx, name, metav1.GetOptions{})
 		return err != nil, sidecar.IgnoreNotFound(err)
 	})
 }

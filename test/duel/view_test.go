@@ -115,10 +115,11 @@ func (v *view) pvsOf(driver string) []*corev1.PersistentVolume {
 	return slices.DeleteFunc(all, func(pv *corev1.PersistentVolume) bool { return pv.Spec.CSI.Driver != driver })
 }
 
-// warned reports whether the object has a Warning with the text.
+// warned reports whether the object has a Warning with the text. Those of kube-controller-manager do not count.
 func (v *view) warned(object types.UID, text string) bool {
 	return slices.ContainsFunc(v.eventsOf(object), func(event *corev1.Event) bool {
-		return event.Type == corev1.EventTypeWarning && strings.Contains(event.Message, text)
+		fromKubernetes := event.Source.Component == "persistentvolume-controller"
+		return event.Type == corev1.EventTypeWarning && !fromKubernetes && strings.Contains(event.Message, text)
 	})
 }
 
