@@ -2,17 +2,20 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -30,6 +33,7 @@ func TestPodsUseVolumes(t *testing.T) {
 			"ephemeral volumes": ephemeralVolumes,
 			"capacity":          capacity,
 			"StatefulSet":       statefulSet,
+			"rebinding":         rebinding,
 			"expansion":         expansion,
 		} {
 			t.Run(name, func(t *testing.T) {
@@ -97,10 +101,7 @@ func ephemeralVolumes(t *testing.T, s *environment) {
 	if err := s.Client.CoreV1().Pods(s.Namespace).Delete(t.Context(), "user", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	sidecar.Eventually(t, "the volume is deleted with its pod", func(ctx context.Context) (bool, error) {
-		_, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, pv.Name, metav1.GetOptions{})
-		return apierrors.IsNotFound(err), sidecar.IgnoreNotFound(err)
-	})
+	s.waitPVDeleted(t, pv.Name)
 }
 
 func capacity(t *testing.T, s *environment) {
@@ -111,32 +112,82 @@ func capacity(t *testing.T, s *environment) {
 	}
 }
 
-func statefulSet(t *testing.T, s *environment) {
-	pod := Pod("", "trap exit TERM; touch /data/file; while :; do sleep 1; done", "data")
+// createSet creates the StatefulSet "set", whose pods run the command and then sleep. Each has a claim at /data, which is
+// deleted when the set is scaled down or deleted.
+func (s *environment) createSet(t *testing.T, class string, replicas int32, command string) {
+	t.Helper()
+	pod := Pod("", "trap exit TERM; "+command+"; while :; do sleep 1; done", "data")
 	pod.Labels, pod.Spec.RestartPolicy, pod.Spec.Volumes = map[string]string{"app": "set"}, corev1.RestartPolicyAlways, nil
 	sets := s.Client.AppsV1().StatefulSets(s.Namespace)
 	cluster.Create(t, sets.Create, &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "set"}, Spec: appsv1.StatefulSetSpec{
-		Replicas: new(int32(2)), PodManagementPolicy: appsv1.ParallelPodManagement,
+		Replicas: &replicas, PodManagementPolicy: appsv1.ParallelPodManagement,
 		PersistentVolumeClaimRetentionPolicy: &appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy{
 			WhenDeleted: appsv1.DeletePersistentVolumeClaimRetentionPolicyType, WhenScaled: appsv1.DeletePersistentVolumeClaimRetentionPolicyType,
 		},
 		Selector:             &metav1.LabelSelector{MatchLabels: pod.Labels},
 		Template:             corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec},
-		VolumeClaimTemplates: []corev1.PersistentVolumeClaim{*fixture.Claim("data").Namespace("").Class(s.late).Size("5Mi").Obj()},
+		VolumeClaimTemplates: []corev1.PersistentVolumeClaim{*fixture.Claim("data").Namespace("").Class(class).Size("5Mi").Obj()},
 	}})
+}
+
+func (s *environment) scaleSet(t *testing.T, replicas int) {
+	t.Helper()
+	sets, patch := s.Client.AppsV1().StatefulSets(s.Namespace), fmt.Appendf(nil, `{"spec":{"replicas":%d}}`, replicas)
+	if _, err := sets.Patch(t.Context(), "set", types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func statefulSet(t *testing.T, s *environment) {
+	s.createSet(t, s.late, 2, "touch /data/file")
+	sets := s.Client.AppsV1().StatefulSets(s.Namespace)
 	sidecar.Eventually(t, "both pods are ready", func(ctx context.Context) (bool, error) {
 		set, err := sets.Get(ctx, "set", metav1.GetOptions{})
 		return err == nil && set.Status.ReadyReplicas == 2, err
 	})
-	if _, err := sets.Patch(t.Context(), "set", types.MergePatchType, []byte(`{"spec":{"replicas":1}}`), metav1.PatchOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	s.scaleSet(t, 1)
 	s.waitClaimDeleted(t, "data-set-1")
 	s.Bound(t, "data-set-0")
 	if err := sets.Delete(t.Context(), "set", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	s.waitClaimDeleted(t, "data-set-0")
+}
+
+// rebinding lets a StatefulSet delete its claim and create it again. The next pod reads the file of the first.
+func rebinding(t *testing.T, s *environment) {
+	const pod, claim = "set-0", "data-set-0"
+	class := s.Class(t, fixture.Class("rebinding").WaitForFirstConsumer().
+		Annotation(wellknown.AnnDeleteDelay, "1h").Annotation(wellknown.AnnRebind, "true"))
+	s.createSet(t, class, 1, "if test -f /data/file; then cat /data/file; else echo kept > /data/file && echo written; fi")
+	s.waitForLog(t, pod, func(log string) bool { return log == "written\n" })
+	_, pv := s.Bound(t, claim)
+
+	s.scaleSet(t, 0)
+	s.waitClaimDeleted(t, claim)
+	s.scaleSet(t, 1)
+	s.waitForLog(t, pod, func(log string) bool { return log == "kept\n" })
+	if message := s.Event(t, claim, "VolumeRebound"); !strings.Contains(message, pv.Name) {
+		t.Errorf("the event is %q, want it to name %s", message, pv.Name)
+	}
+
+	// The later tests need an empty driver, so the class ends the delay before it is removed.
+	s.scaleSet(t, 0)
+	s.waitClaimDeleted(t, claim)
+	classes := s.Client.StorageV1().StorageClasses()
+	endDelay := func(live *storagev1.StorageClass) { live.Annotations[wellknown.AnnDeleteDelay] = "0" }
+	if err := cluster.Modify(t.Context(), class, classes.Get, classes.Update, endDelay); err != nil {
+		t.Fatal(err)
+	}
+	s.waitPVDeleted(t, pv.Name)
+}
+
+func (s *environment) waitPVDeleted(t *testing.T, name string) {
+	t.Helper()
+	sidecar.Eventually(t, "PersistentVolume "+name+" is deleted", func(ctx context.Context) (bool, error) {
+		_, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
+		return apierrors.IsNotFound(err), sidecar.IgnoreNotFound(err)
+	})
 }
 
 func (s *environment) waitClaimDeleted(t *testing.T, name string) {
