@@ -36,8 +36,9 @@ var encounters = []encounter{
 
 // In each of these stories a claim is deleted and created again while others use its class too. No delay ends.
 func TestCompanyStories(t *testing.T) {
-	// Consecutive seeds begin with different encounters, so the default ones have each.
-	playSeeds(t, fmt.Sprint("1-", len(encounters)), func(c *cluster.Cluster, seen *view, seed uint64) {
+	// Consecutive seeds begin with different encounters, so the default ones have each. In story 17, a volume that is older
+	// than its namespace competes with later ones.
+	playSeeds(t, fmt.Sprintf("1-%d,17", len(encounters)), func(c *cluster.Cluster, seen *view, seed uint64) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := &companyStory{rebindStory: newRebindStory(t, c, seen, seed, longDelay)}
 			random := rand.New(rand.NewPCG(seed, 1))
@@ -203,7 +204,7 @@ func (s *companyStory) comeBack(b *fixture.ClaimBuilder) {
 		return s.seen.boundPV(claim) != nil || s.seen.warned(claim.UID, s.latest)
 	})
 	switch {
-	case s.seen.warned(claim.UID, "pv VOLUME "+wellknown.AnnRebind+"=false"):
+	case s.seen.warned(claim.UID, "kubectl annotate --overwrite pv "):
 		s.excludeOthers()
 	case s.seen.warned(claim.UID, string(claim.UID)+`"`): // The command that binds a volume has the UID.
 		s.modifyPV(s.latest, func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef.UID = claim.UID })
