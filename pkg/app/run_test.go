@@ -30,6 +30,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
@@ -67,15 +68,7 @@ func holderOf(t *testing.T) election.Holder {
 	return holder
 }
 
-// eventually fails the test unless cond holds soon.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("still not so: %s", what)
-		}
-	}
-}
+var eventually = await.Until
 
 // open reports whether a gate lets work through now.
 func open(gate func(context.Context) error) bool {

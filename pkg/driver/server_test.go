@@ -17,6 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/ktesting"
+
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 // fakeDriver is a CSI driver with a function for each method. A nil function returns a minimal response.
@@ -288,15 +290,7 @@ func (l logs) lines(message string) []string {
 	return found
 }
 
-// eventually waits until done returns true, at most 20 s.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(longEnough); !done(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("still not so: %s", what)
-		}
-	}
-}
+var eventually = await.Until
 
 // longEnough is the timeout of the tests.
 const longEnough = 30 * time.Second

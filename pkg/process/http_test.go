@@ -18,6 +18,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 func serve(t *testing.T, cfg HTTPConfig) *HTTP {
@@ -209,15 +211,7 @@ type gathererFunc func() ([]*dto.MetricFamily, error)
 
 func (f gathererFunc) Gather() ([]*dto.MetricFamily, error) { return f() }
 
-// eventually fails the test unless cond holds soon.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("still not so: %s", what)
-		}
-	}
-}
+var eventually = await.Until
 
 // Scrapes beyond the limit get 503. The health pages are not limited.
 func TestScrapesAreLimited(t *testing.T) {

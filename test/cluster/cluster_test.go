@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -15,22 +14,16 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 func TestMain(m *testing.M) { os.Exit(Main(m, Options{Scheduler: true})) }
 
-// eventually waits until done returns true. An error of done fails the test. The timeout is long because
-// kube-controller-manager may take a minute to reconnect after a restart of the API server.
-func eventually(t *testing.T, what string, done func(ctx context.Context) (bool, error)) {
-	t.Helper()
-	if err := wait.PollUntilContextTimeout(t.Context(), 50*time.Millisecond, 2*time.Minute, true, done); err != nil {
-		t.Fatalf("wait until %s: %v", what, err)
-	}
-}
+var eventually = await.Eventually
 
 func namespace(t *testing.T, c *Cluster) string {
 	t.Helper()

@@ -3,14 +3,8 @@ package e2e
 import (
 	"cmp"
 	"context"
-	"io"
-	"log"
 	"maps"
 	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,9 +18,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
-	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -354,25 +345,12 @@ func forbidLeasesByQuota(s *environment) {
 // withoutAPI returns a kubeconfig for a proxy that answers 404 to all paths that match unserved.
 func withoutAPI(t *testing.T, kubeconfig, unserved string) string {
 	t.Helper()
-	config := must[*rest.Config](t)(clientcmd.BuildConfigFromFlags("", kubeconfig))
-	proxy := httputil.NewSingleHostReverseProxy(must[*url.URL](t)(url.Parse(config.Host)))
-	proxy.Transport = must[http.RoundTripper](t)(rest.TransportFor(config))
-	proxy.ErrorLog = log.New(io.Discard, "", 0) // watches end with an error
 	missing := regexp.MustCompile(unserved)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if missing.MatchString(r.URL.Path) {
-			http.NotFound(w, r)
-			return
+	return interceptAPI(t, kubeconfig, func(w http.ResponseWriter, r *http.Request) bool {
+		if !missing.MatchString(r.URL.Path) {
+			return false
 		}
-		proxy.ServeHTTP(w, r)
-	}))
-	t.Cleanup(server.Close)
-	file := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := clientcmd.WriteToFile(clientcmdapi.Config{
-		Clusters: map[string]*clientcmdapi.Cluster{"proxy": {Server: server.URL}},
-		Contexts: map[string]*clientcmdapi.Context{"proxy": {Cluster: "proxy"}}, CurrentContext: "proxy",
-	}, file); err != nil {
-		t.Fatal(err)
-	}
-	return file
+		http.NotFound(w, r)
+		return true
+	})
 }

@@ -4,13 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
-	"log"
 	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -21,11 +15,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
-	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -35,24 +27,7 @@ import (
 // interceptAPI returns a kubeconfig for a proxy of the API server. It forwards the requests that answer has not answered.
 func interceptAPI(t *testing.T, kubeconfig string, answer func(http.ResponseWriter, *http.Request) (answered bool)) string {
 	t.Helper()
-	config := must[*rest.Config](t)(clientcmd.BuildConfigFromFlags("", kubeconfig))
-	proxy := httputil.NewSingleHostReverseProxy(must[*url.URL](t)(url.Parse(config.Host)))
-	proxy.Transport = must[http.RoundTripper](t)(rest.TransportFor(config))
-	proxy.ErrorLog = log.New(io.Discard, "", 0) // watches end with an error
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !answer(w, r) {
-			proxy.ServeHTTP(w, r)
-		}
-	}))
-	t.Cleanup(server.Close)
-	file := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := clientcmd.WriteToFile(clientcmdapi.Config{
-		Clusters: map[string]*clientcmdapi.Cluster{"proxy": {Server: server.URL}},
-		Contexts: map[string]*clientcmdapi.Context{"proxy": {Cluster: "proxy"}}, CurrentContext: "proxy",
-	}, file); err != nil {
-		t.Fatal(err)
-	}
-	return file
+	return apiproxy.Start(t, kubeconfig, apiproxy.Hooks{Request: answer})
 }
 
 // Each write of a Lease takes 70 % of the renew deadline, as 7 s do by default. So the lease is too old for calls more

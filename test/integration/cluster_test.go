@@ -23,6 +23,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -30,14 +31,7 @@ import (
 // waitTimeout limits each wait in these tests.
 const waitTimeout = time.Minute
 
-// eventually waits until done returns true. After waitTimeout it ends the test with a message that contains what.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	ctx := context.WithoutCancel(t.Context()) // Clean-up functions may wait too.
-	if controlplane.Poll(ctx, waitTimeout, func(context.Context) (bool, error) { return done(), nil }) != nil {
-		t.Fatalf("not within %s: %s", waitTimeout, what)
-	}
-}
+var eventually = await.Until
 
 // newClients returns clients with admin rights and without rate limits.
 func newClients(t *testing.T) *cluster.Clients {

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -115,16 +115,13 @@ func (w *World) DeleteClaim(tb testing.TB, name string) {
 	}
 }
 
-// Patience is the timeout of the methods that wait. After a restart of the API server, kube-controller-manager may take
-// a minute to reconnect.
-const Patience = 2 * time.Minute
+// Patience is the timeout of the methods that wait.
+const Patience = await.Patience
 
 // Eventually waits until done returns true. It fails the test if done returns an error, or after Patience.
 func Eventually(tb testing.TB, what string, done func(ctx context.Context) (bool, error)) {
 	tb.Helper()
-	if err := cluster.Poll(tb.Context(), Patience, done); err != nil {
-		tb.Fatalf("wait until %s: %v", what, err)
-	}
+	await.Eventually(tb, what, done)
 }
 
 // Bound waits until the claim is bound and returns it with its PersistentVolume.
