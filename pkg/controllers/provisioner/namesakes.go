@@ -83,6 +83,9 @@ func (c *Controller) wakeNamesakes(old, now *corev1.PersistentVolume) {
 	if !c.rebinds.inUse.Load() { // onRebindingClass queues all claims when that changes.
 		return
 	}
+	if isResync := old == now; !isResync {
+		c.rebinds.pvChanged.Store(new(time.Now()))
+	}
 	for _, pv := range [...]*corev1.PersistentVolume{old, now} {
 		if pv != nil && pv.Spec.ClaimRef != nil && c.classRebinds(storagehelpers.GetPersistentVolumeClass(pv)) {
 			c.wakeRebinding(c.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name))
@@ -130,6 +133,8 @@ func (c *Controller) noteVolumeOf(deleted *corev1.PersistentVolumeClaim) {
 type rebinds struct {
 	listening sync.Once
 	inUse     atomic.Bool // a class has asked for rebinding
+	// pvChanged is when the cache last got a change of a PersistentVolume; nil for never.
+	pvChanged atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	claims  map[types.UID]*watchedClaim
@@ -195,6 +200,15 @@ func (r *rebinds) update(claim types.UID, change func(*watchedClaim)) bool {
 func (r *rebinds) get(claim types.UID) (known watchedClaim) {
 	r.update(claim, func(w *watchedClaim) { known = *w })
 	return known
+}
+
+// readingOf returns the last reading for the claim. It does not age while the watch brings changes, and so is not stuck.
+func (r *rebinds) readingOf(claim types.UID) rebind.Reading {
+	reading := r.get(claim).reading
+	if changed := r.pvChanged.Load(); changed != nil && changed.After(reading.At) {
+		reading.At = *changed
+	}
+	return reading
 }
 
 // note returns when it was first called with this claim and key, and whether that is now.

@@ -59,7 +59,7 @@ func (c *Controller) rebind(
 	if !c.decidesRebind(cached) {
 		return c.yieldToVolumeNode(cached)
 	}
-	if d, waits := c.rebinds.get(claim.UID).reading.StillWaits(cached, time.Now()); waits {
+	if d, waits := c.rebinds.readingOf(claim.UID).StillWaits(cached, time.Now()); waits {
 		return c.awaitBinder(claim, d), false
 	}
 	return c.rebindLive(ctx, cached)
@@ -184,7 +184,7 @@ func (c *Controller) awaitBinder(claim *corev1.PersistentVolumeClaim, d rebind.D
 	if event := eventAwaitsVolume(d.Cause); c.rebinds.firstTime(claim.UID, event.Message) {
 		c.events.Record(claim, event)
 	}
-	trusted := rebind.CacheTrust - time.Since(c.rebinds.get(claim.UID).reading.At)
+	trusted := rebind.CacheTrust - time.Since(c.rebinds.readingOf(claim.UID).At)
 	return loop.RequeueAfter(max(trusted, recheckAfter))
 }
 

@@ -165,7 +165,10 @@ func TestRebindFollowsTheBinderWithThreeReads(t *testing.T) {
 		wantReads(0)
 
 		w.phase("old", corev1.VolumeReleased)
-		w.pass(45 * time.Second)
+		for range 5 { // The binder is busy with other volumes, which shows that the watch works.
+			w.put(fixture.PV("other").Driver(driverName).Phase(corev1.VolumeAvailable).Obj())
+			w.pass(45 * time.Second)
+		}
 		w.wantGiven("old")
 		w.wantTold(0, "VolumeRebound")
 		w.wantRebinds(0, 0)

@@ -48,8 +48,11 @@ func (v Volume) deadline() string {
 }
 
 func (v Volume) retainCommand() string {
-	return fmt.Sprintf(`kubectl patch pv %s -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`, v.PV.Name)
+	return setOff(fmt.Sprintf(`kubectl patch pv %s -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`, v.PV.Name))
 }
+
+// setOff shows where a command ends, so that nobody copies the full stop after it.
+func setOff(command string) string { return "`" + command + "`" }
 
 func errUnknownValue(owner, value string) error {
 	return fmt.Errorf("the annotation %s of %s is %.50q: set it to %q, %q or %q",
@@ -90,7 +93,7 @@ func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v, last Volume) 
 }
 
 func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
-	return "If the data is yours, an administrator can run: " + undo.Bind("kubectl", v.PV.Name, claim)
+	return "If the data is yours, an administrator can run: " + setOff(undo.Bind("kubectl", v.PV.Name, claim))
 }
 
 func errNamedInVain(claim *corev1.PersistentVolumeClaim, p PassedOver) error {
