@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -200,15 +201,23 @@ func (s *companyStory) createDuringRestart(b *fixture.ClaimBuilder) *corev1.Pers
 // that volume, its user follows the advice.
 func (s *companyStory) comeBack(b *fixture.ClaimBuilder) {
 	claim := s.createDuringRestart(b)
-	await.Until(s.t, "NOT SERVED: the claim is bound, or is told of "+s.latest, func() bool {
-		return s.seen.boundPV(claim) != nil || s.seen.warned(claim.UID, s.latest)
-	})
-	switch {
-	case s.seen.warned(claim.UID, "kubectl annotate --overwrite pv "):
-		s.excludeOthers()
-	case s.seen.warned(claim.UID, string(claim.UID)+`"`): // The command that binds a volume has the UID.
+	exclude := sync.OnceFunc(s.excludeOthers)
+	bind := sync.OnceFunc(func() {
 		s.modifyPV(s.latest, func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef.UID = claim.UID })
-	}
+	})
+	told := func(text string) bool { return s.seen.warned(claim.UID, text) }
+	// One piece of advice may lead to the next: the volume that is left can still need an administrator.
+	await.Until(s.t, "NOT SERVED: the claim is bound, or is told how to get "+s.latest, func() bool {
+		switch {
+		case s.seen.boundPV(claim) != nil:
+			return true
+		case told("kubectl patch pv "+s.latest) && told(string(claim.UID)+`"`): // The command that binds has the UID.
+			bind()
+		case told(s.latest) && told("kubectl annotate --overwrite pv "):
+			exclude()
+		}
+		return false
+	})
 	if pv := s.write(); pv != s.latest {
 		s.t.Fatalf("WRONG VOLUME: the claim has %s, and the latest data is in %s", pv, s.latest)
 	}
