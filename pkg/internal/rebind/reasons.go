@@ -1,10 +1,12 @@
 package rebind
 
 import (
+	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -101,7 +103,9 @@ func compareRelease(a, b Volume) int {
 	case bAwaits && !aAwaits:
 		return -1
 	case a.phaseChanged().Equal(b.phaseChanged()):
-		return a.PV.CreationTimestamp.Compare(b.PV.CreationTimestamp.Time)
+		// Timestamps have whole seconds. The release is usually the last write, so the resource versions tell its order.
+		written, _ := resourceversion.CompareResourceVersion(a.PV.ResourceVersion, b.PV.ResourceVersion)
+		return cmp.Or(written, a.PV.CreationTimestamp.Compare(b.PV.CreationTimestamp.Time))
 	}
 	return a.phaseChanged().Compare(b.phaseChanged())
 }

@@ -27,8 +27,8 @@ func TestClaimWithAnEarlierVolume(t *testing.T) {
 		"it is Lost":                             {rebind: "always", volumeName: "a", lost: true, verdict: verdictOK, want: "the sidecar is active"},
 		"it is Lost without rebind":              {rebind: "false", volumeName: "a", lost: true, verdict: verdictStuck, want: "it is Lost"},
 		"it is not handed over":                  {rebind: "always", verdict: verdictOK, want: "an Available volume"},
-		"its namespace is younger":               {rebind: "true", provisioner: name, verdict: verdictStuck, want: "older than the namespace"},
-		"it names an older volume":               {rebind: "true", volumeName: "a", verdict: verdictStuck, want: "older than the namespace"},
+		"its namespace is younger":               {rebind: "true", provisioner: name, verdict: verdictStuck, want: "predates the namespace"},
+		"it names an older volume":               {rebind: "true", volumeName: "a", verdict: verdictStuck, want: "predates the namespace"},
 	} {
 		t.Run(title, func(t *testing.T) {
 			t.Parallel()
