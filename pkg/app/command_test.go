@@ -171,6 +171,9 @@ func TestThePluginStartsNoSidecar(t *testing.T) {
 func TestHelpIsAsRecorded(t *testing.T) {
 	t.Parallel()
 	golden.Compare(t, "testdata/help.golden", start(t, "fail", nil, "--help").wait(t).stdout)
+	for _, command := range []string{"check", "deleted", "undelete"} {
+		golden.Compare(t, "testdata/"+command+"-help.golden", start(t, "fail", nil, command, "--help").wait(t).stdout)
+	}
 }
 
 func TestParseRefuses(t *testing.T) {
