@@ -71,7 +71,7 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, 
 		s.RecordsErr = unseen
 	}
 	if q.BesideSidecar || q.IsSet("delete-delay") {
-		s.delayFlag = &q.Provisioning.Settings.DeleteDelay
+		s.delayFlag = &q.Provisioning.DeleteDelay
 	}
 	if q.BesideSidecar && !q.Election.Enabled {
 		s.Running, s.ours = CheckPassed, q.driverErr == nil
@@ -142,7 +142,7 @@ func (q *inquiry) optionsOf(deployed *locate.Deployed, err error, s *Surrounding
 	if err != nil {
 		s.Assumed = append(s.Assumed, fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err))
 	} else {
-		s.delayFlag = &opts.Provisioning.Settings.DeleteDelay
+		s.delayFlag = &opts.Provisioning.DeleteDelay
 	}
 	return opts
 }

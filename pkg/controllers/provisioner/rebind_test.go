@@ -197,7 +197,6 @@ func TestRebindOutlastsAStuckWatch(t *testing.T) {
 }
 
 func TestRebindNoticesAChangeWhileItWaits(t *testing.T) {
-	t.Parallel()
 	t.Run("of the opt-out", func(t *testing.T) {
 		withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
 			w.phase("old", corev1.VolumeBound)
@@ -232,7 +231,6 @@ func TestRebindLetsAnAvailableVolumeWin(t *testing.T) {
 }
 
 func TestRebindRacesTheScheduler(t *testing.T) {
-	t.Parallel()
 	for winner, warnings := range map[string]int{"old": 0, "spare": 1} {
 		t.Run(winner, func(t *testing.T) {
 			withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
@@ -249,7 +247,6 @@ func TestRebindRacesTheScheduler(t *testing.T) {
 }
 
 func TestRebindRemovesTheSelectedNode(t *testing.T) {
-	t.Parallel()
 	for name, tc := range map[string]struct {
 		mode                 func(*setup)
 		host, selected, want string
@@ -292,7 +289,6 @@ func TestRebindIsLeftToTheNodeOfTheVolume(t *testing.T) {
 }
 
 func TestRebindWaitsForAVolumeThatWasRestoredIntoTheNamespace(t *testing.T) {
-	t.Parallel()
 	for _, phase := range []corev1.PersistentVolumePhase{corev1.VolumeReleased, corev1.VolumeBound} {
 		t.Run(string(phase), func(t *testing.T) {
 			withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
@@ -331,7 +327,6 @@ func TestRebindOffersAVolumeAgainThatWasRestoredByHand(t *testing.T) {
 }
 
 func TestRebindLeavesOutAClaimThatIsFilledFromElsewhere(t *testing.T) {
-	t.Parallel()
 	for name, tc := range map[string]struct {
 		claim *fixture.ClaimBuilder
 		want  string
@@ -404,7 +399,6 @@ func TestRebindFindsAVolumeThatTheCacheLacks(t *testing.T) {
 }
 
 func TestRebindWithoutARightHasAWayOut(t *testing.T) {
-	t.Parallel()
 	for _, right := range []string{"get namespaces", "patch persistentvolumes"} {
 		t.Run(right, func(t *testing.T) {
 			withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
@@ -420,7 +414,6 @@ func TestRebindWithoutARightHasAWayOut(t *testing.T) {
 }
 
 func TestRebindIsRepeatedAfterAnError(t *testing.T) {
-	t.Parallel()
 	for request, err := range map[string]error{
 		"get persistentvolumes":   errors.New("no answer"),
 		"patch persistentvolumes": apierrors.NewConflict(corev1.Resource("persistentvolumes"), "old", errors.New("changed")),

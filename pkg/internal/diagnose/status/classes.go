@@ -71,7 +71,7 @@ func (d *driver) delayFlag() (flag *time.Duration) {
 		if s.Options == nil || s.OptionsErr != nil || s.Rollout(s.Pods, s.Container.Name, d.now).Cause != "" {
 			return nil
 		}
-		own := s.Options.Provisioning.Settings.DeleteDelay
+		own := s.Options.Provisioning.DeleteDelay
 		if flag != nil && *flag != own {
 			return nil
 		}
