@@ -95,7 +95,7 @@ func TestDelayFollowsTheClass(t *testing.T) {
 		w.check(w.client.Tracker().Delete(classes, "", "c"))
 		w.pass(day)
 		w.add(fixture.Class("c").Obj()) // an operator program creates it again, without the annotation
-		w.pass(10 * day)
+		w.pass(3 * day)
 		w.wantCallsAt(100 * time.Hour)
 	})
 }

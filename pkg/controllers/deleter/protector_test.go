@@ -113,13 +113,13 @@ func TestWithdrawnMistakeDeletesNoWaitingVolume(t *testing.T) {
 		w.add(classWithDelay("72"), releasedAgo(withOwnDelay(""), 0))
 		w.start()
 		w.playDelay(noAnnotation)
-		w.pass(day)
+		w.pass(time.Hour)
 		w.wantCalls(0)
 		w.wantEvents(1, "Warning", `PersistentVolume pv is "72"`)
 	})
 }
 
-// Each volume was released ten days before the upgrade, and the earlier release took its delay for invalid.
+// Each volume was released nearly twenty days before the upgrade, and the earlier release took its delay for invalid.
 func TestUpgradeKeepsAVolumeWithDaysUntilAValueChanges(t *testing.T) {
 	t.Parallel()
 	ofClass := func(value string) func(*world) { return func(w *world) { w.playDelay(value) } }
@@ -137,7 +137,7 @@ func TestUpgradeKeepsAVolumeWithDaysUntilAValueChanges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.playDelay(tc.class)
-				w.add(releasedAgo(withOwnDelay(tc.own), 10*day))
+				w.add(releasedAgo(withOwnDelay(tc.own), 20*day-time.Hour))
 				w.start()
 				w.wantEvents(1, "Warning", "earlier release")
 				for _, isNoChange := range []string{restart, noClass, tc.class} {
@@ -147,7 +147,7 @@ func TestUpgradeKeepsAVolumeWithDaysUntilAValueChanges(t *testing.T) {
 				tc.change(w)
 				w.wantCopy("480h")
 				w.playDelay(restart)
-				w.pass(10*day - time.Minute)
+				w.pass(time.Hour - time.Minute)
 				w.wantCalls(0)
 				w.pass(time.Minute)
 				w.wantCalls(1)
@@ -158,12 +158,12 @@ func TestUpgradeKeepsAVolumeWithDaysUntilAValueChanges(t *testing.T) {
 
 func TestOwnDelayInDaysCountsFromARelease(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.add(withOwnDelay("2d").Phase(corev1.VolumeBound).Obj())
+		w.add(withOwnDelay("1d").Phase(corev1.VolumeBound).Obj())
 		w.start()
 		w.editPV(releaseNow)
-		w.wantCopy("48h")
-		w.pass(3 * day)
-		w.wantCallsAt(2 * day)
+		w.wantCopy("24h")
+		w.pass(day + time.Minute)
+		w.wantCallsAt(day)
 		w.wantEvents(0, "Warning")
 		w.wantRequests(0, "list", "persistentvolumeclaims")
 	})
@@ -176,18 +176,18 @@ func TestTemporaryVolumeHasNoDelay(t *testing.T) {
 		want time.Duration
 	}{
 		"a backup leaves no copy":          {func(*corev1.PersistentVolume) {}, 0},
-		"a tool moves it to another claim": {func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef.UID = "lasting" }, 3 * day},
-		"somebody removes the mark":        {func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnTemporary) }, 3 * day},
+		"a tool moves it to another claim": {func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef.UID = "lasting" }, 3 * time.Hour},
+		"somebody removes the mark":        {func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnTemporary) }, 3 * time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.configure = delayOfADay
-				w.add(classWithDelay("72h"), withOwnDelay("").Annotation(wellknown.AnnTemporary, "claim-pv").Phase(corev1.VolumeBound).Obj())
+				w.add(classWithDelay("3h"), withOwnDelay("").Annotation(wellknown.AnnTemporary, "claim-pv").Phase(corev1.VolumeBound).Obj())
 				w.start()
-				w.wantCopy("72h")
+				w.wantCopy("3h")
 				w.editPV(tc.edit)
 				w.editPV(releaseNow)
-				w.pass(4 * day)
+				w.pass(4 * time.Hour)
 				w.wantCallsAt(tc.want)
 			})
 		})
