@@ -74,6 +74,10 @@ func NewFlags(logging *logsapi.LoggingConfiguration, groups ...Group) Flags {
 		group.addFlags(section(group.title()))
 	}
 	addLogging(logging, section("Logging"))
+	// pflag sorts a set at its first visit. After this one, several goroutines may read the flags at once.
+	for _, set := range f.sets {
+		set.VisitAll(func(*pflag.Flag) {})
+	}
 	return f
 }
 
