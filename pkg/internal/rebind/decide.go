@@ -208,7 +208,7 @@ func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, er
 	slices.SortStableFunc(candidates, func(a, b Volume) int { return compareRelease(b, a) }) // A message names only the first few.
 	// An older volume probably has the latest data, but only an administrator knows whose that is.
 	if older := slices.DeleteFunc(slices.Clone(candidates), f.isOfThisTenant); len(older) > 0 {
-		return AwaitUser, nil, errNeedsAdministrator(f.Claim, older[0], candidates[0])
+		return AwaitUser, nil, errNeedsAdministrator(f.Claim, older[0], mayBeLatest(candidates))
 	}
 	for _, v := range candidates {
 		if awaitsRelease(v.PV) {

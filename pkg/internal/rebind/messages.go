@@ -2,6 +2,7 @@ package rebind
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -81,12 +82,12 @@ func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string)
 		"unless you first run: %s. That volume "+advice, v.PV.Name, v.deadline(), v.retainCommand(), difference, FreshVolumeAdvice(claim))
 }
 
-// errNeedsAdministrator is for a volume that is older than its namespace. last is the candidate that was released last.
-func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v, last Volume) error {
-	if last.PV != v.PV {
+// errNeedsAdministrator is for a volume that is older than its namespace. latest are the candidates that may have the latest data.
+func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
+	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
 		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may %s, which predates the namespace. %s. %s. "+
 			"To give up only the older one, run: kubectl annotate --overwrite pv %[2]s %[5]s=%[6]s",
-			last.PV.Name, v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim), wellknown.AnnRebind, Never)
+			others[len(others)-1].PV.Name, v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim), wellknown.AnnRebind, Never)
 	}
 	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
 		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))

@@ -20,3 +20,18 @@ func TestLastOfTwoReleasesInOneSecondIsNamed(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestVolumeOfTheLastClaimIsNamedIfAnOlderOneIsReleasedLater(t *testing.T) {
+	t.Parallel()
+	boundAt := func(name, claimVersion string, phase corev1.PersistentVolumePhase) PassedOver {
+		pv := fixture.PV(name).BoundTo(fixture.Claim("data").UID(name).Obj()).Phase(phase).Obj()
+		pv.Spec.ClaimRef.ResourceVersion = claimVersion
+		return PassedOver{Volume: Volume{PV: pv}, Reason: FilledElsewhere}
+	}
+	got := Unexpected([]PassedOver{
+		boundAt("oldest", "8", corev1.VolumeReleased), boundAt("missed", "9", corev1.VolumeBound), boundAt("latest", "10", corev1.VolumeReleased),
+	})
+	if len(got) != 2 || got[0].PV.Name != "missed" || got[1].PV.Name != "latest" {
+		t.Errorf("got %v", got)
+	}
+}

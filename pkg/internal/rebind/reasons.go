@@ -110,6 +110,27 @@ func compareRelease(a, b Volume) int {
 	return a.phaseChanged().Compare(b.phaseChanged())
 }
 
+// mayBeLatest returns the volume that was released last, and then that of the last claim if it is another one. When
+// claims follow each other quickly, kube-controller-manager can miss a deletion and release an older volume later.
+func mayBeLatest(volumes []Volume) []Volume {
+	if len(volumes) == 0 {
+		return nil
+	}
+	releasedLast := slices.MaxFunc(volumes, compareRelease)
+	boundLast := releasedLast
+	for _, v := range volumes {
+		// The caches drop this version, and a patch by hand may leave it out or outdated, so it cannot decide alone.
+		order, err := resourceversion.CompareResourceVersion(v.PV.Spec.ClaimRef.ResourceVersion, boundLast.PV.Spec.ClaimRef.ResourceVersion)
+		if err == nil && order > 0 {
+			boundLast = v
+		}
+	}
+	if boundLast.PV == releasedLast.PV {
+		return []Volume{releasedLast}
+	}
+	return []Volume{releasedLast, boundLast}
+}
+
 // Unexpected returns the volumes that the user may count on, and so must be warned of.
 func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
 	var replaced []Volume
@@ -122,8 +143,8 @@ func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
 		case candidate, Unprotected, TooLate, VolumeOptsOut, ClaimOptsOut, HasOwnVolume:
 		}
 	}
-	if len(replaced) > 0 { // Hourly backups leave dozens.
-		unexpected = append(unexpected, PassedOver{Volume: slices.MaxFunc(replaced, compareRelease), Reason: FilledElsewhere})
+	for _, v := range mayBeLatest(replaced) { // Hourly backups leave dozens.
+		unexpected = append(unexpected, PassedOver{Volume: v, Reason: FilledElsewhere})
 	}
 	return unexpected
 }
