@@ -119,13 +119,19 @@ func (c *Controller) cachedClaim(name types.NamespacedName, uid types.UID) *core
 	return nil
 }
 
-// noteVolumeOf remembers the PersistentVolume of a deleted claim if the cache lacks it. Another process may just have
-// saved it, and the next claim of that name would otherwise get an empty volume.
+// noteVolumeOf remembers the PersistentVolume of a deleted claim if the cache lacks their binding. It may just have been
+// saved or bound, and the next claim of that name would otherwise get an empty volume.
 func (c *Controller) noteVolumeOf(deleted *corev1.PersistentVolumeClaim) {
 	// The class is not asked: a chart may have removed it with the claim.
-	if pv := deleted.Spec.VolumeName; c.rebinds.inUse.Load() && pv != "" && c.cache.PV(pv) == nil {
+	if pv := deleted.Spec.VolumeName; c.rebinds.inUse.Load() && pv != "" && !c.cacheShowsBinding(deleted) {
 		c.rebinds.setUncached(claimName(deleted), pv)
 	}
+}
+
+// cacheShowsBinding reports whether the cached PersistentVolume that the claim names refers to the claim.
+func (c *Controller) cacheShowsBinding(claim *corev1.PersistentVolumeClaim) bool {
+	pv := c.cache.PV(claim.Spec.VolumeName)
+	return pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim.UID
 }
 
 // rebinds is what the controller remembers about the claims of classes that rebind. The zero value is empty. Safe for

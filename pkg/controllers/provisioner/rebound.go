@@ -54,8 +54,12 @@ func (c *Controller) conclude(ctx context.Context, w watchedClaim, boundTo strin
 
 // warnOfMissed names the earlier volumes that the claim has not got. It reads only those that the cache lacks.
 func (c *Controller) warnOfMissed(ctx context.Context, claim *corev1.PersistentVolumeClaim, boundTo string, rebound bool) error {
-	uncached := slices.DeleteFunc(c.uncachedNamesakes(claim), func(name string) bool { return name == boundTo || c.cache.PV(name) != nil })
+	recent := c.uncachedNamesakes(claim)
 	f := c.cachedRebindFacts(claim, c.cache.Class(volume.ClassName(claim)))
+	// The cache may have a volume and still show it as Available, so only what it shows under this name counts.
+	uncached := slices.DeleteFunc(recent, func(name string) bool {
+		return name == boundTo || slices.ContainsFunc(f.Volumes, func(v rebind.Volume) bool { return v.PV.Name == name })
+	})
 	live, err := c.reader.RebindFacts(ctx, claim, f.Class, uncached)
 	if err != nil {
 		return err
