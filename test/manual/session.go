@@ -42,8 +42,8 @@ const uidPattern = `[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}`
 
 var (
 	uid = regexp.MustCompile(uidPattern)
-	// timeOrAge matches a timestamp, or an age in parentheses.
-	timeOrAge = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:]+Z|\((?:\d+[ms])+\)`)
+	// timeOrAge matches a timestamp, or an age as the commands print it: "(3s)" or "3s ago".
+	timeOrAge = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:]+Z|\((?:\d+[ms])+\)|\b(?:\d+[ms])+ ago\b`)
 )
 
 // Outputs compares what the commands of one session print with what the page shows.

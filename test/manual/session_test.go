@@ -19,6 +19,8 @@ func TestOutputsMatch(t *testing.T) {
 		{"Stuck: 1 claim.\n…\n  Next  explain\n", "Stuck: 1 claim.\n\nDriver x\nNext explain", true},
 		{"Stuck: 1 claim.\n…\n", "Stuck: 2 claims.\n", false},
 		{"oldest a (3s), until 2026-12-29T16:15:14Z", "oldest a (1m2s), until 2027-01-01T00:00:00Z", true},
+		{"1Gi   2s ago   no", "1Gi   2m5s ago   no", true},
+		{"1Gi   2s ago   no", "1Gi   unknown   no", false},
 		{"data Bound " + printed, "data Pending " + second, false},
 		{"data Bound " + printed, "data Bound " + first, true},
 		{"data Bound " + printed, "data Bound " + second, false},
