@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -103,7 +102,6 @@ type Controller struct {
 	withMigrated func(ctx context.Context, migrated bool) context.Context
 	creations    Creations
 	clones       optional.CloneOperations // creations, if it is one
-	recordsRead  atomic.Bool              // clones.AwaitRecords has returned
 	locks        *loop.Locks
 	deletions    *deletions.Tracker
 	workers      int
@@ -158,7 +156,7 @@ func New(cfg Config) (*Controller, error) {
 	}
 	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
 	c.queue, errQueue = loop.New(loop.Config[string]{
-		Name: "volumes", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Name: "volumes", Workers: cfg.Workers, Gate: c.afterRecords(cfg.Gate), RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 		Flow: c.flowOf, Waited: waited,
 	})
 	if err := errors.Join(errWaited, errQueue); err != nil {
@@ -167,6 +165,21 @@ func New(cfg Config) (*Controller, error) {
 	cfg.Creations.OnOperationChange(c.queueWaitingFor)
 	c.deletions.OnAwaited(c.queue.Add)
 	return c, nil
+}
+
+// afterRecords returns a gate that first holds the queue until the operations of earlier processes are read, because one
+// of them may still be creating or copying a volume. The reader logs a failure and gives up in time. next may be nil.
+func (c *Controller) afterRecords(next func(context.Context) error) func(context.Context) error {
+	if c.clones == nil {
+		return next
+	}
+	return func(ctx context.Context) error {
+		c.clones.AwaitRecords(ctx)
+		if next == nil || ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return next(ctx)
+	}
 }
 
 // flowOf returns the place of a PersistentVolume in the fair queue.
@@ -215,7 +228,6 @@ func (c *Controller) Run(stop, work context.Context) error {
 	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
 	workers.Go(func() { c.protector.run(stop) })
 	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
-	workers.Go(func() { c.awaitRecords(stop) })
 	<-stop.Done()
 	lastTry, cancel := context.WithTimeout(work, removalGrace)
 	defer cancel()
@@ -228,19 +240,6 @@ func (c *Controller) Run(stop, work context.Context) error {
 			"PV", klog.KRef("", name))
 	}
 	return nil
-}
-
-// awaitRecords queues the waiting PersistentVolumes again when the operations of earlier processes are known.
-func (c *Controller) awaitRecords(ctx context.Context) {
-	if c.clones == nil {
-		return
-	}
-	c.clones.AwaitRecords(ctx)
-	if ctx.Err() != nil {
-		return
-	}
-	c.recordsRead.Store(true)
-	c.queueAll(c.states.where(func(s state) bool { return s.wakeUps.awaited != "" }))
 }
 
 // finish removes the PersistentVolume with that name if its volume is deleted.

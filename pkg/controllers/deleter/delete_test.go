@@ -280,6 +280,21 @@ func TestLongWaitForAnOperationIsReported(t *testing.T) {
 	})
 }
 
+// A timer or a wake-up that is left over from the wait would repeat the first call without its backoff.
+func TestDeletionAwaitsTheRecordsAndKeepsItsBackoff(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.recordsTake = 2500 * time.Millisecond
+		w.script([]reply{{10 * time.Second, codes.DeadlineExceeded}})
+		w.add(released("pv").Obj())
+		w.start()
+		w.pass(time.Minute)
+		calls := w.driverCalls()
+		if len(calls) != 2 || calls[0].at != w.recordsTake || calls[1].at != w.recordsTake+11*time.Second {
+			w.Errorf("DeleteVolume calls %v, want one after the records, and the next a second after its end", calls)
+		}
+	})
+}
+
 func TestStopDoesNotWaitForAdmission(t *testing.T) {
 	t.Parallel()
 	for name, refusal := range map[string]error{

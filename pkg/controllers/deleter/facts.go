@@ -79,7 +79,6 @@ func (c *Controller) addMemory(f *guard.Facts) {
 	f.Delay = c.settings.DeletionDelay(f.Volume.PV, f.Volume.Class, cmp.Or(s.releaseSeen, f.Now))
 	f.Recorded = !c.operations.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
 	if c.clones != nil {
-		f.RecordsUnread = !c.recordsRead.Load()
 		f.Clones = c.clones.Clones(pv.Spec.ClaimRef, c.releasedAt(pv))
 	}
 }

@@ -55,6 +55,8 @@ type world struct {
 	configure func(*kit.Setup)
 	// recorded means that no operation has ended.
 	recorded atomic.Bool
+	// recordsTake is how long after the start the operations of earlier processes are known.
+	recordsTake time.Duration
 	// creations, if set before start, takes the place of the world as the Creations.
 	creations Creations
 
@@ -231,9 +233,17 @@ var _ interface {
 func (*world) UpcomingVolumes(provisioning.Volume, types.UID) []provisioning.Volume { return nil }
 func (w *world) VolumeEnded(types.UID, string) bool                                 { return !w.recorded.Load() }
 func (*world) Retain(*corev1.PersistentVolume) error                                { return nil }
-func (*world) AwaitRecords(context.Context)                                         {}
 func (*world) Clones(*corev1.ObjectReference, time.Time) []guard.Clone              { return nil }
 func (*world) Circumstances(types.UID) rebind.Circumstances                         { return rebind.Circumstances{} }
+
+func (w *world) AwaitRecords(ctx context.Context) {
+	if left := time.Until(w.began.Add(w.recordsTake)); left > 0 {
+		select {
+		case <-time.After(left):
+		case <-ctx.Done():
+		}
+	}
+}
 
 func (w *world) ReportPV(_ context.Context, pv *corev1.PersistentVolume, _ provisioning.ReportReason, event provisioning.Event) {
 	w.recorder.Event(pv, event.Type, event.Reason, event.Message)

@@ -29,8 +29,6 @@ type Facts struct {
 	// Attachment is a VolumeAttachment of the volume; nil for none.
 	Attachment *storagev1.VolumeAttachment
 
-	// RecordsUnread reports that the operations of earlier processes are not known yet.
-	RecordsUnread bool
 	// Recorded reports that the operation that has created the volume has not ended, or that a Lease still has it.
 	Recorded bool
 	// Clones are the operations that copy the volume.

@@ -197,21 +197,14 @@ func delayOver(f *Facts) Verdict {
 	return Verdict{Cause: errors.New(f.Delay.String()), Until: f.Delay.Until}
 }
 
-var (
-	errRecordsUnread = errors.New("the deletion waits until the Leases of operations are read: " +
-		"an earlier process may have begun to create or copy the volume")
-	errRecorded = errors.New("the deletion waits until the CreateVolume operation of the volume has ended and its Lease " +
-		`is cleared: a call that got no answer could create the volume again; see "csi-provisioner operations"`)
-)
+var errRecorded = errors.New("the deletion waits until the CreateVolume operation of the volume has ended and its Lease " +
+	`is cleared: a call that got no answer could create the volume again; see "csi-provisioner operations"`)
 
 func recordCleared(f *Facts) Verdict {
-	switch {
-	case f.RecordsUnread:
-		return Verdict{Cause: errRecordsUnread, Operation: true, MayBeDeleting: true}
-	case f.Recorded:
-		return Verdict{Cause: errRecorded, Operation: true}
+	if !f.Recorded {
+		return Verdict{}
 	}
-	return Verdict{}
+	return Verdict{Cause: errRecorded, Operation: true}
 }
 
 func detached(f *Facts) Verdict {

@@ -143,7 +143,6 @@ func TestJudge(t *testing.T) {
 		"a restored claim asks for it": {edit: restored, want: AwaitCluster, guard: "ClaimDeleted", says: "kubectl patch pv m "},
 		"a new claim has the name":     {edit: func(f *Facts) { f.Claim = fixture.Claim("m").UID("new").Obj() }},
 		"its delay":                    {edit: delayed, want: AwaitDelay, guard: "DeleteDelayOver"},
-		"the records are not read":     {edit: func(f *Facts) { f.RecordsUnread = true }, want: AwaitSidecar, guard: RecordCleared, mayBeDeleting: true},
 		"its operation":                {edit: recorded, want: AwaitSidecar, guard: RecordCleared},
 		"attached":                     {edit: attached, want: AwaitCluster, guard: "VolumeDetached", says: "node-1"},
 		"a clone":                      {edit: cloned(time.Time{}), want: AwaitSidecar, guard: "ClonesFinished", says: "ns/copy"},
