@@ -21,6 +21,8 @@ type judgement struct {
 	facts guard.Facts
 	// live reports that the facts are from the API server, so that asking again costs requests.
 	live bool
+	// cachedTwins are the twins as the caches had them before any of the facts was read.
+	cachedTwins []*guard.Twin
 }
 
 // judgeCached judges v by the caches and the memory of this process. It sends no request.
@@ -36,7 +38,9 @@ func (c *Controller) judgeCached(v provisioning.Volume) judgement {
 		}
 		return nil
 	}
-	return c.judge(objects, v)
+	j := c.judge(objects, v)
+	j.cachedTwins = j.facts.Twins
+	return j
 }
 
 func (c *Controller) judge(objects guard.Objects, v provisioning.Volume) (j judgement) {

@@ -33,6 +33,8 @@ type liveObjects struct {
 	twins     map[string]*corev1.PersistentVolume
 	onlyTwins bool
 	claims    map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	// cachedTwins are those of the judgement that the objects were read for.
+	cachedTwins []*guard.Twin
 	// attachments are by the name of their PersistentVolume.
 	attachments map[string]*storagev1.VolumeAttachment
 }
@@ -41,7 +43,7 @@ type liveObjects struct {
 func (c *Controller) read(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*liveObjects, error) {
 	live := &liveObjects{
 		twins: map[string]*corev1.PersistentVolume{}, claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
-		attachments: map[string]*storagev1.VolumeAttachment{},
+		attachments: map[string]*storagev1.VolumeAttachment{}, cachedTwins: cached.cachedTwins,
 	}
 	if err := c.readTwins(ctx, live, cached); err != nil {
 		return nil, err
@@ -169,7 +171,7 @@ func (c *Controller) judgeLive(live *liveObjects) judgement {
 		return cached.AttachmentsOf(pvName)
 	}
 	j := c.judge(objects, c.liveVolume(live, live.pv))
-	j.live = true
+	j.live, j.cachedTwins = true, live.cachedTwins
 	return j
 }
 

@@ -2,11 +2,15 @@ package deleter
 
 import (
 	"fmt"
+	goruntime "runtime"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -60,6 +64,37 @@ func TestCrowdWithOneHandleFindsALaterTwin(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The twin does not tell when it was released, so once it has left the cache, its delay seems to begin anew.
+func TestTwinThatGoesDuringTheLastLookEndsTheWait(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.configure = delayOfADay
+		w.add(releasedAgo(released("pv").Handle("h"), 2*day), released("twin").Handle("h").Obj())
+		removeTwin := sync.OnceFunc(func() {
+			if err := w.client.Tracker().Delete(pvResource, "", "twin"); err != nil {
+				w.Error(err)
+				return
+			}
+			// The fake client holds a lock here, so synctest cannot wait for the event handler.
+			for w.controller.states.get("uid-twin") != (state{}) {
+				goruntime.Gosched()
+			}
+		})
+		w.client.PrependReactor("get", "persistentvolumes", func(a clienttesting.Action) (bool, runtime.Object, error) {
+			if get, ok := a.(clienttesting.GetAction); ok && get.GetName() == "pv" { // It is read after its twins.
+				removeTwin()
+			}
+			return false, nil, nil
+		})
+		w.start()
+		w.pass(day - time.Second)
+		// The lock keeps the twin's own worker out of the story.
+		release, _ := w.controller.locks.Try(func() {}, w.controller.settings.LockNames(w.pv("twin"))...)
+		defer release()
+		w.pass(time.Minute)
+		w.wantCallsAt(day)
+	})
 }
 
 func TestTwoTenantsWithOneShareNameEachDeleteTheirShare(t *testing.T) {

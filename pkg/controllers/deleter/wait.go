@@ -3,6 +3,7 @@ package deleter
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -44,7 +45,7 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 
 	if twin := j.Twin; twin != nil && twin.PV != nil {
 		c.setAwaited(pv, twin.PV.UID)
-		if !j.live && !c.isCurrent(twin.PV) { // Its event may have come before the line above.
+		if c.hasChangedInCache(twin.PV.UID, j.cachedTwins) { // Its event may have come before the line above.
 			c.queue.Add(pv.Name)
 		}
 	}
@@ -69,10 +70,16 @@ func (c *Controller) nextLook(pv *corev1.PersistentVolume, j judgement) loop.Res
 	return c.backoff(pv)
 }
 
-// isCurrent reports whether the cache still has this version of pv.
-func (c *Controller) isCurrent(pv *corev1.PersistentVolume) bool {
-	cached := c.reader.CachedPV(pv)
-	return cached != nil && cached.ResourceVersion == pv.ResourceVersion
+// hasChangedInCache reports whether the twin with that UID has got another version in the cache, or has left it. A version
+// from the API server would not tell, because the cache may be behind that.
+func (c *Controller) hasChangedInCache(uid types.UID, before []*guard.Twin) bool {
+	return slices.ContainsFunc(before, func(twin *guard.Twin) bool {
+		if twin.PV == nil || twin.PV.UID != uid {
+			return false
+		}
+		now := c.reader.CachedPV(twin.PV)
+		return now == nil || now.ResourceVersion != twin.PV.ResourceVersion
+	})
 }
 
 // reportWait says what the deletion waits for, unless it has said the same before.
