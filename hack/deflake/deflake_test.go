@@ -95,7 +95,8 @@ func TestSuitesOfACheckout(t *testing.T) {
 	revision := git("write-tree")
 	checkout(t, r.root, map[string]string{
 		"a/a_test.go": "func TestEdited() { more() }", "a/b_test.go": "func TestMoved() {}", "new/n_test.go": "func TestNew() {}",
-		"same/tag_test.go": "//go:build other\n\npackage p\nfunc TestExcluded() {}",
+		"same/tag_test.go":    "//go:build other\n\npackage p\nfunc TestExcluded() {}",
+		"test/node/n_test.go": "func TestNeedsRoot() {}",
 	})
 	for since, want := range map[string][]suite{
 		revision: {{"a", []string{"TestEdited"}}, {"new", []string{"TestNew"}}},

@@ -19,6 +19,9 @@ type suite struct {
 // repository reads the test files of a git checkout.
 type repository struct{ root, goTool string }
 
+// needsNode is never repeated: its tests need root, and the only kubelet of the machine. `make test-node` runs them.
+const needsNode = "test/node"
+
 // suites returns the tests of the packages that differ from those at the revision since; all if that is empty. The
 // working tree counts, with its untracked files.
 func (r repository) suites(since string, patterns []string) ([]suite, error) {
@@ -39,6 +42,9 @@ func (r repository) suites(since string, patterns []string) ([]suite, error) {
 	for line := range strings.Lines(packages) {
 		fields := strings.Fields(line)
 		dir := path.Clean("." + fields[0])
+		if dir == needsNode {
+			continue
+		}
 		current, err := r.declarationsIn(dir, fields[1:])
 		if err != nil {
 			return nil, err
