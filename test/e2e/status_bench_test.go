@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -88,9 +89,15 @@ func BenchmarkDeleted(b *testing.B) {
 		return time.Since(start).Seconds()
 	}
 	var deleted, status float64
+	turns := []func(){
+		func() { deleted += seconds("released-", waiting, "deleted", "-A") },
+		func() { status += seconds("10000 PersistentVolumes", 1, "status") },
+	}
 	for b.Loop() {
-		deleted += seconds("released-", waiting, "deleted", "-A")
-		status += seconds("10000 PersistentVolumes", 1, "status")
+		// The API server collects its garbage during every second command. In a fixed order, one of the two would pay for all.
+		turns[0]()
+		turns[1]()
+		slices.Reverse(turns)
 	}
 	b.ReportMetric(deleted/float64(b.N), "deleted-s/op")
 	b.ReportMetric(deleted/status, "deleted/status")
