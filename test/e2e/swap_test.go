@@ -338,7 +338,7 @@ func TestSwapWithHelm(t *testing.T) {
 		installChart(t, ws, "leaderElection: false\n")
 	}, func(ws *manual.Workstation) {
 		ws.Run(ws.Command(componentPage, "helm plugin install"))
-		ws.Run(ws.Command(componentPage, "helm upgrade"))
+		ws.Run(ws.Command(componentPage, "helm upgrade .* --post-renderer"))
 	}, "helm upgrade .* --reset-values")
 }
 
