@@ -71,7 +71,7 @@ linters:
       rules:
         leaf:
           list-mode: strict
-          files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff}/*.go", "!$test"]
+          files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff,internal/hint}/*.go", "!$test"]
           allow:
             - $gostd
             - google.golang.org/grpc/codes$
@@ -104,6 +104,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/internal/delay$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/hint$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/rebind$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/undo$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$

@@ -1,0 +1,12 @@
+// Package hint formats the shell commands that events, errors and the plugin suggest. They are all marked in the same way,
+// so that the plugin can find them in a message and print each on a line of its own.
+package hint
+
+// PluginName is how the manual runs the kubectl plugin.
+const PluginName = "kubectl csi-provisioner"
+
+// Command marks a shell command for use in a sentence. It uses backquotes, because a patch contains both other kinds of quotes.
+func Command(command string) string { return "`" + command + "`" }
+
+// Plugin is like Command for the kubectl plugin with the given arguments.
+func Plugin(arguments string) string { return Command(PluginName + " " + arguments) }
