@@ -34,6 +34,8 @@ type Options struct {
 
 	// Flags tell which of the values the command line has set.
 	Flags Flags
+	// Adopted means that a command has taken these options from the sidecar that is running in its container.
+	Adopted bool
 }
 
 // Group is a part of the options, and a section of the help.

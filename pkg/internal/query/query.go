@@ -114,6 +114,7 @@ func (o *Base) AdoptProcess() {
 		}
 		o.AdoptCluster(args)
 		sidecar.ConnectAs(o.Options)
+		sidecar.Adopted = true
 		o.Options, o.BesideSidecar = sidecar.Options, true
 		return
 	}
