@@ -11,6 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
@@ -47,6 +48,16 @@ type foundSidecar struct {
 	options      *options.Options
 }
 
+// applyDelay replaces --delete-delay with the value in force, so that no deadline comes from a pod template or a standby.
+func (f *foundSidecar) applyDelay() {
+	s, opts := f.surroundings, *f.options
+	if s.delayFlag == nil && opts.Provisioning.DeleteDelay > 0 {
+		s.Assumed = append(s.Assumed, "no --delete-delay, because the value in force is unknown")
+	}
+	opts.Provisioning.DeleteDelay = ptr.Deref(s.delayFlag, 0)
+	f.options = &opts
+}
+
 // sidecarOf is findSidecar, once for each driver.
 func (q *inquiry) sidecarOf(ctx context.Context, name string) (*Surroundings, *options.Options) {
 	if q.Driver != "" && q.Driver != name { // The socket and the arguments tell nothing about another driver.
@@ -55,6 +66,7 @@ func (q *inquiry) sidecarOf(ctx context.Context, name string) (*Surroundings, *o
 	found, known := q.sidecars[name]
 	if !known {
 		found.surroundings, found.options = q.findSidecar(ctx, name)
+		found.applyDelay()
 		q.sidecars[name] = found
 	}
 	return found.surroundings, found.options
@@ -70,18 +82,16 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, 
 	} else if err == nil {
 		s.RecordsErr = unseen
 	}
-	if q.BesideSidecar || q.IsSet("delete-delay") {
-		s.delayFlag = &q.Provisioning.DeleteDelay
-	}
 	if q.BesideSidecar && !q.Election.Enabled {
 		s.Running, s.ours = CheckPassed, q.driverErr == nil
+		s.delayFlag = locate.Leadership{}.DeleteDelay(q.Options)
 		return s, q.Options
 	}
 	l := search.Leadership(ctx, records, time.Now())
 	h := l.Health()
 	s.Running, s.Cause, s.Pod, s.LeaseNamespace = results[h.State], h.Cause, l.Pod(), cmp.Or(l.Namespace, s.LeaseNamespace)
 	s.original = l.RunsOriginal()
-	s.ours = l.RunsOurs()
+	s.ours, s.delayFlag = l.RunsOurs(), l.DeleteDelay(q.Options)
 	switch {
 	case !q.BesideSidecar:
 	case h.State == locate.Unknown:
@@ -98,15 +108,16 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, 
 
 // observePods adds what the pods tell about the driver's sidecar, and returns that sidecar.
 func (q *inquiry) observePods(ctx context.Context, s *Surroundings, search locate.Search, l locate.Leadership) (*locate.Deployed, error) {
-	survey, name := locate.Survey{Client: q.api.Caches, Caller: q.Options}, search.Driver
+	survey, name := locate.Survey{Client: q.api.Caches, Caller: q.Options, Fallback: l.Namespace}, search.Driver
 	if name == locate.NoDriver {
 		return nil, errors.New("the object has no CSI driver")
 	}
-	if l.Pod() != "" { // The leader's pod is enough, and much less to read than all pods of the cluster.
+	if l.Elected() && l.Pod() != "" { // The leader's pod is enough, and much less to read than all pods of the cluster.
 		if pod, err := search.Pod(ctx, l); err == nil {
 			deployed, err := survey.Inspect(ctx, pod)
 			if err == nil {
 				s.health = func(node string) locate.Health { return deployed.Health(l, node, time.Now()) }
+				s.delayFlag = l.DeleteDelay(q.Options, deployed)
 			}
 			return deployed, err
 		}
@@ -123,6 +134,7 @@ func (q *inquiry) observePods(ctx context.Context, s *Surroundings, search locat
 	}
 	s.health = func(node string) locate.Health { return inventory.Health(name, l, node, time.Now()) }
 	s.original, s.Pod = l.RunsOriginal(sidecars...), l.PodAmong(sidecars...)
+	s.ours, s.delayFlag = l.RunsOurs(sidecars...), l.DeleteDelay(q.Options, sidecars...)
 	if len(sidecars) != 1 {
 		return nil, errors.New("no single workload is known to serve the driver")
 	}
@@ -141,8 +153,6 @@ func (q *inquiry) optionsOf(deployed *locate.Deployed, err error, s *Surrounding
 	}
 	if err != nil {
 		s.Assumed = append(s.Assumed, fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err))
-	} else {
-		s.delayFlag = &opts.Provisioning.DeleteDelay
 	}
 	return opts
 }

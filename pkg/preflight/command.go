@@ -175,7 +175,7 @@ func (o *command) checkCommandLine(ctx context.Context, a *checkAnswer) error {
 		env.Namespace, env.PodName, env.NodeName = settings.CapacityNamespace, "any", "any"
 	}
 	checkArguments(o.Options, report)
-	settings.beside, settings.delayGiven = o.BesideSidecar, delayGiven
+	settings.beside, settings.delayGiven, settings.caller = o.BesideSidecar, delayGiven, o.Options
 	o.checkCluster(ctx, a, clients, clients, settings)
 	return nil
 }
@@ -376,12 +376,12 @@ func (o *command) checkCluster(ctx context.Context, a *checkAnswer, own, account
 	}
 	facts.secrets = secretObstacles(ctx, account.Metadata, classesOf(s.Driver, facts.Classes), facts.notImpersonated)
 	facts.leaders = readLeaders(ctx, locate.Survey{Client: own.Caches, Caller: o.Options, SkipRights: true}, s)
+	if s.deployed != nil {
+		facts.logErr = s.deployed.ReadLog(ctx, own.Core)
+	}
 	a.Evaluate(s, facts)
 	a.printRights = o.rightsCommand(s, facts)
 	if o.serving {
-		if !s.LeaderElection {
-			facts.provisioningPod, facts.logErr = findProvisioningPod(ctx, own.Core, s.deployed)
-		}
 		a.Serving = new(serving(s, facts, a.Works))
 	}
 	// The claims come last, so that a list which outlasts --wait changes no answer.

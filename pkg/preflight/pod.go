@@ -11,7 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
@@ -94,7 +93,7 @@ func (r *Report) checkPodSpec(s Settings, f Facts, owner string, spec *corev1.Po
 		if p.probe == nil || p.probe.HTTPGet == nil {
 			continue
 		}
-		if port := portOf(c, p.probe.HTTPGet.Port); port != s.Port && otherContainer(spec, c, port, declares) == "" {
+		if port := workload.PortOf(c, p.probe.HTTPGet.Port); port != s.Port && otherContainer(spec, c, port, declares) == "" {
 			r.add(p.impact, kind, "the %s of container %s uses port %s, where csi-provisioner does not listen: "+
 				"add --http-endpoint=:%s", p.name, c.Name, port, port)
 		}
@@ -157,15 +156,4 @@ var localPort = regexp.MustCompile(`(?i)(?:[= ](?:0\.0\.0\.0|127\.0\.0\.1|localh
 func listensOn(c *corev1.Container, port string) bool {
 	matches := localPort.FindAllStringSubmatch(strings.Join(slices.Concat(c.Command, c.Args), " "), -1)
 	return slices.ContainsFunc(matches, func(match []string) bool { return match[1] == port })
-}
-
-// portOf returns the number of a port, which may be given by its name in the container.
-func portOf(c *corev1.Container, port intstr.IntOrString) string {
-	for _, p := range c.Ports {
-		if port.Type == intstr.String && p.Name == port.StrVal {
-			named := intstr.FromInt32(p.ContainerPort)
-			return named.String()
-		}
-	}
-	return port.String()
 }

@@ -67,9 +67,8 @@ type Facts struct {
 	newLeaseErr error
 	leaders     leaders
 	claims      claimMistakes
-	// provisioningPod is the result of findProvisioningPod, which only --serving asks for.
-	provisioningPod string
-	logErr          error
+	// logErr is the error from reading the log of a sidecar without leader election.
+	logErr error
 }
 
 // Read reads the facts for a sidecar with the rights of client. It returns an error only if the API server cannot be

@@ -59,7 +59,7 @@ func (m *claimMistakes) add(claim *corev1.PersistentVolumeClaim, class *storagev
 // noteRetention says for each class what deleting a claim does, and which settings are mistaken. It changes no answer.
 func (r *Report) noteRetention(s Settings, f Facts) {
 	const deletion, settings = "Deletion", "Settings"
-	classes, flag := classesOf(s.Driver, f.Classes), s.knownDelay()
+	classes, flag := classesOf(s.Driver, f.Classes), s.knownDelay(f)
 	caveat := OK
 	for _, class := range classes {
 		fate := retention.OfClass(&class, flag)
@@ -91,19 +91,21 @@ func (r *Report) noteRetention(s Settings, f Facts) {
 	}
 }
 
-// knownDelay returns --delete-delay, or nil if the sidecar may have arguments that cannot be seen.
-func (s Settings) knownDelay() *time.Duration {
-	seesAllArguments := s.beside || (s.deployed != nil && len(s.deployed.Options.Unresolved) == 0)
-	if seesAllArguments || s.delayGiven || s.deleteDelay > 0 {
+// knownDelay returns the --delete-delay that the user is trying out, or else the one in force. It is nil if that is unknown.
+func (s Settings) knownDelay(f Facts) *time.Duration {
+	switch {
+	case s.delayGiven:
 		return &s.deleteDelay
+	case s.deployed == nil:
+		return s.leader(f).DeleteDelay(s.caller)
 	}
-	return nil
+	return s.leader(f).DeleteDelay(nil, s.deployed)
 }
 
 // isSeenToServe reports whether this program is known to serve the driver with these settings.
 func (s Settings) isSeenToServe(f Facts, works Answer) bool {
 	if s.deployed != nil {
-		return serving(s, f, works).Verdict == Yes
+		return s.leader(f).RunsOurs(s.deployed)
 	}
 	// The sidecar in this container may stand by, or work beside external-provisioner.
 	l := s.leadership(f)

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	k8stesting "k8s.io/client-go/testing"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -41,6 +42,12 @@ func TestRetentionOfClasses(t *testing.T) {
 	annotate := func(key, value string) func(*Settings, *Facts) {
 		return func(_ *Settings, f *Facts) { f.Classes[0].Annotations = map[string]string{key: value} }
 	}
+	withArgument := func(arg string) func(*Settings, *Facts) {
+		return func(s *Settings, _ *Facts) {
+			s.deployed.Container.Args = []string{arg}
+			s.deployed.Container.Env = []corev1.EnvVar{{Name: "HIDDEN", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{}}}}
+		}
+	}
 	for name, tc := range map[string]struct {
 		change func(*Settings, *Facts)
 		want   string
@@ -51,13 +58,16 @@ func TestRetentionOfClasses(t *testing.T) {
 			annotate(wellknown.AnnRebind, "true")(s, f)
 			f.Classes[0].ReclaimPolicy = new(corev1.PersistentVolumeReclaimRetain)
 		}, `retained; rebinds$`},
-		"the sidecar's flag": {func(s *Settings, _ *Facts) { s.deleteDelay = time.Hour }, `kept for 1h.*$`},
+		"the sidecar's flag": {withArgument("--delete-delay=1h"), `kept for 1h.*$`},
 		"the caller's flag":  {func(s *Settings, _ *Facts) { s.deleteDelay, s.delayGiven = time.Hour, true }, `kept for 1h.*\nUnknown .*no promise`},
-		"a hidden argument":  {func(s *Settings, _ *Facts) { s.deployed.Options.Unresolved = []error{errors.New("x")} }, `which is unknown`},
+		"a hidden argument":  {withArgument("--delete-delay=$(HIDDEN)"), `which is unknown`},
 		"no workload":        {func(s *Settings, _ *Facts) { s.deployed = nil }, `which is unknown.*\n.*no promise`},
-		"in the container":   {func(s *Settings, _ *Facts) { s.deployed, s.beside = nil, true }, `at once; does not rebind$`},
+		"in the container": {func(s *Settings, _ *Facts) {
+			s.deployed, s.beside, s.caller = nil, true, &options.Options{Adopted: true}
+		}, `at once; does not rebind$`},
 		"external-provisioner leads": {func(s *Settings, f *Facts) {
-			s.deleteDelay, f.Lease.Spec.HolderIdentity = time.Hour, new("p")
+			annotate(key, "1h")(s, f)
+			f.Lease.Spec.HolderIdentity = new("p")
 		}, `kept for 1h.*\nUnknown .*no promise`},
 		"in a standby of external-provisioner": {func(s *Settings, f *Facts) {
 			s.deployed, s.beside, f.Lease.Spec.HolderIdentity = nil, true, new("p")

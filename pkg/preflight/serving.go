@@ -1,17 +1,11 @@
 package preflight
 
 import (
-	"context"
+	"cmp"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/kubernetes"
-
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // serving answers whether this program serves the driver from the workload now. Both programs have the same image name
@@ -20,10 +14,7 @@ func serving(s Settings, f Facts, works Answer) Answer {
 	answer := func(verdict Verdict, format string, args ...any) Answer {
 		return Answer{Verdict: verdict, Reason: fmt.Sprintf(format, args...)}
 	}
-	d, l := s.deployed, s.leadership(f)
-	if f.leaders.leader.Holder != "" {
-		l = f.leaders.leader
-	}
+	d, l := s.deployed, s.leader(f)
 	images := strings.Join(d.Images(), ", ")
 	switch rollout := s.rollout(f); {
 	case rollout.Cause != "":
@@ -32,7 +23,7 @@ func serving(s Settings, f Facts, works Answer) Answer {
 		return answer(No, "%s", f.leaders.rivalry.Cause)
 	case works.Verdict == No:
 		return works
-	case l.RunsOriginal(), l.RunsOriginal(d) && f.provisioningPod == "": // A log tells more than the name of an image.
+	case l.RunsOriginal(d):
 		return answer(No, "external-provisioner serves the driver; the pods of %s have the image %s", d, images)
 	case f.leaders.err != nil:
 		return answer(Undecided, "another sidecar may serve the driver too: %v", f.leaders.err)
@@ -48,10 +39,10 @@ func serving(s Settings, f Facts, works Answer) Answer {
 		return answer(Yes, "a pod of %s holds the leader lease", d)
 	case s.LeaderElection:
 		return answer(Yes, "pod %s holds the leader lease", l.PodAmong(d))
-	case slices.ContainsFunc(d.Pods, isStopping): // Without an election, it works until its last moment.
+	case d.HasStoppingPod():
 		return answer(Undecided, "an old pod of %s is still stopping, and may run external-provisioner", d)
-	case f.provisioningPod != "":
-		return answer(Yes, "it provisions in pod %s", f.provisioningPod)
+	case l.RunsOurs(d):
+		return answer(Yes, "it provisions in pod %s", cmp.Or(d.ProvisioningPod(), l.Pod()))
 	case f.logErr != nil:
 		return answer(Undecided, "without leader election only the sidecar's log tells: %v", f.logErr)
 	}
@@ -59,31 +50,10 @@ func serving(s Settings, f Facts, works Answer) Answer {
 		"if it is rotated, restart the pods", d.Container.Name, images)
 }
 
-func isStopping(pod *corev1.Pod) bool { return pod.DeletionTimestamp != nil && !workload.HasEnded(pod) }
-
-// beganToProvision matches what this program logs at any verbosity, as text or JSON, once it has its driver and its caches.
-var beganToProvision = regexp.MustCompile(`(\] |"msg":)"Provisioning"[ ,].*workers`)
-
-// findProvisioningPod returns a ready pod in which this program has begun to provision, "" for none. It is for a sidecar
-// without leader election, which writes no Lease while it is idle. After a rollout all pods are alike, so one is asked.
-func findProvisioningPod(ctx context.Context, client kubernetes.Interface, d *locate.Deployed) (string, error) {
-	i := slices.IndexFunc(d.Pods, func(pod *corev1.Pod) bool { return d.Fault(pod).Kind == workload.NoFault })
-	if i < 0 {
-		return "", nil
+// leader returns who leads the driver in any namespace.
+func (s Settings) leader(f Facts) locate.Leadership {
+	if f.leaders.leader.Holder != "" {
+		return f.leaders.leader
 	}
-	pod := d.Pods[i]
-	if probe := d.Container.ReadinessProbe; probe != nil && probe.HTTPGet != nil && probe.HTTPGet.Path == "/readyz" &&
-		strings.HasSuffix(d.Options.HTTP.Endpoint(), ":"+portOf(d.Container, probe.HTTPGet.Port)) {
-		return pod.Name, nil // external-provisioner does not serve that path.
-	}
-	const startOfLog int64 = 1 << 20
-	request := client.CoreV1().Pods(pod.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Container: d.Container.Name, LimitBytes: new(startOfLog)})
-	result := request.Do(ctx)
-	if err := result.Error(); err != nil {
-		return "", fmt.Errorf("read the log of pod %s: %w", pod.Name, err)
-	}
-	if log, _ := result.Raw(); !beganToProvision.Match(log) {
-		return "", nil
-	}
-	return pod.Name, nil
+	return s.leadership(f)
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
@@ -49,6 +50,8 @@ type Settings struct {
 	changed bool
 	// beside means that check runs in the container of a running sidecar.
 	beside bool
+	// caller has the options of the command. It is nil if a workload is checked.
+	caller *options.Options
 }
 
 // election returns the name of the lease that the sidecar contends for, and what happens if it cannot. The name is

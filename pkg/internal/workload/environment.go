@@ -2,7 +2,6 @@ package workload
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -10,8 +9,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
 	"k8s.io/utils/ptr"
 )
 
@@ -84,19 +81,21 @@ var (
 	errMissing = errors.New("does not exist")
 )
 
+type configMapReader func(name string) (*corev1.ConfigMap, error)
+
 // resolver finds the values of the variables of a pod.
 type resolver struct {
 	*Environment
-	client kubernetes.Interface
-	pod    *corev1.Pod
+	read configMapReader
+	pod  *corev1.Pod
 }
 
 // readEnvironment follows the kubelet: envFrom comes first, later variables win, and a value can refer to earlier ones.
-func readEnvironment(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, c *corev1.Container) *Environment {
+func readEnvironment(read configMapReader, pod *corev1.Pod, c *corev1.Container) *Environment {
 	e := &Environment{values: map[string]string{}, unknown: map[string]error{}}
-	r := resolver{Environment: e, client: client, pod: pod}
+	r := resolver{Environment: e, read: read, pod: pod}
 	for _, source := range c.EnvFrom {
-		data, err := r.source(ctx, source)
+		data, err := r.source(source)
 		if err != nil {
 			e.hidden = append(e.hidden, hiddenSource{prefix: source.Prefix, reason: err})
 			e.noteMissing(err)
@@ -106,7 +105,7 @@ func readEnvironment(ctx context.Context, client kubernetes.Interface, pod *core
 		}
 	}
 	for _, variable := range c.Env {
-		switch value, err := r.value(ctx, variable); {
+		switch value, err := r.value(variable); {
 		case errors.Is(err, errNotSet):
 		case err != nil:
 			e.unknown[variable.Name] = err
@@ -126,17 +125,17 @@ func (e *Environment) noteMissing(err error) {
 	}
 }
 
-func (r resolver) source(ctx context.Context, source corev1.EnvFromSource) (map[string]string, error) {
+func (r resolver) source(source corev1.EnvFromSource) (map[string]string, error) {
 	switch {
 	case source.ConfigMapRef != nil:
-		return r.configMap(ctx, source.ConfigMapRef.Name, source.ConfigMapRef.Optional)
+		return r.configMap(source.ConfigMapRef.Name, source.ConfigMapRef.Optional)
 	case source.SecretRef != nil:
 		return nil, fmt.Errorf("it may be in Secret %s, which is not read", source.SecretRef.Name)
 	}
 	return nil, errors.New("envFrom has a source of an unknown kind")
 }
 
-func (r resolver) value(ctx context.Context, variable corev1.EnvVar) (string, error) {
+func (r resolver) value(variable corev1.EnvVar) (string, error) {
 	switch from := variable.ValueFrom; {
 	case from == nil:
 		value := r.expand(variable.Value)
@@ -144,15 +143,15 @@ func (r resolver) value(ctx context.Context, variable corev1.EnvVar) (string, er
 	case from.FieldRef != nil:
 		return field(r.pod, from.FieldRef.FieldPath)
 	case from.ConfigMapKeyRef != nil:
-		return r.configMapKey(ctx, from.ConfigMapKeyRef)
+		return r.configMapKey(from.ConfigMapKeyRef)
 	case from.SecretKeyRef != nil:
 		return "", fmt.Errorf("it is in Secret %s, which is not read", from.SecretKeyRef.Name)
 	}
 	return "", errors.New("the kubelet determines it")
 }
 
-func (r resolver) configMapKey(ctx context.Context, ref *corev1.ConfigMapKeySelector) (string, error) {
-	data, err := r.configMap(ctx, ref.Name, ref.Optional)
+func (r resolver) configMapKey(ref *corev1.ConfigMapKeySelector) (string, error) {
+	data, err := r.configMap(ref.Name, ref.Optional)
 	if err != nil {
 		return "", err
 	}
@@ -165,8 +164,8 @@ func (r resolver) configMapKey(ctx context.Context, ref *corev1.ConfigMapKeySele
 	return "", fmt.Errorf("key %s of ConfigMap %s %w", ref.Key, ref.Name, errMissing)
 }
 
-func (r resolver) configMap(ctx context.Context, name string, optional *bool) (map[string]string, error) {
-	object, err := r.client.CoreV1().ConfigMaps(r.pod.Namespace).Get(ctx, name, metav1.GetOptions{})
+func (r resolver) configMap(name string, optional *bool) (map[string]string, error) {
+	object, err := r.read(name)
 	switch {
 	case err == nil:
 		return object.Data, nil

@@ -13,6 +13,7 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/client-go/kubernetes"
 )
 
@@ -34,6 +35,19 @@ type Sidecar struct {
 // Find returns the provisioner of a pod. container is its name, or empty to recognize it. The client reads the
 // ConfigMaps that its environment refers to.
 func Find(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, container string) (*Sidecar, error) {
+	return find(pod, container, func(name string) (*corev1.ConfigMap, error) {
+		return client.CoreV1().ConfigMaps(pod.Namespace).Get(ctx, name, metav1.GetOptions{})
+	})
+}
+
+// AsStarted is like Find, but treats values from ConfigMaps as unknown. A process keeps the values that it started with.
+func AsStarted(pod *corev1.Pod, container string) (*Sidecar, error) {
+	return find(pod, container, func(string) (*corev1.ConfigMap, error) {
+		return nil, errors.New("it may have changed since the container started")
+	})
+}
+
+func find(pod *corev1.Pod, container string, read configMapReader) (*Sidecar, error) {
 	c, err := Container(&pod.Spec, container)
 	if err != nil {
 		return nil, err
@@ -47,7 +61,7 @@ func Find(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, con
 	}
 	s := &Sidecar{
 		Pod: pod, Container: c, Namespace: pod.Namespace, ServiceAccount: serviceAccount(pod),
-		Env: readEnvironment(ctx, client, pod, c),
+		Env: readEnvironment(read, pod, c),
 	}
 	for _, arg := range args {
 		s.Args = append(s.Args, s.Env.expand(arg))
@@ -141,4 +155,15 @@ func likeness(c *corev1.Container) int {
 		return 1
 	}
 	return 0
+}
+
+// PortOf returns the number of a port, which may be given by its name in the container.
+func PortOf(c *corev1.Container, port intstr.IntOrString) string {
+	for _, p := range c.Ports {
+		if port.Type == intstr.String && p.Name == port.StrVal {
+			named := intstr.FromInt32(p.ContainerPort)
+			return named.String()
+		}
+	}
+	return port.String()
 }

@@ -109,14 +109,15 @@ func (s *snapshot) index() {
 
 func (s *snapshot) findSidecar(name string, d *driver) {
 	sidecars, leadership := s.SidecarsOf(name), s.Leadership(name, d.records, s.now)
-	d.original, d.ours = leadership.RunsOriginal(sidecars...), leadership.RunsOurs()
+	d.original, d.ours = leadership.RunsOriginal(sidecars...), leadership.RunsOurs(sidecars...)
 	opts := s.caller
-	d.flagSeen = opts.IsSet("delete-delay")
 	if len(sidecars) > 0 && sidecars[0].Options != nil {
-		opts, d.flagSeen = sidecars[0].Options.Options, sidecars[0].OptionsErr == nil
+		opts = sidecars[0].Options.Options
 	}
+	settings, flag := opts.Provisioning.Settings, leadership.DeleteDelay(s.caller, sidecars...)
+	settings.DeleteDelay, d.flagSeen = ptr.Deref(flag, 0), flag != nil
 	lists := waits.Lists{Driver: name, Volumes: d.volumes, Claims: s.claims, Classes: s.Classes, Attachments: s.attachments}
-	d.objects = lists.Objects(opts.Provisioning.Settings, opts.Node.Enabled, s.now)
+	d.objects = lists.Objects(settings, opts.Node.Enabled, s.now)
 	d.objects.Circumstances = func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
 		return rebind.Circumstances{NamespaceCreated: s.namespaces[claim.Namespace].created}
 	}

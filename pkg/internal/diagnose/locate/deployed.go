@@ -37,6 +37,8 @@ type Deployed struct {
 	OptionsErr error
 	// Rights are nil if the caller may not review them.
 	Rights *Rights
+
+	logShowsOurs bool // See ReadLog.
 }
 
 // Rights are those of a sidecar's service account.
@@ -63,7 +65,7 @@ func (s Survey) Inspect(ctx context.Context, pod *corev1.Pod) (*Deployed, error)
 	return d, nil
 }
 
-// inspect reads the options and the rights.
+// inspect reads the options, the permissions and, if necessary, the log.
 func (s Survey) inspect(ctx context.Context, d *Deployed) {
 	sidecar, err := workload.Find(ctx, s.Client, d.Pod, "")
 	if err == nil {
@@ -75,6 +77,7 @@ func (s Survey) inspect(ctx context.Context, d *Deployed) {
 	d.OptionsErr = errors.Join(d.Options.Unresolved...)
 	if !d.Options.OwnKubeconfig && !s.SkipRights {
 		d.Rights = s.review(ctx, sidecar, d.LeaseNamespace())
+		_ = d.ReadLog(ctx, s.Client) // Without the log the program stays unconfirmed, and check --serving says why.
 	}
 }
 
@@ -121,6 +124,15 @@ func (d *Deployed) Leadership(now time.Time) Leadership {
 
 // PerNode reports whether each pod serves only its node.
 func (d *Deployed) PerNode() bool { return d.Options != nil && d.Options.Node.Enabled }
+
+func (d *Deployed) elects() bool { return d.Options != nil && d.Options.Election.Enabled }
+
+func (d *Deployed) hasNoPods() bool { return len(d.Pods) == 0 && d.PodsErr == nil }
+
+// isRollingOut needs no clock, because the time only decides whether a rollout has stalled.
+func (d *Deployed) isRollingOut() bool {
+	return d.Rollout(d.Pods, d.Container.Name, time.Time{}).Cause != ""
+}
 
 // Fault returns what keeps the sidecar of one of the pods from working.
 func (d *Deployed) Fault(pod *corev1.Pod) workload.Fault {
@@ -186,7 +198,8 @@ func (l Leadership) RunsOriginal(sidecars ...*Deployed) bool {
 		return !election.IsOwnProgram(l.Holder)
 	}
 	mayBeOurs := func(d *Deployed) bool {
-		return d == nil || slices.ContainsFunc(d.Images(), func(image string) bool { return !originalImage.MatchString(image) })
+		return d == nil || d.ProvisioningPod() != "" ||
+			slices.ContainsFunc(d.Images(), func(image string) bool { return !originalImage.MatchString(image) })
 	}
 	return len(sidecars) > 0 && !slices.ContainsFunc(sidecars, mayBeOurs)
 }

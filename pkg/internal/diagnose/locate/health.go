@@ -220,7 +220,7 @@ func (d *Deployed) podHealth(pod *corev1.Pod, l Leadership, now time.Time) Healt
 	case d.Options == nil:
 		return l.Health()
 	case !d.Options.Election.Enabled: // A leader lease can only be left from earlier times.
-		if hasProof := d.Rights != nil || d.Container.ReadinessProbe != nil; runs && hasProof {
+		if hasProof := d.Rights != nil || d.Container.ReadinessProbe != nil || d.logShowsOurs; runs && hasProof {
 			return Health{State: Active}
 		}
 		h := unproven("pod %s has no leader election, and nothing shows that its sidecar works: run explain in its container", pod.Name)

@@ -54,7 +54,7 @@ type Survey struct {
 	Fallback string
 	// OnPod gets each pod of the cluster, so that they are listed only once; nil for none.
 	OnPod func(*corev1.Pod)
-	// SkipRights leaves out the review of each sidecar's rights.
+	// SkipRights skips the slow requests: the review of each sidecar's permissions, and its log.
 	SkipRights bool
 }
 

@@ -100,6 +100,11 @@ func LeadershipOf(driver string, lease *coordinationv1.Lease, readErr error, rec
 	return l
 }
 
+// Elected reports whether the holder has the leader Lease, and not just the Lease of an operation.
+func (l Leadership) Elected() bool {
+	return l.Holder != "" && l.lease != nil && l.Holder == holderOf(l.lease)
+}
+
 // Pod returns the name of the holder's pod, "" if the Lease does not tell it.
 func (l Leadership) Pod() string { return workload.PodOf(l.Holder) }
 

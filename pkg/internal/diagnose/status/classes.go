@@ -39,7 +39,7 @@ func (r *report) addClasses(all drivers, s *snapshot, v view) {
 		}
 		d := all.of(driverName, s, v)
 		fate := retention.OfClass(class, d.delayFlag())
-		fate.Served = d.leadership().RunsOurs()
+		fate.Served = d.leadership().RunsOurs(d.SidecarsOf(driverName)...)
 		r.Classes = append(r.Classes, classReport{Name: name, Driver: driverName, Fate: fate})
 		for _, mistake := range retention.ClassMistakes(class, d.delayFlag()) {
 			r.Mistakes = append(r.Mistakes, "StorageClass "+name+": "+mistake)
@@ -65,19 +65,12 @@ func (s *snapshot) claimMistakes(v view) (all []string) {
 	return all
 }
 
-// delayFlag returns --delete-delay of the driver's sidecar; nil if it cannot be read, or may differ between its pods.
-func (d *driver) delayFlag() (flag *time.Duration) {
-	for _, s := range d.SidecarsOf(d.name) {
-		if s.Options == nil || s.OptionsErr != nil || s.Rollout(s.Pods, s.Container.Name, d.now).Cause != "" {
-			return nil
-		}
-		own := s.Options.Provisioning.DeleteDelay
-		if flag != nil && *flag != own {
-			return nil
-		}
-		flag = &own
+// delayFlag returns the --delete-delay in force, or nil if it is unknown.
+func (d *driver) delayFlag() *time.Duration {
+	if !d.flagDecided { // Every waiting PVC asks for it.
+		d.flag, d.flagDecided = d.leadership().DeleteDelay(d.caller, d.SidecarsOf(d.name)...), true
 	}
-	return flag
+	return d.flag
 }
 
 func (r report) writeClasses(p *query.Page) {

@@ -63,7 +63,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := judge(s, view{only: o.only, namespace: o.namespace, program: o.Program, sameCluster: sameCluster, now: time.Now()})
+	r := judge(s, view{only: o.only, namespace: o.namespace, program: o.Program, sameCluster: sameCluster, now: time.Now(), caller: o.Options})
 	r.ClientVersion = o.Version
 	if r.Verdict != verdictOK {
 		return r, errors.New(r.Summary)

@@ -1,7 +1,9 @@
 package status
 
 import (
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/version"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
@@ -15,30 +17,21 @@ func (d *driver) deletions() (all []waiter, polled int) {
 	if len(d.waitingPVs) == 0 {
 		return nil, 0
 	}
-	opts, unseen := options.New(options.Environment{}), "--delete-delay, whose value cannot be read"
+	opts := options.New(options.Environment{})
 	if sidecars := d.SidecarsOf(d.name); len(sidecars) > 0 && sidecars[0].Options != nil {
-		opts, unseen = sidecars[0].Options.Options, ""
-	}
-	switch {
-	case d.original:
-		unseen = ""
-	case d.ClassesErr != nil:
-		unseen = "the delete delay of its StorageClass: " + waits.Unreadable("list storageclasses", d.ClassesErr)
+		opts = sidecars[0].Options.Options
 	}
 	lists := waits.Lists{Driver: d.name, Volumes: d.volumes, Claims: d.claims, Classes: d.Classes, Attachments: d.attachments}
-	objects := lists.Objects(opts.Provisioning.Settings, opts.Node.Enabled, d.now)
+	objects := lists.Objects(d.settings(), opts.Node.Enabled, d.now)
 	objects.Circumstances = d.circumstancesOf
 	server, _ := version.ParseGeneric(d.serverVersion) // nil if it is unknown
 	for _, pv := range d.waitingPVs {
 		v := objects.Volume(pv.Name)
 		f := waits.VolumeFacts{
 			Objects: objects, Volume: v, Now: d.now, Attempts: d.attempts(pv.UID, ""), Attachments: d.attachments[pv.Name],
-			Records: d.recorded, RetryMax: opts.Work.RetryMax, UnseenDelay: unseen,
+			Records: d.recorded, RetryMax: opts.Work.RetryMax, UnseenDelay: d.unseenDelay(pv),
 			// A class that cannot be read would be taken for one that is gone, which gives another delay.
 			IgnoreDelays: d.original || d.ClassesErr != nil,
-		}
-		if delay.IsTemporary(pv) {
-			f.UnseenDelay = ""
 		}
 		w, facts, verdict := waits.OfVolume(f)
 		if verdict.InOwnDelay() && guard.IsPolled(server, facts.Claim != nil) {
@@ -51,6 +44,19 @@ func (d *driver) deletions() (all []waiter, polled int) {
 		all = append(all, waiter{Wait: w, name: "pv/" + pv.Name, next: "explain pv/" + pv.Name, words: words})
 	}
 	return all, polled
+}
+
+// unseenDelay names a delay that might apply to the volume but cannot be read, or returns "".
+func (d *driver) unseenDelay(pv *corev1.PersistentVolume) string {
+	_, classDecides := delay.OfClass(d.Classes[storagehelpers.GetPersistentVolumeClass(pv)])
+	switch {
+	case d.original, delay.IsTemporary(pv):
+	case d.ClassesErr != nil:
+		return "the delete delay of its StorageClass: " + waits.Unreadable("list storageclasses", d.ClassesErr)
+	case !classDecides && d.delayFlag() == nil:
+		return "--delete-delay, whose value is unknown"
+	}
+	return ""
 }
 
 // heldSpace is waits.HeldSpace if the driver has no space for a claim, else "".

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -38,6 +39,9 @@ type driver struct {
 	healths     map[string]locate.Health // by node
 	// original means that external-provisioner serves the driver, which neither delays nor rebinds.
 	original bool
+	// flag caches the result of delayFlag.
+	flag        *time.Duration
+	flagDecided bool
 }
 
 type drivers map[string]*driver

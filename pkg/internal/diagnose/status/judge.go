@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
@@ -24,6 +25,8 @@ type view struct {
 	// program begins a command of ours, and sameCluster has the flags of all commands.
 	program, sameCluster string
 	now                  time.Time
+	// caller has the options of the command.
+	caller *options.Options
 }
 
 // shows reports whether the caller wants to see the claims of a namespace.

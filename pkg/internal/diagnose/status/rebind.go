@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	csitranslation "k8s.io/csi-translation-lib"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
@@ -73,7 +74,7 @@ func (d *driver) settings() provisioning.Settings {
 	if sidecars := d.SidecarsOf(d.name); len(sidecars) > 0 && sidecars[0].Options != nil {
 		settings = sidecars[0].Options.Provisioning.Settings
 	}
-	settings.Driver = d.name
+	settings.Driver, settings.DeleteDelay = d.name, ptr.Deref(d.delayFlag(), 0)
 	settings.InTree, _ = csitranslation.New().GetInTreeNameFromCSIName(d.name) // empty if there is none
 	return settings
 }

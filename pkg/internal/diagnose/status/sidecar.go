@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
@@ -36,7 +35,7 @@ const recent = 10 * time.Minute
 func (d *driver) sidecarReport() *sidecarReport {
 	sidecars, lease, l := d.SidecarsOf(d.name), d.LeaderLease(d.name), d.leadership()
 	r, written := newSidecarReport(d.overallHealth(), l, d.now, sidecars...), d.lastRecord()
-	if lease != nil && l.Holder == ptr.Deref(lease.Spec.HolderIdentity, "") { // and not only the holder of a record
+	if l.Elected() {
 		r.Leader = cmp.Or(l.PodAmong(sidecars...), l.Holder)
 	}
 	for _, stranger := range d.SidecarsOf("") {
@@ -45,7 +44,7 @@ func (d *driver) sidecarReport() *sidecarReport {
 		}
 	}
 	wasOurs := d.now.Sub(written) < recent || (lease != nil && election.IsOwnProgram(locate.LastHolder(lease)))
-	if r.Program == unknown && (l.Holder != "" || wasOurs) {
+	if r.Program == unknown && (l.RunsOurs(sidecars...) || wasOurs) {
 		r.Program = programOurs
 	}
 	r.CrashSafe, r.CrashSafeCause = d.crashSafety(r, sidecars, written)

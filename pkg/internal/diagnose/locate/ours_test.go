@@ -1,0 +1,34 @@
+package locate
+
+import (
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+func TestRunsOursWithoutALease(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		change         func(*Deployed)
+		ours, original bool
+	}{
+		"the log wins over the image name": {change: func(*Deployed) {}, ours: true},
+		"the log shows nothing":            {change: func(d *Deployed) { d.logShowsOurs = false }, original: true},
+		"the sidecar has crashed":          {change: func(d *Deployed) { crash(d, 0) }, original: true},
+		"it should hold a leader Lease":    {change: func(d *Deployed) { d.Options.Election.Enabled = true }, original: true},
+		"an old pod is stopping":           {change: func(d *Deployed) { d.Pods[1].DeletionTimestamp = &metav1.Time{} }},
+		"an old pod is running":            {change: func(d *Deployed) { d.Pods[1].Spec.Containers[0].Image = "old" }},
+	} {
+		d := running("a")
+		d.Pod.Spec.Containers[0].Image = "mirror.example.com/sig-storage/csi-provisioner:v1"
+		d.Options.Election.Enabled, d.logShowsOurs = false, true
+		second := d.Pods[0].DeepCopy()
+		second.Status.ContainerStatuses[0].Ready = false
+		d.Pods = append(d.Pods, second)
+		tc.change(d)
+		var l Leadership
+		if ours, original := l.RunsOurs(d), l.RunsOriginal(d); ours != tc.ours || original != tc.original {
+			t.Errorf("%s: ours %t and original %t, want %t and %t", name, ours, original, tc.ours, tc.original)
+		}
+	}
+}
