@@ -82,13 +82,13 @@ func (x *Explainer) addFate(ctx context.Context, e *ClaimExplanation, pv *corev1
 		fate.Rebinds = false
 		fate.Text += " only if it is not older than its namespace, which is unknown (" + waits.Unreadable("get namespaces", err) + ")"
 	}
+	if s.original {
+		fate = fate.UnderOriginal()
+	}
 	fate.Served = s.ours
 	e.fate = &fate
 	e.tellf("When the claim is deleted, its volume is %s.", fate.Text)
-	switch {
-	case s.original && fate.Outcome == retention.Kept:
-		e.tellf("But this is a setting and no promise: external-provisioner serves the driver, and deletes the volume at once.")
-	case !s.ours:
+	if !s.ours && !s.original {
 		e.tellf("But %s.", retention.NoPromise)
 	}
 }

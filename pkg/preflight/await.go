@@ -28,7 +28,7 @@ func awaitServing(ctx context.Context, check func(context.Context) (*checkAnswer
 		}
 		select {
 		case <-ctx.Done():
-			return answer, errors.New("the time of --wait is over")
+			return answer, errors.New("timed out (see --wait)")
 		case <-time.After(pause):
 		}
 		next, err := checkWhole(ctx, check)

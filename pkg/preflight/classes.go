@@ -51,16 +51,16 @@ func (r *Report) checkClasses(s Settings, f Facts) {
 		}
 	}
 	for _, o := range obstacles {
-		i, verb := partial, "get no volume"
+		i, verb := partial, "cannot be provisioned"
 		if o.unproven {
-			i, verb = undecided, "may get no volume"
+			i, verb = undecided, "might not be provisioned"
 		} else if blocked == len(classes) {
 			i = fatal
 		}
-		r.add(i, o.kind, "claims of StorageClass %s %s: %s", strings.Join(names[o], ", "), verb, o.text)
+		r.add(i, o.kind, "PVCs of StorageClass %s %s: %s", strings.Join(names[o], ", "), verb, o.text)
 	}
 	if len(classes) == 0 {
-		r.add(undecided, classKind, "no StorageClass has the provisioner %s: nothing is provisioned until one has", s.Driver)
+		r.add(undecided, classKind, "no StorageClass has the provisioner %s: nothing is provisioned until you create one", s.Driver)
 	}
 	if !slices.ContainsFunc(obstacles, func(o obstacle) bool { return o.kind == nodesKind }) {
 		r.noteNodes(f)
@@ -73,7 +73,7 @@ func (r *Report) noteNodes(f Facts) {
 	case f.NodesErr != nil:
 		r.Add(Unknown, nodesKind, "%v", f.NodesErr)
 	case f.Nodes == 0:
-		r.Add(OK, nodesKind, "the driver is registered on no node, which is needed to mount volumes but not to provision them")
+		r.Add(OK, nodesKind, "the driver is not registered on any node; registration is needed to mount volumes, but not to provision them")
 	default:
 		r.Add(OK, nodesKind, "the driver is registered on %d of the nodes", f.Nodes)
 	}
@@ -93,7 +93,7 @@ func (s Settings) obstacle(class *storagev1.StorageClass, f Facts) obstacle {
 	case late && s.lacksCapacity(f) && f.capacityErr != nil:
 		return obstacle{kind: classKind, text: "they need storage capacity: " + f.capacityErr.Error(), unproven: true}
 	case late && s.lacksCapacity(f) && !f.withCapacity.Has(class.Name):
-		return obstacle{kind: classKind, text: "the CSIDriver has storageCapacity and none is published, " +
+		return obstacle{kind: classKind, text: "the CSIDriver sets storageCapacity but no capacity is published, " +
 			"so their pods are not scheduled: add --enable-capacity"}
 	case !late && s.Node && !s.NodeImmediate:
 		return obstacle{kind: classKind, unproven: true,
@@ -136,16 +136,16 @@ func (s Settings) topologyObstacle(class *storagev1.StorageClass, f Facts) obsta
 	case f.unlabeled != "": // keys show that the driver has topology
 		return obstacle{kind: nodesKind, text: "no Node has the driver's topology keys as labels: " + f.unlabeled}
 	case f.Nodes == 0:
-		fault, remedy = "is registered on no node", "start its node plugin"
+		fault, remedy = "is not registered on any node", "start its node plugin"
 	case !f.keyless || s.topologyOptional && len(class.AllowedTopologies) == 0:
 		return obstacle{}
 	}
 	switch {
 	case !s.CapabilitiesUnknown:
-		return obstacle{kind: nodesKind, text: "the driver has topology, but " + fault + ": " + remedy}
+		return obstacle{kind: nodesKind, text: "the driver supports topology, but " + fault + ": " + remedy}
 	case f.servedWithoutTopology:
 		return obstacle{}
 	}
-	return obstacle{kind: nodesKind, unproven: true, text: "the driver " + fault + ", which is a fault if it has " +
-		"VOLUME_ACCESSIBILITY_CONSTRAINTS. To be sure, run check in the container, or give --driver and --capabilities"}
+	return obstacle{kind: nodesKind, unproven: true, text: "the driver " + fault + ", which is a problem if it has " +
+		"VOLUME_ACCESSIBILITY_CONSTRAINTS. To be sure, run check in the container, or specify --driver and --capabilities"}
 }

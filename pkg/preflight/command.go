@@ -25,27 +25,34 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
-const checkHelp = `csi-provisioner check answers whether csi-provisioner is set up to work, and to be crash-safe. It verifies arguments
-and environment, the pods, the driver, and the RBAC rights, objects and CRDs that they need. It changes nothing, and
-creates no volume: if the driver or a policy refuses requests, status shows that. It also says for each StorageClass
-what deleting a claim does, and which of its settings are mistaken.
+const checkHelp = `csi-provisioner check reports whether the sidecar is set up to work and
+to be crash-safe. It verifies the arguments, environment, pods and driver, and
+the RBAC permissions, objects and CRDs that they need. For each StorageClass, it
+shows what happens when a new PVC is deleted, and warns about invalid settings.
+Use -o wide to see the checks that passed.
 
-Usage: csi-provisioner check [flags] deploy/NAME | sts/NAME | ds/NAME | pod/NAME
+It changes nothing and creates no volume. If the driver or a policy rejects
+requests, status shows that.
+
+Usage: csi-provisioner check [flags] (deploy|sts|ds|pod)/NAME
        csi-provisioner check [flags]
 
-The first form reads the arguments, the environment and the service account from a workload that runs csi-provisioner or
-external-provisioner, and impersonates that account. Flags of the sidecar that you add win over those of the workload:
+The first form reads the arguments, environment and service account from a
+workload that runs this sidecar or external-provisioner, and impersonates that
+account. Any sidecar flags that you add override the workload's flags:
 
-  kubectl csi_provisioner check deploy/NAME -n NAMESPACE
+  kubectl csi-provisioner check deploy/NAME -n NAMESPACE
 
-In the sidecar's container, the second form takes the arguments of the running process. Elsewhere, name the driver, the
-service account and the arguments:
+In the sidecar's container, the second form uses the arguments of the running
+process. Anywhere else, specify the driver, service account and arguments:
 
-  kubectl csi_provisioner check --driver=DRIVER --capabilities=CREATE_DELETE_VOLUME \
+  kubectl csi-provisioner check --driver=DRIVER \
+    --capabilities=CREATE_DELETE_VOLUME \
     --as=system:serviceaccount:NAMESPACE:NAME --leader-election
 
-Exit code: 0 if no check has failed, 1 if one has or the workload cannot be read, 2 for a wrong command line. With
---serving, it is 0 only if csi-provisioner serves the driver now.`
+Exit code: 0 if no check failed, 1 if a check failed or the workload cannot be
+read, 2 for an invalid command line. With --serving, it is 0 only if this
+sidecar is serving the driver now.`
 
 // serviceAccountPrefix, a namespace, ":" and a name are the user name of a service account.
 const serviceAccountPrefix = "system:serviceaccount:"
@@ -61,20 +68,20 @@ type command struct {
 
 // NewCommand returns the command check of csi-provisioner. Only package app can use it.
 func NewCommand(o *options.Options) query.Command {
-	const short = "Check arguments, driver and rights before an installation"
+	const short = "Check a sidecar's arguments, driver and RBAC permissions"
 	c := &command{Base: query.NewBase(o, time.Minute, "check", short, checkHelp)}
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
-		"The sidecar's `namespace`. For a workload, empty means that of the kubeconfig's context.")
+		"The sidecar's `namespace`. For a workload, the default is the namespace of the current context.")
 	c.Own.StringVarP(&c.container, "container", "c", "",
 		"`Name` of the sidecar's container in the workload, if it is not recognized.")
 	c.Own.BoolVar(&c.serving, "serving", false,
-		"Confirm a swap: fail unless the rollout has ended and csi-provisioner serves the driver from this workload now.")
+		"Confirm a migration: fail unless the rollout is complete and csi-provisioner is serving the driver from this workload.")
 	c.Own.BoolVar(&c.untilYes, "until-yes", false,
 		"With --serving, repeat the checks until csi-provisioner serves the driver, for at most --wait.")
 	c.Own.BoolVar(&c.printRights, "print-rights", false,
-		"In place of the checks, print the roles and bindings for Leases, and for the delays and rebinding of the driver's StorageClasses, for kubectl apply.")
+		"Instead of checking, print manifests with the roles and bindings needed for Leases, and for delete delays and rebinding in the driver's StorageClasses.")
 	c.Own.BoolVar(&c.printRole, "print-role", false,
-		"In place of the checks, print the Role for Leases and its binding to the workload's service account, for kubectl apply.")
+		"Instead of checking, print manifests with the Role for Leases and its binding to the workload's service account.")
 	c.AddDriver()
 	c.AddCapabilities()
 	c.AddShared()
@@ -93,13 +100,13 @@ func (o *command) ValidateArgs(f *options.Findings) {
 			f.Errs = append(f.Errs, err)
 		}
 	case o.container != "":
-		f.Errorf("--container needs a workload, as in deploy/NAME")
+		f.Errorf("--container needs a workload, such as deploy/NAME")
 	case o.serving || o.prints():
-		f.Errorf("--serving, --print-rights and --print-role need a workload, as in deploy/NAME")
+		f.Errorf("--serving, --print-rights and --print-role need a workload, such as deploy/NAME")
 	}
 	printsBoth := o.printRole && o.printRights
 	if printsBoth || (o.serving && o.prints()) {
-		f.Errorf("give only one of --serving, --print-rights and --print-role")
+		f.Errorf("specify only one of --serving, --print-rights and --print-role")
 	}
 	if o.untilYes && !o.serving {
 		f.Errorf("--until-yes needs --serving")
@@ -125,7 +132,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 	case a == nil:
 		return nil, err
 	case o.serving && a.Serving.Verdict != Yes:
-		return a, errors.Join(errors.New("it is not confirmed that csi-provisioner serves the driver"), err)
+		return a, errors.Join(errors.New("could not confirm that csi-provisioner serves the driver"), err)
 	case o.serving: // A fault that leaves it serving, such as one of a single class, is older than the swap.
 		return a, nil
 	case a.Works.Verdict == No:
@@ -171,7 +178,7 @@ func (o *command) checkCommandLine(ctx context.Context, a *checkAnswer) error {
 	settings := settingsOf(o.Options, o.checkDriver(ctx, report))
 	if impersonates && (o.Capacity.Enabled || o.Node.Enabled) { // our environment is not that of the pod
 		report.Add(Warning, "Arguments",
-			"NAMESPACE, POD_NAME and NODE_NAME are taken as set: name the workload to check them")
+			"NAMESPACE, POD_NAME and NODE_NAME are assumed to be set: specify the workload to check them")
 		env.Namespace, env.PodName, env.NodeName = settings.CapacityNamespace, "any", "any"
 	}
 	checkArguments(o.Options, report)
@@ -244,13 +251,13 @@ func (o *command) findDriver(ctx context.Context, report *Report, client kuberne
 	case d.Driver != "":
 		report.Add(OK, kind, "%s, because %s", d.Driver, d.Evidence)
 	case d.Lease != nil:
-		report.Add(Unknown, kind, unknown+"no CSIDriver object and no StorageClass names the driver of its leader lease")
+		report.Add(Unknown, kind, unknown+"no CSIDriver object or StorageClass names the driver of its leader lease")
 	case len(d.Candidates) > 0:
 		report.Add(Unknown, kind, unknown+"add --driver=%s", strings.Join(d.Candidates, " or --driver="))
 	case inventory.Err() != nil:
 		report.Add(Unknown, kind, unknown+"%s", strings.ReplaceAll(inventory.Err().Error(), "\n", "; "))
 	default:
-		report.Add(Unknown, kind, unknown+"no CSIDriver object and no StorageClass names a driver")
+		report.Add(Unknown, kind, unknown+"no CSIDriver object or StorageClass names a driver")
 	}
 	return d.Driver
 }
@@ -270,13 +277,13 @@ func (o *command) readSidecar(ctx context.Context, client kubernetes.Interface) 
 	}
 	w, err := workload.Get(ctx, client, cmp.Or(o.namespace, namespace), o.workload)
 	if apierrors.IsForbidden(err) {
-		return nil, nil, fmt.Errorf("%w; ask for the right to get %ss there", err, strings.ToLower(string(o.workload.Kind)))
+		return nil, nil, fmt.Errorf("%w; you need permission to get %ss in that namespace", err, strings.ToLower(string(o.workload.Kind)))
 	} else if err != nil {
 		return nil, nil, err
 	}
 	sidecar, err := workload.Find(ctx, client, w.Pod, o.container)
 	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w; give --container, or the arguments of the sidecar in place of the workload", w, err)
+		return nil, nil, fmt.Errorf("%s: %w; specify --container, or pass the sidecar's arguments instead of the workload", w, err)
 	}
 	return w, sidecar, nil
 }
@@ -286,12 +293,12 @@ func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *op
 	opts, err := o.OfSidecar(sidecar)
 	misfit := err
 	if err == nil && lacksSocket(sidecar.Container, o.socketOf(sidecar, opts)) {
-		misfit = fmt.Errorf("no volume has the socket %s", opts.Connection.CSIAddress)
+		misfit = fmt.Errorf("no volume contains the socket %s", opts.Connection.CSIAddress)
 	}
 	// A program that embeds the sidecar has flags of its own, and may set any option in its code.
 	if misfit != nil && sidecar.MayBeEmbedded() {
-		report.AddObstacle(Unknown, "Arguments", "container %s may be a driver that embeds the sidecar: in place of the workload, "+
-			"give --driver, --capabilities, --as=%s and its options as flags. If it is the sidecar alone, it would fail: %v",
+		report.AddObstacle(Unknown, "Arguments", "container %s may be a driver that embeds the sidecar: instead of the workload, "+
+			"specify --driver, --capabilities, --as=%s and its options as flags. If it is a standalone sidecar, it would fail: %v",
 			sidecar.Container.Name, sidecar.User(), misfit)
 		return nil, false
 	}
@@ -306,7 +313,7 @@ func (o *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (_ *op
 	checkArguments(opts.Options, report)
 	if opts.OwnKubeconfig {
 		report.AddObstacle(Unknown, "APIServer",
-			"the sidecar has a kubeconfig of its own and may serve another cluster: run check in its container")
+			"the sidecar has its own kubeconfig and might serve another cluster: run check in its container")
 	}
 	return opts, !opts.OwnKubeconfig
 }
@@ -359,7 +366,7 @@ func (o *command) checkDriver(ctx context.Context, report *Report) driver.Identi
 		report.AddObstacle(Failed, kind, "%v", err)
 	case !has.ControllerService || !has.CreateDeleteVolume:
 		report.Add(Failed, kind,
-			"%s lacks the capability CONTROLLER_SERVICE or CREATE_DELETE_VOLUME: it provisions nothing", identity.Name)
+			"%s lacks the capability CONTROLLER_SERVICE or CREATE_DELETE_VOLUME, so it cannot provision volumes", identity.Name)
 	default:
 		report.Add(OK, kind, "%s has %s", identity.Name, strings.Join(query.CapabilityNames(identity), ", "))
 	}
@@ -368,7 +375,7 @@ func (o *command) checkDriver(ctx context.Context, report *Report) driver.Identi
 
 // checkCluster reads the facts with the caller's own clients and with those of the sidecar's account, and evaluates them.
 func (o *command) checkCluster(ctx context.Context, a *checkAnswer, own, account *cluster.Clients, s Settings) {
-	a.Driver = s.Driver
+	a.Driver, s.sameCluster = s.Driver, o.SameCluster()
 	facts, err := ReadAs(ctx, own.Core, account.Core, s)
 	if err != nil {
 		a.AddObstacle(Failed, "APIServer", "%v", err)
@@ -386,7 +393,7 @@ func (o *command) checkCluster(ctx context.Context, a *checkAnswer, own, account
 	}
 	// The claims come last, so that a list which outlasts --wait changes no answer.
 	facts.claims = readClaimMistakes(ctx, own.Caches, classesOf(s.Driver, facts.Classes))
-	a.noteRetention(s, facts)
+	a.fates = a.noteRetention(s, facts)
 }
 
 // settingsOf returns the settings of the checks.
@@ -430,34 +437,4 @@ func settingsOf(o *options.Options, identity driver.Identity) Settings {
 		deleteDelay:         o.Provisioning.DeleteDelay,
 		naming:              namingOf(o.Provisioning.Settings),
 	}
-}
-
-// checkAnswer is the JSON output. Its names are API.
-type checkAnswer struct {
-	Version int `json:"version"`
-	Report
-	// Serving answers whether this program serves the driver now; nil without --serving.
-	Serving *Answer `json:"serving,omitempty"`
-
-	// These are commands. printRights is empty unless it prints a right that is missing.
-	status, printRights string
-}
-
-// WriteTable implements query.Answer.
-func (a checkAnswer) WriteTable(p *query.Page, _ bool) {
-	var rows [][]string
-	for _, check := range a.Checks {
-		rows = append(rows, []string{string(check.Result), check.Type, check.Message})
-	}
-	p.Table("", []string{"RESULT", "CHECK", "MESSAGE"}, rows)
-	p.Blank()
-	answers := [][]string{{"Is it set up to work?", a.Works.String()}, {"Will it be crash-safe?", a.CrashSafe.String()}}
-	if a.Serving != nil {
-		answers = append(answers, []string{"Does csi-provisioner serve now?", a.Serving.String()})
-	}
-	p.Columns("", answers)
-	if a.printRights != "" {
-		p.Linef("This prints missing rights, for kubectl apply: %s", a.printRights)
-	}
-	p.Linef("If claims fail now, this says why: %s", a.status)
 }

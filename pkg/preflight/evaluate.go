@@ -27,7 +27,7 @@ func (r *Report) Evaluate(s Settings, f Facts) {
 		r.checkRebind(s, f)
 		r.checkLease(s, f)
 	} else {
-		r.add(undecided, "Driver", "the leader lease and Secrets are not checked without the driver's name: give --driver")
+		r.add(undecided, "Driver", "the leader lease and Secrets are not checked without the driver's name: specify --driver")
 	}
 	if s.Sidecar != nil {
 		r.checkWorkload(s, f)
@@ -54,7 +54,7 @@ func (r *Report) checkNewLeases(s Settings, f Facts) {
 			r.add(without.impact, kind, "namespace %s does not exist, so %s: create it, or set --leader-election-namespace",
 				s.Namespace, without.text)
 		case apierr.Refused(err):
-			r.add(without.impact, kind, "new Leases are refused in namespace %s, so %s: %v", s.Namespace, without.text, err)
+			r.add(without.impact, kind, "new Leases are rejected in namespace %s, so %s: %v", s.Namespace, without.text, err)
 		case err != nil && !apierrors.IsAlreadyExists(err):
 			r.add(without.unproven(), kind, "create a Lease in namespace %s in a dry run: %v", s.Namespace, err)
 		}
@@ -95,14 +95,14 @@ func (r *Report) checkKinds(s Settings, f Facts) {
 func missingKinds(s Settings, f Facts) (missing []loss) {
 	if s.Snapshots && f.NoSnapshots {
 		missing = append(missing, loss{minor, "VolumeSnapshot in snapshot.storage.k8s.io/v1: " +
-			"claims with a snapshot as their source fail. Install the snapshot CRDs and the snapshot controller"})
+			"PVCs with a snapshot as their source fail. Install the snapshot CRDs and the snapshot controller"})
 	}
 	if s.CrossNamespace && f.NoGrants {
-		missing = append(missing, loss{partial, "ReferenceGrant in gateway.networking.k8s.io/v1beta1: claims with a source " +
-			"in another namespace fail. Install the CRD, or switch feature gate CrossNamespaceVolumeDataSource off"})
+		missing = append(missing, loss{partial, "ReferenceGrant in gateway.networking.k8s.io/v1beta1: PVCs with a source " +
+			"in another namespace fail. Install the CRD, or disable the feature gate CrossNamespaceVolumeDataSource"})
 	}
 	if (s.Modify || s.AttributesGate) && f.NoAttributesClasses {
-		attributes := loss{minor, "VolumeAttributesClass in storage.k8s.io/v1: claims that name one fail. " +
+		attributes := loss{minor, "VolumeAttributesClass in storage.k8s.io/v1: PVCs that use one fail. " +
 			"Upgrade to Kubernetes 1.34, or ignore their class with --feature-gates=VolumeAttributesClass=false"}
 		if s.AttributesGate {
 			attributes.impact = partial
@@ -123,9 +123,9 @@ func (r *Report) checkCSIDriver(s Settings, f Facts) {
 		})
 		r.unread(kind, f.CSIDriverErr, late && !s.Capacity)
 	case s.Capacity && (f.CSIDriver.Spec.StorageCapacity == nil || !*f.CSIDriver.Spec.StorageCapacity):
-		r.Add(Warning, kind, "spec.storageCapacity of CSIDriver %s is not true: the scheduler ignores the storage capacity that is published", s.Driver)
+		r.Add(Warning, kind, "spec.storageCapacity of CSIDriver %s is not true: the scheduler ignores the published storage capacity", s.Driver)
 	default:
-		r.Add(OK, kind, "there is a CSIDriver object %s", s.Driver)
+		r.Add(OK, kind, "the CSIDriver object %s exists", s.Driver)
 	}
 }
 
@@ -135,8 +135,8 @@ func (r *Report) checkLease(s Settings, f Facts) {
 	l := s.leadership(f)
 	switch holder := l.Holder; {
 	case elects && len(validation.IsDNS1123Subdomain(lease)) > 0:
-		r.add(without.impact, kind, "the driver's name makes %q, which is no valid name of a Lease, so %s: name the driver %s, "+
-			"or run one replica without election", lease, without.text, strings.ToLower(s.Driver))
+		r.add(without.impact, kind, "the driver's name results in %q, which is not a valid Lease name, so %s: name the driver %s, "+
+			"or run one replica without leader election", lease, without.text, strings.ToLower(s.Driver))
 	case f.leaders.rivalry.State == locate.Down:
 		r.add(impact{result: Failed, works: No, crashSafe: No}, kind, "%s", f.leaders.rivalry.Cause)
 	case f.leaders.err != nil && !apierr.Refused(f.leaders.err):
@@ -146,7 +146,7 @@ func (r *Report) checkLease(s Settings, f Facts) {
 	case s.Node && !s.LeaderElection: // an instance on each node
 	case s.health(f).Reason == locate.ReasonNoLeader: // checkHealth reports it
 	case s.beside && s.LeaderElection && l.Health().State == locate.Down:
-		r.add(fatal, kind, "the sidecar in this container runs, but %v", l.Err)
+		r.add(fatal, kind, "the sidecar in this container is running, but %v", l.Err)
 	case holder == "":
 		r.Add(OK, kind, "Lease %s/%s is not held", s.Namespace, lease)
 	case s.LeaderElection:

@@ -61,22 +61,22 @@ func TestEvaluate(t *testing.T) {
 		want   Check // Message is a part of it
 	}{
 		"all is well": {},
-		"no right":    {func(_ *Settings, f *Facts) { f.Rights[0].Denied = []string{"create of persistentvolumes"} }, Check{"Rights", Failed, "no create of persistentvolumes. Without it, nothing is provisioned"}},
+		"no right":    {func(_ *Settings, f *Facts) { f.Rights[0].Denied = []string{"create persistentvolumes"} }, Check{"Rights", Failed, "not allowed to create persistentvolumes. As a result, nothing is provisioned"}},
 		"no right that is optional": {func(s *Settings, f *Facts) {
 			f.Rights = []Rights{{need: need{file: "f", kind: role, namespace: "ns", without: noClones}, Denied: []string{"get x"}}}
-		}, Check{"Rights", Warning, "in namespace ns: no get x."}},
+		}, Check{"Rights", Warning, "in namespace ns: not allowed to get x."}},
 		"rights that are unknown": {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
 		"somebody else's rights":  {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
 		"a default class that rebinds": {func(_ *Settings, f *Facts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true", wellknown.AnnDeleteDelay: "1h", defaultClassKeys[0]: "true"}
-		}, Check{"StorageClasses", Warning, "use a class of its own"}},
+		}, Check{"StorageClasses", Warning, "use a separate class"}},
 		"a delay beside a reused directory": {func(_ *Settings, f *Facts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnDeleteDelay: "1h"}
 			f.Classes[0].Parameters = map[string]string{"server": "nas", "subDir": "team"}
-		}, Check{"StorageClasses", Warning, "for new claims, use a class whose"}},
+		}, Check{"StorageClasses", Warning, "for new PVCs, use a class whose"}},
 		"nothing to rebind": {func(_ *Settings, f *Facts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "always"}
-		}, Check{"StorageClasses", Warning, "deleted with their claims"}},
+		}, Check{"StorageClasses", Warning, "deleted with their PVCs"}},
 		"a misspelled rebind": {func(_ *Settings, f *Facts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "yes", wellknown.AnnDeleteDelay: "1h"}
 		}, Check{"StorageClasses", Failed, `is "yes"`}},
@@ -86,10 +86,10 @@ func TestEvaluate(t *testing.T) {
 		"kinds that are unknown":   {func(_ *Settings, f *Facts) { f.KindsErr = errors.New("away") }, Check{"CustomResources", Unknown, "away"}},
 		"no CSIDriver":             {func(_ *Settings, f *Facts) { f.CSIDriverErr = missing }, Check{"CSIDriver", Warning, "no CSIDriver object d"}},
 		"capacity for nobody":      {func(_ *Settings, f *Facts) { f.CSIDriver.Spec.StorageCapacity = nil }, Check{"CSIDriver", Warning, "spec.storageCapacity"}},
-		"no nodes":                 {func(s *Settings, f *Facts) { s.Topology, f.Nodes = true, 0 }, Check{"CSINodes", Failed, "on no node"}},
+		"no nodes":                 {func(s *Settings, f *Facts) { s.Topology, f.Nodes = true, 0 }, Check{"CSINodes", Failed, "not registered on any node"}},
 		"a leader beside":          {func(s *Settings, f *Facts) { s.LeaderElection = false; f.Lease.Spec.HolderIdentity = &holder }, Check{"LeaderLease", Failed, "old_1 holds Lease ns/d"}},
 		"a lease that is unknown":  {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("no right") }, Check{"LeaderLease", Unknown, "no right"}},
-		"a short grace period":     {func(s *Settings, _ *Facts) { s.DrainTimeout = time.Minute }, Check{"Pod", Warning, "set it to 70"}},
+		"a short grace period":     {func(s *Settings, _ *Facts) { s.DrainTimeout = time.Minute }, Check{"Pod", Warning, "at least 70"}},
 		"no server for the probes": {func(s *Settings, f *Facts) { s.Port = ""; f.Pod.Spec.Containers[0].ReadinessProbe = &corev1.Probe{} }, Check{"Pod", Failed, "add --http-endpoint=:8080"}},
 		"no readiness":             {func(_ *Settings, f *Facts) { f.Pod.Spec.Containers[0].ReadinessProbe = nil }, Check{"Pod", Warning, "no readinessProbe"}},
 		"a pod of something else":  {func(_ *Settings, f *Facts) { f.Pod.Spec.Containers[0].Name = "x" }, Check{"Pod", Unknown, "its probes are not checked"}},

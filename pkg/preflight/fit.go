@@ -14,8 +14,8 @@ func (r *Report) checkFit(s Settings, f Facts) {
 	for _, class := range classesOf(s.Driver, f.Classes) {
 		classes = append(classes, &class)
 		if parameter := directory.ReusedBy(class.Parameters); parameter != "" && locate.Delays(&class, s.deleteDelay) {
-			r.Add(Warning, classKind, "StorageClass %s has a delete delay, and with its parameter %s a new claim can get the directory "+
-				"of a deleted one, with the old files: for new claims, use a class whose directories have the volume's name",
+			r.Add(Warning, classKind, "StorageClass %s has a delete delay, and with its parameter %s a new PVC can get the directory "+
+				"of a deleted one, with the old files: for new PVCs, use a class whose directories are named after the volume",
 				class.Name, parameter)
 		}
 	}

@@ -44,18 +44,18 @@ func namingOf(settings provisioning.Settings) naming {
 
 // checkNames warns of names that the driver is known to mishandle.
 func (r *Report) checkNames(driver string, n naming) {
-	const leaks = "driver %s reports a volume as deleted and keeps its data unless the name contains pvc-<UID>"
+	const leaks = "driver %s reports a volume as deleted but keeps its data unless the name contains pvc-<UID>"
 	switch kept := keptOfName[driver]; {
 	case kept > 0 && n.template:
 		r.Add(Warning, "Arguments", "driver %s may keep only the first %d characters of a name, or fewer. --volume-name-template puts "+
-			"the claim's UID last, so claims with similar names get no volume of their own: remove the flag", driver, kept)
+			"the PVC's UID last, so PVCs with similar names do not get their own volumes: remove the flag", driver, kept)
 	case driver != juiceFS:
 	case n.shortLacksPVC && n.template:
-		r.Add(Warning, "Arguments", leaks+": let --volume-name-template end in pvc, or remove the flag", driver)
+		r.Add(Warning, "Arguments", leaks+": make --volume-name-template end in pvc, or remove the flag", driver)
 	case n.shortLacksPVC:
 		r.Add(Warning, "Arguments", leaks+": remove --volume-name-prefix and --volume-name-uuid-length", driver)
 	case n.longLacksPVC:
-		r.Add(Warning, "Arguments", leaks+". For a claim with a long name or namespace, --volume-name-max-length cuts pvc off "+
+		r.Add(Warning, "Arguments", leaks+". For a PVC with a long name or namespace, --volume-name-max-length cuts pvc off "+
 			"the end of --volume-name-template: keep those names short enough, or remove the template", driver)
 	}
 }

@@ -39,10 +39,10 @@ type loss struct {
 
 var (
 	noVolumes = loss{fatal, "nothing is provisioned"}
-	noRecords = loss{leaky, "a process that dies may leave a volume behind"}
+	noRecords = loss{leaky, "a crash can leak a volume"}
 	noCleanup = loss{partial, "nothing is cleaned up"}
-	noClones  = loss{minor, "cloning fails, and claims get no other node if theirs is full"}
-	noNodes   = loss{minor, "claims whose selected node is gone are not rescheduled"}
+	noClones  = loss{minor, "cloning fails, and PVCs are not rescheduled if their node is full"}
+	noNodes   = loss{minor, "PVCs whose selected node is gone are not rescheduled"}
 )
 
 // needs returns the roles that these settings need.
@@ -55,15 +55,15 @@ func (s Settings) needs(f Facts) []need {
 func (s Settings) baseNeed() need {
 	noUpdates := noClones
 	if s.Node && s.NodeImmediate {
-		noUpdates = loss{partial, "claims with immediate binding are not provisioned, and cloning fails"}
+		noUpdates = loss{partial, "PVCs with immediate binding are not provisioned, and cloning fails"}
 	}
 	return need{file: "rbac-base.yaml", kind: clusterRole, without: noVolumes, lesser: map[string]loss{
 		"get persistentvolumes":         {minor, "cloning fails"},
-		"patch persistentvolumes":       {minor, "a PersistentVolume that is deleted before its claim leaves its volume behind"},
-		"delete persistentvolumes":      {partial, "PersistentVolumes stay after their volumes are deleted"},
+		"patch persistentvolumes":       {minor, "a PersistentVolume that is deleted before its PVC leaves its volume behind"},
+		"delete persistentvolumes":      {partial, "PersistentVolumes remain after their volumes are deleted"},
 		"get persistentvolumeclaims":    noUpdates,
 		"update persistentvolumeclaims": noUpdates,
-		"get storageclasses":            {minor, "a deletion can miss a delete delay that its class has just got"},
+		"get storageclasses":            {minor, "a deletion can miss a delete delay that was just added to its class"},
 		"list events":                   {minor, "explain does not show the last failure when it runs in the pod"},
 		"events":                        {minor, "events are lost"},
 	}}
@@ -101,7 +101,7 @@ func (s Settings) driverNeeds(f Facts) (all []need) {
 	}
 	if s.Snapshots {
 		all = append(all, need{
-			file: "rbac-snapshots.yaml", kind: clusterRole, without: loss{minor, "claims with a snapshot as their source fail"},
+			file: "rbac-snapshots.yaml", kind: clusterRole, without: loss{minor, "PVCs with a snapshot as their source fail"},
 			lesser: map[string]loss{
 				"update volumesnapshots": {minor, "a VolumeSnapshot gets no finalizer while it is restored"},
 				"list volumesnapshots":   {minor, "orphaned finalizers stay on snapshots"},
@@ -111,7 +111,7 @@ func (s Settings) driverNeeds(f Facts) (all []need) {
 	if s.Modify {
 		all = append(all, need{
 			file: "rbac-volumeattributesclasses.yaml", kind: clusterRole,
-			without: loss{minor, "claims with a VolumeAttributesClass fail"},
+			without: loss{minor, "PVCs with a VolumeAttributesClass fail"},
 		})
 	}
 	return all
@@ -135,9 +135,9 @@ func (s Settings) withoutAttachments(f Facts) (without loss, needed bool) {
 func ifDriverHas(capability string, unlikely bool) loss {
 	text := noVolumes.text + " if the driver has " + capability
 	if unlikely {
-		return loss{minor, text + ", of which its registration shows no sign"}
+		return loss{minor, text + ", which its registration does not suggest"}
 	}
-	return loss{undecided, text + ": to be sure, give --driver and --capabilities"}
+	return loss{undecided, text + ": to be sure, specify --driver and --capabilities"}
 }
 
 // featureNeeds returns the roles that arguments ask for.
@@ -152,20 +152,20 @@ func (s Settings) featureNeeds() (all []need) {
 	if s.CrossNamespace {
 		all = append(all, need{
 			file: "rbac-cross-namespace.yaml", kind: clusterRole,
-			without: loss{partial, "claims with a source in another namespace fail"},
+			without: loss{partial, "PVCs with a source in another namespace fail"},
 		})
 	}
 	if s.Node && s.NodeImmediate {
 		all = append(all, need{
 			file: "rbac-node-immediate.yaml", kind: clusterRole,
-			without: loss{minor, "the nodes collide when they take claims with immediate binding"},
+			without: loss{minor, "the nodes collide when they take PVCs with immediate binding"},
 		})
 	}
 	if s.Node && s.NodeCleanup {
 		const file = "rbac-node-cleanup.yaml"
 		all = append(all,
 			need{file: file, kind: clusterRole, without: noCleanup},
-			need{file: file, kind: role, namespace: s.Namespace, without: loss{minor, "the Leases of lost nodes stay"}})
+			need{file: file, kind: role, namespace: s.Namespace, without: loss{minor, "the Leases of lost nodes are not removed"}})
 	}
 	return all
 }
@@ -213,7 +213,7 @@ func secretNeed(class *storagev1.StorageClass) (need, bool) {
 	}
 	n := need{
 		file: "rbac-secrets.yaml", kind: clusterRole, namespace: ref.Namespace, object: ref.Name,
-		without: loss{partial, "claims of StorageClass " + class.Name + " fail"},
+		without: loss{partial, "PVCs of StorageClass " + class.Name + " fail"},
 	}
 	if strings.Contains(ref.Name, perClaim) {
 		n.object = ""

@@ -30,14 +30,14 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 			"set it to true in the pod spec")
 	}
 	if several := ptr.Deref(w.Replicas, 1) > 1 || w.Kind == workload.DaemonSet; several && !s.LeaderElection && !s.Node {
-		r.Add(Warning, kind, "all pods of %s work on the same claims: add --leader-election", w)
+		r.Add(Warning, kind, "all pods of %s work on the same PVCs: add --leader-election", w)
 	}
 	if highest, known := w.OwnerLevels(); s.Capacity && known && s.OwnerLevel > highest {
 		r.Add(Failed, kind, "the pods of %s have no owner at level %d, so the process exits: set --capacity-ownerref-level=%d",
 			w, s.OwnerLevel, highest)
 	}
 	if lacksSocket(sidecar.Container, s.socket) {
-		r.Add(Failed, kind, "no volume of container %s has the socket %s, so it cannot reach the driver: "+
+		r.Add(Failed, kind, "no volume of container %s contains the socket %s, so it cannot reach the driver: "+
 			"correct --csi-address or the volumeMounts", sidecar.Container.Name, s.socket)
 	}
 	r.checkPodSpec(s, f, w.String(), &w.Pod.Spec, sidecar.Container)
@@ -78,8 +78,8 @@ func (r *Report) checkPodSpec(s Settings, f Facts, owner string, spec *corev1.Po
 	before := len(r.Checks)
 	needed := int64((s.DrainTimeout + graceMargin) / time.Second)
 	if grace := ptr.Deref(spec.TerminationGracePeriodSeconds, needed); grace < needed {
-		r.Add(Warning, kind, "terminationGracePeriodSeconds is %d: set it to %d at least, "+
-			"which is --shutdown-drain-timeout and ten seconds", grace, needed)
+		r.Add(Warning, kind, "terminationGracePeriodSeconds is %d: set it to at least %d, "+
+			"which is --shutdown-drain-timeout plus ten seconds", grace, needed)
 	}
 	for _, p := range []struct {
 		name   string
@@ -104,13 +104,13 @@ func (r *Report) checkPodSpec(s Settings, f Facts, owner string, spec *corev1.Po
 			"which fails while the driver or a cache is not ready", c.Name)
 	}
 	if len(r.Checks) == before {
-		r.Add(OK, kind, "grace period, port and probes of %s fit", owner)
+		r.Add(OK, kind, "the grace period, port and probes of %s are correct", owner)
 	}
 }
 
 // checkPort checks that the sidecar can listen on its port. Of two containers that try, one exits again and again.
 func (r *Report) checkPort(s Settings, spec *corev1.PodSpec, c *corev1.Container) {
-	const kind, remedy = "Pod", "give --http-endpoint a port of its own"
+	const kind, remedy = "Pod", "use a different port for --http-endpoint"
 	if s.Port == "" || s.Port == "0" {
 		return
 	}
@@ -118,7 +118,7 @@ func (r *Report) checkPort(s Settings, spec *corev1.PodSpec, c *corev1.Container
 	runs := !s.changed && s.hasReadyPod()
 	switch {
 	case declared != "" && s.beside:
-		r.Add(Warning, kind, "container %s declares port %s of the sidecar: %s", declared, s.Port, remedy)
+		r.Add(Warning, kind, "container %s declares the sidecar's port %s: %s", declared, s.Port, remedy)
 	case declared != "" && runs:
 		r.add(undecided, kind, "container %s declares port %s too. If it listens there, one of the two fails: %s",
 			declared, s.Port, remedy)
@@ -126,9 +126,9 @@ func (r *Report) checkPort(s Settings, spec *corev1.PodSpec, c *corev1.Container
 		r.add(fatal, kind, "container %s declares port %s too, so one of the two cannot listen: %s", declared, s.Port, remedy)
 	case runs || s.beside:
 	case named != "":
-		r.add(undecided, kind, "by its arguments, container %s listens on port %s too: %s", named, s.Port, remedy)
+		r.add(undecided, kind, "according to its arguments, container %s listens on port %s too: %s", named, s.Port, remedy)
 	case spec.HostNetwork && s.changed:
-		r.add(undecided, kind, "with hostNetwork, port %s must be free on the node, which cannot be seen from here", s.Port)
+		r.add(undecided, kind, "with hostNetwork, port %s must be free on the node, which cannot be checked from here", s.Port)
 	}
 }
 

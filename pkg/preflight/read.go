@@ -87,7 +87,7 @@ func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Setting
 	case apierrors.IsForbidden(err):
 		f.ClassesErr = err
 	default:
-		return f, fmt.Errorf("ask the API server: %w", err)
+		return f, fmt.Errorf("query the API server: %w", err)
 	}
 	f.readKinds(ctx, client)
 	if s.Driver != "" {

@@ -29,7 +29,7 @@ func TestReadAsksForRights(t *testing.T) {
 		review.Status.Allowed = !denied[right.Verb+" "+right.Resource]
 		return true, review, nil
 	})
-	for level, want := range map[int][]string{-1: nil, 0: {"get of pods"}, 1: {"get of pods"}, 2: {"get of pods", "get of replicasets"}} {
+	for level, want := range map[int][]string{-1: nil, 0: {"get pods"}, 1: {"get pods"}, 2: {"get pods", "get replicasets"}} {
 		f, err := Read(t.Context(), server, Settings{Driver: "d", Capacity: true, CapacityNamespace: "ns", OwnerLevel: level, Node: true})
 		if err != nil || f.User != "me" || len(f.Rights) != 2 {
 			t.Fatalf("%+v, %v", f, err)

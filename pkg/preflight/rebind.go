@@ -16,7 +16,7 @@ import (
 var defaultClassKeys = []string{"storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"}
 
 func notRebound(class *storagev1.StorageClass) loss {
-	return loss{partial, "claims of StorageClass " + class.Name + " that are created again stay Pending"}
+	return loss{partial, "recreated PVCs of StorageClass " + class.Name + " stay Pending"}
 }
 
 // rebindNeeds returns the role for namespaces if one of the driver's classes compares their age with that of volumes.
@@ -43,16 +43,16 @@ func (r *Report) checkRebind(s Settings, f Facts) {
 			continue
 		}
 		if slices.ContainsFunc(defaultClassKeys, func(key string) bool { return class.Annotations[key] == "true" }) {
-			r.Add(Warning, classKind, "the default StorageClass %s has the annotation %s, so deleting a claim does not reset it, "+
-				"also for operators that rebuild a replica that way: use a class of its own", class.Name, wellknown.AnnRebind)
+			r.Add(Warning, classKind, "the default StorageClass %s has the annotation %s, so deleting a PVC does not reset it, "+
+				"even for operators that rebuild a replica that way: use a separate class", class.Name, wellknown.AnnRebind)
 		}
 		retains := ptr.Deref(class.ReclaimPolicy, "") == corev1.PersistentVolumeReclaimRetain
 		if !retains && !locate.Delays(&class, s.deleteDelay) {
-			r.Add(Warning, classKind, "StorageClass %s has the annotation %s, but its volumes are deleted with their claims: "+
-				"give it the annotation %s", class.Name, wellknown.AnnRebind, wellknown.AnnDeleteDelay)
+			r.Add(Warning, classKind, "StorageClass %s has the annotation %s, but its volumes are deleted with their PVCs: "+
+				"add the annotation %s", class.Name, wellknown.AnnRebind, wellknown.AnnDeleteDelay)
 		}
 		if s.leadership(f).RunsOriginal(s.deployed) {
-			r.Add(Warning, classKind, "external-provisioner runs now, and ignores the annotation %s of StorageClass %s",
+			r.Add(Warning, classKind, "external-provisioner is running, and ignores the annotation %s of StorageClass %s",
 				wellknown.AnnRebind, class.Name)
 		}
 	}

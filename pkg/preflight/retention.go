@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -49,32 +50,43 @@ func readClaimMistakes(ctx context.Context, client kubernetes.Interface, classes
 func (m *claimMistakes) add(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) {
 	for _, mistake := range retention.ClaimMistakes(claim, class) {
 		if len(m.first) < maxClaimMistakes {
-			m.first = append(m.first, fmt.Sprintf("claim %s/%s: %s", claim.Namespace, claim.Name, mistake))
+			m.first = append(m.first, fmt.Sprintf("PVC %s/%s: %s", claim.Namespace, claim.Name, mistake))
 		} else {
 			m.more++
 		}
 	}
 }
 
-// noteRetention says for each class what deleting a claim does, and which settings are mistaken. It changes no answer.
-func (r *Report) noteRetention(s Settings, f Facts) {
-	const deletion, settings = "Deletion", "Settings"
-	classes, flag := classesOf(s.Driver, f.Classes), s.knownDelay(f)
-	caveat := OK
-	for _, class := range classes {
+// noteFates says for each class what deleting a new PVC does, and returns the same as rows of a table.
+func (r *Report) noteFates(s Settings, f Facts, flag *time.Duration) (rows [][]string) {
+	const kind = "Deletion"
+	caveat, affected, original := OK, "", s.leader(f).RunsOriginal(s.deployed)
+	for _, class := range classesOf(s.Driver, f.Classes) {
 		fate := retention.OfClass(&class, flag)
-		r.Add(OK, deletion, "StorageClass %s: when a claim is deleted, its volume is %s", class.Name, fate.Text)
-		if fate.Outcome == retention.Kept || fate.Rebinds { // With any other class, both programs do the same.
-			caveat = Unknown
+		if original {
+			fate = fate.UnderOriginal()
+		}
+		r.Add(OK, kind, "StorageClass %s: when a new PVC is deleted, its volume is %s", class.Name, fate.Text)
+		rows = append(rows, []string{class.Name, fate.Text})
+		if fate.NeedsOurs() {
+			caveat, affected = Unknown, cmp.Or(affected, "for StorageClass ")+class.Name+", "
 		}
 	}
 	switch {
-	case len(classes) == 0:
+	case len(rows) == 0, original:
 	case !s.isSeenToServe(f, r.Works):
-		r.Add(caveat, deletion, "%s", retention.NoPromise)
+		r.Add(caveat, kind, "%s%s", affected, retention.NoPromise)
 	case s.delayGiven:
-		r.Add(caveat, deletion, "this is a setting and no promise: --delete-delay is that of this command, not of the running sidecar")
+		r.Add(caveat, kind, "%sthis might not be enforced: --delete-delay comes from this command, not from the running sidecar", affected)
 	}
+	return rows
+}
+
+// noteRetention adds the results of noteFates, which it returns, and the mistaken settings. It changes no verdict.
+func (r *Report) noteRetention(s Settings, f Facts) (fates [][]string) {
+	const settings = "Settings"
+	classes, flag := classesOf(s.Driver, f.Classes), s.knownDelay(f)
+	fates = r.noteFates(s, f, flag)
 	for _, class := range classes {
 		for _, mistake := range retention.ClassMistakes(&class, flag) {
 			r.Add(Warning, settings, "StorageClass %s: %s", class.Name, mistake)
@@ -84,11 +96,12 @@ func (r *Report) noteRetention(s Settings, f Facts) {
 		r.Add(Warning, settings, "%s", mistake)
 	}
 	if f.claims.more > 0 {
-		r.Add(Warning, settings, "mistaken settings on claims that are not shown: %d", f.claims.more)
+		r.Add(Warning, settings, "more incorrect settings on PVCs, not shown: %d", f.claims.more)
 	}
 	if f.claims.err != nil {
-		r.Add(Unknown, settings, "the settings on claims are not checked: %v", f.claims.err)
+		r.Add(Unknown, settings, "the settings on PVCs were not checked: %v", f.claims.err)
 	}
+	return fates
 }
 
 // knownDelay returns the --delete-delay that the user is trying out, or else the one in force. It is nil if that is unknown.

@@ -38,7 +38,7 @@ func wantRetention(t *testing.T, s Settings, f Facts, pattern string) {
 
 func TestRetentionOfClasses(t *testing.T) {
 	t.Parallel()
-	const key, corrected = wellknown.AnnDeleteDelay, `deleted at once.*\nWarning Settings StorageClass c: .*annotation ` + wellknown.AnnDeleteDelay
+	const key, corrected = wellknown.AnnDeleteDelay, `deleted immediately.*\nWarning Settings StorageClass c: .*annotation ` + wellknown.AnnDeleteDelay
 	annotate := func(key, value string) func(*Settings, *Facts) {
 		return func(_ *Settings, f *Facts) { f.Classes[0].Annotations = map[string]string{key: value} }
 	}
@@ -52,26 +52,26 @@ func TestRetentionOfClasses(t *testing.T) {
 		change func(*Settings, *Facts)
 		want   string
 	}{
-		"a plain class": {annotate("example.com/delete-delay", "1h"), `^OK Deletion StorageClass c: .*deleted at once; does not rebind$`},
-		"a delay":       {annotate(key, "3d"), `kept for 72h; does not rebind$`},
+		"a plain class": {annotate("example.com/delete-delay", "1h"), `^OK Deletion StorageClass c: .*deleted immediately$`},
+		"a delay":       {annotate(key, "3d"), `kept for 72h$`},
 		"Retain and rebind": {func(s *Settings, f *Facts) {
 			annotate(wellknown.AnnRebind, "true")(s, f)
 			f.Classes[0].ReclaimPolicy = new(corev1.PersistentVolumeReclaimRetain)
 		}, `retained; rebinds$`},
 		"the sidecar's flag": {withArgument("--delete-delay=1h"), `kept for 1h.*$`},
-		"the caller's flag":  {func(s *Settings, _ *Facts) { s.deleteDelay, s.delayGiven = time.Hour, true }, `kept for 1h.*\nUnknown .*no promise`},
+		"the caller's flag":  {func(s *Settings, _ *Facts) { s.deleteDelay, s.delayGiven = time.Hour, true }, `kept for 1h.*\nUnknown .*might not be enforced`},
 		"a hidden argument":  {withArgument("--delete-delay=$(HIDDEN)"), `which is unknown`},
-		"no workload":        {func(s *Settings, _ *Facts) { s.deployed = nil }, `which is unknown.*\n.*no promise`},
+		"no workload":        {func(s *Settings, _ *Facts) { s.deployed = nil }, `which is unknown.*\n.*might not be enforced`},
 		"in the container": {func(s *Settings, _ *Facts) {
 			s.deployed, s.beside, s.caller = nil, true, &options.Options{Adopted: true}
-		}, `at once; does not rebind$`},
+		}, `immediately$`},
 		"external-provisioner leads": {func(s *Settings, f *Facts) {
 			annotate(key, "1h")(s, f)
 			f.Lease.Spec.HolderIdentity = new("p")
-		}, `kept for 1h.*\nUnknown .*no promise`},
+		}, `a new PVC is deleted, its volume is deleted immediately, because external-provisioner ignores the delete delay$`},
 		"in a standby of external-provisioner": {func(s *Settings, f *Facts) {
 			s.deployed, s.beside, f.Lease.Spec.HolderIdentity = nil, true, new("p")
-		}, `no promise`},
+		}, `is deleted immediately$`},
 		"another driver's class": {func(_ *Settings, f *Facts) { f.Classes[0].Provisioner = "other" }, `^$`},
 		"an underscore":          {annotate("provisioner.storage.kubernetes.io/delete_delay", "72h"), corrected},
 		"another word":           {annotate("provisioner.storage.kubernetes.io/deletion-delay", "72h"), corrected},
@@ -101,7 +101,7 @@ func TestMistakesOnClaims(t *testing.T) {
 	server := fake.NewClientset(claims...)
 	s, f := healthy()
 	f.claims = readClaimMistakes(t.Context(), server, f.Classes)
-	wantRetention(t, s, f, `(Warning Settings claim \S+/data-\d: .*no effect.*\n){5}.*not shown: 2$`)
+	wantRetention(t, s, f, `(Warning Settings PVC \S+/data-\d: .*no effect.*\n){5}.*not shown: 2$`)
 
 	server.PrependReactor("list", "*", func(k8stesting.Action) (bool, runtime.Object, error) { return true, nil, errors.New("no right") })
 	f.claims = readClaimMistakes(t.Context(), server, f.Classes)

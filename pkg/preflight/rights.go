@@ -34,7 +34,7 @@ type Rights struct {
 type right = authorizationv1.ResourceAttributes
 
 // errNotImpersonated is the result of a check that only the sidecar's service account can make.
-var errNotImpersonated = errors.New("that needs the right to impersonate the sidecar's service account; or run check in its container")
+var errNotImpersonated = errors.New("that requires permission to impersonate the sidecar's service account; alternatively, run check in its container")
 
 // reviewer asks the API server whether the sidecar has a right.
 type reviewer func(ctx context.Context, r right) (bool, error)
@@ -106,13 +106,13 @@ func (n need) rights(rules []rbacv1.PolicyRule) (all []right) {
 	})
 }
 
-// describe returns a text like "list/watch of nodes" for each resource.
+// describe returns a text like "list/watch nodes" for each resource.
 func describe(rights []right) (texts []string) {
 	var verbs []string
 	for i, r := range rights {
 		verbs = append(verbs, r.Verb)
 		if i+1 == len(rights) || rights[i+1].Resource != r.Resource {
-			texts = append(texts, strings.Join(verbs, "/")+" of "+r.Resource)
+			texts = append(texts, strings.Join(verbs, "/")+" "+r.Resource)
 			verbs = nil
 		}
 	}
@@ -122,7 +122,7 @@ func describe(rights []right) (texts []string) {
 func allowed(ctx context.Context, review reviewer, r right, onlyPatch bool) (bool, error) {
 	ok, err := review(ctx, r)
 	if err != nil {
-		return false, fmt.Errorf("ask for the rights of the sidecar: %w", err)
+		return false, fmt.Errorf("check the sidecar's RBAC permissions: %w", err)
 	}
 	if !ok && !onlyPatch && r.Verb == "patch" && r.Resource == "persistentvolumes" {
 		r.Verb = "update" // which the sidecar uses instead
@@ -156,13 +156,13 @@ func (r *Report) checkRights(f Facts) {
 	const kind = "Rights"
 	switch {
 	case strings.HasPrefix(f.User, "system:serviceaccount:"):
-		r.Add(OK, kind, "these are the rights of %s", f.User)
+		r.Add(OK, kind, "checked the RBAC permissions of %s", f.User)
 	case f.User != "":
-		r.Add(Warning, kind, "these are the rights of user %q: to check those of the sidecar, name its workload, "+
-			"run this in its pod, or give --as=system:serviceaccount:NAMESPACE:NAME", f.User)
+		r.Add(Warning, kind, "checked the RBAC permissions of user %q: to check the sidecar instead, specify its workload, "+
+			"run this in its pod, or add --as=system:serviceaccount:NAMESPACE:NAME", f.User)
 	}
 	if f.ClassesErr != nil {
-		r.add(undecided, kind, "the Secrets that StorageClasses name are not known: %v", f.ClassesErr)
+		r.add(undecided, kind, "the Secrets that StorageClasses refer to are unknown: %v", f.ClassesErr)
 	}
 	var reviewErr error
 	for _, rights := range f.Rights {
@@ -173,11 +173,11 @@ func (r *Report) checkRights(f Facts) {
 			r.Add(OK, kind, "%s: granted", rights.title())
 		default:
 			without := cmp.Or(rights.without, noVolumes)
-			r.add(without.impact, kind, "%s: no %s. Without it, %s", rights.title(), strings.Join(rights.Denied, ", no "), without.text)
+			r.add(without.impact, kind, "%s: not allowed to %s. As a result, %s", rights.title(), strings.Join(rights.Denied, ", or to "), without.text)
 		}
 	}
 	if apierrors.IsForbidden(reviewErr) {
-		r.AddObstacle(Unknown, kind, "%v; ask for the ClusterRole of explain-rights.yaml or the right to impersonate the sidecar's service account, or run check in its container", reviewErr)
+		r.AddObstacle(Unknown, kind, "%v; ask for the ClusterRole in explain-rights.yaml or for permission to impersonate the sidecar's service account, or run check in its container", reviewErr)
 	} else if reviewErr != nil {
 		r.AddObstacle(Unknown, kind, "%v", reviewErr)
 	}

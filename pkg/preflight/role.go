@@ -72,7 +72,7 @@ func (o *command) roles(ctx context.Context) (query.Answer, error) {
 	}
 	classes, err := o.readOwnClasses(ctx, clients.Caches, readDeployed(ctx, clients.Core, w, sidecar, opts))
 	if err != nil {
-		return nil, fmt.Errorf("the rights depend on the driver's StorageClasses (--print-role does not): %w", err)
+		return nil, fmt.Errorf("the RBAC permissions depend on the driver's StorageClasses (--print-role does not): %w", err)
 	}
 	return newManifests(slices.Concat(
 		grant(sidecar, opts.LeaseNamespace(), roleName(w), leaseRules),
@@ -87,8 +87,8 @@ func (o *command) optionsForRoles(sidecar *workload.Sidecar) (*options.Sidecar, 
 	case err != nil:
 		return nil, fmt.Errorf("the namespace of the Leases depends on the sidecar's arguments: %w", err)
 	case opts.OwnKubeconfig:
-		return nil, errors.New("the sidecar has a kubeconfig of its own, so a Role for its service account does not help: " +
-			"grant the rules of deploy/swap/rbac.yaml to the user of that kubeconfig")
+		return nil, errors.New("the sidecar has its own kubeconfig, so a Role for its service account does not help: " +
+			"grant the rules in deploy/swap/rbac.yaml to the user of that kubeconfig")
 	case len(opts.Unresolved) > 0 && !o.IsSet("leader-election-namespace"):
 		return nil, fmt.Errorf("the namespace of the Leases is not certain: %w; add --leader-election-namespace to this command",
 			errors.Join(opts.Unresolved...))
@@ -110,7 +110,7 @@ func (o *command) readOwnClasses(ctx context.Context, client kubernetes.Interfac
 	}
 	classes := classesOf(driver, all.Items)
 	if len(classes) == 0 {
-		return nil, fmt.Errorf("none has the provisioner %q: create them first, or correct --driver", driver)
+		return nil, fmt.Errorf("no StorageClass has the provisioner %q: create the classes first, or correct --driver", driver)
 	}
 	return classes, nil
 }

@@ -13,8 +13,8 @@ import (
 
 func TestClassesGetOnlyTheRulesThatTheyNeed(t *testing.T) {
 	t.Parallel()
-	const delays = "get/patch of persistentvolumes, get of storageclasses"
-	const rebinds = delays + ", get/update of persistentvolumeclaims"
+	const delays = "get/patch persistentvolumes, get storageclasses"
+	const rebinds = delays + ", get/update persistentvolumeclaims"
 	for _, tc := range []struct {
 		key, value string
 		flag       time.Duration
@@ -25,7 +25,7 @@ func TestClassesGetOnlyTheRulesThatTheyNeed(t *testing.T) {
 		{wellknown.AnnDeleteDelay, "0", 0, ""},
 		{wellknown.AnnDeleteDelay, "7d", 0, delays},
 		{wellknown.AnnRebind, "always", 0, rebinds},
-		{wellknown.AnnRebind, "true", 0, rebinds + ", get of namespaces"},
+		{wellknown.AnnRebind, "true", 0, rebinds + ", get namespaces"},
 	} {
 		classes := []storagev1.StorageClass{*fixture.Class("a").Annotation(tc.key, tc.value).Obj(), *fixture.Class("plain").Obj()}
 		if got := strings.Join(describe(need{}.rights(classRules(classes, tc.flag))), ", "); got != tc.want {

@@ -7,6 +7,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
@@ -14,9 +15,12 @@ import (
 // image or a socket that cannot be opened.
 func (r *Report) checkHealth(s Settings, f Facts) {
 	d, h := s.deployed, s.health(f)
-	kind, message := "Pod", h.Cause
-	if h.Kubectl != "" {
-		message += " (kubectl " + h.Kubectl + ")"
+	kind := "Pod"
+	report := func(i impact, prefix string) {
+		r.add(i, kind, "%s%s", prefix, h.Cause)
+		if h.Kubectl != "" { // Only the row gets the command, so that the verdict stays on one line for scripts.
+			r.Checks[len(r.Checks)-1].Message += ". Run " + hint.Command("kubectl "+h.Kubectl+s.sameCluster)
+		}
 	}
 	switch h.Reason {
 	case locate.ReasonNoLeader:
@@ -28,13 +32,13 @@ func (r *Report) checkHealth(s Settings, f Facts) {
 	case d.PodsErr != nil && h.Reason != locate.ReasonNoReplicas:
 		r.add(undecided, "Pod", "%v", d.PodsErr)
 	case s.changed && h.Reason == locate.ReasonNoLeader: // The pods may have no leader election yet.
-		r.add(minor, kind, "with the present arguments, %s", message)
+		report(minor, "with the current arguments, ")
 	case s.changed && (h.Reason == locate.ReasonSidecarDown || h.Reason == locate.ReasonNoRights):
-		r.add(undecided, kind, "with the present arguments, %s", message)
+		report(undecided, "with the current arguments, ")
 	case h.State == locate.Down:
-		r.add(fatal, kind, "%s", message)
+		report(fatal, "")
 	case h.State == locate.Unknown && !h.Unproven && s.Driver != "": // Without the driver's name, its lease is unknown.
-		r.add(undecided, kind, "%s", message)
+		report(undecided, "")
 	case s.rollout(f).Stalled: // checkRollout names the pod.
 	default:
 		hasFault := func(pod *corev1.Pod) bool {
@@ -50,7 +54,7 @@ func (r *Report) checkHealth(s Settings, f Facts) {
 func (r *Report) checkRollout(s Settings, f Facts) {
 	switch rollout := s.rollout(f); {
 	case rollout.Stalled && s.changed: // The caller may be trying the remedy.
-		r.add(minor, "Rollout", "with the present arguments, %s", rollout.Cause)
+		r.add(minor, "Rollout", "with the current arguments, %s", rollout.Cause)
 	case rollout.Stalled:
 		r.add(partial, "Rollout", "%s", rollout.Cause)
 	}

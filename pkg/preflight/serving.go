@@ -30,7 +30,7 @@ func serving(s Settings, f Facts, works Answer) Answer {
 	case d.PodsErr != nil:
 		return answer(Undecided, "%v", d.PodsErr)
 	case l.Holder != "" && (l.Namespace != s.Namespace || len(d.Leaders(l)) == 0):
-		return answer(No, "the leader lease in namespace %s is held by %s, which is no pod of %s", l.Namespace, l.Holder, d)
+		return answer(No, "the leader lease in namespace %s is held by %s, which is not a pod of %s", l.Namespace, l.Holder, d)
 	}
 	switch h := s.health(f); {
 	case h.State != locate.Active && (s.LeaderElection || !h.Unproven):
@@ -44,10 +44,10 @@ func serving(s Settings, f Facts, works Answer) Answer {
 	case l.RunsOurs(d):
 		return answer(Yes, "it provisions in pod %s", cmp.Or(d.ProvisioningPod(), l.Pod()))
 	case f.logErr != nil:
-		return answer(Undecided, "without leader election only the sidecar's log tells: %v", f.logErr)
+		return answer(Undecided, "without leader election, only the sidecar's log can confirm it: %v", f.logErr)
 	}
 	return answer(Undecided, "the log of container %s (%s) does not show that csi-provisioner has begun to provision; "+
-		"if it is rotated, restart the pods", d.Container.Name, images)
+		"if the log was rotated, restart the pods", d.Container.Name, images)
 }
 
 // leader returns who leads the driver in any namespace.

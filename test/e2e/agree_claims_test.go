@@ -173,7 +173,7 @@ func TestStatusWithRightsInOneNamespace(t *testing.T) {
 	s.Claim(t, fixture.Claim("refused").Class(class))
 	s.Event(t, "refused", "ProvisioningFailed")
 	status(1, here, "Stuck in namespace "+s.Namespace+": 1 claim.", "number of PersistentVolumes unknown",
-		"Waiting claims 1, stuck: 1", "no such tier", "Deletions unknown")
+		"Waiting PVCs 1, stuck: 1", "no such tier", "Deletions unknown")
 }
 
 func TestCommandsShowEscapeCodesAsText(t *testing.T) {

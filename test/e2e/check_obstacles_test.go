@@ -52,10 +52,10 @@ func obstacleCases() map[string]workloadCase {
 	return map[string]workloadCase{
 		"topology and no node": {
 			driver: zoned, args: immediate, capabilities: topology,
-			works: no, crashSafe: yes, says: "registered on no node: start its node plugin", fails: noTopology,
+			works: no, crashSafe: yes, says: "not registered on any node: start its node plugin", fails: noTopology,
 		},
 		"no node, and the driver may have topology": {
-			driver: zoned, args: immediate, works: unknown, crashSafe: yes, says: "registered on no node, which is a fault if", fails: noTopology,
+			driver: zoned, args: immediate, works: unknown, crashSafe: yes, says: "not registered on any node, which is a problem if", fails: noTopology,
 		},
 		"no node, and no immediate topology": {
 			driver: zoned, capabilities: topology, works: yes, crashSafe: yes, says: "but not to provision them",
@@ -83,7 +83,7 @@ func obstacleCases() map[string]workloadCase {
 		},
 		"a node without keys, and the driver may have topology": {
 			driver: announcing, args: immediate, prepare: withoutKeys,
-			works: unknown, crashSafe: yes, says: "without topology keys, which is a fault if", fails: claimFails("topology"),
+			works: unknown, crashSafe: yes, says: "without topology keys, which is a problem if", fails: claimFails("topology"),
 		},
 		"a node without keys, and optional topology": {
 			driver: announcing, args: append(immediate, "--topology-optional"), prepare: withoutKeys,
@@ -123,7 +123,7 @@ func obstacleCases() map[string]workloadCase {
 			process: func(s *environment, o *sidecar.Options) {
 				o.Args = append(o.Args, "--csi-address="+s.Driver.Socket()+"2")
 			},
-			works: no, crashSafe: yes, says: "has the socket /csi/csi.sock", fails: waitsForDriver,
+			works: no, crashSafe: yes, says: "contains the socket /csi/csi.sock", fails: waitsForDriver,
 		},
 	}
 }
@@ -170,7 +170,7 @@ func TestCheckFollowsThePods(t *testing.T) {
 	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
 		status.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}
 	})
-	waits(preflight.No, "does not run (ImagePullBackOff)")
+	waits(preflight.No, "is not running (ImagePullBackOff)")
 
 	// Without a readiness probe, a kubelet reports the sidecar as ready while it waits for its driver.
 	silent, answer := memdriver.Block("Probe")

@@ -18,15 +18,15 @@ func TestCheckWithTheExplainRole(t *testing.T) {
 	}{
 		"all rights": {workloadCase: workloadCase{
 			manifest: "statefulset.yaml", works: preflight.Yes, crashSafe: preflight.Undecided,
-			says: "in a dry run: that needs the right to impersonate",
+			says: "in a dry run: that requires permission to impersonate",
 		}},
 		"no Leases": {workloadCase: workloadCase{
 			manifest: "statefulset.yaml", denied: []string{"leases"},
-			works: preflight.Yes, crashSafe: preflight.No, says: "of leases",
+			works: preflight.Yes, crashSafe: preflight.No, says: "update leases",
 		}},
 		"a class with a Secret": {withSecret: true, workloadCase: workloadCase{
 			manifest: "statefulset.yaml", works: preflight.Undecided, crashSafe: preflight.Undecided,
-			says: "/missing cannot be read: that needs the right to impersonate",
+			says: "/missing cannot be read: that requires permission to impersonate",
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

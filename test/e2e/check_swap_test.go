@@ -28,7 +28,7 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 	waitForRights(t, s.World, "limited", shippedRights(t, "../swap/rbac.yaml"))
 	before := ws.Check(check, preflight.Partly, preflight.Yes)
 	wantOutput(t, before, " --print-rights")
-	wantOutput(t, before, "no promise")
+	wantOutput(t, before, "might not be enforced")
 	ws.Run(check + " --print-role | kubectl delete -f -")
 	ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner check .* --print-rights"))
 
@@ -59,8 +59,8 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 	s.Claim(t, fixture.Claim("mistaken").Class(s.className).Annotation(wellknown.AnnDeleteDelay, "30d"))
 	after := ws.Check(check, preflight.Yes, preflight.Yes)
 	wantOutput(t, after, "kept for 72h; rebinds")
-	wantOutput(t, after, "claim "+s.Namespace+"/mistaken: annotation")
-	if strings.Contains(after, "--print-r") || strings.Contains(after, "no promise") {
+	wantOutput(t, after, "PVC "+s.Namespace+"/mistaken: annotation")
+	if strings.Contains(after, "--print-r") || strings.Contains(after, "might not be enforced") {
 		t.Error("check asks for rights that are there, or does not see the sidecar")
 	}
 }

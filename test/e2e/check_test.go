@@ -48,7 +48,7 @@ func TestCheckPasses(t *testing.T) {
 		wantCheck(t, report, preflight.Warning, "CustomResources", "VolumeAttributesClass")
 	}
 	wantCheck(t, report, preflight.OK, "LeaderLease", "is not held")
-	if code, stdout, stderr := runCommand(t, o, "check", "--csi-address="+s.Driver.Socket()); code != 0 || !strings.HasPrefix(stdout, "RESULT") || stderr != "" {
+	if code, stdout, stderr := runCommand(t, o, "check", "--csi-address="+s.Driver.Socket(), "-o", "wide"); code != 0 || !strings.HasPrefix(stdout, "RESULT") || stderr != "" {
 		t.Errorf("exit code %d, table %s%s", code, stdout, stderr)
 	}
 }
@@ -76,9 +76,9 @@ func TestCheckReportsFailures(t *testing.T) {
 	if code != 1 {
 		t.Errorf("exit code %d", code)
 	}
-	wantCheck(t, report, preflight.Failed, "Rights", "no create of persistentvolumes")
-	wantCheck(t, report, preflight.Failed, "Rights", "no delete of persistentvolumes")
-	wantCheck(t, report, preflight.Warning, "Rights", "no patch of persistentvolumes")
+	wantCheck(t, report, preflight.Failed, "Rights", "to create persistentvolumes")
+	wantCheck(t, report, preflight.Failed, "Rights", "to delete persistentvolumes")
+	wantCheck(t, report, preflight.Warning, "Rights", "to patch persistentvolumes")
 	wantCheck(t, report, preflight.Unknown, "LeaderLease", "forbidden")
 
 	s.Driver.Stop()
@@ -86,7 +86,7 @@ func TestCheckReportsFailures(t *testing.T) {
 	if code != 1 {
 		t.Errorf("exit code %d", code)
 	}
-	wantCheck(t, report, preflight.Failed, "Driver", "give --driver and --capabilities")
+	wantCheck(t, report, preflight.Failed, "Driver", "--driver and --capabilities")
 	_, report = runCheck(t, o, "--driver="+s.Driver.Name(), "--capabilities=CREATE_DELETE_VOLUME")
 	wantCheck(t, report, preflight.OK, "Driver", s.Driver.Name())
 }

@@ -70,7 +70,7 @@ func workloadCases() map[string]workloadCase {
 			},
 			local: []deploy.Right{{Verb: "get", Resource: "secrets"}}, unserved: "selfsubjectreviews",
 			prepare: func(s *environment) { s.className = s.createSecretClass() },
-			works:   yes, crashSafe: yes, says: "no watch of leases",
+			works:   yes, crashSafe: yes, says: "to watch leases",
 		},
 		"a DaemonSet": {
 			manifest: "daemonset.yaml", args: []string{"--enable-capacity", "--capacity-ownerref-level=0", "--node-deployment-base-delay=1ms"},
@@ -79,7 +79,7 @@ func workloadCases() map[string]workloadCase {
 		},
 		"least privilege for a driver without topology and attachments": {
 			denied: []string{"nodes", "csinodes", "volumeattachments"}, prepare: registerPlainDriver,
-			works: yes, crashSafe: yes, says: "its registration shows no sign",
+			works: yes, crashSafe: yes, says: "its registration does not suggest",
 		},
 		"no right on attachments, and the driver may need it": {
 			denied: []string{"volumeattachments"}, driver: memdriver.Config{Capabilities: memdriver.AllCapabilities()},
@@ -94,7 +94,7 @@ func workloadCases() map[string]workloadCase {
 			works: yes, crashSafe: yes, says: "deleted while it is still attached",
 		},
 		"no right on Leases, no election": {
-			manifest: "statefulset.yaml", denied: []string{"leases"}, works: yes, crashSafe: no, says: "no get/create/update of leases",
+			manifest: "statefulset.yaml", denied: []string{"leases"}, works: yes, crashSafe: no, says: "to get/create/update leases",
 		},
 		"no right on Leases": {
 			denied: []string{"leases"}, works: no, crashSafe: no, says: "no replica leads", fails: doesNotLead,
@@ -119,7 +119,7 @@ func workloadCases() map[string]workloadCase {
 		},
 		"an upper-case driver": {
 			driver: memdriver.Config{Name: "Elected.check.example.com"},
-			works:  no, crashSafe: yes, says: "no valid name of a Lease", fails: sidecarLogs("a driver name in lower case"),
+			works:  no, crashSafe: yes, says: "not a valid Lease name", fails: sidecarLogs("a driver name in lower case"),
 		},
 		"a gate whose API is absent": {
 			args: []string{"--feature-gates=CrossNamespaceVolumeDataSource=true"}, unserved: "gateway.networking.k8s.io",
@@ -136,18 +136,18 @@ func workloadCases() map[string]workloadCase {
 		},
 		"no right to get claims": {
 			denied: []string{"get persistentvolumeclaims"},
-			works:  yes, crashSafe: yes, says: "no get of persistentvolumeclaims",
+			works:  yes, crashSafe: yes, says: "to get persistentvolumeclaims",
 		},
 		"no right on Secrets": {
 			denied: []string{"secrets"}, prepare: func(s *environment) { s.createSecretClass() },
-			works: partly, crashSafe: yes, says: "no get of secrets",
+			works: partly, crashSafe: yes, says: "to get secrets",
 			fails: func(s *environment) {
 				s.mustFail("data", fixture.Claim("data").Class("c-"+s.Namespace), "cannot get")
 			},
 		},
 		"no right on the owner of capacity": {
 			manifest: "deployment-capacity.yaml", denied: []string{"pods"},
-			works: no, crashSafe: yes, says: "no get of pods", fails: exitsWithError,
+			works: no, crashSafe: yes, says: "to get pods", fails: exitsWithError,
 		},
 		"a variable is missing": {
 			args: []string{"--enable-capacity"}, works: no, crashSafe: yes, says: "variable NAMESPACE", fails: exitsWithError,
@@ -177,7 +177,7 @@ func TestCheckPredictsTheSidecar(t *testing.T) {
 				ws.Kubeconfig = withoutAPI(t, ws.Kubeconfig, tc.unserved)
 				o.Kubeconfig = withoutAPI(t, o.Kubeconfig, tc.unserved)
 			}
-			wantOutput(t, ws.Check(command+tc.flags, tc.works, tc.crashSafe), tc.says)
+			wantOutput(t, ws.Check(command+tc.flags+" -o wide", tc.works, tc.crashSafe), tc.says)
 			leases, err := s.Client.CoordinationV1().Leases(s.Namespace).List(t.Context(), metav1.ListOptions{})
 			if err != nil || len(leases.Items) > 0 {
 				t.Errorf("check has created Leases: %v, %v", leases, err)
@@ -232,9 +232,9 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	wantOutput(t, ws.Check(command, unknown, unknown), "the right to impersonate")
+	wantOutput(t, ws.Check(command, unknown, unknown), "permission to impersonate")
 	_, refused := ws.Try(strings.Replace(command, "deploy/", "sts/", 1))
-	wantOutput(t, refused, "ask for the right to get statefulsets")
+	wantOutput(t, refused, "permission to get statefulsets")
 }
 
 // In the container, check asks the driver and takes the arguments of the running sidecar.
@@ -243,7 +243,7 @@ func TestCheckInThePod(t *testing.T) {
 	c := newOnCall(t, memdriver.Config{})
 	c.startDeployment("--operation-leases=false")
 	c.mustServe(false)
-	output := c.run(docCommand{"reference/commands.md", "kubectl exec .* check"}, "")
+	output := c.run(docCommand{"reference/commands.md", "kubectl exec .* check"}, "", "-o", "wide")
 	for _, want := range []string{
 		c.Driver.Name() + " has", "another replica takes over",
 		"Is it set up to work? Yes", "Will it be crash-safe? No: --operation-leases=false",

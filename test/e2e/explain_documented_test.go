@@ -341,7 +341,7 @@ func TestDocumentedExplainAll(t *testing.T) {
 	foreign := fixture.Class("foreign-" + c.Namespace).Provisioner("example.com/no-csi").Obj()
 	cluster.Create(t, c.Client.StorageV1().StorageClasses().Create, foreign)
 	c.pendingClaim(fixture.Claim("foreign").Class(foreign.Name))
-	c.prints(explainAllDoc, "", c.Namespace+" foreign unknown provisioner example.com/no-csi is no CSI driver",
+	c.prints(explainAllDoc, "", c.Namespace+" foreign unknown provisioner example.com/no-csi is not a CSI driver",
 		c.Namespace+" late waiting no pod uses the claim", c.Namespace+` classless blocked StorageClass "nosuch" does not exist`)
 	got := c.run(explainAllDoc, "", "--driver="+c.Driver.Name())
 	if !strings.Contains(got, " late ") || strings.Contains(got, "classless") {

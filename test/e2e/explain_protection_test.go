@@ -36,7 +36,7 @@ func (s *environment) settingWarnings(namespace, name string) (found []corev1.Ev
 
 func TestMistakenSettingsAreToldBeforeADeletion(t *testing.T) {
 	t.Parallel()
-	const key, ignored = wellknown.AnnDeleteDelay, "its volume is deleted at once; does not rebind"
+	const key, ignored = wellknown.AnnDeleteDelay, "its volume is deleted immediately."
 	c := newOnCall(t, memdriver.Config{})
 	c.startDeployment()
 	var inStatus []string
@@ -49,7 +49,7 @@ func TestMistakenSettingsAreToldBeforeADeletion(t *testing.T) {
 		"domain":     {fixture.Class("c").Annotation("provisioner.storage.k8s.io/delete-delay", "72h"), `k8s.io/delete-delay" has no effect`, ignored},
 		"parameter":  {fixture.Class("d").Parameter(key, "72h"), `parameter "` + key, ignored},
 		"label":      {fixture.Class("e"), `label "` + key, ignored},
-		"claim":      {fixture.Class("f"), "has no effect on a claim", ignored},
+		"claim":      {fixture.Class("f"), "has no effect on a PVC", ignored},
 		"value":      {fixture.Class("g").Annotation(key, "72"), `invalid value "72"`, "is kept until the invalid delay"},
 	} {
 		class := c.Class(t, tc.class)
@@ -77,21 +77,21 @@ func TestProtectionIsPromisedOnlyWhileOurSidecarServes(t *testing.T) {
 	c := newOnCall(t, memdriver.Config{})
 	class := c.Class(t, fixture.Class("c").Annotation(wellknown.AnnRebind, "true"))
 	ws, only := manual.NewWorkstation(t, c.World), " --driver="+c.Driver.Name()
-	statusShows(t, ws, only, 0, class+" deleted at once unless .*--delete-delay, which is unknown", "no promise")
+	statusShows(t, ws, only, 0, class+" deleted immediately unless .*--delete-delay, which is unknown", "might not be enforced")
 
 	c.startDeployment("--delete-delay=3d")
 	c.Claim(t, fixture.Claim("data").Class(class))
 	_, pv := c.Bound(t, "data")
 	statusShows(t, ws, only, 0, class+" kept for 72h; rebinds$")
 	for _, doc := range []docCommand{explainClaimDoc, explainInPodDoc} {
-		if got := c.run(doc, "data"); !strings.Contains(got, "is kept for 72h; rebinds") || strings.Contains(got, "no promise") {
+		if got := c.run(doc, "data"); !strings.Contains(got, "is kept for 72h; rebinds") || strings.Contains(got, "might not be enforced") {
 			t.Errorf("got %q", got)
 		}
 	}
 	ws.Run("kubectl delete --wait=false pv " + pv.Name)
-	c.explains("data", "deleted at once, because its PersistentVolume is being deleted")
+	c.explains("data", "deleted immediately, because its PersistentVolume is being deleted")
 	c.pod.Stop(sidecar.Patience)
-	c.prints(explainClaimDoc, "data", "no promise")
+	c.prints(explainClaimDoc, "data", "might not be enforced")
 }
 
 func TestExplainNamesEarlierVolumesAndTheSpaceThatTheyHold(t *testing.T) {

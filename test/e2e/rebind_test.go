@@ -304,7 +304,7 @@ func TestRebindWithoutARight(t *testing.T) {
 			s.Claim(t, fixture.Claim("data").Class(class))
 			s.waitForFailure("data", data.pv.Name, tc.verb+" "+tc.resource, "rebind=false")
 			_, report := runCheck(t, o, "--csi-address="+o.Socket)
-			wantCheck(t, report, preflight.Failed, "Rights", "that are created again stay Pending")
+			wantCheck(t, report, preflight.Failed, "Rights", "recreated PVCs of StorageClass "+class+" stay Pending")
 
 			s.setRebindOfClaim("false")
 			own := s.wantNewVolume()

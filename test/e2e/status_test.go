@@ -130,8 +130,8 @@ func TestDocumentedStatus(t *testing.T) {
 		&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "typo"}, Provisioner: "blokc.csi.example.com"})
 	block.pendingClaim(fixture.Claim("scratch").Class(typo.Name))
 
-	const installedDrivers = "installed are block.csi.example.com, files.csi.example.com"
-	const driverDown = `the driver is down: container driver of pod ` + controllerPod + ` does not run`
+	const installedDrivers = "the installed drivers are block.csi.example.com, files.csi.example.com"
+	const driverDown = `the driver is down: container driver of pod ` + controllerPod + ` is not running`
 	troubles := statusShows(t, support, "", 1, `^Stuck: 1 sidecar, 5 claims, 1 deletion, 1 terminating claim\.`,
 		`3 stuck ProvisioningFailed, oldest \S+/data-db-0 .*wrong parameters`,
 		`1 stuck VolumeFailedDelete, oldest pv/pvc-.* the volume has snapshots`,
@@ -170,14 +170,14 @@ func TestDocumentedStatus(t *testing.T) {
 
 	// The driver runs again, and the rights of its sidecar are reviewed.
 	files.report(unready, runs)
-	files.prints(explainClaimDoc, "share", "/share is blocked: the sidecar lacks rights")
+	files.prints(explainClaimDoc, "share", "/share is blocked: the sidecar lacks RBAC permissions")
 	only := " --driver=" + files.Driver.Name()
-	statusShows(t, admin, only, 1, "service account "+files.Namespace+"/no-rights may not list persistentvolumeclaims",
+	statusShows(t, admin, only, 1, "service account "+files.Namespace+"/no-rights is not allowed to list persistentvolumeclaims",
 		"Next kubectl csi_provisioner check -n "+files.Namespace+" deployment/controller")
 	noReviews, _ := shippedRights(t, explainRights).without(func(r deploy.Right) bool { return r.Resource == "subjectaccessreviews" })
 	guessing := manual.NewWorkstation(t, files.World)
 	guessing.Kubeconfig = createLimitedAccount(t, sidecar.NewWorld(t, c, memdriver.Config{}), noReviews)
-	statusShows(t, guessing, only, 1, "the sidecar probably lacks rights")
+	statusShows(t, guessing, only, 1, "the sidecar probably lacks RBAC permissions")
 
 	admin.Run("kubectl scale -n " + files.Namespace + " deployment/controller --replicas=0")
 	admin.Run("kubectl delete pod -n " + files.Namespace + " " + controllerPod + " --force")

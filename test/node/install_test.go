@@ -145,7 +145,7 @@ func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 	})
 	outside := shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.No, preflight.Yes)
 	inside := shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.No, preflight.Undecided)
-	if !strings.Contains(outside, "runs but is not ready") || !strings.Contains(inside, "permission denied") {
+	if !strings.Contains(outside, "is running but not ready") || !strings.Contains(inside, "permission denied") {
 		t.Error("check does not name the cause")
 	}
 }

@@ -17,9 +17,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// NoPromise goes with a Fate unless this program is seen to serve the driver.
-const NoPromise = "this is a setting and no promise: csi-provisioner is not seen to serve the driver, " +
-	"and external-provisioner neither delays nor rebinds"
+// NoPromise goes with a Fate unless this program is confirmed to serve the driver.
+const NoPromise = "this is configured, but might not be enforced: csi-provisioner is not confirmed to serve the driver, " +
+	"and external-provisioner neither delays deletion nor rebinds"
+
+// ClassColumn is the heading for the results of OfClass. Existing volumes keep the reclaim policy that they were created with.
+const ClassColumn = "WHEN A NEW PVC IS DELETED, ITS VOLUME IS"
 
 // Outcome is what happens to a volume when its claim is deleted.
 type Outcome string
@@ -54,7 +57,7 @@ func OfClass(class *storagev1.StorageClass, flag *time.Duration) Fate {
 	f := keeping(&pv, class, flag)
 	owners := delay.Owners(class.Annotations[wellknown.AnnTemporaryOwners])
 	if f.Outcome == Kept && len(owners) > 0 {
-		f.Text += fmt.Sprintf(", but deleted at once if the claim's owner is one of %.200q", strings.Join(owners, ","))
+		f.Text += fmt.Sprintf(", but deleted immediately if the PVC's owner is one of %.200q", strings.Join(owners, ","))
 	}
 	return f.withRebinding(class, rebind.Enabled(class))
 }
@@ -70,13 +73,30 @@ func OfVolume(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *
 		f.Text += ", but only in the storage system: its PersistentVolume is being deleted"
 	case f.Outcome == Retained:
 	case terminating:
-		f = Fate{Outcome: Deleted, Text: "deleted at once, because its PersistentVolume is being deleted (only the reclaim policy Retain keeps the data)"}
+		f = Fate{Outcome: Deleted, Text: "deleted immediately, because its PersistentVolume is being deleted (only the reclaim policy Retain keeps the data)"}
 	case delay.IsTemporary(pv):
-		f = Fate{Outcome: Deleted, Text: "deleted at once, because its PersistentVolume has the annotation " + wellknown.AnnTemporary}
+		f = Fate{Outcome: Deleted, Text: "deleted immediately, because its PersistentVolume has the annotation " + wellknown.AnnTemporary}
 	case overridden:
-		f.Text += fmt.Sprintf(", because the StorageClass overrides the %s of the PersistentVolume", brief(own))
+		f.Text += fmt.Sprintf(", because the StorageClass overrides the PersistentVolume's delay of %s", brief(own))
 	}
 	return f.withRebinding(class, !terminating && rebinds)
+}
+
+// NeedsOurs reports whether external-provisioner would treat the volume differently.
+func (f Fate) NeedsOurs() bool { return f.Outcome == Kept || f.Rebinds }
+
+// UnderOriginal returns the fate with a Text that says what external-provisioner does. The other fields still describe
+// the settings.
+func (f Fate) UnderOriginal() Fate {
+	switch {
+	case f.Outcome == Kept:
+		f.Text = "deleted immediately, because external-provisioner ignores the delete delay"
+	case f.Outcome == Unknown:
+		f.Text = "deleted immediately"
+	case f.Rebinds:
+		f.Text = "retained, but external-provisioner does not rebind it"
+	}
+	return f
 }
 
 // NextClaim returns the facts about a claim like the bound one that is created while pv is still kept.
@@ -108,14 +128,15 @@ func keeping(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *t
 	case d.Duration > 0:
 		return Fate{Outcome: Kept, Delay: length, Text: "kept for at least " + length + " (--delete-delay is unknown)", delay: d}
 	case certain:
-		return Fate{Outcome: Deleted, Text: "deleted at once"}
+		return Fate{Outcome: Deleted, Text: "deleted immediately"}
 	}
-	return Fate{Outcome: Unknown, Text: "deleted at once unless the sidecar has --delete-delay, which is unknown"}
+	return Fate{Outcome: Unknown, Text: "deleted immediately unless the sidecar has --delete-delay, which is unknown"}
 }
 
 func (f Fate) withRebinding(class *storagev1.StorageClass, offered bool) Fate {
 	f.Rebinds = offered && f.Outcome != Deleted && rebind.CheckClass(class) == nil
 	switch {
+	case !f.Rebinds && !rebind.Enabled(class): // Nobody expects it to rebind.
 	case !f.Rebinds:
 		f.Text += "; does not rebind"
 	case f.Outcome == Unknown:

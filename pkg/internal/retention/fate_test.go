@@ -25,13 +25,13 @@ func TestOfClass(t *testing.T) {
 		outcome Outcome
 		text    string
 	}{
-		{classWith(rebindKey, "true"), none, Deleted, "deleted at once; does not rebind"},
+		{classWith(rebindKey, "true"), none, Deleted, "deleted immediately; does not rebind"},
 		{classWith(), nil, Unknown, "--delete-delay, which is unknown"},
-		{classWith(), new(90 * time.Minute), Kept, "kept for 1h30m;"},
-		{classWith(delayKey, "0"), new(time.Hour), Deleted, "deleted at once;"},
+		{classWith(), new(90 * time.Minute), Kept, "kept for 1h30m"},
+		{classWith(delayKey, "0"), new(time.Hour), Deleted, "deleted immediately"},
 		{classWith(delayKey, "3d", rebindKey, "true"), nil, Kept, "kept for 72h; rebinds"},
 		{classWith(delayKey, "72", rebindKey, "yes"), nil, Kept, `"72" is corrected; does not rebind`},
-		{classWith(delayKey, "72h", ownersKey, "Pod"), nil, Kept, `at once if the claim's owner is one of "Pod"`},
+		{classWith(delayKey, "72h", ownersKey, "Pod"), nil, Kept, `immediately if the PVC's owner is one of "Pod"`},
 		{classWith(rebindKey, "always").Policy(corev1.PersistentVolumeReclaimRetain), nil, Retained, "retained; rebinds"},
 	} {
 		if got := OfClass(tc.class.Obj(), tc.flag); got.Outcome != tc.outcome || !strings.Contains(got.Text, tc.text) {
@@ -58,11 +58,11 @@ func TestOfVolume(t *testing.T) {
 		{claim(), pv(), class, "^kept for 72h; rebinds"},
 		{claim().FromSnapshot("s"), pv(), class, "^kept for 72h; does not"},
 		{claim().Annotation(rebindKey, "false"), pv(), class, "^kept for 72h; does not"},
-		{claim(), pv().Annotation(delayKey, "30d"), class, "^kept for 72h, .* overrides the 720h"},
-		{claim(), pv().Annotation(delayKey, "30d"), nil, "^kept for at least 720h.*; does not"},
-		{claim(), pv().Annotation(wellknown.AnnTemporary, "u"), class, "^deleted at once.*temporary; does not"},
+		{claim(), pv().Annotation(delayKey, "30d"), class, "^kept for 72h, .* overrides .* 720h"},
+		{claim(), pv().Annotation(delayKey, "30d"), nil, "^kept for at least 720h[^;]*$"},
+		{claim(), pv().Annotation(wellknown.AnnTemporary, "u"), class, "^deleted immediately.*temporary; does not"},
 		{claim(), pv().Annotation(wellknown.AnnTemporary, "earlier"), class, "^kept for 72h; rebinds"},
-		{claim(), pv().Terminating(), class, "^deleted at once.*being deleted.*; does not"},
+		{claim(), pv().Terminating(), class, "^deleted immediately.*being deleted.*; does not"},
 		{claim(), pv().Terminating().Policy(corev1.PersistentVolumeReclaimRetain), class, "^retained, but .*; does not"},
 	} {
 		next := rebind.Decide(NextClaim(provisioning.Settings{Driver: "d"}, tc.claim.Obj(), tc.pv.Obj(), tc.class))

@@ -75,8 +75,8 @@ func (e entry) unknown() string {
 	if objects, known := readElsewhere[e.key]; known {
 		return fmt.Sprintf("%s has no effect: it is read only from the annotations of %s", e, objects)
 	}
-	return fmt.Sprintf("%s is unknown and has no effect: with that prefix, StorageClasses have the annotations "+
-		"delete-delay, rebind and temporary-owners, and claims have rebind", e)
+	return fmt.Sprintf("%s is unknown and has no effect: the annotations with that prefix are "+
+		"delete-delay, rebind and temporary-owners for StorageClasses, and rebind for PVCs", e)
 }
 
 // onClass returns what is wrong with the entry of a class; empty for nothing.
@@ -93,7 +93,7 @@ func (e entry) onClass(class *storagev1.StorageClass, flag *time.Duration) strin
 	case isSet && current == e.value:
 		return "" // The wish is met, and a parameter cannot be removed from a class.
 	case isSet:
-		return fmt.Sprintf("%s has no effect: the annotation %s counts, which is %.50q%s", e, e.meant, current, e.danger(class, flag))
+		return fmt.Sprintf("%s has no effect: the annotation %s applies instead, with the value %.50q%s", e, e.meant, current, e.danger(class, flag))
 	case want != "":
 		return fmt.Sprintf("%s has no effect: write it as the annotation %s, with %s%s", e, e.meant, want, e.danger(class, flag))
 	}
@@ -107,11 +107,11 @@ func (e entry) wantedValue() string {
 	isNoKind := func(kind string) bool { return !kindPattern.MatchString(kind) }
 	switch {
 	case e.meant == wellknown.AnnDeleteDelay && !delay.IsValid(e.value):
-		return "a duration that has a unit, such as 90m, 72h or 7d"
+		return "a duration with a unit, such as 90m, 72h or 7d"
 	case e.meant == wellknown.AnnRebind && rebind.CheckClass(e.corrected()) != nil:
 		return `"true", "always" or "false"`
 	case e.meant == wellknown.AnnTemporaryOwners && slices.ContainsFunc(delay.Owners(e.value), isNoKind):
-		return `kinds as in ownerReferences and commas between them, such as "Pod,DataUpload"`
+		return `a comma-separated list of kinds as they appear in ownerReferences, such as "Pod,DataUpload"`
 	}
 	return ""
 }
@@ -128,7 +128,7 @@ func (e entry) danger(class *storagev1.StorageClass, flag *time.Duration) string
 	case wellknown.AnnRebind:
 		return ""
 	case wellknown.AnnTemporaryOwners:
-		return ". Once it is corrected, new claims of such owners get no delete delay"
+		return ". Once it is corrected, new PVCs with such owners get no delete delay"
 	}
 	// A class with Retain may still have volumes with Delete.
 	deleting := *class
@@ -138,13 +138,13 @@ func (e entry) danger(class *storagev1.StorageClass, flag *time.Duration) string
 	_, annotated := delay.OfClass(class)
 	switch {
 	case current.Err != nil:
-		return ". Released volumes are now kept without a limit: a valid delay would shorten that, " + erases
+		return ". Released volumes are currently kept indefinitely: a valid delay would shorten that, " + erases
 	case err == nil && wished < current.Duration:
 		return fmt.Sprintf(". Correcting it would shorten the delay from %s to %s, %s", brief(current.Duration), brief(wished), erases)
 	case annotated:
 		return ""
 	}
-	return ". That overrides any longer delay of a PersistentVolume or of --delete-delay, also for data that already waits"
+	return ". That overrides any longer delay from a PersistentVolume or --delete-delay, even for volumes that are already waiting"
 }
 
 // onClaim returns what is wrong with the entry of a claim; empty for nothing. It never suggests the claim's value for
@@ -152,12 +152,12 @@ func (e entry) danger(class *storagev1.StorageClass, flag *time.Duration) string
 func (e entry) onClaim(class *storagev1.StorageClass) string {
 	switch {
 	case e.meant == wellknown.AnnDeleteDelay:
-		return fmt.Sprintf("%s has no effect on a claim: %s is an annotation of StorageClasses and PersistentVolumes. Leave the class as it is, "+
-			"since its value counts for all its volumes. To keep this one, set the reclaim policy of its PersistentVolume to Retain", e, e.meant)
+		return fmt.Sprintf("%s has no effect on a PVC: %s is an annotation for StorageClasses and PersistentVolumes. Leave the class as it is, "+
+			"because its value applies to all of its volumes. To keep this volume, set the reclaim policy of its PersistentVolume to Retain", e, e.meant)
 	case e.meant == wellknown.AnnTemporaryOwners:
-		return fmt.Sprintf("%s has no effect on a claim: %s is an annotation of StorageClasses, and counts for all their claims. Remove it", e, e.meant)
+		return fmt.Sprintf("%s has no effect on a PVC: %s is an annotation for StorageClasses, and applies to all of their PVCs. Remove it", e, e.meant)
 	case e.isRead() && e.wantedValue() != "":
-		return fmt.Sprintf(`%s has the invalid value %.50q: write "false" to decline the claim's earlier volume, or remove it`, e, e.value)
+		return fmt.Sprintf(`%s has the invalid value %.50q: write "false" to decline the PVC's earlier volume, or remove it`, e, e.value)
 	}
 	optsOut := !rebind.Enabled(e.corrected())
 	classGrants := rebind.Enabled(class) && (!rebind.ChecksNamespace(class) || strings.EqualFold(e.value, rebind.SameNamespace))
@@ -165,6 +165,6 @@ func (e entry) onClaim(class *storagev1.StorageClass) string {
 	if e.isRead() && (optsOut || classGrants || class == nil) {
 		return ""
 	}
-	return fmt.Sprintf(`%s has no effect: the StorageClass decides whether claims get their earlier volumes, `+
-		`and a claim can only decline, with the annotation %s: "false"`, e, e.meant)
+	return fmt.Sprintf(`%s has no effect: the StorageClass decides whether PVCs get their earlier volumes, `+
+		`and a PVC can only decline, with the annotation %s: "false"`, e, e.meant)
 }

@@ -52,10 +52,10 @@ func TestClassMistakes(t *testing.T) {
 		"no domain":                         {classWith("delete-delay", "72h"), write + delayKey},
 		"a parameter":                       {classWith().Parameter(delayKey, "72h"), "^parameter .*" + write + delayKey},
 		"a parameter beside the annotation": {classWith(delayKey, "72h").Parameter(delayKey, "72h"), ""},
-		"a wrong key and value":             {classWith(domain+"/delay", "72"), write + ".*has a unit"},
+		"a wrong key and value":             {classWith(domain+"/delay", "72"), write + ".*with a unit"},
 		"no unit":                           {classWith(delayKey, "72"), `invalid value "72".*would shorten`},
 		"shorter than the class's":          {classWith(delayKey, "72h", domain+"/delay", "2h"), "shorten the delay from 72h to 2h"},
-		"longer than the class's":           {classWith(delayKey, "2h", domain+"/delay", "72h"), `which is "2h"$`},
+		"longer than the class's":           {classWith(delayKey, "2h", domain+"/delay", "72h"), `with the value "2h"$`},
 		"shorter than the flag":             {classWith(domain+"/delay", "0"), "shorten the delay from 1h to 0s"},
 		"an invalid rebind":                 {classWith(rebindKey, "yes"), `invalid value "yes"`},
 		"a resource for a kind":             {classWith(ownersKey, "pods"), "invalid value.*get no delete delay"},
@@ -88,7 +88,7 @@ func TestClaimMistakes(t *testing.T) {
 		"more than the class grants": {claim(rebindKey, "always"), "true", "can only decline"},
 		"an opt-out as a label":      {fixture.Claim("c").Label(rebindKey, "false"), "true", "^label .* the annotation " + rebindKey},
 		"an invalid opt-out":         {claim(rebindKey, "no"), "true", `invalid value "no"`},
-		"a delay":                    {claim(delayKey, "0"), "true", "no effect on a claim.*Leave the class as it is"},
+		"a delay":                    {claim(delayKey, "0"), "true", "no effect on a PVC.*Leave the class as it is"},
 		"owners":                     {claim(ownersKey, "Pod"), "true", "Remove it$"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -58,7 +58,7 @@ func FaultOf(pod *corev1.Pod, container, socket string) Fault {
 	}
 	switch {
 	case own.Ready && hasLostNode(pod):
-		return Fault{Kind: PodDown, Cause: "node " + pod.Spec.NodeName + " of " + name + " does not report"}
+		return Fault{Kind: PodDown, Cause: "node " + pod.Spec.NodeName + " of " + name + " has stopped reporting"}
 	case own.Ready:
 		return Fault{}
 	case own.State.Running != nil:
@@ -149,7 +149,7 @@ func SocketMounts(c *corev1.Container, address string) []corev1.VolumeMount {
 }
 
 func unready(kind FaultKind, pod *corev1.Pod, container string) Fault {
-	return Fault{Kind: kind, Container: container, Cause: fmt.Sprintf("container %s of pod %s runs but is not ready", container, pod.Name)}
+	return Fault{Kind: kind, Container: container, Cause: fmt.Sprintf("container %s of pod %s is running but not ready", container, pod.Name)}
 }
 
 func stopped(kind FaultKind, pod *corev1.Pod, status corev1.ContainerStatus) Fault {
@@ -162,7 +162,7 @@ func stopped(kind FaultKind, pod *corev1.Pod, status corev1.ContainerStatus) Fau
 		fault.Container = status.Name
 		details = append(details, strings.TrimSpace(fmt.Sprintf("%s exit code %d", strings.TrimPrefix(ended.Reason, "Error"), ended.ExitCode)))
 	}
-	fault.Cause = fmt.Sprintf("container %s of pod %s does not run (%s)", status.Name, pod.Name, cmp.Or(strings.Join(details, ", "), "not started"))
+	fault.Cause = fmt.Sprintf("container %s of pod %s is not running (%s)", status.Name, pod.Name, cmp.Or(strings.Join(details, ", "), "not started"))
 	return fault
 }
 

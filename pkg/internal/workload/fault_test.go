@@ -35,7 +35,7 @@ func TestFaultOf(t *testing.T) {
 		{``, workload.Unreported, "no kubelet"},
 		{with("c", `state: {waiting: {reason: ImagePullBackOff}}`), workload.SidecarDown, "ImagePullBackOff"},
 		{with("c", runs), workload.SidecarUnready, "container c"},
-		{unready + with("", ""), workload.PodDown, "does not report"},
+		{unready + with("", ""), workload.PodDown, "has stopped reporting"},
 		{unready + with("driver", runs), workload.DriverUnready, "container driver"},
 		{unready + with("driver", `state: {waiting: {reason: CrashLoopBackOff}}`), workload.DriverDown, "CrashLoopBackOff"},
 		{unready + with("csi-resizer", runs), workload.NoFault, ""},

@@ -50,7 +50,7 @@ func TestRollout(t *testing.T) {
 			status: begun, pods: []*corev1.Pod{old, pod("new", timeToStart, "ContainerCreating")}, stalled: true, cause: "ContainerCreating",
 		},
 		"its image is missing": {
-			status: begun, pods: []*corev1.Pod{old, pod("new", 0, "ImagePullBackOff")}, stalled: true, cause: "pod new does not run (ImagePullBackOff)",
+			status: begun, pods: []*corev1.Pod{old, pod("new", 0, "ImagePullBackOff")}, stalled: true, cause: "pod new is not running (ImagePullBackOff)",
 		},
 		"its image is missing, and no controller reports": {
 			pods: []*corev1.Pod{pod("old", 0, ""), pod("new", 0, "ErrImagePull")}, stalled: true, cause: "ErrImagePull",

@@ -40,7 +40,7 @@ func ParseRef(text string) (Ref, error) {
 	prefix, name, _ := strings.Cut(text, "/")
 	kind, known := kinds[strings.TrimSuffix(strings.ToLower(prefix), ".apps")]
 	if !known || name == "" || strings.Contains(name, "/") {
-		return Ref{}, fmt.Errorf("%q names no workload: write deploy/NAME, sts/NAME, ds/NAME or pod/NAME", text)
+		return Ref{}, fmt.Errorf("%q is not a workload: use deploy/NAME, sts/NAME, ds/NAME or pod/NAME", text)
 	}
 	return Ref{Kind: kind, Name: name}, nil
 }

@@ -35,11 +35,11 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 		byNamespace[d.LeaseNamespace()] = append(byNamespace[d.LeaseNamespace()], d)
 	}
 	for namespace, sidecars := range byNamespace {
-		inv.eliminate(sidecars, drivers, "no other sidecar may hold its leader lease", func(driver string) bool {
+		inv.eliminate(sidecars, drivers, "no other sidecar can hold its leader lease", func(driver string) bool {
 			return slices.ContainsFunc(current(inv.leaderLeases(driver)), func(l *coordinationv1.Lease) bool { return l.Namespace == namespace })
 		})
 	}
-	inv.eliminate(inv.Sidecars, classed, "all other drivers have their sidecar", func(driver string) bool {
+	inv.eliminate(inv.Sidecars, classed, "every other driver already has a sidecar", func(driver string) bool {
 		// A driver with a live leader has its sidecar even if no workload shows it, as in a managed control plane.
 		isLed := len(heldAt(inv.leaderLeases(driver), inv.readAt)) > 0
 		mayBeInstalled := inv.Registered.Has(driver) || len(inv.Registered) == 0
@@ -48,7 +48,7 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 	if len(known) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil {
 		for _, d := range inv.SidecarsOf("") {
 			if len(d.Candidates) == 1 && known.Has(d.Candidates[0]) { // Several want it, and no other is known to serve it.
-				d.Driver, d.Evidence, d.Candidates = d.Candidates[0], "the cluster has no other", nil
+				d.Driver, d.Evidence, d.Candidates = d.Candidates[0], "the cluster has no other driver", nil
 			}
 		}
 	}
@@ -143,7 +143,7 @@ func (inv *Inventory) Identify(d *Deployed) {
 	switch d.Driver, d.Evidence, d.Candidates, d.Lease = found.Driver, found.Evidence, found.Candidates, found.Lease; {
 	case d.Driver != "", d.Lease != nil:
 	case len(drivers) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil:
-		d.Driver, d.Evidence = drivers[0], "the cluster has no other"
+		d.Driver, d.Evidence = drivers[0], "the cluster has no other driver"
 	case len(d.Candidates) == 0: // It may be a second workload of any driver, as during a migration.
 		d.Candidates = drivers
 	}

@@ -82,7 +82,7 @@ func IgnoredDelays(driver string, classes []*storagev1.StorageClass) (warnings [
 	for _, class := range classes {
 		if DriverOfProvisioner(class.Provisioner) == driver && Delays(class, 0) {
 			warnings = append(warnings, fmt.Sprintf("the delete delay of StorageClass %s has no effect: external-provisioner "+
-				"serves the driver, and deletes a released volume at once", class.Name))
+				"serves the driver, and deletes a released volume immediately", class.Name))
 		}
 	}
 	return slices.Sorted(slices.Values(warnings))

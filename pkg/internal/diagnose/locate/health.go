@@ -89,7 +89,7 @@ func (inv *Inventory) Rivalry(driver string, now time.Time) (Health, bool) {
 		}
 		leaders = append(leaders, fmt.Sprintf("%s holds the leader lease in namespace %s", name, lease.Namespace))
 	}
-	h := down(ReasonTwoLeaders, "%d sidecars create and delete the driver's volumes, and none heeds what another waits for: %s; stop all but one",
+	h := down(ReasonTwoLeaders, "%d sidecars create and delete the driver's volumes, without coordinating with each other: %s; stop all but one",
 		len(live), strings.Join(leaders, ", and "))
 	h.Kubectl = "get leases -A --field-selector=metadata.name=" + live[0].Name
 	return h, true
@@ -120,7 +120,7 @@ func (l Leadership) Health() Health {
 // absent returns the state of a driver without a leader and a known workload.
 func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health {
 	if !inv.IsCSI(driver) {
-		return Health{State: Unknown, Cause: "provisioner " + driver + " is no CSI driver: see its own log"}
+		return Health{State: Unknown, Cause: "provisioner " + driver + " is not a CSI driver: see its own log"}
 	}
 	h := l.Health()
 	if !errors.Is(l.Err, errNoLeases) || inv.Err() != nil {
@@ -129,7 +129,7 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 	installed := inv.Registered.Clone()
 	for _, d := range inv.Sidecars {
 		if installed.Insert(d.Driver); d.Lease != nil {
-			installed.Insert("that of " + d.String())
+			installed.Insert("the driver of " + d.String())
 		}
 	}
 	names := strings.Join(sets.List(installed.Delete("")), ", ")
@@ -141,16 +141,16 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 	case installed.Has(driver) && len(strangers) == 0, len(installed) == 0:
 		return h
 	case len(strangers) == 0:
-		return down(ReasonNotInstalled, "no driver %s is installed: check the provisioner of the StorageClass; installed are %s", driver, names)
+		return down(ReasonNotInstalled, "no driver %s is installed: check the provisioner of the StorageClass; the installed drivers are %s", driver, names)
 	case installed.Has(driver):
 		isDown := func(d *Deployed) bool { return d.Health(l, "", now).State == Down }
 		suspect := strangers[max(0, slices.IndexFunc(strangers, isDown))]
-		h.Cause += fmt.Sprintf("; it may be that of %s", suspect)
+		h.Cause += fmt.Sprintf("; its sidecar might be in %s", suspect)
 		if theirs := suspect.Health(l, "", now); theirs.State == Down {
 			h.Cause, h.Kubectl, h.Check = h.Cause+", where "+theirs.Cause, theirs.Kubectl, theirs.Check
 		}
 	default:
-		h.Cause += fmt.Sprintf("; check the provisioner of the StorageClass too: installed are %s", names)
+		h.Cause += fmt.Sprintf("; check the provisioner of the StorageClass too: the installed drivers are %s", names)
 	}
 	return h
 }
@@ -159,7 +159,7 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 // selects the pod.
 func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
 	if d.Options != nil && d.Options.Work.MissingWorkers() != "" {
-		return down(ReasonSidecarDown, "%s has --worker-threads=0, so claims or released volumes wait for ever: remove the flag, "+
+		return down(ReasonSidecarDown, "%s has --worker-threads=0, so PVCs or released volumes wait forever: remove the flag, "+
 			"which also lets it erase the released volumes that are due", d)
 	}
 	var all []Health
@@ -238,11 +238,11 @@ func (d *Deployed) podHealth(pod *corev1.Pod, l Leadership, now time.Time) Healt
 	if !hasLetExpire && now.Sub(workload.Started(pod, d.Container.Name)) < timeToLead {
 		return unproven("pod %s has just started, and does not hold the leader lease yet", pod.Name)
 	}
-	guess := "it probably lacks rights, or cannot open the driver's socket"
+	guess := "it probably lacks RBAC permissions, or cannot open the driver's socket"
 	if d.Rights != nil {
-		guess = "it probably waits for the driver's socket or for a cache"
+		guess = "it is probably waiting for the driver's socket or for a cache"
 	}
-	h := down(ReasonNoLeader, "pod %s runs, but nobody holds the leader lease: %s; read its log", pod.Name, guess)
+	h := down(ReasonNoLeader, "pod %s is running, but nobody holds the leader lease: %s; read its log", pod.Name, guess)
 	h.Kubectl = logs(pod, workload.Fault{Container: d.Container.Name})
 	return h
 }
@@ -263,9 +263,9 @@ func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault) (h Health,
 	case kind == workload.SidecarDown:
 		h = down(ReasonSidecarDown, "the sidecar is down: %s", fault.Cause)
 	case kind == workload.SidecarUnready && d.Rights == nil:
-		h = down(ReasonNoRights, "the sidecar probably lacks rights, or cannot open the socket: the driver runs, and %s", fault.Cause)
+		h = down(ReasonNoRights, "the sidecar probably lacks RBAC permissions, or cannot open the socket: the driver is running, and %s", fault.Cause)
 	case kind == workload.SidecarUnready:
-		h = down(ReasonSidecarDown, "the sidecar probably waits for the socket, or lacks the rights of a feature: %s", fault.Cause)
+		h = down(ReasonSidecarDown, "the sidecar is probably waiting for the socket, or lacks the RBAC permissions for a feature: %s", fault.Cause)
 	default:
 		return Health{}, false
 	}
@@ -274,7 +274,7 @@ func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault) (h Health,
 }
 
 func (d *Deployed) denied(rights []string) Health {
-	h := down(ReasonNoRights, "the sidecar lacks rights: service account %s may not %s", d.Rights.Account, strings.Join(rights, ", "))
+	h := down(ReasonNoRights, "the sidecar lacks RBAC permissions: service account %s is not allowed to %s", d.Rights.Account, strings.Join(rights, ", "))
 	h.Check = fmt.Sprintf("check -n %s %s", d.Pod.Namespace, d.Arg())
 	return h
 }

@@ -60,7 +60,7 @@ func TestHealth(t *testing.T) {
 		"the driver comes first":  {change: func(_ *Inventory, d *Deployed) { crash(d, 0); crash(d, 1) }, want: "down DriverDown"},
 		"a crashed sidecar": {
 			change: func(_ *Inventory, d *Deployed) { crash(d, 0) },
-			want:   "down SidecarDown the sidecar is down: container csi-provisioner of pod a-5d8f7c6b9d-x2x7q does not run (exit code 1): last",
+			want:   "down SidecarDown the sidecar is down: container csi-provisioner of pod a-5d8f7c6b9d-x2x7q is not running (exit code 1): last",
 		},
 		"a pod that does not lead":    {change: func(*Inventory, *Deployed) {}, want: "down NoLeader pod a-"},
 		"a pod that has just started": {change: func(_ *Inventory, d *Deployed) { d.Pods[0].CreationTimestamp.Time = now }, want: "unknown  pod a-"},
@@ -72,7 +72,7 @@ func TestHealth(t *testing.T) {
 			inv.Leases = []*coordinationv1.Lease{lease("ns", "1796005571155-9201-d", 0)}
 			crash(d, 1)
 		}},
-		"a provisioner whose volumes are not CSI": {driver: "nfs", want: "unknown  provisioner nfs is no CSI driver", change: func(inv *Inventory, _ *Deployed) {
+		"a provisioner whose volumes are not CSI": {driver: "nfs", want: "unknown  provisioner nfs is not a CSI driver", change: func(inv *Inventory, _ *Deployed) {
 			inv.NoteVolume(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnProvisionedBy: "nfs"}}})
 		}},
 		"a leader without workers": {change: func(inv *Inventory, d *Deployed) { lead(inv, 0); d.Options.Work.Workers = 0 }, want: "down SidecarDown"},

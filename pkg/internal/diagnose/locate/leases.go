@@ -75,7 +75,7 @@ type Leadership struct {
 }
 
 // UnknownDriver is the Leadership for a sidecar whose driver is unknown.
-var UnknownDriver = Leadership{Err: errors.New("no Lease and no argument tells its driver")}
+var UnknownDriver = Leadership{Err: errors.New("no Lease or argument identifies its driver")}
 
 // LeadershipOf returns the leader, else the holder of a live record. lease is the driver's leader lease. If it is nil,
 // readErr is the error of reading it, or nil if it does not exist.
@@ -87,7 +87,7 @@ func LeadershipOf(driver string, lease *coordinationv1.Lease, readErr error, rec
 	case readErr != nil:
 		l.Err = fmt.Errorf("look for the leader lease of driver %s: %w", driver, readErr)
 	default:
-		l.Err = fmt.Errorf("%w of driver %s: none runs, or it has no leader election", errNoLeases, driver)
+		l.Err = fmt.Errorf("%w of driver %s: either none is running, or it does not use leader election", errNoLeases, driver)
 	}
 	if l.Err == nil {
 		return Leadership{Holder: holderOf(lease), Namespace: lease.Namespace, lease: lease}

@@ -3,15 +3,20 @@ package status
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
+	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // classReport says what deleting a claim of a StorageClass does. Its names are API.
@@ -19,6 +24,12 @@ type classReport struct {
 	Name   string `json:"name"`
 	Driver string `json:"driver"`
 	retention.Fate
+	// OtherPolicy counts the provisioned volumes whose reclaim policy differs from the class's. Fate does not apply to them.
+	OtherPolicy int `json:"volumesWithOtherPolicy,omitempty"`
+
+	otherPolicy []string
+	// unconfirmed means that the text of Fate depends on which program serves the driver, and that is unknown.
+	unconfirmed bool
 }
 
 // addClasses adds the classes of CSI drivers, and the mistakes in them and their claims. A driver need not be listed
@@ -38,14 +49,33 @@ func (r *report) addClasses(all drivers, s *snapshot, v view) {
 			continue
 		}
 		d := all.of(driverName, s, v)
-		fate := retention.OfClass(class, d.delayFlag())
-		fate.Served = d.leadership().RunsOurs(d.SidecarsOf(driverName)...)
-		r.Classes = append(r.Classes, classReport{Name: name, Driver: driverName, Fate: fate})
+		r.Classes = append(r.Classes, d.classReport(class))
 		for _, mistake := range retention.ClassMistakes(class, d.delayFlag()) {
 			r.Mistakes = append(r.Mistakes, "StorageClass "+name+": "+mistake)
 		}
 	}
 	r.Mistakes = append(r.Mistakes, s.claimMistakes(v)...)
+}
+
+func (d *driver) classReport(class *storagev1.StorageClass) classReport {
+	r := classReport{Name: class.Name, Driver: d.name, Fate: retention.OfClass(class, d.delayFlag())}
+	l, sidecars := d.leadership(), d.SidecarsOf(d.name)
+	r.Served = l.RunsOurs(sidecars...)
+	if l.RunsOriginal(sidecars...) {
+		r.Fate = r.UnderOriginal()
+	} else {
+		r.unconfirmed = !r.Served && r.NeedsOurs()
+	}
+	for _, pv := range d.volumes {
+		// A static volume often names a class, but never got its policy from that class.
+		isFromClass := storagehelpers.GetPersistentVolumeClass(pv) == class.Name && pv.Annotations[wellknown.AnnProvisionedBy] != ""
+		differs := guard.Retains(pv) != (r.Outcome == retention.Retained)
+		if isFromClass && differs && d.shows(guard.ClaimOf(pv).Namespace) {
+			r.otherPolicy = append(r.otherPolicy, pv.Name)
+		}
+	}
+	r.OtherPolicy = len(r.otherPolicy)
+	return r
 }
 
 // claimMistakes names each mistake once, because a template gives it to many claims.
@@ -59,7 +89,7 @@ func (s *snapshot) claimMistakes(v view) (all []string) {
 		}
 	}
 	for mistake, names := range claims {
-		all = append(all, "Claim "+waits.Enumerate(names, ", ")+": "+mistake)
+		all = append(all, "PVC "+waits.Enumerate(names, ", ")+": "+mistake)
 	}
 	slices.Sort(all)
 	return all
@@ -73,25 +103,46 @@ func (d *driver) delayFlag() *time.Duration {
 	return d.flag
 }
 
-func (r report) writeClasses(p *query.Page) {
-	for _, served := range []bool{true, false} {
-		var rows [][]string
-		for _, class := range r.Classes {
-			if class.Served == served {
-				rows = append(rows, []string{class.Name, class.Text})
-			}
+func (r report) writeClasses(p *query.Page, wide bool) {
+	var rows [][]string
+	var unconfirmed []string
+	for _, class := range r.Classes {
+		rows = append(rows, []string{class.Name, class.Text})
+		if class.unconfirmed {
+			unconfirmed = append(unconfirmed, class.Name)
 		}
-		if len(rows) == 0 {
-			continue
-		}
+	}
+	if len(rows) > 0 {
 		p.Blank()
-		p.Table("", []string{"STORAGECLASS", "THE VOLUME OF A DELETED CLAIM IS"}, rows)
-		if !served {
-			p.Textf("For each class of this table, %s.", retention.NoPromise)
-		}
+		p.Table("", []string{"STORAGECLASS", retention.ClassColumn}, rows)
+	}
+	if len(unconfirmed) > 0 {
+		p.Textf("For StorageClass %s, %s.", strings.Join(unconfirmed, ", "), retention.NoPromise)
+	}
+	for _, class := range r.Classes {
+		class.writeOtherPolicy(p, wide)
 	}
 	for _, mistake := range r.Mistakes {
 		p.Blank()
 		p.Textf("Warning: %s.", mistake)
 	}
+}
+
+// writeOtherPolicy prints no command, because restoring Delete too early erases a rescued volume.
+func (c classReport) writeOtherPolicy(p *query.Page, wide bool) {
+	if c.OtherPolicy == 0 {
+		return
+	}
+	count, names := query.Count(c.OtherPolicy, "existing volume has", "existing volumes have"), waits.Enumerate(c.otherPolicy, ", ")
+	if wide {
+		names = strings.Join(slices.Sorted(slices.Values(c.otherPolicy)), ", ")
+	}
+	p.Blank()
+	if c.Outcome == retention.Retained {
+		p.Textf("Warning: StorageClass %s has the reclaim policy Retain, but %s Delete: %s. Deleting the PVC of such a volume "+
+			"erases its data, immediately unless a delete delay applies. To keep the data, set Retain on the PV.", c.Name, count, names)
+		return
+	}
+	p.Textf("Note: StorageClass %s has the reclaim policy Delete, but %s Retain: %s. Such a volume is never deleted automatically. "+
+		"After a rescue, restore Delete only once the new PVC is Bound, or the data can be erased.", c.Name, count, names)
 }

@@ -11,16 +11,22 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-const statusHelp = `csi-provisioner status shows for each driver of the cluster whether its sidecar works, what waits and
-why, and the command to run next. Drivers with external-provisioner are listed too. It changes nothing
-and reads no Secret; -o yaml is the attachment for a bug report. For each StorageClass it says what deleting
-a claim does, and it warns of settings that are misspelled or misplaced.
+const statusHelp = `csi-provisioner status shows, for each CSI driver, whether its sidecar
+is working, what is waiting and why, and which command to run next. It includes
+drivers that use external-provisioner. For each StorageClass, it shows what
+happens when a PVC is deleted, and warns about misspelled or misplaced settings.
+
+It changes nothing and reads no Secrets. Attach its -o yaml output to bug
+reports.
 
 Usage: csi-provisioner status [flags]
 
-An object is stuck if its last attempt failed, if somebody has to remove the cause of its wait, or after
-five minutes of a wait that should end by itself. It finds the cluster like kubectl, and says what it
-may not read. Exit code: 0 if nothing is stuck, 1 if something is or if that is unknown, 2 for a wrong command line.`
+An object is stuck if its last attempt failed, if it needs someone to intervene,
+or if a wait that should end by itself has lasted five minutes. The command
+finds the cluster as kubectl does, and reports what it is not allowed to read.
+
+Exit code: 0 if nothing is stuck, 1 if something is stuck or that is unknown,
+2 for an invalid command line.`
 
 // command has the flags of the command status.
 type command struct {
@@ -34,7 +40,7 @@ func NewCommand(o *options.Options) query.Command {
 	c := &command{Base: query.NewBase(o, time.Minute, "status", "Show what is stuck in the cluster, and why", statusHelp)}
 	c.Own.StringVar(&c.only, "driver", "", "Show only the driver with this `name`.")
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
-		"Show only the claims of this `namespace`, with their volumes and drivers. Rights in that namespace are enough.")
+		"Show only the PVCs in this `namespace`, with their volumes and drivers. RBAC permissions in that namespace are enough.")
 	c.AddShared()
 	return c
 }

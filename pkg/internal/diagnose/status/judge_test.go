@@ -90,7 +90,7 @@ func TestJudge(t *testing.T) {
 		"the original":   {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = new("pod") }, verdictOK, "external-provisioner .* Crash-safe no"},
 		"a delay under the original": {func(s *snapshot) {
 			s.Leases[0].Spec.HolderIdentity, s.Classes["fast"].Annotations = new("pod"), map[string]string{wellknown.AnnDeleteDelay: "72h"}
-		}, verdictOK, "fast kept for 72h; does not rebind .* no promise"},
+		}, verdictOK, "fast deleted immediately, because external-provisioner ignores the delete delay late deleted immediately$"},
 		"a mistake without a sidecar": {func(s *snapshot) {
 			s.Leases, s.Classes["fast"].Labels = nil, map[string]string{wellknown.AnnDeleteDelay: "72h"}
 		}, verdictOK, "Warning: StorageClass fast: label"},
@@ -119,8 +119,8 @@ func TestJudge(t *testing.T) {
 		"a delay that is none":        {func(s *snapshot) { s.released("a", "7", 0) }, verdictStuck, "InvalidDeleteDelay"},
 		"the delay of another":        {func(s *snapshot) { s.released("a", "24h", 0); s.released("b", "1m", time.Hour) }, verdictOK, "of PersistentVolume a, which waits for its delete delay"},
 		"an orphan":                   {func(s *snapshot) { s.record("a", time.Hour) }, verdictStuck, "1 stuck Orphaned, oldest ns/gone"},
-		"a finished operation":        {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "of late STORAGECLASS"},
-		"no right to see claims":      {func(s *snapshot) { s.claimsErr = refused("persistentvolumeclaims") }, verdictUnknown, "Waiting claims unknown"},
+		"a finished operation":        {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "recent operation STORAGECLASS"},
+		"no right to see claims":      {func(s *snapshot) { s.claimsErr = refused("persistentvolumeclaims") }, verdictUnknown, "Waiting PVCs unknown"},
 		"no right to see events":      {func(s *snapshot) { s.eventsErr = refused("events"); s.claim(plain(), 0) }, verdictOK, "as far as can be seen.* 1 waiting Unknown"},
 		"no right to see Leases":      {func(s *snapshot) { s.Leases, s.LeasesErr = nil, refused("leases"); s.claim(plain(), 0) }, verdictOK, "Sidecar unknown"},
 		"a list has failed": {func(s *snapshot) {

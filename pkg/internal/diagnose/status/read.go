@@ -63,7 +63,7 @@ func read(ctx context.Context, client kubernetes.Interface, caller *options.Opti
 	s := newSnapshot()
 	server, err := discovery.ToServerVersionInterfaceWithContext(client.Discovery()).ServerVersionWithContext(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("ask the API server: %w", err)
+		return nil, fmt.Errorf("query the API server: %w", err)
 	}
 	s.serverVersion = server.GitVersion
 

@@ -115,9 +115,9 @@ type list struct {
 // lists returns the kinds in the order in which they are printed, and chosen for the next command.
 func (d *driverReport) lists() []list {
 	return []list{
-		{"Waiting claims", "claim", "claims", &d.WaitingClaims},
+		{"Waiting PVCs", "claim", "claims", &d.WaitingClaims},
 		{"Deletions", "deletion", "deletions", &d.Deletions},
-		{"Terminating claims", "terminating claim", "terminating claims", &d.TerminatingClaims},
+		{"Terminating PVCs", "terminating claim", "terminating claims", &d.TerminatingClaims},
 		{"Open operations", "operation", "operations", &d.Operations},
 		{"Stranded pods", "pod", "pods", &d.StrandedPods},
 	}

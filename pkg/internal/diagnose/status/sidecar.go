@@ -146,7 +146,7 @@ func (d *driver) crashSafety(r *sidecarReport, sidecars []*locate.Deployed, writ
 		case s.Options != nil && !s.Options.Work.OperationLeases:
 			return no, "--operation-leases=false"
 		case s.Rights != nil && len(s.Rights.DeniedLeases) > 0:
-			return no, "service account " + s.Rights.Account + " may not " + strings.Join(s.Rights.DeniedLeases, ", ")
+			return no, "service account " + s.Rights.Account + " is not allowed to " + strings.Join(s.Rights.DeniedLeases, ", ")
 		}
 		reviewed, allSeen = reviewed && s.Rights != nil, allSeen && s.OptionsErr == nil
 	}
@@ -154,15 +154,15 @@ func (d *driver) crashSafety(r *sidecarReport, sidecars []*locate.Deployed, writ
 	case failure != nil && d.now.Sub(failure.LastTimestamp.Time) < recent && !failure.LastTimestamp.Add(time.Second).Before(written):
 		return no, failure.Message
 	case r.Program != programOurs:
-		return unknown, "no Lease shows which program runs"
+		return unknown, "no Lease shows which program is running"
 	case d.now.Sub(written) < recent, reviewed && allSeen:
 		return yes, ""
 	case reviewed:
-		return likely, "it has the rights, but has had no operation of late, and not all its arguments and events can be read"
+		return likely, "it has the RBAC permissions, but has had no recent operation, and some of its arguments or events cannot be read"
 	case r.Leader != "":
-		return likely, "it can write its leader lease, and has had no operation of late"
+		return likely, "it can write its leader lease, but has had no recent operation"
 	}
-	return unknown, "it has recorded no operation of late, and its rights cannot be reviewed"
+	return unknown, "it has recorded no recent operation, and its RBAC permissions cannot be checked"
 }
 
 // lastRecord returns when a Lease for the driver's operations was last written, zero for never.

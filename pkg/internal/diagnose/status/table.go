@@ -26,15 +26,15 @@ func (r report) WriteTable(p *query.Page, wide bool) {
 		p.Textf("Warning: %s.", warning)
 	}
 	if len(r.Drivers) == 0 && len(r.Unknown) == 0 && r.Namespace == "" {
-		p.Textf("No CSI driver has a sidecar, or anything that waits.")
+		p.Textf("No CSI driver has a sidecar, and nothing is waiting.")
 	}
 	for _, d := range r.Drivers {
 		d.write(p, wide)
 	}
-	r.writeClasses(p)
+	r.writeClasses(p, wide)
 	if r.ClaimsNotCSI > 0 {
 		p.Blank()
-		p.Textf("Left out: %s for storage that is not CSI.", query.Count(r.ClaimsNotCSI, "claim that waits", "claims that wait"))
+		p.Textf("Not shown: %s waiting for non-CSI storage.", query.Count(r.ClaimsNotCSI, "PVC", "PVCs"))
 	}
 	for _, sentence := range r.Unknown {
 		p.Blank()
@@ -78,7 +78,7 @@ func (s *sidecarReport) write(p *query.Page, driver string, wide bool) {
 		s.writeWorkload(p, workload, wide)
 	}
 	if len(s.PossibleWorkloads) > 0 {
-		row(p, "Workload", "unknown, perhaps "+strings.Join(s.PossibleWorkloads, " or ")+": check needs --driver="+driver)
+		row(p, "Workload", "unknown, possibly "+strings.Join(s.PossibleWorkloads, " or ")+": check needs --driver="+driver)
 	}
 	if s.Program == unknown && len(s.Workloads) == 0 {
 		return

@@ -1,0 +1,55 @@
+package preflight
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/golden"
+)
+
+func TestOutput(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*Settings, *Facts){
+		"healthy":  func(*Settings, *Facts) {},
+		"wide":     func(*Settings, *Facts) {},
+		"original": func(_ *Settings, f *Facts) { f.Lease.Spec.HolderIdentity = &f.Pod.Name },
+		"problems": func(s *Settings, f *Facts) {
+			s.DrainTimeout, f.Lease.Spec.HolderIdentity = time.Minute, nil
+			f.Rights = append(f.Rights, Rights{need: s.leaseNeeds()[0], Denied: []string{"get/create/update leases"}})
+			f.Classes[1].Labels = map[string]string{wellknown.AnnRebind: "true"}
+			status := &f.Pod.Status.ContainerStatuses[0]
+			status.Ready, status.State.Terminated = false, &corev1.ContainerStateTerminated{ExitCode: 1}
+		},
+	} {
+		s, f := healthyWorkload()
+		s.Driver, s.Lease, s.Workload.Ref = "block.csi.example.com", "block-csi-example-com", workload.Ref{Kind: workload.StatefulSet, Name: "controller"}
+		f.Pod.Namespace, f.Pod.Name, s.deployed.Container.Image = s.Namespace, "controller-0", "example.com/csi-provisioner:v1"
+		f.Lease.Namespace, f.Lease.Spec.HolderIdentity = s.Namespace, new("controller-0_0123456789abcdef")
+		f.Classes = []storagev1.StorageClass{
+			*fixture.Class("protected").Provisioner(s.Driver).Annotation(wellknown.AnnDeleteDelay, "72h").Obj(),
+			*fixture.Class("standard").Provisioner(s.Driver).Obj(),
+		}
+		change(&s, &f)
+		a := checkAnswer{Report: Report{Driver: s.Driver}, status: hint.PluginName + " status"}
+		a.Evaluate(s, f)
+		a.Serving, a.fates = new(serving(s, f, a.Works)), a.noteRetention(s, f)
+		if f.lacksLeaseRole() {
+			a.printRights = hint.PluginName + " check statefulset/controller -n ns --print-rights"
+		}
+		page := query.Page{Terminal: 80}
+		a.WriteTable(&page, name == "wide")
+		golden.Compare(t, "testdata/"+name+".golden", page.String())
+		if lines := strings.Count(page.String(), "\n"); name == "healthy" && lines > 22 {
+			t.Errorf("%d lines and two prompts do not fit a screen of 24", lines)
+		}
+	}
+}
