@@ -30,7 +30,8 @@ import (
 
 // workloadCase is a shipped workload with all shipped rights, and what is changed about them.
 type workloadCase struct {
-	manifest string // deployment.yaml if empty
+	cluster  *cluster.Cluster // the shared one if nil
+	manifest string           // deployment.yaml if empty
 	driver   memdriver.Config
 	args     []string
 	env      []corev1.EnvVar
@@ -257,7 +258,7 @@ func TestCheckInThePod(t *testing.T) {
 // install creates the account and the workload, and returns the command of the manual that checks it.
 func (tc workloadCase) install(t *testing.T) (s *environment, ws *manual.Workstation, command string, template *corev1.PodTemplateSpec) {
 	t.Helper()
-	s = &environment{World: sidecar.NewWorld(t, cluster.Shared(t), tc.driver, "base"), t: t}
+	s = &environment{World: sidecar.NewWorld(t, cmp.Or(tc.cluster, cluster.Shared(t)), tc.driver, "base"), t: t}
 	granted, _ := shippedRights(t, "rbac-*.yaml").without(func(r deploy.Right) bool {
 		return slices.Contains(tc.denied, r.Resource) || slices.Contains(tc.denied, r.Verb+" "+r.Resource)
 	})
