@@ -92,7 +92,7 @@ func (term *terminal) await(what string, done func() bool) {
 }
 
 // onlyLooks matches the commands that a reader would repeat until they show what the page does.
-var onlyLooks = regexp.MustCompile(`^kubectl (get|csi_provisioner (status|explain|audit|deleted))\b`)
+var onlyLooks = regexp.MustCompile(`^kubectl (get|csi-provisioner (status|explain|audit|deleted))\b`)
 
 // follow runs a step, and fails the test unless it prints what the page shows.
 func (term *terminal) follow(step manual.Step, outputs *manual.Outputs) {

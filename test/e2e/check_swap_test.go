@@ -30,7 +30,7 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 	wantOutput(t, before, " --print-rights")
 	wantOutput(t, before, "might not be enforced")
 	ws.Run(check + " --print-role | kubectl delete -f -")
-	ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner check .* --print-rights"))
+	ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner check .* --print-rights"))
 
 	other := newWorld(t)
 	deployments := s.Client.AppsV1().Deployments(s.Namespace)
@@ -80,7 +80,7 @@ func TestCheckRightAfterASwap(t *testing.T) {
 				t.Errorf("exit code %d without a sidecar, want 1", code)
 			}
 			s.sidecar = sidecar.Start(t, s.containerOptions(pod, 0))
-			ws.Check(ws.Command(migrationPage, "kubectl csi_provisioner check .* --until-yes"), works, preflight.Yes)
+			ws.Check(ws.Command(migrationPage, "kubectl csi-provisioner check .* --until-yes"), works, preflight.Yes)
 		})
 	}
 }

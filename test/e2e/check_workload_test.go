@@ -222,7 +222,7 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	ws.Values["NAME"] = "limited"
 	ws.Values["CAPABILITIES"] = "CREATE_DELETE_VOLUME"
 	ws.Values["ARGUMENTS"] = "--leader-election --enable-capacity"
-	ws.Check(ws.Command("reference/commands.md", "kubectl csi_provisioner check --driver"), yes, yes)
+	ws.Check(ws.Command("reference/commands.md", "kubectl csi-provisioner check --driver"), yes, yes)
 
 	// The account can check itself, but not impersonate another.
 	ws.Kubeconfig = must[string](t)(s.Cluster.ServiceAccountKubeconfig(t.Context(), s.Namespace, "limited"))
@@ -302,7 +302,7 @@ func (tc workloadCase) install(t *testing.T) (s *environment, ws *manual.Worksta
 	}
 	ws = manual.NewWorkstation(t, s.World)
 	ws.Values["NAME"] = object.GetName()
-	command = ws.Command("migrate.md", "kubectl csi_provisioner check deploy/")
+	command = ws.Command("migrate.md", "kubectl csi-provisioner check deploy/")
 	if tc.capabilities != "" {
 		command += " --driver=" + s.Driver.Name() + " --capabilities=" + tc.capabilities
 	}

@@ -33,9 +33,9 @@ import (
 type docCommand struct{ page, pattern string }
 
 var (
-	explainClaimDoc  = docCommand{"troubleshooting.md", "csi_provisioner explain -n"}
-	explainVolumeDoc = docCommand{"troubleshooting.md", "csi_provisioner explain pv/VOLUME"}
-	explainAllDoc    = docCommand{"troubleshooting.md", "csi_provisioner explain -A"}
+	explainClaimDoc  = docCommand{"troubleshooting.md", "csi-provisioner explain -n"}
+	explainVolumeDoc = docCommand{"troubleshooting.md", "csi-provisioner explain pv/VOLUME"}
+	explainAllDoc    = docCommand{"troubleshooting.md", "csi-provisioner explain -A"}
 	explainTrialDoc  = docCommand{"reference/commands.md", "csi-provisioner explain --driver"}
 	explainInPodDoc  = docCommand{"troubleshooting.md", "kubectl exec .* explain"}
 )

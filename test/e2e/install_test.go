@@ -130,7 +130,7 @@ func TestInstallTwoDrivers(t *testing.T) {
 	running := sidecar.Start(t, first.containerOptions(first.createReadyPodOf(name, first.deploymentTemplate(name, name)), 0))
 	first.mustServe(true)
 	first.mustProvision("shows-that-no-topology-is-needed")
-	output := ws.Check(ws.Command(page, "kubectl csi_provisioner check")+" -o wide", preflight.Yes, preflight.Yes)
+	output := ws.Check(ws.Command(page, "kubectl csi-provisioner check")+" -o wide", preflight.Yes, preflight.Yes)
 	if !strings.Contains(output, first.Driver.Name()+", because its pods hold") || strings.Contains(output, "not allowed to") {
 		t.Error("want the driver of the leader lease, and no missing right")
 	}

@@ -78,10 +78,10 @@ func TestListAndForgetOperations(t *testing.T) {
 }
 
 var (
-	operationsDoc        = docCommand{"crash-safety.md", "csi_provisioner operations -"}
+	operationsDoc        = docCommand{"crash-safety.md", "csi-provisioner operations -"}
 	operationsInPodDoc   = docCommand{"reference/commands.md", "kubectl exec .* operations"}
-	operationsForgetDoc  = docCommand{"crash-safety.md", "csi_provisioner operations forget"}
-	operationsRemovalDoc = docCommand{"install.md", "csi_provisioner operations -"}
+	operationsForgetDoc  = docCommand{"crash-safety.md", "csi-provisioner operations forget"}
+	operationsRemovalDoc = docCommand{"install.md", "csi-provisioner operations -"}
 )
 
 // An operation hangs on one node. The commands see it from another node, and from another namespace.

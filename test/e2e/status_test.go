@@ -75,7 +75,7 @@ func statusShows(t *testing.T, ws *manual.Workstation, flags string, code int, p
 	t.Helper()
 	sidecar.Eventually(t, fmt.Sprintf("status exits with %d and shows %q", code, patterns), func(context.Context) (bool, error) {
 		var got int
-		got, output = ws.Try(ws.Command("troubleshooting.md", "kubectl csi_provisioner status") + flags)
+		got, output = ws.Try(ws.Command("troubleshooting.md", "kubectl csi-provisioner status") + flags)
 		flat := strings.Join(strings.Fields(output), " ")
 		return got == code && !slices.ContainsFunc(patterns, func(p string) bool { return !regexp.MustCompile(p).MatchString(flat) }), nil
 	})
@@ -145,7 +145,7 @@ func TestDocumentedStatus(t *testing.T) {
 	block.prints(explainClaimDoc, "scratch", "/scratch is blocked: no driver blokc.csi.example.com is installed", installedDrivers)
 	files.prints(explainClaimDoc, "share", "/share is blocked: "+driverDown, "-c driver --previous")
 
-	admin.Try(admin.Command("troubleshooting.md", "kubectl csi_provisioner status -o yaml"))
+	admin.Try(admin.Command("troubleshooting.md", "kubectl csi-provisioner status -o yaml"))
 	attachment := admin.Run("cat status.yaml")
 	var parsed struct {
 		Verdict string

@@ -264,7 +264,7 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 	s.defaultClass()
 	ws := manual.NewWorkstation(t, s.World)
 	ws.Values["NAME"] = name
-	check := ws.Command(migrationPage, "kubectl csi_provisioner check deploy/")
+	check := ws.Command(migrationPage, "kubectl csi-provisioner check deploy/")
 
 	install(ws)
 	waitForRights(t, s.World, name, rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
@@ -273,7 +273,7 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 	if strings.Contains(ws.Check(check, preflight.Yes, preflight.No), "/readyz") {
 		t.Error("check advises a path that external-provisioner does not serve")
 	}
-	ws.Check(ws.Command(migrationPage, "kubectl csi_provisioner check .* --http-endpoint"), preflight.Yes, preflight.No)
+	ws.Check(ws.Command(migrationPage, "kubectl csi-provisioner check .* --http-endpoint"), preflight.Yes, preflight.No)
 
 	// These are also the settings of releases in which the port was required.
 	ws.Write("my-driver/settings.yaml", ws.Command(componentPage, "# my-driver/settings.yaml[^`]*")+`  port: "8080"`)
@@ -292,7 +292,7 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 	}
 
 	ws.Run(ws.Command(migrationPage, "kubectl get pv (?:.*\\|\n)*"))
-	ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner operations"))
+	ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner operations"))
 	ws.Run(ws.Command(migrationPage, restore))
 	running.Kill()
 	if diff := cmp.Diff(before, s.deploymentTemplate(s.Namespace, name)); diff != "" {
@@ -315,7 +315,7 @@ func TestSwapWithKustomize(t *testing.T) {
 	}, func(ws *manual.Workstation) {
 		ws.Save(componentPage, "my-driver/kustomization.yaml")
 		ws.Run(ws.Command(componentPage, "kubectl apply -k"))
-	}, "kubectl apply -f .* # those")
+	}, "kubectl apply -f .* # the driver")
 }
 
 // installChart installs testdata/chart from a file with these values.

@@ -35,8 +35,8 @@ func TestSwapByValue(t *testing.T) {
 			s.defaultClass()
 			k, ws := newKubelet(s), manual.NewWorkstation(t, s.World)
 			ws.Values["NAME"] = "csi-controller"
-			check := ws.Command(migrationPage, "kubectl csi_provisioner check deploy/")
-			confirm := ws.Command(migrationPage, "kubectl csi_provisioner check .* --serving")
+			check := ws.Command(migrationPage, "kubectl csi-provisioner check deploy/")
+			confirm := ws.Command(migrationPage, "kubectl csi-provisioner check .* --serving")
 			installChart(t, ws, values)
 			upgrade := ws.Command(migrationPage, "helm upgrade")
 			setTag := func(tag string) {
@@ -61,7 +61,7 @@ func TestSwapByValue(t *testing.T) {
 			k.runUntil(chartImage)
 			works := map[bool]preflight.Verdict{true: preflight.No, false: preflight.Yes}[elects] // The chart has no rights on Leases.
 			wantOutput(t, oneLine(ws.Check(check, works, preflight.No)), "check deployment/csi-controller -n "+s.Namespace+" --print-rights")
-			ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner check .* --print-rights"))
+			ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner check .* --print-rights"))
 			waitForRights(t, s.World, "csi-controller", shippedRights(t, "../swap/rbac.yaml"))
 			if strings.Contains(ws.Check(check, preflight.Yes, preflight.Yes), "--print-r") {
 				t.Error("check asks for a Role that is there")
@@ -153,5 +153,5 @@ func TestVendorsChart(t *testing.T) {
 	sidecar.Start(t, o)
 	s.mustServe(true)
 	ws.Values["NAME"] = name
-	ws.Run(ws.Command(migrationPage, "kubectl csi_provisioner check .* --serving"))
+	ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner check .* --serving"))
 }

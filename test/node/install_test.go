@@ -97,7 +97,7 @@ func TestInstallAndDiagnose(t *testing.T) {
 			records, err := operations.ListByLabel(ctx, i.Client.CoordinationV1().Leases(installed), i.Driver.Name())
 			return len(records) == 0, err
 		})
-		shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.Yes, preflight.Yes)
+		shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), preflight.Yes, preflight.Yes)
 		shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.Yes, preflight.Yes)
 		for _, tc := range []struct{ page, command, want string }{
 			{"troubleshooting.md", "kubectl exec .* explain", "/data waits for nothing"},
@@ -143,7 +143,7 @@ func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 			return err != nil || pod.Status.Phase != corev1.PodRunning || !strings.Contains(string(log), "permission denied")
 		}), err
 	})
-	outside := shell.Check(shell.Command("install.md", "kubectl csi_provisioner check"), preflight.No, preflight.Yes)
+	outside := shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), preflight.No, preflight.Yes)
 	inside := shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.No, preflight.Undecided)
 	if !strings.Contains(outside, "is running but not ready") || !strings.Contains(inside, "permission denied") {
 		t.Error("check does not name the cause")
