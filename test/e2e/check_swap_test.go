@@ -19,6 +19,7 @@ import (
 // The printed rights let the account of an old chart rebind, also after those of a second driver were applied for it.
 func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it applies and removes roles for two drivers")
 	s, ws, check, template := workloadCase{
 		denied: []string{"leases", "namespaces", "patch persistentvolumes", "get storageclasses", "update persistentvolumeclaims"},
 		class:  fixture.Class("kept").Annotation(wellknown.AnnDeleteDelay, "3d").Annotation(wellknown.AnnRebind, "true"),
@@ -68,6 +69,7 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 // The nodes have no topology keys, as with NFS, and the new pod has provisioned nothing yet.
 func TestCheckRightAfterASwap(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it lets --wait expire")
 	for works, announcesTopology := range map[preflight.Verdict]bool{preflight.Yes: false, preflight.Undecided: true} {
 		t.Run(string(works), func(t *testing.T) {
 			t.Parallel()

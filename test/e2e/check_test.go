@@ -55,6 +55,7 @@ func TestCheckPasses(t *testing.T) {
 
 func TestCheckReportsFailures(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "check waits for a driver that has stopped")
 	s, o := newExplainEnvironment(t, explainCase{})
 	first := sidecar.Start(t, func() sidecar.Options {
 		leading := o

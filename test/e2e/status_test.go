@@ -87,6 +87,7 @@ var nextCommand = regexp.MustCompile(`(?m)^  Next +(.*)$`)
 // The test has a cluster of its own, because status shows all of it. Its phases build on each other.
 func TestDocumentedStatus(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it starts its own control plane")
 	c := cluster.StartForTest(t, cluster.Options{})
 	wrong := map[string]string{"type": "wrong"}
 	block := install(t, c, memdriver.Config{Name: "block.csi.example.com", Habits: memdriver.Habits{WrongParameters: wrong}},

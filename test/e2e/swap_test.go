@@ -188,6 +188,7 @@ func swapCharts(t *testing.T, cases []swapCase, command func(*manual.Workstation
 
 func TestSwapOfCharts(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs the post-renderer for many charts")
 	swapCharts(t, swapCases, func(ws *manual.Workstation) string {
 		filter, _, _ := strings.Cut(ws.Command(componentPage, "deploy/helm/post-render.sh my"), "|")
 		return filter

@@ -25,6 +25,7 @@ const chartImage, mirroredImage = "example.com/sig-storage/csi-provisioner:v6.3.
 // An administrator follows the manual: a swap by the chart's value that stalls, one that works, upgrades, and a rollback.
 func TestSwapByValue(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it starts its own control plane, and upgrades a chart several times")
 	requireHelm(t)
 	c := cluster.StartForTest(t, rolloutCluster)
 	for name, values := range map[string]string{"with election": "leaderElection: true\n", "without election": "leaderElection: false\n"} {
@@ -102,6 +103,7 @@ func oneLine(text string) string { return strings.Join(strings.Fields(text), " "
 // The Role belongs where the Leases are, and its binding names the account in the workload's namespace.
 func TestPrintedRoleFollowsTheLeases(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs kubectl and check many times")
 	other := newWorld(t).Namespace
 	s, ws, check, _ := workloadCase{args: []string{"--leader-election-namespace=" + other}}.install(t)
 	ws.Run(check + " --print-role -o json | kubectl apply -f -")
