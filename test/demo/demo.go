@@ -45,23 +45,23 @@ func (d *demo) steps() []console.Step {
 		steps = append(steps, console.Step{Title: "Start a node, with containerd and kubelet", Do: d.startNode})
 	}
 	steps = append(steps,
-		console.Step{Title: "Start a CSI driver for tests, and csi-provisioner beside it", Do: d.startSidecar},
-		console.Step{Title: "Create StorageClass " + className + " and a claim of it", Do: d.createClaim},
-		console.Step{Title: "Wait until the claim is Bound", Do: d.waitBound})
+		console.Step{Title: "Start a mock CSI driver and csi-provisioner", Do: d.startSidecar},
+		console.Step{Title: "Create StorageClass " + className + " and a PVC that uses it", Do: d.createClaim},
+		console.Step{Title: "Wait until the PVC is Bound", Do: d.waitBound})
 	if d.onNode {
 		steps = append(steps,
-			console.Step{Title: "Write to the volume, from a pod", Do: d.writeData},
-			console.Step{Title: "Take a snapshot of it, then write something else", Do: d.takeSnapshot},
-			console.Step{Title: "Restore the snapshot to another claim, and read it from a pod", Do: d.restoreSnapshot})
+			console.Step{Title: "Write to the volume from a pod", Do: d.writeData},
+			console.Step{Title: "Take a snapshot, and then overwrite the data", Do: d.takeSnapshot},
+			console.Step{Title: "Restore the snapshot to another PVC, and read it from a pod", Do: d.restoreSnapshot})
 	}
-	steps = append(steps, console.Step{Title: "What there is now", Do: d.showObjects})
+	steps = append(steps, console.Step{Title: "Show the result", Do: d.showObjects})
 	if d.keep {
-		return append(steps, console.Step{Title: "All of it stays up until Ctrl-C", Do: d.waitForInterrupt})
+		return append(steps, console.Step{Title: "Keep running until you press Ctrl-C", Do: d.waitForInterrupt})
 	}
 	if d.onNode {
-		steps = append(steps, console.Step{Title: "Delete the pods, the snapshot and the restored claim", Do: d.deleteCopies})
+		steps = append(steps, console.Step{Title: "Delete the pods, the snapshot and the restored PVC", Do: d.deleteCopies})
 	}
-	return append(steps, console.Step{Title: "Delete the claim, and wait until its volume is gone", Do: d.deleteClaim})
+	return append(steps, console.Step{Title: "Delete the PVC, and wait until its volume is gone", Do: d.deleteClaim})
 }
 
 func (d *demo) logf(format string, args ...any) { d.out.Logf(format, args...) }
@@ -95,9 +95,9 @@ func (d *demo) waitForInterrupt(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil // The expected end.
 	case <-d.driver.Done():
-		return fmt.Errorf("the driver has ended:\n%s", d.driver.Log())
+		return fmt.Errorf("the driver exited:\n%s", d.driver.Log())
 	case <-d.provisioner.Done():
-		return fmt.Errorf("csi-provisioner has ended:\n%s", d.provisioner.Log())
+		return fmt.Errorf("csi-provisioner exited:\n%s", d.provisioner.Log())
 	}
 }
 
@@ -110,7 +110,7 @@ func (d *demo) stop() {
 	}{{"csi-provisioner", d.provisioner}, {"the driver", d.driver}} {
 		if p.process != nil {
 			code := p.process.Stop(30 * time.Second)
-			d.logf("%s is stopped (exit code %d)", p.name, code)
+			d.logf("%s stopped (exit code %d)", p.name, code)
 		}
 	}
 	if d.stopProxy != nil {
@@ -118,7 +118,7 @@ func (d *demo) stop() {
 	}
 	if d.cluster != nil {
 		d.cluster.Stop()
-		d.logf("the control plane is stopped")
+		d.logf("the control plane stopped")
 	}
 	if !d.onNode { // With a node, node.Main removes the directory.
 		_ = os.RemoveAll(d.dir) // Leftover temporary files are harmless.

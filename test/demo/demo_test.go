@@ -133,8 +133,8 @@ func TestDemoOutput(t *testing.T) {
 		`CreateVolume +pvc-`,
 		`DeleteVolume +`,
 		`the driver has no volumes`,
-		`csi-provisioner is stopped \(exit code 0\)`,
-		`the control plane is stopped`,
+		`csi-provisioner stopped \(exit code 0\)`,
+		`the control plane stopped`,
 	} {
 		at := regexp.MustCompile(want).FindStringIndex(rest)
 		if at == nil {
@@ -156,9 +156,9 @@ func TestDemoLeavesNothingWhenInterrupted(t *testing.T) {
 	}{
 		"1. Start a Kubernetes control plane": {},
 		"etcd is ready":                       {},
-		"the driver serves its socket":        {args: keep, mayFinish: true},
+		"the driver is listening":             {args: keep, mayFinish: true},
 		"3. Create StorageClass":              {args: keep, mayFinish: true},
-		"6. Delete the claim":                 {mayFinish: true},
+		"6. Delete the PVC":                   {mayFinish: true},
 	} {
 		t.Run(line, func(t *testing.T) {
 			output, exitCode := runDemo(t, dir, line, tc.args...)

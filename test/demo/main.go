@@ -13,8 +13,8 @@ func main() {
 	var d demo
 	flag.BoolVar(&d.onNode, "node", false, "start a node as well, and pods that write to the volume; needs Linux and root")
 	down := flag.Bool("node-down", false, "only stop everything that was started with --node on this machine")
-	flag.BoolVar(&d.keep, "keep", false, "keep all programs running, with the claim bound, until Ctrl-C")
-	flag.StringVar(&d.binDir, "bin", "bin", "folder with csi-provisioner and memdriver")
+	flag.BoolVar(&d.keep, "keep", false, "keep all programs running, with the PVC bound, until Ctrl-C")
+	flag.StringVar(&d.binDir, "bin", "bin", "directory that contains csi-provisioner and memdriver")
 	flag.Parse()
 	d.out = console.New(os.Stdout)
 	if *down {

@@ -116,7 +116,7 @@ func (d *demo) play(ctx context.Context) error {
 		case <-time.After(500 * time.Millisecond):
 			snapshots.takeAll(ctx, d.logf)
 		case <-d.driver.Done():
-			return fmt.Errorf("the driver has ended:\n%s", d.driver.Log())
+			return fmt.Errorf("the driver exited:\n%s", d.driver.Log())
 		case <-d.provisioner.Done():
 			if err := d.restartProvisioner(ctx); err != nil && ctx.Err() == nil {
 				return err
@@ -127,6 +127,6 @@ func (d *demo) play(ctx context.Context) error {
 }
 
 func (d *demo) restartProvisioner(ctx context.Context) error {
-	d.logf("csi-provisioner has ended, and is started again")
+	d.logf("csi-provisioner exited; restarting it")
 	return d.startProvisioner(ctx)
 }

@@ -47,7 +47,7 @@ func (d *demo) showObjects(ctx context.Context) error {
 	for _, event := range events {
 		rows = append(rows, event.Reason, event.Message)
 	}
-	d.table("Events of the claim", rows...)
+	d.table("PVC events", rows...)
 	d.showCalls()
 	return nil
 }
@@ -79,7 +79,7 @@ func (d *demo) events(ctx context.Context, claim *corev1.PersistentVolumeClaim) 
 		}
 		events = list.Items
 		if !slices.ContainsFunc(events, func(e corev1.Event) bool { return e.Reason == "ProvisioningSucceeded" }) {
-			return errors.New("no event ProvisioningSucceeded yet")
+			return errors.New("no ProvisioningSucceeded event yet")
 		}
 		return nil
 	})
@@ -91,7 +91,7 @@ func (d *demo) events(ctx context.Context, claim *corev1.PersistentVolumeClaim) 
 func (d *demo) showCalls() {
 	log := d.driver.Log()
 	d.println("")
-	d.println("Calls of the driver")
+	d.println("Calls to the driver")
 	for line := range strings.Lines(log[d.callsShown:]) {
 		if !strings.Contains(line, "NodeGetCapabilities") { // kubelet calls this about five times per mount.
 			d.println("  %s", line)

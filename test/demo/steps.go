@@ -78,7 +78,7 @@ func (d *demo) startSidecar(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	d.logf("the driver serves its socket")
+	d.logf("the driver is listening")
 	d.callsShown = len(d.driver.Log())
 	port, err := cluster.FreePort()
 	if err != nil {
@@ -137,7 +137,7 @@ func (d *demo) createClaim(ctx context.Context) error {
 	if _, err := client.CoreV1().PersistentVolumeClaims(namespace).Create(ctx, claim, metav1.CreateOptions{}); err != nil {
 		return err
 	}
-	d.logf("claim %s/%s asks for %s of class %s", namespace, claimName, claimSize, className)
+	d.logf("PVC %s/%s requests %s from StorageClass %s", namespace, claimName, claimSize, className)
 	return nil
 }
 
@@ -151,7 +151,7 @@ func (d *demo) waitBound(ctx context.Context) error {
 			return err
 		}
 		if claim.Status.Phase != corev1.ClaimBound {
-			return fmt.Errorf("the claim is %s", claim.Status.Phase)
+			return fmt.Errorf("the PVC is %s", claim.Status.Phase)
 		}
 		d.pvName = claim.Spec.VolumeName
 		return nil
@@ -176,12 +176,12 @@ func (d *demo) deleteClaim(ctx context.Context) error {
 		if apierrors.IsNotFound(err) {
 			return nil
 		}
-		return errors.Join(err, fmt.Errorf("%s is still there", d.pvName))
+		return errors.Join(err, fmt.Errorf("%s still exists", d.pvName))
 	})
 	if err != nil {
 		return err
 	}
-	d.logf("claim and PersistentVolume are gone after %d ms", time.Since(begin).Milliseconds())
+	d.logf("the PVC and its PV are gone after %d ms", time.Since(begin).Milliseconds())
 	d.showCalls() // Before volumes adds a call.
 	volumes, err := d.volumes(ctx)
 	if err != nil {
@@ -229,12 +229,12 @@ func (d *demo) checkReady(ctx context.Context, url string) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answers %s", url, response.Status)
+		return fmt.Errorf("%s returned %s", url, response.Status)
 	}
 	return nil
 }
 
 // withTimeout limits a step to one minute. Steps normally take about a second.
 func withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, time.Minute, errors.New("a minute has passed"))
+	return context.WithTimeoutCause(ctx, time.Minute, errors.New("timed out after one minute"))
 }
