@@ -32,7 +32,7 @@ var meanings = map[string]string{
 		"[may be left behind](../crash-safety.md#reports).",
 	"ProvisioningSucceeded Normal":  "The volume and its PersistentVolume exist.",
 	"TooManyDelayedVolumes Warning": "So many volumes wait for their [delete delay](../deletion.md#before-you-rely-on-a-delay) that claims of all drivers may bind slowly.",
-	"VolumeDelete Normal":           "A deletion [waits](../troubleshooting.md#my-volume-is-not-deleted), for example for its delay or a detach.",
+	"VolumeDelete Normal":           "A deletion [waits](../troubleshooting.md#pv-is-stuck-in-released-or-terminating), for example for its delay or a detach.",
 	"VolumeFailedDelete Warning":    "A deletion has [failed](../design/deletion.md#failures) and is retried, goes on without its Secret, or waits for a twin.",
 	"VolumeKept Normal":             "Another PersistentVolume has the volume. Nothing is to do.",
 	"VolumeKept Warning":            "The volume [stays](../design/deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
