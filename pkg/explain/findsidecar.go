@@ -51,7 +51,10 @@ type foundSidecar struct {
 // applyDelay replaces --delete-delay with the value in force, so that no deadline comes from a pod template or a standby.
 func (f *foundSidecar) applyDelay() {
 	s, opts := f.surroundings, *f.options
-	if s.delayFlag == nil && opts.Provisioning.DeleteDelay > 0 {
+	// If the arguments could not be read, that is already listed as an assumption.
+	hasReadArguments := len(s.Assumed) == 0 && (s.health != nil || opts.Adopted)
+	mayMislead := hasReadArguments || opts.Provisioning.DeleteDelay > 0
+	if s.delayFlag == nil && !s.original && mayMislead {
 		s.Assumed = append(s.Assumed, "no --delete-delay, because the value in force is unknown")
 	}
 	opts.Provisioning.DeleteDelay = ptr.Deref(s.delayFlag, 0)
