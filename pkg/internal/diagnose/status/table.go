@@ -63,8 +63,13 @@ func (d driverReport) write(p *query.Page, wide bool) {
 	for _, warning := range d.Warnings {
 		row(p, "Warning", warning)
 	}
-	if d.Next != "" {
-		p.Linef("%-*s%s", labelWidth, "  Next", d.Next) // in one line, to be copied
+	switch { // The command is never wrapped, so that it can be pasted.
+	case d.Next == "":
+	case p.Terminal > 0 && labelWidth+len(d.Next) > p.Terminal:
+		p.Linef("  Next")
+		p.Linef("    %s", d.Next)
+	default:
+		p.Linef("%-*s%s", labelWidth, "  Next", d.Next)
 	}
 }
 
