@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/deleted"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/inflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/status"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -51,6 +53,10 @@ func recoverClientGoPanics() {
 
 // main returns the exit code.
 func (p *program) main() int {
+	// To complete the command line of a plugin, kubectl runs the program with this prefix in its name.
+	if plugin, ok := strings.CutPrefix(filepath.Base(p.args[0]), "kubectl_complete-"); ok {
+		p.args = append([]string{"kubectl-" + plugin, cobra.ShellCompRequestCmd}, p.args[1:]...)
+	}
 	o := options.New(options.ReadEnvironment(p.getenv, p.accountDir))
 	o.Version = p.version
 	code := exitOK
@@ -84,7 +90,11 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	}
 	root.SetOut(p.stdout)
 	root.SetErr(p.stderr)
-	root.SetHelpFunc(func(command *cobra.Command, _ []string) { writeHelp(p.stdout, command, o) })
+	root.SetHelpFunc(func(command *cobra.Command, _ []string) {
+		var help strings.Builder
+		writeHelp(&help, command, o)
+		fmt.Fprint(p.stdout, hint.AsCalled(help.String(), root.DisplayName()))
+	})
 	root.SetFlagErrorFunc(options.WithHint)
 	o.AddFlags(root.PersistentFlags())
 	root.AddCommand(
@@ -101,7 +111,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 		deleted.NewListCommand(o), deleted.NewUndeleteCommand(o),
 	} {
 		shared := q.Shared()
-		shared.Program = displayName(p.args[0])
+		shared.Program = invocation(p.args[0])
 		command := &cobra.Command{Use: shared.Name, Short: shared.Short, Long: shared.Long, Args: cobra.ArbitraryArgs,
 			Run: func(_ *cobra.Command, args []string) {
 				if shared.Args = args; o.Connection.ShowVersion {
@@ -156,7 +166,7 @@ func writeHelp(w io.Writer, command *cobra.Command, o *options.Options) {
 	var sections cliflag.NamedFlagSets
 	sections.FlagSet(command.Name()).AddFlagSet(command.NonInheritedFlags())
 	writeSections(w, sections)
-	fmt.Fprintln(w, "\nThe other flags: csi-provisioner --help")
+	fmt.Fprintln(w, "\nFor the flags of the sidecar, run: kubectl csi-provisioner --help")
 }
 
 func writeCommands(w io.Writer, command *cobra.Command, except ...string) {

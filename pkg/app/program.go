@@ -13,6 +13,7 @@ import (
 	logsapi "k8s.io/component-base/logs/api/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
@@ -86,7 +87,7 @@ func setUp(o *options.Options) (klog.Logger, error) {
 // printError prints an error with the name of the command before each line.
 func (p *program) printError(command string, err error) {
 	for line := range strings.SplitSeq(err.Error(), "\n") {
-		fmt.Fprintf(p.stderr, "%s: %s\n", command, query.Visible(line))
+		fmt.Fprintf(p.stderr, "%s: %s\n", command, query.Visible(hint.AsCalled(line, invocation(p.args[0]))))
 	}
 }
 
@@ -101,10 +102,18 @@ func (p *program) terminationMessage(err error) {
 func displayName(file string) string {
 	name := filepath.Base(file)
 	if plugin, ok := strings.CutPrefix(name, "kubectl-"); ok {
-		return "kubectl " + plugin
+		return "kubectl " + strings.ReplaceAll(strings.TrimSuffix(plugin, ".exe"), "_", "-")
 	}
 	return name
 }
 
 // isPlugin reports whether the program was called as a plugin of kubectl.
 func isPlugin(file string) bool { return strings.HasPrefix(displayName(file), "kubectl ") }
+
+// invocation returns how a printed command runs this program. It keeps a path, because the file may not be in the PATH.
+func invocation(file string) string {
+	if isPlugin(file) {
+		return displayName(file)
+	}
+	return query.Quote(file)
+}

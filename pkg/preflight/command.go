@@ -20,6 +20,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
@@ -145,7 +146,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 
 // check makes all checks once. It returns an error only if there is no answer.
 func (o *command) check(ctx context.Context) (*checkAnswer, error) {
-	a := &checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}, status: o.Program + " status" + o.SameCluster()}
+	a := &checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}, status: hint.PluginName + " status" + o.SameCluster()}
 	check := o.checkWorkload
 	if o.workload.Name == "" {
 		check = o.checkCommandLine

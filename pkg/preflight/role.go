@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
@@ -200,7 +201,7 @@ func (o *command) rightsCommand(s Settings, f Facts) string {
 	if len(classes) == 0 {
 		flag = "--print-role"
 	}
-	command := fmt.Sprintf("%s check %s -n %s %s", o.Program, o.workload.Arg(), s.Sidecar.Namespace, flag)
+	command := fmt.Sprintf("%s check %s -n %s %s", hint.PluginName, o.workload.Arg(), s.Sidecar.Namespace, flag)
 	if o.container != "" {
 		command += " -c " + o.container
 	}

@@ -174,7 +174,7 @@ func TestDocumentedStatus(t *testing.T) {
 	files.prints(explainClaimDoc, "share", "/share is blocked: the sidecar lacks RBAC permissions")
 	only := " --driver=" + files.Driver.Name()
 	statusShows(t, admin, only, 1, "service account "+files.Namespace+"/no-rights is not allowed to list persistentvolumeclaims",
-		"Next kubectl csi_provisioner check -n "+files.Namespace+" deployment/controller")
+		"Next kubectl csi-provisioner check -n "+files.Namespace+" deployment/controller")
 	noReviews, _ := shippedRights(t, explainRights).without(func(r deploy.Right) bool { return r.Resource == "subjectaccessreviews" })
 	guessing := manual.NewWorkstation(t, files.World)
 	guessing.Kubeconfig = createLimitedAccount(t, sidecar.NewWorld(t, c, memdriver.Config{}), noReviews)

@@ -41,8 +41,9 @@ func NewWorkstation(t *testing.T, w *sidecar.World) *Workstation {
 		t.Fatal(err)
 	}
 	for name, program := range map[string]string{
-		"kubectl":                 filepath.Join(binDir, "kubectl"),
-		"kubectl-csi_provisioner": sidecar.Binary(t),
+		"kubectl":                          filepath.Join(binDir, "kubectl"),
+		"kubectl-csi_provisioner":          sidecar.Binary(t),
+		"kubectl_complete-csi_provisioner": sidecar.Binary(t),
 	} {
 		if err := os.Symlink(program, filepath.Join(ws.dir, name)); err != nil {
 			t.Fatal(err)

@@ -2,6 +2,11 @@
 // so that the plugin can find them in a message and print each on a line of its own.
 package hint
 
+import (
+	"cmp"
+	"strings"
+)
+
 // PluginName is how the manual runs the kubectl plugin.
 const PluginName = "kubectl csi-provisioner"
 
@@ -10,3 +15,8 @@ func Command(command string) string { return "`" + command + "`" }
 
 // Plugin is like Command for the kubectl plugin with the given arguments.
 func Plugin(arguments string) string { return Command(PluginName + " " + arguments) }
+
+// AsCalled replaces the name of the plugin in the text with the name by which the program was called, unless that is empty.
+func AsCalled(text, program string) string {
+	return strings.ReplaceAll(text, PluginName+" ", cmp.Or(program, PluginName)+" ")
+}

@@ -21,7 +21,7 @@ type Completion func(ctx context.Context) ([]string, error)
 // AddCompletions lets cobra complete the arguments and flags of the command, which must have the flags of Own.
 func (o *Base) AddCompletions(command *cobra.Command) {
 	// A registration fails only for a flag that does not exist, which then needs no completion.
-	_ = command.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(outputFormats, cobra.ShellCompDirectiveNoFileComp))
+	_ = command.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.outputFormats(), cobra.ShellCompDirectiveNoFileComp))
 	command.ValidArgsFunction = cobra.NoFileCompletions
 	for flag, complete := range o.Completions {
 		if flag == Arguments {

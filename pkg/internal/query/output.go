@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"golang.org/x/term"
 	"sigs.k8s.io/yaml"
@@ -17,9 +18,16 @@ const (
 	OutputWide  = "wide"
 	OutputJSON  = "json"
 	OutputYAML  = "yaml"
+	outputName  = "name"
 )
 
-var outputFormats = []string{OutputTable, OutputWide, OutputJSON, OutputYAML}
+func (o *Base) outputFormats() []string {
+	formats := []string{OutputTable, OutputWide, OutputJSON, OutputYAML}
+	if o.ListsNames {
+		formats = append(formats, outputName)
+	}
+	return formats
+}
 
 // ReportVersion is the version of the JSON output. Within a version fields keep their meaning, and new ones may be
 // added.
@@ -31,6 +39,12 @@ type Answer interface {
 	WriteTable(p *Page, wide bool)
 }
 
+// Named is the Answer of a command with Base.ListsNames.
+type Named interface {
+	// Names returns the lines of --output=name.
+	Names() []string
+}
+
 // Print writes an answer in the format of --output.
 func (o *Base) Print(w io.Writer, a Answer) error {
 	text, err := o.format(a, terminalWidth(w))
@@ -38,14 +52,18 @@ func (o *Base) Print(w io.Writer, a Answer) error {
 		_, err = io.WriteString(w, text)
 	}
 	if err != nil {
-		return fmt.Errorf("print the answer: %w", err)
+		return fmt.Errorf("print the output: %w", err)
 	}
 	return nil
 }
 
 func (o *Base) format(a Answer, terminal int) (string, error) {
+	page := Page{Terminal: terminal, Program: o.Program}
+	if named, ok := a.(Named); ok && o.Output == outputName {
+		page.Lines(strings.Join(named.Names(), "\n"))
+		return page.String(), nil
+	}
 	if o.Output == OutputTable || o.Output == OutputWide {
-		page := Page{Terminal: terminal}
 		a.WriteTable(&page, o.Output == OutputWide)
 		return page.String(), nil
 	}

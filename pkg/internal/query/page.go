@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
@@ -25,6 +26,8 @@ const (
 type Page struct {
 	// Terminal is the width of the terminal. Without one it is 0, and each row of a table stays one line, for grep.
 	Terminal int
+	// Program replaces the name of the plugin in commands, unless it is empty.
+	Program string
 
 	out strings.Builder
 }
@@ -54,18 +57,27 @@ func (p *Page) Labeled(label, text string) {
 	p.wrap(label, text, min(cmp.Or(p.Terminal, TextWidth), TextWidth))
 }
 
-// wrap breaks the text between its words. A word that is too long for its line is left to the terminal.
+// wrap breaks the text between its words, and gives each marked command a line of its own, so that it can be pasted.
+// A word that is too long for its line is left to the terminal.
 func (p *Page) wrap(label, text string, width int) {
 	indent := strings.Repeat(" ", length(label))
-	line, blank := label, ""
+	line, blank, command := label, "", ""
 	for _, word := range words(text) {
-		if blank != "" && length(line+blank+word) > width {
-			p.Linef("%s", line)
+		command = unmarked(word)
+		isFull := blank != "" && length(line+blank+word) > width
+		if isFull || (command != "" && line != indent) {
+			p.Linef("%s", strings.TrimRight(line, " "))
 			line, blank = indent, ""
 		}
-		line, blank = line+blank+word, " "
+		if command != "" {
+			p.Linef("%s  %s", indent, hint.AsCalled(command, p.Program))
+		} else {
+			line, blank = line+blank+word, " "
+		}
 	}
-	p.Linef("%s", line)
+	if command == "" {
+		p.Linef("%s", line)
+	}
 }
 
 // Table adds rows under a header, and nothing if there is no row. If the terminal is too narrow for the columns, each
@@ -103,10 +115,10 @@ func (p *Page) Columns(indent string, rows [][]string) {
 		for i, cell := range row[:len(row)-1] {
 			fmt.Fprintf(&cells, "%-*s", widths[i]+gap, Visible(cell))
 		}
-		if start, last := indent+cells.String(), row[len(row)-1]; p.Terminal > 0 && length(start+last) > p.Terminal {
+		if start, last := indent+cells.String(), row[len(row)-1]; p.Terminal > 0 && (length(start+last) > p.Terminal || markedCommand.MatchString(last)) {
 			p.wrap(start, last, p.Terminal)
 		} else {
-			p.Linef("%s", start+last)
+			p.Linef("%s", start+hint.AsCalled(last, p.Program))
 		}
 	}
 }
@@ -139,11 +151,21 @@ func Visible(s string) string {
 	return shown.String()
 }
 
-// command matches the three forms in which our messages have a command: in quotes, in parentheses, or up to the end of
-// its clause.
-const command = `"(?:kubectl|csi-provisioner) [^"]*"\S*|\(kubectl [^)]*\)\S*|kubectl .*?(?:[;.] |$)`
+// markedCommand matches the result of hint.Command, with the punctuation around it. Drivers put other things in backquotes.
+var markedCommand = regexp.MustCompile(`\(?` + hint.Command("(kubectl [^`]*)") + `[).,:;]*`)
 
-var wordOrCommand = regexp.MustCompile(command + `|\S+`)
+// olderCommand matches a command in the events of earlier releases: in quotes, in parentheses, or up to the end of its clause.
+const olderCommand = `"(?:kubectl|csi-provisioner) [^"]*"\S*|\(kubectl [^)]*\)\S*|kubectl .*?(?:[;.] |$)`
+
+var wordOrCommand = regexp.MustCompile(markedCommand.String() + "|" + olderCommand + `|\S+`)
+
+// unmarked returns the command if the word is a marked one, and otherwise "".
+func unmarked(word string) string {
+	if match := markedCommand.FindStringSubmatch(word); match != nil && match[0] == word {
+		return match[1]
+	}
+	return ""
+}
 
 // words splits a text at white space. A command counts as one word, so that it can be copied.
 func words(text string) []string {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
 const patch = `kubectl patch pv pvc-65ceac87 --type=merge -p '{"spec":{"claimRef":{"uid":null}}}'`
@@ -60,6 +62,15 @@ func TestTableFitsTheTerminal(t *testing.T) {
 		if p.String() != want {
 			t.Errorf("in %d columns:\n%swant:\n%s", terminal, &p, want)
 		}
+	}
+}
+
+func TestMarkedCommandCanBePasted(t *testing.T) {
+	t.Parallel()
+	p := Page{Terminal: 40, Program: "/csi-provisioner"}
+	p.Labeled("Why: ", "`zfs create` failed. Run "+hint.Command(patch)+", and then "+hint.Plugin("status")+".")
+	if want := "Why: `zfs create` failed. Run\n       " + patch + "\n     and then\n       /csi-provisioner status\n"; p.String() != want {
+		t.Errorf("got:\n%swant:\n%s", &p, want)
 	}
 }
 

@@ -34,6 +34,8 @@ type Base struct {
 	capabilities []string
 	// BesideSidecar is set if the options are those of a sidecar that runs in this container.
 	BesideSidecar bool
+	// ListsNames offers --output=name. It must be set before AddShared is called.
+	ListsNames bool
 	// Completions are by the name of their flag, or Arguments.
 	Completions map[string]Completion
 }
@@ -48,7 +50,7 @@ func NewBase(o *options.Options, wait time.Duration, command, short, long string
 // AddShared adds the flags that all such commands have.
 func (o *Base) AddShared() {
 	o.Own.StringVarP(&o.Output, "output", "o", OutputTable,
-		"Output format: table, wide (a table with all details), json or yaml.")
+		"Output format. One of: "+strings.Join(o.outputFormats(), ", ")+". The wide table has all details.")
 	o.Own.StringVar(&o.Connection.Context, "context", "",
 		"`Name` of the kubeconfig's context. Empty means its current one.")
 	o.Own.StringVar(&o.Connection.As, "as", "", "`User` to impersonate, as in kubectl.")
@@ -70,8 +72,8 @@ func (o *Base) AddCapabilities() {
 
 // ValidateShared checks the flags that all such commands have.
 func (o *Base) ValidateShared(f *options.Findings) {
-	if !slices.Contains(outputFormats, o.Output) {
-		f.Errorf("--output must be one of %s, is %q", strings.Join(outputFormats, ", "), o.Output)
+	if !slices.Contains(o.outputFormats(), o.Output) {
+		f.Errorf("--output must be one of %s, is %q", strings.Join(o.outputFormats(), ", "), o.Output)
 	}
 	f.Positive("wait", o.Wait)
 	if o.Own.Changed("capabilities") && o.Driver == "" {
