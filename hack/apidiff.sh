@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
-baseline=e74288fa52d3673507900ad2a01f6d3f473ef58e
+baseline=be96e54838f540e80d580adb94759898a25e7259
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"
