@@ -1,4 +1,4 @@
-# Permissions for `csi-provisioner status`, `explain`, `check`, `deleted` and the list of `operations`. Bind this ClusterRole to users who are not
+# Permissions for `kubectl csi-provisioner status`, `explain`, `check`, `deleted` and the list of `operations`. Bind this ClusterRole to users who are not
 # administrators. It grants no writes and no access to secrets. The sidecar does not need it.
 #
 # Only as the sidecar's service account can `check` try to create a Lease, and see whether the Secret of a StorageClass exists. This role does
@@ -41,7 +41,7 @@ rules:
 - apiGroups: [gateway.networking.k8s.io]
   resources: [referencegrants]
   verbs: [list, watch]
-# To find the sidecar and operations in flight, also for `csi-provisioner operations`.
+# To find the sidecar and operations in flight, also for `kubectl csi-provisioner operations`.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [list]
@@ -52,11 +52,15 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [csidrivers]
   verbs: [list]
-# To ask which rights a sidecar lacks. A review stores nothing.
+# To ask which permissions a sidecar lacks. A review stores nothing.
 - apiGroups: [authorization.k8s.io]
   resources: [subjectaccessreviews]
   verbs: [create]
-# For `csi-provisioner check`. The age of a namespace also tells the other commands whether a claim gets an earlier volume.
+# For `deleted -A`, to find the namespaces that are being deleted. Without it, they are read one by one.
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [list]
+# For `kubectl csi-provisioner check`. The age of a namespace also tells the other commands whether a claim gets an earlier volume.
 - apiGroups: [apps]
   resources: [deployments, statefulsets, daemonsets]
   verbs: [get]

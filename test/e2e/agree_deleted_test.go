@@ -17,7 +17,7 @@ import (
 func (d *diagnosis) contradictionsOfDeleted(unless func(holds bool, format string, args ...any)) {
 	pending := map[string]int{}
 	for _, v := range d.deleted.Volumes {
-		result, isKept := d.undeleted[v.Volume], v.Deletion == "retained" || v.Deletion == "reserved"
+		result, isKept := d.undeleted[v.Volume], v.Deletion == "retained" || v.Deletion == "reserved" || v.Deletion == "terminating"
 		if !isKept {
 			pending[v.Driver]++
 		}

@@ -63,7 +63,8 @@ func BenchmarkStatus(b *testing.B) {
 	})
 }
 
-// BenchmarkDeleted runs deleted -A and status in turns, on 10,000 volumes of which 1,000 wait for their delete delay.
+// BenchmarkDeleted runs deleted -A and status in turns, on 10,000 volumes of which 1,000 wait for their delete delay,
+// each in a namespace of its own.
 func BenchmarkDeleted(b *testing.B) {
 	const volumes, waiting, driver = 10_000, 1_000, "big.csi.example.com"
 	c := cluster.StartForTest(b, cluster.Options{NoControllerManager: true})
@@ -72,7 +73,11 @@ func BenchmarkDeleted(b *testing.B) {
 	cluster.Create(b, c.Client().StorageV1().StorageClasses().Create, class.Obj())
 	fillBound(b, c, volumes-waiting, driver)
 	fill(b, waiting, func(name string) error {
-		claim := fixture.Claim("gone-" + name).Namespace(metav1.NamespaceDefault).UID(name).Obj()
+		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}
+		if _, err := c.Client().CoreV1().Namespaces().Create(ctx, namespace, metav1.CreateOptions{}); err != nil {
+			return err
+		}
+		claim := fixture.Claim("gone-" + name).Namespace(name).UID(name).Obj()
 		pv, err := pvs.Create(ctx, fixture.PV("released-"+name).Class("big").ProvisionedBy(driver).BoundTo(claim).Obj(), metav1.CreateOptions{})
 		if err == nil {
 			pv.Status.Phase = corev1.VolumeReleased
@@ -90,7 +95,7 @@ func BenchmarkDeleted(b *testing.B) {
 	}
 	var deleted, status float64
 	turns := []func(){
-		func() { deleted += seconds("released-", waiting, "deleted", "-A") },
+		func() { deleted += seconds("gone-", waiting, "deleted", "-A") },
 		func() { status += seconds("10000 PersistentVolumes", 1, "status") },
 	}
 	for b.Loop() {

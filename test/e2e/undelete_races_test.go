@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -101,6 +103,66 @@ func TestUndeleteGoesByTheClockOfTheCluster(t *testing.T) {
 		w.Header().Set("Date", time.Now().Add(48*time.Hour).UTC().Format(http.TimeFormat))
 		return false
 	})
-	s.wantAnswer(ahead, "deleted", 0, " due ")
-	s.wantAnswer(ahead, "undelete data", 1, "reserved, but the data may be gone its delete delay ended")
+	s.wantAnswer(ahead, "deleted -o wide", 0, " due ")
+	s.wantAnswer(ahead, "undelete data", 1, "reserved, but the data may be gone: its delete delay ended")
+}
+
+// deleteUnderPod creates a claim and a pod of the same name, and deletes the claim. stop removes the pod.
+func (s *environment) deleteUnderPod(name, class string) (pv *corev1.PersistentVolume, stop func()) {
+	s.t.Helper()
+	s.Claim(s.t, fixture.Claim(name).Class(class))
+	_, pv = s.Bound(s.t, name)
+	s.Pod(s.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
+		NodeName: "node", TerminationGracePeriodSeconds: new(int64(0)), Containers: []corev1.Container{{Name: "a", Image: "none"}},
+		Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource(name)}},
+	}})
+	s.DeleteClaim(s.t, name)
+	return pv, func() {
+		if err := s.Client.CoreV1().Pods(s.Namespace).Delete(s.t.Context(), name, metav1.DeleteOptions{}); err != nil {
+			s.t.Error(err)
+		}
+	}
+}
+
+// The pod ends while the write of Retain is under way, in a class without a delay. The first write surely wins, the last
+// surely loses, and the others arrive in between.
+func TestUndeleteAgainstTheEndOfThePod(t *testing.T) {
+	t.Parallel()
+	cluster.Long(t, "thirty races")
+	const races = 30
+	s, class := withSidecarThatMarks(t, true, 0)
+	pvs, outputs := make([]*corev1.PersistentVolume, races+2), make([]string, races+2)
+	for i := range pvs {
+		name := fmt.Sprint("data-", i)
+		pv, stop := s.deleteUnderPod(name, class)
+		pvs[i], stop = pv, sync.OnceFunc(stop)
+		kubeconfig := s.beforePatch(func() {
+			switch i {
+			case 0:
+			case len(pvs) - 1:
+				stop()
+				s.awaitDeleteCallFor(pv)
+			default:
+				stop()
+				time.Sleep(time.Duration(i*i) * 100 * time.Microsecond)
+			}
+		})
+		_, outputs[i], _ = runCommand(t, sidecar.Options{Kubeconfig: kubeconfig}, "undelete", name, "-n", s.Namespace)
+		stop()
+		s.awaitPV(pv.Name, "is not bound", func(pv *corev1.PersistentVolume) bool { return pv.Status.Phase != corev1.VolumeBound })
+	}
+	s.awaitDeleteCallFor(s.releaseNew("last", class))
+	var safe, erased int
+	for i, pv := range pvs {
+		if strings.Contains(outputs[i], "is safe") {
+			safe++
+		}
+		if len(s.deletesOf(pv)) > 0 {
+			erased++
+			code, again := s.admin("undelete", "pv/"+pv.Name)
+			expect(t, !strings.Contains(outputs[i]+again, "is safe") && code == 1, "no promise for a volume that got DeleteVolume", outputs[i], again)
+		}
+	}
+	t.Logf("Of %d volumes, %d were called safe and %d got DeleteVolume.", len(pvs), safe, erased)
+	expect(t, safe > 0 && erased > 0, "both outcomes", safe, erased)
 }

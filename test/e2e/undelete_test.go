@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
@@ -129,13 +130,13 @@ func TestUndeleteAStatefulSetAsDocumented(t *testing.T) {
 				}
 			}
 
-			listed := documented("kubectl csi_provisioner deleted")
+			listed := ws.Run(ws.Command("deletion.md", "kubectl csi-provisioner deleted") + " -o wide")
 			for claim, d := range data {
-				expect(t, regexp.MustCompile(claim+` +`+d.pv.Name).MatchString(listed), "a row for "+claim, listed)
+				expect(t, regexp.MustCompile(claim+` .* `+d.pv.Name).MatchString(listed), "a row for "+claim, listed)
 			}
-			app.wantAnswer(c.Kubeconfig(), "undelete --all", 1, "could get the data. If they may have it, add --trust-namespace")
-			documented("kubectl csi_provisioner undelete --all")
-			documented("kubectl csi_provisioner undelete --all")
+			app.wantAnswer(c.Kubeconfig(), "undelete --all", 1, "could get the data. If that is acceptable, add --trust-namespace")
+			documented("kubectl csi-provisioner undelete --all .*--trust-namespace")
+			documented("kubectl csi-provisioner undelete --all .*--trust-namespace")
 			if isBack {
 				ws.Run("kubectl delete statefulset,pvc --all -n " + app.Namespace)
 			}
@@ -145,7 +146,7 @@ func TestUndeleteAStatefulSetAsDocumented(t *testing.T) {
 			}
 
 			// A further repeat must not reserve the empty volumes, which go when their delay ends.
-			documented("kubectl csi_provisioner undelete --all")
+			documented("kubectl csi-provisioner undelete --all .*--trust-namespace")
 			s.setDeleteDelay(class, "0")
 			s.awaitOnlyPVs(slices.Collect(maps.Values(data))...)
 		})
@@ -156,7 +157,7 @@ func TestUndeleteAsAClaimBesideTheNewOne(t *testing.T) {
 	t.Parallel()
 	s, class, data := withDeletedClaim(t)
 	admin, newer := s.Cluster.Kubeconfig(), s.createAndFill("data", class)
-	s.wantAnswer(admin, "undelete data --as-claim data", 1, "exists already")
+	s.wantAnswer(admin, "undelete data --as-claim data", 1, "already exists")
 	s.wantAnswer(admin, "undelete data --as-claim old --dry-run", 0, "nothing changes")
 	s.wantStillWaiting(data.pv)
 	createsNothing := interceptAPI(t, admin, func(w http.ResponseWriter, r *http.Request) bool {
@@ -165,12 +166,12 @@ func TestUndeleteAsAClaimBesideTheNewOne(t *testing.T) {
 		}
 		return r.Method == http.MethodPost
 	})
-	s.wantAnswer(createsNothing, "undelete data --as-claim old", 1, "reserved the claim is not created: exceeded quota")
+	s.wantAnswer(createsNothing, "undelete data --as-claim old", 1, "reserved, but the PVC was not created: exceeded quota")
 
 	ws := manual.NewWorkstation(t, s.World)
 	ws.Values["CLAIM"], ws.Values["NAME"] = "data", "old"
 	for range 2 {
-		ws.Run(ws.Command("deletion.md", "kubectl csi_provisioner undelete .*--as-claim"))
+		ws.Run(ws.Command("deletion.md", "kubectl csi-provisioner undelete .*--as-claim"))
 		s.wantBackIn("old", data)
 	}
 	s.wantBackIn("data", newer)
@@ -182,7 +183,7 @@ func TestUndeleteBindsALostClaim(t *testing.T) {
 	s, class, data := withDeletedClaim(t)
 	s.Claim(t, fixture.Claim("data").Class(class).Volume(data.pv.Name).Annotation(storagehelpers.AnnBindCompleted, "yes"))
 	for range 2 {
-		s.wantAnswer(s.Cluster.Kubeconfig(), "undelete data", 0, data.pv.Name+" bound")
+		s.wantAnswer(s.Cluster.Kubeconfig(), "undelete data", 0, "bound to this PVC")
 		s.wantBackIn("data", data)
 	}
 }
@@ -194,7 +195,7 @@ func TestUndeleteChoosesNoneOfSeveral(t *testing.T) {
 	s.wantAnswer(admin, "undelete data", 1, later.Name)
 	// Another administrator chooses the other volume at the same moment.
 	racing := s.beforePatch(func() { s.wantAnswer(admin, "undelete pv/"+data.pv.Name, 0, "reserved") })
-	s.wantAnswer(racing, "undelete pv/"+later.Name, 1, data.pv.Name+" is reserved for claim")
+	s.wantAnswer(racing, "undelete pv/"+later.Name, 1, data.pv.Name+" is reserved for PVC")
 	s.wantAnswer(admin, "undelete pv/"+later.Name+" --as-claim later", 0, "bound")
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.wantBackIn("data", data)
@@ -205,17 +206,52 @@ func TestUndeleteWithoutRightsOrWithWrongArguments(t *testing.T) {
 	s, _, data := withDeletedClaim(t)
 	admin, reader := s.Cluster.Kubeconfig(), createLimitedAccount(t, s.World, shippedRights(t, explainRights))
 	s.wantAnswer(reader, "deleted -o wide", 0, data.pv.Name)
-	s.wantAnswer(reader, "undelete data", 1, "Nothing has changed: ask an administrator, who may patch persistentvolumes")
-	s.wantAnswer(reader, "undelete data --dry-run", 1, "who may patch persistentvolumes The countdown ends at")
+	s.wantAnswer(reader, "undelete data", 1, "Ask an administrator who has permission to patch persistentvolumes")
+	s.wantAnswer(reader, "undelete data --dry-run", 1, "patch persistentvolumes. The volume will be erased at")
 	s.wantAnswer(admin, "deleted --as=nobody", 1, "ask for the ClusterRole of explain-rights.yaml")
 	s.wantAnswer(admin, "undelete data --as=nobody", 1, "ask for the ClusterRole of explain-rights.yaml")
-	s.wantAnswer(admin, "undelete -n other pv/"+data.pv.Name, 1, "moves no volume to another")
-	s.wantAnswer(admin, "undelete --all -n misspelt", 1, "no volume of a deleted claim is left")
+	s.wantAnswer(admin, "undelete -n other pv/"+data.pv.Name, 1, "does not move volumes")
+	s.wantAnswer(admin, "undelete --all -n misspelt", 1, "no volume of a deleted PVC is left")
 	s.wantAnswer(admin, "undelete data --all", 2, "--all takes neither")
-	s.wantAnswer(admin, "undelete data --as-claim=", 2, "no name for a claim")
+	s.wantAnswer(admin, "undelete data --as-claim=", 2, "not a valid PVC name")
+	s.wantAnswer(admin, "undelete data logs --as-claim=old", 2, "takes only one")
+	s.wantAnswer(admin, "undelete data --dry-run=maybe", 2, "none, client or server")
 	s.wantAnswer(admin, "undelete data --trust-namespace false", 2, "write --trust-namespace=false")
 	s.wantAnswer(reader, "__complete undelete d", 0, "data :4")
 	s.wantAnswer(reader, "__complete undelete pv/", 0, "pv/"+data.pv.Name+" :4")
 	s.wantAnswer(reader, "__complete deleted --driver=", 0, s.Driver.Name())
 	s.wantStillWaiting(data.pv)
+}
+
+// No sidecar of ours has to run for this rescue, and the class has no delay.
+func TestUndeleteATerminatingClaim(t *testing.T) {
+	t.Parallel()
+	s := withFiles(t, memdriver.Habits{})
+	class, admin := s.Class(t, fixture.Class("c")), s.Cluster.Kubeconfig()
+	s.startInPod()
+	_, stop := s.deleteUnderPod("data", class)
+	data := s.fill("data", 1)
+	s.killIdle()
+	policy := func() corev1.PersistentVolumeReclaimPolicy {
+		_, pv := s.Bound(t, "data")
+		return pv.Spec.PersistentVolumeReclaimPolicy
+	}
+	s.wantAnswer(admin, "deleted -o name", 0, "pv/"+data.pv.Name)
+	ws := manual.NewWorkstation(t, s.World)
+	for _, typed := range []string{"d", "''"} {
+		wantOutput(t, ws.Run("kubectl __complete csi-provisioner undelete -n "+s.Namespace+" "+typed), "data\n")
+	}
+	for _, flag := range []string{"--dry-run", "--dry-run=true", "--dry-run=client", "--dry-run=server"} {
+		s.wantAnswer(admin, "undelete data --reserve-now "+flag, 0, "nothing changes")
+	}
+	expect(t, policy() == corev1.PersistentVolumeReclaimDelete, "no write by a dry run")
+	s.wantAnswer(admin, "undelete pv/misspelt data -o json", 1, `"success": false, "outcome": "retained", "retained": true`)
+	expect(t, policy() == corev1.PersistentVolumeReclaimRetain, "Retain")
+	for range 2 {
+		s.wantAnswer(admin, "undelete data --reserve-now --dry-run=false", 0, "Restore Delete only once")
+	}
+	stop()
+	ws.Run("kubectl wait --for=delete --timeout=1h pvc/data -n " + s.Namespace)
+	s.Claim(t, fixture.Claim("data").Class(class))
+	s.wantBackIn("data", data)
 }

@@ -25,6 +25,8 @@ const (
 	beforeRebind = "03a1775"
 	// beforeDays takes a delay such as 7d for invalid. It does not tell an opt-out that it has copied from a user's own.
 	beforeDays = "e74288f"
+	// beforeRescue cannot undelete a claim that is still terminating.
+	beforeRescue = "be96e54"
 )
 
 // buildingRelease keeps parallel tests from building the same release.

@@ -7,13 +7,16 @@ import (
 	"testing"
 
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 func TestMain(m *testing.M) {
 	if os.Getenv(accessVariable) != "" { // a child process of TestSanity, which is in the namespaces of its parent
 		os.Exit(m.Run())
 	}
-	os.Exit(Main(func() int { return cluster.Main(m, cluster.Options{Scheduler: true, Nodes: true}) }))
+	os.Exit(Main(func() int {
+		return sidecar.Main(func() int { return cluster.Main(m, cluster.Options{Scheduler: true, Nodes: true}) })
+	}))
 }
 
 // sharedNode returns the node for all tests and starts it in the first call. The kernel ends it with the program.

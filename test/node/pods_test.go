@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
@@ -34,6 +35,7 @@ func TestPodsUseVolumes(t *testing.T) {
 			"capacity":          capacity,
 			"StatefulSet":       statefulSet,
 			"rebinding":         rebinding,
+			"rescue":            rescue,
 			"expansion":         expansion,
 		} {
 			t.Run(name, func(t *testing.T) {
@@ -154,12 +156,14 @@ func statefulSet(t *testing.T, s *environment) {
 	s.waitClaimDeleted(t, "data-set-0")
 }
 
+const writeOrRead = "if test -f /data/file; then cat /data/file; else echo kept > /data/file && echo written; fi"
+
 // rebinding lets a StatefulSet delete its claim and create it again. The next pod reads the file of the first.
 func rebinding(t *testing.T, s *environment) {
 	const pod, claim = "set-0", "data-set-0"
 	class := s.Class(t, fixture.Class("rebinding").WaitForFirstConsumer().
 		Annotation(wellknown.AnnDeleteDelay, "1h").Annotation(wellknown.AnnRebind, "true"))
-	s.createSet(t, class, 1, "if test -f /data/file; then cat /data/file; else echo kept > /data/file && echo written; fi")
+	s.createSet(t, class, 1, writeOrRead)
 	s.waitForLog(t, pod, func(log string) bool { return log == "written\n" })
 	_, pv := s.Bound(t, claim)
 
@@ -179,6 +183,25 @@ func rebinding(t *testing.T, s *environment) {
 	if err := cluster.Modify(t.Context(), class, classes.Get, classes.Update, endDelay); err != nil {
 		t.Fatal(err)
 	}
+	s.waitPVDeleted(t, pv.Name)
+}
+
+// rescue deletes a StatefulSet's claim under its running pod, in a class without a delay. After the commands that the
+// plugin prints, the next pod reads the file of the first.
+func rescue(t *testing.T, s *environment) {
+	const pod, claim = "set-0", "data-set-0"
+	s.createSet(t, s.late, 1, writeOrRead)
+	s.waitForLog(t, pod, func(log string) bool { return log == "written\n" })
+	_, pv := s.Bound(t, claim)
+
+	s.DeleteClaim(t, claim)
+	ws := manual.NewWorkstation(t, s.World)
+	ws.Obey("kubectl csi-provisioner deleted -n " + s.Namespace)
+	s.waitForLog(t, pod, func(log string) bool { return log == "kept\n" })
+
+	// The later tests need an empty driver.
+	ws.Run("kubectl patch pv " + pv.Name + ` -p '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}'`)
+	s.scaleSet(t, 0)
 	s.waitPVDeleted(t, pv.Name)
 }
 

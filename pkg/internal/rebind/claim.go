@@ -46,13 +46,18 @@ func AwaitsHandover(s provisioning.Settings, claim *corev1.PersistentVolumeClaim
 	return !provisioning.WaitsForConsumer(class) && !namesVolume(claim) && !s.Ours(claim)
 }
 
+// RestoredByVelero reports whether Velero has created the claim. A file restore overwrites whatever its volume holds.
+func RestoredByVelero(claim *corev1.PersistentVolumeClaim) bool {
+	return metav1.HasLabel(claim.ObjectMeta, labelVeleroRestore)
+}
+
 // isFilledElsewhere reports whether the claim gets other content, which would overwrite that of an earlier volume.
 func isFilledElsewhere(claim *corev1.PersistentVolumeClaim) bool {
 	// A saved claim keeps its data source, Velero labels all that it restores, and such a claim can get no other volume.
 	if namesVolume(claim) {
 		return false
 	}
-	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil || metav1.HasLabel(claim.ObjectMeta, labelVeleroRestore) ||
+	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil || RestoredByVelero(claim) ||
 		claim.Annotations[annTridentClone] != "" || claim.Annotations[annTridentImport] != ""
 }
 

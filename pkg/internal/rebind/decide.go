@@ -180,12 +180,12 @@ func (f Facts) isNamesake(pv *corev1.PersistentVolume) bool {
 // decides: claimRef has the claim's UID, or an administrator has removed the UID and the volume fits.
 func (f Facts) isPromised(v Volume) bool {
 	uid := v.PV.Spec.ClaimRef.UID
-	return v.PV.DeletionTimestamp == nil && (uid == f.Claim.UID || uid == "" && misfit(f.Claim, v.PV) == "")
+	return v.PV.DeletionTimestamp == nil && (uid == f.Claim.UID || uid == "" && Misfit(f.Claim, v.PV) == "")
 }
 
 func (f Facts) awaitBinding(v Volume) Decision {
 	// A volume that does not fit is never bound. The user can still give it up.
-	if difference := misfit(f.Claim, v.PV); difference != "" {
+	if difference := Misfit(f.Claim, v.PV); difference != "" {
 		if optsOut(f.Claim.Annotations) || Excluded(v.PV) {
 			return Decision{}
 		}
@@ -219,7 +219,7 @@ func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, er
 		return AwaitUser, nil, errSeveral(f.Claim, candidates)
 	}
 	v := candidates[0]
-	if difference := misfit(f.Claim, v.PV); difference != "" {
+	if difference := Misfit(f.Claim, v.PV); difference != "" {
 		return AwaitUser, nil, errMisfit(f.Claim, v, difference)
 	}
 	if AwaitsHandover(f.Settings, f.Claim, f.Class) {

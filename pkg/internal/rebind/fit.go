@@ -8,8 +8,8 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// misfit returns why kube-controller-manager would not bind the claim to pv; empty if it would.
-func misfit(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) string {
+// Misfit returns why kube-controller-manager would not bind the claim to pv; empty if it would.
+func Misfit(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) string {
 	requested, capacity := claim.Spec.Resources.Requests.Storage(), pv.Spec.Capacity.Storage()
 	wantedClass, attributesClass := ptr.Deref(claim.Spec.VolumeAttributesClassName, ""), ptr.Deref(pv.Spec.VolumeAttributesClassName, "")
 	switch {

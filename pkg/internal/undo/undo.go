@@ -21,6 +21,11 @@ func UndeleteAs(program, pvName, claimName string) string {
 	return Undelete(program, pvName) + " --as-claim " + claimName
 }
 
+// Retain returns the command that sets the reclaim policy Retain on a PersistentVolume.
+func Retain(kubectl, pvName string) string {
+	return kubectl + " patch pv " + pvName + ` -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`
+}
+
 // Reserve returns the command that ends the deletion of a volume, and keeps it for the next claim of its old name.
 func Reserve(kubectl, pvName string) string {
 	return patchClaimRef(kubectl, pvName, `"uid":null`)

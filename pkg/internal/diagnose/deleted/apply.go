@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
@@ -21,87 +22,134 @@ import (
 type undeleter struct {
 	*snapshot
 	client *connection
-	// dryRun is the option of that name for all writes.
-	dryRun []string
-	// program begins a command of ours, and sameCluster has the flags of all commands.
-	program, sameCluster string
+	dryRun dryRun
+	// retained has the names of the PersistentVolumes on which this command has set Retain.
+	retained sets.Set[string]
 }
 
-func (u *undeleter) refresh(ctx context.Context, caller *options.Options, namespace string) error {
-	s, err := read(ctx, u.client, caller, namespace)
-	if err != nil {
-		return err
+// retry calls attempt. If a volume has changed before a write, it reads everything again and repeats the call.
+func (u *undeleter) retry(ctx context.Context, attempt func() error) error {
+	const maxAttempts = 5
+	for n := 1; ; n++ {
+		if err := attempt(); !apierrors.IsConflict(err) || n == maxAttempts {
+			return err
+		}
+		s, err := read(ctx, u.client, u.caller, u.namespace)
+		if err != nil {
+			return err
+		}
+		u.snapshot = s
 	}
-	s.readNamespaces(ctx, u.client, namespace)
-	u.snapshot = s
+}
+
+// undelete serves the requests. explicit reports that the user has named them, which can make them contradict each other.
+func (u *undeleter) undelete(ctx context.Context, requests []request, explicit bool) (results []*result) {
+	// Any pod can stop at any moment, so all volumes get Retain before anything else happens.
+	for _, r := range requests {
+		_ = u.retry(ctx, func() error { return u.retain(ctx, r) }) // attempt tries again, and reports the error.
+	}
+	conflicts := map[request]error{}
+	if explicit {
+		conflicts = u.conflicts(requests)
+	}
+	for _, r := range requests {
+		var done *result
+		err := u.retry(ctx, func() (err error) {
+			done, err = u.attempt(ctx, r, conflicts[r])
+			return err
+		})
+		if !explicit && errors.Is(err, errBound) { // The claim is back, which is all that was asked for.
+			done.Outcome = outcomeSkipped
+		}
+		done.conclude(err)
+		u.describeRelated(done, r, u.retained)
+		results = append(results, done)
+	}
+	return results
+}
+
+// retain sets Retain on each volume of the requested name that a deleted claim still has.
+func (u *undeleter) retain(ctx context.Context, r request) error {
+	for _, v := range u.related(r) {
+		if v.heldBy == nil || guard.Retains(v.pv) {
+			continue
+		}
+		written, err := u.write(ctx, v.pv, v.retainPatch)
+		if err != nil {
+			return fmt.Errorf("the reclaim policy could not be set to Retain, so stopping a pod of the PVC can erase the data: %w", err)
+		}
+		v.pv = written.DeepCopy()
+		v.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain // --dry-run=client has sent nothing.
+		u.retained.Insert(v.pv.Name)
+	}
 	return nil
 }
 
-// undelete serves one request. If the volume changes before the write, all is read and judged again.
-func (u *undeleter) undelete(ctx context.Context, r request) (result, error) {
-	const maxAttempts = 5
-	for attempt := 1; ; attempt++ {
-		done, err := u.attempt(ctx, r)
-		if !apierrors.IsConflict(err) || attempt == maxAttempts {
-			return done, err
-		}
-		if err := u.refresh(ctx, u.caller, u.namespace); err != nil {
-			return done, err
-		}
+// attempt returns how far it has got, even with an error. conflict is a reason to refuse the request; nil for none.
+func (u *undeleter) attempt(ctx context.Context, r request, conflict error) (*result, error) {
+	done := &result{Namespace: r.Namespace, Claim: r.Claim, Volume: r.PV, Outcome: outcomeFailed}
+	retainErr := u.retain(ctx, r)
+	u.readPods(ctx, u.client, r.Namespace)
+	p, err := u.decide(r)
+	if p.volume != nil {
+		done.Claim, done.Volume = cmp.Or(r.Claim, p.claim.Name), p.pv.Name
+		_, _, done.DeleteAt = p.deletion(u.now)
 	}
+	switch err = cmp.Or(retainErr, conflict, err); {
+	case retainErr != nil, errors.Is(err, errPodsUnknown):
+		return done, err
+	case err != nil:
+		done.Outcome = outcomeRefused
+		return done, err
+	case p.vanishes:
+		done.plan = p
+		return done, fmt.Errorf("the PersistentVolume is being deleted too, and disappears with the PVC. "+
+			"With Retain, its data stays in the storage system as volume %q", p.driver.objects.Volume(p.pv.Name).Handle)
+	case p.podsRun:
+		done.plan, done.Outcome = p, outcomeRetained
+		return done, errors.New("a pod still uses the deleted PVC")
+	}
+	return done, u.reserve(ctx, p, done)
 }
 
-// attempt returns how far it has got, also with an error.
-func (u *undeleter) attempt(ctx context.Context, r request) (result, error) {
-	done := result{Namespace: r.Namespace, Claim: r.Claim, Volume: r.PV, Outcome: outcomeRefused}
-	v, err := u.choose(r)
-	if several, ok := errors.AsType[severalError](err); ok {
-		done.Candidates = u.entries(several)
-	}
-	if err != nil {
-		return done, err
-	}
-	done.Claim, done.Volume = v.claim.Name, v.pv.Name
-	_, _, done.DeleteAt = v.deletion(u.now)
-	p, err := u.plan(v, r)
-	if err != nil {
-		return done, err
-	}
-	done.Claim, done.Outcome = p.target.Name, outcomeFailed
+// reserve carries out the plan, and records its progress in done.
+func (u *undeleter) reserve(ctx context.Context, p plan, done *result) error {
+	done.Claim = p.target.Name
 	if p.writes {
-		if err := u.write(ctx, v.pv.Name, p.patch); err != nil {
-			return done, err
+		if _, err := u.write(ctx, p.pv, p.patch); err != nil {
+			return err
 		}
 	}
 	done.Outcome, done.DeleteAt = outcomeReserved, time.Time{}
-	done.Doubt, done.notes = u.confirm(ctx, p), []string{v.sidecarNote()}
-	if distrust := u.distrust(v); distrust != "" && v.lacksClaim() {
+	done.Doubt, done.notes = u.confirm(ctx, p), []string{p.sidecarNote()}
+	if distrust := u.distrust(p.volume); distrust != "" && p.lacksClaim() {
 		done.notes = append(done.notes, "The "+distrust+".")
 	}
-	if err := u.finish(ctx, p, r); err != nil {
-		return done, err
+	if err := u.finish(ctx, p); err != nil {
+		return err
 	}
 	if p.binds || p.creates {
 		done.Outcome = outcomeBound
 	}
-	done.Next = u.next(p, r)
-	return done, nil
+	done.plan = p
+	return nil
 }
 
-func (u *undeleter) write(ctx context.Context, pvName string, patch func() ([]byte, error)) error {
+// write patches the PersistentVolume, and returns the new version.
+func (u *undeleter) write(ctx context.Context, pv *corev1.PersistentVolume, patch func() ([]byte, error)) (*corev1.PersistentVolume, error) {
 	body, err := patch()
-	if err == nil {
-		_, err = u.client.CoreV1().PersistentVolumes().Patch(ctx, pvName, types.MergePatchType, body, metav1.PatchOptions{DryRun: u.dryRun})
+	if err == nil && u.dryRun != dryRunClient {
+		pv, err = u.client.CoreV1().PersistentVolumes().Patch(ctx, pv.Name, types.MergePatchType, body, metav1.PatchOptions{DryRun: u.dryRun.option()})
 	}
 	switch {
 	case err == nil:
-		return nil
+		return pv, nil
 	case apierrors.IsNotFound(err):
-		return errors.New("the PersistentVolume has just been deleted")
+		return nil, errors.New("the PersistentVolume has just been deleted, so " + dataIsGone)
 	case apierrors.IsForbidden(err):
-		return fmt.Errorf("%w. Nothing has changed: ask an administrator, who may patch persistentvolumes", err)
+		return nil, fmt.Errorf("%w. Ask an administrator who has permission to patch persistentvolumes", err)
 	}
-	return fmt.Errorf("%w. A countdown may still run: repeat the command", err)
+	return nil, fmt.Errorf("%w. The volume may still be deleted: run the command again", err)
 }
 
 // confirm returns why the data may be gone although the write has succeeded; "" if it is safe. A sidecar that may not
@@ -125,25 +173,28 @@ func (u *undeleter) confirm(ctx context.Context, p plan) (doubt string) {
 	if p.safe.covers(written) {
 		return ""
 	}
-	if err := u.write(ctx, v.pv.Name, p.receiptPatch); err != nil {
-		return p.safe.doubt + ", which a repeat of this command may not notice"
+	if _, err := u.write(ctx, v.pv, p.receiptPatch); err != nil {
+		return p.safe.doubt + ", which another run of this command might not notice"
 	}
 	return p.safe.doubt
 }
 
 // finish does what follows the reservation.
-func (u *undeleter) finish(ctx context.Context, p plan, r request) error {
+func (u *undeleter) finish(ctx context.Context, p plan) error {
 	if p.creates {
 		if u.namespaces[p.target.Namespace].missing {
-			return fmt.Errorf("the claim is not created: create namespace %s, and repeat the command", p.target.Namespace)
+			return fmt.Errorf("the PVC was not created: create namespace %s, and run the command again", p.target.Namespace)
+		}
+		if u.dryRun == dryRunClient {
+			return nil
 		}
 		claims := u.client.CoreV1().PersistentVolumeClaims(p.target.Namespace)
-		if _, err := claims.Create(ctx, undo.ClaimFor(p.pv, p.target.Name), metav1.CreateOptions{DryRun: u.dryRun}); err != nil {
-			return fmt.Errorf("the claim is not created: %w. Remove the cause, and repeat the command", err)
+		if _, err := claims.Create(ctx, undo.ClaimFor(p.pv, p.target.Name), metav1.CreateOptions{DryRun: u.dryRun.option()}); err != nil {
+			return fmt.Errorf("the PVC was not created: %w. Fix the cause, and run the command again", err)
 		}
 		return nil
 	}
-	if r.PV == "" || p.binds || len(u.byClaim[p.target]) < 2 {
+	if p.PV == "" || p.binds || len(u.byClaim[p.target]) < 2 {
 		return nil
 	}
 	// No write can be conditional on two objects, so somebody may have chosen another volume at the same moment.
@@ -152,23 +203,4 @@ func (u *undeleter) finish(ctx context.Context, p plan, r request) error {
 		return fmt.Errorf("look for a second reservation: %w", err)
 	}
 	return checkNoRival(all, p.pv.Name, p.target)
-}
-
-// next says what the user has to do for the application to get its data.
-func (u *undeleter) next(p plan, r request) string {
-	switch {
-	case p.binds, p.creates:
-		return "Use the claim in a pod. Kubernetes may take some seconds to show it as Bound. Deleting the claim releases its volume again."
-	case p.existing == nil:
-		return "Deploy the application again. A claim of the old name gets the volume if it asks for no more than that offers."
-	case !hasOtherVolume(p.existing, p.pv):
-		return fmt.Sprintf("Claim %s is pending. It gets the volume if that fits, unless it gets a new one first. To see which, run: kubectl get pvc -n %s %s%s",
-			p.target, p.target.Namespace, p.target.Name, u.sameCluster)
-	}
-	command := undo.UndeleteAs(u.program, p.pv.Name, "NAME")
-	if r.trustNamespace {
-		command += " --trust-namespace"
-	}
-	return fmt.Sprintf("Claim %s has another volume, and keeps it. Only the next claim of that name gets the old one, and deleting "+
-		"the present claim can erase what was written since. To use both volumes, run: %s%s", p.target, command, u.sameCluster)
 }

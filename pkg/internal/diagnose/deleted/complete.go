@@ -2,6 +2,7 @@ package deleted
 
 import (
 	"context"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -11,16 +12,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// completion offers words for each volume whose claim is gone. It goes by the phase, so that one list is enough.
-func completion(o *options.Options, wordsOf func(*corev1.PersistentVolume) []string) query.Completion {
+// completion offers words for each volume whose claim is deleted. To be quick, it lists only volumes and claims.
+func completion(o *options.Options, namespace string, wordsOf func(*corev1.PersistentVolume) []string) query.Completion {
 	return func(ctx context.Context) (words []string, _ error) {
 		c, err := connect(ctx, o, false)
 		if err != nil {
 			return nil, err
 		}
 		all, err := listPVs(ctx, c)
+		s := &snapshot{namespace: namespace}
+		_ = s.readClaims(ctx, c) // Without the claims, only the terminating ones are not offered.
 		for _, pv := range all {
-			lacksClaim := pv.Spec.ClaimRef != nil && (showsRelease(pv) || pv.Spec.ClaimRef.UID == "")
+			lacksClaim := pv.Spec.ClaimRef != nil && (showsRelease(pv) || pv.Spec.ClaimRef.UID == "" || s.isDeleted(s.claims[guard.ClaimOf(pv)]))
 			if lacksClaim && locate.VolumeDriver(pv) != locate.NoDriver {
 				words = append(words, wordsOf(pv)...)
 			}
@@ -35,11 +38,12 @@ func driverOf(pv *corev1.PersistentVolume) []string { return []string{locate.Vol
 
 func (o *undeleteCommand) completeArgument(ctx context.Context) ([]string, error) {
 	namespace, err := namespaceOrDefault(ctx, o.Options, o.Namespace)
-	if err != nil || o.all || len(o.Args) > 0 {
+	if err != nil || o.all {
 		return nil, err
 	}
-	return completion(o.Options, func(pv *corev1.PersistentVolume) []string {
+	return completion(o.Options, namespace, func(pv *corev1.PersistentVolume) []string {
 		switch claim := guard.ClaimOf(pv); {
+		case slices.Contains(o.Args, claim.Name), slices.Contains(o.Args, "pv/"+pv.Name):
 		case claim.Namespace == namespace:
 			return []string{claim.Name, "pv/" + pv.Name}
 		case o.Namespace == "": // A volume needs no --namespace.

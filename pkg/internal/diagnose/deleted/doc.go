@@ -1,3 +1,3 @@
-// Package deleted has the commands deleted, which lists the volumes whose claim is gone, and undelete, which brings one
+// Package deleted has the commands deleted, which lists the volumes of deleted claims, and undelete, which brings one
 // back. Both read a snapshot of the cluster, and ask the packages guard and rebind what the sidecar would do.
 package deleted

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
@@ -17,12 +18,13 @@ import (
 
 // The values of deletion and rebinds. They are API.
 const (
-	deletionBegun     = "begun"
-	deletionDue       = "due"
-	deletionScheduled = "scheduled"
-	deletionHeld      = "held"
-	deletionRetained  = "retained"
-	deletionReserved  = "reserved"
+	deletionTerminating = "terminating"
+	deletionBegun       = "begun"
+	deletionDue         = "due"
+	deletionScheduled   = "scheduled"
+	deletionHeld        = "held"
+	deletionRetained    = "retained"
+	deletionReserved    = "reserved"
 
 	yes     = "yes"
 	no      = "no"
@@ -30,9 +32,9 @@ const (
 )
 
 // byUrgency is the order of the list. An unknown deadline may be the earliest.
-var byUrgency = []string{deletionBegun, deletionDue, unknown, deletionScheduled, deletionHeld, deletionRetained, deletionReserved}
+var byUrgency = []string{deletionTerminating, deletionBegun, deletionDue, unknown, deletionScheduled, deletionHeld, deletionRetained, deletionReserved}
 
-// entry is a volume whose claim is gone. Its names are API; docs/reference/commands.md explains them.
+// entry is a volume whose claim is deleted. Its names are API; docs/reference/commands.md explains them.
 type entry struct {
 	Namespace string    `json:"namespace"`
 	Claim     string    `json:"claim"`
@@ -46,6 +48,9 @@ type entry struct {
 	DeleteAt  time.Time `json:"deleteAt,omitzero"`
 	Cause     string    `json:"cause"`
 	Rebinds   string    `json:"rebinds"`
+
+	// These are cells of the table.
+	deleted, erasedIn, state string
 }
 
 // entries describes the volumes, the earliest deadline first.
@@ -58,6 +63,11 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 			Created: v.pv.CreationTimestamp.UTC(), Released: v.releasedAt(s.now), Rebinds: s.rebinds(v),
 		}
 		e.Deletion, e.Cause, e.DeleteAt = v.deletion(s.now)
+		e.deleted, e.erasedIn, e.state = ago(cmp.Or(s.deletedAt(v.heldBy), e.Released), s.now), e.timeLeft(s.now), s.stateCell(v)
+		if v.state == terminating {
+			e.Released = time.Time{}
+			e.erasedIn, _ = v.afterPodExit(s.now)
+		}
 		all[i] = e
 	}
 	slices.SortFunc(all, func(a, b entry) int {
@@ -72,16 +82,19 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 // deletion returns what becomes of the volume, why, and when. The time is zero unless the deletion is scheduled.
 func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 	switch {
+	case v.state == terminating:
+		_, cause = v.afterPodExit(now)
+		return deletionTerminating, "when the pods of the PVC stop, " + cause, at
 	case v.pv.DeletionTimestamp != nil:
 		return deletionBegun, "the PersistentVolume is being deleted", at
 	case v.deletionBegun():
 		return deletionBegun, "the driver may have been asked to delete the volume", at
 	case v.state != released:
-		return deletionReserved, "it is kept for the next claim of its name", at
+		return deletionReserved, "it is kept for the next PVC of its name", at
 	case guard.Retains(v.pv):
 		return deletionRetained, "its reclaim policy is Retain", at
 	case v.driver.original:
-		return deletionDue, "external-provisioner deletes a released volume at once", at
+		return deletionDue, "external-provisioner deletes a released volume immediately", at
 	}
 	judged := v.driver.objects.Volume(v.pv.Name)
 	if !showsRelease(v.pv) {
@@ -92,7 +105,7 @@ func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 	case verdict.Action == guard.Ignore:
 		return unknown, verdict.Cause.Error(), at
 	case verdict.InOwnDelay() && facts.Delay.FromSeen:
-		return unknown, "the PersistentVolume does not tell when it was released; its event has the time of the deletion", at
+		return unknown, "the PersistentVolume does not record when it was released; its event has the time of the deletion", at
 	case verdict.Action == guard.AwaitDelay && !verdict.Until.IsZero():
 		return deletionScheduled, verdict.Cause.Error(), verdict.Until.UTC()
 	case verdict.Action == guard.AwaitSidecar: // That takes only seconds.
@@ -100,11 +113,28 @@ func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 	case verdict.Waits():
 		return deletionHeld, verdict.Cause.Error(), at
 	case v.mayHaveUnseenDelay():
-		return unknown, "it may wait for --delete-delay, whose value cannot be read", at
+		return unknown, "it may be waiting for --delete-delay, whose value is unknown", at
 	case verdict.Action != guard.Delete:
 		return deletionDue, "only the PersistentVolume is removed: " + verdict.Cause.Error(), at
 	}
-	return deletionDue, "no delete delay holds it", at
+	return deletionDue, "it has no delete delay, or the delay has ended", at
+}
+
+// afterPodExit says what happens to the volume of a terminating claim, as a cell of the table and as a clause.
+func (v *volume) afterPodExit(now time.Time) (erasedIn, cause string) {
+	configured, vanishes := v.delay(now), v.pv.DeletionTimestamp != nil
+	mayBeDelayed := configured.Duration > 0 || configured.Err != nil || v.mayHaveUnseenDelay()
+	switch certain := v.certainDelay(now); {
+	case guard.Retains(v.pv) && vanishes:
+		return "never", "the PersistentVolume is removed too, and the data stays only in the storage system"
+	case guard.Retains(v.pv):
+		return "never", "the data is kept, because the reclaim policy is Retain"
+	case certain > 0:
+		return "pod exit+" + duration.HumanDuration(certain), "the data is kept for " + duration.HumanDuration(certain) + ", and then erased"
+	case mayBeDelayed && !vanishes && !v.driver.original:
+		return unknown, "the data may be erased immediately, because no delete delay is certain"
+	}
+	return "pod exit", "the data is erased immediately"
 }
 
 // rebinds returns whether a claim of the old name that fits gets the volume without a command.
@@ -118,7 +148,7 @@ func (s *snapshot) rebinds(v *volume) string {
 		return yes
 	case v.driver.original, !rebind.Enabled(v.class):
 		return no
-	case claim == nil:
+	case claim == nil, s.isDeleted(claim):
 		claim = undo.ClaimFor(v.pv, v.claim.Name)
 		claim.UID, claim.CreationTimestamp, claim.Spec.VolumeName = "next-claim", metav1.NewTime(s.now), ""
 		claim.Annotations = map[string]string{wellknown.AnnStorageProvisioner: v.class.Provisioner}
@@ -127,7 +157,7 @@ func (s *snapshot) rebinds(v *volume) string {
 	f := rebind.Facts{Settings: objects.Settings, Claim: claim, Class: v.class, Circumstances: objects.Circumstances(claim)}
 	for _, namesake := range s.byClaim[v.claim] {
 		pv := namesake.pv
-		if namesake.state == released && !showsRelease(pv) {
+		if namesake.state == terminating || (namesake.state == released && !showsRelease(pv)) {
 			pv = namesake.asReleased(s.now)
 		}
 		f.Volumes = append(f.Volumes, rebind.VolumeOf(objects.Settings, pv, v.class, s.now))
@@ -143,6 +173,37 @@ func (s *snapshot) rebinds(v *volume) string {
 		return unknown
 	}
 	return yes
+}
+
+func (s *snapshot) stateCell(v *volume) string {
+	switch claim := s.claims[v.claim]; {
+	case v.state == terminating:
+		return "Terminating"
+	case claim != nil && hasOtherVolume(claim, v.pv) && !s.isDeleted(claim):
+		return "Recreated"
+	case v.state == reserved:
+		return "Reserved"
+	}
+	return "Released"
+}
+
+func (e entry) timeLeft(now time.Time) string {
+	switch e.Deletion {
+	case deletionScheduled:
+		return duration.HumanDuration(e.DeleteAt.Sub(now))
+	case deletionRetained, deletionReserved:
+		return "never"
+	case deletionBegun, deletionDue:
+		return "now"
+	}
+	return e.Deletion
+}
+
+func ago(t, now time.Time) string {
+	if t.IsZero() {
+		return "<unknown>"
+	}
+	return duration.HumanDuration(max(now.Sub(t), 0)) + " ago"
 }
 
 func (e entry) deletionCell() string {

@@ -1,27 +1,27 @@
 package deleted
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/util/duration"
-	"k8s.io/apimachinery/pkg/util/sets"
-
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
-const listHelp = `csi-provisioner deleted lists the volumes whose claim is gone, the earliest deadline first. Retained and
-reserved volumes are listed too. REBINDS says whether a new claim of the old name gets the volume by
-itself; "undelete" brings back the others. -o wide says why a volume is kept.
+const listHelp = `List the volumes of deleted PVCs, with the most urgent first. A PVC counts as
+deleted as soon as it or its namespace is Terminating. ERASED IN shows how much
+time is left to run undelete. -o wide adds the volume, the StorageClass, the
+exact deadline and the reason for it.
 
-Usage: csi-provisioner deleted [-n NAMESPACE | -A] [flags]
+Usage: kubectl csi-provisioner deleted [-n NAMESPACE | -A] [flags]
 
-It changes nothing. Exit code: 0 for any list, 1 for an error, 2 for a wrong command line.`
+The command changes nothing. It exits with 0 even if the list is empty, with 1
+after an error, and with 2 if the command line is invalid.`
 
 // listCommand has the flags of the command deleted.
 type listCommand struct {
@@ -33,20 +33,21 @@ type listCommand struct {
 
 // NewListCommand returns the command deleted of csi-provisioner.
 func NewListCommand(o *options.Options) query.Command {
-	c := &listCommand{Base: query.NewBase(o, time.Minute, "deleted", "List the volumes whose claim is gone", listHelp)}
+	c := &listCommand{Base: query.NewBase(o, time.Minute, "deleted", "List the volumes of deleted PVCs", listHelp)}
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
-		"The `namespace` of the deleted claims, which may be gone too. Empty means that of the kubeconfig's context.")
+		"The `namespace` of the deleted PVCs, even if it was deleted too. Defaults to the namespace of the current context.")
 	c.Own.BoolVarP(&c.all, "all-namespaces", "A", false, "List the volumes of all namespaces.")
 	c.Own.StringVar(&c.only, "driver", "", "List only the volumes of the driver with this `name`.")
+	c.ListsNames = true
 	c.AddShared()
-	c.Completions = map[string]query.Completion{"namespace": completion(o, namespaceOf), "driver": completion(o, driverOf)}
+	c.Completions = map[string]query.Completion{"namespace": completion(o, "", namespaceOf), "driver": completion(o, "", driverOf)}
 	return c
 }
 
 // ValidateArgs implements query.Command.
 func (o *listCommand) ValidateArgs(f *options.Findings) {
 	if o.all && o.namespace != "" {
-		f.Errorf("give either --all-namespaces or --namespace")
+		f.Errorf("specify either --all-namespaces or --namespace")
 	}
 	f.Namespace("namespace", o.namespace)
 	o.Base.ValidateArgs(f)
@@ -54,7 +55,7 @@ func (o *listCommand) ValidateArgs(f *options.Findings) {
 
 // Answer implements query.Command.
 func (o *listCommand) Answer(ctx context.Context) (query.Answer, error) {
-	undelete := undo.Undelete(o.Program, "VOLUME") + o.SameCluster()
+	sameCluster := o.SameCluster()
 	o.AdoptProcess()
 	c, err := connect(ctx, o.Options, false)
 	if err == nil && !o.all {
@@ -67,24 +68,30 @@ func (o *listCommand) Answer(ctx context.Context) (query.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := listReport{Version: query.ReportVersion, Time: s.now, Namespace: o.namespace, undelete: undelete}
-	volumes := s.volumes(func(v *volume) bool { return v.lacksClaim() && (o.only == "" || v.driver == s.drivers[o.only]) })
-	ageMatters := sets.New[string]()
+	return s.list(o.only, sameCluster), nil
+}
+
+// list returns the report about the driver with the given name, or about all drivers for "".
+func (s *snapshot) list(only, sameCluster string) listReport {
+	volumes := s.volumes(func(v *volume) bool { return v.lacksClaim() && (only == "" || v.driver == s.drivers[only]) })
+	r := listReport{Version: query.ReportVersion, Time: s.now, Namespace: s.namespace, Volumes: s.entries(volumes), sameCluster: sameCluster}
 	for _, v := range volumes {
 		r.Notes = appendNew(r.Notes, v.sidecarNote())
-		if rebind.ChecksNamespace(v.class) {
-			ageMatters.Insert(v.claim.Namespace)
+	}
+	if only != "" && s.drivers[only] == nil {
+		r.Notes = append(r.Notes, fmt.Sprintf("No PersistentVolume belongs to driver %q.", only))
+	}
+	for _, namespace := range s.namespaces {
+		if namespace.err != nil {
+			r.Notes = append(r.Notes, "PVCs in a namespace that is being deleted may be missing: "+waits.Unreadable("get namespaces", namespace.err)+".")
+			break
 		}
 	}
-	s.readNamespaces(ctx, c, ageMatters.UnsortedList()...)
-	r.Volumes = s.entries(volumes)
-	if o.only != "" && s.drivers[o.only] == nil {
-		r.Notes = append(r.Notes, fmt.Sprintf("No PersistentVolume names driver %q.", o.only))
-	}
+	r.complete = only == "" && len(r.Notes) == 0
 	if s.attachmentsErr != nil {
-		r.Notes = append(r.Notes, "Whether an attachment holds a volume is unknown: "+waits.Unreadable("list volumeattachments", s.attachmentsErr)+".")
+		r.Notes = append(r.Notes, "It is unknown whether the volumes are still attached: "+waits.Unreadable("list volumeattachments", s.attachmentsErr)+".")
 	}
-	return r, nil
+	return r
 }
 
 // listReport is the JSON output of deleted. Its names are API.
@@ -95,34 +102,70 @@ type listReport struct {
 	Volumes   []entry   `json:"volumes"`
 	Notes     []string  `json:"notes,omitempty"`
 
-	// undelete is the command that brings a volume back.
-	undelete string
+	sameCluster string
+	// complete reports that neither a filter nor a failed read can have hidden a volume.
+	complete bool
 }
 
 // WriteTable implements query.Answer.
 func (r listReport) WriteTable(p *query.Page, wide bool) {
-	header := []string{"NAMESPACE", "CLAIM", "VOLUME", "CLASS", "SIZE", "RELEASED", "DELETION", "REBINDS"}
-	if wide {
-		header = append(header, "CREATED", "DRIVER", "CAUSE")
-	}
-	var rows [][]string
-	for _, e := range r.Volumes {
-		age := "<unknown>"
-		if !e.Released.IsZero() {
-			age = duration.HumanDuration(max(r.Time.Sub(e.Released), 0)) + " ago"
-		}
-		row := []string{e.Namespace, e.Claim, e.Volume, query.OrNone(e.Class), e.Size, age, e.deletionCell(), e.Rebinds, timeCell(e.Created), e.Driver, e.Cause}
-		rows = append(rows, row[:len(header)])
-	}
 	switch {
-	case len(rows) > 0:
-		p.Table("", header, rows)
+	case len(r.Volumes) > 0:
+		r.writeRows(p, wide)
 		p.Blank()
-		p.Linef("To bring one back: %s", r.undelete)
-	case r.Namespace != "":
-		p.Textf("No volume of a deleted claim is left in namespace %s. -A lists those of all namespaces.", r.Namespace)
+		p.Textf("%s", r.advice())
+	case r.Namespace != "" && r.complete:
+		p.Textf("No CSI volumes of deleted PVCs found in namespace %s. If a deleted PVC did not get its volume back, %s. Use -A to list all namespaces.", r.Namespace, dataIsGone)
 	default:
-		p.Textf("No volume of a deleted claim is left.")
+		p.Textf("No volumes of deleted PVCs found.")
 	}
 	writeParagraphs(p, r.Notes)
+}
+
+func (r listReport) writeRows(p *query.Page, wide bool) {
+	header := []string{"NAMESPACE", "CLAIM", "SIZE", "DELETED", "ERASED IN", "STATE", "VOLUME", "CLASS", "DELETION", "REBINDS", "CREATED", "DRIVER", "CAUSE"}
+	first, end := 0, len(header)
+	if r.Namespace != "" {
+		first = 1
+	}
+	if !wide {
+		end = slices.Index(header, "VOLUME")
+	}
+	rows := [][]string{header[first:end]}
+	for _, e := range r.Volumes {
+		rows = append(rows, []string{
+			e.Namespace, e.Claim, e.Size, e.deleted, e.erasedIn, e.state,
+			e.Volume, query.OrNone(e.Class), e.deletionCell(), e.Rebinds, timeCell(e.Created), e.Driver, e.Cause,
+		}[first:end])
+	}
+	writeUnwrapped(p, "", rows)
+}
+
+// writeUnwrapped adds a table with one line for each row, even if the terminal is narrower, as kubectl does.
+func writeUnwrapped(p *query.Page, indent string, rows [][]string) {
+	var table query.Page
+	table.Columns(indent, rows)
+	p.Lines(table.String())
+}
+
+// advice names the claim in its command only if there is no other.
+func (r listReport) advice() string {
+	first := r.Volumes[0]
+	claim, namespace := first.Claim, first.Namespace
+	if slices.ContainsFunc(r.Volumes, func(e entry) bool { return e.Claim != claim || e.Namespace != namespace }) {
+		claim, namespace = "CLAIM", cmp.Or(r.Namespace, "NAMESPACE")
+	}
+	command := hint.Plugin("undelete " + claim + " -n " + namespace + r.sameCluster)
+	if first.Deletion == deletionTerminating {
+		return "To get the data of a Terminating PVC back, run this before its pods stop: " + command
+	}
+	return "To get the data back, run: " + command
+}
+
+// Names implements query.Named. The names have the form that undelete takes.
+func (r listReport) Names() (names []string) {
+	for _, e := range r.Volumes {
+		names = append(names, "pv/"+e.Volume)
+	}
+	return names
 }

@@ -2,7 +2,6 @@ package deleted
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,114 +13,135 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// request asks for one volume, by its name or by that of its claim.
-type request struct {
-	query.Object
-	asClaim        string
-	trustNamespace bool
-}
 
 // plan is what undelete does with a volume.
 type plan struct {
 	*volume
+	request
 	// target is the name that gets the volume, and existing the claim of that name; nil for none.
 	target   types.NamespacedName
 	existing *corev1.PersistentVolumeClaim
 	// binds reports that the existing claim asks for the volume, and creates that the command creates the claim.
 	binds, creates bool
+	// These two say why the volume of a deleted claim only gets Retain for now. podsRun is set if a pod still uses it, and
+	// vanishes if the PersistentVolume is being deleted too.
+	podsRun, vanishes bool
 	// writes is false if the PersistentVolume is as wanted already.
 	writes bool
 	safe   safety
 }
 
-// errBound is the refusal of a volume whose claim exists.
-var errBound = errors.New("it is bound")
-
-// choose returns the volume that is meant. It never chooses among several.
-func (s *snapshot) choose(r request) (*volume, error) {
-	if r.PV != "" {
-		if named := s.volumes(func(v *volume) bool { return v.pv.Name == r.PV }); len(named) > 0 {
-			return named[0], nil
-		}
-		return nil, errors.New("the PersistentVolume is gone, or belongs to no CSI driver")
+// holder returns the deleted claim that still has the volume, or nil.
+func (p plan) holder() *corev1.PersistentVolumeClaim {
+	if p.volume == nil {
+		return nil
 	}
-	namesakes := func(claim string) []*volume {
-		return s.byClaim[types.NamespacedName{Namespace: r.Namespace, Name: claim}]
-	}
-	// A repeat means the same volume as the first run, although that is bound or has another name by now. Otherwise it
-	// would take the one that is left, such as the empty volume that the application has had meanwhile.
-	for _, v := range namesakes(cmp.Or(r.asClaim, r.Claim)) {
-		if done := v.receipt(); done.From == r.Claim && (done.To != "" || v.state == inUse) {
-			return v, nil
-		}
-	}
-	all := namesakes(r.Claim)
-	candidates := slices.DeleteFunc(slices.Clone(all), func(v *volume) bool { return v.state == inUse })
-	switch {
-	case len(candidates) == 1:
-		return candidates[0], nil
-	case len(candidates) > 1:
-		return nil, severalError(candidates)
-	case len(all) > 0: // The plan says why that one is refused.
-		return all[0], nil
-	}
-	return nil, errors.New(`no PersistentVolume of a CSI driver is left of this claim; "deleted -A" lists all that are`)
+	return p.heldBy
 }
 
-// severalError has the volumes among which the user must choose.
-type severalError []*volume
-
-func (e severalError) Error() string {
-	return fmt.Sprintf("%d volumes have had this name; choose one as pv/VOLUME", len(e))
+// replacement returns the existing claim if it has another volume, or nil.
+func (p plan) replacement() *corev1.PersistentVolumeClaim {
+	if p.existing != nil && hasOtherVolume(p.existing, p.pv) {
+		return p.existing
+	}
+	return nil
 }
 
-// plan returns what to do with the volume, or why it is refused.
-func (s *snapshot) plan(v *volume, r request) (plan, error) {
-	target := types.NamespacedName{Namespace: v.claim.Namespace, Name: cmp.Or(r.asClaim, v.claim.Name)}
-	p := plan{volume: v, target: target, existing: s.claims[target], safe: v.safety(s.now)}
-	p.binds = p.existing != nil && p.existing.Spec.VolumeName == v.pv.Name
+var (
+	errBound       = errors.New("the volume is bound")
+	errPodsUnknown = errors.New("the pods of the PVC are unknown")
+	// errNeedsOwnClaim is followed by the command with --as-claim.
+	errNeedsOwnClaim = errors.New("to give the volume a PVC of its own, run")
+)
+
+// decide returns what to do for the request, or why it is refused. The plan has its volume and target even then, unless
+// no volume could be chosen.
+func (s *snapshot) decide(r request) (plan, error) {
+	v, err := s.choose(r)
+	if err != nil {
+		return plan{}, err
+	}
+	target := types.NamespacedName{Namespace: v.claim.Namespace, Name: cmp.Or(r.asClaim, r.Claim, v.claim.Name)}
+	p := plan{volume: v, request: r, target: target, existing: s.claims[target], safe: v.safety(s.now)}
+	// The UID of a deleted claim is never written back, because that would release the volume when the claim goes.
+	p.binds = p.existing != nil && p.existing.Spec.VolumeName == v.pv.Name && !s.isDeleted(p.existing)
 	p.creates = p.existing == nil && r.asClaim != ""
-	if err := p.checkVolume(); err != nil || v.state == inUse {
+	if v.heldBy != nil && v.pv.DeletionTimestamp != nil {
+		p.vanishes = true
+		return p, nil
+	}
+	if err := s.checkVolume(p); err != nil || v.state == inUse {
 		return p, err
 	}
-	if err := cmp.Or(p.checkTarget(r), checkNoRival(s.pvs, v.pv.Name, target)); err != nil {
+	if err := cmp.Or(s.checkTarget(p), checkNoRival(s.pvs, v.pv.Name, target)); err != nil {
 		return p, err
 	}
-	givesAccess := v.state == released || p.binds || p.creates
-	p.writes = givesAccess || metav1.HasAnnotation(v.pv.ObjectMeta, storagehelpers.AnnBoundByController)
-	if distrust := s.distrust(v); distrust != "" && givesAccess && !r.trustNamespace {
-		return p, fmt.Errorf("%s. If they may have it, add --trust-namespace", distrust)
+	return s.planWrite(p)
+}
+
+// planWrite completes the plan for a volume that can go to its target.
+func (s *snapshot) planWrite(p plan) (plan, error) {
+	v := p.volume
+	givesAccess := v.state != reserved || p.target != v.claim || p.binds || p.creates
+	if distrust := s.distrust(v); distrust != "" && givesAccess && !p.trustNamespace {
+		return p, fmt.Errorf("%s. If that is acceptable, add --trust-namespace", distrust)
+	}
+	p.writes = givesAccess || metav1.HasAnnotation(v.pv.ObjectMeta, storagehelpers.AnnBoundByController) || rebind.Excluded(v.pv)
+	// A reservation makes the claim Lost, and a kubelet that restarts then unmounts the volume under the running pod.
+	if v.state == terminating && !p.reserveNow {
+		p.podsRun = s.hasRunningPod(v.heldBy)
+		return p, s.pods[p.target.Namespace].check()
 	}
 	return p, nil
 }
 
-func (p plan) checkVolume() error {
+func (l podList) check() error {
+	if l.err != nil {
+		return fmt.Errorf("%w (%s)", errPodsUnknown, waits.Unreadable("list pods", l.err))
+	}
+	return nil
+}
+
+// hasRunningPod reports whether a pod that is not stopping keeps the claim. Only scheduled pods do.
+func (s *snapshot) hasRunningPod(claim *corev1.PersistentVolumeClaim) bool {
+	return slices.ContainsFunc(s.users(claim), func(pod *corev1.Pod) bool { return pod.DeletionTimestamp == nil && pod.Spec.NodeName != "" })
+}
+
+func (s *snapshot) checkVolume(p plan) error {
 	isRepeat := p.binds && p.receipt().To == p.target.Name
+	nothingToRescue := p.receipt().From == "" && len(s.related(p.request)) == 1
 	switch {
-	case p.state == inUse && p.binds && p.existing.DeletionTimestamp != nil:
-		return fmt.Errorf("it is still bound to claim %s, which is being deleted; repeat the command when that is gone", p.claim)
+	case p.state == inUse && nothingToRescue:
+		return fmt.Errorf("%w to PVC %s, and no earlier volume is left. If files are missing from it, %s", errBound, p.claim, dataIsGone)
 	case p.state == inUse && !isRepeat:
-		return fmt.Errorf("%w to claim %s", errBound, p.claim)
+		return fmt.Errorf("%w to PVC %s", errBound, p.claim)
 	case p.pv.DeletionTimestamp != nil:
-		return errors.New("the PersistentVolume is being deleted, which cannot be undone")
+		return errors.New("the PersistentVolume is being deleted, which cannot be undone, so its data may be gone")
 	case p.deletionBegun():
 		return fmt.Errorf("its deletion has begun (annotation %s), so its data may be gone", wellknown.AnnDeletionBegun)
 	}
 	return nil
 }
 
-func (p plan) checkTarget(r request) error {
+func (s *snapshot) checkTarget(p plan) error {
+	takesOldNameBack := p.asClaim == p.formerName()
 	switch {
-	case p.existing == nil:
-	case r.asClaim != "" && !p.binds:
-		return fmt.Errorf("claim %s exists already; give --as-claim another name", p.target)
-	case p.existing.DeletionTimestamp != nil && !hasOtherVolume(p.existing, p.pv):
-		// Kubernetes would bind the two, and the countdown would begin again behind the user's back.
-		return fmt.Errorf("claim %s is being deleted; repeat the command when it is gone, or use --as-claim", p.target)
+	case p.heldBy != nil && (p.asClaim != "" || p.target != p.claim):
+		return fmt.Errorf("the deleted PVC %s still has the volume, and a second PVC would let two pods write to it. "+
+			"Run the command again when the PVC is gone", p.claim)
+	case p.heldBy != nil && !rebind.IsBound(p.heldBy) && p.heldBy.Status.Phase != corev1.ClaimLost: // Kubernetes would bind the two again.
+		return fmt.Errorf("PVC %s was deleted before it was bound. Run the command again when it is gone", p.claim)
+	case p.heldBy != nil, p.existing == nil:
+	case p.asClaim != "" && !p.binds && !takesOldNameBack:
+		return fmt.Errorf("PVC %s already exists; give --as-claim another name", p.target)
+	case p.replacement() != nil:
+	case s.isDeleted(p.existing): // Kubernetes would bind the two, and the countdown would begin again behind the user's back.
+		return fmt.Errorf("PVC %s is being deleted, and would take the volume with it; %w", p.target, errNeedsOwnClaim)
+	case rebind.RestoredByVelero(p.existing):
+		return fmt.Errorf("PVC %s is being restored by Velero, and a file restore would overwrite the data; %w", p.target, errNeedsOwnClaim)
 	}
 	return nil
 }
@@ -130,7 +150,7 @@ func (p plan) checkTarget(r request) error {
 func checkNoRival(all []*corev1.PersistentVolume, pvName string, claim types.NamespacedName) error {
 	for _, other := range all {
 		if guard.ClaimOf(other) == claim && other.Spec.ClaimRef.UID == "" && other.Name != pvName && other.DeletionTimestamp == nil {
-			return fmt.Errorf("PersistentVolume %s is reserved for claim %s; give one of the two another name with --as-claim", other.Name, claim)
+			return fmt.Errorf("PersistentVolume %s is reserved for PVC %s; give one of the two another name with --as-claim", other.Name, claim)
 		}
 	}
 	return nil
@@ -143,67 +163,11 @@ func (s *snapshot) distrust(v *volume) string {
 	case namespace.missing:
 		return "namespace " + name + " is gone or being deleted, so whoever creates a namespace of that name could get the data"
 	case namespace.err != nil:
-		return fmt.Sprintf("namespace %s may be younger than the volume (%s), and whoever may create claims or pods there could get the data",
+		return fmt.Sprintf("namespace %s may be newer than the volume (%s), and anyone who can create PVCs or pods there could get the data",
 			name, waits.Unreadable("get namespaces", namespace.err))
+	case v.state == terminating: // A claim of this namespace has the data already.
 	case v.pv.CreationTimestamp.Time.Before(namespace.created):
-		return "namespace " + name + " is younger than the volume, and whoever may create claims or pods there now could get the data"
+		return "namespace " + name + " is newer than the volume, and anyone who can create PVCs or pods there now could get the data"
 	}
 	return ""
-}
-
-// newReceipt returns the value of wellknown.AnnUndeleted after the write.
-func (p plan) newReceipt() (string, error) {
-	r := receipt{From: p.claim.Name, SafeUntil: p.safe.until}
-	if p.binds || p.creates {
-		r.To = p.target.Name
-	}
-	if earlier := p.receipt(); earlier.To == p.target.Name { // This run finishes an earlier one.
-		r.From, r.To = earlier.From, earlier.To
-	}
-	text, err := json.Marshal(r)
-	return string(text), err
-}
-
-// mergePatch is a JSON merge patch of a PersistentVolume, in which nil removes a key.
-type mergePatch struct {
-	Metadata struct {
-		ResourceVersion string             `json:"resourceVersion,omitempty"`
-		Annotations     map[string]*string `json:"annotations"`
-	} `json:"metadata"`
-	Spec struct {
-		ClaimRef map[string]*string `json:"claimRef"`
-	} `json:"spec,omitzero"`
-}
-
-// patch returns the write for the version that was judged. The deleter's mark is conditional too, so only one succeeds.
-func (p plan) patch() ([]byte, error) {
-	text, err := p.newReceipt()
-	if err != nil {
-		return nil, err
-	}
-	var patch mergePatch
-	patch.Metadata.ResourceVersion = p.pv.ResourceVersion
-	patch.Metadata.Annotations = map[string]*string{
-		wellknown.AnnUndeleted: &text,
-		// With this annotation, Kubernetes offers the volume to all claims if its own gets another one.
-		storagehelpers.AnnBoundByController: nil,
-		// Only an outdated mark gets here, which a repeat could not tell from a valid one.
-		wellknown.AnnDeletionBegun: nil,
-	}
-	patch.Spec.ClaimRef = map[string]*string{"name": &p.target.Name, "uid": nil, "resourceVersion": nil}
-	if p.binds { // Without its UID, a claim from saved YAML stays Lost.
-		patch.Spec.ClaimRef["uid"] = new(string(p.existing.UID))
-	}
-	return json.Marshal(patch)
-}
-
-// receiptPatch returns a write of the receipt alone, for any version.
-func (p plan) receiptPatch() ([]byte, error) {
-	text, err := p.newReceipt()
-	if err != nil {
-		return nil, err
-	}
-	var patch mergePatch
-	patch.Metadata.Annotations = map[string]*string{wellknown.AnnUndeleted: &text}
-	return json.Marshal(patch)
 }

@@ -14,16 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
-func (w *world) decide() (plan, error) {
-	v, err := w.choose(w.request)
-	if err != nil {
-		return plan{}, err
-	}
-	return w.plan(v, w.request)
-}
-
 func (w *world) describeDecision() string {
-	p, err := w.decide()
+	p, err := w.decide(w.request)
 	if err != nil {
 		return "refuse: " + err.Error()
 	}
@@ -76,15 +68,15 @@ func TestDecisions(t *testing.T) {
 		"an unknown program":            {[]change{unseenSidecar}, doubt + "nothing shows that the sidecar"},
 		"external-provisioner":          {[]change{original}, doubt + "external-provisioner"},
 		"another provisioner":           {[]change{onVolume(wellknown.AnnProvisionedBy, "other")}, doubt + "another provisioner"},
-		"no time of release":            {[]change{noReleaseTime}, doubt + "it does not tell"},
+		"no time of release":            {[]change{noReleaseTime}, doubt + "the start of its delete delay"},
 		"the phase lags":                {[]change{phase(corev1.VolumeBound, 100*time.Hour)}, safe},
 
-		"bound":                    {[]change{boundTo("data")}, "refuse: it is bound"},
-		"terminating":              {[]change{terminating}, "refuse: the PersistentVolume is being deleted"},
+		"bound":                    {[]change{boundTo("data")}, "refuse: the volume is bound"},
+		"terminating":              {[]change{pvDeleted}, "refuse: the PersistentVolume is being deleted"},
 		"marked":                   {[]change{marked, retained}, "refuse: its deletion has begun"},
 		"marked, reserved by hand": {[]change{marked, reservedFor("data")}, "refuse: its deletion has begun"},
 		"an outdated mark":         {[]change{onVolume(wellknown.AnnDeletionBegun, "earlier")}, safe},
-		"none":                     {[]change{reservedFor("other")}, "refuse: no PersistentVolume"},
+		"none":                     {[]change{reservedFor("other")}, "refuse: no CSI volume"},
 
 		"two, one opts out":         {[]change{second, onVolume(wellknown.AnnRebind, "false")}, "refuse: 2 volumes"},
 		"two, one reserved":         {[]change{second, reservedFor("data"), inTime}, "refuse: 2 volumes"},
@@ -94,22 +86,23 @@ func TestDecisions(t *testing.T) {
 
 		"back on an empty volume":  {[]change{second, boundTo("data")}, safe},
 		"a claim asks":             {[]change{withClaim(fixture.Claim("data").Volume("v"))}, "bind v for data, safe"},
-		"a terminating claim asks": {[]change{withClaim(fixture.Claim("data").Volume("v").Terminating())}, "refuse: claim team/data is being deleted"},
+		"a terminating claim asks": {[]change{withClaim(fixture.Claim("data").Volume("v").Terminating())}, "refuse: PVC team/data is being deleted"},
 		"a new name":               {[]change{asClaim("old")}, "create v for old, safe"},
-		"a taken name":             {[]change{asClaim("old"), withClaim(fixture.Claim("old"))}, "refuse: claim team/old exists"},
+		"a taken name":             {[]change{asClaim("old"), withClaim(fixture.Claim("old"))}, "refuse: PVC team/old already exists"},
 		"a reserved name":          {[]change{asClaim("old"), second, reservedFor("old")}, "refuse: PersistentVolume w is reserved"},
 
 		"no namespace":            {[]change{missing}, "refuse: namespace team is gone"},
-		"a young namespace":       {[]change{inNamespace(namespaceFacts{created: noon})}, "refuse: namespace team is younger"},
-		"an unreadable namespace": {[]change{inNamespace(namespaceFacts{err: os.ErrDeadlineExceeded})}, "refuse: namespace team may be younger"},
+		"a young namespace":       {[]change{inNamespace(namespaceFacts{created: noon})}, "refuse: namespace team is newer"},
+		"an unreadable namespace": {[]change{inNamespace(namespaceFacts{err: os.ErrDeadlineExceeded})}, "refuse: namespace team may be newer"},
 		"a trusted namespace":     {[]change{missing, trusting}, safe},
 
 		"a repeat after the deadline":   {[]change{reservedFor("data"), inTime}, "leave v for data, safe"},
 		"a repeat of a late run":        {[]change{young, reservedFor("data"), tooLate}, "leave v for data, doubt"},
 		"a repeat of a half-done run":   {[]change{asClaim("old"), reservedFor("old"), renamed, second}, "create v for old, safe"},
-		"a repeat of a finished run":    {[]change{asClaim("old"), boundTo("old"), renamed, second}, "leave v for old, safe"},
-		"a repeat beside the empty one": {[]change{boundTo("data"), inTime, second}, "refuse: it is bound"},
+		"a repeat of a finished run":    {[]change{asClaim("old"), boundTo("old"), renamed}, "leave v for old, safe"},
+		"a repeat beside the empty one": {[]change{boundTo("data"), inTime, second}, "refuse: the volume is bound"},
 		"deleted a second time":         {[]change{tooLate}, safe},
+		"reserved with an opt-out":      {[]change{reservedFor("data"), inTime, onVolume(wellknown.AnnRebind, "false")}, safe},
 		"by hand, at any time":          {[]change{reservedFor("data")}, "leave v for data, doubt"},
 		"by hand, surely in time":       {[]change{young, reservedFor("data")}, "leave v for data, safe"},
 		"by hand, and temporary":        {[]change{young, temporary, reservedFor("data")}, "leave v for data, doubt"},
@@ -123,11 +116,13 @@ func TestDecisions(t *testing.T) {
 
 func TestPatchIsConditionalAndHasTheGoldenReceipt(t *testing.T) {
 	t.Parallel()
-	p, err := newWorld(asClaim("old")).decide()
+	w := newWorld(asClaim("old"))
+	p, err := w.decide(w.request)
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := fmt.Sprintf(`{"metadata":{"resourceVersion":"7","annotations":{"provisioner.storage.kubernetes.io/deletion-begun":null,`+
+		`"provisioner.storage.kubernetes.io/rebind":null,"provisioner.storage.kubernetes.io/rebind-copied-for":null,`+
 		`"provisioner.storage.kubernetes.io/undeleted":%q,"pv.kubernetes.io/bound-by-controller":null}},`+
 		`"spec":{"claimRef":{"name":"old","resourceVersion":null,"uid":null}}}`, goldenReceipt(t))
 	if got, err := p.patch(); err != nil || string(got) != want {

@@ -13,10 +13,12 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
@@ -34,15 +36,22 @@ type snapshot struct {
 	attachments    map[string][]*storagev1.VolumeAttachment // by PersistentVolume
 	attachmentsErr error
 	namespaces     map[string]namespaceFacts
+	// pods are by namespace. Only undelete reads them.
+	pods map[string]podList
 
 	// The method index sets these. byClaim has the volumes of the namespace by the name in their claimRef.
 	byClaim map[types.NamespacedName][]*volume
 	drivers map[string]*driver
 }
 
+type podList struct {
+	items []*corev1.Pod
+	err   error
+}
+
 // namespaceFacts are what decides whether a namespace is the one in which a volume was created.
 type namespaceFacts struct {
-	created time.Time
+	created, deleted time.Time
 	// missing is also set for one that is being deleted.
 	missing bool
 	err     error
@@ -50,7 +59,7 @@ type namespaceFacts struct {
 
 // read lists each kind of object, all at the same time. It needs claims, PersistentVolumes and StorageClasses.
 func read(ctx context.Context, c *connection, caller *options.Options, namespace string) (*snapshot, error) {
-	s := &snapshot{caller: caller, namespace: namespace, attachments: map[string][]*storagev1.VolumeAttachment{}}
+	s := &snapshot{caller: caller, namespace: namespace, attachments: map[string][]*storagev1.VolumeAttachment{}, pods: map[string]podList{}}
 	var pvsErr, claimsErr error
 	var reading sync.WaitGroup
 	reading.Go(func() {
@@ -62,13 +71,14 @@ func read(ctx context.Context, c *connection, caller *options.Options, namespace
 	reading.Go(func() { claimsErr = s.readClaims(ctx, c) })
 	reading.Go(func() { s.attachmentsErr = s.readAttachments(ctx, c) })
 	reading.Wait()
-	if claimsErr == nil && slices.ContainsFunc(s.pvs, s.mayBeAheadOfClaims) {
+	if claimsErr == nil && slices.ContainsFunc(s.pvs, s.contradictsClaims) {
 		claimsErr = s.readClaims(ctx, c)
 	}
 	if err := cmp.Or(context.Cause(ctx), pvsErr, claimsErr, s.ClassesErr); err != nil {
 		return nil, withRole(err)
 	}
 	s.now = c.now()
+	s.readNamespaces(ctx, c)
 	s.index()
 	return s, nil
 }
@@ -100,9 +110,9 @@ func (s *snapshot) readAttachments(ctx context.Context, c *connection) error {
 	})
 }
 
-// mayBeAheadOfClaims reports whether the claim of pv may only seem gone, because it is younger than the list of claims.
-func (s *snapshot) mayBeAheadOfClaims(pv *corev1.PersistentVolume) bool {
-	return s.covers(pv) && !showsRelease(pv) && stateOf(pv, s.claims[guard.ClaimOf(pv)]) == released
+// contradictsClaims reports whether the claim of pv may have been created or removed after the claims were listed.
+func (s *snapshot) contradictsClaims(pv *corev1.PersistentVolume) bool {
+	return s.covers(pv) && showsRelease(pv) != (stateOf(pv, s.claims[guard.ClaimOf(pv)]) == released)
 }
 
 // covers reports whether the snapshot has the claim of pv, if that exists.
@@ -110,24 +120,58 @@ func (s *snapshot) covers(pv *corev1.PersistentVolume) bool {
 	return pv.Spec.ClaimRef != nil && (s.namespace == "" || s.namespace == pv.Spec.ClaimRef.Namespace)
 }
 
-// readNamespaces reads them one by one, because explain-rights.yaml grants no list.
-func (s *snapshot) readNamespaces(ctx context.Context, c *connection, names ...string) {
-	const atOnce = 16
-	var mu sync.Mutex
+// readNamespaces reads the namespaces of the volumes. If it cannot list them, it reads them one by one.
+func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
+	wanted := sets.New[string]()
+	for _, pv := range s.pvs {
+		if s.covers(pv) {
+			wanted.Insert(pv.Spec.ClaimRef.Namespace)
+		}
+	}
+	names, namespaces := wanted.UnsortedList(), c.CoreV1().Namespaces()
+	// The next namespace with the name of a missing one is newer than all volumes.
+	missing := namespaceFacts{missing: true, created: s.now.Add(time.Second)}
 	s.namespaces = map[string]namespaceFacts{}
-	// Each name gets its turn also after a time-out, so that it has the error.
-	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), atOnce, len(names), func(i int) {
-		namespace, err := c.CoreV1().Namespaces().Get(ctx, names[i], metav1.GetOptions{})
+	for _, name := range names {
+		s.namespaces[name] = missing
+	}
+	note := func(namespace *corev1.Namespace) {
+		facts := namespaceFacts{created: namespace.CreationTimestamp.Time}
+		if namespace.DeletionTimestamp != nil {
+			facts = missing
+			facts.deleted = namespace.DeletionTimestamp.Time
+		}
+		s.namespaces[namespace.Name] = facts
+	}
+	if len(names) > 1 {
+		if err := locate.Each(ctx, locate.Query{Resource: "namespaces"}, namespaces.List, note); err == nil {
+			return
+		}
+	}
+	const workers = 16
+	var mu sync.Mutex
+	// Each name gets its turn even after a timeout, so that it has the error.
+	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), workers, len(names), func(i int) {
+		namespace, err := namespaces.Get(ctx, names[i], metav1.GetOptions{})
 		mu.Lock()
 		defer mu.Unlock()
-		switch {
-		case apierrors.IsNotFound(err), err == nil && namespace.DeletionTimestamp != nil:
-			// The next namespace of that name is younger than all volumes.
-			s.namespaces[names[i]] = namespaceFacts{missing: true, created: s.now.Add(time.Second)}
-		case err != nil:
+		if err == nil {
+			note(namespace)
+		} else if !apierrors.IsNotFound(err) {
 			s.namespaces[names[i]] = namespaceFacts{err: err}
-		default:
-			s.namespaces[names[i]] = namespaceFacts{created: namespace.CreationTimestamp.Time}
 		}
 	})
+}
+
+// readPods lists the pods of the namespace, unless the snapshot has them.
+func (s *snapshot) readPods(ctx context.Context, c *connection, namespace string) {
+	if _, done := s.pods[namespace]; !done {
+		items, err := locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, c.CoreV1().Pods(namespace).List)
+		s.pods[namespace] = podList{items: items, err: err}
+	}
+}
+
+// users returns the pods that use the claim.
+func (s *snapshot) users(claim *corev1.PersistentVolumeClaim) []*corev1.Pod {
+	return slices.DeleteFunc(slices.Clone(s.pods[claim.Namespace].items), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) })
 }

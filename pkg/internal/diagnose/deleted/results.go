@@ -1,11 +1,20 @@
 package deleted
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
@@ -15,16 +24,21 @@ import (
 const (
 	outcomeReserved = "reserved"
 	outcomeBound    = "bound"
+	outcomeRetained = "retained"
 	outcomeSkipped  = "skipped"
 	outcomeRefused  = "refused"
 	outcomeFailed   = "failed"
 )
 
 type undeleteReport struct {
-	Version int      `json:"version"`
-	DryRun  bool     `json:"dryRun,omitempty"`
-	Results []result `json:"results"`
-	Notes   []string `json:"notes,omitempty"`
+	Version int       `json:"version"`
+	DryRun  bool      `json:"dryRun,omitempty"`
+	Results []*result `json:"results"`
+	Notes   []string  `json:"notes,omitempty"`
+
+	now time.Time
+	// advice has the paragraphs that say what to do next.
+	advice []string
 }
 
 type result struct {
@@ -33,78 +47,154 @@ type result struct {
 	Volume    string `json:"volume,omitempty"`
 	Success   bool   `json:"success"`
 	Outcome   string `json:"outcome"`
+	// Retained reports that the command has set Retain on a volume of this name.
+	Retained bool `json:"retained,omitempty"`
 	// Cause is why the command has not got further, and Doubt why the data may be gone.
 	Cause      string  `json:"cause,omitempty"`
 	Doubt      string  `json:"doubt,omitempty"`
 	Next       string  `json:"next,omitempty"`
 	Candidates []entry `json:"candidates,omitempty"`
+	// Others are the volumes of deleted claims of this name that were not chosen.
+	Others []entry `json:"others,omitempty"`
 	// DeleteAt is the end of a countdown that the command has not stopped.
 	DeleteAt time.Time `json:"deleteAt,omitzero"`
 
 	notes []string
+	err   error
+	// plan is zero unless the command has done all that it can do for the volume.
+	plan plan
 }
 
-func (r *undeleteReport) add(done result, err error) {
-	done.Success = done.Outcome == outcomeSkipped || (err == nil && done.Doubt == "")
+func (r *result) conclude(err error) {
+	r.Success, r.err = r.Outcome == outcomeSkipped || (err == nil && r.Doubt == ""), err
 	if err != nil {
-		done.Cause = err.Error()
+		r.Cause = err.Error()
 	}
-	r.Results, r.Notes = append(r.Results, done), appendNew(r.Notes, done.notes...)
 }
 
-// err returns an error unless all volumes are safe.
+// describeRelated adds what the user must know about the volumes of the requested name. retained has the PersistentVolumes
+// on which the command has set Retain.
+func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[string]) {
+	var others []*volume
+	for _, v := range s.related(r) {
+		chosen := v.pv.Name == done.Volume
+		if !chosen && v.lacksClaim() {
+			others = append(others, v)
+		}
+		done.Retained = done.Retained || retained.Has(v.pv.Name)
+		if retained.Has(v.pv.Name) || v.mayHaveBeenRetained() {
+			done.notes = append(done.notes, v.retainNote(chosen))
+		}
+		if namedByUser := chosen && (r.asClaim != "" || r.Claim == v.formerName()); !namedByUser {
+			done.notes = append(done.notes, v.renameNote())
+		}
+	}
+	if several, ok := errors.AsType[severalError](done.err); ok {
+		done.Candidates = s.entries(several)
+	} else {
+		done.Others = s.entries(others)
+	}
+}
+
+// mayHaveBeenRetained reports whether the volume has Retain although its class does not ask for that.
+func (v *volume) mayHaveBeenRetained() bool {
+	classRetains := v.class != nil && ptr.Deref(v.class.ReclaimPolicy, "") == corev1.PersistentVolumeReclaimRetain
+	return guard.Retains(v.pv) && !classRetains
+}
+
+// retainNote says when to restore Delete. That is never a command, because somebody could run it too early.
+func (v *volume) retainNote(chosen bool) string {
+	const advice = " has the reclaim policy Retain, which keeps its data. Restore Delete only once the new PVC is Bound to it."
+	switch {
+	case chosen:
+		return "The volume" + advice
+	case v.heldBy != nil:
+		return "Volume " + v.pv.Name + advice
+	}
+	return ""
+}
+
+// renameNote says where a volume is that --as-claim has renamed. It is "" for any other.
+func (v *volume) renameNote() string {
+	switch former := v.formerName(); {
+	case former == "":
+		return ""
+	case v.state == inUse:
+		return fmt.Sprintf("Volume %s once belonged to PVC %s, and is now bound to PVC %s.", v.pv.Name, former, v.claim.Name)
+	default:
+		return fmt.Sprintf("Volume %[1]s belonged to PVC %[2]s, and then to PVC %[3]s. To give it back to %[2]s, undelete pv/%[1]s with --as-claim=%[2]s.",
+			v.pv.Name, former, v.claim.Name)
+	}
+}
+
+// err returns an error unless all volumes are safe and reserved or bound.
 func (r undeleteReport) err() error {
 	var failed []string
 	for _, done := range r.Results {
 		if !done.Success {
-			failed = append(failed, done.Namespace+"/"+done.Claim)
+			failed = appendNew(failed, done.name(true))
 		}
 	}
 	if len(failed) == 0 {
 		return nil
 	}
-	return errors.New("no success for " + waits.Enumerate(failed, ", "))
+	return errors.New("not finished for " + waits.Enumerate(failed, ", "))
 }
 
 // WriteTable implements query.Answer.
-func (r undeleteReport) WriteTable(p *query.Page, _ bool) {
+func (r undeleteReport) WriteTable(p *query.Page, wide bool) {
 	if r.DryRun {
-		p.Textf("This is a dry run: nothing changes, and no countdown stops.")
+		p.Textf("This is a dry run: nothing changes, and no data is protected. A real run would report:")
 	}
-	advice := slices.Clone(r.Notes)
-	// An application that is deployed before all its volumes are reserved gets empty ones.
-	allReserved := !r.DryRun && !slices.ContainsFunc(r.Results, func(done result) bool {
-		return done.Outcome == outcomeRefused || done.Outcome == outcomeFailed
-	})
+	severalNamespaces := slices.ContainsFunc(r.Results, func(done *result) bool { return done.Namespace != r.Results[0].Namespace })
 	for _, done := range r.Results {
-		p.Linef("%s", done.headline())
-		for _, detail := range appendNew(nil, done.Doubt, done.Cause) {
-			p.Labeled("  ", detail)
-		}
+		p.Textf("%s: %s.", done.name(severalNamespaces), done.summary())
 		if !done.DeleteAt.IsZero() {
-			p.Linef("  The countdown ends at %s.", timeCell(done.DeleteAt))
+			p.Linef("  The volume will be erased at %s.", timeCell(done.DeleteAt))
 		}
-		var rows [][]string
-		for _, e := range done.Candidates {
-			rows = append(rows, []string{e.Volume, e.Size, timeCell(e.Created), timeCell(e.Released), e.deletionCell()})
+		if done.Volume != "" && (wide || len(done.Others) > 0) {
+			p.Linef("  Volume: %s", done.Volume)
 		}
-		p.Table("  ", []string{"VOLUME", "SIZE", "CREATED", "RELEASED", "DELETION"}, rows)
-		if allReserved {
-			advice = appendNew(advice, done.Next)
+		if len(done.Others) > 0 {
+			p.Linef("  Other volumes of this name:")
+		}
+		rows := [][]string{{"VOLUME", "AGE", "ERASED IN", "STATE"}}
+		for _, e := range slices.Concat(done.Candidates, done.Others) {
+			rows = append(rows, []string{e.Volume, duration.HumanDuration(r.now.Sub(e.Created)), e.erasedIn, e.state})
+		}
+		if len(rows) > 1 {
+			writeUnwrapped(p, "  ", rows)
 		}
 	}
-	writeParagraphs(p, advice)
+	for _, paragraph := range r.advice {
+		p.Textf("%s", paragraph)
+	}
+	writeParagraphs(p, r.Notes)
 }
 
-func (r result) headline() string {
-	line := r.Namespace + "/" + r.Claim + ": "
-	if r.Volume != "" {
-		line += "pv/" + r.Volume + " "
+func (r *result) name(withNamespace bool) string {
+	if withNamespace && r.Claim != "" {
+		return r.Namespace + "/" + r.Claim
 	}
-	if r.Doubt != "" {
-		return line + "reserved, but the data may be gone"
+	return cmp.Or(r.Claim, "pv/"+r.Volume)
+}
+
+func (r *result) summary() string {
+	switch {
+	case r.Doubt != "":
+		return "reserved, but the data may be gone: " + strings.Join(appendNew(nil, r.Doubt, r.Cause), "; ")
+	case r.Outcome == outcomeRetained:
+		return "the data is safe, but " + r.Cause
+	case r.Outcome == outcomeReserved && r.Cause != "":
+		return "reserved, but " + r.Cause
+	case r.Cause != "":
+		return r.Outcome + ": " + r.Cause
+	case r.Outcome == outcomeBound:
+		return "the data is safe, and bound to this PVC"
+	case r.plan.replacement() != nil:
+		return "the old data is safe, but not in use yet"
 	}
-	return line + r.Outcome
+	return "the data is safe, and reserved for the next PVC of this name"
 }
 
 // appendNew appends the texts that are neither empty nor there already.

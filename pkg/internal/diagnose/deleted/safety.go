@@ -6,26 +6,57 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // receipt is the value of wellknown.AnnUndeleted, which later releases read. A reservation erases the time of the
 // release, and --as-claim the name of the claim, so a repeated command could not find either.
 type receipt struct {
-	// From is the name of the deleted claim. To is that of the claim which the command binds or creates; "" for none.
+	// From is the name of the deleted claim. To is the name of the claim that the command has bound or created; "" for none.
 	From string `json:"from"`
 	To   string `json:"to,omitempty"`
 	// SafeUntil is safety.until as it was before the write.
 	SafeUntil time.Time `json:"safeUntil,omitzero"`
 }
 
-// receipt returns what the command has left on the volume. It is zero if there is none, or if that is outdated.
-func (v *volume) receipt() (r receipt) {
+// lastReceipt returns what the command has left on the volume. It is zero if the volume has got another name since.
+func (v *volume) lastReceipt() (r receipt) {
 	text := v.pv.Annotations[wellknown.AnnUndeleted]
-	if text == "" || v.state == released || json.Unmarshal([]byte(text), &r) != nil || cmp.Or(r.To, r.From) != v.claim.Name {
+	if text == "" || json.Unmarshal([]byte(text), &r) != nil || cmp.Or(r.To, r.From) != v.claim.Name {
 		return receipt{}
 	}
 	return r
+}
+
+// receipt is like lastReceipt, but also zero if the claim has been deleted again.
+func (v *volume) receipt() receipt {
+	if v.state == released || v.state == terminating {
+		return receipt{}
+	}
+	return v.lastReceipt()
+}
+
+// formerName returns the name of the claim that had the volume before --as-claim renamed it, or "".
+func (v *volume) formerName() string {
+	if from := v.lastReceipt().From; from != v.claim.Name {
+		return from
+	}
+	return ""
+}
+
+// certainDelay returns for how long the sidecar is certain to keep a bound volume after its release; 0 if it might not.
+func (v *volume) certainDelay(now time.Time) time.Duration {
+	enforced := v.driver.ours && !v.driver.original && v.driver.objects.Settings.OursPV(v.pv)
+	if !enforced || v.pv.DeletionTimestamp != nil { // Deleting a PersistentVolume cancels its delay.
+		return 0
+	}
+	return v.delay(now).Duration
+}
+
+// delay returns the configured delete delay of the volume, even if that is not released.
+func (v *volume) delay(now time.Time) provisioning.DeletionDelay {
+	return v.driver.objects.Settings.DeletionDelay(v.asReleased(now), v.class, now)
 }
 
 // safety says whether a write comes in time.
@@ -42,7 +73,7 @@ func (s safety) covers(stamp time.Time) bool { return !stamp.Add(time.Second).Af
 // noCountdown is the safety of a volume that is kept until somebody changes an object. That is not taken for granted
 // forever, because it is stored in the receipt.
 func noCountdown(now time.Time) safety {
-	return safety{until: now.Add(time.Hour), doubt: "it was judged more than an hour ago"}
+	return safety{until: now.Add(time.Hour), doubt: "it was last checked more than an hour ago"}
 }
 
 func (v *volume) safety(now time.Time) safety {
@@ -68,25 +99,25 @@ func (v *volume) safety(now time.Time) safety {
 }
 
 func (v *volume) safetyOfDelay(now time.Time) safety {
-	d := v.driver.objects.Settings.DeletionDelay(v.asReleased(now), v.class, now)
+	d := v.delay(now)
 	// Without leader election no Lease may show the sidecar. But only csi-provisioner copies the delay to a volume.
 	_, hasCopy := v.pv.Annotations[wellknown.AnnDeleteDelay]
 	hasNone := d.Duration == 0 && d.Err == nil
 	switch {
 	case v.driver.original:
-		return safety{doubt: "external-provisioner deletes a released volume at once"}
+		return safety{doubt: "external-provisioner deletes a released volume immediately"}
 	case !v.driver.objects.Settings.OursPV(v.pv):
-		return safety{doubt: "another provisioner deletes it, which knows no delete delay"}
+		return safety{doubt: "another provisioner deletes it, and ignores delete delays"}
 	case hasNone && v.mayHaveUnseenDelay():
 		return safety{doubt: "it shows no delete delay, and the sidecar's --delete-delay is unknown"}
 	case hasNone:
 		return safety{doubt: "it has no delete delay"}
 	case !v.driver.ours && !hasCopy:
-		return safety{doubt: "nothing shows that the sidecar knows its delete delay"}
+		return safety{doubt: "nothing shows that the sidecar enforces its delete delay"}
 	case d.Err != nil: // The sidecar keeps a volume whose delay is invalid.
 		return noCountdown(now)
 	case v.releasedAt(now).IsZero():
-		return safety{until: d.Until.UTC(), doubt: "it does not tell when its delete delay began"}
+		return safety{until: d.Until.UTC(), doubt: "the start of its delete delay is unknown"}
 	}
 	return safety{until: d.Until.UTC(), doubt: "its delete delay ended at " + d.Until.UTC().Format(time.RFC3339)}
 }

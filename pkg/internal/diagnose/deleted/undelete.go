@@ -4,46 +4,91 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-const undeleteHelp = `csi-provisioner undelete stops the deletion of a volume whose claim is gone. It reserves the volume for
-the next claim of its old name and namespace, or binds it to such a claim that asks for it.
+const undeleteHelp = `Rescue the volume of a deleted PVC, and print the next steps. The volume is
+reserved for the next PVC with the same name and namespace. If the PVC is still
+Terminating, its volume first gets the reclaim policy Retain, which needs no
+delete delay. The command deletes nothing, and you can run it again.
 
-Usage: csi-provisioner undelete [flags] CLAIM -n NAMESPACE    the only volume that is left of a claim
-       csi-provisioner undelete [flags] pv/VOLUME             one of the volumes that "deleted" lists
-       csi-provisioner undelete [flags] --all -n NAMESPACE    those of all deleted claims of a namespace
+Usage: kubectl csi-provisioner undelete CLAIM... -n NAMESPACE [flags]
+       kubectl csi-provisioner undelete pv/VOLUME... [flags]
+       kubectl csi-provisioner undelete --all -n NAMESPACE [flags]
 
-It deletes nothing, and can be repeated. Exit code: 0 if each volume has Retain or was reserved during
-its delete delay, 1 if one is refused or its data may be gone, 2 for a wrong command line.`
+It exits with 0 if every volume is safe and reserved or bound. It exits with 1
+if one is refused, is still in use by a pod, or may have lost its data, and
+with 2 if the command line is invalid.`
+
+// dryRun is the value of --dry-run.
+type dryRun string
+
+const (
+	dryRunNone   dryRun = "none"
+	dryRunClient dryRun = "client"
+	dryRunServer dryRun = "server"
+)
+
+// parseDryRun takes the values of kubectl's flag, and booleans.
+func parseDryRun(value string) (dryRun, error) {
+	switch enabled, err := strconv.ParseBool(value); {
+	case enabled:
+		return dryRunServer, nil
+	case err == nil:
+		return dryRunNone, nil
+	case slices.Contains([]dryRun{dryRunNone, dryRunClient, dryRunServer}, dryRun(value)):
+		return dryRun(value), nil
+	}
+	return "", fmt.Errorf("--dry-run must be none, client or server, not %q", value)
+}
+
+// option returns the field DryRun of a write.
+func (d dryRun) option() []string {
+	if d == dryRunNone {
+		return nil
+	}
+	return []string{metav1.DryRunAll}
+}
 
 // undeleteCommand has the flags of the command undelete.
 type undeleteCommand struct {
 	query.Base
+	// request has the flags that apply to each of requests.
 	request
-	all, dryRun bool
+	requests []request
+	all      bool
+	dryRun   dryRun
 }
 
 // NewUndeleteCommand returns the command undelete of csi-provisioner.
 func NewUndeleteCommand(o *options.Options) query.Command {
-	c := &undeleteCommand{Base: query.NewBase(o, 5*time.Minute, "undelete", "Bring the volume of a deleted claim back", undeleteHelp)}
-	c.Own.StringVarP(&c.Namespace, "namespace", "n", "", "The `namespace` of the deleted claim. Empty means that of the kubeconfig's context.")
-	c.Own.BoolVar(&c.all, "all", false, "Undelete all deleted claims of --namespace.")
-	c.Own.StringVar(&c.asClaim, "as-claim", "", "Create a claim of this `name` for the volume, in its old namespace.")
+	c := &undeleteCommand{Base: query.NewBase(o, 5*time.Minute, "undelete", "Rescue the volume of a deleted PVC", undeleteHelp)}
+	c.Own.StringVarP(&c.Namespace, "namespace", "n", "", "The `namespace` of the deleted PVC. Defaults to the namespace of the current context.")
+	c.Own.BoolVar(&c.all, "all", false, "Undelete all deleted PVCs in --namespace.")
+	c.Own.StringVar(&c.asClaim, "as-claim", "", "Create a PVC with this `name` for the volume, in its old namespace.")
+	c.Own.BoolVar(&c.reserveNow, "reserve-now", false,
+		"Reserve the volume of a Terminating PVC even if its pods are still running. Delete them right afterwards: a kubelet that restarts would unmount the volume.")
 	c.Own.BoolVar(&c.trustNamespace, "trust-namespace", false,
-		"Go on if the namespace is missing or younger than the volume. Whoever has a namespace of that name can then get the data.")
-	c.Own.BoolVar(&c.dryRun, "dry-run", false, "Change nothing. The API server still checks the writes.")
+		"Continue even if the namespace is missing or newer than the volume. Whoever has a namespace of that name can then get the data.")
+	c.Own.StringVar((*string)(&c.dryRun), "dry-run", string(dryRunNone),
+		"Change nothing. With the `strategy` server, the API server still validates the writes; with client, they are not sent.")
+	c.Own.Lookup("dry-run").NoOptDefVal = string(dryRunServer)
 	c.AddShared()
-	c.Completions = map[string]query.Completion{query.Arguments: c.completeArgument, "namespace": completion(o, namespaceOf)}
+	c.Completions = map[string]query.Completion{query.Arguments: c.completeArgument, "namespace": completion(o, "", namespaceOf)}
 	return c
 }
 
@@ -54,77 +99,125 @@ func (o *undeleteCommand) ValidateArgs(f *options.Findings) {
 		f.Errorf("--all takes neither a name nor --as-claim")
 	case o.all && o.Namespace == "":
 		f.Errorf("--all needs --namespace")
-	case o.all:
-	case len(o.Args) != 1:
-		f.Errorf(`name one claim, or one PersistentVolume as pv/NAME, or give --all; "deleted -A" lists them`)
-	default:
-		object, err := query.ParseObject(o.Args[0], o.Namespace)
-		if err != nil {
+	case !o.all && len(o.Args) == 0:
+		f.Errorf("specify a PVC, a PersistentVolume as pv/NAME, or --all. To list them, run: %s", hint.Plugin("deleted -A"))
+	case len(o.Args) > 1 && o.asClaim != "":
+		f.Errorf("--as-claim takes only one PVC or PersistentVolume")
+	}
+	var err error
+	for _, arg := range appendNew(nil, o.Args...) {
+		r := o.request
+		if r.Object, err = query.ParseObject(arg, o.Namespace); err != nil {
 			f.Errs = append(f.Errs, err)
 		}
-		o.Object = object
+		f.Namespace("namespace", r.Namespace)
+		o.requests = append(o.requests, r)
+	}
+	if o.all {
+		f.Namespace("namespace", o.Namespace)
+	}
+	if o.dryRun, err = parseDryRun(string(o.dryRun)); err != nil {
+		f.Errs = append(f.Errs, err)
 	}
 	if problems := validation.IsDNS1123Subdomain(o.asClaim); o.Own.Changed("as-claim") && len(problems) > 0 {
-		f.Errorf("--as-claim: %q is no name for a claim: %s", o.asClaim, strings.Join(problems, "; "))
+		f.Errorf("--as-claim: %q is not a valid PVC name: %s", o.asClaim, strings.Join(problems, "; "))
 	}
-	o.RefuseStrayBool(f, "trust-namespace")
-	o.RefuseStrayBool(f, "all")
-	f.Namespace("namespace", o.Namespace)
+	for _, consent := range []string{"trust-namespace", "reserve-now", "all"} {
+		o.RefuseStrayBool(f, consent)
+	}
 	o.ValidateSidecar(f)
 }
 
 // Answer implements query.Command.
 func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
-	report := undeleteReport{Version: query.ReportVersion, DryRun: o.dryRun, Results: []result{}}
-	u := &undeleter{program: o.Program, sameCluster: o.SameCluster()}
-	if o.dryRun {
-		u.dryRun = []string{metav1.DryRunAll}
-	}
+	sameCluster := o.SameCluster()
 	o.AdoptProcess()
-	var err error
-	u.client, err = connect(ctx, o.Options, !o.dryRun)
+	c, err := connect(ctx, o.Options, o.dryRun == dryRunNone)
 	if err != nil {
 		return nil, err
 	}
-	o.Namespace, err = o.findNamespace(ctx, u.client)
+	// One wrong name must not keep the other volumes from being rescued.
+	requests, scope, wrongNames := o.resolve(ctx, c)
+	if len(requests) == 0 && !o.all {
+		return nil, wrongNames
+	}
+	s, err := read(ctx, c, o.Options, scope)
 	if err != nil {
 		return nil, err
 	}
-	if err := u.refresh(ctx, o.Options, o.Namespace); err != nil {
-		return nil, err
-	}
-	requests := []request{o.request}
 	if o.all {
-		requests = u.requestsForAll(o.request)
+		requests = s.requestsForAll(o.request)
 	}
 	if len(requests) == 0 {
-		return nil, fmt.Errorf(`no volume of a deleted claim is left in namespace %s; "deleted -A" lists all that are`, o.Namespace)
+		return nil, fmt.Errorf("no volume of a deleted PVC is left in namespace %s. If a deleted PVC did not get its volume back, %s", o.Namespace, dataIsGone)
 	}
-	for _, r := range requests {
-		done, err := u.undelete(ctx, r)
-		if o.all && errors.Is(err, errBound) { // The claim is back, which is all that was asked for.
-			done.Outcome = outcomeSkipped
+	u := &undeleter{snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string]()}
+	report := u.run(ctx, requests, adviser{request: o.request, all: o.all, sameCluster: sameCluster, incomplete: wrongNames != nil})
+	return report, errors.Join(wrongNames, report.err())
+}
+
+// run serves the requests, and adds the advice for each of their namespaces.
+func (u *undeleter) run(ctx context.Context, requests []request, a adviser) undeleteReport {
+	report := undeleteReport{Version: query.ReportVersion, DryRun: u.dryRun != dryRunNone, Results: u.undelete(ctx, requests, !a.all), now: u.now}
+	a.snapshot, a.incomplete = u.snapshot, a.incomplete || report.err() != nil
+	byNamespace := map[string][]*result{}
+	for _, done := range report.Results {
+		byNamespace[done.Namespace] = append(byNamespace[done.Namespace], done)
+		report.Notes = appendNew(report.Notes, done.notes...)
+	}
+	for _, namespace := range slices.Sorted(maps.Keys(byNamespace)) {
+		u.readPods(ctx, u.client, namespace)
+		a.Namespace, a.results = namespace, byNamespace[namespace]
+		advice := []string{"To make these changes, run the command without --dry-run."}
+		if !report.DryRun { // Nothing is protected after a dry run, so the commands would erase data.
+			advice = a.advise()
 		}
-		report.add(done, err)
+		report.advice = appendNew(report.advice, advice...)
+		for _, done := range a.results {
+			if errors.Is(done.err, errNeedsOwnClaim) {
+				done.Cause += ": " + a.undeleteAsOwnClaim(done.Volume, done.Claim)
+			} else if done.plan.volume != nil {
+				done.Next = strings.Join(advice, " ")
+			}
+		}
 	}
-	return report, report.err()
+	return report
+}
+
+// resolve returns the requests whose namespace is found. scope is that namespace, or "" if there are several.
+func (o *undeleteCommand) resolve(ctx context.Context, c *connection) (requests []request, scope string, errs error) {
+	scope = o.Namespace
+	for _, r := range o.requests {
+		var err error
+		if r.Namespace, err = o.findNamespace(ctx, c, r.Object); err != nil {
+			errs = errors.Join(errs, err)
+			continue
+		}
+		requests, scope = append(requests, r), r.Namespace
+	}
+	if slices.ContainsFunc(requests, func(r request) bool { return r.Namespace != scope }) {
+		scope = metav1.NamespaceAll
+	}
+	return requests, scope, errs
 }
 
 // findNamespace returns the namespace of the deleted claim.
-func (o *undeleteCommand) findNamespace(ctx context.Context, c *connection) (string, error) {
-	if o.PV == "" {
-		return namespaceOrDefault(ctx, o.Options, o.Namespace)
+func (o *undeleteCommand) findNamespace(ctx context.Context, c *connection, named query.Object) (string, error) {
+	if named.PV == "" {
+		return namespaceOrDefault(ctx, o.Options, named.Namespace)
 	}
-	pv, err := c.CoreV1().PersistentVolumes().Get(ctx, o.PV, metav1.GetOptions{})
-	if err != nil {
+	pv, err := c.CoreV1().PersistentVolumes().Get(ctx, named.PV, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return "", fmt.Errorf("%w. If the name is correct, %s", err, dataIsGone)
+	} else if err != nil {
 		return "", withRole(err)
 	}
 	claim := guard.ClaimOf(pv)
 	switch {
 	case claim.Namespace == "" || claim.Name == "":
-		return "", fmt.Errorf("PersistentVolume %s names no claim, so there is no deletion to undo", o.PV)
+		return "", fmt.Errorf("PersistentVolume %s does not refer to a PVC, so there is no deletion to undo", pv.Name)
 	case o.Namespace != "" && o.Namespace != claim.Namespace:
-		return "", fmt.Errorf("PersistentVolume %s is of namespace %q, not %q, and undelete moves no volume to another", o.PV, claim.Namespace, o.Namespace)
+		return "", fmt.Errorf("PersistentVolume %s belongs to namespace %q, not %q, and undelete does not move volumes between namespaces", pv.Name, claim.Namespace, o.Namespace)
 	}
 	return claim.Namespace, nil
 }

@@ -32,6 +32,8 @@ const (
 	released
 	// reserved: the next claim of the name gets the volume.
 	reserved
+	// terminating: the claim or its namespace is being deleted, so the volume is released when the pods have stopped.
+	terminating
 )
 
 // stateOf returns the state of pv, which must have a claimRef. claim is the one with that name; nil for none.
@@ -62,6 +64,38 @@ type volume struct {
 	state  state
 	class  *storagev1.StorageClass // nil if it is gone
 	driver *driver
+	// heldBy is the deleted claim that still has the volume, even if that is reserved by now; nil for none.
+	heldBy *corev1.PersistentVolumeClaim
+}
+
+func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
+	v := &volume{pv: pv, claim: guard.ClaimOf(pv), driver: d, class: s.Classes[storagehelpers.GetPersistentVolumeClass(pv)]}
+	claim := s.claims[v.claim]
+	switch v.state = stateOf(pv, claim); {
+	case !s.isDeleted(claim), v.state == released:
+	case pv.Spec.ClaimRef.UID == "":
+		v.state = reserved
+		if claim.Spec.VolumeName == pv.Name {
+			v.heldBy = claim
+		}
+	case showsRelease(pv): // The claim went after it was read, so the deletion of the volume may have begun.
+		v.state = released
+	default:
+		v.state, v.heldBy = terminating, claim
+	}
+	return v
+}
+
+// isDeleted reports whether the claim, which may be nil, or its namespace is terminating.
+func (s *snapshot) isDeleted(claim *corev1.PersistentVolumeClaim) bool {
+	return !s.deletedAt(claim).IsZero()
+}
+
+func (s *snapshot) deletedAt(claim *corev1.PersistentVolumeClaim) time.Time {
+	if claim == nil {
+		return time.Time{}
+	}
+	return cmp.Or(claim.DeletionTimestamp, &metav1.Time{Time: s.namespaces[claim.Namespace].deleted}).Time
 }
 
 // driver is what can be seen of the sidecar of one driver.
@@ -90,10 +124,7 @@ func (s *snapshot) index() {
 		d, claim := s.drivers[name], guard.ClaimOf(pv)
 		d.volumes = append(d.volumes, pv)
 		if s.covers(pv) {
-			s.byClaim[claim] = append(s.byClaim[claim], &volume{
-				pv: pv, claim: claim, state: stateOf(pv, s.claims[claim]), driver: d,
-				class: s.Classes[storagehelpers.GetPersistentVolumeClass(pv)],
-			})
+			s.byClaim[claim] = append(s.byClaim[claim], s.newVolume(pv, d))
 		}
 	}
 	for _, r := range operations.RecordsOf(s.Leases) {
@@ -141,9 +172,9 @@ func (v *volume) lacksClaim() bool { return v.state != inUse }
 // releasedAt returns when the claim went; zero if that is unknown.
 func (v *volume) releasedAt(now time.Time) time.Time {
 	switch {
-	case v.state != released:
+	case v.state != released && v.state != terminating:
 		return time.Time{}
-	case !showsRelease(v.pv): // kube-controller-manager is about to notice.
+	case !showsRelease(v.pv): // The release can come at any moment.
 		return now
 	}
 	return ptr.Deref(v.pv.Status.LastPhaseTransitionTime, metav1.Time{}).UTC()

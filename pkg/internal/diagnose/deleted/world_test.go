@@ -27,6 +27,8 @@ type world struct {
 	class *storagev1.StorageClass
 	// sidecar has what is seen of the driver.
 	sidecar driver
+	// patchErr is the response to each patch; nil for success.
+	patchErr error
 }
 
 type change func(*world)
@@ -37,17 +39,28 @@ func newWorld(changes ...change) *world {
 	w.Object = query.Object{Namespace: "team", Claim: "data"}
 	w.snapshot = snapshot{
 		Inventory: &locate.Inventory{Classes: locate.Classes{"c": w.class}}, now: noon, caller: options.New(options.Environment{}),
+		namespace: "team", pods: map[string]podList{"team": {}},
 		claims:     map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
 		namespaces: map[string]namespaceFacts{"team": {created: noon.AddDate(-1, 0, 0)}},
 	}
 	w.addVolume("v")
-	for _, apply := range changes {
-		apply(w)
+	all(changes...)(w)
+	w.reindex()
+	return w
+}
+
+func all(changes ...change) change {
+	return func(w *world) {
+		for _, apply := range changes {
+			apply(w)
+		}
 	}
+}
+
+func (w *world) reindex() {
 	w.index()
 	d := w.drivers[driverName]
 	d.ours, d.original, d.flagSeen = w.sidecar.ours, w.sidecar.original, w.sidecar.flagSeen
-	return w
 }
 
 // addVolume adds a volume of the deleted claim. Later changes apply to that one.
@@ -85,6 +98,38 @@ func withClaim(b *fixture.ClaimBuilder) change {
 	return func(w *world) { w.claims[types.NamespacedName{Namespace: "team", Name: claim.Name}] = claim }
 }
 
+func (w *world) claim(name string) *corev1.PersistentVolumeClaim {
+	return w.claims[types.NamespacedName{Namespace: "team", Name: name}]
+}
+
+func deleting(claim string) change {
+	return func(w *world) { w.claim(claim).DeletionTimestamp = &metav1.Time{Time: noon.Add(-10 * time.Second)} }
+}
+
+func namespaceDeleted(w *world) {
+	w.namespaces["team"] = namespaceFacts{missing: true, created: noon.Add(time.Second), deleted: noon.Add(-time.Minute)}
+}
+
+// pod adds a running pod that uses the claims.
+func pod(name string, claims ...string) change {
+	return func(w *world) {
+		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: name}, Spec: corev1.PodSpec{NodeName: "node"}}
+		for _, claim := range claims {
+			source := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}
+			p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: claim, VolumeSource: source})
+		}
+		w.pods["team"] = podList{items: append(w.pods["team"].items, p)}
+	}
+}
+
+// stopping deletes the pods that have been added so far.
+func stopping(w *world) {
+	for _, p := range w.pods["team"].items {
+		p.DeletionTimestamp = &metav1.Time{Time: noon}
+	}
+}
+
+func releasedFrom(claim string) change    { return func(w *world) { w.pv.Spec.ClaimRef.Name = claim } }
 func onVolume(key, value string) change   { return func(w *world) { w.pv.Annotations[key] = value } }
 func onClass(key, value string) change    { return func(w *world) { w.class.Annotations[key] = value } }
 func inNamespace(f namespaceFacts) change { return func(w *world) { w.namespaces["team"] = f } }
@@ -96,7 +141,7 @@ func trusting(w *world) { w.trustNamespace = true }
 func retained(w *world) {
 	w.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 }
-func terminating(w *world)   { w.pv.DeletionTimestamp = &metav1.Time{Time: noon} }
+func pvDeleted(w *world)     { w.pv.DeletionTimestamp = &metav1.Time{Time: noon} }
 func noReleaseTime(w *world) { w.pv.Status.LastPhaseTransitionTime = nil }
 func noDelay(w *world)       { delete(w.class.Annotations, wellknown.AnnDeleteDelay) }
 func original(w *world)      { w.sidecar = driver{original: true} }

@@ -1,0 +1,164 @@
+package deleted
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/golden"
+)
+
+func forbidden(resource string) error {
+	return apierrors.NewForbidden(corev1.Resource(resource), "", errors.New("no permission"))
+}
+
+func onScreen(a query.Answer, wide bool) string {
+	page := query.Page{Terminal: 80}
+	a.WriteTable(&page, wide)
+	return page.String()
+}
+
+// undelete runs the command on the world. It returns the output, and a summary of the results and the volumes afterwards.
+func (w *world) undelete(t *testing.T, commandLine string) (output, summary string) {
+	t.Helper()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	o := NewUndeleteCommand(options.New(options.Environment{})).(*undeleteCommand)
+	check(o.Own.Parse(strings.Fields(commandLine + " -n team")))
+	o.Args = o.Own.Args()
+	var findings options.Findings
+	o.ValidateArgs(&findings)
+	check(errors.Join(findings.Errs...))
+	if o.all {
+		o.requests = w.requestsForAll(o.request)
+	}
+	client := fake.NewSimpleClientset(w.class)
+	for _, pv := range w.pvs {
+		check(client.Tracker().Add(pv))
+	}
+	client.PrependReactor("patch", "*", func(clienttesting.Action) (bool, runtime.Object, error) { return w.patchErr != nil, nil, w.patchErr })
+	u := &undeleter{snapshot: &w.snapshot, client: &connection{Interface: client}, dryRun: o.dryRun, retained: sets.New[string]()}
+	u.client.date.Store(&noon)
+	report := u.run(t.Context(), o.requests, adviser{request: o.request, all: o.all})
+
+	facts := []string{map[bool]string{true: "exit 0", false: "exit 1"}[report.err() == nil]}
+	for _, r := range report.Results {
+		facts = append(facts, r.Outcome+map[bool]string{true: "+Retain"}[r.Retained])
+	}
+	pvs, err := listPVs(t.Context(), u.client)
+	check(err)
+	for _, pv := range pvs {
+		facts = append(facts, fmt.Sprintf("%s=%s,%s/%s", pv.Name, pv.Spec.PersistentVolumeReclaimPolicy, pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID))
+	}
+	w.pvs = pvs
+	w.reindex()
+	return onScreen(report, false), strings.Join(facts, " ")
+}
+
+// The golden file has what the user sees, with every command that is suggested.
+func TestUndelete(t *testing.T) {
+	t.Parallel()
+	held := all(noDelay, boundTo("data"), deleting("data"), pod("db", "data"))
+	heldWAL := all(second, boundTo("wal"), deleting("wal"))
+	recreated := all(second, boundTo("data"), pod("db", "data"), pod("unrelated", "other"))
+	looked := all(onVolume(wellknown.AnnUndeleted, `{"from":"data","to":"look"}`), releasedFrom("look"))
+	restored := func(w *world) { w.claim("data").Labels = map[string]string{"velero.io/restore-name": "r"} }
+	larger := func(w *world) {
+		w.claim("data").Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("1Ti")
+	}
+	unlistable := func(w *world) { w.pods["team"] = podList{err: forbidden("pods")} }
+	unscheduled := func(w *world) { w.pods["team"].items[0].Spec.NodeName = "" }
+	readOnly := func(w *world) { w.patchErr = forbidden("persistentvolumes") }
+	const switchable = "exit 0 reserved v=Delete,data/ w=Delete,data/new"
+	var transcript strings.Builder
+	for _, tc := range []struct {
+		name     string
+		world    change
+		commands string // separated by semicolons
+		// want is about the last command. Each volume has its reclaim policy, and the name and UID in its claimRef.
+		want string
+	}{
+		{"gone", all(), "data", "exit 0 reserved v=Delete,data/"},
+		{"too late to be sure", noDelay, "data", "exit 1 reserved v=Delete,data/"},
+		{"nothing is left", boundTo("data"), "data other", "exit 1 refused refused v=Delete,data/new"},
+		{"the name of a volume", all(), "v", "exit 1 refused v=Delete,data/gone"},
+		{"no advice unless all succeed", all(), "data other", "exit 1 reserved refused v=Delete,data/"},
+		{"one is back already", all(second, boundTo("wal"), onVolume(wellknown.AnnUndeleted, `{"from":"wal"}`)), "--all", "exit 0 reserved skipped v=Delete,data/ w=Delete,wal/new"},
+		{"two volumes of one PVC", second, "pv/v pv/w", "exit 1 refused refused v=Delete,data/gone w=Delete,data/gone"},
+		{"one of two", second, "data; pv/v", "exit 0 reserved v=Delete,data/ w=Delete,data/gone"},
+
+		{"under a running pod", held, "data", "exit 1 retained+Retain v=Retain,data/new"},
+		{"with external-provisioner", all(held, original), "data --reserve-now", "exit 0 reserved+Retain v=Retain,data/"},
+		{"the UID is not written back", held, "data; data --reserve-now; data", "exit 0 reserved v=Retain,data/"},
+		{"under a stopping pod", all(held, stopping), "data", "exit 0 reserved+Retain v=Retain,data/"},
+		{"an unscheduled pod holds nothing", all(held, unscheduled), "data", "exit 0 reserved+Retain v=Retain,data/"},
+		{"one of two pods is stopping", all(held, stopping, pod("web", "data")), "data", "exit 1 retained+Retain v=Retain,data/new"},
+		{"a dry run", held, "data --dry-run=client", "exit 1 retained+Retain v=Delete,data/new"},
+		{"unknown pods", all(held, unlistable), "data", "exit 1 failed+Retain v=Retain,data/new"},
+		{"no permission to patch", all(held, readOnly), "data", "exit 1 failed v=Delete,data/new"},
+		{"no second writer", held, "data --as-claim copy --reserve-now", "exit 1 refused+Retain v=Retain,data/new"},
+		{"released while it was read", all(held, phase(corev1.VolumeReleased, 0)), "data", "exit 1 refused v=Delete,data/new"},
+		{"deleted before it was bound", all(held, withClaim(fixture.Claim("data").Terminating())), "data --reserve-now", "exit 1 refused+Retain v=Retain,data/new"},
+		{"restored by Velero long ago", all(held, stopping, restored), "data", "exit 0 reserved+Retain v=Retain,data/"},
+		{"it may be the replacement", all(recreated, deleting("data")), "data", "exit 1 refused+Retain v=Delete,data/gone w=Retain,data/new"},
+		{"it is the replacement", all(recreated, deleting("data")), "pv/v", "exit 0 reserved+Retain v=Delete,data/ w=Retain,data/new"},
+		{"a terminating namespace", all(boundTo("data"), pod("db", "data"), namespaceDeleted), "--all; --all --trust-namespace", "exit 1 retained v=Retain,data/new"},
+		{"terminating comes first", all(heldWAL, pod("db", "wal")), "--all", "exit 1 retained+Retain reserved v=Delete,data/ w=Retain,wal/new"},
+		{"the pod holds a second PVC", all(held, heldWAL, pod("both", "data", "wal"), pod("archiver", "wal")), "data; data wal", "exit 1 retained retained+Retain v=Retain,data/new w=Retain,wal/new"},
+		{"the stopping pod holds a second PVC", all(held, heldWAL, pod("both", "data", "wal"), stopping), "data", "exit 0 reserved+Retain v=Retain,data/ w=Delete,wal/new"},
+		{"the second PVC needs attention", all(held, heldWAL, pvDeleted, pod("both", "data", "wal")), "data; data wal", "exit 1 retained failed+Retain v=Retain,data/new w=Retain,wal/new"},
+		{"the PV is terminating too", all(held, pvDeleted), "data --reserve-now", "exit 1 failed+Retain v=Retain,data/new"},
+		{"the PV is terminating, and the pods are unknown", all(held, pvDeleted, unlistable), "data", "exit 1 failed+Retain v=Retain,data/new"},
+
+		{"recreated", recreated, "data", switchable},
+		{"recreated without a delay", all(noDelay, retained, recreated), "data", "exit 0 reserved v=Retain,data/ w=Delete,data/new"},
+		{"recreated with an uncertain delay", all(unseenSidecar, onVolume(wellknown.AnnDeleteDelay, "24h"), recreated), "data", switchable},
+		{"recreated as a temporary PVC", all(recreated, onVolume(wellknown.AnnTemporary, "new")), "data", switchable},
+		{"recreated, with --all", recreated, "--all", switchable},
+		{"recreated larger", all(recreated, larger), "data", switchable},
+		{"recreated by Velero", all(recreated, restored), "data", switchable},
+		{"recreated, and the pods are unknown", all(recreated, unlistable), "data", switchable},
+		{"recreated, and the new PV is terminating", all(recreated, pvDeleted), "data", switchable},
+		{"recreated and pending", withClaim(fixture.Claim("data")), "data", "exit 0 reserved v=Delete,data/"},
+		{"Velero is restoring it", all(withClaim(fixture.Claim("data")), restored), "data", "exit 1 refused v=Delete,data/gone"},
+		{"Velero names the volume", all(withClaim(fixture.Claim("data").Volume("v")), restored), "data; pv/v --as-claim data-old", "exit 0 bound v=Delete,data-old/"},
+
+		{"renamed", looked, "data", "exit 0 reserved v=Delete,data/"},
+		{"renamed, and the empty one is left too", all(looked, second), "data", "exit 1 refused v=Delete,look/gone w=Delete,data/gone"},
+		{"renamed, and reserved for its new name", all(looked, second), "pv/v; data; pv/v --as-claim=data", "exit 0 bound v=Delete,data/ w=Delete,data/gone"},
+		{"renamed, and the old name is taken", all(looked, recreated), "pv/v --as-claim=data", switchable},
+		{"renamed and still in use", all(looked, boundTo("look"), second), "data", "exit 0 reserved v=Delete,look/new w=Delete,data/"},
+		{"renamed and terminating", all(looked, boundTo("look"), deleting("look")), "data", "exit 1 refused+Retain v=Retain,look/new"},
+		{"both names of one volume", looked, "data look", "exit 1 refused refused v=Delete,look/gone"},
+		{"a name from an earlier accident", all(looked, boundTo("look"), second), "data --as-claim look", "exit 1 refused v=Delete,look/new w=Delete,data/gone"},
+	} {
+		w := newWorld(tc.world)
+		fmt.Fprintf(&transcript, "\n# %s\n", tc.name)
+		var output, got string
+		for command := range strings.SplitSeq(tc.commands, "; ") {
+			output, got = w.undelete(t, command)
+			fmt.Fprintf(&transcript, "$ undelete %s\n%s", command, output)
+		}
+		if got != tc.want {
+			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
+		}
+	}
+	golden.Compare(t, "testdata/undelete.golden", transcript.String())
+}
