@@ -54,7 +54,7 @@ type victim struct {
 
 func newVictim(t *testing.T, c *cluster.Cluster, class *fixture.ClassBuilder) *victim {
 	t.Helper()
-	driver := &environment{t: t, World: sidecar.NewWorld(t, c, memdriver.Config{Dir: t.TempDir()}, "rebind")}
+	driver := &environment{t: t, World: sidecar.NewWorld(t, c, memdriver.Config{Dir: t.TempDir()})}
 	className := driver.Class(t, class)
 	driver.startLeader(controllerPod)
 	v := &victim{environment: &environment{t: t, World: new(*driver.World)}, before: map[string]userData{}}
