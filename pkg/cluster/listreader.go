@@ -21,8 +21,9 @@ import (
 // protobufMagic begins each answer in protobuf. A runtime.Unknown follows, which wraps the list.
 const protobufMagic = "k8s\x00"
 
-// Numbers of protobuf fields: of the list in runtime.Unknown, and of the parts of every list.
+// Numbers of protobuf fields: of the type and the list in runtime.Unknown, and of the parts of every list.
 const (
+	fieldTypeMeta = 1
 	fieldWrapped  = 2
 	fieldListMeta = 1
 	fieldItem     = 2
@@ -98,29 +99,50 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemB
 		return list, 0, err
 	}
 	_, _ = body.Discard(len(protobufMagic)) // it is in the buffer
-	list := &internalversion.List{}
-	var data bytes.Buffer
-	var size int
-	err := eachField(body, func(number uint64, wrapped io.Reader) error {
-		if number != fieldWrapped {
-			return nil
+	var kind runtime.TypeMeta
+	list, size := &internalversion.List{}, 0
+	err := eachField(body, func(number uint64, value io.Reader) (err error) {
+		switch number {
+		case fieldTypeMeta:
+			data, err := io.ReadAll(value)
+			return errors.Join(err, kind.Unmarshal(data))
+		case fieldWrapped:
+			list, size, err = l.readWrapped(c, value)
 		}
-		return eachField(bufio.NewReader(wrapped), func(number uint64, value io.Reader) error {
-			data.Reset()
-			if _, err := data.ReadFrom(value); err != nil {
-				return err
-			}
-			size += data.Len()
-			return l.addField(c, list, number, data.Bytes())
-		})
+		return err
 	})
-	if err == nil && list.ResourceVersion == "" {
+	switch {
+	case err != nil:
+	case list.ResourceVersion == "":
 		err = io.ErrUnexpectedEOF // it must not be taken for an empty list
+	case !l.isListType(kind):
+		err = fmt.Errorf("unexpected kind %q in version %q", kind.Kind, kind.APIVersion)
 	}
 	if len(list.Items) > 0 {
 		itemBytes = size / len(list.Items)
 	}
 	return list, itemBytes, err
+}
+
+// isListType reports whether the type is the list of the resource. Protobuf would decode most other lists as this one too.
+func (l *listReader) isListType(t runtime.TypeMeta) bool {
+	kinds, _, err := scheme.Scheme.ObjectKinds(l.example)
+	return err == nil && t.APIVersion == kinds[0].GroupVersion().String() && t.Kind == kinds[0].Kind+"List"
+}
+
+// readWrapped reads the list itself, and returns it with its size in bytes.
+func (l *listReader) readWrapped(c *Cache, wrapped io.Reader) (list *internalversion.List, size int, err error) {
+	list = &internalversion.List{}
+	var data bytes.Buffer
+	err = eachField(bufio.NewReader(wrapped), func(number uint64, value io.Reader) error {
+		data.Reset()
+		if _, err := data.ReadFrom(value); err != nil {
+			return err
+		}
+		size += data.Len()
+		return l.addField(c, list, number, data.Bytes())
+	})
+	return list, size, err
 }
 
 // addField decodes a field of the list. It keeps no reference to data.
@@ -174,7 +196,7 @@ func nextField(message *bufio.Reader) (number uint64, value *io.LimitedReader, e
 		return 0, nil, io.ErrUnexpectedEOF
 	case err != nil:
 		return 0, nil, err
-	case tag&(1<<typeBits-1) != typeWithLength || length > math.MaxInt64:
+	case tag&(1<<typeBits-1) != typeWithLength, tag>>typeBits == 0, tag > math.MaxUint32, length > math.MaxInt64:
 		return 0, nil, fmt.Errorf("unexpected protobuf tag %d with length %d", tag, length)
 	}
 	return tag >> typeBits, &io.LimitedReader{R: message, N: int64(length)}, nil
