@@ -12,6 +12,8 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/pager"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/outage"
 )
 
 // anyVersion asks for whatever the watch cache of the API server has.
@@ -19,6 +21,7 @@ const anyVersion = "0"
 
 // listAll fills the cache from an API server without streaming lists.
 func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list runtime.Object, err error) {
+	defer func() { c.awaitServer(ctx, err) }()
 	version := options.ResourceVersion
 	if err := c.checkNotAhead(ctx, version); err != nil {
 		return nil, err
@@ -117,6 +120,7 @@ func (c *Cache) transform(obj any) (any, error) {
 func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 	if !c.justListed.Swap(false) {
 		if err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil {
+			c.awaitServer(ctx, err)
 			return nil, relistAfterOutage(options, err)
 		}
 	}
@@ -125,6 +129,7 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 		c.watchFailed(ctx, nil, err) // the reflector retries a streaming list without telling
 	}
 	if err != nil {
+		c.awaitServer(ctx, err)
 		return nil, relistAfterOutage(options, err)
 	}
 	c.granted()
@@ -136,6 +141,14 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 		return nil, apierrors.NewResourceExpired("the cache was ahead of the API server") // the reflector lists again
 	}
 	return w, nil
+}
+
+// awaitServer waits for the end of an outage, if err shows one.
+func (c *Cache) awaitServer(ctx context.Context, err error) {
+	// A cache that each node has keeps the backoff of client-go, or all nodes would come back at the same moment.
+	if !c.fromWatchCache {
+		outage.Await(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
+	}
 }
 
 // relistAfterOutage hides a refused connection from the reflector, so that it lists again and does not resume the

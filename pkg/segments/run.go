@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/outage"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
@@ -115,20 +116,25 @@ type reader[L runtime.Object] interface {
 
 // listerWatcher returns the reflector's source for a resource. It records errors for LastError. client is the client that reader is from.
 func listerWatcher[L runtime.Object](x *Index, resource string, reader reader[L], client any) cache.ListerWatcher {
+	finish := func(ctx context.Context, err error) error {
+		x.recordError(resource, err)
+		outage.Await(ctx, err, reader.List, func(err error) { x.recordError(resource, err) })
+		return err
+	}
 	return cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			list, err := reader.List(ctx, options)
-			return list, x.recordError(resource, err)
+			return list, finish(ctx, err)
 		},
 		WatchFuncWithContext: func(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 			w, err := reader.Watch(ctx, options)
-			return w, x.recordError(resource, err)
+			return w, finish(ctx, err)
 		},
 	}, client)
 }
 
-// recordError stores the error of the last request for a resource, which may be nil, and returns it.
-func (x *Index) recordError(resource string, err error) error {
+// recordError stores the error of the last request for a resource, which may be nil.
+func (x *Index) recordError(resource string, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err == nil {
@@ -136,7 +142,6 @@ func (x *Index) recordError(resource string, err error) error {
 	} else {
 		x.failed[resource] = err
 	}
-	return err
 }
 
 // LastError returns the error of the last request for CSINodes or Nodes; nil if both succeeded or there was none.

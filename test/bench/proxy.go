@@ -31,6 +31,9 @@ import (
 type proxy struct {
 	kubeconfig string // for the program
 	server     *http.Server
+	// throttle ends all open requests, and makes the proxy respond to new ones with 429. throttled counts those.
+	throttle  func()
+	throttled atomic.Int64
 
 	mu     sync.Mutex
 	counts map[operation]*traffic // guarded by mu; the values are atomic
@@ -72,7 +75,7 @@ func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string, r
 		ErrorLog:      log.New(io.Discard, "", 0), // ignore errors of watches that are open when the program ends
 	}
 	p.server = &http.Server{
-		Handler: forward, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0),
+		Handler: p.untilThrottled(ctx, forward), ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0),
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS12},
 		HTTP2:     &http.HTTP2Config{MaxConcurrentStreams: streams},
 	}
@@ -86,6 +89,23 @@ func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string, r
 		return nil, err
 	}
 	return p, nil
+}
+
+func (p *proxy) untilThrottled(ctx context.Context, next http.Handler) http.HandlerFunc {
+	healthy, throttle := context.WithCancel(context.WithoutCancel(ctx))
+	p.throttle = throttle
+	return func(w http.ResponseWriter, r *http.Request) {
+		if healthy.Err() != nil {
+			p.throttled.Add(1)
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "too many requests", http.StatusTooManyRequests)
+			return
+		}
+		request, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		defer context.AfterFunc(healthy, cancel)()
+		next.ServeHTTP(w, r.WithContext(request))
+	}
 }
 
 func (p *proxy) stop() { _ = p.server.Close() }

@@ -15,7 +15,7 @@ import (
 // scenario is a situation in which users wait for their volumes.
 type scenario struct {
 	name  string
-	size  int // claims or volumes, before -scale
+	size  int // claims, volumes or seconds, before -scale
 	play  func(ctx context.Context, s *stage, size int) error
 	plane cluster.Options
 	// situation is its line in the help.
@@ -29,6 +29,9 @@ var scenarios = selection{
 	{name: "neighbor", size: 600, play: playNeighbor, situation: "Another namespace is served beside the claims, and a volume takes 5 s."},
 	{name: "outage", size: 100, play: playOutage(codes.Internal), situation: "The claims fail for 70 s. The time counts from the repair."},
 	{name: "unavailable", size: 100, play: playOutage(codes.Unavailable), situation: "The same, with the code Unavailable."},
+	{name: "api-down", size: 70, play: playAPIDown(true), situation: "The API server is down for that many seconds. The time counts from its return."},
+	{name: "api-down-alone", size: 70, play: playAPIDown(false), situation: "The same, without leader election."},
+	{name: "throttled", size: 60, play: playThrottled, situation: "All requests get the response 429 for that many seconds."},
 	{name: "backlog", size: 200, play: playBacklog, situation: "The sidecar starts with deletions due, among 25 times as many volumes."},
 	{name: "directory", size: 1000, play: playDirectory, situation: "It starts with deletions due in one directory."},
 	{name: "reuse", size: 50_000, play: playReuse, situation: "Beside the volumes, a class that reuses directories takes turns with a plain one."},

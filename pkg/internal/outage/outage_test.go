@@ -1,0 +1,202 @@
+package outage_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"path"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/metadata"
+	"k8s.io/client-go/rest"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/segments"
+)
+
+func TestMain(m *testing.M) {
+	utilruntime.ErrorHandlers = nil // Their rate limit mixes real and fake time.
+	m.Run()
+}
+
+type failure func() (*http.Response, error)
+
+func respond(code int, contentType, body string) (*http.Response, error) {
+	return &http.Response{StatusCode: code, Header: http.Header{"Content-Type": {contentType}}, Body: io.NopCloser(strings.NewReader(body))}, nil
+}
+
+func refused() (*http.Response, error) { return nil, syscall.ECONNREFUSED }
+
+func fromLoadBalancer(code int) failure {
+	return func() (*http.Response, error) { return respond(code, "text/html", "<h1>No healthy upstream</h1>") }
+}
+
+func fromAPIServer(code int) failure {
+	return func() (*http.Response, error) {
+		return respond(code, "application/json", fmt.Sprintf(`{"kind":"Status","apiVersion":"v1","status":"Failure","code":%d}`, code))
+	}
+}
+
+var lists = map[string]string{
+	"persistentvolumeclaims": `"apiVersion":"v1","kind":"PersistentVolumeClaimList"`,
+	"persistentvolumes":      `"apiVersion":"v1","kind":"PersistentVolumeList"`,
+	"storageclasses":         `"apiVersion":"storage.k8s.io/v1","kind":"StorageClassList"`,
+	"nodes":                  `"apiVersion":"meta.k8s.io/v1","kind":"PartialObjectMetadataList"`,
+	"csinodes": `"apiVersion":"storage.k8s.io/v1","kind":"CSINodeList",` +
+		`"items":[{"metadata":{"name":"n"},"spec":{"drivers":[{"name":"d","topologyKeys":["zone"]}]}}]`,
+}
+
+// server is the transport of real clients. While it is down, all requests fail in the same way.
+type server struct {
+	fail              failure
+	down              atomic.Bool
+	requests, watches atomic.Int32
+	// crashed ends the open watches.
+	crashed chan struct{}
+}
+
+func (s *server) RoundTrip(r *http.Request) (*http.Response, error) {
+	s.requests.Add(1)
+	switch query := r.URL.Query(); {
+	case s.down.Load():
+		return s.fail()
+	case query.Has("sendInitialEvents"):
+		return fromAPIServer(http.StatusUnprocessableEntity)()
+	case !query.Has("watch"):
+		return respond(http.StatusOK, "application/json", `{"metadata":{"resourceVersion":"7"},`+lists[path.Base(r.URL.Path)]+"}")
+	}
+	response, err := respond(http.StatusOK, "application/json", "")
+	body, events := io.Pipe()
+	response.Body = body
+	s.watches.Add(1)
+	go func() {
+		select {
+		case <-s.crashed:
+		case <-r.Context().Done():
+		}
+		s.watches.Add(-1)
+		_ = events.Close()
+	}()
+	return response, err
+}
+
+func (s *server) crash() {
+	s.down.Store(true)
+	s.requests.Store(0)
+	for range s.watches.Load() {
+		s.crashed <- struct{}{}
+	}
+}
+
+// start runs the informers of a sidecar until stop is called or the test ends.
+func (s *server) start(t *testing.T, onNode bool) (informers *cluster.Informers, stop func()) {
+	t.Helper()
+	s.crashed = make(chan struct{})
+	config := &rest.Config{Host: "http://api.test", Transport: s, QPS: -1}
+	client := kubernetes.NewForConfigOrDie(config)
+	informers, err := cluster.NewInformers(cluster.InformersConfig{Client: client, Driver: "d", FromWatchCache: onNode})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(klog.NewContext(t.Context(), klog.Logger{}))
+	var running sync.WaitGroup
+	running.Go(func() { informers.Run(ctx) })
+	if !onNode {
+		index, err := segments.New(segments.Config{Driver: "d", Client: client, Metadata: metadata.NewForConfigOrDie(config)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		informers.Require("topology", index.HasSynced, index.LastError)
+		running.Go(func() { index.Run(ctx) })
+	}
+	t.Cleanup(func() { time.Sleep(2 * time.Minute) }) // A reflector does not interrupt its backoff.
+	return informers, func() { cancel(); running.Wait() }
+}
+
+func TestInformersAreBackSoonAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	const outage, longestPause, firstBackoff = 5 * time.Minute, 4 * time.Second, 1600 * time.Millisecond
+	for name, fail := range map[string]failure{"refused": refused, "502": fromLoadBalancer(502), "503": fromLoadBalancer(503), "504": fromLoadBalancer(504)} {
+		for _, startsDuringIt := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				s := &server{fail: fail}
+				s.down.Store(startsDuringIt)
+				informers, stop := s.start(t, false)
+				defer stop()
+				time.Sleep(time.Minute)
+				s.crash()
+				time.Sleep(outage)
+				if perSecond := float64(s.requests.Load()) / outage.Seconds(); perSecond > 2 {
+					t.Errorf("%s: %.1f requests a second", name, perSecond)
+				}
+				for _, missing := range informers.Missing() {
+					if !strings.Contains(missing, "can be reached") {
+						t.Errorf("%s: the error is not reported during the outage: %s", name, missing)
+					}
+				}
+				s.down.Store(false)
+				time.Sleep(longestPause + firstBackoff)
+				synctest.Wait()
+				if int(s.watches.Load()) != len(lists) || !informers.Synced() {
+					t.Errorf("%s, started during the outage: %t; %d watches, missing %q", name, startsDuringIt, s.watches.Load(), informers.Missing())
+				}
+			})
+		}
+	}
+}
+
+func TestBackoffStaysForResponsesAndOnNodes(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		fail   failure
+		onNode bool
+	}{
+		"429":             {fail: fromAPIServer(429)},
+		"503":             {fail: fromAPIServer(503)},
+		"504":             {fail: fromAPIServer(504)},
+		"a proxy's 429":   {fail: fromLoadBalancer(429)},
+		"node deployment": {fail: refused, onNode: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &server{fail: tc.fail}
+			_, stop := s.start(t, tc.onNode)
+			defer stop()
+			time.Sleep(time.Minute)
+			informers := s.watches.Load()
+			s.crash()
+			time.Sleep(50 * time.Second)
+			// In that time client-go makes at most six attempts, each with a streaming list and a plain one.
+			if requests := s.requests.Load(); requests == 0 || requests > 12*informers {
+				t.Errorf("%s: %d requests of %d informers", name, requests, informers)
+			}
+		})
+	}
+}
+
+func TestStopDuringAnOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := &server{fail: refused}
+		_, stop := s.start(t, false)
+		time.Sleep(time.Minute)
+		s.crash()
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		began, requests := time.Now(), s.requests.Load()
+		stop()
+		took := time.Since(began)
+		if time.Sleep(time.Minute); took > 0 || s.requests.Load() != requests {
+			t.Errorf("the stop took %s, and %d requests followed", took, s.requests.Load()-requests)
+		}
+	})
+}
