@@ -20,7 +20,7 @@ import (
 const probeInterval = time.Second
 
 // Connect waits until the driver is ready, or until ctx ends, and reads its identity. It returns an error if cfg is not
-// valid, if Probe fails with a permanent error, or if another call fails. Call Supervise afterwards, and Close when all
+// valid, if Probe fails with a permanent error, if the socket's mount was removed, or if another call fails. Call Supervise afterwards, and Close when all
 // calls have ended.
 func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 	path, err := socketPath(cfg.Address)
@@ -56,16 +56,20 @@ func dialUnix(ctx context.Context, path string) (net.Conn, error) {
 func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Identity, error) {
 	known := d.identity.Name != ""
 	for failures := 0; ; failures++ {
+		var fatal error
 		l, err := d.open(ctx)
-		if err == nil {
+		if err != nil {
+			fatal = checkMount(d.path)
+		} else {
 			var identity Identity
 			if identity, err = d.identify(ctx, l, wait, known); err == nil {
 				return l, identity, nil
 			}
 			l.retire()
-			if ctx.Err() == nil && !retriable(err, known) {
-				return nil, Identity{}, fmt.Errorf("CSI driver at %q: %w", d.cfg.Address, err)
-			}
+			fatal = unlessRetriable(err, known)
+		}
+		if ctx.Err() == nil && fatal != nil {
+			return nil, Identity{}, fmt.Errorf("CSI driver at %q: %w", d.cfg.Address, fatal)
 		}
 		if ctx.Err() == nil {
 			wait.report(ctx, err)
@@ -78,9 +82,12 @@ func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Iden
 	}
 }
 
-// retriable reports whether the driver is identified again after this error.
-func retriable(err error, known bool) bool {
-	return errors.Is(err, errRestarted) || known && notYet(err)
+// unlessRetriable returns nil if the driver is identified again after this error, and otherwise the error.
+func unlessRetriable(err error, known bool) error {
+	if errors.Is(err, errRestarted) || known && notYet(err) {
+		return nil
+	}
+	return err
 }
 
 // open tries to connect once.
