@@ -7,6 +7,8 @@ MAKEFLAGS += --no-print-directory
 
 # go, or the program that the variable GO names, with the flags of hack/build-flags.sh.
 RUN_GO := hack/go.sh
+# `make tools` puts helm, promtool and shellcheck there.
+export PATH := $(CURDIR)/bin/tools:$(PATH)
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 BINARY := bin/csi-provisioner
 IMAGE ?= csi-provisioner:$(VERSION)
@@ -164,6 +166,10 @@ generate: ## write what is derived: the recorded help, docs/reference and docs/r
 verify: ## prove that the tree is tidy, formatted, generated, linted and free of unwanted modules
 	@hack/verify.sh
 
+.PHONY: tools
+tools: ## helm, promtool and shellcheck in bin/tools; without them, some checks are skipped
+	@hack/test-tools.sh
+
 .PHONY: cluster-binaries
 cluster-binaries: ## the control plane in bin/cluster, prebuilt if possible; KUBERNETES=1.31 or KUBERNETES=source chooses
 	@hack/cluster-binaries.sh $(CONTROL_PLANE)
@@ -213,6 +219,6 @@ bench: build cluster-binaries ## what a volume costs on a real control plane (LO
 	@BASE='$(BASE)' LOAD='$(LOAD)' AGAINST='$(AGAINST)' hack/bench.sh
 
 .PHONY: clean
-clean: ## remove dist/ and bin/, but not the control plane
+clean: ## remove dist/ and bin/, but not the control plane or the tools
 	rm -rf dist
-	find bin -mindepth 1 -maxdepth 1 ! -name cluster ! -name kubernetes -exec rm -rf {} + 2>/dev/null || true
+	find bin -mindepth 1 -maxdepth 1 ! -name cluster ! -name kubernetes ! -name tools -exec rm -rf {} + 2>/dev/null || true

@@ -23,6 +23,6 @@ if command -v shellcheck >/dev/null; then
   echo "shellcheck"
   shellcheck .ci/run hack/*.sh deploy/*/*.sh || status=1
 else
-  echo "SKIPPED shellcheck: it is not installed"
+  echo "SKIPPED shellcheck: it is not installed; run 'make tools'"
 fi
 exit $status

@@ -87,7 +87,7 @@ if ! compgen -G 'deploy/monitoring/*.rules.yaml' >/dev/null; then
 elif command -v promtool >/dev/null; then
   check "alert rules" rules
 else
-  skip "alert rules" "promtool is not installed"
+  skip "alert rules" "promtool is not installed; run 'make tools'"
 fi
 skip "known vulnerabilities" "the vulnerability database is not asked here; run 'govulncheck ./...' where it can be reached"
 
