@@ -104,8 +104,8 @@ func (e *unknownTokensError) onlyAnnotations() bool {
 
 // expand replaces ${token} and $token with the result of lookup, which is not expanded again. The error lists all unknown tokens.
 func expand(template string, lookup func(token string) (string, bool)) (string, error) {
-	if brokenSyntax(template) {
-		return "", fmt.Errorf("template %q has a ${ without a token or without its }", template)
+	if hasUnclosedToken(template) {
+		return "", fmt.Errorf("template %q has a ${ without a closing }", template)
 	}
 	var unknown []string
 	resolved := os.Expand(template, func(token string) string {
@@ -121,8 +121,9 @@ func expand(template string, lookup func(token string) (string, bool)) (string, 
 	return resolved, nil
 }
 
-// brokenSyntax reports whether the template contains "${}" or a "${" without "}", which os.Expand removes without an error.
-func brokenSyntax(template string) bool {
+// hasUnclosedToken reports whether the template contains a "${" without "}", which os.Expand would silently remove.
+// An empty "${}" is accepted and expands to nothing, because StorageClasses that contain it work with external-provisioner.
+func hasUnclosedToken(template string) bool {
 	for i := 0; i < len(template)-1; i++ {
 		if template[i] != '$' {
 			continue
@@ -132,7 +133,7 @@ func brokenSyntax(template string) bool {
 			i++
 		case '{':
 			length := strings.IndexByte(template[i+2:], '}')
-			if length <= 0 {
+			if length < 0 {
 				return true
 			}
 			i += 2 + length

@@ -35,9 +35,11 @@ func TestExpandName(t *testing.T) {
 		"a doubled dollar before a brace":     {template: "$${x", wantErr: []string{`["$"]`}},
 		"a dollar at the end":                 {template: "abc$", wantErr: []string{`"abc$"`, "secret name"}},
 		"a dollar before a slash":             {template: "a$/b", wantErr: []string{`"a$/b"`, "secret name"}},
-		"a token that is not closed":          {template: "${pvc.name", wantErr: []string{`"${pvc.name"`, "without its }"}},
-		"a second token that is not closed":   {template: "${pvc.name}-${pv.name", wantErr: []string{`"${pvc.name}-${pv.name"`, "without its }"}},
-		"an empty token":                      {template: "a${}b", wantErr: []string{`"a${}b"`}},
+		"a token that is not closed":          {template: "${pvc.name", wantErr: []string{`"${pvc.name"`, "without a closing }"}},
+		"a second token that is not closed":   {template: "${pvc.name}-${pv.name", wantErr: []string{`"${pvc.name}-${pv.name"`, "without a closing }"}},
+		"an empty token":                      {template: "a${}b", want: "ab"},
+		"only an empty token":                 {template: "${}", wantErr: []string{"secret name"}},
+		"an empty and an unclosed token":      {template: "a${}${b", wantErr: []string{"without a closing }"}},
 		"only an opening":                     {template: "${", wantErr: []string{`"${"`}},
 		"braces without a dollar":             {template: "{pvc.name}", wantErr: []string{"secret name"}},
 		"two dots in a row":                   {template: "a..b", wantErr: []string{`"a..b" is not a valid secret name`}},
@@ -77,7 +79,7 @@ func TestExpandNamespace(t *testing.T) {
 		"a label has no dots":      {template: "a.b", wantErr: []string{`"a.b" is not a valid namespace`}},
 		"a label has 63 letters":   {template: strings.Repeat("a", 64), wantErr: []string{"namespace"}},
 		"a token that is not open": {template: "ns}", wantErr: []string{"namespace"}},
-		"a token left open":        {template: "${pvc.namespace", wantErr: []string{`"${pvc.namespace"`, "without its }"}},
+		"a token left open":        {template: "${pvc.namespace", wantErr: []string{`"${pvc.namespace"`, "without a closing }"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -90,7 +92,7 @@ func TestExpandNamespace(t *testing.T) {
 	}
 }
 
-// brokenSyntax is compared with os.Expand: replacing each token by itself must give the template again, unless os.Expand removed something.
+// hasUnclosedToken is compared with os.Expand: replacing each token by itself must give the template again, unless os.Expand removed something.
 func TestBrokenSyntax(t *testing.T) {
 	t.Parallel()
 	alphabet := []string{"$", "{", "}", "a", "-", "$$", "${a}", "${", "1"}
@@ -102,9 +104,10 @@ func TestBrokenSyntax(t *testing.T) {
 		template := b.String()
 		// Both sides are compared without braces. Only a removed "${" loses its dollar.
 		plain := strings.NewReplacer("{", "", "}", "")
-		kept := plain.Replace(os.Expand(template, func(token string) string { return "$" + token }))
-		swallowed := kept != plain.Replace(template)
-		return swallowed == brokenSyntax(template)
+		filled := strings.ReplaceAll(template, "${}", "${x}") // An empty token is removed too, but it is closed.
+		kept := plain.Replace(os.Expand(filled, func(token string) string { return "$" + token }))
+		swallowed := kept != plain.Replace(filled)
+		return swallowed == hasUnclosedToken(template)
 	}
 	if err := quick.Check(agrees, &quick.Config{MaxCount: 4000}); err != nil {
 		t.Error(err)
