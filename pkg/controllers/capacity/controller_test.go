@@ -212,22 +212,24 @@ func TestEvents(t *testing.T) {
 
 var equateEmpty = cmp.FilterValues(func(a, b []string) bool { return len(a) == 0 && len(b) == 0 }, cmp.Ignore())
 
-// GetCapacity gets no parameters with the reserved prefix, like CreateVolume.
-func TestParametersAreStripped(t *testing.T) {
+// GetCapacity receives all parameters, including known and unknown keys with the reserved prefix.
+func TestParametersAreUnchanged(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, s *stage) {
 		s.run()
 		class := lateClass("new")
 		class.Parameters = map[string]string{
 			"pool": "ssd", "csi.storage.k8s.io/fstype": "xfs", "csi.storage.k8s.io/provisioner-secret-name": "s",
+			"csi.storage.k8s.io/unknown": "x",
 		}
+		want := class.DeepCopy().Parameters
 		s.driver.taken()
 		s.classes.set(class)
 		s.settle()
 		s.driver.mu.Lock()
 		defer s.driver.mu.Unlock()
 		for _, req := range s.driver.calls {
-			if diff := cmp.Diff(map[string]string{"pool": "ssd"}, req.GetParameters()); diff != "" {
+			if diff := cmp.Diff(want, req.GetParameters()); diff != "" {
 				t.Errorf("parameters (-want +got):\n%s", diff)
 			}
 			if len(req.GetVolumeCapabilities()) > 0 {

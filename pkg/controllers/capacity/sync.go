@@ -16,7 +16,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -85,12 +84,9 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	if class == nil || !eligible(class, c.id.driver, c.cfg.ForImmediateBinding) {
 		return nil // classChanged follows
 	}
-	parameters, err := volume.Parameters(class.Parameters)
-	if err != nil {
-		return fmt.Errorf("parameters of class %q: %w", key.Class, err)
-	}
+	// Unlike CreateVolume, this call includes the reserved parameters, because some drivers use them to find their Secret.
 	answer, err := c.cfg.Driver.GetCapacity(asking, &csi.GetCapacityRequest{
-		Parameters: parameters, AccessibleTopology: key.Segment.CSI(),
+		Parameters: class.Parameters, AccessibleTopology: key.Segment.CSI(),
 	})
 	c.warnIfRefused(class, err)
 	if outcome.Code(err) == codes.Unimplemented {
