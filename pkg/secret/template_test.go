@@ -93,7 +93,7 @@ func TestExpandNamespace(t *testing.T) {
 }
 
 // hasUnclosedToken is compared with os.Expand: replacing each token by itself must give the template again, unless os.Expand removed something.
-func TestBrokenSyntax(t *testing.T) {
+func TestHasUnclosedToken(t *testing.T) {
 	t.Parallel()
 	alphabet := []string{"$", "{", "}", "a", "-", "$$", "${a}", "${", "1"}
 	agrees := func(picks []uint8) bool {

@@ -24,18 +24,31 @@ func TestDifferencesAreDecided(t *testing.T) {
 // checkDifference checks that the mark of a difference, its row in the reference and our own outcome go together.
 func checkDifference(t *testing.T, name string) {
 	row := readScenario(t, name, "unused").Difference
+	if linked := rowThatLinksTo(t, name); linked != row {
+		t.Errorf("%s names the difference %q, but the row of %s that links to it is %q", name, row, differencesPage, linked)
+	}
 	if row == "" {
 		if _, err := os.Stat(pathOf(name, oursFile)); err == nil {
 			t.Errorf("%s has %s, but its scenario names no difference", name, oursFile)
 		}
 		return
 	}
-	if !strings.Contains(readPage(t, differencesPage), "| "+row+" |") {
-		t.Errorf("%s names the difference %q, which is no row of %s", name, row, differencesPage)
-	}
 	if readOutcome(t, name, oursFile) == readOutcome(t, name, originalFile) {
 		t.Error(noLongerADifference(name))
 	}
+}
+
+// rowThatLinksTo returns the subject of the row in differencesPage that links to the scenario, or "" if there is none.
+func rowThatLinksTo(t *testing.T, name string) string {
+	page, err := os.ReadFile(inRepository(t, differencesPage))
+	must(t, err)
+	for line := range strings.Lines(string(page)) {
+		if cells, isRow := strings.CutPrefix(line, "| "); isRow && strings.Contains(cells, "/testdata/"+name+")") {
+			subject, _, _ := strings.Cut(cells, " | ")
+			return subject
+		}
+	}
+	return ""
 }
 
 func noLongerADifference(name string) string {
@@ -43,10 +56,12 @@ func noLongerADifference(name string) string {
 }
 
 func TestReadmeHasTheCounts(t *testing.T) {
-	decided, err := filepath.Glob(pathOf("*", oursFile))
+	decided, err := filepath.Glob(pathOf("*/*", oursFile))
 	must(t, err)
 	all := len(scenarioNames(t))
-	for _, words := range []string{fmt.Sprintf("%d scenarios", all), fmt.Sprintf("%d have the same outcome", all-len(decided))} {
+	for _, words := range []string{
+		fmt.Sprintf("%d scenarios", all), fmt.Sprintf("%d have the same outcome", all-len(decided)), fmt.Sprintf("%d differ", len(decided)),
+	} {
 		if !strings.Contains(readPage(t, "README.md"), words) {
 			t.Errorf("README.md does not say %q", words)
 		}

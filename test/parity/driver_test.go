@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -22,6 +23,8 @@ type driver struct {
 	Name string `json:"name"`
 	// Capabilities are those of the controller service. Default: CREATE_DELETE_VOLUME.
 	Capabilities []string `json:"capabilities"`
+	// NoController omits CONTROLLER_SERVICE from the plugin capabilities.
+	NoController bool `json:"noController"`
 	// Topology announces VOLUME_ACCESSIBILITY_CONSTRAINTS.
 	Topology bool `json:"topology"`
 	// NodeID and, with Topology, NodeSegment are what NodeGetInfo returns.
@@ -47,6 +50,10 @@ type answer struct {
 
 	// Code is the name of a gRPC error, such as Aborted.
 	Code string `json:"code"`
+	// Late makes the driver do the work before it returns Code, as if the response were lost.
+	Late bool `json:"late"`
+	// Lag is the time between the work and the response.
+	Lag metav1.Duration `json:"lag"`
 	// Capacity is the size of the volume, or what GetCapacity has available.
 	Capacity          *resource.Quantity   `json:"capacity"`
 	MaximumVolumeSize *resource.Quantity   `json:"maximumVolumeSize"`
@@ -61,6 +68,7 @@ func (d driver) idPrefix() string { return cmp.Or(d.IDPrefix, "vol-") }
 func (d driver) serve(t *testing.T) *memdriver.Driver {
 	config := memdriver.Config{
 		Name: d.Name, NodeID: d.NodeID, IDPrefix: d.idPrefix(), CapacityBytes: d.Capacity.Value(), RecordSecrets: true,
+		NoController: d.NoController,
 	}
 	for _, name := range d.Capabilities {
 		number, known := csi.ControllerServiceCapability_RPC_Type_value[name]
@@ -87,7 +95,7 @@ func (d driver) serve(t *testing.T) *memdriver.Driver {
 func (a answer) rule(t *testing.T) memdriver.Rule {
 	for code := codes.OK; code <= codes.Unauthenticated; code++ {
 		if code.String() == cmp.Or(a.Code, "OK") {
-			return memdriver.Rule{Method: a.Method, Times: a.Times, When: a.matches, Code: code, Edit: a.edit}
+			return memdriver.Rule{Method: a.Method, Times: a.Times, When: a.matches, Code: code, Late: a.Late, Lag: a.Lag.Duration, Edit: a.edit}
 		}
 	}
 	t.Fatalf("gRPC has no code %q", a.Code)

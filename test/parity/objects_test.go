@@ -22,12 +22,14 @@ var kinds = map[string]struct {
 }{
 	"CSINode":               {"storage.k8s.io/v1", false},
 	"CSIStorageCapacity":    {"storage.k8s.io/v1", true},
+	"Deployment":            {"apps/v1", true},
 	"Namespace":             {"v1", false},
 	"Node":                  {"v1", false},
 	"PersistentVolume":      {"v1", false},
 	"PersistentVolumeClaim": {"v1", true},
 	"Pod":                   {"v1", true},
 	"ReferenceGrant":        {"gateway.networking.k8s.io/v1beta1", true},
+	"ReplicaSet":            {"apps/v1", true},
 	"Secret":                {"v1", true},
 	"StorageClass":          {"storage.k8s.io/v1", false},
 	"VolumeAttachment":      {"storage.k8s.io/v1", false},
@@ -36,17 +38,21 @@ var kinds = map[string]struct {
 	"VolumeSnapshotContent": {"snapshot.storage.k8s.io/v1", false},
 }
 
+func resourceOf(kind string) schema.GroupVersionResource {
+	resource, _ := meta.UnsafeGuessKindToResource(schema.FromAPIVersionAndKind(kinds[kind].apiVersion, kind))
+	return resource
+}
+
 // resource returns the client for a kind. An empty namespace is that of the play.
 func (p *play) resource(kind, namespace string) dynamic.ResourceInterface {
 	about, known := kinds[kind]
 	if !known {
 		p.t.Fatalf("unknown kind %q: add it to the table in objects_test.go", kind)
 	}
-	resource, _ := meta.UnsafeGuessKindToResource(schema.FromAPIVersionAndKind(about.apiVersion, kind))
 	if about.namespaced && namespace == "" {
 		namespace = p.namespace
 	}
-	return p.client.Resource(resource).Namespace(namespace)
+	return p.client.Resource(resourceOf(kind)).Namespace(namespace)
 }
 
 // withUIDs fills in the placeholders for the UIDs of the objects that have been created.

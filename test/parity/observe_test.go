@@ -20,7 +20,7 @@ import (
 // observe returns the outcome so far, in the form of its file.
 func (p *play) observe() string {
 	volumes := p.list("PersistentVolume")
-	o := outcome{Calls: map[string][]call{}, Events: p.events(volumes), Leaked: p.leaked(volumes), Sidecar: "running"}
+	o := outcome{Calls: map[string][]call{}, Events: p.events(volumes), Leaked: p.leaked(volumes), Metrics: p.metrics(), Sidecar: "running"}
 	for _, object := range slices.Concat(volumes, p.list("PersistentVolumeClaim", "CSIStorageCapacity", "VolumeSnapshot")) {
 		o.Objects = append(o.Objects, withoutVolatileFields(object))
 	}

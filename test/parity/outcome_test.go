@@ -18,6 +18,7 @@ type outcome struct {
 	CapacityCalls []call            `json:"capacityCalls,omitempty"`
 	Events        []string          `json:"events,omitempty"`
 	Leaked        []string          `json:"leaked,omitempty"`
+	Metrics       []string          `json:"metrics,omitempty"`
 	Objects       []map[string]any  `json:"objects,omitempty"`
 	Sidecar       string            `json:"sidecar"`
 }
@@ -54,6 +55,7 @@ func (o outcome) render(t *testing.T, endless bool) string {
 	sortByJSON(t, o.CapacityCalls)
 	slices.Sort(o.Events)
 	slices.Sort(o.Leaked)
+	slices.Sort(o.Metrics)
 	o.CapacityCalls, o.Events = slices.CompactFunc(o.CapacityCalls, call.equal), slices.Compact(o.Events)
 	text, err := yaml.Marshal(o)
 	must(t, err)
@@ -99,7 +101,7 @@ func toJSON(t *testing.T, value any) string {
 
 func diff(t *testing.T, file, want, got string) string {
 	text, err := difflib.GetUnifiedDiffString(difflib.UnifiedDiff{
-		FromFile: file, A: difflib.SplitLines(want), ToFile: "this play", B: difflib.SplitLines(got), Context: 6,
+		FromFile: file, A: difflib.SplitLines(want), ToFile: "this run", B: difflib.SplitLines(got), Context: 6,
 	})
 	must(t, err)
 	return text

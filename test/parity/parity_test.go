@@ -38,12 +38,15 @@ func TestParity(t *testing.T) {
 	t.Parallel()
 	for _, name := range scenarioNames(t) {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			// Parallel subtests start only after all the others have finished.
+			if !readScenario(t, name, "unused").Alone {
+				t.Parallel()
+			}
 			count := &equal
 			t.Cleanup(func() {
 				if t.Failed() {
 					count = &failed
-					t.Logf("The sidecar's log is %s", cluster.Shared(t).LogFile(name))
+					t.Logf("The sidecar's log is %s", logFileOf(t, name))
 				}
 				count.Add(1)
 			})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,8 +22,9 @@ import (
 )
 
 const (
-	// patience limits each wait. Only a play that fails uses it up.
-	patience = time.Minute
+	// patience limits each wait. Only a play that fails uses it up. It exceeds the minute that our sidecar can take to
+	// notice a new permission.
+	patience = 90 * time.Second
 	// recordingTime is how long the original may go on after the last step when its outcome is not known beforehand.
 	recordingTime = 10 * time.Second
 	defaultQuiet  = 2 * time.Second
@@ -31,25 +33,31 @@ const (
 // play is one run of a scenario, with a namespace, a driver and a sidecar of its own.
 type play struct {
 	scenario
-	t         *testing.T
-	subject   subject
-	cluster   *cluster.Cluster
-	client    dynamic.Interface
-	namespace string
-	logFile   string
-	created   []unstructured.Unstructured
+	t          *testing.T
+	subject    subject
+	cluster    *cluster.Cluster
+	client     dynamic.Interface
+	namespace  string
+	logFile    string
+	kubeconfig string
+	created    []unstructured.Unstructured
 
 	driver        *memdriver.Driver
 	removeAnswers func()
 	sidecar       *sidecar.Sidecar
 	started       time.Time // of the latest sidecar
+	endpoint      string    // where the latest sidecar serves metrics, if the scenario compares them
 }
 
 // play plays a scenario and returns its outcome, as soon as that is the wanted one and has lasted, or else when the
 // time is up. want is empty for a recording. The error names a step that has waited in vain.
 func (s subject) play(t *testing.T, name, want string) (string, error) {
 	p := newPlay(t, s, name)
+	defer lockDriver(p.Driver.Name)()
 	defer p.removeObjects()
+	if p.Forbidden != nil {
+		p.useServiceAccount()
+	}
 	p.create(p.Objects)
 	p.start()
 	defer func() { p.sidecar.Kill() }()
@@ -79,6 +87,22 @@ func (s subject) play(t *testing.T, name, want string) (string, error) {
 	return got, nil
 }
 
+// driverLocks has a *sync.Mutex for each driver name.
+var driverLocks sync.Map
+
+// lockDriver waits until no other scenario uses the driver name. The drivers that replace in-tree plugins have fixed
+// names, so their sidecars would otherwise provision each other's claims.
+func lockDriver(name string) (unlock func()) {
+	entry, _ := driverLocks.LoadOrStore(name, new(sync.Mutex))
+	lock := entry.(*sync.Mutex)
+	lock.Lock()
+	return lock.Unlock
+}
+
+func logFileOf(t *testing.T, name string) string {
+	return cluster.Shared(t).LogFile(strings.ReplaceAll(name, "/", "-"))
+}
+
 func newPlay(t *testing.T, s subject, name string) *play {
 	c := cluster.Shared(t)
 	namespace := cluster.Create(t, c.Client().CoreV1().Namespaces().Create,
@@ -89,20 +113,27 @@ func newPlay(t *testing.T, s subject, name string) *play {
 	must(t, err)
 	p := &play{
 		scenario: readScenario(t, name, namespace), t: t, subject: s, cluster: c, client: client,
-		namespace: namespace, logFile: c.LogFile(name), removeAnswers: func() {},
+		namespace: namespace, logFile: logFileOf(t, name), kubeconfig: c.Kubeconfig(), removeAnswers: func() {},
 	}
 	p.driver = p.Driver.serve(t)
 	p.answer(p.Driver.Answers)
 	return p
 }
 
-// start starts the sidecar with the admin's rights, since those of the original's next release are not known. The
-// arguments, which both programs have, give them the same pace.
+// start starts the sidecar with arguments that both programs support, and that give them the same pace.
 func (p *play) start() {
+	args := []string{"--v=5", "--retry-interval-start=200ms", "--kube-api-qps=100", "--kube-api-burst=200"}
+	if len(p.Metrics) > 0 {
+		// Port 0 won't do, because only our sidecar logs which port it got.
+		port, err := cluster.FreePort()
+		must(p.t, err)
+		p.endpoint = fmt.Sprintf("127.0.0.1:%d", port)
+		args = append(args, "--http-endpoint="+p.endpoint)
+	}
 	p.started = time.Now()
 	p.sidecar = sidecar.Start(p.t, sidecar.Options{
-		Binary: p.subject.binary, Socket: p.driver.Socket(), Kubeconfig: p.cluster.Kubeconfig(), NoHTTP: true, LogFile: p.logFile,
-		Args: append([]string{"--v=5", "--retry-interval-start=200ms", "--kube-api-qps=100", "--kube-api-burst=200"}, p.Args...),
+		Binary: p.subject.binary, Socket: p.driver.Socket(), Kubeconfig: p.kubeconfig, NoHTTP: true, LogFile: p.logFile,
+		Args: append(args, p.Args...),
 		// The original changes cached objects in place, so the detector would end it.
 		Env: append([]string{"NAMESPACE=" + p.namespace, "KUBE_CACHE_MUTATION_DETECTOR=false"}, p.Env...),
 	})
@@ -121,6 +152,12 @@ func (p *play) do(s step) {
 		p.pause(s.Pause.Duration)
 	case s.Answers != nil:
 		p.answer(*s.Answers)
+	case s.Forbidden != nil:
+		p.forbid(*s.Forbidden)
+		p.pause(time.Second) // The outcomes were recorded with this pause.
+	case s.Sidecar == "stop":
+		p.sidecar.Terminate()
+		p.sidecar.Exits(p.t, patience)
 	case s.Sidecar == "kill":
 		p.sidecar.Kill()
 	case s.Sidecar == "start":
@@ -141,12 +178,12 @@ func (p *play) answer(answers []answer) {
 	p.removeAnswers = remove
 }
 
-// pause counts from when the sidecar has met the driver, because a slow start must not pass for doing nothing.
+// pause counts from when the sidecar has met the driver or exited, because a slow start must not pass for doing nothing.
 func (p *play) pause(d time.Duration) {
-	met := p.await(func() bool {
+	metDriver := func() bool {
 		return slices.ContainsFunc(p.driver.Calls("ControllerGetCapabilities"), func(c memdriver.Call) bool { return c.Begin.After(p.started) })
-	})
-	if !met && p.sidecar.Running() {
+	}
+	if !p.await(func() bool { return metDriver() || !p.sidecar.Running() }) {
 		p.t.Fatalf("the sidecar has not asked for the driver's capabilities; see %s", p.logFile)
 	}
 	time.Sleep(d)

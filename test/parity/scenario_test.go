@@ -1,6 +1,7 @@
 package parity
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,6 +28,14 @@ type scenario struct {
 	// Args and Env are added to those of the sidecar. Env has the form KEY=value.
 	Args []string `json:"args"`
 	Env  []string `json:"env"`
+	// Forbidden makes the sidecar run as a service account that has all permissions except these. Each entry has the
+	// form "verb resource", and the verb "*" matches all verbs. Without this field, the sidecar is an administrator.
+	Forbidden []string `json:"forbidden"`
+	// Metrics are the names of the series that are part of the outcome.
+	Metrics []string `json:"metrics"`
+	// Alone keeps other scenarios from running concurrently, because external-provisioner removes finalizers even from
+	// the data sources of other drivers.
+	Alone bool `json:"alone"`
 	// Objects exist before the sidecar starts, and so do those of the file in testdata that Include names.
 	Objects []unstructured.Unstructured `json:"objects"`
 	Include string                      `json:"include"`
@@ -46,10 +55,12 @@ type step struct {
 	Wait   *condition                 `json:"wait"`
 	// Pause gives the sidecar time to do what it must not do.
 	Pause *metav1.Duration `json:"pause"`
-	// Sidecar is "kill" or "start".
+	// Sidecar is "kill", "stop" or "start".
 	Sidecar string `json:"sidecar"`
 	// Answers replace those of the driver.
 	Answers *[]answer `json:"answers"`
+	// Forbidden replaces the scenario's list of forbidden requests.
+	Forbidden *[]string `json:"forbidden"`
 }
 
 // condition is what a step waits for.
@@ -67,15 +78,11 @@ type condition struct {
 	Count int    `json:"count,omitempty"`
 }
 
+// scenarioNames returns the names of all scenarios, in the form subject/scenario. It matches every entry, so that a
+// misplaced scenario fails instead of being skipped.
 func scenarioNames(t *testing.T) []string {
-	entries, err := os.ReadDir("testdata")
+	names, err := fs.Glob(os.DirFS("testdata"), "*/*")
 	must(t, err)
-	var names []string
-	for _, entry := range entries {
-		if entry.IsDir() {
-			names = append(names, entry.Name())
-		}
-	}
 	return names
 }
 

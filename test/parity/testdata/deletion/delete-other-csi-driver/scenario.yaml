@@ -1,0 +1,22 @@
+# A released volume is marked for the driver, but names another one.
+difference: A PV is annotated for this driver, but `spec.csi.driver` is a different driver
+objects:
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: $NS-sc}
+  provisioner: $DRIVER
+steps:
+- create:
+  - apiVersion: v1
+    kind: PersistentVolume
+    metadata:
+      name: $NS-pv
+      annotations: {pv.kubernetes.io/provisioned-by: $DRIVER}
+    spec:
+      capacity: {storage: 1Gi}
+      accessModes: [ReadWriteOnce]
+      persistentVolumeReclaimPolicy: Delete
+      storageClassName: $NS-sc
+      claimRef: {namespace: $NS, name: gone, uid: 00000000-0000-0000-0000-000000000001}
+      csi: {driver: other.$DRIVER, volumeHandle: vol-pv}
+- pause: 3s
