@@ -94,6 +94,10 @@ func TestJudge(t *testing.T) {
 		"a mistake without a sidecar": {func(s *snapshot) {
 			s.Leases, s.Classes["fast"].Labels = nil, map[string]string{wellknown.AnnDeleteDelay: "72h"}
 		}, verdictOK, "Warning: StorageClass fast: label"},
+		"a PVC that waits for Velero": {func(s *snapshot) {
+			s.fails("c", "claim Selector is not supported")
+			s.claim(plain().Selector("velero.io/dynamic-pv-restore", "default.c.x2x7q"), time.Hour)
+		}, verdictOK, "1 waiting VeleroRestore"},
 		"a temporary volume": {func(s *snapshot) {
 			s.released("a", "24h", time.Hour)
 			s.pvs["a"].Annotations[wellknown.AnnTemporary] = "gone"

@@ -46,6 +46,9 @@ type ClaimFacts struct {
 	NamespaceErr error
 }
 
+// veleroSelector is the label by which a PVC selects the volume that Velero is still restoring.
+const veleroSelector = "velero.io/dynamic-pv-restore"
+
 // OfClaim returns why a claim waits. sidecarsTurn reports that nothing else holds it up, so that the events of the
 // sidecar give the cause, and its checks may give a more specific one.
 func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
@@ -60,6 +63,8 @@ func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
 		w, sidecarsTurn = f.rebinding(a)
 	case f.Claim.Spec.VolumeName != "":
 		w = binding(f.Claim, f.PV)
+	case f.Claim.Spec.Selector != nil && f.Claim.Spec.Selector.MatchLabels[veleroSelector] != "":
+		w = wait(Intended, "VeleroRestore", "Velero is expected to restore its volume")
 	case f.AwaitsPod():
 		w = scheduling(f.Users)
 		// The sidecar may be why no node fits: it gives claims back to the scheduler, and publishes the capacity.
