@@ -98,7 +98,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	root.SetFlagErrorFunc(options.WithHint)
 	o.AddFlags(root.PersistentFlags())
 	root.AddCommand(
-		&cobra.Command{Use: options.RunCommand, Short: "Provision volumes; the default", Args: options.NoArguments,
+		&cobra.Command{Use: options.RunCommand, Short: "Run the sidecar (the default command)", Args: options.NoArguments,
 			Run: serve},
 		&cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 			Run: func(*cobra.Command, []string) { p.printVersion() }},
@@ -134,17 +134,18 @@ func (p *program) pluginHelp(root *cobra.Command, o *options.Options) {
 		p.printVersion()
 		return
 	}
-	fmt.Fprintf(p.stdout, "Diagnose the provisioning of CSI volumes. Begin with status.\n\nUsage: %s COMMAND [flags]\n", root.DisplayName())
+	fmt.Fprintf(p.stdout, "Diagnose CSI provisioning, and rescue deleted PVCs. Start with status.\n\nUsage: %s COMMAND [flags]\n", root.DisplayName())
 	writeCommands(p.stdout, root, options.RunCommand)
-	fmt.Fprintf(p.stdout, "\nThe flags of a command: %s COMMAND --help\n", root.DisplayName())
+	fmt.Fprintf(p.stdout, "\nFor the flags of a command, run: %s COMMAND --help\n", root.DisplayName())
 }
 
 func (p *program) printVersion() { fmt.Fprintf(p.stdout, "%s %s\n", p.args[0], p.version) }
 
 // helpWidth is the number of columns of the help.
-const helpWidth = 100
+const helpWidth = 80
 
-const rootHelp = `csi-provisioner dynamically provisions and deletes volumes of a CSI driver for PersistentVolumeClaims.
+const rootHelp = `csi-provisioner dynamically provisions and deletes the volumes of a CSI driver
+for PersistentVolumeClaims (PVCs).
 
 Usage: csi-provisioner [command] [flags]`
 
@@ -154,7 +155,7 @@ func writeHelp(w io.Writer, command *cobra.Command, o *options.Options) {
 		fmt.Fprintln(w, rootHelp)
 		writeCommands(w, command.Root())
 		sections := o.Sections()
-		sections.FlagSet("Other").BoolP("help", "h", false, "Print the help of the command and exit.")
+		sections.FlagSet("Other").BoolP("help", "h", false, "Print help for the command and exit.")
 		writeSections(w, sections)
 		return
 	}
@@ -198,7 +199,7 @@ func (p *program) runQuery(q query.Command) int {
 			p.printError(name, errors.New("warning: "+warning))
 		}
 		ctx, cancel := context.WithTimeoutCause(klog.NewContext(context.Background(), logger), o.Wait,
-			fmt.Errorf("no answer within %s (--wait)", o.Wait))
+			fmt.Errorf("timed out after %s (--wait)", o.Wait))
 		defer cancel()
 		var a query.Answer
 		if a, err = q.Answer(ctx); a != nil {

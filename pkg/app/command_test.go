@@ -51,8 +51,8 @@ func TestCommandOfALine(t *testing.T) {
 		"help":                           {args: []string{"help"}, want: "help"},
 		"a typing error":                 {args: []string{"--leader-election", "exlpain", "c"}, err: []string{`"exlpain"`, "did you mean explain?"}},
 		"a command in capitals":          {args: []string{"Explain"}, err: []string{`"Explain"`, "did you mean explain?"}},
-		"a word that is no command":      {args: []string{"--timeout=3s", "somewhere"}, err: []string{`"somewhere"`, "delete it", "--help lists the commands"}},
-		"true after no boolean flag":     {args: []string{"--timeout", "3s", "true"}, err: []string{`"true"`, "delete it"}},
+		"a word that is no command":      {args: []string{"--timeout=3s", "somewhere"}, err: []string{`"somewhere"`, "remove it", "--help lists the commands"}},
+		"true after no boolean flag":     {args: []string{"--timeout", "3s", "true"}, err: []string{`"true"`, "remove it"}},
 		"an argument with a blank":       {args: []string{"--leader-election ", "c"}, err: []string{"unknown flag"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -92,8 +92,8 @@ func TestLeftoverWordsStartNothing(t *testing.T) {
 		want string
 	}{
 		"a typing error":           {args: []string{"--leader-election", "exlpain", "claim"}, want: "did you mean explain?"},
-		"words after run":          {args: []string{"run", "--leader-election", "claim"}, want: `"claim" belongs to no flag`},
-		"flags after two dashes":   {args: []string{"run", "--", "--leader-election"}, want: `"--leader-election" belongs to no flag`},
+		"words after run":          {args: []string{"run", "--leader-election", "claim"}, want: `"claim" does not belong to a flag`},
+		"flags after two dashes":   {args: []string{"run", "--", "--leader-election"}, want: `"--leader-election" does not belong to a flag`},
 		"a word with the version":  {args: []string{"versin", "--version"}, want: "did you mean version?"},
 		"true after a flag's text": {args: []string{"--csi-address=/x", "true"}, want: `"true"`},
 	} {

@@ -135,7 +135,7 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 		return disabled{}, nil
 	}
 	if !b.driver.Identity().Controller.Has(csi.ControllerServiceCapability_RPC_GET_CAPACITY) {
-		klog.FromContext(ctx).Info("Warning about storage capacity: the driver lacks the capability GET_CAPACITY, calling GetCapacity nevertheless")
+		klog.FromContext(ctx).Info("Warning about storage capacity: the driver lacks the capability GET_CAPACITY, calling GetCapacity anyway")
 	}
 	owner, err := cluster.Owner(ctx, cluster.OwnerConfig{
 		Metadata:  b.clients.Metadata,

@@ -75,7 +75,7 @@ func ExampleOptions_Validate() {
 	fmt.Println(err)
 	// Output:
 	// [--cloning-protection-threads=0: the finalizers on sources of clones are never removed]
-	// --timeout must be above zero, is 0s
+	// --timeout must be above zero, got 0s
 }
 
 // A program of your own has the whole command line of csi-provisioner, with its own version.

@@ -118,7 +118,7 @@ func runWhileLeading(ctx context.Context, lease election.Config, work func(stop,
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		klog.FromContext(ctx).Error(err, "The node clean-up has stopped, contending for its lease again",
+		klog.FromContext(ctx).Error(err, "The node cleanup has stopped, contending for its lease again",
 			"after", lease.RetryPeriod)
 		select {
 		case <-ctx.Done():

@@ -13,7 +13,6 @@ import (
 	logsapi "k8s.io/component-base/logs/api/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
@@ -49,7 +48,7 @@ func (p *program) serve(o *options.Options) int {
 		return exitError
 	}
 	ctx, cancel := process.Signals(klog.NewContext(context.Background(), logger), func(s os.Signal) {
-		logger.Error(nil, "Second signal, exiting at once", "signal", s.String())
+		logger.Error(nil, "Second signal, exiting immediately", "signal", s.String())
 		logs.FlushLogs()
 		p.exit(exitError)
 	})
@@ -86,9 +85,15 @@ func setUp(o *options.Options) (klog.Logger, error) {
 
 // printError prints an error with the name of the command before each line.
 func (p *program) printError(command string, err error) {
+	page := query.Page{Program: invocation(p.args[0])}
 	for line := range strings.SplitSeq(err.Error(), "\n") {
-		fmt.Fprintf(p.stderr, "%s: %s\n", command, query.Visible(hint.AsCalled(line, invocation(p.args[0]))))
+		if query.HasCommand(line) { // Only a paragraph gives a command a line of its own.
+			page.Textf("%s", line)
+		} else {
+			page.Linef("%s: %s", command, line)
+		}
 	}
+	fmt.Fprint(p.stderr, page.String())
 }
 
 // terminationMessage writes err to the termination log of the container. Outside of a container there is none.

@@ -340,7 +340,7 @@ func TestSignalEndsEachStepOfTheStart(t *testing.T) {
 		"the driver":        {noDriver: true, phase: "Waiting for the CSI driver"},
 		"the driver's node": {rules: []memdriver.Rule{memdriver.Hang("NodeGetInfo", 0)}, env: []string{"NODE_NAME=n"}, args: []string{"--node-deployment", "--timeout=1m"}, phase: "/csi.v1.Node/NodeGetInfo"},
 		"the owner's chain": {env: []string{"NAMESPACE=ns", "POD_NAME=p"}, args: []string{"--enable-capacity"}, phase: "Cannot read owner"},
-		"the caches":        {phase: "watch-list failed"},
+		"the caches":        {phase: "Watch failed, retrying"},
 	}
 	for name, tc := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -397,7 +397,7 @@ func TestProcessors(t *testing.T) {
 		"asked for and taken back": {args: []string{"--automaxprocs", "--automaxprocs=false"}, want: []string{"processors=1"}, silent: true},
 		"the environment":          {env: []string{"GOMAXPROCS=3"}, want: []string{"processors=3"}, silent: true},
 		"the environment wins": {
-			env: []string{"GOMAXPROCS=3"}, args: []string{"--automaxprocs"}, want: []string{`as the environment has it" GOMAXPROCS=3`, "processors=3"},
+			env: []string{"GOMAXPROCS=3"}, args: []string{"--automaxprocs"}, want: []string{`from the environment" GOMAXPROCS=3`, "processors=3"},
 		},
 	}
 	for name, tc := range tests {

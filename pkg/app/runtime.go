@@ -71,6 +71,6 @@ func setUpProcs(logger klog.Logger, env options.Environment, follow bool) {
 	case env.GOMAXPROCS == "":
 		runtime.GOMAXPROCS(procs)
 	case follow:
-		logger.Info("GOMAXPROCS is left as the environment has it", "GOMAXPROCS", runtime.GOMAXPROCS(0))
+		logger.Info("GOMAXPROCS keeps its value from the environment", "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	}
 }

@@ -191,7 +191,7 @@ func writeEvents(ctx context.Context, writer *events.Writer) error {
 	_ = writer.Flush(flushing) // Run returns the same error
 	end()
 	if err := <-written; err != nil {
-		klog.FromContext(ctx).Error(err, "Events are lost")
+		klog.FromContext(ctx).Error(err, "Some events were not written")
 	}
 	return nil
 }

@@ -259,7 +259,7 @@ func (a *auditor) readClaims(ctx context.Context) error {
 		}
 		name, err := volume.Name(a.cfg.VolumeNamePrefix, a.cfg.VolumeNameUUIDLength, claim.UID)
 		if err != nil {
-			return fmt.Errorf("claim %s/%s: %w", claim.Namespace, claim.Name, err)
+			return fmt.Errorf("PVC %s/%s: %w", claim.Namespace, claim.Name, err)
 		}
 		a.report.UnboundClaims++
 		unbound[name] = claim.Namespace + "/" + claim.Name

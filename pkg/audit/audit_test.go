@@ -280,10 +280,10 @@ func TestRunReportsWhatItCannotRead(t *testing.T) {
 		"PersistentVolumes, the second time": {
 			world: world{listed: func(w *world) { w.fails = "persistentvolumes" }}, want: "list PersistentVolumes: ",
 		},
-		"a driver that forgets each token":          {world: world{volumes: []string{"a", "b", "c"}, aborts: maxRestarts + 1}, want: "refuses the token"},
+		"a driver that forgets each token":          {world: world{volumes: []string{"a", "b", "c"}, aborts: maxRestarts + 1}, want: "rejects the token"},
 		"a driver that sends one page for ever":     {world: world{volumeOf: func(string) string { return "0" }}, want: `the token "0" twice`},
 		"a topology that cannot be read":            {world: world{pvs: []corev1.PersistentVolume{pv("1", driverName, "a", "")}}, change: unreadable, want: "PersistentVolume 1: "},
-		"a name that no volume of a claim can have": {world: world{claims: []corev1.PersistentVolumeClaim{claim("c", "", driverName, "")}}, want: "claim ns/c: "},
+		"a name that no volume of a claim can have": {world: world{claims: []corev1.PersistentVolumeClaim{claim("c", "", driverName, "")}}, want: "PVC ns/c: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -14,15 +14,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-const auditHelp = `csi-provisioner audit compares the volumes that the driver lists with the PersistentVolumes of the cluster. It
-prints the volumes that no PersistentVolume accounts for, and the PersistentVolumes whose volume the driver does not
-list. It deletes and writes nothing. The driver needs the capability LIST_VOLUMES, and its socket must be reachable.
+const auditHelp = `Compare the volumes that the driver lists with the cluster's PersistentVolumes.
+The output shows volumes without a PersistentVolume, and PersistentVolumes whose
+volume the driver does not list. The command changes nothing. The driver must
+have the LIST_VOLUMES capability, and its socket must be reachable.
 
-Usage: csi-provisioner audit [flags]
+Usage: kubectl csi-provisioner audit [flags]
 
-In the sidecar's container it takes the arguments of the running sidecar. With --node-deployment the driver lists the
-volumes of its node, and only PersistentVolumes of that node are expected. Exit code: 0 if the comparison
-was possible, whatever it found, 1 if not, 2 for a wrong command line.`
+In the sidecar's container, it takes the arguments of the running process. With
+--node-deployment, it compares only the volumes of this node. It exits with 0
+if the comparison was possible, whatever it found, with 1 if not, and with 2 if
+the command line is invalid.`
 
 // command has the flags of the command audit.
 type command struct{ query.Base }

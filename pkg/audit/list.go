@@ -25,7 +25,7 @@ const (
 )
 
 // errTokenExpired: the driver has answered ABORTED to a token. The CSI specification asks for reading the list from its beginning then.
-var errTokenExpired = errors.New("the driver refuses the token of its ListVolumes response")
+var errTokenExpired = errors.New("the driver rejects the token of its ListVolumes response")
 
 // eachVolume calls f at least once with every volume that the driver lists. If paging fails, it asks for the whole list.
 func eachVolume(ctx context.Context, lister VolumeLister, f func(*csi.ListVolumesResponse_Entry)) error {
@@ -63,7 +63,7 @@ func eachPage(ctx context.Context, lister VolumeLister, size int32, f func(*csi.
 		firstIsFull := token == "" && size > 0 && len(page.GetEntries()) == int(size)
 		switch token = page.GetNextToken(); {
 		case token == "" && firstIsFull:
-			return errors.New("the driver may have cut off its list at max_entries")
+			return errors.New("the driver may have truncated its list at max_entries")
 		case token == "":
 			return nil
 		case sent[token]:

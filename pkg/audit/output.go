@@ -14,18 +14,17 @@ func auditNotes(r *Report, listsPublished bool) []string {
 	var notes []string
 	if len(r.Unaccounted) > 0 {
 		notes = append(notes,
-			"No PersistentVolume does not mean unused: a backend may serve several clusters, and a driver may list boot "+
-				"disks and inline volumes of pods. Find the owner of a volume in the storage system. If nobody needs its data, "+
-				"delete it there unless a PersistentVolume has it, in this or another cluster. That cannot be undone.",
+			"A volume without a PersistentVolume may still be in use: a backend may serve several clusters, "+
+				"and a driver may list boot disks and inline volumes of pods. Find the owner of a volume in the storage system. "+
+				"If nobody needs its data, delete it there unless a PersistentVolume has it, in this or another cluster. That cannot be undone.",
 			"A volume that is being provisioned is listed before its PersistentVolume exists: run the audit again.")
 		if !listsPublished {
 			notes = append(notes,
-				"Whether these volumes are attached is unknown: the driver lacks LIST_VOLUMES_PUBLISHED_NODES.")
+				"It is unknown whether these volumes are attached: the driver lacks LIST_VOLUMES_PUBLISHED_NODES.")
 		}
 	}
 	if len(r.Missing) > 0 {
-		notes = append(notes, "Not listed does not mean lost: some drivers list only attached volumes. "+
-			"Deleting such a PersistentVolume or its claim may delete its data.")
+		notes = append(notes, "A volume that is not listed may still exist: some drivers list only attached volumes. Deleting such a PersistentVolume or its PVC may delete its data.")
 	}
 	if len(r.Missing) > 0 && len(r.Unaccounted) > 0 {
 		notes = append(notes,
@@ -63,7 +62,7 @@ func (a auditAnswer) WriteTable(p *query.Page, _ bool) {
 		p.Textf("%s: %d", title, len(rows))
 		p.Table("  ", header, rows)
 	}
-	p.Textf("driver %s: %d volumes, %d PersistentVolumes, %d unbound claims", a.Driver, a.Volumes, a.PersistentVolumes, a.UnboundClaims)
+	p.Textf("driver %s: %d volumes, %d PersistentVolumes, %d unbound PVCs", a.Driver, a.Volumes, a.PersistentVolumes, a.UnboundClaims)
 	if len(inUse) > 0 {
 		list("Volumes in use, although no PersistentVolume has their ID", inUse, "VOLUME ID", "CAPACITY", "PUBLISHED TO", "PROBABLE PERSISTENTVOLUME")
 	}

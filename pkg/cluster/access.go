@@ -18,7 +18,7 @@ import (
 )
 
 // ErrNotGranted means that RBAC does not grant the service account a verb. The request was refused or not sent.
-var ErrNotGranted = errors.New("the right is not granted")
+var ErrNotGranted = errors.New("an RBAC permission is missing")
 
 const (
 	// accessInterval is how long an unconfirmed refusal is valid, and the interval of the reviews of refused verbs.

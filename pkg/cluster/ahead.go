@@ -42,12 +42,12 @@ func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error)
 		c.distrust()
 		if behindSince.IsZero() {
 			behindSince = time.Now()
-			klog.FromContext(ctx).Info("The API server is behind a cache, work waits for it",
+			klog.FromContext(ctx).Info("The API server is behind a cache; pausing work until it catches up",
 				"resource", c.name, "cached", seen, "server", current, "timeout", behindLimit)
 		}
 		if asked.Sub(behindSince) >= behindLimit {
-			err := fmt.Errorf("the cache of %s is ahead of the API server (resource version %s, the server has %s): "+
-				"etcd was probably restored from a backup, and the process must start again", c.name, seen, current)
+			err := fmt.Errorf("the cache of %s is ahead of the API server (resource version %s, the server has %s): etcd was probably restored from a backup, "+
+				"and the process must restart", c.name, seen, current)
 			c.onAhead(err)
 			return "", err
 		}

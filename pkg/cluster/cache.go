@@ -187,7 +187,7 @@ func (c *Cache) LastError() error {
 func advice(resource string, err error) string {
 	switch {
 	case err == nil:
-		return "none: the API server has not answered yet"
+		return "none: the API server has not responded yet"
 	case apierrors.IsForbidden(err):
 		return fmt.Sprintf("grant the service account the verbs list and watch on %s", resource)
 	case apierrors.IsUnauthorized(err):

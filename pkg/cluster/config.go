@@ -95,9 +95,9 @@ type Limits struct {
 func (l Limits) Validate() error {
 	switch {
 	case l.QPS != l.QPS || l.QPS > MaxQPS || l.QPS < -MaxQPS: //nolint:gocritic // NaN is the one value that differs from itself
-		return fmt.Errorf("the rate must be a number from %.0f to %.0f, is %v", -MaxQPS, MaxQPS, l.QPS)
+		return fmt.Errorf("the rate must be a number from %.0f to %.0f, got %v", -MaxQPS, MaxQPS, l.QPS)
 	case l.QPS >= 0 && l.Burst <= 0 && l != (Limits{}):
-		return fmt.Errorf("the burst must be above zero unless the rate is negative, is %d", l.Burst)
+		return fmt.Errorf("the burst must be above zero unless the rate is negative, got %d", l.Burst)
 	}
 	return nil
 }

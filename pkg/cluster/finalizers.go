@@ -155,11 +155,12 @@ func (f *PVFinalizers) report(ctx context.Context) {
 	logger, rule := klog.FromContext(ctx), f.access.rule(verbPatch)
 	switch method {
 	case byPatch:
-		logger.Info("The right to patch persistentvolumes is granted now, and used for finalizers")
+		logger.Info("Permission to patch persistentvolumes was granted, and is now used for finalizers")
 	case byUpdate:
-		logger.Info("Finalizers of PersistentVolumes are changed with the verb update, because patch is not granted; add the rule", "rule", rule)
+		logger.Info("Finalizers of PersistentVolumes are changed with the verb update, because patch is not granted; add this RBAC rule", "rule", rule)
 	case notAtAll:
-		logger.Error(f.access.Refusal(verbPatch), "Finalizers of PersistentVolumes cannot be changed: new PersistentVolumes get none, and existing ones with a finalizer cannot be removed; add the rule", "rule", rule)
+		logger.Error(f.access.Refusal(verbPatch), "Finalizers of PersistentVolumes cannot be changed: new PersistentVolumes get none, "+
+			"and existing ones with a finalizer cannot be removed; add this RBAC rule", "rule", rule)
 	}
 }
 
@@ -223,7 +224,7 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 		case readErr != nil:
 			return readErr
 		case pv.UID != p.UID:
-			return fmt.Errorf("%w: the one of this name has the UID %s, not %s", ErrGone, pv.UID, p.UID)
+			return fmt.Errorf("%w: the object with this name has the UID %s, not %s", ErrGone, pv.UID, p.UID)
 		}
 		return err
 	})

@@ -293,7 +293,7 @@ func TestPVFinalizersLogChangesOnce(t *testing.T) {
 			t.Fatal("the log cannot be read")
 		}
 		log := underlier.GetBuffer().String()
-		for _, line := range []string{"new PersistentVolumes get none", "are changed with the verb update", "is granted now"} {
+		for _, line := range []string{"new PersistentVolumes get none", "are changed with the verb update", "was granted"} {
 			if n := strings.Count(log, line); n != 1 {
 				t.Errorf("%q is logged %d times:\n%s", line, n, log)
 			}

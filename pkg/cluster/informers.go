@@ -241,7 +241,7 @@ func (i *Informers) reportGrants(ctx context.Context) {
 			return
 		}
 		err := i.grants.LastError()
-		logger.Error(err, "ReferenceGrants cannot be read: claims with a source in another namespace fail, all others work",
+		logger.Error(err, "ReferenceGrants cannot be read: PVCs with a source in another namespace fail, all others work",
 			"advice", advice(i.grants.name, err), "turnOff", "--feature-gates=CrossNamespaceVolumeDataSource=false")
 		reported, timeout = true, grantsReportInterval
 	}

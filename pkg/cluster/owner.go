@@ -46,7 +46,7 @@ func Owner(ctx context.Context, cfg OwnerConfig) (*metav1.OwnerReference, error)
 	if cfg.Level < 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, ownerTimeout, fmt.Errorf("given up after %s", ownerTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, ownerTimeout, fmt.Errorf("gave up after %s", ownerTimeout))
 	defer cancel()
 	walk := &ownerWalk{cfg: cfg}
 	next := metav1.OwnerReference{APIVersion: "v1", Kind: "Pod", Name: cfg.Pod}

@@ -120,7 +120,7 @@ func TestOwnerRetriesTemporaryErrors(t *testing.T) {
 		wantTook time.Duration // about
 	}{
 		"the API server comes back":    {errors.New("connection refused"), 3, "", 2 * time.Second},
-		"the API server stays away":    {apierrors.NewServiceUnavailable("down"), 1000, "given up after 1m0s", time.Minute},
+		"the API server stays away":    {apierrors.NewServiceUnavailable("down"), 1000, "gave up after 1m0s", time.Minute},
 		"a right that is missing":      {apierrors.NewForbidden(pods, "deployed", nil), 1000, "grant the verb get on pods in namespace", 4 * time.Second},
 		"the API server is starting":   {apierrors.NewForbidden(pods, "deployed", nil), 1, "", 300 * time.Millisecond},
 		"a pod that is another's name": {apierrors.NewNotFound(pods, "deployed"), 1000, "not found", 0},

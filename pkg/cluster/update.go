@@ -31,7 +31,7 @@ func UpdateClaim(ctx context.Context, client kubernetes.Interface, ref types.Nam
 ) (*corev1.PersistentVolumeClaim, error) {
 	claim, err := update(ctx, client.CoreV1().PersistentVolumeClaims(ref.Namespace), ref.Name, uid, change)
 	if err != nil {
-		return nil, fmt.Errorf("update claim %q: %w", ref, err)
+		return nil, fmt.Errorf("update PVC %q: %w", ref, err)
 	}
 	return claim, nil
 }

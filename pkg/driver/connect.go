@@ -191,10 +191,10 @@ func CheckAddress(address string) error {
 func socketPath(address string) (string, error) {
 	path := strings.TrimPrefix(address, unixPrefix)
 	if !filepath.IsAbs(path) || strings.ContainsRune(path, 0) {
-		return "", fmt.Errorf("CSI address %q is not accepted: give an absolute path (/run/csi/socket) or unix:// and an absolute path (unix:///run/csi/socket)", address)
+		return "", fmt.Errorf("CSI address %q is invalid: specify an absolute path (/run/csi/socket) or unix:// and an absolute path (unix:///run/csi/socket)", address)
 	}
 	if len(path) > maxPath {
-		return "", fmt.Errorf("CSI address %q is not accepted: the path of a socket has at most %d bytes, this one has %d",
+		return "", fmt.Errorf("CSI address %q is invalid: the path of a socket has at most %d bytes, this one has %d",
 			address, maxPath, len(path))
 	}
 	return path, nil

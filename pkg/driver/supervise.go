@@ -61,7 +61,7 @@ func (d *Driver) Supervise(ctx context.Context) error {
 // reconnect waits until the driver is connected again.
 func (d *Driver) reconnect(ctx context.Context) error {
 	logger := klog.FromContext(ctx)
-	logger.Error(nil, "Lost the connection to the CSI driver, waiting for its return", "driver", d.identity.Name, "address", d.cfg.Address)
+	logger.Error(nil, "Lost the connection to the CSI driver, waiting for it to return", "driver", d.identity.Name, "address", d.cfg.Address)
 	wait := newWaitReporter(d.cfg.Address)
 	d.mu.Lock()
 	d.back, d.wait = make(chan struct{}), wait

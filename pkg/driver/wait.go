@@ -84,7 +84,7 @@ func hint(reason error) string {
 	case errors.Is(reason, fs.ErrNotExist):
 		return "the driver container must create this socket, in a volume that both containers mount"
 	case errors.Is(reason, syscall.ECONNREFUSED):
-		return "no process listens on the socket: the driver container must create it again and listen"
+		return "no process listens on the socket: the driver container must recreate it and listen"
 	case errors.Is(reason, fs.ErrPermission):
 		return "the driver container must create this socket with permissions for the user of this container"
 	case errors.Is(reason, errNoGRPC):

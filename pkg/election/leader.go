@@ -133,7 +133,7 @@ func (l *Leader) Ready() error {
 	// With Spread, a process that sees a holder makes no attempt, so the watch is its only answer.
 	onlyWatches := l.cfg.Spread > 0 && seen.lastHeld != nil
 	if err == nil && !l.answered.Load() && !onlyWatches {
-		err = errors.New("no answer from the API server yet")
+		err = errors.New("no response from the API server yet")
 	}
 	if err != nil {
 		return fmt.Errorf("leader lease %s/%s: %w", l.cfg.Namespace, l.name, err)
@@ -244,7 +244,7 @@ func (l *Leader) wake() {
 var (
 	masterStatus = metrics.NewGaugeVec(&metrics.GaugeOpts{
 		Name: "leader_election_master_status", StabilityLevel: metrics.ALPHA,
-		Help: "1 if this process holds the lease with that name, 0 if it stands by.",
+		Help: "1 if this process holds the Lease with that name, 0 if it is on standby.",
 	}, []string{"name"})
 	slowRenewals = metrics.NewCounterVec(&metrics.CounterOpts{
 		Name: "leader_election_slowpath_total", StabilityLevel: metrics.ALPHA,

@@ -138,7 +138,7 @@ func (c *leaseClient) reportFailure(logger klog.Logger, verb string, err error) 
 		logger.V(2).Info("Another process wrote the leader lease first", "lease", lease)
 	case apierrors.IsForbidden(err):
 		c.logForbidden.Do(func() {
-			logger.Error(err, "The leader lease may not be used, add the rule",
+			logger.Error(err, "Access to the leader Lease is forbidden; add this RBAC rule",
 				"lease", lease, "namespace", c.cfg.Namespace, "rule", leaseRule)
 		})
 	case c.leading():

@@ -100,7 +100,7 @@ func TestForbiddenIsLoggedAndRetried(t *testing.T) {
 		go func() { a.done <- a.Run(ctx, a.work) }()
 		time.Sleep(2 * time.Minute)
 		log := logger.GetSink().(ktesting.Underlier).GetBuffer().String()
-		told := strings.Count(log, "The leader lease may not be used")
+		told := strings.Count(log, "Access to the leader Lease is forbidden")
 		if told < 3 || told > 5 || !strings.Contains(log, "coordination.k8s.io") {
 			t.Errorf("told %d times in 2 minutes, want every 30 s with the rule:\n%s", told, log)
 		}
@@ -130,9 +130,9 @@ func TestReady(t *testing.T) {
 		"it may not read the lease":                  {refuse: map[string]error{"get": forbidden("get")}, wantErr: "cannot get"},
 		"it has no valid token":                      {refuse: map[string]error{"get": unauthorized}, wantErr: "no token"},
 		"it may not make the lease":                  {refuse: map[string]error{"create": forbidden("create")}, wantErr: "cannot create"},
-		"the API server is away":                     {refuse: map[string]error{"get": away, "create": away, "update": away}, wantErr: "no answer"},
-		"only the read is answered":                  {refuse: map[string]error{"create": away}, wantErr: "no answer"},
-		"only the watch is answered":                 {held: true, refuse: map[string]error{"get": away}, wantErr: "no answer"},
+		"the API server is away":                     {refuse: map[string]error{"get": away, "create": away, "update": away}, wantErr: "no response"},
+		"only the read is answered":                  {refuse: map[string]error{"create": away}, wantErr: "no response"},
+		"only the watch is answered":                 {held: true, refuse: map[string]error{"get": away}, wantErr: "no response"},
 		"the first answer is late":                   {held: true, refuse: map[string]error{"get": away}, later: map[string]error{"get": nil}},
 		"the API server is away after it answered":   {held: true, refuse: map[string]error{"watch": away}, later: map[string]error{"get": away}},
 		"another was first":                          {refuse: map[string]error{"create": apierrors.NewAlreadyExists(schema.GroupResource{}, "x")}},

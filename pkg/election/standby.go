@@ -205,7 +205,7 @@ func (s *standby) watch(ctx context.Context) {
 			}
 			if apierrors.IsForbidden(err) {
 				s.logWatch.Do(func() {
-					logger.Info("The leader lease may not be watched and is polled instead; add the rule", "reason", err.Error(),
+					logger.Info("Watching the leader Lease is forbidden, so it is polled instead; add this RBAC rule", "reason", err.Error(),
 						"namespace", s.cfg.Namespace, "rule", leaseRule)
 				})
 			} else {

@@ -203,7 +203,7 @@ func (l *Leader) release(ctx context.Context) {
 			logger.Info("Released the leader lease", "lease", klog.KRef(l.cfg.Namespace, l.name))
 			return
 		case !apierrors.IsConflict(err):
-			logger.Info("Cannot release the leader lease, others wait until it expires",
+			logger.Info("Cannot release the leader lease; other replicas wait until it expires",
 				"err", err, "lease", klog.KRef(l.cfg.Namespace, l.name))
 			return
 		}

@@ -152,7 +152,7 @@ func (w *Writer) shouldRetry(p *pending, err error) bool {
 		if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 			logger = logger.V(5)
 		}
-		logger.Info("API server refuses event", "err", err)
+		logger.Info("The API server rejected an event", "err", err)
 		return false
 	}
 	if responses := w.responses.Load(); responses > p.responses {

@@ -277,7 +277,7 @@ func TestRetriableResponses(t *testing.T) {
 				if got := len(b.w.got()) == 1; got != tc.want {
 					b.Errorf("written in the end: %v, want %v", got, tc.want)
 				}
-				if got := strings.Contains(b.log(), "refuses event"); got != tc.wantLog {
+				if got := strings.Contains(b.log(), "rejected an event"); got != tc.wantLog {
 					b.Errorf("logged: %v, want %v: %s", got, tc.wantLog, b.log())
 				}
 			})

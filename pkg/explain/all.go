@@ -136,9 +136,9 @@ func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 	switch {
 	case len(j.Items) > 0:
 	case j.Driver == "":
-		p.Textf("No claim waits for a volume, and no deletion is stuck.")
+		p.Textf("No PVC is waiting for a volume, and no deletion is stuck.")
 	default:
-		p.Textf("No claim of the driver waits for a volume, and no deletion is stuck.")
+		p.Textf("No PVC of this driver is waiting for a volume, and no deletion is stuck.")
 	}
 	var rows [][]string
 	for _, item := range j.Items {
@@ -154,7 +154,7 @@ func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 	p.Table("", []string{"NAMESPACE", "NAME", "STATUS", "CAUSE"}, rows)
 	if j.Remaining > 0 {
 		p.Blank()
-		p.Textf("%s not shown.", query.Count(j.Remaining, "younger claim is", "younger claims are"))
+		p.Textf("%s not shown.", query.Count(j.Remaining, "newer PVC is", "newer PVCs are"))
 	}
 	if j.RemainingVolumes > 0 {
 		p.Blank()
@@ -162,6 +162,6 @@ func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 	}
 	if j.Delayed > 0 {
 		p.Blank()
-		p.Textf("%s for the delete delay, as intended.", query.Count(j.Delayed, "released volume waits", "released volumes wait"))
+		p.Textf("%s for the delete delay, as intended.", query.Count(j.Delayed, "released volume is waiting", "released volumes are waiting"))
 	}
 }

@@ -84,14 +84,14 @@ func (x *Explainer) explainClaim(ctx context.Context, e *ClaimExplanation) error
 func (x *Explainer) readClaim(ctx context.Context, namespace, name string) (*corev1.PersistentVolumeClaim, error) {
 	claim, err := x.Reader.Client.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		err = fmt.Errorf("claim %s/%s: %w", namespace, name, ErrNoObject)
+		err = fmt.Errorf("PVC %s/%s: %w", namespace, name, ErrNoObject)
 		if quotas := x.exhaustedQuotas(ctx, namespace); len(quotas) > 0 {
 			err = fmt.Errorf("%w; a quota may prevent its creation: %s", err, strings.Join(quotas, "; "))
 		}
 		return nil, err
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read claim %s/%s: %w", namespace, name, err)
+		return nil, fmt.Errorf("read PVC %s/%s: %w", namespace, name, err)
 	}
 	return claim, nil
 }
@@ -131,8 +131,8 @@ func (x *Explainer) explainNew(ctx context.Context, e *ClaimExplanation, class *
 	}
 	e.addStage(stageEligibility, provisioning.NeedChecks()...)
 	if x.Ownership != nil {
-		e.addStage(stageNode, provisioning.Check{Type: "NodeMatches", Statement: "this node serves the claim, or contends for it"},
-			provisioning.Check{Type: "CapacityAvailable", Statement: "this node has the capacity, if it contends for the claim"})
+		e.addStage(stageNode, provisioning.Check{Type: "NodeMatches", Statement: "this node serves the PVC, or contends for it"},
+			provisioning.Check{Type: "CapacityAvailable", Statement: "this node has the capacity, if it contends for the PVC"})
 	}
 	e.addStage(stageRequest, provisioning.PlanChecks()...)
 
@@ -171,7 +171,7 @@ func (x *Explainer) explainNode(ctx context.Context, e *ClaimExplanation, class 
 		}
 		e.passUntil("NodeMatches", unreachable.Error())
 	default:
-		e.passUntil("NodeMatches", "no node is selected, and nodes do not contend for the claims of its StorageClass")
+		e.passUntil("NodeMatches", "no node is selected, and nodes do not contend for the PVCs of its StorageClass")
 	}
 	return nil
 }
@@ -187,12 +187,13 @@ func (x *Explainer) explainContention(ctx context.Context, e *ClaimExplanation, 
 		return nil
 	}
 	if !x.Ownership.HasCapacity(ctx, e.Claim, class) {
-		e.passUntil("CapacityAvailable", "GetCapacity returns less than the claim requests")
+		e.passUntil("CapacityAvailable", "GetCapacity returns less than the PVC requests")
 		e.Answer = AnswerNothing
 		e.notef("The node calls GetCapacity again with backoff.")
 		return nil
 	}
-	e.tellf("No node is selected. After a delay this node calls GetCapacity, and sets itself as the selected node of the claim if the capacity is sufficient and no other node was faster.")
+	e.tellf("No node is selected. After a delay, this node calls GetCapacity. If it has enough capacity and no other node was faster, " +
+		"it makes itself the selected node of the PVC.")
 	return x.explainPlan(ctx, e, class, x.Reader.Node, AnswerContend)
 }
 
@@ -207,7 +208,7 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 		e.notef("The operation has finished, and %s.", waits.OfFinished(*e.record, time.Now()).Cause)
 		return
 	}
-	e.tellf("The operation stays recorded in %s until the driver has refused it or the PersistentVolume is saved.", waits.Where(*e.record))
+	e.tellf("The operation stays recorded in %s until the driver rejects it or the PersistentVolume is saved.", waits.Where(*e.record))
 	plan := x.nextPlan(ctx, e, op)
 	if plan == nil {
 		e.passAll()
@@ -216,8 +217,8 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 	if cause := x.Reader.Settings.SecretsChanged(plan, x.Reader.Cache.Class(plan.Class.Name), e.Claim, x.Reader.Translator); cause != "" {
 		e.passUntil("SecretsUnchanged", cause)
 		e.Answer = AnswerRefuse
-		e.tellf("The operation of an earlier process continues when the StorageClass names these secrets again. " +
-			"Otherwise end it with \"csi-provisioner operations forget\": the driver may then keep a volume that no PersistentVolume has.")
+		e.tellf("The operation of an earlier process continues when the StorageClass names these secrets again. "+
+			"Otherwise you can end it, but the driver may then keep a volume without a PersistentVolume: %s", x.forgetCommand(e.record))
 		return
 	}
 	e.passAll()
@@ -231,11 +232,11 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 	class := x.Reader.ServedClass(op.Class.Name)
 	switch standing := provisioning.StandingOf(recorded.Plan, e.Claim, class, op.Node); {
 	case standing == provisioning.WaitingForNode:
-		e.Cause = "the driver is not called until a node that this sidecar serves is selected for the claim"
+		e.Cause = "the driver is not called until a node that this sidecar serves is selected for the PVC"
 		return nil
 	case standing == provisioning.Orphaned:
-		e.tellf("The claim does not need the volume any more. The call is repeated so that no volume is leaked; " +
-			"if the StorageClass has changed, the operation ends with a report.")
+		e.tellf("The PVC no longer needs the volume. The call is repeated so that no volume is leaked. If the StorageClass has changed, " +
+			"the operation ends with a report.")
 		return recorded.Plan
 	case class == nil, op.Node != x.Reader.Node:
 		return recorded.Plan
@@ -253,8 +254,8 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 		e.Cause = fmt.Sprintf("the StorageClass or the selected node has changed, and no new request can be made: %v", observed.Err)
 		return nil
 	case observed.NodeGone:
-		e.tellf("The selected node does not exist. The request is repeated while the driver is at work, " +
-			"for at most an hour; otherwise the claim is given back to the scheduler.")
+		e.tellf("The selected node does not exist. The request is repeated while the driver is still working on it, for at most an hour. " +
+			"Otherwise the PVC is returned to the scheduler.")
 	case call.Replaces:
 		e.tellf("This request differs from the recorded one and replaces it.")
 	}
@@ -269,7 +270,11 @@ func (x *Explainer) explainPlan(ctx context.Context, e *ClaimExplanation, class 
 		return fmt.Errorf("check whether %s: %w", provisioning.PlanChecks()[passed].Statement, err)
 	}
 	if err != nil {
-		e.passUntil(provisioning.PlanChecks()[passed].Type, err.Error())
+		check, cause := provisioning.PlanChecks()[passed].Type, err.Error()
+		if check == "NoSelector" && waits.AwaitsVelero(e.Claim) { // Without its selector, the claim would get an empty volume.
+			cause = waits.CauseVelero
+		}
+		e.passUntil(check, cause)
 		e.Answer = AnswerRefuse
 		if outcome.Of(err) == outcome.NotOurs {
 			e.Answer = AnswerNothing

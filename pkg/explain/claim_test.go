@@ -143,7 +143,7 @@ func TestAnExplainerSeesLaterPods(t *testing.T) {
 	if err := client.Tracker().Add(pod); err != nil {
 		t.Fatal(err)
 	}
-	if e := mustExplain(t, x); !strings.Contains(e.Cause, "pod web waits for scheduler") {
+	if e := mustExplain(t, x); !strings.Contains(e.Cause, "pod web is waiting for scheduler") {
 		t.Errorf("cause with a pod: %s", e.Cause)
 	}
 }

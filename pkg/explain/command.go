@@ -7,27 +7,29 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-const explainHelp = `csi-provisioner explain shows why a claim is pending, or why the volume of a PersistentVolume is not
-deleted: the conditions that the sidecar checks, and the CSI request that it would send. It runs the code of
-the sidecar, changes nothing in the cluster and reads no contents of secrets. It asks the driver for its
-identity, with --node-deployment for its node and, where nodes contend for a claim, for its capacity.
-For a bound claim it says what deleting it does. It names the volumes of earlier claims of the same name.
+const explainHelp = `Show why a PVC is Pending, or why the volume of a PersistentVolume has not been
+deleted: the conditions that the sidecar checks, and the CSI request that it
+would send. For a Bound PVC, show what deleting it would do. The output also
+names the volumes of earlier PVCs with the same name.
 
-Usage: csi-provisioner explain [flags] NAME | pvc/NAME | NAMESPACE/NAME    a PersistentVolumeClaim
-       csi-provisioner explain [flags] pv/NAME                             a PersistentVolume
-       csi-provisioner explain [flags] -A                                  all claims and PersistentVolumes that wait
+Usage: kubectl csi-provisioner explain NAME | pvc/NAME | NAMESPACE/NAME [flags]
+       kubectl csi-provisioner explain pv/NAME [flags]
+       kubectl csi-provisioner explain -A [flags]
 
-As kubectl-csi_provisioner in the PATH it is a kubectl plugin: kubectl csi_provisioner explain NAME.
+The command runs the sidecar's code, but changes nothing and never reads the
+contents of Secrets. If it can reach the driver, it asks for its identity and,
+with --node-deployment, for its node and capacity. It cannot see the memory of
+a running sidecar, such as its backoff, and reports as unknown whatever it
+cannot read.
 
-It finds the sidecar and its arguments: in the sidecar's container by the running process, elsewhere by the
-driver's Leases and pods. What it cannot see is unknown. All flags of csi-provisioner are accepted, and win over those
-that it finds.
+In the sidecar's container, it takes the arguments of the running process.
+Elsewhere, it finds them through the driver's Leases and pods. You can override
+them with any flag of the sidecar, except --delete-delay.
 
-As in kubectl, --kubeconfig has precedence over KUBECONFIG. Without these and --master it uses the service
-account in a cluster, and ~/.kube/config elsewhere. Exit code: 0 if the object could be explained, 1 if not,
-2 for a wrong command line.
-
-The state in the memory of a running sidecar, such as its backoff after a failure, is not considered.`
+As in kubectl, --kubeconfig takes precedence over KUBECONFIG. Without these or
+--master, it uses the service account in a cluster and ~/.kube/config elsewhere.
+It exits with 0 if the object could be explained, with 1 if not, and with 2 if
+the command line is invalid.`
 
 // command has the options of the command explain.
 type command struct {
@@ -42,13 +44,13 @@ type command struct {
 func NewCommand(o *options.Options) query.Command {
 	e := &command{
 		Base: query.NewBase(o, 30*time.Second, "explain",
-			"Show why a claim is pending or a PersistentVolume is not deleted", explainHelp),
+			"Show why a PVC is pending or a PersistentVolume is not deleted", explainHelp),
 	}
 	e.Own.StringVarP(&e.namespace, "namespace", "n", "",
-		"The claim's `namespace`. Empty means that of the kubeconfig's context.")
+		"The `namespace` of the PVC. Defaults to the namespace of the current context.")
 	e.Own.BoolVarP(&e.all, "all-namespaces", "A", false,
-		"Explain all unbound and terminating claims and all pending deletions, one line each. With a socket or --driver, only those of that driver.")
-	e.Own.StringVar(&e.pv, "pv", "", "Explain the deletion of this PersistentVolume instead of a claim.")
+		"Explain all unbound and Terminating PVCs and all pending deletions, one per line. A socket or --driver limits this to one driver.")
+	e.Own.StringVar(&e.pv, "pv", "", "Explain the deletion of this PersistentVolume instead of a PVC.")
 	e.AddDriver()
 	e.AddCapabilities()
 	e.AddShared()
@@ -59,14 +61,14 @@ func NewCommand(o *options.Options) query.Command {
 func (o *command) ValidateArgs(f *options.Findings) {
 	switch {
 	case o.all && (o.pv != "" || o.namespace != "" || len(o.Args) > 0):
-		f.Errorf("--all-namespaces explains all objects that wait: name no object and no namespace")
+		f.Errorf("--all-namespaces explains all waiting objects, so it takes neither an object nor a namespace")
 	case o.all:
 	case o.pv != "" && len(o.Args) > 0:
-		f.Errorf("explain either claim %s or --pv %s, not both", o.Args[0], o.pv)
+		f.Errorf("explain either PVC %s or --pv %s, not both", o.Args[0], o.pv)
 	case o.pv == "" && len(o.Args) == 0:
-		f.Errorf("name a claim to explain, or a PersistentVolume as pv/NAME; -A explains all that wait")
+		f.Errorf("specify a PVC to explain, or a PersistentVolume as pv/NAME; -A explains all waiting objects")
 	case len(o.Args) > 1:
-		f.Errorf("explain one claim at a time, not %q", o.Args)
+		f.Errorf("explain one PVC at a time, not %q", o.Args)
 	case len(o.Args) == 1:
 		object, err := query.ParseObject(o.Args[0], o.namespace)
 		if err != nil {

@@ -61,24 +61,24 @@ func TestExplainValidates(t *testing.T) {
 		"the sidecar's arguments":       {args: []string{"--enable-capacity", "--leader-election", "--http-endpoint=:1", "--volume-name-prefix=disk", "c", "-n", "ns"}},
 		"a driver without a socket":     {args: []string{"--driver=d", "--capabilities=CREATE_DELETE_VOLUME, CLONE_VOLUME", "c"}},
 		"a driver that can do nothing":  {args: []string{"--driver=d", "--capabilities=", "c"}},
-		"nothing":                       {want: []string{"name a claim"}},
-		"two claims":                    {args: []string{"c", "d"}, want: []string{"one claim at a time"}},
+		"nothing":                       {want: []string{"specify a PVC"}},
+		"two claims":                    {args: []string{"c", "d"}, want: []string{"one PVC at a time"}},
 		"both":                          {args: []string{"--pv=p", "c"}, want: []string{"not both"}},
 		"no namespace":                  {args: []string{"-n", "A", "c"}, want: []string{"--namespace"}},
 		"a driver without capabilities": {args: []string{"--driver=d", "c"}},
 		"capabilities without a driver": {args: []string{"--capabilities=CLONE_VOLUME", "c"}, want: []string{"needs --driver"}},
-		"an unknown capability":         {args: []string{"--driver=d", "--capabilities=CLONE", "c"}, want: []string{"unknown CLONE; known are CLONE_VOLUME, "}},
+		"an unknown capability":         {args: []string{"--driver=d", "--capabilities=CLONE", "c"}, want: []string{"unknown CLONE; valid values are CLONE_VOLUME, "}},
 		"a form that is none":           {args: []string{"-o", "xml", "c"}, want: []string{"table, wide, json, yaml"}},
 		"YAML":                          {args: []string{"-o", "yaml", "c"}},
-		"no name after the kind":        {args: []string{"pvc/"}, want: []string{"names nothing"}},
-		"no kind before the name":       {args: []string{"/c"}, want: []string{"names nothing"}},
-		"too many parts":                {args: []string{"ns/pvc/c"}, want: []string{"names nothing"}},
+		"no name after the kind":        {args: []string{"pvc/"}, want: []string{"not a valid name"}},
+		"no kind before the name":       {args: []string{"/c"}, want: []string{"not a valid name"}},
+		"too many parts":                {args: []string{"ns/pvc/c"}, want: []string{"not a valid name"}},
 		"two namespaces":                {args: []string{"ns/c", "-n", "other"}, want: []string{"two namespaces"}},
 		"one namespace, twice":          {args: []string{"ns/c", "-n", "ns"}},
 		"two PersistentVolumes":         {args: []string{"pv/p", "--pv=q"}, want: []string{"not both"}},
 		"a namespace that cannot be":    {args: []string{"Ns/c"}, want: []string{"is not a namespace"}},
 		"no time":                       {args: []string{"--wait=0", "c"}, want: []string{"--wait"}},
-		"mistakes of both":              {args: []string{"--volume-name-uuid-length=0", "--node-deployment"}, want: []string{"name a claim", "uuid-length", "NODE_NAME"}},
+		"mistakes of both":              {args: []string{"--volume-name-uuid-length=0", "--node-deployment"}, want: []string{"specify a PVC", "uuid-length", "NODE_NAME"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -275,7 +275,7 @@ func TestSummaryHasTheCause(t *testing.T) {
 	t.Parallel()
 	for _, status := range []Status{StatusIdle, StatusFailing, StatusBlocked, StatusUnknown} {
 		j := reportJSON{Object: reportObject{Namespace: "ns", Name: "c"}, Status: status, StatusCause: "why"}
-		if got := j.summary(); !strings.HasPrefix(got, "Claim ns/c ") || !strings.HasSuffix(got, ": why") {
+		if got := j.summary(); !strings.HasPrefix(got, "PVC ns/c ") || !strings.HasSuffix(got, ": why") {
 			t.Errorf("%s: %q", status, got)
 		}
 	}

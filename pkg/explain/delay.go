@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
@@ -19,8 +20,8 @@ import (
 // asks for it; nil for none.
 func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.Facts, holder *corev1.PersistentVolumeClaim) error {
 	if f.Delay.FromSeen {
-		e.tellf("The PersistentVolume does not tell when it was released. The sidecar counts from when it saw that, " +
-			"so the volume may be deleted earlier: its event has the time.")
+		e.tellf("The PersistentVolume does not record when it was released. The sidecar counts from when it noticed the release, " +
+			"so the volume may be deleted earlier. Its event has the exact time.")
 	}
 	pv, err := x.Reader.LivePV(ctx, e.PV) // the cache lacks size and modes
 	if err != nil || pv == nil || pv.Spec.ClaimRef == nil {
@@ -31,8 +32,7 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 	case rebind.DeletionBegun(pv):
 		e.tellf("The driver may have been asked to delete the volume already, so its data may be gone.")
 	case rebind.Offers(f.Volume.Class, pv) && f.Claim == nil:
-		e.tellf("Its class rebinds: if claim %s/%s is created again in time, it gets the volume without a command, "+
-			"or a Warning that says why not.", ref.Namespace, ref.Name)
+		e.tellf("Its class rebinds: if PVC %s/%s is recreated in time, it automatically gets the volume, or a Warning that says why not.", ref.Namespace, ref.Name)
 	}
 	e.undelete = x.undeleteCommand(pv, holder)
 	kubectl := cmp.Or(cmp.Or(x.Surroundings, &Surroundings{}).kubectl, "kubectl")
@@ -42,19 +42,18 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 	switch {
 	case holder != nil:
 		e.undo[0] = undo.Bind(kubectl, pv.Name, holder)
-		e.afterPatch = "That binds it to claim " + holder.Namespace + "/" + holder.Name + ", which asks for it."
+		e.afterPatch = "That binds it to PVC " + holder.Namespace + "/" + holder.Name + ", which requests it. " + undo.RestoreWarning
 	case f.Claim == nil:
-		e.afterPatch = "Then deploy the application again: its claim " + ref.Namespace + "/" + ref.Name + " gets this volume."
+		e.afterPatch = "Then redeploy the application: its PVC " + ref.Namespace + "/" + ref.Name + " gets this volume. " + undo.RestoreWarning
 		e.needsClaim = true
 	default:
-		e.afterPatch = "That keeps the volume, but claim " + ref.Namespace + "/" + ref.Name + " exists again, and may have another. " +
-			"To use both, then set spec.claimRef.name of this PersistentVolume to the name of a new claim."
+		e.afterPatch = "That keeps the volume, but PVC " + ref.Namespace + "/" + ref.Name + " was recreated, and may have another one. To use both, then set spec.claimRef.name of this PersistentVolume to the name of a new PVC."
 	}
 	for _, claim := range f.Asking {
 		if claim.Namespace != ref.Namespace && holder == nil {
-			e.tellf("Claim %s/%s of another namespace asks for the volume, which does not hold it: %s. "+
-				"If that namespace may have the data, bind the two before then: %s",
-				claim.Namespace, claim.Name, f.Delay, undo.Bind(kubectl, pv.Name, claim))
+			e.tellf("PVC %s/%s in another namespace requests the volume, but that does not prevent its deletion: %s. "+
+				"If that namespace is allowed to have the data, bind the two before then: %s",
+				claim.Namespace, claim.Name, f.Delay, hint.Command(undo.Bind(kubectl, pv.Name, claim)))
 		}
 	}
 	return nil
@@ -66,11 +65,8 @@ func (x *Explainer) undeleteCommand(pv *corev1.PersistentVolume, holder *corev1.
 	if s == nil || ref == nil || pv.DeletionTimestamp != nil || rebind.DeletionBegun(pv) {
 		return ""
 	}
-	switch namesake := x.Reader.Cache.Claim(ref.Namespace, ref.Name); {
-	case holder != nil && holder.Name != ref.Name:
+	if holder != nil && holder.Name != ref.Name {
 		return ""
-	case namesake != nil && namesake.Spec.VolumeName != "" && namesake.Spec.VolumeName != pv.Name:
-		return undo.UndeleteAs(s.program, pv.Name, "NAME") + s.sameCluster
 	}
 	return undo.Undelete(s.program, pv.Name) + s.sameCluster
 }
@@ -86,7 +82,7 @@ func undoCommands(kubectl string, pv *corev1.PersistentVolume) ([]string, error)
 		Spec     corev1.PersistentVolumeClaimSpec `json:"spec"`
 	}{claim.TypeMeta, claim.ObjectMeta, claim.Spec})
 	if err != nil {
-		return nil, fmt.Errorf("print a claim for PersistentVolume %s: %w", pv.Name, err)
+		return nil, fmt.Errorf("print a PVC for PersistentVolume %s: %w", pv.Name, err)
 	}
 	return []string{
 		undo.Reserve(kubectl, pv.Name),

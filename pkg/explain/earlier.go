@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
@@ -31,7 +32,7 @@ const maxEarlier = 5
 // withEarlier adds to the error about a claim that does not exist which volumes it has left.
 func (q *inquiry) withEarlier(ctx context.Context, notFound error) error {
 	if err := q.list(ctx); err != nil {
-		return fmt.Errorf("%w\nWhether it has left a volume is unknown: %s", notFound, waits.Unreadable("list persistentvolumes and storageclasses", err))
+		return fmt.Errorf("%w\nIt is unknown whether it left a volume behind: %s", notFound, waits.Unreadable("list persistentvolumes and storageclasses", err))
 	}
 	sentences := q.describeEarlier(ctx, types.NamespacedName{Namespace: q.namespace, Name: q.claim}, nil)
 	if len(sentences) == 0 {
@@ -47,19 +48,17 @@ func (q *inquiry) describeEarlier(ctx context.Context, name types.NamespacedName
 	for _, pv := range earlier[:min(len(earlier), maxEarlier)] {
 		s, _ := q.sidecarOf(ctx, locate.VolumeDriver(pv))
 		state, recoverable := s.stateOfEarlier(pv, q.classOf(pv), claim, time.Now())
-		text := fmt.Sprintf("An earlier claim of this name has left PersistentVolume %s (%s, created %s): %s.",
+		text := fmt.Sprintf("An earlier PVC of this name left behind PersistentVolume %s (%s, created %s): %s.",
 			pv.Name, pv.Spec.Capacity.Storage(), waits.Time(pv.CreationTimestamp.Time), state)
-		switch {
-		case !recoverable:
-		case claim == nil && pv.Spec.ClaimRef.UID != "":
-			text += fmt.Sprintf(` To bring it back, run "%s".`, undo.Undelete(q.Program, pv.Name)+q.SameCluster())
-		case claim != nil && claim.Spec.VolumeName != "":
-			text += fmt.Sprintf(` To get it beside this claim, run "%s".`, undo.UndeleteAs(q.Program, pv.Name, "NAME")+q.SameCluster())
+		isUnreserved := claim == nil && pv.Spec.ClaimRef.UID != ""
+		isReplaced := claim != nil && claim.Spec.VolumeName != ""
+		if recoverable && (isUnreserved || isReplaced) {
+			text += " To get its data back, run " + hint.Command(undo.Undelete(hint.PluginName, pv.Name)+q.SameCluster())
 		}
 		texts = append(texts, text)
 	}
 	if more := len(earlier) - maxEarlier; more > 0 {
-		texts = append(texts, fmt.Sprintf(`"%s deleted -n %s%s" lists %d more.`, q.Program, name.Namespace, q.SameCluster(), more))
+		texts = append(texts, fmt.Sprintf("To list %d more, run %s", more, hint.Plugin("deleted -o wide -n "+name.Namespace+q.SameCluster())))
 	}
 	return texts
 }
@@ -97,12 +96,12 @@ func (s *Surroundings) stateOfEarlier(
 	pv *corev1.PersistentVolume, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim, now time.Time,
 ) (state string, recoverable bool) {
 	delay := provisioning.Settings{DeleteDelay: ptr.Deref(s.delayFlag, 0)}.DeletionDelay(pv, class, now)
-	see := fmt.Sprintf(`; see "csi-provisioner explain pv/%s"`, pv.Name)
+	see := ". For details, run " + hint.Plugin("explain pv/"+pv.Name+s.sameCluster)
 	switch {
 	case pv.DeletionTimestamp != nil, rebind.DeletionBegun(pv):
 		return "its deletion has begun, so the data may be gone", false
 	case pv.Spec.ClaimRef.UID == "":
-		return "it is reserved for a claim of this name", true
+		return "it is reserved for a PVC of this name", true
 	case guard.Retains(pv):
 		return "it is retained", true
 	case !volume.ShouldDelete(pv):
@@ -110,13 +109,13 @@ func (s *Surroundings) stateOfEarlier(
 	case s.original:
 		return "external-provisioner serves the driver, and may delete it at any moment", true
 	case delay.FromSeen:
-		return "it has a delete delay, whose end only its event tells", true
+		return "it has a delete delay, and only its event shows when that ends", true
 	case delay.Holds(now) && s.ours:
 		return delay.String(), true
 	case delay.Holds(now):
 		return delay.String() + ". But " + retention.NoPromise, true
 	case claim != nil && claim.Spec.VolumeName == "":
-		return "no delete delay is seen to keep it, so deleting this claim may erase it" + see, true
+		return "no delete delay is known to protect it, so deleting this PVC may erase it" + see, true
 	}
-	return "no delete delay is seen to keep it, so it may be deleted at any moment" + see, true
+	return "no delete delay is known to protect it, so it may be deleted at any moment" + see, true
 }

@@ -98,7 +98,7 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, 
 	switch {
 	case !q.BesideSidecar:
 	case h.State == locate.Unknown:
-		s.Cause = "the sidecar in this container runs, but no leader can be seen: read its log"
+		s.Cause = "the sidecar in this container is running, but no leader was found: check its log"
 	case h.State == locate.Active && !q.IsOwnPod(l.Pod()):
 		s.DriverErr = nil // the leader has its own driver
 	}

@@ -188,7 +188,7 @@ func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
 func (q *inquiry) newCaches(ctx context.Context, o *options.Options, identity driver.Identity) (*caches.Caches, error) {
 	// The caches would wait for an API server that cannot be reached, without naming the cause.
 	if err := q.api.Core.Discovery().RESTClient().Get().AbsPath("/api").Do(ctx).Error(); err != nil {
-		return nil, fmt.Errorf("ask the API server: %w", err)
+		return nil, fmt.Errorf("contact the API server: %w", err)
 	}
 	if o.Node.Enabled && q.connection == nil {
 		index, err := segments.New(segments.Config{Driver: identity.Name, Client: q.api.Core, Metadata: q.api.Metadata})

@@ -9,6 +9,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -23,8 +24,8 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 		return nil, err
 	}
 	f := waits.ClaimFacts{Claim: claim, ClassErr: refusal, PVErr: refusal}
-	f.Sidecar = locate.Health{State: locate.Unknown, Cause: "no failure is recorded, and you may not see the sidecar: " +
-		"ask an administrator to run \"csi-provisioner status\""}
+	f.Sidecar = locate.Health{State: locate.Unknown, Cause: "no failure is recorded, and you are not allowed to see the sidecar: " +
+		"ask an administrator to run " + hint.Plugin("status")}
 	f.RecordsErr = refusal
 	if claim.DeletionTimestamp != nil {
 		list := q.api.Core.CoreV1().PersistentVolumeClaims(claim.Namespace).List
@@ -38,7 +39,7 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 	}
 	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{Answer: answerUnknown}}
 	e.addObserved("ClusterReadable", "the objects that the sidecar reads can be read", CheckUnknown,
-		"only the claim's namespace was read; all checks need the ClusterRole of explain-rights.yaml")
+		"only the PVC's namespace was read; the full checks need the ClusterRole of explain-rights.yaml")
 	switch x.observeWait(ctx, e, f); {
 	case e.Status == StatusIdle:
 	case e.wait.Level == waits.Unknown, e.wait.Reason == waits.ReasonUnknown:
@@ -47,9 +48,9 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 		e.adopt(e.wait)
 	}
 	if claim.Status.Phase == corev1.ClaimBound {
-		e.tellf("What deleting the claim does is unknown: that needs the ClusterRole of explain-rights.yaml.")
+		e.tellf("To see what deleting the PVC does, you need the ClusterRole of explain-rights.yaml.")
 	}
 	e.addMistakes(nil, nil)
-	e.notef("The first refusal: %v", refusal)
+	e.notef("The first request that was denied: %v", refusal)
 	return newReport(driver.Identity{Name: volume.Provisioner(claim)}, "").withClaim(e)
 }

@@ -1,29 +1,41 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// plugin returns a command of the plugin that reaches the same cluster as this one.
+func (x *Explainer) plugin(arguments string) string {
+	return hint.Plugin(arguments + cmp.Or(x.Surroundings, &Surroundings{}).sameCluster)
+}
+
+func (x *Explainer) forgetCommand(record *operations.Record) string {
+	return x.plugin("operations forget -n " + record.Lease.Namespace + " " + record.Lease.Name)
+}
+
 // backoff says when a failed attempt is repeated.
 func (x *Explainer) backoff() string {
-	return fmt.Sprintf("after %s, then with exponential backoff, at most %s", x.RetryStart, x.RetryMax)
+	return fmt.Sprintf("after %s, then with exponential backoff of up to %s", x.RetryStart, x.RetryMax)
 }
 
 // noteNotNeeded adds when a claim that needs no volume now is evaluated again.
 func (x *Explainer) noteNotNeeded(e *ClaimExplanation, need provisioning.Need) {
 	if need == provisioning.MissingClass {
-		e.notef("It is tried again %s, and when the StorageClass is created.", x.backoff())
+		e.notef("It is retried %s, and when the StorageClass is created.", x.backoff())
 	} else if e.Claim.Spec.VolumeName == "" && e.Claim.DeletionTimestamp == nil {
-		e.notef("The claim is evaluated again when it changes.")
+		e.notef("The PVC is evaluated again when it changes.")
 	}
 }
 
@@ -31,14 +43,14 @@ func (x *Explainer) noteNotNeeded(e *ClaimExplanation, need provisioning.Need) {
 func (x *Explainer) noteFailed(e *ClaimExplanation, err error) {
 	switch {
 	case outcome.Of(err) == outcome.NotOurs:
-		e.tellf("A populator is expected to provision the claim. The claim gets one event about that.")
+		e.tellf("A volume populator is expected to provision the PVC, which gets one event about that.")
 	case outcome.Of(err) == outcome.Reschedule && e.Claim.Annotations[wellknown.AnnSelectedNode] != "":
-		e.tellf("The claim gets an event with the cause, and its selected node is removed, so that the scheduler selects one again.")
+		e.tellf("The PVC gets an event with the cause, and its selected node is removed, so that the scheduler selects one again.")
 	default:
-		e.notef("The claim gets an event with the cause. It is tried again %s, and when the claim changes.", x.backoff())
+		e.notef("The PVC gets an event with the cause. It is retried %s, and when the PVC changes.", x.backoff())
 	}
 	if provisioning.ReasonOf(err) == provisioning.ReasonAttributes {
-		e.tellf("It is tried again within seconds when its VolumeAttributesClass appears.")
+		e.tellf("It is retried within seconds when its VolumeAttributesClass appears.")
 	}
 }
 
@@ -48,7 +60,7 @@ func (x *Explainer) noteSourcePlace(ctx context.Context, e *ClaimExplanation) er
 	switch {
 	case err != nil:
 	case place.OutOfReach:
-		e.tellf("The data source is %s. This node tries only after that one has given the claim back, or has not taken it for %s.",
+		e.tellf("The data source is %s. This node tries only after that node has given up the PVC, or has not taken it within %s.",
 			place.Where, nodedeployment.SourcePriority)
 	case place.Where != "":
 		e.tellf("The data source is on this node, which tries before all others.")
@@ -66,7 +78,7 @@ func (x *Explainer) noteCall(e *ClaimExplanation) {
 		e.notef("Before the call, %s %s/%s gets the finalizer %s.", plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, e.SourceFinalizer)
 	}
 	if ref := plan.Secrets.Provisioner; ref != nil {
-		e.notef("Before the call, secret %s/%s is read.", ref.Namespace, ref.Name)
+		e.notef("Before the call, Secret %s/%s is read.", ref.Namespace, ref.Name)
 	}
 	if x.Operations != nil && !x.Operations.ReadOnly && e.Answer != AnswerResume {
 		e.notef("Before the call, the operation is recorded in a Lease.")
@@ -76,10 +88,10 @@ func (x *Explainer) noteCall(e *ClaimExplanation) {
 		form = fmt.Sprintf(" in the form of %s", x.Reader.Settings.InTree)
 	}
 	policy := ptr.Deref(plan.Class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete)
-	e.notef("When the driver has created the volume, PersistentVolume %s is saved for the claim%s, with reclaim policy %s.", plan.Request.GetName(), form, policy)
+	e.notef("When the driver has created the volume, PersistentVolume %s is saved for the PVC%s, with reclaim policy %s.", plan.Request.GetName(), form, policy)
 	again := "the call is repeated " + x.backoff()
 	if plan.Reschedulable {
-		again += "; for RESOURCE_EXHAUSTED the selected node is removed from the claim, so that the scheduler selects another"
+		again += "; for RESOURCE_EXHAUSTED the selected node is removed from the PVC, so that the scheduler selects another"
 	}
-	e.notef("When the driver fails, the claim gets an event, and %s.", again)
+	e.notef("If the driver fails, the PVC gets an event, and %s.", again)
 }

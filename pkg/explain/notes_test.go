@@ -69,7 +69,7 @@ func TestNoteOnThePlacementOfAClone(t *testing.T) {
 
 func TestNoteOnWhichNodeTriesFirst(t *testing.T) {
 	t.Parallel()
-	for zone, want := range map[string]string{"a": "tries before all others", "b": "tries only after that one"} {
+	for zone, want := range map[string]string{"a": "tries before all others", "b": "tries only after that node"} {
 		x := cloneOn(t, zone)
 		x.Reader.Node = "n"
 		e := &ClaimExplanation{Claim: pendingClaim().FromClaim("source").Obj()}

@@ -78,12 +78,16 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 		f.Pods, f.PodsErr = cmp.Or(x.Surroundings, &Surroundings{}).pods.of(ctx, x.Reader.Client, e.Claim)
 	}
 	if awaitsPod && f.PodsErr != nil {
-		e.addObserved("PodScheduled", "a pod that uses the claim can be scheduled", CheckUnknown, waits.Unreadable("list pods", f.PodsErr))
+		e.addObserved("PodScheduled", "a pod that uses the PVC can be scheduled", CheckUnknown, waits.Unreadable("list pods", f.PodsErr))
+	}
+	if e.Claim.DeletionTimestamp != nil && e.Claim.Status.Phase == corev1.ClaimBound {
+		e.tellf("The PVC was deleted, so stopping its pods can erase its data. If that was an accident, first run %s",
+			x.plugin("undelete "+e.Claim.Name+" -n "+e.Claim.Namespace))
 	}
 	e.wait, sidecarsTurn = waits.OfClaim(f)
 	// The event has the next command. It is shown also if the sidecar seems down, which then is the cause.
 	if _, event := f.LastDeferral(f.LastFailure()); event != nil && e.wait.HeldBy == "" && e.wait.Cause != event.Message {
-		e.tellf("The sidecar says: %s", event.Message)
+		e.tellf("The sidecar reports: %s", event.Message)
 	}
 	return sidecarsTurn
 }
@@ -134,7 +138,7 @@ func (x *Explainer) observeEvents(ctx context.Context, e *Explanation, object me
 	for _, event := range slices.Backward(events) { // Their names end with the time of their creation.
 		// Mistaken settings are judged anew, because their event outlives the correction.
 		if waits.IsForeign(event) && event.Reason != settingwatch.Reason {
-			e.tellf("A warning that reports no failed attempt: %s: %s", event.Reason, event.Message)
+			e.tellf("Another warning, which is not about a failed attempt: %s: %s", event.Reason, event.Message)
 			break
 		}
 	}

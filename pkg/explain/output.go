@@ -144,7 +144,7 @@ func (j *reportJSON) setExplanation(e Explanation) {
 func (j *reportJSON) summary() string {
 	switch j.Status {
 	case StatusIdle:
-		return fmt.Sprintf("%s waits for nothing: %s", j.Object, j.StatusCause)
+		return fmt.Sprintf("%s is not waiting for anything: %s", j.Object, j.StatusCause)
 	case StatusBlocked, StatusFailing, StatusWaiting:
 		return fmt.Sprintf("%s is %s: %s", j.Object, j.word, j.StatusCause)
 	case StatusInProgress:
@@ -152,7 +152,7 @@ func (j *reportJSON) summary() string {
 			j.Object, j.Driver.Name)
 	case StatusUnknown:
 	}
-	return fmt.Sprintf("%s waits, and the cause is unknown: %s", j.Object, j.StatusCause)
+	return fmt.Sprintf("%s is waiting, and the cause is unknown: %s", j.Object, j.StatusCause)
 }
 
 // String returns kind and name of the object.
@@ -160,7 +160,7 @@ func (o reportObject) String() string {
 	if o.Namespace == "" {
 		return o.Kind + " " + o.Name
 	}
-	return "Claim " + o.Namespace + "/" + o.Name
+	return "PVC " + o.Namespace + "/" + o.Name
 }
 
 // pvSecrets returns the secrets that the PersistentVolume will refer to, by their use.

@@ -87,7 +87,7 @@ func (x *Explainer) addFate(ctx context.Context, e *ClaimExplanation, pv *corev1
 	}
 	fate.Served = s.ours
 	e.fate = &fate
-	e.tellf("When the claim is deleted, its volume is %s.", fate.Text)
+	e.tellf("When the PVC is deleted, its volume is %s.", fate.Text)
 	if !s.ours && !s.original {
 		e.tellf("But %s.", retention.NoPromise)
 	}
@@ -101,6 +101,6 @@ func (e *ClaimExplanation) addMistakes(class *storagev1.StorageClass, delayFlag 
 		}
 	}
 	for _, mistake := range retention.ClaimMistakes(e.Claim, class) {
-		e.tellf("Warning: the claim's %s.", mistake)
+		e.tellf("Warning: the PVC's %s.", mistake)
 	}
 }

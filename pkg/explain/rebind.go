@@ -22,7 +22,7 @@ func (x *Explainer) explainRebind(ctx context.Context, e *ClaimExplanation, clas
 		return false, nil
 	}
 	if x.runsOriginal() {
-		e.tellf("Its class asks for rebinding, which has no effect: external-provisioner serves the driver.")
+		e.tellf("Its class is set to rebind, but that has no effect while external-provisioner serves the driver.")
 		return false, nil
 	}
 	names, err := x.Reader.NamesakeNames(ctx, e.Claim)
@@ -31,7 +31,7 @@ func (x *Explainer) explainRebind(ctx context.Context, e *ClaimExplanation, clas
 		f, err = x.Reader.RebindFacts(ctx, e.Claim, class, names)
 	}
 	if err != nil {
-		return false, fmt.Errorf("look for the volume of an earlier claim of this name: %w", err)
+		return false, fmt.Errorf("look for the volume of an earlier PVC of this name: %w", err)
 	}
 	e.rebind, e.namespaceErr = x.Reader.DecideRebind(ctx, &f)
 	if e.namespaceErr != nil && !apierrors.IsForbidden(e.namespaceErr) {
@@ -43,13 +43,13 @@ func (x *Explainer) explainRebind(ctx context.Context, e *ClaimExplanation, clas
 	}
 	if d.Action == rebind.Provision {
 		if len(d.PassedOver) == 0 && rebind.IsPending(e.Claim) {
-			e.notef("No earlier claim of this name has left a volume of StorageClass %s.", class.Name)
+			e.notef("No volume of StorageClass %s is left from an earlier PVC of this name.", class.Name)
 		}
 		return false, nil
 	}
 
 	const check = "EarlierVolumeFits"
-	e.addStage(stageEligibility, provisioning.Check{Type: check, Statement: "exactly one volume of an earlier claim of this name is left for it, and fits"})
+	e.addStage(stageEligibility, provisioning.Check{Type: check, Statement: "exactly one volume of an earlier PVC of this name is left for it, and fits"})
 	switch {
 	case d.NeedsNamespace:
 		e.passAll()
@@ -64,7 +64,7 @@ func (x *Explainer) explainRebind(ctx context.Context, e *ClaimExplanation, clas
 	default:
 		e.passAll()
 		e.Answer = answerRebind
-		e.tellf("It gets PersistentVolume %s, with the data of the earlier claim of this name.", d.PV.Name)
+		e.tellf("It gets PersistentVolume %s, with the data of the earlier PVC of this name.", d.PV.Name)
 	}
 	return true, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
@@ -45,9 +46,9 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 	h := x.health(e.node, record)
 	e.addObserved("SidecarRunning", "a sidecar of the driver is active", results[h.State], h.Cause)
 	if h.Kubectl != "" {
-		e.tellf("Next: %s %s", s.kubectl, h.Kubectl)
+		e.tellf("Next, run %s", hint.Command(s.kubectl+" "+h.Kubectl))
 	} else if h.Check != "" {
-		e.tellf("\"csi-provisioner %s\" lists all missing rights.", h.Check)
+		e.tellf("To list all missing permissions, run %s", x.plugin(h.Check))
 	}
 	switch {
 	case h.State == locate.Down:
@@ -77,7 +78,7 @@ func (x *Explainer) health(node string, record *operations.Record) locate.Health
 	case record.Held(time.Now()):
 		h.State, h.Cause = locate.Active, ""
 	case h.State == locate.Unknown, record.Operation.Node != x.Reader.Node:
-		h.State, h.Cause = locate.Down, "no sidecar works on its operation in "+waits.Where(*record)
+		h.State, h.Cause = locate.Down, "no sidecar is working on its operation in "+waits.Where(*record)
 	}
 	return h
 }
@@ -94,7 +95,7 @@ func (e *Explanation) adopt(w waits.Wait) {
 		e.Status = StatusFailing
 	}
 	if w.HeldBy != "" {
-		e.tellf(`Next: "csi-provisioner explain pv/%s"`, w.HeldBy)
+		e.tellf("Next, run %s", hint.Plugin("explain pv/"+w.HeldBy))
 	}
 }
 
@@ -122,7 +123,7 @@ func (x *Explainer) conclude(e *Explanation) {
 		e.notef("Failures are retried with exponential backoff: the next attempt comes at most %s after the last.", x.RetryMax)
 	}
 	if e.Status == StatusInProgress && e.wait.Stuck(time.Now()) {
-		e.tellf("It has waited since %s, so it counts as stuck: read the sidecar's log.", waits.Time(e.wait.Since))
+		e.tellf("It has been waiting since %s, so it counts as stuck: check the sidecar's log.", waits.Time(e.wait.Since))
 	}
 	note := e.notef
 	if e.Status == StatusUnknown {

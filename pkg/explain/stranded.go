@@ -40,7 +40,7 @@ func (q *inquiry) findConflicts(ctx context.Context, namespace string) (conflict
 
 // observeConflicts makes it the cause of a bound claim that its pod has another volume which excludes this one.
 func (q *inquiry) observeConflicts(ctx context.Context, e *ClaimExplanation) {
-	const check, statement = checkVolumesCompatible, "a node reaches all volumes of each pod that uses the claim"
+	const check, statement = checkVolumesCompatible, "a node can reach all volumes of each pod that uses the PVC"
 	var err error
 	if !q.all {
 		q.conflicts, err = q.findConflicts(ctx, e.Claim.Namespace)
@@ -55,7 +55,7 @@ func (q *inquiry) observeConflicts(ctx context.Context, e *ClaimExplanation) {
 	if err != nil {
 		cause := waits.Unreadable("list pods and nodes", err)
 		e.addObserved(check, statement, CheckUnknown, cause)
-		e.tellf("Whether %s is unknown: %s.", statement, cause)
+		e.tellf("It is unknown whether %s: %s.", statement, cause)
 	}
 }
 

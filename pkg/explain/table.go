@@ -54,18 +54,19 @@ func (j reportJSON) WriteTable(p *query.Page, wide bool) {
 func (j reportJSON) writeUndo(p *query.Page) {
 	if j.Undelete != "" {
 		p.Blank()
-		p.Linef("To bring the data back: %s", j.Undelete)
+		p.Textf("To get the data back, run:")
+		p.Linef("  %s", j.Undelete)
 	}
 	if len(j.Undo) == 0 {
 		return
 	}
 	p.Blank()
-	p.Textf("To end the deletion by hand:")
+	p.Textf("To stop the deletion without the plugin:")
 	p.Linef("  %s", j.Undo[0])
 	p.Textf("%s", j.afterPatch)
 	if j.needsClaim {
 		p.Blank()
-		p.Textf(`Only if nothing will create that claim, do it by hand. Such a claim makes "helm install" fail.`)
+		p.Textf("Only if nothing will create that PVC, create it manually. A manually created PVC makes \"helm install\" fail.")
 		for _, command := range j.Undo[1:] {
 			p.Linef("  %s", command)
 		}
@@ -106,7 +107,7 @@ func (j reportJSON) writeChecks(p *query.Page, wide bool) {
 	p.Table("", []string{"CONDITION", "STATUS", "MESSAGE"}, rows)
 	if !wide && j.Call != nil && j.Status != StatusBlocked {
 		p.Blank()
-		p.Textf("%s met; -o wide shows all, and the request.", query.Count(met, "condition is", "conditions are"))
+		p.Textf("%s met. Use -o wide to see all conditions and the request.", query.Count(met, "condition is", "conditions are"))
 	}
 }
 

@@ -78,9 +78,8 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	x.observeSidecar(&e.Explanation, record)
 	switch {
 	case verdict.Operation:
-		e.tellf("\"csi-provisioner operations forget -n %s %s\" ends the wait, and the volume is deleted with its data; "+
-			"a call that still runs may then leak the volume.",
-			record.Lease.Namespace, record.Lease.Name)
+		e.tellf("You can end the wait, which deletes the volume with its data. A call that is still running may then leak the volume. "+
+			"To do so, run %s", x.forgetCommand(record))
 	case record != nil:
 		e.tellf("The operation has finished, but %s.", waits.OfFinished(*record, f.Now).Cause)
 	}
@@ -94,7 +93,7 @@ func (x *Explainer) noteRetention(e *VolumeExplanation) {
 	case retained && e.PV.Status.Phase == corev1.VolumeReleased:
 		e.undelete = x.undeleteCommand(e.PV, nil)
 	case !retained && delay.IsTemporary(e.PV):
-		e.tellf("It has no delete delay while it has the annotation %s: it was made for a temporary claim.", wellknown.AnnTemporary)
+		e.tellf("It has no delete delay while it has the annotation %s: it was created for a temporary PVC.", wellknown.AnnTemporary)
 	}
 }
 
@@ -149,11 +148,11 @@ func (x *Explainer) explainVolume(e *VolumeExplanation, v guard.Verdict) {
 	case v.Action == guard.Delete:
 		e.Answer = AnswerDelete
 		e.notef("When the driver has deleted the volume, the PersistentVolume is deleted and its finalizer %s removed.", wellknown.FinalizerPV)
-		e.notef("When the driver fails, the PersistentVolume gets an event, and the call is repeated %s.", x.backoff())
+		e.notef("If the driver fails, the PersistentVolume gets an event, and the call is repeated %s.", x.backoff())
 	case v.Action == guard.HandOver:
-		e.tellf("The PersistentVolume is removed without a call of the driver. The volume is kept until the last PersistentVolume that has its data is deleted.")
+		e.tellf("The PersistentVolume is removed without calling the driver. The volume is kept until the last PersistentVolume that has its data is deleted.")
 	case v.Action == guard.Keep:
-		e.tellf("The PersistentVolume is removed without a call of the driver, and gets an event. The volume is kept.")
+		e.tellf("The PersistentVolume is removed without calling the driver, and gets an event. The volume is kept.")
 	case v.Action == guard.Ignore, v.Claim != nil:
 	default:
 		e.Answer = AnswerWait
@@ -170,7 +169,7 @@ func (x *Explainer) explainRequest(e *VolumeExplanation, v guard.Verdict) bool {
 			return false
 		}
 		e.Answer = AnswerRefuse
-		e.notef("The PersistentVolume gets an event with the cause. It is tried again %s.", x.backoff())
+		e.notef("The PersistentVolume gets an event with the cause. It is retried %s.", x.backoff())
 		return false
 	}
 	if v.Action != guard.Delete && v.Attachment == nil { // The driver may never be called.
@@ -184,14 +183,14 @@ func (x *Explainer) explainRequest(e *VolumeExplanation, v guard.Verdict) bool {
 		e.tellf("The PersistentVolume gets an event: %v.", d.Warning)
 	}
 	if d.Secret != nil {
-		e.notef("Before the call, secret %s/%s is read. If it does not exist or access is denied, the call is made without it.", d.Secret.Namespace, d.Secret.Name)
+		e.notef("Before the call, Secret %s/%s is read. If it does not exist or access is denied, the call is made without it.", d.Secret.Namespace, d.Secret.Name)
 	}
 	switch {
 	case x.Reader.Settings.Capabilities.PublishUnpublish, x.Surroundings != nil && len(x.Surroundings.Assumed) > 0:
 	case x.Reader.Node != "":
 		e.notef("VolumeAttachments are not checked: the driver lacks PUBLISH_UNPUBLISH_VOLUME.")
 	default:
-		e.notef("VolumeAttachments are checked only if they may be read: the driver lacks PUBLISH_UNPUBLISH_VOLUME.")
+		e.notef("VolumeAttachments are checked only if the sidecar has permission to read them: the driver lacks PUBLISH_UNPUBLISH_VOLUME.")
 	}
 	return true
 }

@@ -11,6 +11,6 @@ func ExampleResolve() {
 	fmt.Printf("%+v\n%q\n%v\n", gates, notes, err)
 	// Output:
 	// {Topology:true VolumeAttributesClass:true VolumeAttributesClassSet:false CrossNamespaceVolumeDataSource:true ReleaseLeaderElectionOnExit:false}
-	// ["feature gate HonorPVReclaimPolicy is ignored, remove it: the reclaim policy of a PersistentVolume is always honoured"]
+	// ["feature gate HonorPVReclaimPolicy is ignored, remove it: the reclaim policy of a PersistentVolume is always honored"]
 	// <nil>
 }

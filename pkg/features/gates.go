@@ -78,7 +78,7 @@ func Resolve(requested map[string]bool) (Gates, []string, error) {
 		}
 	}
 	if len(unknown) > 0 {
-		errs = append(errs, fmt.Errorf("unknown feature gate %s: known are %s",
+		errs = append(errs, fmt.Errorf("unknown feature gate %s: valid values are %s",
 			strings.Join(unknown, ", "), strings.Join(Known(), ", ")))
 	}
 	// The zero logger discards the warnings of the library, because the notes contain them.
@@ -125,7 +125,7 @@ func Help() []string {
 
 // retired are gates of earlier releases whose behaviour is always on now: name → that behaviour.
 var retired = map[string]string{
-	"HonorPVReclaimPolicy": "the reclaim policy of a PersistentVolume is always honoured",
+	"HonorPVReclaimPolicy": "the reclaim policy of a PersistentVolume is always honored",
 }
 
 // foreign are gates of the Kubernetes API server that external-provisioner accepts because it links that code. They

@@ -65,7 +65,7 @@ func TestResolve(t *testing.T) {
 		},
 		"unknown gates are all named, with the known ones": {
 			flags:    []string{"Foo=true,Bar=false"},
-			wantErrs: []string{"unknown feature gate Bar, Foo: known are AllAlpha, AllBeta, CrossNamespaceVolumeDataSource, ReleaseLeaderElectionOnExit, Topology, VolumeAttributesClass"},
+			wantErrs: []string{"unknown feature gate Bar, Foo: valid values are AllAlpha, AllBeta, CrossNamespaceVolumeDataSource, ReleaseLeaderElectionOnExit, Topology, VolumeAttributesClass"},
 		},
 		"logging gates are not reachable": {
 			flags: []string{"LoggingAlphaOptions=true"}, wantErrs: []string{"unknown feature gate LoggingAlphaOptions"},

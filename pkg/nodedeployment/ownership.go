@@ -190,15 +190,15 @@ func (o *Ownership) contend(ctx context.Context, claim *corev1.PersistentVolumeC
 	selected, err := o.selectNode(ctx, claim)
 	if err != nil {
 		wait := o.Contention.Backoff(claim.UID, time.Now())
-		logger.Error(err, "Cannot become the owner of the claim, trying again", "node", o.Reader.Node, "after", wait)
+		logger.Error(err, "Cannot become the owner of the PVC, trying again", "node", o.Reader.Node, "after", wait)
 		if !apierrors.IsConflict(err) { // else another node was faster
-			o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the claim: %w", o.Reader.Node, err)))
+			o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the PVC: %w", o.Reader.Node, err)))
 		}
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
 	o.Taken(claim)
 	if selected {
-		logger.V(2).Info("Became the owner of the claim", "node", o.Reader.Node)
+		logger.V(2).Info("Became the owner of the PVC", "node", o.Reader.Node)
 	}
 	return loop.Done()
 }

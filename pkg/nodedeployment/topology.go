@@ -9,11 +9,13 @@ import (
 func TopologyWarning(local *csi.Topology, supported bool) string {
 	switch {
 	case !supported:
-		return "Topology is not supported or switched off: every node deletes every volume of the driver, and volumes have no node affinity"
+		return "Topology is not supported or is disabled: every node deletes every volume of the driver, and volumes have no node affinity"
 	case local == nil:
-		return "NodeGetInfo returned no accessible topology: every node deletes every volume of the driver, and claims with a selected node cannot be provisioned without --topology-optional"
+		return "NodeGetInfo returned no accessible topology: every node deletes every volume of the driver, " +
+			"and PVCs with a selected node cannot be provisioned without --topology-optional"
 	case len(local.GetSegments()) == 0:
-		return "NodeGetInfo returned an accessible topology without segments: claims with a selected node cannot be provisioned without --topology-optional, and volumes with a node affinity are not deleted"
+		return "NodeGetInfo returned an accessible topology without segments: " +
+			"PVCs with a selected node cannot be provisioned without --topology-optional, and volumes with a node affinity are not deleted"
 	}
 	return ""
 }

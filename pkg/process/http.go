@@ -211,7 +211,7 @@ func CheckMetricsPath(name string, pprof bool) error {
 	case !strings.HasPrefix(name, "/"):
 		return errors.New(`must begin with "/"`)
 	case name == healthPath, name == electionPath, name == readyPath, pprof && isProfile:
-		return errors.New("is taken by another page of the same server")
+		return errors.New("is already used by another endpoint of the same server")
 	case path.Clean(name) != name && path.Clean(name)+"/" != name, strings.ContainsAny(name, "{}?# \t\r\n"):
 		return errors.New("is not a clean path")
 	}

@@ -43,7 +43,7 @@ func ParseEndpoint(text string) (Endpoint, error) {
 	host, port, err := net.SplitHostPort(target)
 	number, nerr := strconv.ParseUint(port, 10, 16)
 	if err != nil || host == "" || strings.ContainsAny(host, "/?#@ ") || nerr != nil || number == 0 {
-		return Endpoint{}, fmt.Errorf("must be host:port, http://host:port or https://host:port, is %q", text)
+		return Endpoint{}, fmt.Errorf("must be host:port, http://host:port or https://host:port, got %q", text)
 	}
 	return Endpoint{Target: target, TLS: strings.HasPrefix(text, "https:")}, nil
 }
@@ -63,7 +63,7 @@ func ParseHeaders(text string) (map[string]string, error) {
 		}
 		value, err := url.PathUnescape(strings.TrimSpace(value))
 		if err != nil {
-			return nil, fmt.Errorf("has a value for %q that is not encoded as in URLs", key)
+			return nil, fmt.Errorf("has a value for %q that is not URL-encoded", key)
 		}
 		headers[key] = value
 	}
@@ -87,9 +87,9 @@ func ParseRatio(name, argument string) (float64, error) {
 		}
 		ratio, err := strconv.ParseFloat(strings.TrimSpace(argument), 64)
 		if err != nil || !(ratio >= 0 && ratio <= 1) {
-			return 0, fmt.Errorf("OTEL_TRACES_SAMPLER_ARG must be a number from 0 to 1, is %q", argument)
+			return 0, fmt.Errorf("OTEL_TRACES_SAMPLER_ARG must be a number from 0 to 1, got %q", argument)
 		}
 		return ratio, nil
 	}
-	return 0, fmt.Errorf("OTEL_TRACES_SAMPLER must be always_on, always_off or traceidratio, alone or after parentbased_, is %q", name)
+	return 0, fmt.Errorf("OTEL_TRACES_SAMPLER must be always_on, always_off or traceidratio, alone or after parentbased_, got %q", name)
 }

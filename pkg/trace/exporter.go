@@ -113,7 +113,7 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpa
 	e.lost += len(spans)
 	stopping := status.Code(err) == codes.Canceled // then Run logs the lost spans
 	if now := time.Now(); !stopping && now.Sub(e.logged) >= reportInterval {
-		e.logger.Error(err, "Spans are lost; provisioning is not affected", "lost", e.lost, "nextReport", reportInterval)
+		e.logger.Error(err, "Spans were dropped; provisioning is not affected", "lost", e.lost, "nextReport", reportInterval)
 		e.logged, e.lost = now, 0
 	}
 	return nil

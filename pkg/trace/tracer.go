@@ -79,7 +79,7 @@ func (t *Tracer) Run(ctx context.Context) error {
 	if err := t.provider.Shutdown(flushing); err != nil {
 		_ = t.exporter.conn.Close() // ends a running export
 		<-t.exporter.ended
-		klog.FromContext(ctx).Info("The last spans are lost", "lost", t.exporter.lost, "err", err)
+		klog.FromContext(ctx).Info("The last spans were dropped", "lost", t.exporter.lost, "err", err)
 	}
 	return nil
 }

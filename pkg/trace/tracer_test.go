@@ -355,7 +355,7 @@ func TestUnavailableCollectorDoesNotBlock(t *testing.T) {
 	if took := time.Since(begin); took > 30*time.Second {
 		t.Errorf("it took %s to get past a collector that does not answer", took)
 	}
-	if !strings.Contains(log, "The last spans are lost") {
+	if !strings.Contains(log, "The last spans were dropped") {
 		t.Errorf("log %q, want a word about the spans", log)
 	}
 }
@@ -373,7 +373,7 @@ func TestRejectedSpansAreLogged(t *testing.T) {
 			}
 		}
 	})
-	if got := strings.Count(log, "Spans are lost"); got != 1 {
+	if got := strings.Count(log, "Spans were dropped"); got != 1 {
 		t.Errorf("%d words about lost spans, want one:\n%s", got, log)
 	}
 	if !strings.Contains(log, "too many (1 spans rejected)") {

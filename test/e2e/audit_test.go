@@ -110,7 +110,7 @@ func TestDocumentedAuditOfDriverHabits(t *testing.T) {
 	c.prints(doc, "", "Volumes in use", prefix+boot+" 1Gi node-1", "without a PersistentVolume: 0", "does not list: 0")
 
 	imitate(memdriver.Habits{ListAttachedOnly: true})
-	c.prints(doc, "", "does not list: 1", "Not listed does not mean lost")
+	c.prints(doc, "", "does not list: 1", "A volume that is not listed may still exist")
 
 	imitate(memdriver.Habits{ListExtra: []string{"old"}, ListOmit: []string{boot}})
 	c.prints(doc, "", "without a PersistentVolume: 0", "cannot prove that no volume is leaked")
@@ -120,7 +120,7 @@ func TestDocumentedAuditOfDriverHabits(t *testing.T) {
 		many = append(many, strconv.Itoa(n))
 	}
 	imitate(memdriver.Habits{ListExtra: many, ListWithoutPaging: true})
-	c.prints(doc, "", "601 volumes", "without a PersistentVolume: 600", "does not mean unused", "boot disks", "under different IDs")
+	c.prints(doc, "", "601 volumes", "without a PersistentVolume: 600", "may still be in use", "boot disks", "under different IDs")
 }
 
 // foreignVolume is the request for a volume that no claim has asked for.

@@ -212,7 +212,7 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 	all.Bound(t, "bound")
 	for name, test := range map[string]func(t *testing.T, c *onCall){
 		"a bound claim": func(_ *testing.T, c *onCall) {
-			c.explains("bound", "/bound waits for nothing: it is bound to PersistentVolume found-")
+			c.explains("bound", "/bound is not waiting for anything: it is bound to PersistentVolume found-")
 		},
 		"a refused request, with the arguments of the sidecar": func(t *testing.T, c *onCall) {
 			claim := c.Claim(t, fixture.Claim("wrong").Class(c.Class(t, fixture.Class("wrong").Parameters(wrong))))
@@ -254,8 +254,8 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 			c.userPod("holder", "some-node", claimSource("held"))
 			c.Bound(t, "held")
 			c.DeleteClaim(t, "held")
-			c.prints(explainClaimDoc, "held", "/held is blocked: it stays until the deletion of pod holder on node some-node")
-			c.prints(explainInPodDoc, "held", "which pod uses it is unknown")
+			c.prints(explainClaimDoc, "held", "/held is blocked: it is still used by pod holder on node some-node")
+			c.prints(explainInPodDoc, "held", "its pods are unknown")
 		},
 		"a failed snapshot": func(t *testing.T, c *onCall) {
 			snapshots := c.snapshotClient().SnapshotV1().VolumeSnapshots(c.Namespace)
@@ -283,7 +283,7 @@ func TestDocumentedExplainFindsTheSidecar(t *testing.T) {
 	c.register("second." + c.Driver.Name()) // or the workload of another test could only be that of the first
 	c.createForeignClass("second." + c.Driver.Name())
 	first := c.pendingClaim(fixture.Claim("first").Class(c.defaultClass()))
-	c.prints(explainClaimDoc, "first", "/first waits, and the cause is unknown: no Lease shows a sidecar")
+	c.prints(explainClaimDoc, "first", "/first is waiting, and the cause is unknown: no Lease shows a sidecar")
 	c.prints(explainTrialDoc, "first", "the cause is unknown", "disk-"+string(first.UID))
 
 	hold, release := memdriver.Block("CreateVolume")
@@ -307,11 +307,11 @@ func TestDocumentedExplainFindsTheSidecar(t *testing.T) {
 
 	c.Driver.Stop()
 	c.prints(explainInPodDoc, "second", "/second is blocked: the driver is not connected")
-	c.prints(explainInPodDoc, "first", "/first waits for nothing")
+	c.prints(explainInPodDoc, "first", "/first is not waiting for anything")
 
 	c.pod.Stop(sidecar.Patience)
 	c.prints(explainClaimDoc, "second", "/second is blocked: no sidecar is active")
-	c.prints(explainVolumeDoc, pv.Name, "waits for nothing: its phase is Bound")
+	c.prints(explainVolumeDoc, pv.Name, "is not waiting for anything: its phase is Bound")
 }
 
 func TestDocumentedExplainShowsAFailedDetach(t *testing.T) {
@@ -342,7 +342,7 @@ func TestDocumentedExplainAll(t *testing.T) {
 	cluster.Create(t, c.Client.StorageV1().StorageClasses().Create, foreign)
 	c.pendingClaim(fixture.Claim("foreign").Class(foreign.Name))
 	c.prints(explainAllDoc, "", c.Namespace+" foreign unknown provisioner example.com/no-csi is not a CSI driver",
-		c.Namespace+" late waiting no pod uses the claim", c.Namespace+` classless blocked StorageClass "nosuch" does not exist`)
+		c.Namespace+" late waiting no pod uses the PVC", c.Namespace+` classless blocked StorageClass "nosuch" does not exist`)
 	got := c.run(explainAllDoc, "", "--driver="+c.Driver.Name())
 	if !strings.Contains(got, " late ") || strings.Contains(got, "classless") {
 		t.Error("--driver does not select the claims of the driver")

@@ -123,7 +123,7 @@ func TestExplainAll(t *testing.T) {
 		}
 		return stdout
 	}
-	if got := all(); !strings.Contains(got, "No claim of the driver waits") {
+	if got := all(); !strings.Contains(got, "No PVC of this driver is waiting") {
 		t.Errorf("without claims: %s", got)
 	}
 	class := s.Class(t, fixture.Class("c"))

@@ -66,7 +66,7 @@ func TestMistakenSettingsAreToldBeforeADeletion(t *testing.T) {
 		if got := c.settingWarnings(namespace, object); len(got) != 1 || got[0].Count != 1 || !strings.Contains(got[0].Message, tc.want) {
 			t.Errorf("%s: got %v, want one Warning with %q", name, got, tc.want)
 		}
-		c.prints(explainClaimDoc, name, "waits for nothing", tc.want, key, tc.fate)
+		c.prints(explainClaimDoc, name, "is not waiting for anything", tc.want, key, tc.fate)
 		inStatus = append(inStatus, regexp.QuoteMeta(tc.want))
 	}
 	statusShows(t, manual.NewWorkstation(t, c.World), " --driver="+c.Driver.Name(), 0, inStatus...)
@@ -111,7 +111,7 @@ func TestExplainNamesEarlierVolumesAndTheSpaceThatTheyHold(t *testing.T) {
 
 	c.Claim(t, fixture.Claim("data").Class(c.Class(t, fixture.Class("another"))))
 	c.Bound(t, "data")
-	c.explains("data", "has left PersistentVolume "+pv.Name, deadline)
+	c.explains("data", "left behind PersistentVolume "+pv.Name, deadline)
 
 	const held = "ResourceExhausted while 1 released volume with 1Gi waits"
 	c.Claim(t, fixture.Claim("more").Class(c.defaultClass()))
@@ -170,7 +170,7 @@ func TestPodWhoseVolumesExcludeEachOther(t *testing.T) {
 	c.Bound(t, "data")
 	c.Bound(t, "logs")
 	ws.Run("kubectl uncordon " + nodeA)
-	told := []string{"both claim data and claim logs", "If the new claim logs is still empty", "can erase"}
+	told := []string{"both claim data and claim logs", "If the new PVC logs is still empty", "can erase"}
 	c.prints(explainClaimDoc, "data", append(told, "is blocked")...)
 	c.prints(explainClaimDoc, "logs", told...)
 	wantOutput(t, c.run(explainAllDoc, "", strings.TrimSpace(only)), told[1])

@@ -38,7 +38,7 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 
 	only := "--driver=" + c.Driver.Name()
 	statusShows(t, ws, " "+only, 0, "^Nothing is stuck", "1 waiting DeleteDelay")
-	if all := c.run(explainAllDoc, "", only); !strings.Contains(all, "no deletion is stuck") || !strings.Contains(all, "1 released volume waits") {
+	if all := c.run(explainAllDoc, "", only); !strings.Contains(all, "no deletion is stuck") || !strings.Contains(all, "1 released volume is waiting") {
 		t.Error("-A takes the wait for a failure")
 	}
 	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is kept until ", "24h0m0s after its release")
@@ -79,7 +79,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, stor
 
 	steps, fallback, _ := strings.Cut(ws.Run("kubectl csi_provisioner explain pv/"+pv.Name), "Only if nothing will create")
 	commands := printedCommand.FindAllStringSubmatch(steps, -1)
-	if len(commands) != 1 || !strings.Contains(steps, "Then deploy the application again") || !strings.Contains(fallback, "helm install") {
+	if len(commands) != 1 || !strings.Contains(steps, "Then redeploy the application") || !strings.Contains(fallback, "helm install") {
 		t.Fatalf("commands %q", commands)
 	}
 	ws.Run(commands[0][1])
@@ -106,7 +106,7 @@ func TestUndoForAClaimThatNamesTheVolume(t *testing.T) {
 	ws := manual.NewWorkstation(t, c.World)
 	explained := ws.Run("kubectl csi_provisioner explain pv/" + pv.Name)
 	commands := printedCommand.FindAllStringSubmatch(explained, -1)
-	if len(commands) != 1 || !strings.Contains(explained, "That binds it to claim") {
+	if len(commands) != 1 || !strings.Contains(explained, "That binds it to PVC") {
 		t.Fatalf("commands %q", commands)
 	}
 	ws.Run(commands[0][1])

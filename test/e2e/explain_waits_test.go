@@ -112,7 +112,7 @@ func TestDocumentedExplainForTheOwnerOfAClaim(t *testing.T) {
 	s, o := newExplainEnvironment(t, explainCase{driver: memdriver.Config{Habits: memdriver.Habits{WrongParameters: map[string]string{"a": "b"}}}})
 	c := s.asOwner()
 	c.pendingClaim(fixture.Claim("new").Class(c.defaultClass()))
-	c.prints(explainClaimDoc, "new", "/new waits, and the cause is unknown: no failure is recorded", "explain-rights.yaml")
+	c.prints(explainClaimDoc, "new", "/new is waiting, and the cause is unknown: no failure is recorded", "explain-rights.yaml")
 
 	sidecar.Start(t, o)
 	c.Claim(t, fixture.Claim("wrong").Class(c.Class(t, fixture.Class("wrong").Parameter("a", "b"))))
@@ -124,7 +124,7 @@ func TestDocumentedExplainForTheOwnerOfAClaim(t *testing.T) {
 		return strings.Contains(output, "/late is blocked: pod pinned bypasses the scheduler")
 	})
 	c.Bound(t, "new")
-	c.prints(explainClaimDoc, "new", "/new waits for nothing")
+	c.prints(explainClaimDoc, "new", "/new is not waiting for anything")
 }
 
 func TestDocumentedExplainIsQuiet(t *testing.T) {

@@ -291,7 +291,7 @@ func TestForbiddenLeaseIsReportedBeforeTheCachesHaveSynced(t *testing.T) {
 	o := w.Options("--leader-election")
 	o.Kubeconfig = createLimitedAccount(t, w, rights{})
 	process := sidecar.Start(t, o)
-	process.Says(t, "The leader lease may not be used", sidecar.Patience)
+	process.Says(t, "Access to the leader Lease is forbidden", sidecar.Patience)
 	status, body, err := process.Get(t.Context(), "/readyz")
 	if status != http.StatusServiceUnavailable || !strings.Contains(body, "not ready: lease") || !strings.Contains(body, "not ready: caches") {
 		t.Errorf("/readyz answers %d %q, %v, want 503 with the lease and the caches", status, body, err)
@@ -304,7 +304,7 @@ func TestForbiddenLeaseIsReported(t *testing.T) {
 	w := newWorld(t)
 	o := w.Options("--leader-election", "--leader-election-namespace=default")
 	process := sidecar.Start(t, o)
-	process.Says(t, "The leader lease may not be used", sidecar.Patience)
+	process.Says(t, "Access to the leader Lease is forbidden", sidecar.Patience)
 	if !strings.Contains(process.Log(), "coordination.k8s.io") {
 		t.Error("the log does not name the rule")
 	}

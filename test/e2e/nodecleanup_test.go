@@ -53,7 +53,7 @@ func TestOneInstanceRunsTheNodeCleanup(t *testing.T) {
 
 	// The instance notices the new holder at the next renewal.
 	takeLease(t, w, leaseName(w)+"-cleanup")
-	second.Says(t, "The node clean-up has stopped", time.Minute)
+	second.Says(t, "The node cleanup has stopped", time.Minute)
 	w.Claim(t, fixture.Claim("served").Class(class))
 	w.Bound(t, "served")
 	if err := second.Ready(t.Context()); err != nil {

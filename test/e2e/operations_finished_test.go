@@ -56,13 +56,13 @@ func TestCommandsLookUpThePersistentVolumeOfARecord(t *testing.T) {
 	if got := c.run(operationsForgetDoc, "saved"); !strings.Contains(got, saved+" has its volume") || strings.Contains(got, "delete") {
 		t.Error("forget does not protect the volume of a PersistentVolume")
 	}
-	c.prints(operationsForgetDoc, "lost", "delete it in the storage system, unless a PersistentVolume has it or another claim uses its directory")
+	c.prints(operationsForgetDoc, "lost", "delete it in the storage system, unless a PersistentVolume has it or another PVC uses its directory. That erases its data, so make sure that nobody needs it: a Lease that was restored from a backup")
 
 	blind, _ := shippedRights(t, "rbac-base.yaml").without(func(r deploy.Right) bool { return r.Resource == "persistentvolumes" })
 	other := sidecar.NewWorld(t, c.Cluster, memdriver.Config{})
 	blind.cluster = blind.all()
 	c.workstation = append(c.workstation, "KUBECONFIG="+createLimitedAccount(t, other, blind))
-	c.prints(operationsDoc, "", "Whether PersistentVolumes exist is unknown")
+	c.prints(operationsDoc, "", "The PersistentVolumes cannot be read")
 	if got := c.run(operationsForgetDoc, "saved"); !strings.Contains(got, "is unknown") || strings.Contains(got, "delete") {
 		t.Error("forget gives advice without having looked")
 	}

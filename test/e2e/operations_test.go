@@ -103,7 +103,7 @@ func TestDocumentedOperationsOfAnotherNode(t *testing.T) {
 	row := strings.Join([]string{c.Namespace + "/slow", volume, c.Namespace, node, "<none>"}, " ")
 	c.prints(operationsDoc, "", row)
 	c.prints(operationsRemovalDoc, "", row)
-	c.prints(operationsInPodDoc, "", row, "InFlight", "Further operations are unknown")
+	c.prints(operationsInPodDoc, "", row, "InFlight", "There may be more operations")
 	c.explains("slow", "/slow is in progress", "of node "+node, "csi-"+node+"_")
 
 	driver, admin := "--driver="+c.Driver.Name(), sidecar.Options{Kubeconfig: c.Cluster.Kubeconfig()}

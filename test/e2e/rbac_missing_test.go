@@ -180,7 +180,7 @@ var missingRights = map[string]missingRight{
 		wantLog: "Cannot list the Leases of operations, reading them by name",
 	},
 	"without leases there is no leader": {
-		feature: "leader election", resource: "leases", check: doesNotLead, wantLog: "The leader lease may not be used, add the rule",
+		feature: "leader election", resource: "leases", check: doesNotLead, wantLog: "Access to the leader Lease is forbidden; add this RBAC rule",
 	},
 	"without create on leases there is no leader": {
 		feature: "leader election", resource: "leases", verbs: "create", check: doesNotLead, wantLog: `cannot create resource "leases"`,
@@ -191,7 +191,7 @@ var missingRights = map[string]missingRight{
 			s.mustProvision("data")
 			s.sidecar = s.start("POD_NAME=second") // the first one may have become the leader before its watch was refused
 		},
-		wantLog: "The leader lease may not be watched",
+		wantLog: "Watching the leader Lease is forbidden",
 	},
 	"without csistoragecapacities claims are still served": {
 		feature: "capacity", resource: "csistoragecapacities",
@@ -342,7 +342,7 @@ func doesNotLead(s *environment) {
 	s.t.Helper()
 	s.waitForLog("Contending for the leader lease")
 	s.Claim(s.t, fixture.Claim("data").Class(s.defaultClass()))
-	s.waitForLog("The leader lease may not be used, add the rule")
+	s.waitForLog("Access to the leader Lease is forbidden; add this RBAC rule")
 	if calls := s.Driver.Calls("CreateVolume"); len(calls) > 0 {
 		s.t.Errorf("calls %v", calls)
 	}

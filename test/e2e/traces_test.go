@@ -155,7 +155,7 @@ func TestUnresponsiveCollectorDelaysNothing(t *testing.T) {
 	w.DeleteClaim(t, "data")
 	w.Empty(t)
 	stopCleanly(t, process)
-	process.Says(t, "The last spans are lost", shortTimeout)
+	process.Says(t, "The last spans were dropped", shortTimeout)
 }
 
 func TestNoTracesWithoutTheFlag(t *testing.T) {

@@ -270,7 +270,7 @@ func TestLeaseThatIsForbidden(t *testing.T) {
 	client := createLeaseAccount(t, c.Core, ns, "nothing")
 	a := startReplica(t, client, ns, "a", shortRetryPeriod, nil)
 	eventually(t, "the rule is named", func() bool {
-		return strings.Contains(a.log(), "The leader lease may not be used") && strings.Contains(a.log(), "coordination.k8s.io")
+		return strings.Contains(a.log(), "Access to the leader Lease is forbidden") && strings.Contains(a.log(), "coordination.k8s.io")
 	})
 	if err := a.Healthy(); err != nil {
 		t.Errorf("the replica is unhealthy: %v", err)

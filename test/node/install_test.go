@@ -100,7 +100,7 @@ func TestInstallAndDiagnose(t *testing.T) {
 		shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), preflight.Yes, preflight.Yes)
 		shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.Yes, preflight.Yes)
 		for _, tc := range []struct{ page, command, want string }{
-			{"troubleshooting.md", "kubectl exec .* explain", "/data waits for nothing"},
+			{"troubleshooting.md", "kubectl exec .* explain", "/data is not waiting for anything"},
 			{"troubleshooting.md", "kubectl exec .* audit", "1 volumes, 1 PersistentVolumes"},
 			{"reference/commands.md", "kubectl exec .* operations", i.Driver.Name()},
 		} {

@@ -139,7 +139,7 @@ func TestNodeWithoutPermissionToTakeClaim(t *testing.T) {
 				})
 				w.put(fixture.Claim("c").UID("u").Class("fast").For(driverName).Obj())
 				w.pass(time.Minute)
-				told := w.events.having("Warning ProvisioningFailed", `select node "here" for the claim`, tc.refusal.Error())
+				told := w.events.having("Warning ProvisioningFailed", `select node "here" for the PVC`, tc.refusal.Error())
 				if (len(told) > 0) != tc.told || len(told) != len(w.events.having()) {
 					t.Errorf("events %q", w.events.having())
 				}

@@ -18,9 +18,9 @@ func NoArguments(command *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	remedy := fmt.Sprintf("delete it, or write it as the value of its flag, as in --flag=%s", args[0])
+	remedy := fmt.Sprintf("remove it, or write it as the value of its flag, as in --flag=%s", args[0])
 	if command.HasParent() {
-		return fmt.Errorf("%q belongs to no flag: %s", args[0], remedy)
+		return fmt.Errorf("%q does not belong to a flag: %s", args[0], remedy)
 	}
 	if similar := command.SuggestionsFor(args[0]); len(similar) > 0 {
 		return fmt.Errorf("unknown command %q, did you mean %s? If not, %s", args[0], strings.Join(similar, " or "), remedy)

@@ -25,20 +25,22 @@ func (*Capacity) title() string { return "Storage capacity" }
 func (c *Capacity) addFlags(fs *pflag.FlagSet) {
 	limits := cluster.CentralLimits.Capacity
 	fs.BoolVar(&c.Enabled, "enable-capacity", false,
-		"Publish CSIStorageCapacity objects. Needs the environment variable NAMESPACE, and POD_NAME unless objects have no owner.")
+		"Publish CSIStorageCapacity objects. Requires the environment variable NAMESPACE, and POD_NAME unless objects have no owner.")
 	fs.IntVar(&c.OwnerLevel, "capacity-ownerref-level", 1,
-		"Owner of the CSIStorageCapacity objects: 0 the pod, 1 its controller (ReplicaSet, StatefulSet, DaemonSet), 2 the controller of that (Deployment), and so on. Negative means no owner.")
+		"Owner of the CSIStorageCapacity objects: 0 for the pod, 1 for its controller (ReplicaSet, StatefulSet, DaemonSet), "+
+			"2 for that controller's owner (Deployment), and so on. A negative value means no owner.")
 	fs.DurationVar(&c.PollInterval, "capacity-poll-interval", time.Minute,
-		"Interval of GetCapacity calls for each topology segment and StorageClass.")
+		"Interval between GetCapacity calls for each topology segment and StorageClass.")
 	countVar(fs, &c.Workers, "capacity-threads", 1, "Concurrent workers for CSIStorageCapacity objects. 0 disables them.")
 	fs.BoolVar(&c.ImmediateBinding, "capacity-for-immediate-binding", false,
 		"Publish capacity for StorageClasses with immediate binding, not only for those with WaitForFirstConsumer.")
 	fs.BoolVar(&c.RespectAllowedTopologies, "capacity-respect-allowed-topologies", false,
 		"Publish capacity only for topology segments that are in the allowedTopologies of the StorageClass.")
 	fs.Float32Var(&c.Limits.QPS, "kube-api-capacity-qps", limits.QPS,
-		"Requests per second of the client for CSIStorageCapacity objects. 1 with --node-deployment, and where only --kube-api-capacity-burst is set. 0 means 5, negative means no limit.")
+		"Maximum requests per second for CSIStorageCapacity objects. Defaults to 1 with --node-deployment, "+
+			"or if only --kube-api-capacity-burst is set. 0 means 5, and a negative value means no limit.")
 	fs.IntVar(&c.Limits.Burst, "kube-api-capacity-burst", limits.Burst,
-		"Burst of --kube-api-capacity-qps, above zero. 5 with --node-deployment, and where only --kube-api-capacity-qps is set.")
+		"Burst for --kube-api-capacity-qps; must be positive. Defaults to 5 with --node-deployment, or if only --kube-api-capacity-qps is set.")
 }
 
 func (c *Capacity) validate(env Environment, f *Findings) {
@@ -49,7 +51,8 @@ func (c *Capacity) validate(env Environment, f *Findings) {
 		f.Errorf("--enable-capacity needs the environment variable NAMESPACE: set it from the field metadata.namespace (valueFrom.fieldRef)")
 	}
 	if c.OwnerLevel >= 0 && env.PodName == "" {
-		f.Errorf("--enable-capacity needs the environment variable POD_NAME: set it from the field metadata.name (valueFrom.fieldRef), or have no owner with --capacity-ownerref-level=-1")
+		f.Errorf("--enable-capacity needs the environment variable POD_NAME: set it from the field metadata.name (valueFrom.fieldRef), " +
+			"or disable owner references with --capacity-ownerref-level=-1")
 	}
 	f.Positive("capacity-poll-interval", c.PollInterval)
 	f.warnf(c.Workers == 0, "--capacity-threads=0: no storage capacity is published")

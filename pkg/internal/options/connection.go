@@ -31,18 +31,20 @@ func (*Connection) title() string { return "Connection and general" }
 func (c *Connection) addFlags(fs *pflag.FlagSet) {
 	limits := cluster.CentralLimits.Provisioning
 	fs.StringVar(&c.CSIAddress, "csi-address", "/run/csi/socket",
-		"Socket of the CSI driver: an absolute path, alone or after unix://.")
+		"Socket of the CSI driver, as an absolute path with an optional unix:// prefix.")
 	fs.StringVar(&c.Kubeconfig, "kubeconfig", "",
-		"A kubeconfig `file`, needed only outside of a cluster. The environment variable KUBECONFIG wins over it.")
+		"Path of a kubeconfig `file`, needed only outside a cluster. The KUBECONFIG environment variable takes precedence.")
 	fs.StringVar(&c.Master, "master", "",
-		"`URL` of the API server, alone or in place of the server that the kubeconfig names.")
+		"`URL` of the API server. Overrides the server in the kubeconfig, if there is one.")
 	fs.Float32Var(&c.Limits.QPS, "kube-api-qps", limits.QPS,
-		"Requests per second that each client for provisioning may send to the API server. 5 with --node-deployment, and where only --kube-api-burst is set. 0 means 5, negative means no limit.")
+		"Maximum requests per second that each provisioning client sends to the API server. Defaults to 5 with --node-deployment, "+
+			"or if only --kube-api-burst is set. 0 means 5, and a negative value means no limit.")
 	fs.IntVar(&c.Limits.Burst, "kube-api-burst", limits.Burst,
-		"Burst of --kube-api-qps, above zero. 10 with --node-deployment, and where only --kube-api-qps is set.")
+		"Burst for --kube-api-qps; must be positive. Defaults to 10 with --node-deployment, or if only --kube-api-qps is set.")
 	fs.BoolVar(&c.ShowVersion, "version", false, "Print the version and exit.")
 	fs.BoolFunc("automaxprocs",
-		"Set GOMAXPROCS from the CPU limit of the container and log it. The environment variable GOMAXPROCS wins over it. Without either one processor is used, which is enough for hundreds of volumes a second.", func(text string) (err error) {
+		"Set GOMAXPROCS from the CPU limit of the container and log it. The environment variable GOMAXPROCS takes precedence. Without either, "+
+			"one processor is used, which is enough for hundreds of volumes per second.", func(text string) (err error) {
 			if c.SetMaxProcs = true; text != "" { // --automaxprocs= is how some manifests write it
 				if c.SetMaxProcs, err = strconv.ParseBool(text); err != nil {
 					return errors.New("want true or false")
@@ -51,7 +53,7 @@ func (c *Connection) addFlags(fs *pflag.FlagSet) {
 			return nil
 		})
 	fs.Var(cliflag.NewMapStringBool(&c.FeatureGates), "feature-gates",
-		"Feature gates to set, as `Name=true|false,...`; may be repeated. Known are:\n"+strings.Join(features.Help(), "\n"))
+		"Feature gates to set, as `Name=true|false,...`; may be repeated. The gates are:\n"+strings.Join(features.Help(), "\n"))
 }
 
 func (c *Connection) validate(env Environment, f *Findings) {
@@ -59,10 +61,10 @@ func (c *Connection) validate(env Environment, f *Findings) {
 		f.Errorf("--csi-address: %w", err)
 	}
 	f.warnf(env.Kubeconfig != "" && c.Kubeconfig != "" &&
-		!c.AsKubectl, "the environment variable KUBECONFIG (%s) wins over --kubeconfig (%s)", env.Kubeconfig, c.Kubeconfig)
+		!c.AsKubectl, "the environment variable KUBECONFIG (%s) overrides --kubeconfig (%s)", env.Kubeconfig, c.Kubeconfig)
 	gates, notes, err := features.Resolve(c.FeatureGates)
 	f.each("feature-gates", err)
 	f.Warnings = append(f.Warnings, notes...)
 	f.warnf(gates.ReleaseLeaderElectionOnExit,
-		"feature gate ReleaseLeaderElectionOnExit changes nothing: the lease is always released on a clean stop")
+		"feature gate ReleaseLeaderElectionOnExit has no effect: the lease is always released on a clean shutdown")
 }

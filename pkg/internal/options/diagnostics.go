@@ -26,7 +26,7 @@ func (h *HTTP) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&h.Address, "http-endpoint", "",
 		"`host:port` or :port of the HTTP server for metrics, /healthz, /healthz/leader-election and /readyz. Empty disables it.")
 	fs.StringVar(&h.MetricsAddress, "metrics-address", "",
-		"Deprecated, use --http-endpoint, which takes the same `host:port`; only one of both may be set.")
+		"Deprecated: use --http-endpoint, which takes the same `host:port`. Only one of the two can be set.")
 	fs.StringVar(&h.MetricsPath, "metrics-path", "/metrics", "HTTP `path` of the metrics.")
 	fs.BoolVar(&h.Pprof, "enable-pprof", false, "Serve /debug/pprof/ at --http-endpoint, without authentication.")
 }
@@ -34,11 +34,11 @@ func (h *HTTP) addFlags(fs *pflag.FlagSet) {
 func (h *HTTP) validate(_ Environment, f *Findings) {
 	f.warnf(h.MetricsAddress != "", "--metrics-address is deprecated: use --http-endpoint=%s", h.MetricsAddress)
 	if h.Endpoint() == "" {
-		f.warnf(h.Pprof, "--enable-pprof does nothing without --http-endpoint")
+		f.warnf(h.Pprof, "--enable-pprof has no effect without --http-endpoint")
 		return
 	}
 	if h.Address != "" && h.MetricsAddress != "" {
-		f.Errorf("--http-endpoint=%s and --metrics-address=%s exclude each other: remove --metrics-address, which is deprecated", h.Address, h.MetricsAddress)
+		f.Errorf("--http-endpoint=%s and --metrics-address=%s are mutually exclusive: remove --metrics-address, which is deprecated", h.Address, h.MetricsAddress)
 	}
 	if err := process.CheckAddress(withBrackets(h.Address)); h.Address != "" && err != nil {
 		f.Errorf("--http-endpoint=%s %w", h.Address, err)
@@ -78,7 +78,7 @@ func (*Traces) title() string { return "Tracing" }
 
 func (t *Traces) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&t.Endpoint, "otlp-endpoint", "",
-		"`host:port` of a collector to export traces to, over OTLP/gRPC: without encryption, or with TLS if https:// precedes it. Empty disables traces.")
+		"`host:port` of an OTLP/gRPC collector for traces. The connection is unencrypted unless the address starts with https://. Empty disables tracing.")
 }
 
 func (t *Traces) validate(env Environment, f *Findings) {

@@ -23,16 +23,18 @@ type Election struct {
 func (*Election) title() string { return "Leader election" }
 
 func (e *Election) addFlags(fs *pflag.FlagSet) {
-	fs.BoolVar(&e.Enabled, "leader-election", false, "Use a Lease so that only one of several replicas works at a time.")
+	fs.BoolVar(&e.Enabled, "leader-election", false, "Use a Lease so that only one of several replicas is active at a time.")
 	fs.StringVar(&e.Namespace, "leader-election-namespace", "",
-		"The `namespace` of the leader lease and the Leases of operations. Empty means the environment variable POD_NAMESPACE, else the service account's, else default.")
+		"The `namespace` of the leader Lease and the operation Leases. Defaults to the POD_NAMESPACE environment variable, "+
+			"then the service account's namespace, then default.")
 	fs.DurationVar(&e.LeaseDuration, "leader-election-lease-duration", 15*time.Second,
-		"How long other replicas wait after they last saw the leader lease renewed. Must be above --leader-election-renew-deadline.")
+		"How long other replicas wait after they last saw the leader Lease renewed. Must be greater than --leader-election-renew-deadline.")
 	fs.DurationVar(&e.RenewDeadline, "leader-election-renew-deadline", 10*time.Second,
-		"Deadline of a renewal of the leader lease; while the lease is older, work waits. Must be above 1.2 times --leader-election-retry-period.")
+		"Deadline for renewing the leader Lease. Work pauses while the last renewal is older than this. "+
+			"Must be greater than 1.2 times --leader-election-retry-period.")
 	fs.DurationVar(&e.RetryPeriod, "leader-election-retry-period", 5*time.Second,
-		"Interval of attempts to acquire or renew the leader lease.")
-	fs.Var((*labels)(&e.Labels), "leader-election-labels", "Labels of the leader lease.")
+		"Interval between attempts to acquire or renew the leader lease.")
+	fs.Var((*labels)(&e.Labels), "leader-election-labels", "Labels to add to the leader Lease.")
 }
 
 func (e *Election) validate(_ Environment, f *Findings) {
@@ -48,7 +50,7 @@ func (e *Election) validateLease(f *Findings) {
 	for _, key := range slices.Sorted(maps.Keys(e.Labels)) {
 		value := e.Labels[key]
 		if problems := append(validation.IsQualifiedName(key), validation.IsValidLabelValue(value)...); len(problems) > 0 {
-			f.Errorf("--leader-election-labels: %s:%s is not a label: %s", key, value, strings.Join(problems, "; "))
+			f.Errorf("--leader-election-labels: %s:%s is not a valid label: %s", key, value, strings.Join(problems, "; "))
 		}
 	}
 }
@@ -61,5 +63,5 @@ func (e *Election) validateDurations(f *Findings) {
 	}
 	seconds := e.LeaseDuration.Truncate(time.Second)
 	f.warnf(e.LeaseDuration > e.RenewDeadline &&
-		e.RenewDeadline >= seconds, "a lease holds whole seconds: others wait %s and not %s, which is not above the renew deadline of %s", seconds, e.LeaseDuration, e.RenewDeadline)
+		e.RenewDeadline >= seconds, "a Lease stores whole seconds, so other replicas wait %s instead of %s, which does not exceed the renew deadline of %s", seconds, e.LeaseDuration, e.RenewDeadline)
 }

@@ -42,13 +42,13 @@ func (f *Findings) each(flag string, err error) {
 // Positive checks that the value of a flag is above zero.
 func (f *Findings) Positive(flag string, d time.Duration) {
 	if d <= 0 {
-		f.Errorf("--%s must be above zero, is %s", flag, d)
+		f.Errorf("--%s must be above zero, got %s", flag, d)
 	}
 }
 
 func (f *Findings) notNegative(flag string, d time.Duration) {
 	if d < 0 {
-		f.Errorf("--%s must not be negative, is %s", flag, d)
+		f.Errorf("--%s must not be negative, got %s", flag, d)
 	}
 }
 

@@ -19,18 +19,20 @@ func (*Node) title() string { return "Node deployment" }
 
 func (n *Node) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&n.Enabled, "node-deployment", false,
-		"Handle only claims and PersistentVolumes of this node. Needs the environment variable NODE_NAME.")
+		"Handle only PVCs and PersistentVolumes of this node. Needs the environment variable NODE_NAME.")
 	fs.BoolVar(&n.ImmediateBinding, "node-deployment-immediate-binding", true,
-		"Contend with the other nodes for claims with immediate binding.")
+		"Contend with the other nodes for PVCs with immediate binding.")
 	fs.DurationVar(&n.BaseDelay, "node-deployment-base-delay", 20*time.Second,
-		"Maximum delay of the first attempt to take a claim with immediate binding; it doubles with each conflict. If CSINodes can be read, one node for each claim does not wait.")
+		"Maximum delay before the first attempt to take a PVC with immediate binding. It doubles with each conflict. If CSINodes can be read, "+
+			"one node per PVC does not wait.")
 	fs.DurationVar(&n.MaxDelay, "node-deployment-max-delay", 60*time.Second, "Upper limit to which --node-deployment-base-delay doubles.")
 	fs.BoolVar(&n.Cleanup, "node-deployment-cleanup", false,
-		"Elect one instance to clean up after lost nodes: claims whose selected node has no driver, and PersistentVolumes, operation Leases and CSIStorageCapacity objects of deleted nodes.")
+		"Elect one instance to clean up after lost nodes: PVCs whose selected node has no driver, and PersistentVolumes, "+
+			"operation Leases and CSIStorageCapacity objects of deleted nodes.")
 }
 
 func (n *Node) validate(env Environment, f *Findings) {
-	f.warnf(n.Cleanup && !n.Enabled, "--node-deployment-cleanup does nothing without --node-deployment")
+	f.warnf(n.Cleanup && !n.Enabled, "--node-deployment-cleanup has no effect without --node-deployment")
 	if !n.Enabled {
 		return
 	}
@@ -40,5 +42,5 @@ func (n *Node) validate(env Environment, f *Findings) {
 	f.notNegative("node-deployment-base-delay", n.BaseDelay)
 	f.notNegative("node-deployment-max-delay", n.MaxDelay)
 	f.warnf(n.MaxDelay < n.BaseDelay,
-		"--node-deployment-max-delay (%s) is below --node-deployment-base-delay (%s): most tries to take a claim do not wait", n.MaxDelay, n.BaseDelay)
+		"--node-deployment-max-delay (%s) is below --node-deployment-base-delay (%s): most attempts to take a PVC do not wait", n.MaxDelay, n.BaseDelay)
 }

@@ -149,7 +149,7 @@ func (o *Options) Validate() (warnings []string, err error) {
 	var f Findings
 	for _, flag := range slices.Sorted(maps.Keys(o.Flags.strayBools)) {
 		word := o.Flags.strayBools[flag]
-		f.warnf(true, "%q after --%s is ignored, and the flag is true: write --%s=%s, or delete it", word, flag, flag, word)
+		f.warnf(true, "%q after --%s is ignored, and the flag is true: write --%s=%s, or remove it", word, flag, flag, word)
 	}
 	for _, group := range o.groups() {
 		group.validate(o.Environment, &f)
@@ -175,18 +175,18 @@ func (o *Options) validateCombinations(f *Findings) {
 	f.warnf(o.IsSet("volume-name-max-length") && o.Provisioning.VolumeNameTemplate.Text == "",
 		"--volume-name-max-length has no effect without --volume-name-template")
 	f.warnf(o.IsSet("provisioning-marker-delay"),
-		"--provisioning-marker-delay has no effect: claims are not marked any more, remove it; see --operation-leases")
+		"--provisioning-marker-delay has no effect: PVCs are no longer marked. Remove it, and see --operation-leases")
 }
 
 // addLogging adds the logging flags of component-base with shorter usages.
 func addLogging(logging *logsapi.LoggingConfiguration, fs *pflag.FlagSet) {
 	logsapi.AddFlags(logging, fs)
 	// As in external-provisioner, --feature-gates does not have the gate of these flags.
-	const alpha = "Alpha, refused with any value but the default."
+	const alpha = "Alpha. Only the default value is accepted."
 	for name, usage := range map[string]string{
-		"logging-format":            "Format of the log: text or json.",
-		"log-flush-frequency":       "Maximum time between flushes of the log.",
-		"v":                         "Verbosity of the log; 5 includes each CSI call, without secrets.",
+		"logging-format":            "Log format: text or json.",
+		"log-flush-frequency":       "Maximum time between log flushes.",
+		"v":                         "Log verbosity. Level 5 logs each CSI call, without secrets.",
 		"vmodule":                   "Verbosity by source file, for the text format only.",
 		"log-text-split-stream":     alpha,
 		"log-text-info-buffer-size": alpha,

@@ -23,45 +23,47 @@ func (*Provisioning) title() string { return "Provisioning" }
 
 func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&p.VolumeNamePrefix, "volume-name-prefix", "pvc",
-		"First part of the names of volumes and PersistentVolumes.")
+		"Prefix for the names of volumes and PersistentVolumes.")
 	fs.IntVar(&p.VolumeNameUUIDLength, "volume-name-uuid-length", -1,
-		"Number of hexadecimal digits of the claim's UID in the names of volumes, 1 to 32. -1 means the whole UID with its dashes.")
+		"Number of hexadecimal digits of the PVC's UID in the names of volumes, 1 to 32. -1 means the whole UID with its dashes.")
 	fs.StringVar(&p.VolumeNameTemplate.Text, "volume-name-template", "",
-		"A `template` with ${pvc.namespace} and ${pvc.name} that takes the place of --volume-name-prefix. It is made valid and shortened; the whole UID follows it.")
+		"A `template` with ${pvc.namespace} and ${pvc.name} that replaces --volume-name-prefix. The result is sanitized and truncated, "+
+			"and the full UID is appended.")
 	fs.IntVar(&p.VolumeNameTemplate.MaxLength, "volume-name-max-length", 63,
-		"Maximum number of characters of a name from --volume-name-template, 38 to 253. Never applied to --volume-name-prefix.")
+		"Maximum length of a name from --volume-name-template, 38 to 253. Does not apply to --volume-name-prefix.")
 	fs.StringVar(&p.DefaultFSType, "default-fstype", "",
-		"File system `type` for StorageClasses without one. Empty means that the driver chooses.")
+		"File system `type` for StorageClasses that don't specify one. If empty, the driver chooses.")
 	fs.BoolVar(&p.ExtraCreateMetadata, "extra-create-metadata", false,
-		"Add the names of claim and PersistentVolume to the parameters of CreateVolume.")
+		"Add the names of the PVC and the PersistentVolume to the CreateVolume parameters.")
 	fs.BoolVar(&p.PublishReadonly, "controller-publish-readonly", false,
-		"Mark a PersistentVolume as read-only when the only access mode of the claim is ReadOnlyMany.")
+		"Mark a PersistentVolume as read-only when the only access mode of the PVC is ReadOnlyMany.")
 	fs.BoolVar(&p.PreventModeConversion, "prevent-volume-mode-conversion", true,
-		"Refuse to change the volume mode on restore unless the snapshot's content is annotated for it.")
+		"Reject a restore that changes the volume mode, unless the VolumeSnapshotContent is annotated to allow it.")
 	fs.BoolVar(&p.StrictTopology, "strict-topology", false,
 		"For StorageClasses with WaitForFirstConsumer, request only the topology of the selected node, as requisite and preferred.")
 	fs.BoolVar(&p.ImmediateTopology, "immediate-topology", true,
 		"For StorageClasses with immediate binding, request the topology of the whole cluster. If false, request none unless the class has allowedTopologies.")
 	fs.BoolVar(&p.GrowToSourceSize, "grow-to-source-size", false,
-		"Request the size of the data source for claims that request less. If false, such claims fail.")
+		"Request the size of the data source for PVCs that request less. If false, such PVCs fail.")
 	fs.BoolVar(&p.KeepNodeTopology, "keep-node-topology", false,
 		"Check allowedTopologies against the labels of the selected node, as the scheduler does, and prefer that node's whole topology in the driver's own keys.")
 	fs.BoolVar(&p.TopologyOptional, "topology-optional", false,
-		"Request no topology if the driver is registered without any topology key and the StorageClass has no allowedTopologies. If false, such claims fail.")
+		"Request no topology if the driver is registered without any topology key and the StorageClass has no allowedTopologies. If false, such PVCs fail.")
 	fs.Var((*durationWithDays)(&p.DeleteDelay), "delete-delay",
 		"How long a released volume is kept before it is deleted, such as 90m or 7d. The annotation "+wellknown.AnnDeleteDelay+" of a StorageClass takes precedence.")
 	fs.StringSliceVar(&p.DeletionSecretNamespaces, "deletion-secret-namespaces", nil,
-		"The only `namespaces` from which secrets for DeleteVolume are read, separated by commas. Empty means all.")
+		"Comma-separated `namespaces` from which Secrets for DeleteVolume can be read. Empty means all.")
 	fs.BoolVar(&p.QuietEvents, "quiet-events", false,
-		"Record only new events on claims and PersistentVolumes: one for all attempts of a claim, one for each failure that differs from the last, and one if a claim has no volume after a minute.")
+		"Record fewer events on PVCs and PersistentVolumes: one for all attempts of a PVC, one for each failure that differs from the last, "+
+			"and one if a PVC has no volume after a minute.")
 	fs.StringSliceVar(&p.CreateAnnotations, "create-metadata-annotations", nil,
-		"Annotations of the claim to add to the parameters of CreateVolume: `keys`, or prefixes as in example.com/*, separated by commas.")
+		"Annotations of the PVC to add to the parameters of CreateVolume: `keys`, or prefixes such as example.com/*, separated by commas.")
 	fs.StringSliceVar(&p.CreateLabels, "create-metadata-labels", nil,
-		"Labels of the claim to add to the parameters of CreateVolume: `keys`, or prefixes as in example.com/*.")
+		"Labels of the PVC to add to the parameters of CreateVolume: `keys`, or prefixes such as example.com/*.")
 	fs.StringSliceVar(&p.CopyAnnotations, "pv-copy-annotations", nil,
-		"Annotations of the claim to copy to its PersistentVolume: `keys`, or prefixes as in example.com/*. Those of Kubernetes itself are never copied.")
+		"Annotations of the PVC to copy to its PersistentVolume: `keys`, or prefixes such as example.com/*. Keys that belong to Kubernetes are never copied.")
 	fs.StringSliceVar(&p.CopyLabels, "pv-copy-labels", nil,
-		"Labels of the claim to copy to its PersistentVolume: `keys`, or prefixes as in example.com/*. Those of Kubernetes itself are never copied.")
+		"Labels of the PVC to copy to its PersistentVolume: `keys`, or prefixes such as example.com/*. Keys that belong to Kubernetes are never copied.")
 }
 
 func (p *Provisioning) validate(_ Environment, f *Findings) {
@@ -73,7 +75,7 @@ func (p *Provisioning) validate(_ Environment, f *Findings) {
 			f.Errs = append(f.Errs, err)
 		}
 		f.warnf(template.MaxLength > maxCSINameLength,
-			"--volume-name-max-length=%d is more than the %d bytes that CSI allows for a name: the driver may refuse a longer name, or cut off the UID at its end",
+			"--volume-name-max-length=%d is more than the %d bytes that CSI allows for a name: the driver may reject a longer name, or cut off the UID at its end",
 			template.MaxLength, maxCSINameLength)
 	}
 	f.notNegative("delete-delay", p.DeleteDelay)
@@ -96,7 +98,7 @@ func (p *Provisioning) validate(_ Environment, f *Findings) {
 		_, err := volume.ParseKeys(keys.patterns)
 		f.each(keys.flag, err)
 		for _, pattern := range keys.patterns {
-			f.warnf(keys.dropped(pattern), "--%s: %q has no effect: keys of Kubernetes and of csi-provisioner are left out",
+			f.warnf(keys.dropped(pattern), "--%s: %q has no effect: keys that belong to Kubernetes or csi-provisioner are skipped",
 				keys.flag, pattern)
 		}
 	}

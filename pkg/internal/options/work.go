@@ -26,32 +26,34 @@ type Work struct {
 func (*Work) title() string { return "Timing and concurrency" }
 
 func (w *Work) addFlags(fs *pflag.FlagSet) {
-	fs.DurationVar(&w.Timeout, "timeout", 10*time.Second, "Deadline of each CSI call.")
+	fs.DurationVar(&w.Timeout, "timeout", 10*time.Second, "Timeout for each CSI call.")
 	fs.DurationVar(&w.Timeouts.Create, "create-timeout", 0,
-		"Deadline of CreateVolume without a content source. 0 means --timeout.")
+		"Timeout for CreateVolume without a content source. 0 means --timeout.")
 	fs.DurationVar(&w.Timeouts.Restore, "restore-timeout", 0,
-		"Deadline of CreateVolume from a snapshot. 0 means --timeout.")
-	fs.DurationVar(&w.Timeouts.Clone, "clone-timeout", 0, "Deadline of CreateVolume for a clone. 0 means --timeout.")
-	fs.DurationVar(&w.Timeouts.Delete, "delete-timeout", 0, "Deadline of DeleteVolume. 0 means --timeout.")
+		"Timeout for CreateVolume from a snapshot. 0 means --timeout.")
+	fs.DurationVar(&w.Timeouts.Clone, "clone-timeout", 0, "Timeout for CreateVolume for a clone. 0 means --timeout.")
+	fs.DurationVar(&w.Timeouts.Delete, "delete-timeout", 0, "Timeout for DeleteVolume. 0 means --timeout.")
 	fs.DurationVar(&w.RetryStart, "retry-interval-start", time.Second,
-		"Initial backoff after a failure; it doubles with each further one.")
+		"Initial backoff after a failure. It doubles with each consecutive failure.")
 	fs.DurationVar(&w.RetryMax, "retry-interval-max", 5*time.Minute, "Maximum backoff after a failure.")
 	countVar(fs, &w.Workers, "worker-threads", 100,
-		"Concurrent workers for claims and, separately, for PersistentVolumes. 0 disables both.")
-	countVar(fs, &w.CreateWorkers, "create-threads", 0, "Concurrent workers for claims. 0 means --worker-threads.")
+		"Concurrent workers for PVCs and, separately, for PersistentVolumes. 0 disables both.")
+	countVar(fs, &w.CreateWorkers, "create-threads", 0, "Concurrent workers for PVCs. 0 means --worker-threads.")
 	countVar(fs, &w.DeleteWorkers, "delete-threads", 0,
 		"Concurrent workers for PersistentVolumes. 0 means --worker-threads.")
 	countVar(fs, &w.MaxCreatesPerSource, "max-creates-per-source", 0,
-		"Maximum number of volumes that are created concurrently from one snapshot, or as clones of one claim. Further claims wait. 0 means no limit.")
+		"Maximum number of volumes that are created concurrently from one snapshot, or as clones of one PVC. Additional PVCs wait. 0 means no limit.")
 	countVar(fs, &w.CloneWorkers, "cloning-protection-threads", 1,
 		"Concurrent workers that remove finalizers from the sources of clones. 0 disables them.")
 	fs.DurationVar(&w.SnapshotSweep, "snapshot-orphan-sweep-interval", 5*time.Minute,
-		"Interval of the sweep for orphaned finalizers on VolumeSnapshots that were sources of restores. 0 or less disables it.")
+		"Interval between sweeps for orphaned finalizers on VolumeSnapshots that were used for restores. 0 or less disables the sweep.")
 	fs.BoolVar(&w.OperationLeases, "operation-leases", true,
-		"Record each CreateVolume operation in a Lease before the driver is called, so that a later process can finish it after a crash. If false, none is recorded, but recorded operations of earlier processes are still finished.")
+		"Record each CreateVolume operation in a Lease before the driver is called, so that a later process can finish it after a crash. "+
+			"If false, nothing is recorded, but operations that earlier processes recorded are still finished.")
 	fs.Duration("provisioning-marker-delay", 0, "Deprecated, has no effect. See --operation-leases.")
 	fs.DurationVar(&w.DrainTimeout, "shutdown-drain-timeout", 20*time.Second,
-		"How long running CSI calls, and saving their PersistentVolumes, may take at shutdown. Keep it below the pod's terminationGracePeriodSeconds.")
+		"How long to wait at shutdown for running CSI calls to finish and their PersistentVolumes to be saved. "+
+			"Keep it below the pod's terminationGracePeriodSeconds.")
 }
 
 func (w *Work) validate(_ Environment, f *Findings) {
@@ -72,9 +74,9 @@ func (w *Work) validate(_ Environment, f *Findings) {
 func (w *Work) MissingWorkers() string {
 	switch noCreates, noDeletes := w.Creating() == 0, w.Deleting() == 0; {
 	case noCreates && noDeletes:
-		return "--worker-threads=0: no claim is provisioned and no PersistentVolume deleted"
+		return "--worker-threads=0: no PVC is provisioned and no PersistentVolume deleted"
 	case noCreates:
-		return "--worker-threads=0 without --create-threads: no claim is provisioned"
+		return "--worker-threads=0 without --create-threads: no PVC is provisioned"
 	case noDeletes:
 		return "--worker-threads=0 without --delete-threads: no PersistentVolume is deleted"
 	}

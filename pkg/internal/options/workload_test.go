@@ -56,7 +56,7 @@ func TestOptionsOfSidecarThatRefusesThem(t *testing.T) {
 	for arg, want := range map[string]string{
 		"--enable-leader-election": "use --leader-election",
 		"--timeout=$(UNSET)":       `invalid argument "$(UNSET)"`,
-		"stray":                    "belongs to no flag",
+		"stray":                    "does not belong to a flag",
 	} {
 		if _, err := New(Environment{}).OfSidecar(sidecarWith(t, arg)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v, want %s", arg, err, want)

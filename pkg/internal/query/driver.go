@@ -45,9 +45,9 @@ func (o *Base) ConnectDriver(ctx context.Context) (driver.Identity, *driver.Driv
 	case o.BesideSidecar:
 		err = fmt.Errorf("%w; read the log of the driver's container", err)
 	case o.Own.Lookup("capabilities") != nil:
-		err = fmt.Errorf("%w; where the driver's socket cannot be reached, give --driver and --capabilities", err)
+		err = fmt.Errorf("%w; where the driver's socket cannot be reached, specify --driver and --capabilities", err)
 	case o.Own.Lookup("driver") != nil:
-		err = fmt.Errorf("%w; where the driver's socket cannot be reached, give --driver", err)
+		err = fmt.Errorf("%w; where the driver's socket cannot be reached, specify --driver", err)
 	default:
 		err = fmt.Errorf("%w; %s needs the driver's socket: run it in the sidecar's pod", err, o.Name)
 	}
@@ -78,7 +78,7 @@ func IdentityOf(name string, capabilities []string) (driver.Identity, error) {
 		}
 	}
 	if len(unknown) > 0 {
-		return id, fmt.Errorf("unknown %s; known are %s",
+		return id, fmt.Errorf("unknown %s; valid values are %s",
 			strings.Join(unknown, ", "), strings.Join(knownCapabilities(), ", "))
 	}
 	return id, nil

@@ -23,13 +23,13 @@ func ParseObject(arg, namespace string) (Object, error) {
 	case !found:
 		return Object{Namespace: namespace, Claim: arg}, nil
 	case before == "" || name == "" || strings.Contains(name, "/"):
-		return Object{}, fmt.Errorf("%q names nothing: write NAME, pvc/NAME, NAMESPACE/NAME or pv/NAME", arg)
+		return Object{}, fmt.Errorf("%q is not a valid name: write NAME, pvc/NAME, NAMESPACE/NAME or pv/NAME", arg)
 	case slices.Contains(claimKinds, before):
 		return Object{Namespace: namespace, Claim: name}, nil
 	case slices.Contains(pvKinds, before):
 		return Object{Namespace: namespace, PV: name}, nil
 	case namespace != "" && namespace != before:
-		return Object{}, fmt.Errorf("%q and --namespace=%s name two namespaces, delete one of them", arg, namespace)
+		return Object{}, fmt.Errorf("%q and --namespace=%s name two namespaces; remove one of them", arg, namespace)
 	}
 	return Object{Namespace: before, Claim: name}, nil
 }

@@ -115,7 +115,7 @@ func (p *Page) Columns(indent string, rows [][]string) {
 		for i, cell := range row[:len(row)-1] {
 			fmt.Fprintf(&cells, "%-*s", widths[i]+gap, Visible(cell))
 		}
-		if start, last := indent+cells.String(), row[len(row)-1]; p.Terminal > 0 && (length(start+last) > p.Terminal || markedCommand.MatchString(last)) {
+		if start, last := indent+cells.String(), row[len(row)-1]; p.Terminal > 0 && (length(start+last) > p.Terminal || HasCommand(last)) {
 			p.wrap(start, last, p.Terminal)
 		} else {
 			p.Linef("%s", start+hint.AsCalled(last, p.Program))
@@ -159,6 +159,9 @@ const olderCommand = `"(?:kubectl|csi-provisioner) [^"]*"\S*|\(kubectl [^)]*\)\S
 
 var wordOrCommand = regexp.MustCompile(markedCommand.String() + "|" + olderCommand + `|\S+`)
 
+// HasCommand reports whether the text contains a result of hint.Command.
+func HasCommand(text string) bool { return markedCommand.MatchString(text) }
+
 // unmarked returns the command if the word is a marked one, and otherwise "".
 func unmarked(word string) string {
 	if match := markedCommand.FindStringSubmatch(word); match != nil && match[0] == word {
@@ -179,10 +182,17 @@ func words(text string) []string {
 // OneLine returns the text with one blank in place of each run of white space.
 func OneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
+// boilerplate matches the phrases that our errors have in common with external-provisioner's, and that precede the cause.
+var boilerplate = regexp.MustCompile(`error generating accessibility requirements: |error getting handle for DataSource Type \S+ by Name \S+: `)
+
 // Shorten returns a message as one line of about limit bytes at most. A longer one loses words in its middle, because it
 // begins with what failed and ends with the cause. It loses its commands too: their conditions may be among those words.
 func Shorten(message string, limit int) string {
-	if message = OneLine(message); len(message) <= limit {
+	message = boilerplate.ReplaceAllString(OneLine(message), "")
+	if len(message) > limit && HasCommand(message) { // A message with advice has its cause in the first sentence.
+		message, _, _ = strings.Cut(message, ". ")
+	}
+	if len(message) <= limit {
 		return message
 	}
 	// take returns how many of the first words fit into half of the limit.

@@ -95,3 +95,16 @@ func TestCommandIsWholeOrAbsent(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func TestShortenKeepsTheCause(t *testing.T) {
+	t.Parallel()
+	for _, message := range []string{
+		"error generating accessibility requirements: the cause",
+		"error getting handle for DataSource Type VolumeSnapshot by Name nightly: the cause",
+		"the cause. Deleting the PVC erases the data, so run " + hint.Command(patch),
+	} {
+		if got := Shorten(message, 40); got != "the cause" {
+			t.Errorf("got %q for %q", got, message)
+		}
+	}
+}

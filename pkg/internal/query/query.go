@@ -52,28 +52,29 @@ func (o *Base) AddShared() {
 	o.Own.StringVarP(&o.Output, "output", "o", OutputTable,
 		"Output format. One of: "+strings.Join(o.outputFormats(), ", ")+". The wide table has all details.")
 	o.Own.StringVar(&o.Connection.Context, "context", "",
-		"`Name` of the kubeconfig's context. Empty means its current one.")
+		"`Name` of the kubeconfig context to use. Defaults to the current context.")
 	o.Own.StringVar(&o.Connection.As, "as", "", "`User` to impersonate, as in kubectl.")
 	o.Own.DurationVar(&o.Wait, "wait", o.Wait,
-		"Timeout of the command. At most 5s of it are spent on waiting for the driver.")
+		"Timeout of the command. It waits at most 5s for the driver.")
 }
 
 // AddDriver adds the flag for a driver whose socket cannot be reached.
 func (o *Base) AddDriver() {
 	o.Own.StringVar(&o.Driver, "driver", "",
-		"`Name` of the driver if its socket cannot be reached. --csi-address is not used then.")
+		"`Name` of the driver, if its socket cannot be reached. --csi-address is then ignored.")
 }
 
 // AddCapabilities adds the flag for the capabilities of such a driver.
 func (o *Base) AddCapabilities() {
 	o.Own.StringSliceVar(&o.capabilities, "capabilities", nil,
-		"With --driver, the capabilities of the driver by their names in the CSI specification, as in CREATE_DELETE_VOLUME,CLONE_VOLUME,VOLUME_ACCESSIBILITY_CONSTRAINTS. Any controller capability implies CONTROLLER_SERVICE.")
+		"With --driver, the driver's capabilities as the CSI specification names them, "+
+			"such as CREATE_DELETE_VOLUME,CLONE_VOLUME,VOLUME_ACCESSIBILITY_CONSTRAINTS. Any controller capability implies CONTROLLER_SERVICE.")
 }
 
 // ValidateShared checks the flags that all such commands have.
 func (o *Base) ValidateShared(f *options.Findings) {
 	if !slices.Contains(o.outputFormats(), o.Output) {
-		f.Errorf("--output must be one of %s, is %q", strings.Join(o.outputFormats(), ", "), o.Output)
+		f.Errorf("--output must be one of %s, got %q", strings.Join(o.outputFormats(), ", "), o.Output)
 	}
 	f.Positive("wait", o.Wait)
 	if o.Own.Changed("capabilities") && o.Driver == "" {
@@ -87,7 +88,7 @@ func (o *Base) ValidateShared(f *options.Findings) {
 // ValidateArgs implements Command for one that takes no arguments.
 func (o *Base) ValidateArgs(f *options.Findings) {
 	if len(o.Args) > 0 {
-		f.Errorf("%s takes no arguments: delete %q, or run explain for one object", o.Name, o.Args)
+		f.Errorf("%s takes no arguments: remove %q, or run explain for one object", o.Name, o.Args)
 	}
 	o.ValidateSidecar(f)
 }

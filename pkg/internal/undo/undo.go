@@ -12,14 +12,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// RestoreWarning goes with all advice that gives an old volume to a new claim.
+const RestoreWarning = "Don't restore a backup into the new PVC: a file restore would overwrite the rescued data, and a data source is ignored."
+
 // Undelete returns our command that does what Reserve or Bind does. It never has --trust-namespace: the command asks for
 // that itself, and says who could get the data.
 func Undelete(program, pvName string) string { return program + " undelete pv/" + pvName }
-
-// UndeleteAs returns our command that gives a volume to a new claim in its old namespace.
-func UndeleteAs(program, pvName, claimName string) string {
-	return Undelete(program, pvName) + " --as-claim " + claimName
-}
 
 // Retain returns the command that sets the reclaim policy Retain on a PersistentVolume.
 func Retain(kubectl, pvName string) string {

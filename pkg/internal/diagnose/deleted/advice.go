@@ -17,8 +17,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
-const restoreWarning = "Don't restore a backup into the new PVC: a file restore would overwrite the rescued data, and a data source is ignored."
-
 // adviser decides what the user has to do next in one namespace. It considers all results together, because a pod can
 // have several claims. A user who runs its commands unchanged must get the data back, and erase nothing else.
 type adviser struct {
@@ -166,7 +164,7 @@ func (a adviser) afterSuccess() []string {
 		}
 	}
 	if anyReserved {
-		advice = append(advice, restoreWarning)
+		advice = append(advice, undo.RestoreWarning)
 	}
 	return append(a.switchBack(switching), advice...)
 }

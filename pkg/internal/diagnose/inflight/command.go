@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/explain"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -20,15 +21,18 @@ import (
 // forgetWord is the word after "operations" that ends operations.
 const forgetWord = "forget"
 
-const operationsHelp = `csi-provisioner operations lists the CreateVolume operations that are in flight or were left unfinished, as
-Leases record them, on all nodes. "operations forget LEASE" ends one by hand, and says whether its volume may be
-left in the storage system. An operation whose PersistentVolume exists is Finished: its record only delays a deletion.
+const operationsHelp = `List the CreateVolume operations that are in flight or were left unfinished on
+any node, as recorded in Leases. An operation whose PersistentVolume exists is
+Finished, and its record only delays a deletion. "forget" ends an operation
+manually, and says whether its volume may be left in the storage system.
 
-Usage: csi-provisioner operations [flags]
-       csi-provisioner operations forget [flags] LEASE...
+Usage: kubectl csi-provisioner operations [flags]
+       kubectl csi-provisioner operations forget LEASE... [flags]
 
-Without --driver and without a driver's socket it lists the operations of all drivers. In the sidecar's container it
-takes the arguments of the running sidecar. Exit code: 0 for success, 1 for an error, 2 for a wrong command line.`
+Without --driver or a driver's socket, it lists the operations of all drivers.
+In the sidecar's container, it takes the arguments of the running process. It
+exits with 0 on success, with 1 after an error, and with 2 if the command line
+is invalid.`
 
 // command has the flags of the command operations.
 type command struct {
@@ -40,11 +44,11 @@ type command struct {
 // NewCommand returns the command operations of csi-provisioner. Only package app can use it.
 func NewCommand(o *options.Options) query.Command {
 	c := &command{
-		Base: query.NewBase(o, 30*time.Second, "operations", "List the operations in flight, or end one by hand",
+		Base: query.NewBase(o, 30*time.Second, "operations", "List the operations in flight, or end one manually",
 			operationsHelp),
 	}
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
-		"The `namespace` of the Leases. Empty means all namespaces if they may be read, else that of the leader lease.")
+		"The `namespace` of the Leases. Defaults to all namespaces if you can read them, and otherwise to the namespace of the leader Lease.")
 	c.Own.BoolVarP(&c.all, "all-namespaces", "A", false, "Fail unless the Leases of all namespaces can be read.")
 	c.AddDriver()
 	c.AddShared()
@@ -55,12 +59,12 @@ func NewCommand(o *options.Options) query.Command {
 func (o *command) ValidateArgs(f *options.Findings) {
 	switch {
 	case len(o.Args) > 0 && o.Args[0] != forgetWord:
-		f.Errorf("operations takes no argument %q: write nothing to list operations, or %s LEASE to end one",
+		f.Errorf("unexpected argument %q: omit it to list the operations, or write %s LEASE to end one",
 			o.Args[0], forgetWord)
 	case o.all && o.namespace != "":
-		f.Errorf("give either --all-namespaces or --namespace")
+		f.Errorf("specify either --all-namespaces or --namespace")
 	case len(o.Args) == 1:
-		f.Errorf("name the Leases whose operations to forget, as \"csi-provisioner operations\" lists them")
+		f.Errorf("name the Leases whose operations to forget. To list them, run %s", hint.Plugin("operations"))
 	}
 	f.Namespace("namespace", o.namespace)
 	o.ValidateSidecar(f)
@@ -92,7 +96,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 	}
 	records, notes := o.narrow(all)
 	if unseen != nil {
-		notes = append(notes, fmt.Sprintf("Further operations are unknown: %v.", unseen))
+		notes = append(notes, fmt.Sprintf("There may be more operations: %v.", unseen))
 	}
 	if len(o.Args) > 0 {
 		return forget(ctx, search, records, o.Args[1:])
@@ -112,7 +116,7 @@ func addOperations(ctx context.Context, report *operationsReport, clients *clust
 		r := operationReportOf(record, saved, time.Now())
 		if r.PersistentVolumeUnknown = unseen != nil; unseen != nil && !slices.ContainsFunc(report.Operations, isUnknown) {
 			report.Notes = append(report.Notes,
-				fmt.Sprintf("Whether PersistentVolumes exist is unknown, so that operations may have finished: %v.", unseen))
+				fmt.Sprintf("The PersistentVolumes cannot be read, so some of these operations may have finished: %v.", unseen))
 		}
 		if op := record.Operation; op != nil && r.State != operationFinished {
 			failure, err := explain.LastFailure(ctx, clients.Core, op.Claim.Namespace, op.Claim.UID)

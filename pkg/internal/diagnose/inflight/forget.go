@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/util/retry"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -47,7 +48,7 @@ func forget(ctx context.Context, search locate.Search, records []operations.Reco
 	return ended, nil
 }
 
-var errOperationChanged = errors.New("its operation has just ended or changed, so it is left as it is: list the operations again")
+var errOperationChanged = errors.New("its operation has just ended or changed, so it was not touched: list the operations again")
 
 // markForgotten annotates the Lease. The sidecar renews it meanwhile, so a conflict is retried. But the sidecar also reuses
 // it, and the next operation must not be forgotten in place of the listed one.
@@ -76,23 +77,23 @@ func advice(record operations.Record, saved bool, unseen error) string {
 	op := locate.Described(record)
 	volume := "the volume that it names"
 	if op.VolumeName != "" {
-		volume = fmt.Sprintf("volume %q of claim %s/%s", op.VolumeName, op.Claim.Namespace, op.Claim.Name)
+		volume = fmt.Sprintf("volume %q of PVC %s/%s", op.VolumeName, op.Claim.Namespace, op.Claim.Name)
 	}
 	reusing := provisioning.ReusingParameter(op.Request.GetParameters())
 	switch {
 	case saved:
 		return fmt.Sprintf("It has finished: PersistentVolume %s has its volume, which must stay in the storage system.", op.VolumeName)
 	case record.Finished():
-		return fmt.Sprintf("It has finished, and %s needs no clean-up.", volume)
+		return fmt.Sprintf("It has finished, and %s needs no cleanup.", volume)
 	case unseen != nil:
-		return fmt.Sprintf("Whether a PersistentVolume has %s is unknown (%v). Keep the volume until you know: "+
-			"kubectl get pv %s", volume, unseen, op.VolumeName)
+		return fmt.Sprintf("It is unknown whether a PersistentVolume has %s (%v). Keep the volume until you have checked with %s",
+			volume, unseen, hint.Command("kubectl get pv "+query.Quote(op.VolumeName)))
 	case reusing != "":
-		return fmt.Sprintf("Keep %s: with the parameter %s it can hold the data of other claims, also of another cluster.", volume, reusing)
+		return fmt.Sprintf("Keep %s: with the parameter %s, it can hold the data of other PVCs, even from another cluster.", volume, reusing)
 	}
-	return fmt.Sprintf("If the claim still waits, its next attempt asks for the same volume. Otherwise, if the driver has "+
-		"created %s, delete it in the storage system, unless a PersistentVolume has it or another claim uses its directory. "+
-		"That erases its data, so make sure that nobody needs it.", volume)
+	return fmt.Sprintf("If the PVC is still waiting, its next attempt requests the same volume. Otherwise, if the driver has created %s, "+
+		"delete it in the storage system, unless a PersistentVolume has it or another PVC uses its directory. That erases its data, "+
+		"so make sure that nobody needs it: a Lease that was restored from a backup may describe another cluster's volume.", volume)
 }
 
 // recordNamed returns the operation in the Lease of that name: the one in the namespace, else the only one.
@@ -104,7 +105,7 @@ func recordNamed(records []operations.Record, name, namespace string) (operation
 	case len(named) == 1:
 		return named[0], nil
 	case len(named) > 1:
-		return operations.Record{}, fmt.Errorf("several namespaces have an operation in a Lease %s: give --namespace", name)
+		return operations.Record{}, fmt.Errorf("several namespaces have an operation in a Lease %s: specify --namespace", name)
 	}
-	return operations.Record{}, fmt.Errorf("no Lease %s has an operation: see \"csi-provisioner operations\"", name)
+	return operations.Record{}, fmt.Errorf("no Lease %s has an operation. To list those that do, run %s", name, hint.Plugin("operations"))
 }

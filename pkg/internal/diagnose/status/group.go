@@ -58,7 +58,7 @@ var (
 	word  = regexp.MustCompile(`[\w.-]*\w`)
 	digit = regexp.MustCompile(`\d`)
 	// instance matches the name of an object in our causes, and a time.
-	instance = regexp.MustCompile(`\b(pod|node|Lease|VolumeAttachment|PersistentVolume|clone|pending claim) [^\s,;:)]+|\d{4}-\d\d-\d\dT[\d:.]+Z`)
+	instance = regexp.MustCompile(`\b(pod|node|Lease|VolumeAttachment|PersistentVolume|clone|pending PVC) [^\s,;:)]+|\d{4}-\d\d-\d\dT[\d:.]+Z`)
 )
 
 // pattern returns a cause without what differs between objects with the same trouble: their names, times, and IDs such

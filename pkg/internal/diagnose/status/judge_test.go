@@ -133,7 +133,7 @@ func TestJudge(t *testing.T) {
 		"a delay in arguments that are not found": {func(s *snapshot) {
 			s.released("a", "", time.Hour)
 			delete(s.pvs["a"].Annotations, wellknown.AnnDeleteDelay)
-		}, verdictOK, "as far as can be seen.* may wait for --delete-delay"},
+		}, verdictOK, "as far as can be seen.* may be waiting for --delete-delay"},
 		"no right to see the class, whose delay wins": {func(s *snapshot) {
 			s.Classes, s.ClassesErr = nil, refused("storageclasses")
 			s.released("a", "24h", time.Hour)
@@ -141,7 +141,7 @@ func TestJudge(t *testing.T) {
 		"no right to see the class, which may wait for a pod": {func(s *snapshot) {
 			s.Classes, s.ClassesErr = nil, refused("storageclasses")
 			s.claim(fixture.Claim("c").Class("late"), time.Hour)
-		}, verdictOK, "as far as can be seen.* 1 waiting Unknown.* may wait for the first pod"},
+		}, verdictOK, "as far as can be seen.* 1 waiting Unknown.* may be waiting for the first pod"},
 		"no right to see the class of a claim that was handed over": {func(s *snapshot) {
 			s.Classes, s.ClassesErr = nil, refused("storageclasses")
 			s.claim(plain(), time.Hour)

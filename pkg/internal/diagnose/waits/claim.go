@@ -6,9 +6,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -63,8 +66,8 @@ func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
 		w, sidecarsTurn = f.rebinding(a)
 	case f.Claim.Spec.VolumeName != "":
 		w = binding(f.Claim, f.PV)
-	case f.Claim.Spec.Selector != nil && f.Claim.Spec.Selector.MatchLabels[veleroSelector] != "":
-		w = wait(Intended, "VeleroRestore", "Velero is expected to restore its volume")
+	case AwaitsVelero(f.Claim):
+		w = wait(Intended, "VeleroRestore", CauseVelero)
 	case f.AwaitsPod():
 		w = scheduling(f.Users)
 		// The sidecar may be why no node fits: it gives claims back to the scheduler, and publishes the capacity.
@@ -79,6 +82,15 @@ func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
 	}
 	// The wait may be much younger than the claim, which may have had no pod for months.
 	return w.notBefore(f.Claim.CreationTimestamp.Time, f.NodeSelected, timeOf(f.Claim.DeletionTimestamp)), sidecarsTurn
+}
+
+// CauseVelero is why a claim waits for which AwaitsVelero is true.
+const CauseVelero = "Velero is expected to restore its volume"
+
+// AwaitsVelero reports whether the data mover of Velero has given the claim a selector, so that no volume is provisioned.
+func AwaitsVelero(claim *corev1.PersistentVolumeClaim) bool {
+	_, found := ptr.Deref(claim.Spec.Selector, metav1.LabelSelector{}).MatchLabels[veleroSelector]
+	return found
 }
 
 // AwaitsPod reports whether the claim gets no volume until the scheduler selects a node.
@@ -103,7 +115,7 @@ func (f ClaimFacts) withoutClass(a Attempts) Wait {
 	if troubled || handedOver || scheduling(f.Users).Level != Intended {
 		return a.outlook()
 	}
-	return wait(Intended, ReasonUnknown, "its StorageClass may wait for the first pod: "+Unreadable("list storageclasses", f.ClassErr))
+	return wait(Intended, ReasonUnknown, "its StorageClass may be waiting for the first pod: "+Unreadable("list storageclasses", f.ClassErr))
 }
 
 // need returns the wait of a claim that no pod or PersistentVolume holds up.
@@ -138,22 +150,22 @@ func binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) W
 	const reason = "NotBound"
 	switch name := claim.Spec.VolumeName; {
 	case pv == nil && claim.Status.Phase == corev1.ClaimLost:
-		return waitf(Blocked, "Lost", "its PersistentVolume %s was deleted: create that again for the volume, if it still exists", name)
+		return waitf(Blocked, "Lost", "its PersistentVolume %s was deleted: recreate it if the volume still exists", name)
 	case pv == nil && claim.Annotations[storagehelpers.AnnBoundByController] != "": // it is younger than the list
 		return waitf(Transient, reason, "kube-controller-manager is binding it to PersistentVolume %s, which cannot be found", name)
 	case pv == nil:
-		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not exist, and no volume is "+
-			"provisioned for such a claim: create the PersistentVolume, or the claim again without volumeName", name)
+		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not exist, and no volume is provisioned for such a PVC: "+
+			"create the PersistentVolume, or recreate the PVC without volumeName", name)
 	case isReserved(pv, claim) && pv.Spec.ClaimRef.Namespace == claim.Namespace && pv.Spec.ClaimRef.Name == claim.Name:
-		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for an earlier claim of "+
-			"this name: to bind the two, run %q", name, undo.Undelete("csi-provisioner", name))
+		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for an earlier PVC of "+
+			"this name. To bind the two, run %s", name, hint.Command(undo.Undelete(hint.PluginName, name)))
 	case isReserved(pv, claim):
 		return waitf(Blocked, reason,
-			"PersistentVolume %s, which spec.volumeName names, is reserved for claim %s/%s",
+			"PersistentVolume %s, which spec.volumeName names, is reserved for PVC %s/%s",
 			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 	case claim.Status.Phase == corev1.ClaimLost && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == "":
-		return waitf(Blocked, reason, "it is Lost, and Kubernetes does not bind such a claim to PersistentVolume %s, which is reserved "+
-			"by name alone: to bind the two, run %q", name, undo.Undelete("csi-provisioner", name))
+		return waitf(Blocked, reason, "it is Lost, and Kubernetes does not bind such a PVC to PersistentVolume %s, which is reserved "+
+			"by name alone. To bind the two, run %s", name, hint.Command(undo.Undelete(hint.PluginName, name)))
 	default:
 		return waitf(Transient, reason,
 			"kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names", name)

@@ -75,7 +75,7 @@ func (f ClaimFacts) announced(event *corev1.Event) (Wait, bool) {
 		return w, true
 	}
 	deletion, pending := f.Deletion(match[1])
-	w.Cause = "it gets the directory of PersistentVolume " + match[1] + ", and waits for the deletion of that volume"
+	w.Cause = "it gets the directory of PersistentVolume " + match[1] + ", and is waiting for the deletion of that volume"
 	if deletion.Level >= Failing {
 		w.Level, w.Cause, w.HeldBy = Blocked, w.Cause+", which is stuck: "+deletion.Cause, match[1]
 	}
@@ -104,6 +104,6 @@ func (f ClaimFacts) queued() (Wait, bool) {
 		}
 	}
 	// The queue may be long. If a copy before the claim hangs, that one counts as stuck.
-	return waitf(Intended, "WaitForOtherCopies", "other volumes are being made from %s %s/%s, and --max-creates-per-source allows %d at a time",
+	return waitf(Intended, "WaitForOtherCopies", "other volumes are being created from %s %s/%s, and --max-creates-per-source allows %d at a time",
 		ref.KindName, ref.Namespace, ref.Name, f.MaxCreatesPerSource), copies >= f.MaxCreatesPerSource
 }

@@ -56,6 +56,9 @@ func LastFailure(events []*corev1.Event) *Failure { return lastFailure(events, t
 
 // LastFailure is the function of that name for a claim, which may not be handed over yet.
 func (f ClaimFacts) LastFailure() *Failure {
+	if AwaitsVelero(f.Claim) { // The sidecar rejects the selector, which is what Velero intends.
+		return nil
+	}
 	provisioner := volume.Provisioner(f.Claim)
 	// kube-controller-manager runs in-tree plugins itself.
 	inTree := strings.HasPrefix(provisioner, "kubernetes.io/") && f.Claim.Annotations[wellknown.AnnMigratedTo] == ""

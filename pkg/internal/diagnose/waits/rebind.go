@@ -9,7 +9,7 @@ func (f ClaimFacts) rebinding(a Attempts) (_ Wait, sidecarsTurn bool) {
 		if trouble, troubled := a.trouble(); troubled {
 			return trouble, false
 		}
-		return wait(Unknown, ReasonUnknown, "whether it gets the volume of an earlier claim of its name depends on the age of its namespace: "+
+		return wait(Unknown, ReasonUnknown, "whether it gets the volume of an earlier PVC of its name depends on the age of its namespace: "+
 			Unreadable("get namespaces", f.NamespaceErr)), false
 	case d.Action == rebind.AwaitUser:
 		return wait(Blocked, "NotRebound", d.Cause.Error()), false

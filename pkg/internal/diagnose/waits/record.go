@@ -32,7 +32,7 @@ func OfFinished(record operations.Record, now time.Time) Wait {
 	case end.Before(now):
 		return waitf(Transient, reason, delays, Where(record), "until a sidecar clears it, which was due at "+Time(end))
 	}
-	return waitf(Intended, reason, delays, Where(record), "until "+Time(end)+", because a call that got no answer may still run")
+	return waitf(Intended, reason, delays, Where(record), "until "+Time(end)+", because a call that got no response may still be running")
 }
 
 // Time formats the time at which a wait ends.
@@ -61,11 +61,11 @@ func (f OperationFacts) cause(now time.Time) Wait {
 	switch {
 	case f.Sidecar.State == locate.Down:
 	case f.Record.Forgotten:
-		return wait(Transient, "Forgotten", "it was ended by hand, and the sidecar has not noticed yet")
+		return wait(Transient, "Forgotten", "it was ended manually, and the sidecar has not noticed yet")
 	case !f.Record.Held(now):
 		return wait(Transient, "Left", "no sidecar has taken it over")
 	case f.ClaimErr == nil && provisioning.IsOrphaned(f.Claim):
-		w.Cause = "its claim does not need the volume any more, and the call is repeated so that none is leaked: " + w.Cause
+		w.Cause = "its PVC no longer needs the volume, and the call is repeated so that none is leaked: " + w.Cause
 		w.Reason = "Orphaned"
 	case w.Level != Failing && !f.Record.Operation.Progress.Open: // The record does not tell whether the driver has answered.
 		return wait(Transient, "InProgress", "the volume is being created")

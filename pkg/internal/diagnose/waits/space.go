@@ -11,6 +11,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -33,9 +34,9 @@ func HeldSpace(s provisioning.Settings, pvs map[string]*corev1.PersistentVolume,
 	if count == 0 {
 		return ""
 	}
-	subject := fmt.Sprintf("%d released volumes with %s wait", count, &size)
+	subject := fmt.Sprintf("%d released volumes with %s are waiting", count, &size)
 	if count == 1 {
-		subject = fmt.Sprintf("1 released volume with %s waits", &size)
+		subject = fmt.Sprintf("1 released volume with %s is waiting", &size)
 	}
-	return "the driver answers ResourceExhausted while " + subject + ` for a delete delay: see "csi-provisioner deleted -A"`
+	return "the driver returns ResourceExhausted while " + subject + " for a delete delay. To list them, run " + hint.Plugin("deleted -A")
 }

@@ -124,19 +124,19 @@ func (m Mount) isMadeForClaim() bool {
 
 // cause has no command to copy, because only the user knows whether a volume is empty.
 func (c Conflict) cause() string {
-	cause := fmt.Sprintf("pod %s cannot be scheduled: no node reaches the volumes of both claim %s and claim %s. ",
+	cause := fmt.Sprintf("pod %s cannot be scheduled: no node can reach the volumes of both PVC %s and PVC %s. ",
 		c.Pod.Name, c.Older.Claim.Name, c.Newer.Claim.Name)
 	kept, fresh := c.Older, c.Newer
 	if kept.isNewBeside(fresh) { // Times have whole seconds.
 		kept, fresh = fresh, kept
 	}
 	if !fresh.isNewBeside(kept) {
-		return cause + "Both may have data, which deleting a claim can erase. Only if one is still empty, delete that claim and then the pod, and create both again"
+		return cause + "Both may contain data, and deleting a PVC can erase it. Only if one is still empty, delete that PVC and then the pod, and recreate both"
 	}
-	cause += fmt.Sprintf("Keep claim %s, which has an earlier volume. If the new claim %s is still empty, delete it and then the pod, "+
-		"and create both again; that can erase whatever is on its volume", kept.Claim.Name, fresh.Claim.Name)
+	cause += fmt.Sprintf("Keep PVC %s, which has an earlier volume. If the new PVC %s is still empty, delete it and then the pod, and recreate both; "+
+		"that can erase whatever is on its volume", kept.Claim.Name, fresh.Claim.Name)
 	if rebind.Offers(fresh.Class, fresh.PV) {
-		cause += fmt.Sprintf(". Before that, annotate PersistentVolume %s with %s=%s, or the claim gets it back", fresh.PV.Name, wellknown.AnnRebind, rebind.Never)
+		cause += fmt.Sprintf(". Before that, annotate PersistentVolume %s with %s=%s, or the PVC gets it back", fresh.PV.Name, wellknown.AnnRebind, rebind.Never)
 	}
 	return cause
 }

@@ -56,15 +56,14 @@ func scheduling(u Users) Wait {
 	case u.PodsErr != nil:
 		return wait(Intended, ReasonUnknown, "its StorageClass waits for the first pod: "+Unreadable("list pods", u.PodsErr))
 	}
-	return wait(Intended, "NoPod", "no pod uses the claim, and its StorageClass waits for the first pod")
+	return wait(Intended, "NoPod", "no pod uses the PVC, and its StorageClass waits for the first pod")
 }
 
 // whyNoNode returns why the scheduler has selected no node for the claims of a pod.
 func whyNoNode(pod *corev1.Pod) Wait {
 	const reason = "PodNotScheduled"
 	if pod.Spec.NodeName != "" {
-		return waitf(Blocked, reason, "pod %s bypasses the scheduler with spec.nodeName, so that no node is ever selected "+
-			"for the claim: use a nodeSelector for %s instead", pod.Name, corev1.LabelHostname)
+		return waitf(Blocked, reason, "pod %s bypasses the scheduler with spec.nodeName, so no node is ever selected for the PVC: use a nodeSelector for %s instead", pod.Name, corev1.LabelHostname)
 	}
 	for _, condition := range pod.Status.Conditions {
 		if condition.Type == corev1.PodScheduled && condition.Status == corev1.ConditionFalse {
@@ -75,7 +74,7 @@ func whyNoNode(pod *corev1.Pod) Wait {
 			return waitf(level, reason, "pod %s cannot be scheduled: %s", pod.Name, condition.Message).notBefore(condition.LastTransitionTime.Time)
 		}
 	}
-	return waitf(Transient, reason, "pod %s waits for scheduler %q", pod.Name, pod.Spec.SchedulerName)
+	return waitf(Transient, reason, "pod %s is waiting for scheduler %q", pod.Name, pod.Spec.SchedulerName)
 }
 
 // finalizers returns what the finalizers of a claim that is being deleted wait for.
@@ -115,7 +114,7 @@ func heldByClones(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 	const limit = "within --retry-interval-max of the deletion"
 	switch {
 	case len(clones) > 0:
-		return wait(Transient, reason, "it is the source of the pending claim "+Enumerate(clones, ", "))
+		return wait(Transient, reason, "it is the source of the pending PVC "+Enumerate(clones, ", "))
 	case len(orphans) > 0:
 		return waitf(Transient, reason, "the driver may still be copying it for the orphaned clone %s: a running sidecar "+
 			"releases it when that operation ends, at the latest %s", Enumerate(orphans, ", "), limit)
@@ -123,7 +122,7 @@ func heldByClones(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 		return waitf(Unknown, reason, "no clone is pending, but whether an orphaned one is being copied is unknown: "+
 			"a running sidecar releases it %s", limit)
 	}
-	return wait(Transient, reason, "no clone is pending, so that a running sidecar releases it "+limit)
+	return wait(Transient, reason, "no clone is pending, so a running sidecar releases it "+limit)
 }
 
 func heldByPods(u Users) Wait {
@@ -141,9 +140,9 @@ func heldByPods(u Users) Wait {
 	}
 	switch {
 	case len(holders) > 0:
-		return wait(level, reason, "it stays until the deletion of pod "+Enumerate(holders, ", "))
+		return wait(level, reason, "it is still used by pod "+Enumerate(holders, ", "))
 	case u.PodsErr != nil:
-		return wait(Unknown, reason, "which pod uses it is unknown: "+Unreadable("list pods", u.PodsErr))
+		return wait(Unknown, reason, "its pods are unknown: "+Unreadable("list pods", u.PodsErr))
 	}
 	return wait(Transient, reason, "no pod uses it, but kube-controller-manager has not released it")
 }

@@ -128,7 +128,7 @@ func (f *VolumeFacts) describe(delay provisioning.DeletionDelay, v guard.Verdict
 	}
 	w := f.outlook()
 	if w.Level == Transient && f.UnseenDelay != "" && delay.Until.IsZero() && pv.DeletionTimestamp == nil {
-		return wait(Intended, ReasonUnknown, w.Cause+": it may wait for "+f.UnseenDelay)
+		return wait(Intended, ReasonUnknown, w.Cause+": it may be waiting for "+f.UnseenDelay)
 	}
 	return w
 }
