@@ -194,12 +194,12 @@ func invalidCases() []invalidCase {
 			s.Facts.Claim = s.Facts.Claim.DeepCopy()
 			s.Facts.Claim.Annotations["long"] = strings.Repeat("x", 4096)
 			s.Settings.CreateMetadata.Annotations = volume.Keys{"long"}
-		}, outcome.Failed, []string{"annotations and labels of the claim", "4096"}},
+		}, outcome.Failed, []string{"PVC annotations and labels", "4096"}},
 		{"the annotations for the PersistentVolume are too large", func(s *planInput) {
 			s.Facts.Claim = s.Facts.Claim.DeepCopy()
 			s.Facts.Claim.Annotations["endless"] = strings.Repeat("x", 200<<10)
 			s.Settings.CopyToPV.Annotations = volume.Keys{"endless"}
-		}, outcome.Failed, []string{"for its PersistentVolume", "196608"}},
+		}, outcome.Failed, []string{"to the PersistentVolume", "196608"}},
 		{"the VolumeAttributesClass cannot be read", func(s *planInput) { s.Facts.VAC, s.Facts.VACErr = nil, errors.New("forbidden") }, outcome.Unchanged, []string{`"gold"`, "forbidden"}},
 		{"the VolumeAttributesClass is for another driver", func(s *planInput) { s.Facts.VAC = vac("gold", nil); s.Facts.VAC.DriverName = "other" }, outcome.Failed, []string{`"gold"`, `"other"`, driverName}},
 	}

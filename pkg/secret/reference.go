@@ -91,13 +91,13 @@ func templates(c Consumer, parameters map[string]string) (pair, bool, error) {
 	case !hasName && !hasNamespace:
 		return pair{}, false, nil
 	case !hasNamespace:
-		return pair{}, false, fmt.Errorf("%s secret: the class gives a name but no namespace (%s), both must be specified",
+		return pair{}, false, fmt.Errorf("%s secret: the StorageClass sets a name but no namespace (%s); both must be specified",
 			c, c.keys.namespace)
 	case !hasName:
-		return pair{}, false, fmt.Errorf("%s secret: the class gives a namespace but no name (%s), both must be specified",
+		return pair{}, false, fmt.Errorf("%s secret: the StorageClass sets a namespace but no name (%s); both must be specified",
 			c, c.keys.name)
 	case name == "" || namespace == "":
-		return pair{}, false, fmt.Errorf("%s secret: the class gives an empty value for name or namespace, both must be specified and not empty", c)
+		return pair{}, false, fmt.Errorf("%s secret: the StorageClass sets an empty value for name or namespace; both must be specified and not empty", c)
 	}
 	return pair{name: name, namespace: namespace}, true, nil
 }

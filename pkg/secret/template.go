@@ -20,7 +20,7 @@ type Names struct {
 }
 
 // ErrNoAnnotation means that the template of a Secret's name uses an annotation that the claim does not have.
-var ErrNoAnnotation = errors.New("an annotation of the claim is missing")
+var ErrNoAnnotation = errors.New("the PVC is missing an annotation")
 
 const (
 	tokenPVName         = "pv.name"

@@ -131,7 +131,7 @@ func TestOptionalTopology(t *testing.T) {
 		"selected without the flag":  {keyless, topology.Request{SelectedNode: "n1"}, "error: set --topology-optional"},
 		"allowedTopologies":          {keyless, topology.Request{SelectedNode: "n1", Optional: true, AllowedTopologies: allowedBy("zone", "a")}, "error: allowedTopologies"},
 		"not on the selected node":   {keyless, topology.Request{SelectedNode: "n2", Optional: true}, "error: not registered there"},
-		"not on any node":            {absent, topology.Request{Immediate: true, Optional: true}, "error: check that its node plugin runs"},
+		"not on any node":            {absent, topology.Request{Immediate: true, Optional: true}, "error: check that its node plugin is running"},
 		"keys on another node":       {mixed, topology.Request{Immediate: true, Optional: true}, "{zone=b} / {zone=b}"},
 	} {
 		t.Run(name, func(t *testing.T) {

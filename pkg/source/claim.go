@@ -88,15 +88,15 @@ func checkSourceVolume(f CloneFacts) error {
 	csi, ref := pv.Spec.CSI, pv.Spec.ClaimRef
 	switch {
 	case csi == nil:
-		return fmt.Errorf("its PersistentVolume %s is not one of a CSI driver", pv.Name)
+		return fmt.Errorf("its PersistentVolume %s is not a CSI volume", pv.Name)
 	case csi.Driver != f.DriverName:
-		return fmt.Errorf("its PersistentVolume %s is handled by driver %q, the requested class by %q", pv.Name, csi.Driver, f.DriverName)
+		return fmt.Errorf("its PersistentVolume %s is handled by driver %q, but the requested StorageClass uses %q", pv.Name, csi.Driver, f.DriverName)
 	case ref == nil:
 		return fmt.Errorf("its PersistentVolume %s has no claimRef", pv.Name)
 	case ref.UID != f.Source.UID || ref.Namespace != f.Source.Namespace || ref.Name != f.Source.Name:
 		return fmt.Errorf("its PersistentVolume %s is bound to a different claim", pv.Name)
 	case pv.Status.Phase != corev1.VolumeBound:
-		return fmt.Errorf("its PersistentVolume %s is in phase %q and not Bound", pv.Name, pv.Status.Phase)
+		return fmt.Errorf("its PersistentVolume %s is in phase %q instead of Bound", pv.Name, pv.Status.Phase)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ var cloneFailures = []failure[CloneFacts]{
 	{"the size is enough", func(f *CloneFacts) { sized(f.Claim, "5") }, []string{"requested 5 ", "1073741824"}},
 	{"the source has a volume", func(f *CloneFacts) { f.Source.Spec.VolumeName = "" }, []string{"volume name is empty in source PVC p"}},
 	{"the volume exists", func(f *CloneFacts) { f.SourcePV = nil }, []string{unusableWords, "PersistentVolume pv", "not found"}},
-	{"the volume is of a CSI driver", func(f *CloneFacts) { f.SourcePV.Spec.CSI = nil }, []string{unusableWords, "pv is not one of a CSI driver"}},
+	{"the volume is of a CSI driver", func(f *CloneFacts) { f.SourcePV.Spec.CSI = nil }, []string{unusableWords, "pv is not a CSI volume"}},
 	{"the volume is of the driver", func(f *CloneFacts) { f.SourcePV.Spec.CSI.Driver = "x.example.com" }, []string{unusableWords, `pv is handled by driver "x.example.com"`, `"csi.example.com"`}},
 	{"the volume has a claim", func(f *CloneFacts) { f.SourcePV.Spec.ClaimRef = nil }, []string{unusableWords, "pv has no claimRef"}},
 	{"the volume is bound to the source", func(f *CloneFacts) { f.SourcePV.Spec.ClaimRef.UID = "x" }, []string{unusableWords, "pv is bound to a different claim"}},

@@ -50,7 +50,7 @@ func needsSource(claim *corev1.PersistentVolumeClaim, grants Grants) (bool, erro
 	}
 	known, err := grants(r.Namespace)
 	if err != nil {
-		return false, fmt.Errorf("claim %s/%s may be using %s %s/%s: %w", claim.Namespace, claim.Name, r.KindName, r.Namespace, r.Name, err)
+		return false, fmt.Errorf("PVC %s/%s might be using %s %s/%s: %w", claim.Namespace, claim.Name, r.KindName, r.Namespace, r.Name, err)
 	}
 	return Granted(r, claim.Namespace, known), nil
 }

@@ -67,15 +67,15 @@ func TestInUse(t *testing.T) {
 		"other namespace, marked, gate off":      {claims: claims{begun}},
 		"other namespace, bound, granted":        {claims: claims{bound}, grants: granted},
 		"other namespace, bound, cannot be read": {claims: claims{bound}, grants: unread},
-		"other namespace, cannot be read":        {claims: claims{cloneOf("c", "other", "")}, grants: unread, wantErr: "claim ns/c may be using PersistentVolumeClaim other/p: not in sync"},
+		"other namespace, cannot be read":        {claims: claims{cloneOf("c", "other", "")}, grants: unread, wantErr: "PVC ns/c might be using PersistentVolumeClaim other/p: not in sync"},
 		"one cannot be read, a later one keeps it": {
 			claims: claims{cloneOf("c", "other", ""), cloneOf("d", "ns", "")}, grants: unread, want: cloneOf("d", "ns", ""),
 		},
 		"one cannot be read, a later one does not": {
-			claims: claims{cloneOf("c", "other", ""), cloneOf("d", "ns", corev1.ClaimBound)}, grants: unread, wantErr: "claim ns/c",
+			claims: claims{cloneOf("c", "other", ""), cloneOf("d", "ns", corev1.ClaimBound)}, grants: unread, wantErr: "PVC ns/c",
 		},
 		"two cannot be read": {
-			claims: claims{cloneOf("c", "other", ""), cloneOf("d", "other", "")}, grants: unread, wantErr: "claim ns/c",
+			claims: claims{cloneOf("c", "other", ""), cloneOf("d", "other", "")}, grants: unread, wantErr: "PVC ns/c",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -46,7 +46,7 @@ func Of(claim *corev1.PersistentVolumeClaim, crossNamespace bool) (Reference, er
 		return Reference{}, failed("dataSourceRef namespace %q specified but the CrossNamespaceVolumeDataSource feature is disabled", r.Namespace)
 	}
 	if r.Name == "" {
-		return Reference{}, failed("the data source of claim %s/%s has no name", claim.Namespace, claim.Name)
+		return Reference{}, failed("the data source of PVC %s/%s has no name", claim.Namespace, claim.Name)
 	}
 	if r.KindName == wellknown.KindSnapshot && r.Group != wellknown.GroupSnapshot {
 		return Reference{},

@@ -75,7 +75,7 @@ func checkSnapshot(f SnapshotFacts) error {
 	if size := snapshot.Status.RestoreSize; size != nil {
 		switch requested, ok := RequestBytes(f.Claim); {
 		case !ok:
-			return fmt.Errorf("claim %s/%s asks for no capacity", f.Claim.Namespace, f.Claim.Name)
+			return fmt.Errorf("PVC %s/%s requests no capacity", f.Claim.Namespace, f.Claim.Name)
 		case !f.GrowToSourceSize && requested < inBytes(size):
 			return fmt.Errorf("requested volume size %d is less than the size %d for the source snapshot %s", requested, inBytes(size), snapshot.Name)
 		}

@@ -36,7 +36,7 @@ func (m Member) Select(node string) (Segment, error) {
 		return Segment{}, fmt.Errorf("read CSINode %q of the selected node: not found: %w", node, ErrNodeGone)
 	}
 	if !m.Registered {
-		return Segment{}, fmt.Errorf("no topology key found on CSINode %q: the driver is not registered there: check that its node plugin runs", node)
+		return Segment{}, fmt.Errorf("no topology key found on CSINode %q: the driver is not registered there: check that its node plugin is running", node)
 	}
 	if !m.NodeExists {
 		return Segment{}, fmt.Errorf("read the selected node %q with topology keys [%s]: not found: %w", node, strings.Join(m.Keys, " "), ErrNodeGone)
@@ -46,13 +46,13 @@ func (m Member) Select(node string) (Segment, error) {
 	}
 	segment, ok := m.Labels.Project(m.Keys)
 	if !ok {
-		return Segment{}, fmt.Errorf("topology labels of the selected node %q are {%s}, expected are the keys [%s]",
+		return Segment{}, fmt.Errorf("topology labels of the selected node %q are {%s}, but the expected keys are [%s]",
 			node, m.Labels, strings.Join(m.Keys, " "))
 	}
 	return segment, nil
 }
 
-// Keyless reports whether the node exists and the driver is registered there without any topology key.
+// Keyless reports whether the node exists and the driver is registered there without topology keys topology key.
 func (m Member) Keyless() bool { return m.NodeExists && m.Registered && len(m.Keys) == 0 }
 
 // CheckAllowed returns an error unless the labels of the selected node satisfy allowedTopologies.

@@ -124,7 +124,7 @@ func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
 func checkKeyless(r Request) error {
 	problem := "no available topology found: no node has registered the driver with a topology key"
 	if r.SelectedNode != "" {
-		problem = fmt.Sprintf("no topology key found on CSINode %q: the driver is registered there without any", r.SelectedNode)
+		problem = fmt.Sprintf("no topology key found on CSINode %q: the driver is registered there without topology keys", r.SelectedNode)
 	}
 	switch {
 	case len(r.AllowedTopologies) > 0:
@@ -182,7 +182,7 @@ func requisite(r Request, f Facts) (*Terms, error) {
 	}
 	allowed := terms.satisfying(r.AllowedTopologies)
 	if allowed.Len() == 0 {
-		return nil, fmt.Errorf("no available topology found: allowedTopologies %s admit none of %s",
+		return nil, fmt.Errorf("no available topology found: allowedTopologies %s match none of %s",
 			describe(r.AllowedTopologies), terms.describe())
 	}
 	return allowed, nil
@@ -191,7 +191,7 @@ func requisite(r Request, f Facts) (*Terms, error) {
 // noTerms returns the error for a cluster without terms.
 func noTerms(keys []string) error {
 	if len(keys) == 0 {
-		return errors.New("no available topology found: no node has registered the driver with a topology key: check that its node plugin runs, and the CSINode objects")
+		return errors.New("no available topology found: no node has registered the driver with a topology key: check that its node plugin is running, and inspect the CSINode objects")
 	}
 	return fmt.Errorf("no available topology found: the driver's topology keys [%s] are not found as labels on any node where it registered them",
 		strings.Join(keys, " "))

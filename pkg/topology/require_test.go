@@ -144,7 +144,7 @@ func TestRequire(t *testing.T) {
 
 		"keep the node's topology":             {clusterB(), Request{SelectedNode: "n4", AllowedTopologies: allow("zone=b|c"), KeepNodeTopology: true}, "host=h2,zone=b host=h3,zone=c host=h4,zone=b", "host=h4,zone=b host=h2,zone=b host=h3,zone=c"},
 		"keep, but the node is outside":        {clusterB(), Request{SelectedNode: "n1", AllowedTopologies: allow("zone=b|c"), KeepNodeTopology: true}, "error: n1", ""},
-		"keep, but nothing is inside":          {clusterB(), Request{SelectedNode: "n1", AllowedTopologies: allow("zone=moon"), KeepNodeTopology: true}, "error: admit none", ""},
+		"keep, but nothing is inside":          {clusterB(), Request{SelectedNode: "n1", AllowedTopologies: allow("zone=moon"), KeepNodeTopology: true}, "error: match none", ""},
 		"keep changes nothing without a node":  {clusterB(), Request{ClaimName: "data-web-0", AllowedTopologies: allow("zone=b|c"), KeepNodeTopology: true}, "zone=b zone=c", "zone=c zone=b"},
 		"keep changes nothing without allowed": {clusterA(), Request{SelectedNode: "n4", KeepNodeTopology: true}, "zone=a zone=b zone=c", "zone=b zone=c zone=a"},
 		"keep changes nothing when strict":     {clusterB(), Request{SelectedNode: "n4", Strict: true, AllowedTopologies: allow("zone=b|c"), KeepNodeTopology: true}, "host=h4,zone=b", "host=h4,zone=b"},

@@ -101,29 +101,29 @@ var deletionChecks = []DeletionCheck{
 		},
 		Cause: func(pv *corev1.PersistentVolume) string {
 			if ref := pv.Spec.ClaimRef; ref != nil && pv.Status.Phase == corev1.VolumeBound {
-				return fmt.Sprintf("its phase is Bound: it is released when claim %s/%s is deleted", ref.Namespace, ref.Name)
+				return fmt.Sprintf("its phase is Bound: it will be released when PVC %s/%s is deleted", ref.Namespace, ref.Name)
 			}
 			return fmt.Sprintf("its phase is %q", pv.Status.Phase)
 		},
 	},
 	{
 		Type: "FinalizerPresent",
-		Name: "it has the finalizer of the provisioner if it is being deleted",
+		Name: "if it is being deleted, it has the provisioner's finalizer",
 		Passes: func(pv *corev1.PersistentVolume) bool {
 			return pv.DeletionTimestamp == nil || hasFinalizer(pv)
 		},
 		Cause: func(*corev1.PersistentVolume) string {
-			return "it is being deleted without the finalizer " + wellknown.FinalizerPV + ": its volume is deleted already, or is kept"
+			return "it is being deleted without the finalizer " + wellknown.FinalizerPV + ": its volume has already been deleted, or is being kept"
 		},
 	},
 	{
 		Type: "ClaimRefHasUID",
-		Name: "its claimRef has the UID of a claim",
+		Name: "its claimRef has the UID of a PVC",
 		Passes: func(pv *corev1.PersistentVolume) bool {
 			return pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID != ""
 		},
 		Cause: func(*corev1.PersistentVolume) string {
-			return "its claimRef has no UID: it is offered to another claim, and its phase does not show that yet"
+			return "its claimRef has no UID: it is reserved for another PVC, but its phase has not been updated yet"
 		},
 	},
 }
@@ -172,9 +172,9 @@ func DeletionSecret(pv *corev1.PersistentVolume, class *storagev1.StorageClass, 
 	case DeletionClass(pv) == "":
 		return nil, "", nil
 	case class == nil:
-		return nil, "the class of the volume does not exist, deleting without a secret", nil
+		return nil, "the volume's StorageClass does not exist; deleting without a Secret", nil
 	case claimRef == nil:
-		return nil, "the volume has no claim to resolve the secret for, deleting without one", nil
+		return nil, "the volume has no PVC from which to resolve the Secret; deleting without a Secret", nil
 	}
 	names := secret.Names{PVName: pv.Name, ClaimName: claimRef.Name, ClaimNamespace: claimRef.Namespace}
 	if claim != nil && claim.UID == claimRef.UID {

@@ -216,9 +216,9 @@ func TestDeletionSecret(t *testing.T) {
 		},
 		"neither annotations nor class":    {class: class("s", "ns"), claim: claim},
 		"an empty beta annotation":         {annotations: map[string]string{beta: ""}, className: "fast", claim: claim},
-		"the class of the beta annotation": {annotations: map[string]string{beta: "old"}, className: "fast", claim: claim, wantClass: "old", wantNote: "class"},
-		"the class does not exist":         {className: "fast", claim: claim, wantClass: "fast", wantNote: "class"},
-		"no claimRef":                      {className: "fast", class: class("s", "ns"), wantClass: "fast", wantNote: "claim"},
+		"the class of the beta annotation": {annotations: map[string]string{beta: "old"}, className: "fast", claim: claim, wantClass: "old", wantNote: "StorageClass"},
+		"the class does not exist":         {className: "fast", claim: claim, wantClass: "fast", wantNote: "StorageClass"},
+		"no claimRef":                      {className: "fast", class: class("s", "ns"), wantClass: "fast", wantNote: "PVC"},
 		"a class without a secret":         {className: "fast", class: &storagev1.StorageClass{}, claim: claim, wantClass: "fast"},
 		"a template with an annotation of a deleted claim": {
 			className: "fast", class: class("${pvc.annotations['a']}", "ns"), claim: claim, wantClass: "fast", wantErr: "pvc.annotations['a']",

@@ -43,7 +43,7 @@ func AddClaimMetadata(parameters map[string]string, claim *corev1.PersistentVolu
 	add(wellknown.ParamClaimLabelPrefix, keys.Labels, claim.Labels)
 	if size > maxParameterBytes {
 		return outcome.With(outcome.Failed, fmt.Errorf(
-			"the annotations and labels of the claim for the driver have %d bytes, more than %d: shorten them, or select fewer with --create-metadata-annotations and --create-metadata-labels",
+			"the PVC annotations and labels to pass to the driver total %d bytes, but the limit is %d: shorten them, or select fewer with --create-metadata-annotations and --create-metadata-labels",
 			size, maxParameterBytes))
 	}
 	return nil
@@ -58,7 +58,7 @@ func CopiedToPV(
 	annotations, size := copySelected(keys.Annotations, claim.Annotations)
 	if size > maxCopiedBytes {
 		return nil, nil, outcome.With(outcome.Failed, fmt.Errorf(
-			"the annotations of the claim for its PersistentVolume have %d bytes, more than %d: shorten them, or select fewer with --pv-copy-annotations",
+			"the PVC annotations to copy to the PersistentVolume total %d bytes, but the limit is %d: shorten them, or select fewer with --pv-copy-annotations",
 			size, maxCopiedBytes))
 	}
 	return labels, annotations, nil
@@ -122,7 +122,7 @@ func checkPattern(pattern string) error {
 	}
 	// The prefix of an annotation may have upper-case letters.
 	if problems := validation.IsQualifiedName(strings.ToLower(key)); len(problems) > 0 {
-		return fmt.Errorf("%q is not a key, and not a prefix as in example.com/*: %s", pattern, strings.Join(problems, "; "))
+		return fmt.Errorf("%q is neither a key nor a prefix such as example.com/*: %s", pattern, strings.Join(problems, "; "))
 	}
 	return nil
 }

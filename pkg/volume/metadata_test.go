@@ -48,7 +48,7 @@ func TestAddClaimMetadata(t *testing.T) {
 		"above the maximum size": {
 			claim:   claimWith(map[string]string{"a": strings.Repeat("x", 4096-len("csi.storage.k8s.io/pvc/annotations/a")), "b": ""}, nil),
 			keys:    ClaimKeys{Annotations: Keys{"a", "b"}},
-			wantErr: "bytes, more than 4096",
+			wantErr: "bytes, but the limit is 4096",
 		},
 		"a large annotation that is not selected": {claim: claimWith(map[string]string{"a": strings.Repeat("x", 5000)}, nil), keys: ClaimKeys{Annotations: Keys{"b"}}},
 	} {
@@ -103,7 +103,7 @@ func TestCopiedToPV(t *testing.T) {
 		}
 	}
 	_, _, err = CopiedToPV(claimWith(map[string]string{"big": strings.Repeat("x", 200<<10)}, nil), ClaimKeys{Annotations: Keys{"big"}})
-	checkFailed(t, err, "more than 196608")
+	checkFailed(t, err, "the limit is 196608")
 }
 
 // Keys of Kubernetes are never copied, whatever the patterns are.
@@ -144,16 +144,16 @@ func TestParseKeys(t *testing.T) {
 		"none":                             {},
 		"sorted, without duplicates":       {patterns: []string{"b", "a/*", "b"}, want: Keys{"a/*", "b"}},
 		"keys with and without a prefix":   {patterns: []string{"team", "example.com/team", "Example.com/Team_1.x-y"}, want: Keys{"Example.com/Team_1.x-y", "example.com/team", "team"}},
-		"an empty key":                     {patterns: []string{""}, wantErrs: []string{`"" is not a key`}},
+		"an empty key":                     {patterns: []string{""}, wantErrs: []string{`"" is neither a key`}},
 		"a wildcard alone":                 {patterns: []string{"*"}, wantErrs: []string{`"*": the only wildcard is /*`}},
-		"a wildcard after an empty prefix": {patterns: []string{"/*"}, wantErrs: []string{`"/*" is not a key, and not a prefix`}},
+		"a wildcard after an empty prefix": {patterns: []string{"/*"}, wantErrs: []string{`"/*" is neither a key nor a prefix`}},
 		"a wildcard in a name":             {patterns: []string{"a*b"}, wantErrs: []string{`"a*b": the only wildcard`}},
 		"a wildcard at the end of a name":  {patterns: []string{"example.com/te*"}, wantErrs: []string{`"example.com/te*": the only wildcard`}},
 		"a wildcard in a prefix":           {patterns: []string{"*.example.com/*"}, wantErrs: []string{`"*.example.com/*": the only wildcard`}},
 		"two wildcards":                    {patterns: []string{"example.com/**"}, wantErrs: []string{`the only wildcard`}},
-		"a space before the key":           {patterns: []string{" a"}, wantErrs: []string{`" a" is not a key`}},
-		"a space in the prefix":            {patterns: []string{"example .com/*"}, wantErrs: []string{`"example .com/*" is not a key`}},
-		"two slashes":                      {patterns: []string{"a/b/*"}, wantErrs: []string{`"a/b/*" is not a key`}},
+		"a space before the key":           {patterns: []string{" a"}, wantErrs: []string{`" a" is neither a key`}},
+		"a space in the prefix":            {patterns: []string{"example .com/*"}, wantErrs: []string{`"example .com/*" is neither a key`}},
+		"two slashes":                      {patterns: []string{"a/b/*"}, wantErrs: []string{`"a/b/*" is neither a key`}},
 		"a key that is too long":           {patterns: []string{strings.Repeat("k", 64)}, wantErrs: []string{"63"}},
 		"several errors":                   {patterns: []string{"*", "ok", "a b"}, wantErrs: []string{`"*"`, `"a b"`}},
 	} {

@@ -22,14 +22,14 @@ func CheckNaming(prefix string, uuidLength int) error {
 		return errors.New("--volume-name-prefix must not be empty")
 	}
 	if uuidLength == 0 || uuidLength < -1 {
-		return fmt.Errorf("--volume-name-uuid-length must be -1 or 1 to 32, is %d", uuidLength)
+		return fmt.Errorf("--volume-name-uuid-length must be -1 or 1 to 32, but is %d", uuidLength)
 	}
 	length := min(uuidLength, uidDigits)
 	if uuidLength == -1 {
 		length = uidLength
 	}
 	if problems := validation.IsDNS1123Subdomain(prefix + "-" + strings.Repeat("0", length)); len(problems) > 0 {
-		return fmt.Errorf("--volume-name-prefix=%q gives invalid names of PersistentVolumes: %s", prefix, strings.Join(problems, "; "))
+		return fmt.Errorf("--volume-name-prefix=%q produces invalid PersistentVolume names: %s", prefix, strings.Join(problems, "; "))
 	}
 	return nil
 }
@@ -39,7 +39,7 @@ func CheckNaming(prefix string, uuidLength int) error {
 // error is for an empty UID, and its outcome is Failed.
 func Name(prefix string, uuidLength int, uid types.UID) (string, error) {
 	if uid == "" {
-		return "", outcome.With(outcome.Failed, errors.New("the volume cannot be named: missing UID of the claim"))
+		return "", outcome.With(outcome.Failed, errors.New("cannot name the volume: missing UID in the PVC"))
 	}
 	if uuidLength == -1 {
 		return prefix + "-" + string(uid), nil

@@ -67,7 +67,7 @@ func FSType(parameters map[string]string, defaultFSType string) (string, error) 
 	if len(keys) > 1 {
 		slices.Sort(keys)
 		return "", outcome.With(outcome.Failed,
-			fmt.Errorf("several parameters of the StorageClass name the file system type, %q: use %q and not %q",
+			fmt.Errorf("more than one StorageClass parameter sets the file system type (%q): use %q instead of %q",
 				keys, wellknown.ParamFSType, wellknown.DeprecatedParamFSType))
 	}
 	if len(keys) == 1 && parameters[keys[0]] != "" {

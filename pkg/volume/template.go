@@ -27,17 +27,17 @@ func (t NameTemplate) Check(uuidLength int) error {
 	example := t.expand("a", "a")
 	switch {
 	case strings.ContainsAny(example, "${}"):
-		return fmt.Errorf("--volume-name-template=%q has an unknown placeholder: known are %s and %s",
+		return fmt.Errorf("--volume-name-template=%q has an unknown placeholder: the supported placeholders are %s and %s",
 			t.Text, placeholderNamespace, placeholderName)
 	case validPart(example, len(example)) == "":
 		return fmt.Errorf("--volume-name-template=%q has no letter, digit or placeholder", t.Text)
 	case uuidLength != -1:
-		return fmt.Errorf("--volume-name-template needs the whole UID, and so excludes --volume-name-uuid-length=%d. "+
-			"A driver whose manifests set that flag may cut names, and then gives two claims the same volume: "+
-			"remove the template, or remove the flag only if the driver keeps whole names",
+		return fmt.Errorf("--volume-name-template needs the full UID, so it cannot be combined with --volume-name-uuid-length=%d. "+
+			"A driver whose manifests set that flag might truncate names, and would then give two PVCs the same volume: "+
+			"remove the template, or remove the flag only if the driver does not truncate names",
 			uuidLength)
 	case t.MaxLength < minTemplatedLength || t.MaxLength > validation.DNS1123SubdomainMaxLength:
-		return fmt.Errorf("--volume-name-max-length must be %d to %d, is %d: the UID at the end of a name has %d characters",
+		return fmt.Errorf("--volume-name-max-length must be %d to %d, but is %d: the UID at the end of each name takes %d characters",
 			minTemplatedLength, validation.DNS1123SubdomainMaxLength, t.MaxLength, uidLength)
 	}
 	return nil

@@ -95,7 +95,7 @@ func amountOf(answer *csi.GetCapacityResponse) (amount, error) {
 	available, maxSize := answer.GetAvailableCapacity(), answer.GetMaximumVolumeSize()
 	switch {
 	case answer == nil:
-		return amount{}, errors.New("the driver's answer to GetCapacity is empty")
+		return amount{}, errors.New("the driver returned an empty GetCapacity response")
 	case available < 0:
 		return amount{}, fmt.Errorf("the driver reports a negative available capacity: %d", available)
 	case maxSize.GetValue() < 0:

@@ -119,7 +119,7 @@ func TestAmountOf(t *testing.T) {
 		"a maximum":             {answer: &csi.GetCapacityResponse{MaximumVolumeSize: wrapperspb.Int64(1 << 20)}, want: "0 1Mi"},
 		"a maximum of zero":     {answer: &csi.GetCapacityResponse{MaximumVolumeSize: wrapperspb.Int64(0)}, want: "0 0"},
 		"the minimum is unused": {answer: &csi.GetCapacityResponse{MinimumVolumeSize: wrapperspb.Int64(5)}, want: "0 <nil>"},
-		"no answer":             {wantErr: "the driver's answer to GetCapacity is empty"},
+		"no answer":             {wantErr: "the driver returned an empty GetCapacity response"},
 		"negative capacity":     {answer: &csi.GetCapacityResponse{AvailableCapacity: -3}, wantErr: "the driver reports a negative available capacity: -3"},
 		"a negative maximum": {answer: &csi.GetCapacityResponse{MaximumVolumeSize: wrapperspb.Int64(-4)},
 			wantErr: "the driver reports a negative maximum volume size: -4"},

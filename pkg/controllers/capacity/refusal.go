@@ -27,7 +27,7 @@ func (c *Controller) warnIfRefused(class *storagev1.StorageClass, err error) {
 	}
 	c.warned.Set(class.UID, struct{}{}, warnAgainAfter)
 	c.cfg.Recorder.Eventf(class, corev1.EventTypeWarning, "CapacityUnknown",
-		"Driver %s refuses GetCapacity for this StorageClass, so its capacity is not published or is outdated, and pods may not be scheduled: %v",
+		"Driver %s rejected GetCapacity for this StorageClass. Its published capacity is missing or outdated, so pods might not be scheduled: %v",
 		c.id.driver, err)
 }
 

@@ -35,7 +35,7 @@ func (c *Controller) process(ctx context.Context, key Key) loop.Result {
 	defer cancel()
 	if err := c.sync(asking, writing, key); err != nil {
 		if asking.Err() == nil {
-			klog.FromContext(ctx).Error(err, "Cannot update the storage capacity, trying again")
+			klog.FromContext(ctx).Error(err, "Failed to update the storage capacity; retrying")
 		}
 		return loop.Requeue()
 	}
@@ -91,7 +91,7 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	c.warnIfRefused(class, err)
 	if outcome.Code(err) == codes.Unimplemented {
 		c.unimplemented.Do(func() {
-			klog.FromContext(asking).Info("The driver does not implement GetCapacity: no capacity is published, existing objects stay, and it is called again at each poll",
+			klog.FromContext(asking).Info("The driver does not implement GetCapacity: no capacity is published, existing objects are kept, and the call is retried at each poll",
 				"driver", c.id.driver, "pollInterval", c.cfg.PollInterval)
 		})
 		return nil

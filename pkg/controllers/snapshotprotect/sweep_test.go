@@ -508,7 +508,7 @@ func TestUsage(t *testing.T) {
 		"one uses it":              {[]corev1.PersistentVolumeClaim{none, own}, "map[" + key + ":<nil>]"},
 		"one uses it, one may":     {[]corev1.PersistentVolumeClaim{own, abroad}, "map[" + key + ":<nil>]"},
 		"one may, one uses it":     {[]corev1.PersistentVolumeClaim{abroad, own}, "map[" + key + ":<nil>]"},
-		"one may and nobody knows": {[]corev1.PersistentVolumeClaim{abroad}, "map[" + key + ":claim other/c may be using VolumeSnapshot default/s: not in sync]"},
+		"one may and nobody knows": {[]corev1.PersistentVolumeClaim{abroad}, "map[" + key + ":PVC other/c might be using VolumeSnapshot default/s: not in sync]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
