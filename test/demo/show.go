@@ -27,7 +27,7 @@ func (d *demo) showObjects(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.table("Claim",
+	d.table("PersistentVolumeClaim",
 		"name", claim.Namespace+"/"+claim.Name,
 		"status", string(claim.Status.Phase),
 		"capacity", claim.Status.Capacity.Storage().String(),
