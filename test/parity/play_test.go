@@ -130,12 +130,17 @@ func (p *play) start() {
 		p.endpoint = fmt.Sprintf("127.0.0.1:%d", port)
 		args = append(args, "--http-endpoint="+p.endpoint)
 	}
+	// The original changes cached objects in place, so the detector would end it.
+	env := []string{"NAMESPACE=" + p.namespace, "KUBE_CACHE_MUTATION_DETECTOR=false"}
+	if p.Driver.Name != driverOf(p.namespace) {
+		// Otherwise the sidecar would find the Leases of an earlier scenario with the same driver, and resume its work.
+		env = append(env, "POD_NAMESPACE="+p.namespace)
+	}
 	p.started = time.Now()
 	p.sidecar = sidecar.Start(p.t, sidecar.Options{
 		Binary: p.subject.binary, Socket: p.driver.Socket(), Kubeconfig: p.kubeconfig, NoHTTP: true, LogFile: p.logFile,
 		Args: append(args, p.Args...),
-		// The original changes cached objects in place, so the detector would end it.
-		Env: append([]string{"NAMESPACE=" + p.namespace, "KUBE_CACHE_MUTATION_DETECTOR=false"}, p.Env...),
+		Env:  append(env, p.Env...),
 	})
 }
 
