@@ -93,7 +93,7 @@ test-release: ## the program behind `make release` and `make push`, with a small
 	$(RUN_GO) -C hack/release test -vet=off -shuffle=on $(TESTARGS) ./...
 
 .PHONY: test-cluster
-test-cluster: build cluster-binaries ## both of the following at once
+test-cluster: build cluster-binaries ## both of the following, concurrently
 	$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(E2E)
 
 .PHONY: test-integration
@@ -101,7 +101,7 @@ test-integration: cluster-binaries ## controllers against a real API server and 
 	$(CLUSTER_TEST) $(INTEGRATION)
 
 .PHONY: test-e2e
-test-e2e: build cluster-binaries ## the built binary with the shipped rights on a real control plane, and all other tests
+test-e2e: build cluster-binaries ## the built binary with the shipped RBAC rules on a real control plane, and all other tests
 	$(CLUSTER_TEST) $(E2E)
 
 .PHONY: test-upgrade

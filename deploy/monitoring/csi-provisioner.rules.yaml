@@ -18,9 +18,9 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Claims have been waiting for a csi-provisioner worker for ten minutes.
-      description: '{{ $value }} claims wait in {{ $labels.namespace }}/{{ $labels.pod }} for driver {{ $labels.driver_name }}.'
-      runbook: 'Run `csi-provisioner status`. If the pods are ready, all workers are busy. If the dashboard shows slow CreateVolume calls and the driver can handle more, raise `--worker-threads`. If they are fast, raise `--kube-api-qps`.'
+      summary: PVCs have been waiting for a csi-provisioner worker for ten minutes.
+      description: '{{ $value }} PVCs are waiting in {{ $labels.namespace }}/{{ $labels.pod }} for driver {{ $labels.driver_name }}.'
+      runbook: 'Run `kubectl csi-provisioner status`. If the pods are ready, all workers are busy. If the dashboard shows slow CreateVolume calls and the driver can handle more, raise `--worker-threads`. If they are fast, raise `--kube-api-qps`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimswaitforaworker
   - alert: CSIProvisionerClaimsFail
     expr: sum by (namespace, job, class) (controller_persistentvolumeclaim_provision_failing) > 0
@@ -28,9 +28,9 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Claims of a StorageClass get no volume, because their last attempt has failed.
-      description: '{{ $value }} claims of {{ or $labels.class "a StorageClass that does not exist" }}.'
-      runbook: 'Run `csi-provisioner explain -A` for the causes. The alert ends when the claims have their volumes or are deleted.'
+      summary: PVCs of a StorageClass get no volume, because their last attempt has failed.
+      description: '{{ $value }} PVCs of {{ or $labels.class "a StorageClass that does not exist" }}.'
+      runbook: 'Run `kubectl csi-provisioner explain -A` for the causes. The alert ends when the PVCs have their volumes or are deleted.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimsfail
   - alert: CSIProvisionerVolumesAreLate
     expr: histogram_quantile(0.9, sum by (namespace, job, class, le) (rate(controller_persistentvolumeclaim_end_to_end_seconds_bucket[30m]))) > 600
@@ -38,9 +38,9 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: One in ten claims of a StorageClass waits more than ten minutes for its volume.
-      description: 'StorageClass "{{ $labels.class }}": {{ $value | humanizeDuration }} from claim to PersistentVolume.'
-      runbook: 'Run `csi-provisioner status`. Check the dashboard for failed attempts, slow calls and a long queue. A driver that copies data may need that long.'
+      summary: One in ten PVCs of a StorageClass waits more than ten minutes for its volume.
+      description: 'StorageClass "{{ $labels.class }}": {{ $value | humanizeDuration }} from PVC to PersistentVolume.'
+      runbook: 'Run `kubectl csi-provisioner status`. Check the dashboard for failed attempts, slow calls and a long queue. A driver that copies data may need that long.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarelate
   - alert: CSIProvisionerWorkerStuck
     expr: |
@@ -52,7 +52,7 @@ groups:
     annotations:
       summary: A csi-provisioner worker has been processing one object for more than five minutes.
       description: 'Queue {{ $labels.name }} of {{ $labels.namespace }}/{{ $labels.pod }}, driver {{ $labels.driver_name }}: {{ $value | humanizeDuration }}.'
-      runbook: 'Run `csi-provisioner status`. If `--timeout` and the other deadlines of calls are shorter than five minutes, check the API server.'
+      runbook: 'Run `kubectl csi-provisioner status`. If `--timeout` and the other CSI timeouts are shorter than five minutes, check the API server.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerworkerstuck
   # Deletion
   - alert: CSIProvisionerVolumesAreNotDeleted
@@ -63,7 +63,7 @@ groups:
     annotations:
       summary: Released volumes of a StorageClass are not deleted, because their last attempt has failed.
       description: '{{ $value }} PersistentVolumes of {{ or $labels.class "a StorageClass that does not exist" }}.'
-      runbook: 'Run `csi-provisioner explain -A` for the causes. A volume that waits for its delete delay does not count, but one whose delay is no duration does. Removing the cause erases the data, and so does a corrected delay that is over already. To keep a volume, first set its reclaim policy to Retain.'
+      runbook: 'Run `kubectl csi-provisioner explain -A` for the causes. A volume that waits for its delete delay does not count, but one whose delay is invalid does. Removing the cause erases the data, and so does a corrected delay that has already ended. To keep a volume, first set its reclaim policy to Retain.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarenotdeleted
   - alert: CSIProvisionerTooManyDelayedVolumes
     # All drivers and nodes count together, because they share one kube-controller-manager. Add the label of the cluster
@@ -73,9 +73,9 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: So many volumes wait for their delete delay that the claims of all drivers may take longer to bind.
+      summary: So many volumes wait for their delete delay that the PVCs of all drivers may take longer to bind.
       description: '{{ $value }} waiting volumes each cost kube-controller-manager a request every 15 seconds. By default it may make 300 in that time.'
-      runbook: 'Run `csi-provisioner status` to see which drivers have waiting volumes. To keep all their data, raise `--kube-api-qps` of kube-controller-manager, and the threshold of this alert with it. Otherwise annotate the StorageClass with a shorter `provisioner.storage.kubernetes.io/delete-delay`, or delete PersistentVolumes that nobody needs. Both delete data at once, without an undo. Lowering `--delete-delay` shortens no running wait. From Kubernetes 1.36 on, a volume counts only while a claim of its old name exists.'
+      runbook: 'Run `kubectl csi-provisioner status` to see which drivers have waiting volumes. To keep all their data, raise `--kube-api-qps` of kube-controller-manager, and the threshold of this alert with it. Otherwise annotate the StorageClass with a shorter `provisioner.storage.kubernetes.io/delete-delay`, or delete PersistentVolumes that nobody needs. Both delete data immediately and permanently. Lowering `--delete-delay` shortens no running wait. From Kubernetes 1.36 on, a volume counts only while a PVC of its old name exists.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionertoomanydelayedvolumes
   # CSI driver
   - alert: CSIProvisionerDriverFails
@@ -90,7 +90,7 @@ groups:
     annotations:
       summary: More than half of the calls to a CSI driver fail.
       description: '{{ $value | humanizePercentage }} of the {{ $labels.method_name }} calls to {{ $labels.driver_name }} fail.'
-      runbook: 'Run `csi-provisioner explain -A` for the driver''s answers. Then check the log of the driver, and the status codes on the dashboard.'
+      runbook: 'Run `kubectl csi-provisioner explain -A` for the driver''s errors. Then check the log of the driver, and the status codes on the dashboard.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdriverfails
   - alert: CSIProvisionerDriverTimesOut
     expr: |
@@ -104,7 +104,7 @@ groups:
     annotations:
       summary: More than a fifth of the calls to a CSI driver exceed their deadline.
       description: '{{ $value | humanizePercentage }} of the {{ $labels.method_name }} calls to {{ $labels.driver_name }} time out.'
-      runbook: 'Run `csi-provisioner status`. No volume is lost: each call is repeated. To avoid that, raise `--timeout`, `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`.'
+      runbook: 'Run `kubectl csi-provisioner status`. No volume is lost: each call is repeated. To avoid that, raise `--timeout`, `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdrivertimesout
   - alert: CSIProvisionerDriverNotConnected
     expr: driver_connected == 0
@@ -114,7 +114,7 @@ groups:
     annotations:
       summary: A csi-provisioner is not connected to its CSI driver, so it creates and deletes no volumes.
       description: '{{ $labels.namespace }}/{{ $labels.pod }} is not connected to {{ $labels.driver_name }}.'
-      runbook: 'Run `csi-provisioner status`. Check that the driver''s container runs, creates the socket and answers Probe. The log of csi-provisioner and the `DriverNotConnected` events of waiting claims show the cause. The driver''s name is `unknown-driver` if the process has not connected since it started.'
+      runbook: 'Run `kubectl csi-provisioner status`. Check that the driver''s container runs, creates the socket and responds to Probe. The log of csi-provisioner and the `DriverNotConnected` events of waiting PVCs show the cause. The driver''s name is `unknown-driver` if the process has not connected since it started.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdrivernotconnected
   - alert: CSIProvisionerNotStarted
     expr: driver_connected == 1 unless on (job, instance) workqueue_depth{name="claims"}
@@ -124,7 +124,7 @@ groups:
     annotations:
       summary: A csi-provisioner is connected to its driver, but its controllers have not started.
       description: '{{ $labels.namespace }}/{{ $labels.pod }} has not started to work for {{ $labels.driver_name }}.'
-      runbook: 'Run `csi-provisioner status`, and read the log of the pod. With `--enable-capacity`, it first reads the owners of its pod, and exits if that fails for a minute.'
+      runbook: 'Run `kubectl csi-provisioner status`, and read the log of the pod. With `--enable-capacity`, it first reads the owners of its pod, and exits if that fails for a minute.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernotstarted
   # Orphaned volumes
   - alert: CSIProvisionerUnansweredCreates
@@ -135,7 +135,7 @@ groups:
     annotations:
       summary: The outcome of CreateVolume calls has been unknown for half an hour.
       description: '{{ $value }} volumes may exist without a PersistentVolume.'
-      runbook: 'Run `csi-provisioner status` for the causes, and `csi-provisioner operations` for a list. The calls are repeated while the claims exist, and for at most 24 hours after that; see docs/crash-safety.md.'
+      runbook: 'Run `kubectl csi-provisioner status` for the causes, and `kubectl csi-provisioner operations` for a list. The calls are repeated while the PVCs exist, and for at most 24 hours after that; see docs/crash-safety.md.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerunansweredcreates
   - alert: CSIProvisionerOperationsNotRecorded
     expr: min by (namespace, job) (controller_operation_leases_enabled) == 0
@@ -145,7 +145,7 @@ groups:
     annotations:
       summary: CreateVolume operations are not recorded in Leases. If csi-provisioner is killed during a call, the volume may leak.
       description: 'Operations in {{ $labels.namespace }} are not recorded.'
-      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE`. The sidecar needs get, create and update on Leases in its namespace. The log line `Operations cannot be recorded` has other causes: a quota, a policy or a missing namespace. With `--operation-leases=false`, silence this alert.'
+      runbook: 'Run `kubectl csi-provisioner check deploy/NAME -n NAMESPACE`. The sidecar needs get, create and update on Leases in its namespace. The log line `Operations cannot be recorded` shows other causes: a quota, a policy or a missing namespace. With `--operation-leases=false`, silence this alert.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotrecorded
   - alert: CSIProvisionerOperationsNotReplayed
     expr: max by (namespace, job) (controller_operations_reported) > 0
@@ -155,7 +155,7 @@ groups:
     annotations:
       summary: A Lease records a CreateVolume operation that cannot be resumed, because it was restored from a backup or written by another version.
       description: '{{ $value }} Leases in {{ $labels.namespace }}.'
-      runbook: 'Run `csi-provisioner status`, then `csi-provisioner operations` for the names of the volumes. Look for each in the storage system, and delete it there unless a PersistentVolume has it or somebody needs its data. Then delete the Lease.'
+      runbook: 'Run `kubectl csi-provisioner status`, then `kubectl csi-provisioner operations` for the names of the volumes. Look for each in the storage system, and delete it there unless a PersistentVolume has it or somebody needs its data. A Lease that was restored from a backup may describe another cluster''s volume, so check that cluster too. Then delete the Lease.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotreplayed
   - alert: CSIProvisionerVolumesReported
     # The second term is for reports that a new process makes before it is first scraped.
@@ -170,7 +170,7 @@ groups:
     annotations:
       summary: A volume may exist in the storage system without a PersistentVolume, or was kept because it may hold data.
       description: 'Volumes were reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name driver, volume, class and node. Delete such a volume, unless a PersistentVolume has it or somebody needs its data. docs/crash-safety.md explains each reason.'
+      runbook: 'Run `kubectl csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name driver, volume, class and node. Delete such a volume, unless a PersistentVolume has it or somebody needs its data. If Leases were restored from a backup, it may be another cluster''s volume. docs/crash-safety.md explains each reason.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesreported
   - alert: CSIProvisionerRequestReplaced
     expr: |
@@ -182,9 +182,9 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: A CreateVolume request was replaced after a call that got no answer, so the driver may have made a second volume.
+      summary: A CreateVolume request was replaced after a call that got no response, so the driver may have made a second volume.
       description: 'Requests were replaced in {{ $labels.namespace }}.'
-      runbook: 'Run `csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name the volume. Most drivers keep one volume for a name, and then nothing is to do. If there is a second one, wait until the claim is bound or gone. Then delete that volume, unless a PersistentVolume has it or somebody needs its data.'
+      runbook: 'Run `kubectl csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name the volume. Most drivers keep one volume for a name, and then no action is needed. If there is a second one, wait until the PVC is bound or gone. Then delete that volume, unless a PersistentVolume has it or somebody needs its data.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrequestreplaced
   - alert: CSIProvisionerVolumesAreNotSaved
     expr: sum by (namespace, job) (controller_persistentvolume_save_failing) > 0
@@ -194,7 +194,7 @@ groups:
     annotations:
       summary: Volumes are created, but the API server rejects their PersistentVolumes.
       description: '{{ $value }} volumes have no PersistentVolume.'
-      runbook: 'Run `csi-provisioner explain -A`: it shows the API server''s answer for each claim. Common causes are an admission webhook and a quota.'
+      runbook: 'Run `kubectl csi-provisioner explain -A`: it shows the API server''s response for each PVC. Common causes are an admission webhook and a quota.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesarenotsaved
   # Storage capacity
   - alert: CSIProvisionerCapacityMissing
@@ -205,7 +205,7 @@ groups:
     annotations:
       summary: CSIStorageCapacity objects are missing, so the scheduler does not use the capacity of some nodes.
       description: '{{ $value }} objects should exist.'
-      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE` for missing rights. If the driver refuses GetCapacity, `kubectl describe storageclass` shows its answer. The log has other causes. With many nodes, raise `--kube-api-capacity-qps`.'
+      runbook: 'Run `kubectl csi-provisioner check deploy/NAME -n NAMESPACE` for missing RBAC permissions. If the driver rejects GetCapacity, `kubectl describe storageclass` shows the error. The log shows other causes. With many nodes, raise `--kube-api-capacity-qps`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacitymissing
   - alert: CSIProvisionerCapacityStale
     expr: |
@@ -218,7 +218,7 @@ groups:
     annotations:
       summary: No GetCapacity call has succeeded for half an hour, so the scheduler uses outdated capacity.
       description: 'The CSIStorageCapacity objects of {{ $labels.namespace }}/{{ $labels.instance }} are outdated.'
-      runbook: 'Run `csi-provisioner status` to find the leader. Check the status codes of GetCapacity on the dashboard, and `/readyz` of the pod. If `--capacity-poll-interval` is longer than half an hour, adapt this alert.'
+      runbook: 'Run `kubectl csi-provisioner status` to find the leader. Check the status codes of GetCapacity on the dashboard, and `/readyz` of the pod. If `--capacity-poll-interval` is longer than half an hour, adapt this alert.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacitystale
   - alert: CSIProvisionerCapacityObsolete
     expr: csistoragecapacities_obsolete > 0
@@ -228,7 +228,7 @@ groups:
     annotations:
       summary: Obsolete CSIStorageCapacity objects are not deleted.
       description: '{{ $value }} objects.'
-      runbook: 'Run `csi-provisioner check deploy/NAME -n NAMESPACE`. The sidecar needs the verb delete on `csistoragecapacities`. Its log has other causes.'
+      runbook: 'Run `kubectl csi-provisioner check deploy/NAME -n NAMESPACE`. The sidecar needs the verb delete on `csistoragecapacities`. Its log shows other causes.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionercapacityobsolete
   # Leader election
   - alert: CSIProvisionerNoLeader
@@ -244,7 +244,7 @@ groups:
     annotations:
       summary: No csi-provisioner replica holds the leader lease, so no volumes are created or deleted.
       description: 'Lease {{ $labels.name }} in {{ $labels.namespace }}.'
-      runbook: 'Run `csi-provisioner status`. `/readyz` and the logs of the replicas show the cause, such as a missing permission or a driver that does not answer.'
+      runbook: 'Run `kubectl csi-provisioner status`. `/readyz` and the logs of the replicas show the cause, such as a missing permission or a driver that does not respond.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernoleader
   - alert: CSIProvisionerTwoLeaders
     # external-provisioner leaves the name empty, so that the leaders of its drivers cannot be told apart.
@@ -255,7 +255,7 @@ groups:
     annotations:
       summary: More than one csi-provisioner replica reports being leader.
       description: 'Lease {{ $labels.name }} in {{ $labels.namespace }}: {{ $value }} leaders.'
-      runbook: 'Run `csi-provisioner status` for the holder of the lease. Check the logs of the others. A leader that cannot reach the API server stops before its lease expires. Replicas of external-provisioner on the same host may share an identity.'
+      runbook: 'Run `kubectl csi-provisioner status` for the holder of the lease. Check the logs of the others. A leader that cannot reach the API server stops before its lease expires. Replicas of external-provisioner on the same host may share an identity.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionertwoleaders
   # Process
   - alert: CSIProvisionerDown
@@ -268,9 +268,9 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: No replica of a csi-provisioner workload answers Prometheus.
+      summary: No replica of a csi-provisioner workload responds to Prometheus.
       description: 'All targets of {{ or $labels.workload $labels.job }} in {{ $labels.namespace }} are down.'
-      runbook: 'Run `csi-provisioner status`. If the containers exit, `kubectl describe pod` shows why. If they run, check `--http-endpoint` and NetworkPolicies.'
+      runbook: 'Run `kubectl csi-provisioner status`. If the containers exit, `kubectl describe pod` shows why. If they run, check `--http-endpoint` and NetworkPolicies.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdown
   - alert: CSIProvisionerAbsent
     # The first term is for a namespace without targets. The second is for one driver among several, unless
@@ -296,7 +296,7 @@ groups:
     annotations:
       summary: The last csi-provisioner of a namespace or a driver has disappeared from Prometheus within the last hour.
       description: 'There is no target{{ with $labels.driver_name }} for driver {{ . }}{{ end }} in {{ or $labels.namespace "any namespace" }}.'
-      runbook: 'Run `csi-provisioner status`. Without pods, the events of the workload show why. If you have removed the driver, or rolled back to a sidecar without a metrics port, nothing is to do. The alert ends after an hour even if the cause remains, and CSIProvisionerNotMonitored follows. docs/install.md has an alert on available replicas, which lasts.'
+      runbook: 'Run `kubectl csi-provisioner status`. Without pods, the events of the workload show why. If you have removed the driver, or rolled back to a sidecar without a metrics port, no action is needed. The alert ends after an hour even if the cause remains, and CSIProvisionerNotMonitored follows. docs/install.md has an alert on available replicas, which keeps firing.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerabsent
   - alert: CSIProvisionerNotMonitored
     # This is CSIProvisionerAbsent with a memory of a day, and with a third term for a Prometheus without any target.
@@ -321,7 +321,7 @@ groups:
     annotations:
       summary: For about an hour Prometheus has found no csi-provisioner at all, or none for a namespace or a driver that had one within a day.
       description: 'There is no target{{ with $labels.driver_name }} for driver {{ . }}{{ end }} in {{ or $labels.namespace "any namespace" }}.'
-      runbook: 'Run `csi-provisioner status`. If the pods run and reach their driver, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After a rollback or the removal of a driver, the alert ends within a day. If no csi-provisioner is left, remove these rules.'
+      runbook: 'Run `kubectl csi-provisioner status`. If the pods run and reach their driver, check the selector of the PodMonitor, and that the name of the job contains `csi-provisioner`. After a rollback or the removal of a driver, the alert ends within a day. If no csi-provisioner is left, remove these rules.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernotmonitored
   - alert: CSIProvisionerRestarts
     expr: changes(process_start_time_seconds{job=~".*csi-provisioner.*"}[1h]) > 3
@@ -330,7 +330,7 @@ groups:
     annotations:
       summary: A csi-provisioner restarts repeatedly.
       description: '{{ $labels.namespace }}/{{ $labels.pod }}: {{ $value }} restarts in an hour.'
-      runbook: 'Run `csi-provisioner status`. `kubectl describe pod` shows the cause in the termination message.'
+      runbook: 'Run `kubectl csi-provisioner status`. `kubectl describe pod` shows the cause in the termination message.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrestarts
   - alert: CSIProvisionerPanics
     # The series of a component does not exist before its first panic, so increase() misses that one.
@@ -343,7 +343,7 @@ groups:
     annotations:
       summary: A bug in csi-provisioner prevents an object from being processed.
       description: '{{ printf "%.0f" $value }} panics in component {{ $labels.component }} in an hour. All other objects are processed.'
-      runbook: 'Run `csi-provisioner status -o yaml`. Report a bug with its output and the log line "Panic recovered", which has the object and the stack trace.'
+      runbook: 'Run `kubectl csi-provisioner status -o yaml`. Report a bug with its output and the log line "Panic recovered", which has the object and the stack trace.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerpanics
 # These alerts need kube-state-metrics.
 - name: csi-provisioner-kube-state
@@ -356,7 +356,7 @@ groups:
     annotations:
       summary: A csi-provisioner is not ready.
       description: '{{ $labels.namespace }}/{{ $labels.pod }}.'
-      runbook: 'Run `csi-provisioner status`. `/readyz` of the pod shows whether the driver or a cache is missing. The log names missing rights.'
+      runbook: 'Run `kubectl csi-provisioner status`. `/readyz` of the pod shows whether the driver or a cache is missing. The log names missing RBAC permissions.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionernotready
   - alert: CSIProvisionerClaimPending
     expr: |
@@ -367,7 +367,7 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: A claim has been pending for an hour.
+      summary: A PVC has been pending for an hour.
       description: '{{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }}.'
-      runbook: 'Run `csi-provisioner explain -n NAMESPACE CLAIM`. With `WaitForFirstConsumer`, a claim stays pending until a pod uses it.'
+      runbook: 'Run `kubectl csi-provisioner explain -n NAMESPACE CLAIM`. With `WaitForFirstConsumer`, a PVC stays pending until a pod uses it.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimpending

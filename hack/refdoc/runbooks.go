@@ -34,7 +34,7 @@ func runbooksPage(root string) (string, error) {
 	var b strings.Builder
 	b.WriteString("# Runbooks\n\n" + generated +
 		"What to do when an alert fires. The [rules](../deploy/monitoring/csi-provisioner.rules.yaml) have the expressions. " +
-		"Where a runbook says `csi-provisioner`, run [the plugin](install.md#build-the-image-and-the-plugin) `kubectl csi_provisioner`.\n")
+		"The commands need [the kubectl plugin](install.md#build-the-image-and-the-plugin).\n")
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			if rule.Alert == "" {

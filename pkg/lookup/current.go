@@ -46,7 +46,7 @@ func (r *Reader) Current(ctx context.Context, claim *corev1.PersistentVolumeClai
 	}
 	release, err := r.currentReads.acquire(ctx)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read claim %s/%s: %w", claim.Namespace, claim.Name, err)
+		return nil, nil, fmt.Errorf("read PVC %s/%s: %w", claim.Namespace, claim.Name, err)
 	}
 	defer release()
 	// The name of the volume does not depend on the version of the claim, so both are read at the same time.

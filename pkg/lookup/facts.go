@@ -68,7 +68,7 @@ func (r *Reader) readAttributesClass(ctx context.Context, name string) (*storage
 	class, err := r.Client.StorageV1().VolumeAttributesClasses().Get(ctx, name, metav1.GetOptions{})
 	if notServed(err) {
 		err = fmt.Errorf("the API server does not serve VolumeAttributesClass in storage.k8s.io/v1: upgrade to Kubernetes 1.34, "+
-			"create the claim without volumeAttributesClassName, or ignore it with --feature-gates=VolumeAttributesClass=false: %w", err)
+			"create the PVC without volumeAttributesClassName, or ignore it with --feature-gates=VolumeAttributesClass=false: %w", err)
 	}
 	if err != nil {
 		return nil, err

@@ -33,7 +33,7 @@ func (r *Reader) LocateSource(ctx context.Context, claim *corev1.PersistentVolum
 		return provisioning.SourcePlace{}, nil //nolint:nilerr // the owner reports an invalid reference
 	}
 	if err := r.readPlace(ctx, &f); err != nil {
-		return provisioning.SourcePlace{}, fmt.Errorf("no node takes the claim until it is known where its data source %s %s/%s is: %w",
+		return provisioning.SourcePlace{}, fmt.Errorf("no node takes the PVC until it is known where its data source %s %s/%s is: %w",
 			f.Source.KindName, f.Source.Namespace, f.Source.Name, err)
 	}
 	return f.SourcePlace(), nil

@@ -90,7 +90,7 @@ func getNamedClaim(ctx context.Context, client kubernetes.Interface, namespace, 
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read claim %s/%s: %w", namespace, name, err)
+		return nil, fmt.Errorf("read PVC %s/%s: %w", namespace, name, err)
 	}
 	return live, nil
 }

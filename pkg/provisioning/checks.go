@@ -30,7 +30,7 @@ func checkSourceAllowed(f Facts, _ Settings, _ *Plan) error {
 			return failed("read ReferenceGrants in namespace %q: %w", f.Source.Namespace, f.GrantErr)
 		}
 		if !f.Granted {
-			return failed("%s %s/%s is not granted to claim %s/%s by any ReferenceGrant in namespace %q",
+			return failed("%s %s/%s is not granted to PVC %s/%s by any ReferenceGrant in namespace %q",
 				f.Source.KindName, f.Source.Namespace, f.Source.Name, f.Claim.Namespace, f.Claim.Name, f.Source.Namespace)
 		}
 	}
@@ -75,7 +75,8 @@ func checkCapabilities(f Facts, s Settings, p *Plan) error {
 
 func checkSelector(f Facts, _ Settings, _ *Plan) error {
 	if f.Claim.Spec.Selector != nil {
-		return failed("claim selector is not supported by dynamic provisioning: remove spec.selector or bind to an existing PersistentVolume")
+		return failed("claim selector is not supported by dynamic provisioning: unless a restore tool has set spec.selector, " +
+			"remove it or bind to an existing PersistentVolume")
 	}
 	return nil
 }
@@ -86,7 +87,7 @@ func setName(f Facts, s Settings, p *Plan) error {
 		return err
 	}
 	if pv := f.ExistingPV; pv != nil && !f.Outstanding && (pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != f.Claim.UID) {
-		return failed("the volume name %q is taken by a PersistentVolume of another claim: raise --volume-name-uuid-length", name)
+		return failed("the volume name %q is taken by a PersistentVolume of another PVC: raise --volume-name-uuid-length", name)
 	}
 	p.Request.Name = cmp.Or(p.VolumeName(), name)
 	return nil
@@ -153,7 +154,7 @@ func setTopology(f Facts, s Settings, p *Plan) error {
 				result = outcome.Reschedule
 			}
 		}
-		return WithReason(reason, outcome.With(result, fmt.Errorf("generate accessibility requirements: %w", f.RequirementErr)))
+		return WithReason(reason, outcome.With(result, fmt.Errorf("error generating accessibility requirements: %w", f.RequirementErr)))
 	}
 	p.Request.AccessibilityRequirements = f.Requirement
 	p.Reschedulable = f.SelectedNode != ""

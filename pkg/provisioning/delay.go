@@ -9,6 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -50,8 +52,8 @@ func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.St
 func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) DeletionDelay {
 	if delay.PredatesDays(pv, class) {
 		d, _ := annotatedDelay("PersistentVolume", &pv.ObjectMeta)
-		d.Duration, d.Err = 0, fmt.Errorf("the volume is kept: %s is %.50q, with which an earlier release kept it without a time limit. "+
-			"Write that value or its class's in hours, such as 168h; the data is then deleted at once if the volume was released longer ago",
+		d.Duration, d.Err = 0, fmt.Errorf("the volume is kept: %s is %.50q, which an earlier release treated as unlimited. Write that value, or the value of its class, in hours, "+
+			"such as 168h; the data is then deleted immediately if the volume was released longer ago",
 			d.Source, d.Value)
 		return d
 	}
@@ -76,8 +78,8 @@ func annotatedDelay(kind string, owner *metav1.ObjectMeta) (d DeletionDelay, ann
 		d.Duration = duration
 	} else {
 		d.Err = fmt.Errorf(
-			"the volume is kept: %s is %.50q, which is no duration; set it to one such as 90m, 72h or 7d. "+
-				"That time counts from the release, and then the data is deleted", d.Source, d.Value)
+			"the volume is kept: %s is %.50q, which is not a duration; set it to one such as 90m, 72h or 7d. That time counts from the release, "+
+				"and then the data is deleted", d.Source, d.Value)
 	}
 	return d, true
 }
@@ -100,15 +102,16 @@ func (d DeletionDelay) String() string {
 
 // EventDelayed is for a volume that waits. protected reports that its PersistentVolume has the finalizer.
 func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
+	undelete := hint.Command(undo.Undelete(hint.PluginName, pvName))
 	switch {
 	case d.Err != nil:
 		return EventDeleteFailed(d.Err)
 	case protected:
 		return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
-			"Delete delay: %s. To bring the data back, run \"csi-provisioner undelete pv/%s\". Deleting the PersistentVolume ends the wait and deletes the volume with its data",
-			d, pvName)}
+			"Delete delay: %s. Deleting the PersistentVolume ends the wait and deletes the volume with its data. To get the data back, run: %s",
+			d, undelete)}
 	}
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
-		"Delete delay: %s. To bring the data back, run \"csi-provisioner undelete pv/%s\". Deleting the PersistentVolume would keep the volume: the finalizer cannot be added, which needs the right to patch persistentvolumes",
-		d, pvName)}
+		"Delete delay: %s. Deleting the PersistentVolume would keep the volume, because the finalizer cannot be added without "+
+			"permission to patch persistentvolumes. To get the data back, run: %s", d, undelete)}
 }

@@ -54,9 +54,9 @@ func TestDeletionDelay(t *testing.T) {
 		"bound":    {edit: func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeBound }},
 		"deleted":  {class: class("?"), edit: func(pv *corev1.PersistentVolume) { pv.DeletionTimestamp = &metav1.Time{Time: seen} }},
 		"days":     {class: class("7d"), wait: 168 * time.Hour},
-		"no unit":  {class: class("72"), wait: -1, says: `"72", which is no duration`},
-		"empty":    {class: class(""), wait: -1, says: "no duration"},
-		"negative": {class: class("-1h"), wait: -1, says: "no duration"},
+		"no unit":  {class: class("72"), wait: -1, says: `"72", which is not a duration`},
+		"empty":    {class: class(""), wait: -1, says: "not a duration"},
+		"negative": {class: class("-1h"), wait: -1, says: "not a duration"},
 
 		"an earlier release has copied days": {class: class("7d"), edit: copyOf("7d"), wait: -1, says: "earlier release"},
 		"and has not updated them":           {class: class("3d"), edit: copyOf("1w"), wait: -1, says: "earlier release"},

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
@@ -65,7 +66,7 @@ type deletionCheck struct {
 }
 
 var deletionChecks = []deletionCheck{
-	{Check{"PersistentVolumeTranslated", "the PersistentVolume is one of the driver, or can be translated to one"}, checkPVTranslation},
+	{Check{"PersistentVolumeTranslated", "the PersistentVolume belongs to the driver, or can be translated to CSI"}, checkPVTranslation},
 	{Check{"VolumeAccessible", "the volume is accessible from this node"}, checkAccessible},
 	{Check{"DriverCapable", "the driver has the required capabilities"}, checkDeletionCapabilities},
 	{Check{"SecretResolved", "the name of the deletion secret can be resolved"}, setDeletionSecret},
@@ -150,7 +151,7 @@ func setDeletionSecret(f DeletionFacts, s Settings, t Translator, d *Deletion) e
 }
 
 // ErrClaimExists means that a PersistentVolume is in the phase Released although its claim exists.
-var ErrClaimExists = errors.New("the volume is not deleted while its claim exists")
+var ErrClaimExists = errors.New("the volume is not deleted while its PVC exists")
 
 // CheckUnclaimed returns ErrClaimExists if the claim may use the volume, or asks for it by name. claim is one in the
 // namespace of claimRef; nil for none. The phase Released does not tell: it lags behind when claimRef is pointed to
@@ -164,15 +165,15 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 			return nil
 		}
 		// A claim from a backup has a new UID, so Kubernetes does not bind it. Its user wants the data back.
-		return fmt.Errorf("%w: claim %s/%s asks for PersistentVolume %s. To bind the two, run: %s",
-			ErrClaimExists, claim.Namespace, claim.Name, pv.Name, undo.Bind("kubectl", pv.Name, claim))
+		return fmt.Errorf("%w: PVC %s/%s requests PersistentVolume %s. A file restore into that PVC would overwrite the data. To bind the two, run: %s",
+			ErrClaimExists, claim.Namespace, claim.Name, pv.Name, hint.Command(undo.Bind("kubectl", pv.Name, claim)))
 	}
 	// A claim that got another volume while this one was created for it has never used it, and never can.
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
 	if boundElsewhere && s.NamedForItsClaim(pv) {
 		return nil
 	}
-	return fmt.Errorf("%w: PersistentVolume %s refers to claim %s/%s", ErrClaimExists, pv.Name, claim.Namespace, claim.Name)
+	return fmt.Errorf("%w: PersistentVolume %s refers to PVC %s/%s", ErrClaimExists, pv.Name, claim.Namespace, claim.Name)
 }
 
 // EventDeletionWaits is for a deletion that waits for something that needs no repair.

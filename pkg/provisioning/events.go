@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
@@ -39,7 +40,7 @@ func EventInProgress(claim *corev1.PersistentVolumeClaim, since time.Duration, f
 	case calling:
 		state = "waiting for the driver again, after " + failure
 	}
-	return Event{Type: corev1.EventTypeNormal, Reason: "Provisioning", Message: fmt.Sprintf("Still provisioning volume for claim %q after %s: %s", klog.KObj(claim), since, state)}
+	return Event{Type: corev1.EventTypeNormal, Reason: "Provisioning", Message: fmt.Sprintf("Still provisioning volume for PVC %q after %s: %s", klog.KObj(claim), since, state)}
 }
 
 func eventSucceeded(pvName string) Event {
@@ -56,7 +57,7 @@ func eventRepeatsOutdated(err error) Event {
 }
 
 func eventInfeasible(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf("The request is infeasible, retries will be delayed until the claim, its StorageClass or what they refer to changes: %v", err)}
+	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf("The request is infeasible, retries will be delayed until the PVC, its StorageClass or what they refer to changes: %v", err)}
 }
 
 func eventPopulator(kind, name string) Event {
@@ -70,8 +71,8 @@ func eventNotSaved(pvName string, err error) Event {
 // EventStuck is for an operation of an earlier process that cannot be continued.
 func EventStuck(driver, volumeName, cause string) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"CreateVolume for %q was in flight before a restart and cannot be resumed: %s. Restore that, or look for the volume in the storage system of driver %s and end the operation with \"csi-provisioner operations forget\"",
-		volumeName, cause, driver)}
+		"CreateVolume for %q was in flight before a restart and cannot be resumed: %s. Restore that, or look for the volume in the storage system of driver %s and end the operation with: %s",
+		volumeName, cause, driver, hint.Plugin("operations forget LEASE"))}
 }
 
 // eventForgotten is for an operation that an administrator has ended. handle is the volume handle, empty if it is unknown.
@@ -81,7 +82,7 @@ func eventForgotten(driver, volumeName, handle string) Event {
 		volume += fmt.Sprintf(" with the handle %q", handle)
 	}
 	return Event{Type: corev1.EventTypeWarning, Reason: "OperationForgotten", FromProvisioner: true, Message: fmt.Sprintf(
-		"The CreateVolume operation for this claim was ended by an administrator. Driver %s may have %s without a PersistentVolume", driver, volume)}
+		"The CreateVolume operation for this PVC was ended by an administrator. Driver %s may have %s without a PersistentVolume", driver, volume)}
 }
 
 // EventNotRecorded is for a claim that waits because its operation cannot be recorded yet.
@@ -108,7 +109,8 @@ func EventNoSecret(err error) Event {
 // EventUnboundPVDeleted reports a volume whose PersistentVolume is deleted without a claim.
 func EventUnboundPVDeleted(handle string) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume is deleted while it has no claim, so volume %q is kept. If nobody needs its data, delete it in the storage system unless a PersistentVolume has it", handle)}
+		"The PersistentVolume is deleted while it has no PVC, so volume %q is kept. If nobody needs its data, "+
+			"delete it in the storage system unless a PersistentVolume has it", handle)}
 }
 
 // EventUnreachable is for a new volume that no node can reach.
@@ -118,7 +120,8 @@ func EventUnreachable(pv *corev1.PersistentVolume, accessible []*csi.Topology) E
 		segments[i] = "{" + topology.SegmentOf(t.GetSegments()).String() + "}"
 	}
 	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeUnreachable", FromProvisioner: true, Secondary: true, Message: fmt.Sprintf(
-		"No node can reach volume %s, which the driver has created in %s. Pods that use the claim stay pending until a node joins there, or the claim is created again, which gives up this volume and its data", pv.Name, strings.Join(segments, ", "))}
+		"No node can reach volume %s, which the driver has created in %s. Pods that use the PVC stay pending until a node joins there, "+
+			"or the PVC is recreated, which gives up this volume and its data", pv.Name, strings.Join(segments, ", "))}
 }
 
 // EventPVNotRemoved is for a PersistentVolume that cannot be deleted after its volume.

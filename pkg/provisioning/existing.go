@@ -14,7 +14,7 @@ var (
 	// for instance because two claims have the same volume name. It is not deleted and gets no second PersistentVolume.
 	ErrVolumeInUse = errors.New("the driver returned a volume that is in use")
 	// ErrExtraVolume means that another process has created a volume for the claim. The volume of this process must be deleted.
-	ErrExtraVolume = errors.New("the claim has another volume")
+	ErrExtraVolume = errors.New("the PVC has another volume")
 )
 
 // Translator translates in-tree objects to CSI and back. It must be safe for concurrent use.

@@ -47,22 +47,22 @@ type needCheck struct {
 // needChecks has the conditions in their order. Each relies on those before it.
 var needChecks = []needCheck{
 	{
-		Check: Check{"ClaimUnbound", "the claim is not bound"},
+		Check: Check{"ClaimUnbound", "the PVC is not bound"},
 		holds: func(_ Settings, c Candidate) bool { return c.Claim.Spec.VolumeName == "" },
 		cause: func(_ Settings, c Candidate) string {
-			return fmt.Sprintf("the claim has PersistentVolume %s", c.Claim.Spec.VolumeName)
+			return fmt.Sprintf("the PVC has PersistentVolume %s", c.Claim.Spec.VolumeName)
 		},
 	},
 	{
-		Check: Check{"ProvisionerMatches", "the claim names this driver as its provisioner"},
+		Check: Check{"ProvisionerMatches", "the PVC names this driver as its provisioner"},
 		holds: func(s Settings, c Candidate) bool { return s.Ours(c.Claim) },
 		cause: otherProvisioner,
 	},
 	{
-		Check: Check{"ClaimNotDeleted", "the claim is not being deleted"},
+		Check: Check{"ClaimNotDeleted", "the PVC is not being deleted"},
 		holds: func(_ Settings, c Candidate) bool { return c.Claim.DeletionTimestamp == nil },
 		cause: func(_ Settings, c Candidate) string {
-			return "the claim is being deleted since " + c.Claim.DeletionTimestamp.UTC().Format("2006-01-02 15:04:05 MST")
+			return "the PVC is being deleted since " + c.Claim.DeletionTimestamp.UTC().Format("2006-01-02 15:04:05 MST")
 		},
 	},
 	{
@@ -75,11 +75,11 @@ var needChecks = []needCheck{
 		Check: Check{"NodeSelected", "a node is selected if the StorageClass waits for the first consumer"},
 		holds: func(_ Settings, c Candidate) bool { return !c.waitsForNode() },
 		cause: func(_ Settings, c Candidate) string {
-			return fmt.Sprintf("StorageClass %q waits for the first pod that uses the claim, and the scheduler has selected no node", c.Class.Name)
+			return fmt.Sprintf("StorageClass %q waits for the first pod that uses the PVC, and the scheduler has selected no node", c.Class.Name)
 		},
 	},
 	{
-		Check: Check{"NoPersistentVolume", "the claim has no PersistentVolume yet"},
+		Check: Check{"NoPersistentVolume", "the PVC has no PersistentVolume yet"},
 		holds: func(_ Settings, c Candidate) bool {
 			return c.ExistingPV == nil || c.ExistingPV.Spec.ClaimRef == nil || c.ExistingPV.Spec.ClaimRef.UID != c.Claim.UID
 		},
@@ -134,22 +134,22 @@ func missingClass(_ Settings, c Candidate) string {
 	if name := volume.ClassName(c.Claim); name != "" {
 		return fmt.Sprintf("StorageClass %q does not exist", name)
 	}
-	return "the claim names no StorageClass"
+	return "the PVC names no StorageClass"
 }
 
 func otherProvisioner(s Settings, c Candidate) string {
 	provisioner := volume.Provisioner(c.Claim)
 	switch to := c.Claim.Annotations[wellknown.AnnMigratedTo]; {
 	case provisioner == "" && c.Class != nil && c.waitsForNode():
-		return fmt.Sprintf("StorageClass %q waits for the first pod that uses the claim: kube-controller-manager sets the provisioner when the scheduler has selected a node", c.Class.Name)
+		return fmt.Sprintf("StorageClass %q waits for the first pod that uses the PVC: kube-controller-manager sets the provisioner when the scheduler has selected a node", c.Class.Name)
 	case provisioner == "" && c.Class == nil:
-		return missingClass(s, c) + ", so that kube-controller-manager has not set the provisioner"
+		return missingClass(s, c) + ", so kube-controller-manager has not set the provisioner"
 	case provisioner == "":
 		return "kube-controller-manager has not set the provisioner (annotation " + wellknown.AnnStorageProvisioner + ")"
 	case to != "" && to != s.Driver:
 		return fmt.Sprintf("provisioner %q was migrated to driver %q, not to %q", provisioner, to, s.Driver)
 	case provisioner == s.InTree:
-		return fmt.Sprintf("the provisioner is the in-tree plugin %q, and the claim was not migrated to driver %q (annotation %s)", provisioner, s.Driver, wellknown.AnnMigratedTo)
+		return fmt.Sprintf("the provisioner is the in-tree plugin %q, and the PVC was not migrated to driver %q (annotation %s)", provisioner, s.Driver, wellknown.AnnMigratedTo)
 	}
 	return fmt.Sprintf("the provisioner is %q, not driver %q", provisioner, s.Driver)
 }

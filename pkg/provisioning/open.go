@@ -101,16 +101,16 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 	abandonsNode := in.NodeGone && !s.mustRepeatRecordedRequest(now)
 	switch {
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now), hasLasted(s.Progress.WaitingSince, maxIdle, now):
-		return m.abandon(s.Operation, ReportExpired, "the claim has not needed it here for 24 hours")
+		return m.abandon(s.Operation, ReportExpired, "the PVC has not needed it here for 24 hours")
 	// The request was probably wrong, and with some drivers each call for it makes other claims fail.
 	case in.Standing == Orphaned && in.Changed &&
 		(!s.Progress.CutOff || hasLasted(s.Progress.OrphanedSince, maxRequestAge, now)):
-		return m.abandon(s.Operation, ReportExpired, "the claim does not need it any more, and its StorageClass has changed")
+		return m.abandon(s.Operation, ReportExpired, "the PVC no longer needs it, and its StorageClass has changed")
 	case in.Standing == WaitingForNode:
 		s.BusySince = time.Time{}
 		return s, []Action{Requeue{Delay: DelayExactly, After: m.RetryMax}}
 	case in.NodeGone && in.Changed, abandonsNode && hasLasted(s.nodeGoneSince, spacing, now):
-		gone := fmt.Errorf("the selected node %q does not exist any more", in.SelectedNode)
+		gone := fmt.Errorf("the selected node %q no longer exists", in.SelectedNode)
 		return s, []Action{RecordEvent{EventFailed(gone)}, UnsetNode{in.SelectedNode}}
 	case abandonsNode: // it may come back
 		return s, []Action{Requeue{Delay: DelayExactly, After: s.nodeGoneSince.Add(spacing).Sub(now)}}
@@ -229,7 +229,7 @@ func (s Settings) SecretsChanged(
 	case err != nil:
 		return fmt.Sprintf("the secrets of StorageClass %q cannot be resolved: %v", plan.Class.Name, err)
 	case ref == nil || *ref != *plan.Secrets.Provisioner:
-		return fmt.Sprintf("StorageClass %q names other secrets than those that the operation was begun with",
+		return fmt.Sprintf("StorageClass %q names different Secrets than when the operation began",
 			plan.Class.Name)
 	}
 	return ""

@@ -50,7 +50,7 @@ func (p *Plan) SourceNote() string {
 	if !p.SourcePlace.OutOfReach {
 		return note
 	}
-	return fmt.Sprintf("%s, which the selected node %q cannot reach: if the driver cannot copy that far, let the pod run there, and remove the annotation %s from the claim",
+	return fmt.Sprintf("%s, which the selected node %q cannot reach: if the driver cannot copy that far, run the pod there, and remove the annotation %s from the PVC",
 		note, p.SelectedNode, wellknown.AnnSelectedNode)
 }
 
@@ -66,6 +66,7 @@ func (p *Plan) WithSourceNote(err error) error {
 // source component and its message are the same on all nodes, so that they share one event.
 func EventWaitsForSourceNode(place SourcePlace, limit time.Duration) Event {
 	return Event{Type: corev1.EventTypeNormal, Reason: "WaitForSourceNode", FromProvisioner: true, Message: fmt.Sprintf(
-		"Waiting for the node of the data source, which is %s. Check that the driver runs there and has the capacity. Other nodes try after %s, and give the claim back if they fail",
+		"Waiting for the node of the data source, which is %s. Check that the driver runs there and has the capacity. Other nodes try after %s, "+
+			"and give the PVC back if they fail",
 		place.Where, limit)}
 }

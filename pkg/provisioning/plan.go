@@ -158,14 +158,14 @@ type planCheck struct {
 // planChecks are in the order of external-provisioner, which determines the error that users see if several checks
 // fail.
 var planChecks = []planCheck{
-	{Check{"DataSourceAllowed", "the data source, if any, may be used"}, ReasonSource, checkSourceAllowed},
+	{Check{"DataSourceAllowed", "the data source, if any, can be used"}, ReasonSource, checkSourceAllowed},
 	{Check{"StorageClassTranslated", "the StorageClass can be translated to CSI if it names the in-tree plugin"},
 		ReasonRefused, checkTranslation},
 	{Check{"VolumeAttributesClassNamed", "the VolumeAttributesClass, if any, is known by name"}, ReasonAttributes,
 		setAttributesClassName},
 	{Check{"DriverCapable", "the driver has the required capabilities"}, ReasonRefused, checkCapabilities},
-	{Check{"NoSelector", "the claim has no selector"}, ReasonRefused, checkSelector},
-	{Check{"VolumeNameFree", "no other claim's PersistentVolume has the name of the volume"}, ReasonRefused, setName},
+	{Check{"NoSelector", "the PVC has no selector"}, ReasonRefused, checkSelector},
+	{Check{"VolumeNameFree", "no other PVC's PersistentVolume has the name of the volume"}, ReasonRefused, setName},
 	{Check{"VolumeCapabilitiesValid", "file system, volume mode and access modes can be requested together"},
 		ReasonRefused, setVolumeCapabilities},
 	{Check{"SizeKnown", "the requested size is known"}, ReasonRefused, setSize},
@@ -175,7 +175,7 @@ var planChecks = []planCheck{
 	{Check{"TopologySatisfied", "the accessibility requirements can be computed"}, ReasonTopology, setTopology},
 	{Check{"SecretsResolved", "the names of the secrets can be resolved"}, ReasonRefused, setSecrets},
 	{Check{"ParametersValid", "the parameters of the StorageClass are valid"}, ReasonRefused, setParameters},
-	{Check{"MetadataValid", "the labels and annotations of the claim can be passed on"}, ReasonRefused, setMetadata},
+	{Check{"MetadataValid", "the labels and annotations of the PVC can be passed on"}, ReasonRefused, setMetadata},
 	{Check{"VolumeAttributesClassReady", "the VolumeAttributesClass, if any, can be used"}, ReasonAttributes,
 		setAttributesClass},
 }

@@ -176,7 +176,7 @@ func invalidCases() []invalidCase {
 		{"the claim has no UID", func(s *planInput) { s.Facts.Claim.UID = "" }, outcome.Failed, []string{"missing UID"}},
 		{"the name is that of another claim's PersistentVolume", func(s *planInput) {
 			s.Facts.ExistingPV = fixture.PV("pvc-0123-4567").BoundTo(fixture.Claim("x").UID("x").Obj()).Obj()
-		}, outcome.Failed, []string{"pvc-0123-4567", "another claim"}},
+		}, outcome.Failed, []string{"pvc-0123-4567", "another PVC"}},
 		{"the name is that of a PersistentVolume without a claim", func(s *planInput) {
 			s.Facts.ExistingPV = fixture.PV("pvc-0123-4567").Obj()
 		}, outcome.Failed, []string{"pvc-0123-4567"}},

@@ -35,11 +35,12 @@ const (
 )
 
 // ErrUnattended is why an unattended operation does not delete a volume.
-var ErrUnattended = errors.New("another provisioner may have served the claim meanwhile, so the volume may hold data")
+var ErrUnattended = errors.New("another provisioner may have served the PVC meanwhile, so the volume may hold data")
 
 // LookFor returns the report for an operation that ends although its volume may exist.
 func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
-	advice := adviceFor(plan, "Look for it in the storage system and delete it there unless a PersistentVolume has it or somebody needs its data")
+	advice := adviceFor(plan, "Look for it in the storage system and delete it there unless a PersistentVolume has it or somebody needs its data. "+
+		"If the operation's Lease was restored from a backup, the volume may belong to another cluster")
 	return Report{Plan: plan, Reason: reason, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
@@ -54,10 +55,10 @@ const adviceToDelete = "To delete the volume with its data, set spec.persistentV
 // other claims, such as their whole container.
 func adviceFor(plan *Plan, usual string) string {
 	if directory.ReusesAccessPoint(plan.Request.GetParameters()) {
-		return "Look for it in the storage system, but mind that its access point may belong to another cluster"
+		return "Look for it in the storage system, but note that its access point may belong to another cluster"
 	}
 	if shared := directory.OfRequest(plan.Request.GetParameters()); shared.Known {
-		return fmt.Sprintf("Look for it in the storage system, but mind that other claims can have their data in its directory, %q", shared)
+		return fmt.Sprintf("Look for it in the storage system, but note that other PVCs can have their data in its directory, %q", shared)
 	}
 	return usual
 }
@@ -66,7 +67,8 @@ func (m Machine) reportReplaced(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportReplaced, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"The request for volume %q has changed after a call that got no answer. The volume may have the earlier parameters, or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
+			"The request for volume %q has changed after a call that got no response. The volume may have the earlier parameters, "+
+				"or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
 			plan.VolumeName(), m.Driver),
 	}}
 }
@@ -75,7 +77,8 @@ func (m Machine) reportUnattended(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportUnattended, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its claim meanwhile, so the volume may hold data. %s",
+			"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its PVC meanwhile, "+
+				"so the volume may hold data. %s",
 			plan.VolumeName(), m.Driver, adviceFor(plan, adviceToDelete)),
 	}}
 }
@@ -84,7 +87,7 @@ func (m Machine) reportRetained(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportRetained, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"PersistentVolume %s of driver %s was finished when its claim did not need it any more. It stays, because its StorageClass says Retain. %s",
+			"PersistentVolume %s of driver %s was finished after its PVC no longer needed it. It stays, because its StorageClass specifies Retain. %s",
 			plan.VolumeName(), m.Driver, adviceFor(plan, adviceToDelete)),
 	}}
 }
@@ -93,7 +96,9 @@ func (m Machine) reportTooSmall(plan *Plan, cause error) Report {
 	return Report{Plan: plan, Reason: ReportKept, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"Driver %s has returned a volume for %q that is too small. It is kept without a PersistentVolume, because its StorageClass says Retain and it may be an imported one. Look for it in the storage system, and delete it only if nobody needs its data: %v",
+			"Driver %s has returned a volume for %q that is too small. It is kept without a PersistentVolume, "+
+				"because its StorageClass specifies Retain and it may be an imported one. Look for it in the storage system, "+
+				"and delete it only if nobody needs its data: %v",
 			m.Driver, plan.VolumeName(), cause),
 	}}
 }
@@ -107,10 +112,10 @@ func eventEarlierVolume(p Progress, err error) Event {
 	case p.ClassReplaced:
 		changed, undo = "class", "Restore the StorageClass or VolumeAttributesClass as it was"
 	case p.TopologyReplaced:
-		changed, undo = "topology", "Have a node in the earlier topology selected for the claim"
+		changed, undo = "topology", "Schedule the PVC's pod on a node in the earlier topology"
 	default:
-		changed, undo = "parameters", "Restore the StorageClass, the flags and the metadata of the claim as they were"
+		changed, undo = "parameters", "Restore the StorageClass, the flags and the metadata of the PVC as they were"
 	}
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"The volume exists from an earlier request, before a change of its %s. %s, or create the claim again: %v", changed, undo, err)}
+		"The volume exists from an earlier request, before a change of its %s. %s, or recreate the PVC: %v", changed, undo, err)}
 }

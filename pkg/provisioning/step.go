@@ -180,7 +180,7 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	switch {
 	case in.Call == nil:
 	case in.Deleted && op.Calls.settledBy(*in.Call, m.Spacing(op.Plan)):
-		return m.abandon(op, ReportFailed, fmt.Sprintf("the claim does not need it any more, and the last call failed: %v", in.Err))
+		return m.abandon(op, ReportFailed, fmt.Sprintf("the PVC no longer needs it, and the last call failed: %v", in.Err))
 	case in.Deleted:
 	case in.Call.Outcome == outcome.Reschedule:
 		next = UnsetNode{op.Plan.SelectedNode}

@@ -21,7 +21,8 @@ type Content struct {
 
 // withSource adds the source to err.
 func withSource(r Reference, err error) error {
-	return fmt.Errorf("%s %s/%s as data source: %w", r.KindName, r.Namespace, r.Name, err)
+	// Troubleshooting guides and alerts look for this phrase of external-provisioner.
+	return fmt.Errorf("error getting handle for DataSource Type %s by Name %s: %w (%[1]s %[4]s/%[2]s)", r.KindName, r.Name, err, r.Namespace)
 }
 
 // RequestBytes returns the storage request of the claim in bytes, and whether there is one.

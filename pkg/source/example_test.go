@@ -36,5 +36,5 @@ func Example() {
 	fmt.Println(err)
 	// Output:
 	// true PersistentVolumeClaim/team-a/data false
-	// PersistentVolumeClaim team-a/data as data source: the PVC DataSource data must have a status of Bound, got "Pending"
+	// error getting handle for DataSource Type PersistentVolumeClaim by Name data: the PVC DataSource data must have a status of Bound, got "Pending" (PersistentVolumeClaim team-a/data)
 }

@@ -84,7 +84,7 @@ const (
 	// AnnForgetOperation ends the operation if set to "true". A volume that it may have created must be deleted by
 	// hand, unless a PersistentVolume has it.
 	AnnForgetOperation = "provisioner.storage.kubernetes.io/forget"
-	// LabelOperationsOf is the driver whose operations the Lease is for: its name or, if that is no label value, a hash.
+	// LabelOperationsOf is the driver whose operations the Lease is for: its name or, if that is not a valid label value, a hash.
 	LabelOperationsOf = "provisioner.storage.kubernetes.io/operations-of"
 	// LabelOperationsNode is a hash of the node's name, in node deployment.
 	LabelOperationsNode = "provisioner.storage.kubernetes.io/operations-node"

@@ -53,7 +53,7 @@ func TestAlertAnnotations(t *testing.T) {
 
 func TestRunbooks(t *testing.T) {
 	t.Parallel()
-	firstStep := regexp.MustCompile("^Run `csi-provisioner (status|explain|check)\\b")
+	firstStep := regexp.MustCompile("^Run `kubectl csi-provisioner (status|explain|check)\\b")
 	deletesVolume := regexp.MustCompile(`(?i)delete (it|(a|the|that|such a) volume)\b[^.]*`)
 	for _, rule := range deploy.Rules(t) {
 		runbook := rule.Annotations["runbook"]

@@ -205,6 +205,12 @@ func (s *companyStory) comeBack(b *fixture.ClaimBuilder) {
 	bind := sync.OnceFunc(func() {
 		s.modifyPV(s.latest, func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef.UID = claim.UID })
 	})
+	unlabel := sync.OnceFunc(func() {
+		claims := s.Client.CoreV1().PersistentVolumeClaims(claim.Namespace)
+		s.check(cluster.Modify(s.t.Context(), claim.Name, claims.Get, claims.Update, func(live *corev1.PersistentVolumeClaim) {
+			delete(live.Labels, restoreLabel)
+		}))
+	})
 	told := func(text string) bool { return s.seen.warned(claim.UID, text) }
 	// One piece of advice may lead to the next: the volume that is left can still need an administrator.
 	await.Until(s.t, "NOT SERVED: the claim is bound, or is told how to get "+s.latest, func() bool {
@@ -215,6 +221,8 @@ func (s *companyStory) comeBack(b *fixture.ClaimBuilder) {
 			bind()
 		case told(s.latest) && told("kubectl annotate --overwrite pv "):
 			exclude()
+		case told(restoreLabel + "-"):
+			unlabel()
 		}
 		return false
 	})

@@ -58,7 +58,7 @@ func (s *stage) notRequested() (left []string) {
 
 // unserved lists the living claims that have no volume to write to. Users take the way out that an event names.
 func (s *stage) unserved() (left []string) {
-	const wayOut = "create the claim again"
+	const wayOut = "recreate the PVC"
 	for _, name := range slices.Sorted(maps.Keys(s.living)) {
 		claim := s.living[name]
 		if s.seen.boundPV(claim) != nil && s.writers[claim.UID] {

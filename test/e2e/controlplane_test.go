@@ -56,7 +56,7 @@ func TestSlowLeaseWrites(t *testing.T) {
 	if now := waitForHolder(t, w, "first"); now != holder || !leader.Running() {
 		t.Errorf("the lease is held by %q, want still by %q", now, holder)
 	}
-	for _, failure := range []string{"Cannot provision the claim", "Cannot delete the volume"} {
+	for _, failure := range []string{"Cannot provision the PVC", "Cannot delete the volume"} {
 		if strings.Contains(leader.Log(), failure) {
 			t.Errorf("the log says %q", failure)
 		}

@@ -124,7 +124,7 @@ func TestDeleteDelayOfAClass(t *testing.T) {
 	class := s.defaultClass()
 	s.setDeleteDelay(class, "1w")
 	pv := s.releaseNew("data", class)
-	s.awaitPVEvent(pv.Name, "Warning", `"1w", which is no duration`)
+	s.awaitPVEvent(pv.Name, "Warning", `"1w", which is not a duration`)
 	s.awaitSample(`controller_persistentvolume_delete_failing{class="` + class + `"} 1`)
 
 	ws := manual.NewWorkstation(t, s.World)

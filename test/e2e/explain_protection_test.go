@@ -113,14 +113,14 @@ func TestExplainNamesEarlierVolumesAndTheSpaceThatTheyHold(t *testing.T) {
 	c.Bound(t, "data")
 	c.explains("data", "left behind PersistentVolume "+pv.Name, deadline)
 
-	const held = "ResourceExhausted while 1 released volume with 1Gi waits"
+	const held = "ResourceExhausted while 1 released volume with 1Gi is waiting"
 	c.Claim(t, fixture.Claim("more").Class(c.defaultClass()))
 	c.Event(t, "more", "ProvisioningFailed")
 	c.explains("more", held)
 	statusShows(t, ws, " --driver="+c.Driver.Name(), 1, held)
 
-	command := regexp.MustCompile(`kubectl [^"]* --as-claim `).FindString(ws.Run(explain))
-	ws.Run(command + "saved")
+	command := regexp.MustCompile(`kubectl .* undelete .*`).FindString(ws.Run(explain))
+	ws.Run(command + " --as-claim saved")
 	if _, saved := c.Bound(t, "saved"); saved.UID != pv.UID {
 		t.Errorf("the printed command has brought %s back, want %s", saved.Name, pv.Name)
 	}
@@ -170,7 +170,7 @@ func TestPodWhoseVolumesExcludeEachOther(t *testing.T) {
 	c.Bound(t, "data")
 	c.Bound(t, "logs")
 	ws.Run("kubectl uncordon " + nodeA)
-	told := []string{"both claim data and claim logs", "If the new PVC logs is still empty", "can erase"}
+	told := []string{"both PVC data and PVC logs", "If the new PVC logs is still empty", "can erase"}
 	c.prints(explainClaimDoc, "data", append(told, "is blocked")...)
 	c.prints(explainClaimDoc, "logs", told...)
 	wantOutput(t, c.run(explainAllDoc, "", strings.TrimSpace(only)), told[1])
@@ -195,5 +195,5 @@ func TestExplainKnowsThatAClaimGetsTheVolumeThatItNames(t *testing.T) {
 	c.Claim(t, fixture.Claim("fits").Class(class).Volume(fits.Name))
 	c.Claim(t, fixture.Claim("large").Class(class).Volume(small.Name).Size("5Gi"))
 	c.prints(explainClaimDoc, "fits", "is blocked", "sidecar", "It gets PersistentVolume "+fits.Name)
-	c.prints(explainClaimDoc, "large", "is blocked", "does not fit", "can get no other")
+	c.prints(explainClaimDoc, "large", "is blocked", "does not fit", "cannot get another one")
 }

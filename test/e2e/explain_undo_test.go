@@ -17,7 +17,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
-var printedCommand = regexp.MustCompile(`(?m)^  (.*kubectl .*)$`)
+// commandsWithoutPlugin returns the commands that explain prints for a user who does not run undelete.
+func commandsWithoutPlugin(explained string) [][]string {
+	_, steps, _ := strings.Cut(explained, "without the plugin:")
+	return regexp.MustCompile(`(?m)^  (.*kubectl .*)$`).FindAllStringSubmatch(steps, -1)
+}
 
 func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	t.Parallel()
@@ -44,7 +48,7 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is kept until ", "24h0m0s after its release")
 
 	explained := ws.Run("kubectl " + ws.Command(explainVolumeDoc.page, explainVolumeDoc.pattern))
-	commands := printedCommand.FindAllStringSubmatch(explained, -1)
+	commands := commandsWithoutPlugin(explained)
 	if len(commands) != 3 {
 		t.Fatalf("commands %q", commands)
 	}
@@ -78,7 +82,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, stor
 	c.waitForRelease(pv.Name)
 
 	steps, fallback, _ := strings.Cut(ws.Run("kubectl csi_provisioner explain pv/"+pv.Name), "Only if nothing will create")
-	commands := printedCommand.FindAllStringSubmatch(steps, -1)
+	commands := commandsWithoutPlugin(steps)
 	if len(commands) != 1 || !strings.Contains(steps, "Then redeploy the application") || !strings.Contains(fallback, "helm install") {
 		t.Fatalf("commands %q", commands)
 	}
@@ -105,7 +109,7 @@ func TestUndoForAClaimThatNamesTheVolume(t *testing.T) {
 
 	ws := manual.NewWorkstation(t, c.World)
 	explained := ws.Run("kubectl csi_provisioner explain pv/" + pv.Name)
-	commands := printedCommand.FindAllStringSubmatch(explained, -1)
+	commands := commandsWithoutPlugin(explained)
 	if len(commands) != 1 || !strings.Contains(explained, "That binds it to PVC") {
 		t.Fatalf("commands %q", commands)
 	}
@@ -126,7 +130,7 @@ func TestUndoForAClaimOfAnotherNamespace(t *testing.T) {
 
 	ws := manual.NewWorkstation(t, c.World)
 	explained := strings.Join(strings.Fields(ws.Run("kubectl csi_provisioner explain pv/"+pv.Name)), " ")
-	note := regexp.MustCompile(`Claim ` + other.Namespace + `/moved of another namespace (.*?) before then: (kubectl .*?}')`).FindStringSubmatch(explained)
+	note := regexp.MustCompile(`PVC ` + other.Namespace + `/moved in another namespace (.*?) before then: (kubectl .*?}')`).FindStringSubmatch(explained)
 	deadline := pv.Status.LastPhaseTransitionTime.Add(24 * time.Hour).UTC().Format(time.RFC3339)
 	if note == nil || !strings.Contains(note[1], deadline) {
 		t.Fatalf("want the claim with the deadline %s and a command, got: %s", deadline, explained)

@@ -85,7 +85,7 @@ func TestForgetMeetsAWriteOfTheSidecar(t *testing.T) {
 			write: func(lease *coordinationv1.Lease) {
 				lease.Annotations[wellknown.AnnOperation] = strings.ReplaceAll(lease.Annotations[wellknown.AnnOperation], "first", "next")
 			},
-			code: 1, says: "left as it is",
+			code: 1, says: "was not touched",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

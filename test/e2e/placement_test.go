@@ -132,7 +132,7 @@ func TestTheNodeOfTheSourceTakesTheClaim(t *testing.T) {
 	for i := range 4 {
 		s.Claim(t, fixture.Claim(fmt.Sprint("clone-", i)).Class(class).FromClaim("source"))
 	}
-	s.waitForFailure("clone-0", "no node takes the claim", s.Namespace+"/source")
+	s.waitForFailure("clone-0", "no node takes the PVC", s.Namespace+"/source")
 	s.Claim(t, fixture.Claim("source").Class(class).SelectedNode(s.Namespace+"-a"))
 	s.createSnapshot("snap", "source")
 	contents := s.snapshotClient().SnapshotV1().VolumeSnapshotContents()

@@ -368,5 +368,5 @@ func waitForNodeCleanup(s *environment) {
 	s.t.Helper()
 	cluster.Long(s.t, nodeCleanupTimer)
 	s.createOrphans()
-	s.sidecar.Says(s.t, "Cannot read the nodes of some claims or volumes", 2*time.Minute)
+	s.sidecar.Says(s.t, "Cannot read the nodes of some PVCs or volumes", 2*time.Minute)
 }

@@ -113,7 +113,7 @@ func TestVolumeThatIsRestoredByHandLosesItsCopiedOptOut(t *testing.T) {
 	s.awaitPV(data.pv.Name, "is available", isAvailableVolume)
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.wantRebound(data)
-	wantOutput(t, s.Event(t, "data", "VolumeNotRebound"), empty.Name+" of an earlier claim")
+	wantOutput(t, s.Event(t, "data", "VolumeNotRebound"), empty.Name+" of an earlier PVC")
 	s.awaitPV(data.pv.Name, "has no opt-out", func(pv *corev1.PersistentVolume) bool {
 		return !metav1.HasAnnotation(pv.ObjectMeta, wellknown.AnnRebind) && !metav1.HasAnnotation(pv.ObjectMeta, wellknown.AnnRebindCopiedFor)
 	})

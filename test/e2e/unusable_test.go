@@ -79,7 +79,7 @@ func TestTooSmallVolumeIsKeptIfItsClassSaysRetain(t *testing.T) {
 
 	s.waitForLog("Look for a volume in the storage system")
 	handle := s.Driver.Volumes()[0].ID
-	s.waitForFailure("data", "StorageClass says Retain", handle)
+	s.waitForFailure("data", "StorageClass specifies Retain", handle)
 	sidecar.Eventually(t, "the report is counted", func(ctx context.Context) (bool, error) {
 		const kept = `controller_volumes_reported_total{reason="kept"} `
 		_, page, err := s.sidecar.Get(ctx, "/metrics")

@@ -301,7 +301,7 @@ func TestVolumeNameCollisions(t *testing.T) {
 			case g.getClaim(name).Status.Phase == corev1.ClaimBound:
 				bound++
 			case slices.ContainsFunc(g.writtenEventsOf(g.ns, claim.UID), func(line string) bool {
-				return strings.HasPrefix(line, "ProvisioningFailed") && (strings.Contains(line, "another claim") || strings.Contains(line, "in use"))
+				return strings.HasPrefix(line, "ProvisioningFailed") && (strings.Contains(line, "another PVC") || strings.Contains(line, "in use"))
 			}):
 				failed++
 			}

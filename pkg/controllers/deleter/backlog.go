@@ -119,7 +119,7 @@ func (p *protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 	surplus := slices.DeleteFunc(polled[guard.MaxPolled:], p.reader.OnOtherNode)
 	if len(surplus) > 0 && !time.Now().Before(p.backlog.warnPodAt) {
 		p.backlog.warnPodAt = time.Now().Add(backlogRepeat)
-		klog.FromContext(ctx).Error(nil, "Too many volumes wait for their delete delay", "volumes", len(polled), "advice", guard.PolledAdvice)
+		klog.FromContext(ctx).Error(nil, "Too many volumes are waiting for their delete delay", "volumes", len(polled), "advice", guard.PolledAdvice)
 		if pod := p.pod; pod != nil {
 			p.events.Record(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID}}, event)
 		}

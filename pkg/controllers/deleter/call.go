@@ -50,7 +50,7 @@ func (c *Controller) readSecret(ctx context.Context, call *call) error {
 	switch {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(ref.Namespace, ref.Name), "err", err)
-		call.Note = fmt.Sprintf("the call was made without secret %s/%s; restore it, or the access to it: %v",
+		call.Note = fmt.Sprintf("the call was made without secret %s/%s; restore it, or access to it: %v",
 			ref.Namespace, ref.Name, err)
 	case err != nil:
 		return fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w",

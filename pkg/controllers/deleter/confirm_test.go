@@ -79,7 +79,7 @@ func TestClaimIsReadFromTheAPIServer(t *testing.T) {
 				w.start()
 				w.pass(time.Minute)
 				w.wantCalls(tc.calls)
-				w.wantEvents(1-tc.calls, "Normal VolumeDelete", "claim default/c")
+				w.wantEvents(1-tc.calls, "Normal VolumeDelete", "PVC default/c")
 
 				w.check(w.client.CoreV1().PersistentVolumeClaims("default").Delete(w.Context(), "c", metav1.DeleteOptions{}))
 				w.pass(5 * time.Minute)

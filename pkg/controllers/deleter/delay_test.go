@@ -83,7 +83,7 @@ func TestDelayFollowsTheClass(t *testing.T) {
 		w.add(class, releasedAgo(released("pv").Class("c").Annotation(wellknown.AnnDeleteDelay, "30h"), 0))
 		w.start()
 		w.pass(day)
-		w.wantEvents(1, "Warning", "no duration")
+		w.wantEvents(1, "Warning", "not a duration")
 		w.wantGauges(0, 1)
 
 		class.Annotations[wellknown.AnnDeleteDelay] = "100h"

@@ -25,7 +25,7 @@ const removalGrace = 5 * time.Second
 // lockHeld is the wait for the lock of the volume, whose release queues the PersistentVolume.
 var lockHeld = judgement{Verdict: guard.Verdict{
 	Action: guard.AwaitSidecar, MayBeDeleting: true,
-	Cause: errors.New("the deletion waits for another call of the driver for a volume of this name"),
+	Cause: errors.New("the deletion waits for another call to the driver for a volume of this name"),
 }}
 
 // sync deletes the volume of the PersistentVolume with that name, once, and then the PersistentVolume.

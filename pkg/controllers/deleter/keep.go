@@ -63,7 +63,7 @@ func eventKept(j judgement) provisioning.Event {
 
 func eventLeftBehind(j judgement) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume is removed and volume %q is kept: %v. It stays in the storage system, also when nobody uses its directory any more",
+		"The PersistentVolume is removed and volume %q is kept: %v. It stays in the storage system, even when nobody uses its directory anymore",
 		j.facts.Volume.Handle, j.Cause)}
 }
 

@@ -41,7 +41,7 @@ func newMetrics(
 		registerer.Register(m.PersistentVolumeDeleteFailedTotal),
 		registerer.Register(m.PersistentVolumeDeleteDurationSeconds),
 		registerer.Register(m.labels.Gauge("persistentvolume_delete_failing",
-			"Released PersistentVolumes whose last attempt has failed, or whose delete delay is no duration, by StorageClass.",
+			"Released PersistentVolumes whose last attempt has failed, or whose delete delay is invalid, by StorageClass.",
 			func() []string { return classesOf(failing) })),
 		registerer.Register(m.labels.Gauge("persistentvolume_delete_delayed",
 			"Released PersistentVolumes that wait for a delete delay, by StorageClass.",

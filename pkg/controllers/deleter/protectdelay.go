@@ -13,6 +13,8 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -73,7 +75,7 @@ func (p *protector) protectDelayed(
 	event := provisioning.EventDelayed(pv.Name, wait, hasFinalizer)
 	if !hasCopy {
 		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
-			"the delay cannot be recorded in the PersistentVolume without the right to patch it"
+			"the delay cannot be recorded in the PersistentVolume without permission to patch it"
 	}
 	p.announceDelay(ctx, pv, wait, event)
 	return next
@@ -98,8 +100,8 @@ func (p *protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 	}
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}}
 	p.events.Record(claim, provisioning.Event{Type: corev1.EventTypeWarning, Reason: "DeleteDelayLost", Message: fmt.Sprintf(
-		"PersistentVolume %s is being deleted, so its data will be deleted with this claim, without the delete delay. "+
-			`To keep the data in the storage system, run: kubectl patch pv %s -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`,
-		pv.Name, pv.Name)})
+		"PersistentVolume %s is being deleted, so its data will be deleted with this PVC, without the delete delay. "+
+			"To keep the data in the storage system, run: %s",
+		pv.Name, hint.Command(undo.Retain("kubectl", pv.Name)))})
 	p.events.Forget(claim.UID) // No handler of the deleter would free that memory.
 }

@@ -149,7 +149,7 @@ func (p *protector) removeStaleOptOut(ctx context.Context, pv *corev1.Persistent
 		return loop.Done()
 	}
 	if err := shared.PatchPV(ctx, p.background, pv.Name, patch); err != nil {
-		klog.FromContext(ctx).V(2).Info("Cannot remove an opt-out that no longer counts, trying again", "reason", err.Error())
+		klog.FromContext(ctx).V(2).Info("Cannot remove an opt-out that no longer applies, trying again", "reason", err.Error())
 		return loop.Requeue()
 	}
 	return loop.Done()

@@ -22,7 +22,7 @@ import (
 const anyVersion = ""
 
 // errOtherVersion is the result of a write that was meant only for the version of a PersistentVolume that was judged.
-var errOtherVersion = errors.New("it has changed since it was judged")
+var errOtherVersion = errors.New("it has changed since it was checked")
 
 // removePV deletes the object, if it has that resource version, and removes the protection finalizer from it, each once.
 func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, version string) error {

@@ -89,9 +89,9 @@ func (c *Controller) check(ctx context.Context) {
 	}
 	if overflow && c.cfg.Pod != nil {
 		c.cfg.Recorder.Event(c.cfg.Pod, corev1.EventTypeWarning, reason,
-			fmt.Sprintf("%d claims wait for CSI driver %q, and only the first %d of them have an event. %s", len(waiting), c.cfg.Driver, maxClaims, message))
+			fmt.Sprintf("%d PVCs are waiting for CSI driver %q, and only the first %d of them have an event. %s", len(waiting), c.cfg.Driver, maxClaims, message))
 	}
-	klog.FromContext(ctx).Error(why, "Claims wait for the CSI driver, which is not connected", "driver", c.cfg.Driver, "since", since, "claims", len(waiting))
+	klog.FromContext(ctx).Error(why, "PVCs are waiting for the CSI driver, which is not connected", "driver", c.cfg.Driver, "since", since, "claims", len(waiting))
 }
 
 // recorded has the events of one absence of the driver. The zero value is for a connected driver.

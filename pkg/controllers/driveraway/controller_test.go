@@ -93,7 +93,7 @@ func TestEvents(t *testing.T) {
 				t.Fatalf("event %q", text)
 			}
 		}
-		if !strings.Contains(last, "102 claims") || slices.ContainsFunc(got[:100], func(s string) bool { return strings.Contains(s, "102 claims") }) {
+		if !strings.Contains(last, "102 PVCs") || slices.ContainsFunc(got[:100], func(s string) bool { return strings.Contains(s, "102 claims") }) {
 			t.Errorf("the last event is %q", last)
 		}
 		if got := pass(time.Hour); len(got) != 0 {

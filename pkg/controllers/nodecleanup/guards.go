@@ -68,7 +68,7 @@ func (c *Controller) mayRemove(ctx context.Context, live releasedPV) (bool, erro
 	case apierrors.IsNotFound(err):
 		claim = nil
 	case err != nil:
-		return false, fmt.Errorf("read claim %s: %w", name, err)
+		return false, fmt.Errorf("read PVC %s: %w", name, err)
 	}
 	return c.judge(live, claim).Action == guard.Delete, nil
 }

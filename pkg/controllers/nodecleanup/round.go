@@ -59,7 +59,7 @@ func (c *Controller) round(stop, work context.Context) {
 		if apierrors.IsForbidden(err) {
 			advice = "grant the service account the verbs get and list on nodes, and get on csinodes.storage.k8s.io"
 		}
-		klog.FromContext(work).Error(err, "Cannot read the nodes of some claims or volumes, which are not cleaned up", "advice", advice)
+		klog.FromContext(work).Error(err, "Cannot read the nodes of some PVCs or volumes, which are not cleaned up", "advice", advice)
 	}
 }
 
@@ -98,7 +98,7 @@ func (r *round) claim(ctx context.Context, claim *corev1.PersistentVolumeClaim) 
 		return err
 	}
 	if err := r.removeSelectedNode(ctx, claim, node, state); err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the claim, trying again", "PVC", klog.KObj(claim), "node", node)
+		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the PVC, trying again", "PVC", klog.KObj(claim), "node", node)
 	}
 	return nil
 }
@@ -121,12 +121,12 @@ func (c *Controller) removeSelectedNode(ctx context.Context, claim *corev1.Persi
 	if gone || !changed {
 		return nil
 	}
-	klog.FromContext(ctx).V(2).Info("Removed the selected node from the claim", "PVC", klog.KObj(claim), "node", node)
+	klog.FromContext(ctx).V(2).Info("Removed the selected node from the PVC", "PVC", klog.KObj(claim), "node", node)
 	reason, why := reasonNodeGone, "is gone"
 	if state == driverless {
 		reason, why = reasonNoDriver, "does not run driver "+c.cfg.Driver
 	}
-	c.cfg.Recorder.Eventf(claim, corev1.EventTypeWarning, reason, "Node %q, selected for this claim, %s: asking for another node", node, why)
+	c.cfg.Recorder.Eventf(claim, corev1.EventTypeWarning, reason, "Node %q, selected for this PVC, %s: asking for another node", node, why)
 	return nil
 }
 
@@ -172,7 +172,7 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 		}
 	}
 	c.cfg.Recorder.Eventf(pv, corev1.EventTypeWarning, reasonNodeGone,
-		"The nodes that the volume of driver %s is accessible from are gone: the PersistentVolume is removed, the data of volume %q are not deleted", c.cfg.Driver, handleOf(pv))
+		"All nodes that can access this volume of driver %s are gone. The PersistentVolume is removed, but the data of volume %q is not deleted", c.cfg.Driver, handleOf(pv))
 	if err := cluster.PatchPVFinalizer(ctx, c.cfg.Client, cluster.FinalizerPatch{PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true}); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func TestCloneHoldsTheVolumeOfItsSource(t *testing.T) {
 		w.loseSource()
 		meanwhile()
 		w.pass(time.Hour)
-		if len(w.driver.deleteCalls()) != 0 || len(w.events.having("Normal VolumeDelete", "cloned for claim default/c")) != 1 {
+		if len(w.driver.deleteCalls()) != 0 || len(w.events.having("Normal VolumeDelete", "cloned for PVC default/c")) != 1 {
 			t.Errorf("deleted %v, events %v", w.driver.deleteCalls(), w.events.having("VolumeDelete"))
 		}
 		w.driver.answers()
@@ -83,7 +83,7 @@ func TestNoDeletionBeforeTheRecordsAreRead(t *testing.T) {
 		w.start()
 		w.pass(10 * time.Second)
 		w.api.failing(nil)
-		if w.pass(time.Minute); len(w.driver.deleteCalls()) != 0 || len(w.events.having("cloned for claim")) != 1 {
+		if w.pass(time.Minute); len(w.driver.deleteCalls()) != 0 || len(w.events.having("cloned for PVC")) != 1 {
 			t.Errorf("deleted %v, events %v", w.driver.deleteCalls(), w.events.having("VolumeDelete"))
 		}
 	})

@@ -243,7 +243,9 @@ func (l operationListener) Recovered(op operations.Operation) {
 // Reported implements operations.Listener.
 func (l operationListener) Reported(lease *coordinationv1.Lease, reason error) {
 	l.c.leaseEvents.Eventf(lease, corev1.EventTypeWarning, "OperationNotReplayed",
-		"The CreateVolume operation in this Lease is not continued by driver %s: %v. Look for its volume in the storage system, and delete it unless a PersistentVolume has it or somebody needs its data. Then delete the Lease", l.c.settings.Driver, reason)
+		"Driver %s does not continue the CreateVolume operation in this Lease: %v. "+
+			"A Lease that was restored from a backup may describe another cluster's volume. Look for its volume in the storage system, "+
+			"and delete it unless a PersistentVolume has it or somebody needs its data. Then delete the Lease", l.c.settings.Driver, reason)
 }
 
 // Waiting returns the claims that need a volume now, the oldest first. In node deployment it returns only those for

@@ -26,7 +26,7 @@ import (
 const cleanupTries = 5
 
 // errStopped means that a stop has canceled the attempt before the driver was called.
-var errStopped = errors.New("the process stops")
+var errStopped = errors.New("the process is stopping")
 
 // prepare reads the secret and adds the finalizer to the source, before the operation is recorded and the driver is
 // called. asRead is the source snapshot if this attempt has read it, otherwise nil. outstanding is true if the volume
@@ -89,7 +89,7 @@ func (c *Controller) createVolume(ctx context.Context, p *pass) provisioning.Inp
 // reportFailure logs and counts a failed attempt. It returns its input.
 func (c *Controller) reportFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
 	class, reason, result := volume.ClassName(in.Claim), provisioning.ReasonOf(in.Err), outcome.Of(in.Err)
-	klog.FromContext(ctx).Error(in.Err, "Cannot provision the claim",
+	klog.FromContext(ctx).Error(in.Err, "Cannot provision the PVC",
 		"class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())
 	trace.Fail(ctx, in.Err)
 	c.metrics.provisionFailed(in.Claim)
@@ -155,7 +155,7 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 
 // keepImported ends the operation without deleting a volume that is too small and may be imported. cause has the sizes.
 func (c *Controller) keepImported(ctx context.Context, p *pass, handle string, cause error) provisioning.Input {
-	err := fmt.Errorf("%w; volume %q is kept: create the claim again with that capacity, or expand the volume in the storage system", cause, handle)
+	err := fmt.Errorf("%w; volume %q is kept: recreate the PVC with that capacity, or expand the volume in the storage system", cause, handle)
 	// A volume that a PersistentVolume has needs no report. If that cannot be read, it gets one.
 	if holder, _ := c.holderOf(ctx, p, handle); holder != "" {
 		err = provisioning.InUseBy(holder, handle)
@@ -230,7 +230,7 @@ func (c *Controller) unsetNode(
 		return removed
 	})
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the claim, trying again with the same node",
+		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the PVC, trying again with the same node",
 			"node", node)
 		removed = false
 	} else {

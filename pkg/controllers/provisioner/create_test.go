@@ -318,13 +318,13 @@ func TestFailuresAreLogged(t *testing.T) {
 		w.claim("c")
 		w.pass(time.Minute)
 		for _, words := range [][]string{{`code="Internal"`, `reason="DriverError"`}, {`code="ResourceExhausted"`, `reason="NoCapacity"`}} {
-			if got := w.linesInLog(append(words, "ERROR", "Cannot provision the claim", `PVC="default/c"`, `class="fast"`)...); got != 1 {
+			if got := w.linesInLog(append(words, "ERROR", "Cannot provision the PVC", `PVC="default/c"`, `class="fast"`)...); got != 1 {
 				t.Errorf("%d lines with %q, want one", got, words)
 			}
 		}
 		w.put(fixture.Claim("bad").UID("uid-of-bad").Class("fast").For(driverName).Selector("a", "b").Obj())
 		w.pass(time.Second)
-		if got := w.linesInLog("ERROR", "Cannot provision the claim", `PVC="default/bad"`, `code="none"`, `reason="Refused"`); got == 0 {
+		if got := w.linesInLog("ERROR", "Cannot provision the PVC", `PVC="default/bad"`, `code="none"`, `reason="Refused"`); got == 0 {
 			t.Error("a rejected claim is not in the log")
 		}
 	})

@@ -58,8 +58,7 @@ func (c *Controller) keepUnusable(ctx context.Context, p *pass, handle string, c
 	if holder, _ := c.holderOf(ctx, p, handle); holder != "" { // After an error the volume is kept all the same.
 		return c.refuse(p, holder, provisioning.InUseBy(holder, handle), orphaned)
 	}
-	cause = fmt.Errorf("%w; volume %q is kept, because it may have the data of another claim: "+
-		"delete it in the storage system only if nobody needs that", cause, handle)
+	cause = fmt.Errorf("%w; volume %q is kept, because it may have the data of another PVC: delete it in the storage system only if nobody needs that", cause, handle)
 	if orphaned { // Nobody reads the events of a deleted claim.
 		return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: cause.Error()}
 	}

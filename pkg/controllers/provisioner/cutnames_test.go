@@ -171,7 +171,7 @@ func TestVolumeThatDoesNotFitIsDeletedOnlyIfItIsSurelyOurs(t *testing.T) {
 				w.pass(time.Second)
 				w.deletes(tc.deletes, false)
 				w.reports(provisioning.ReportShared, tc.reports)
-				if told := w.events.having("Warning", "may have the data of another claim"); len(told) != 1-tc.deletes {
+				if told := w.events.having("Warning", "may have the data of another PVC"); len(told) != 1-tc.deletes {
 					t.Errorf("events %v", w.events.having("Warning"))
 				}
 			})

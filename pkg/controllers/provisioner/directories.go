@@ -10,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -42,7 +43,7 @@ func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
 	c.claims.AddAfter(p.uid, time.Until(until))
 	klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same directory", "PV", klog.KRef("", doomed))
 	c.events.Record(p.claim, provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForDeletion", Message: fmt.Sprintf(
-		"Waiting until the driver has deleted an earlier volume with the same directory: see \"csi-provisioner explain pv/%s\"", doomed)})
+		"Waiting until the driver has deleted an earlier volume with the same directory. For details, run: %s", hint.Plugin("explain pv/"+doomed))})
 	return false
 }
 

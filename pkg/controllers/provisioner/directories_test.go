@@ -209,7 +209,7 @@ func TestDeletionWaitsForACreateInItsDirectory(t *testing.T) {
 				w.pass(time.Second)
 				w.phase("old", corev1.VolumeReleased)
 				w.pass(18 * time.Second)
-				if len(w.driver.deleteCalls()) != 0 || len(w.events.having("Normal VolumeDelete", "claim default/c")) != 1 {
+				if len(w.driver.deleteCalls()) != 0 || len(w.events.having("Normal VolumeDelete", "PVC default/c")) != 1 {
 					t.Errorf("deleted %v, events %v", w.driver.deleteCalls(), w.events.having())
 				}
 				w.pass(time.Minute)
@@ -306,7 +306,7 @@ func TestOrphanInAReusedDirectory(t *testing.T) {
 					t.Errorf("%d calls before, %d after", before, callsForC())
 				}
 				w.reports(provisioning.ReportShared, tc.reports)
-				if len(w.events.having("other claims can have their data in its directory")) != tc.reports {
+				if len(w.events.having("other PVCs can have their data in its directory")) != tc.reports {
 					t.Errorf("events %v", w.events.having("Look for it"))
 				}
 			})

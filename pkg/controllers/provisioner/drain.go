@@ -80,7 +80,7 @@ func (c *Controller) reportUnfinished(ctx context.Context) {
 			logger.Info("Left to the next process", "PVC", klog.KObj(op.Plan.Claim), "volume", op.Plan.VolumeName())
 			continue
 		}
-		const cause = "it was not finished before the stop, and is not recorded in a Lease"
+		const cause = "it was not finished before shutdown, and is not recorded in a Lease"
 		report := c.machine.LookFor(op.Plan, provisioning.ReportUnrecorded, cause)
 		c.report(withClaim(ctx, klog.KObj(p.claim)), report, p.cached == nil)
 	}

@@ -66,7 +66,7 @@ func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, m formerMark
 		return true
 	})
 	if err != nil && !errors.Is(err, cluster.ErrGone) {
-		klog.FromContext(ctx).Error(err, "Cannot remove the finalizer of a pre-release from the claim, trying again",
+		klog.FromContext(ctx).Error(err, "Cannot remove the finalizer of a pre-release from the PVC, trying again",
 			"finalizer", wellknown.FinalizerProvisioningInProgress)
 		return loop.Requeue()
 	}

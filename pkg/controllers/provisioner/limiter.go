@@ -175,7 +175,7 @@ func (l *limiter) register(registerer prometheus.Registerer) error {
 	}
 	return registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller", Name: "creates_waiting_for_source",
-		Help: "Claims that wait because the limit of concurrent creates for their source is reached.",
+		Help: "PVCs that are waiting because the limit of concurrent creates for their source is reached.",
 	}, func() float64 { return float64(l.waiting()) }))
 }
 

@@ -46,14 +46,15 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 		}),
 		extraVolumes: prometheus.NewCounter(prometheus.CounterOpts{
 			Subsystem: "controller", Name: "extra_volumes_deleted_total",
-			Help: "Volumes that were deleted because another process had created one for the claim meanwhile.",
+			Help: "Volumes that were deleted because another process had created one for the PVC meanwhile.",
 		}),
 		reported: newReported(),
 		endToEnd: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Subsystem: "controller", Name: "persistentvolumeclaim_end_to_end_seconds", Buckets: endToEndBuckets,
-			Help: "Time from the creation of a claim, or from the selection of its node when its class waits for that, until its PersistentVolume was saved, all attempts and waits together. " +
-				"Both moments are the API server's, in whole seconds, so up to a second is too much; the selection's is that of the managed field of the annotation, and where there is none the creation counts. " +
-				"Counted once by the process that saved the PersistentVolume, also when an earlier one had begun.",
+			Help: "Time from the creation of a PVC, or from the selection of its node, until its PersistentVolume was saved, " +
+				"including all attempts and waits. The API server's timestamps have whole seconds, so the value can be up to a second too high. " +
+				"The selection time comes from the managed fields; without them, the creation time is used. Observed once, " +
+				"by the process that saved the PersistentVolume.",
 		}, []string{"class", "source"}),
 		attemptsFailed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Subsystem: "controller", Name: "persistentvolumeclaim_attempts_failed_total",
@@ -101,7 +102,7 @@ func (m *metrics) gauges(states *states) []prometheus.Collector {
 		})))
 	})
 	claimsFailing := m.labels.Gauge("persistentvolumeclaim_provision_failing",
-		"Claims without a volume whose last attempt has failed, by StorageClass.",
+		"PVCs without a volume whose last attempt has failed, by StorageClass.",
 		func() []string { return m.failing.classes(false) })
 	savesFailing := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller", Name: "persistentvolume_save_failing",
@@ -134,7 +135,7 @@ const (
 func newRebindsCounter() *prometheus.CounterVec {
 	rebinds := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Subsystem: "controller", Name: "persistentvolumeclaim_rebind_total",
-		Help: "Claims that found a volume of an earlier claim of their name, by whether they got it or it was passed over.",
+		Help: "PVCs that found a volume of an earlier PVC of their name, by whether they got it or it was passed over.",
 	}, []string{"result"})
 	rebinds.WithLabelValues(resultRebound) // exported with value 0
 	rebinds.WithLabelValues(resultPassedOver)

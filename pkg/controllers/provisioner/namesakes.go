@@ -19,7 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file queues and remembers the claims of classes that rebind.
+// This file queues and remembers the claims of classes that rebind or have a delete delay.
 
 // uncachedFor is how long at least the name of a deleted claim's PersistentVolume is kept, for a cache that lags.
 const uncachedFor = 15 * time.Minute
@@ -33,19 +33,22 @@ type waitingClaims interface {
 
 var _ waitingClaims = (*cluster.Informers)(nil)
 
-// onRebindingClass queues the pending claims of a class that rebinds, or did so before the change. Until there is such
-// a class, the claims of other drivers cost no handler.
+// onRebindingClass queues the pending claims of a class that rebinds, or did so before the change. Until a class
+// rebinds or has a delay, the claims of other drivers cost no handler.
 func (c *Controller) onRebindingClass(ctx context.Context, old, now *storagev1.StorageClass) {
 	informers, ok := c.informers.(waitingClaims)
-	if !ok || !rebind.Applies(c.settings, old) && !rebind.Applies(c.settings, now) {
+	if !ok || !rebind.KeepsVolumes(c.settings, old) && !rebind.KeepsVolumes(c.settings, now) {
 		return
 	}
 	c.rebinds.listening.Do(func() {
-		c.rebinds.inUse.Store(true)
 		if _, err := informers.OnWaitingClaim(c.onWaitingClaim); err != nil {
-			klog.FromContext(ctx).V(2).Info("Not watching pending claims, the caches have stopped", "reason", err.Error())
+			klog.FromContext(ctx).V(2).Info("Not watching pending PVCs, the caches have stopped", "reason", err.Error())
 		}
 	})
+	if !rebind.Applies(c.settings, old) && !rebind.Applies(c.settings, now) {
+		return
+	}
+	c.rebinds.inUse.Store(true)
 	for _, claim := range informers.WaitingClaimsOf(cmp.Or(now, old).Name) {
 		c.queueRebinding(claim)
 	}
@@ -70,7 +73,7 @@ func (c *Controller) onWaitingClaim(old, now *corev1.PersistentVolumeClaim) {
 
 // onBound queues a claim for concludeRebind. before is its last version that was not Bound.
 func (c *Controller) onBound(before *corev1.PersistentVolumeClaim) {
-	if c.classRebinds(volume.ClassName(before)) {
+	if rebind.KeepsVolumes(c.settings, c.cache.Class(volume.ClassName(before))) {
 		c.rebinds.watch(before, c.cachedClaim)
 	}
 	if c.rebinds.update(before.UID, func(w *watchedClaim) { w.beforeBound = before }) {

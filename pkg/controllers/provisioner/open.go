@@ -49,14 +49,14 @@ func (c *Controller) mustEnd(ctx context.Context, plan *provisioning.Plan) provi
 	logger := klog.FromContext(ctx)
 	switch err := c.operations.Stopped(plan.Claim.UID); {
 	case errors.Is(err, operations.ErrForgotten):
-		logger.Info("An administrator has ended the operation, its volume is not managed any more",
+		logger.Info("An administrator has ended the operation, its volume is no longer managed",
 			"driver", c.settings.Driver, "volume", plan.VolumeName())
 		return provisioning.OperationEnded{ByAdministrator: true}
 	case err != nil:
 		logger.Info("Another process has taken over the operation", "volume", plan.VolumeName())
 		return provisioning.OperationEnded{}
 	case c.states.isSurplus(plan.Claim.UID):
-		cause := fmt.Sprintf("it is the oldest of more than %d operations without a claim", maxOrphans)
+		cause := fmt.Sprintf("it is the oldest of more than %d operations without a PVC", maxOrphans)
 		return provisioning.Abandoned{Reason: provisioning.ReportExpired, Cause: cause}
 	}
 	return nil
@@ -83,7 +83,7 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 	switch {
 	case in.Standing == provisioning.Orphaned:
 		if end := c.endOfOrphan(p); end != nil {
-			klog.FromContext(ctx).Info("Ending an orphaned operation, because another claim may use its directory",
+			klog.FromContext(ctx).Info("Ending an orphaned operation, because another PVC may use its directory",
 				"volume", recorded.VolumeName())
 			return c.step(ctx, p, end)
 		}
@@ -191,7 +191,7 @@ func (c *Controller) withFullTopology(ctx context.Context, plan *provisioning.Pl
 		Node: plan.SelectedNode, Hint: plan.FirstTopology(), Outstanding: true,
 	})
 	if err != nil {
-		err = outcome.With(outcome.Unchanged, fmt.Errorf("generate accessibility requirements: %w", err))
+		err = outcome.With(outcome.Unchanged, fmt.Errorf("error generating accessibility requirements: %w", err))
 		return plan, provisioning.WithReason(provisioning.ReasonTopology, err)
 	}
 	full := *plan

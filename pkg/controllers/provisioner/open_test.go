@@ -129,7 +129,7 @@ func TestCorrectedClassReplacesRequestAtOnce(t *testing.T) {
 		if req := w.lastRequest(); req.GetParameters()["type"] != "right" || req.GetName() != pvOfC {
 			t.Errorf("request %v, want the new parameters and the recorded name", req)
 		}
-		if len(w.events.having("change of its class.", "Restore the StorageClass", "create the claim again", "AlreadyExists")) != 1 {
+		if len(w.events.having("change of its class.", "Restore the StorageClass", "recreate the PVC", "AlreadyExists")) != 1 {
 			t.Errorf("no event has the way out: %v", w.events.having())
 		}
 		if w.pass(time.Second); w.pv(pvOfC) == nil {
@@ -201,7 +201,7 @@ func TestOtherNodeReplacesRequest(t *testing.T) {
 		w.claimOn("a")
 		meanwhile()
 		w.driver.answers(exists, madeIn("a"))
-		if w.selectNode("b"); len(w.events.having("change of its topology.", "create the claim again")) != 1 {
+		if w.selectNode("b"); len(w.events.having("change of its topology.", "recreate the PVC")) != 1 {
 			t.Errorf("no event names the change: %v", w.events.having())
 		}
 		if w.pass(time.Minute); len(w.driver.deleteCalls()) != 0 || w.pv(pvOfC) == nil {

@@ -18,7 +18,7 @@ import (
 
 const (
 	begun     = `Normal Provisioning External provisioner is provisioning volume for claim "default/c"`
-	stillC    = `Normal Provisioning Still provisioning volume for claim "default/c" after 1m0s: `
+	stillC    = `Normal Provisioning Still provisioning volume for PVC "default/c" after 1m0s: `
 	forDriver = "waiting for the driver"
 	succeeded = "Normal ProvisioningSucceeded Successfully provisioned volume pvc-uid-of-c"
 	refusal   = "Warning ProvisioningFailed "
@@ -82,7 +82,7 @@ func TestQuietEventsOfClaim(t *testing.T) {
 			claim := w.claim("c")
 			w.pass(30 * time.Second)
 			w.remove(claim)
-		}, []string{begun, refusal + "The request is infeasible, retries will be delayed until the claim, its StorageClass or what they refer to changes: " + toldAs(codes.InvalidArgument)}},
+		}, []string{begun, refusal + "The request is infeasible, retries will be delayed until the PVC, its StorageClass or what they refer to changes: " + toldAs(codes.InvalidArgument)}},
 		"a claim that is bound to another volume": {[]answer{final, final, final, final, final, final}, func(w *world) {
 			w.claim("c")
 			w.pass(30 * time.Second)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -116,7 +117,7 @@ func (c *Controller) decideRebind(
 		f, err = c.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, names))
 	}
 	if err != nil {
-		return claim, rebind.Decision{}, fmt.Errorf("look for the volume of an earlier claim of this name: %w", err)
+		return claim, rebind.Decision{}, fmt.Errorf("look for the volume of an earlier PVC of this name: %w", err)
 	}
 	f.NamespaceCreated = c.rebinds.get(claim.UID).namespaceCreated // A claim does not outlast its namespace.
 	d, err := c.reader.DecideRebind(ctx, &f)
@@ -168,7 +169,7 @@ func (c *Controller) bindEarlier(ctx context.Context, claim *corev1.PersistentVo
 	case err != nil:
 		return c.rebindFailed(ctx, claim, err)
 	}
-	klog.FromContext(ctx).Info("Reserved the volume of an earlier claim of its name for the claim", "PV", klog.KObj(pv))
+	klog.FromContext(ctx).Info("Reserved the volume of an earlier PVC of the same name", "PV", klog.KObj(pv))
 	c.metrics.failing.remove(claim.UID)
 	d := rebind.Reserved(pv)
 	c.rebinds.update(claim.UID, func(w *watchedClaim) { w.reading.Decision = d })
@@ -192,10 +193,10 @@ func (c *Controller) awaitBinder(claim *corev1.PersistentVolumeClaim, d rebind.D
 func (c *Controller) rebindFailed(ctx context.Context, claim *corev1.PersistentVolumeClaim, err error) loop.Result {
 	// Somebody else has changed or removed an object since it was read, which is no failure of the claim.
 	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
-		klog.FromContext(ctx).V(2).Info("Deciding again about the volume of an earlier claim", "reason", err.Error())
+		klog.FromContext(ctx).V(2).Info("Reconsidering the volume of an earlier PVC", "reason", err.Error())
 		return loop.Requeue()
 	}
-	klog.FromContext(ctx).Error(err, "Cannot provision the claim", "class", volume.ClassName(claim), "reason", provisioning.ReasonRebind)
+	klog.FromContext(ctx).Error(err, "Cannot provision the PVC", "class", volume.ClassName(claim), "reason", provisioning.ReasonRebind)
 	c.metrics.attemptFailed(claim, provisioning.ReasonRebind)
 	c.events.Record(claim, provisioning.EventFailed(err))
 	return loop.Requeue()
@@ -226,7 +227,7 @@ func (c *Controller) passOver(ctx context.Context, claim *corev1.PersistentVolum
 	return nil
 }
 
-// warnOnce records the event unless the claim has had a Warning about pv, and reports whether it did.
+// warnOnce records the event unless the claim has had one about pv, and reports whether it did.
 func (c *Controller) warnOnce(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, event provisioning.Event) bool {
 	isNew := c.rebinds.firstTime(claim.UID, "warned of "+pv.Name)
 	if isNew {
@@ -266,8 +267,7 @@ func (c *Controller) awaitVolumeNode(ctx context.Context, claim *corev1.Persiste
 	if left := volumeNodePriority - c.rebinds.since(claim.UID, pv.Name); left > 0 {
 		return loop.RequeueAfter(left)
 	}
-	return c.rebindFailed(ctx, claim, fmt.Errorf("the claim waits for the sidecar on the node of PersistentVolume %s, "+
-		"which an earlier claim of this name had. Start that sidecar. %s", pv.Name, rebind.FreshVolumeAdvice(claim)))
+	return c.rebindFailed(ctx, claim, fmt.Errorf("the PVC is waiting for the sidecar on the node of its earlier volume, %s. Start that sidecar. %s", pv.Name, rebind.FreshVolumeAdvice(claim)))
 }
 
 // Circumstances returns what this controller knows about a pending claim that may get an earlier volume. It sends no
@@ -282,39 +282,37 @@ func (c *Controller) hasOperation(claim types.UID) bool {
 	return recovered || provisioning.Outstanding(c.states.get(claim))
 }
 
-// printsRights follows the name of a missing right. The name of one of our manifests would not help the user of a chart.
-const printsRights = `, which "csi-provisioner check deploy/NAME --print-rights" prints`
+// printsRights follows the name of a missing permission. The name of one of our manifests would not help the user of a chart.
+var printsRights = "To print the RBAC rules, run: " + hint.Plugin("check deploy/NAME --print-rights")
 
 func errNoNamespaceRight(f rebind.Facts, err error) error {
 	var names []string
 	for _, v := range f.Volumes {
 		names = append(names, v.PV.Name)
 	}
-	return fmt.Errorf("the claim may get the volume of an earlier claim of this name %v, unless that is older than the namespace: "+
-		"grant the sidecar the right to get namespaces"+printsRights+". %s. The API server says: %w",
-		names, rebind.FreshVolumeAdvice(f.Claim), err)
+	return fmt.Errorf("the sidecar needs permission to get namespaces. The PVC gets its earlier volume %v only if that is not "+
+		"older than the namespace. %s. %s. The API server returned: %w", names, printsRights, rebind.FreshVolumeAdvice(f.Claim), err)
 }
 
 func errNoPatchRight(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) error {
-	return fmt.Errorf("PersistentVolume %s of the earlier claim of this name cannot be given to the claim: "+
-		"grant the sidecar the right to patch persistentvolumes"+printsRights+". %s. The API server says: %w",
-		pv.Name, rebind.FreshVolumeAdvice(claim), err)
+	return fmt.Errorf("the sidecar needs permission to patch persistentvolumes. Without it, the PVC cannot get its earlier volume %s. "+
+		"%s. %s. The API server returned: %w", pv.Name, printsRights, rebind.FreshVolumeAdvice(claim), err)
 }
 
 func eventAwaitsVolume(cause error) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForEarlierVolume", Message: fmt.Sprintf(
-		"Waiting for the volume of an earlier claim: %v", cause)}
+		"Waiting for the volume of an earlier PVC: %v", cause)}
 }
 
 // The warnings below have the other source, so that many failures before them do not get them dropped as spam.
 
 func eventPassedOver(v rebind.PassedOver) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
-		Message: fmt.Sprintf("The claim gets a new volume. %s", v.Warning())}
+		Message: fmt.Sprintf("The PVC gets a new volume. %s", v.Warning())}
 }
 
 func eventNotExcluded(pv *corev1.PersistentVolume, err error) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
-		Message: fmt.Sprintf("The claim gets a new, empty volume, as it asks. The next claim of this name will find two, "+
-			"unless you give PersistentVolume %s the annotation %s=%s: %v", pv.Name, wellknown.AnnRebind, rebind.Never, err)}
+		Message: fmt.Sprintf("The PVC gets a new, empty volume, as requested. The next PVC of this name will find two volumes, "+
+			"unless you annotate PersistentVolume %s with %s=%s: %v", pv.Name, wellknown.AnnRebind, rebind.Never, err)}
 }

@@ -322,7 +322,7 @@ func TestRebindOffersAVolumeAgainThatWasRestoredByHand(t *testing.T) {
 		w.phase("pvc-uid-of-data", corev1.VolumeReleased)
 		w.changeOld(func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef.UID = "restored-by-hand" })
 		w.apply(returning().UID("next").For(driverName))
-		w.wantFailure("choice", "old (", "pvc-uid-of-data (")
+		w.wantFailure("choose", "old (", "pvc-uid-of-data (")
 	})
 }
 
@@ -351,6 +351,15 @@ func TestRebindLeavesOutAClaimThatIsFilledFromElsewhere(t *testing.T) {
 	}
 }
 
+func TestRebindWarnsARestoredClaimInARecreatedNamespace(t *testing.T) {
+	withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
+		w.put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", CreationTimestamp: metav1.Now()}})
+		w.apply(returning().For(driverName).Label("velero.io/restore-name", "r"))
+		w.wantGiven("new")
+		w.wantTold(1, "Warning VolumeNotRebound", "PersistentVolume old", deadline)
+	})
+}
+
 // The cache keeps little of a claim that names no provisioner, and the deleter judges by that.
 func TestRebindHoldsNoVolumeForARestoredClaim(t *testing.T) {
 	withEarlierVolume(t, nil, func(t *testing.T, w *world) {
@@ -370,8 +379,16 @@ func TestRebindServesAClaimThatNamesItsVolume(t *testing.T) {
 		saved.Status.Phase = corev1.ClaimLost
 		w.put(saved)
 		w.start()
+		w.pass(2 * time.Hour)
+		if len(w.driver.deleteCalls()) != 1 || w.pv("old").Spec.ClaimRef.UID == saved.UID {
+			w.Fatalf("want the named volume held and not rebound; deleted: %v", w.driver.deleteCalls())
+		}
+		w.wantFailure("a file restore would overwrite", "kubectl label -n default pvc data velero.io/restore-name-")
+		w.change("data", func(claim *corev1.PersistentVolumeClaim) { claim.Labels = nil })
 		w.pass(time.Second)
-		w.wantGiven("old")
+		if w.pv("old").Spec.ClaimRef.UID != saved.UID {
+			w.Fatal("removing the label has not ended the wait")
+		}
 		w.bindDataTo("old")
 		w.wantTold(1, "VolumeRebound")
 	})

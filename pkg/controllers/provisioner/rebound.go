@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -28,7 +29,7 @@ func (c *Controller) concludeRebind(ctx context.Context, uid types.UID) loop.Res
 	}
 	if claim := c.cachedClaim(w.name, uid); claim != nil {
 		if err := c.conclude(ctx, w, claim.Spec.VolumeName); err != nil {
-			klog.FromContext(ctx).Error(err, "Cannot finish the rebinding of the bound claim, trying again", "PVC", klog.KObj(claim))
+			klog.FromContext(ctx).Error(err, "Cannot finish rebinding the bound PVC, trying again", "PVC", klog.KObj(claim))
 			return loop.Requeue()
 		}
 	}
@@ -43,13 +44,46 @@ func (c *Controller) conclude(ctx context.Context, w watchedClaim, boundTo strin
 		c.events.Record(claim, eventRebound(boundTo))
 		c.metrics.rebinds.WithLabelValues(resultRebound).Inc()
 	}
-	if err := c.warnOfMissed(ctx, claim, boundTo, rebound); err != nil {
-		return err
+	switch class := c.cache.Class(volume.ClassName(claim)); {
+	case rebind.Applies(c.settings, class):
+		if err := c.warnOfMissed(ctx, claim, boundTo, rebound); err != nil {
+			return err
+		}
+	case rebind.KeepsVolumes(c.settings, class):
+		c.tellOfKept(c.cachedRebindFacts(claim, class), boundTo)
+	case !rebound: // The class has changed since the claim was queued.
+		return nil
 	}
-	if rebound && w.given.Spec.NodeAffinity != nil {
+	older := w.given
+	if !rebound {
+		older = c.olderVolume(claim, boundTo)
+	}
+	if older != nil && older.Spec.NodeAffinity != nil && !c.reader.OnOtherNode(older) {
 		return c.dropSelectedNode(ctx, claim)
 	}
 	return nil
+}
+
+// olderVolume returns the cached PersistentVolume with that name if it existed before the claim, and otherwise nil.
+func (c *Controller) olderVolume(claim *corev1.PersistentVolumeClaim, name string) *corev1.PersistentVolume {
+	pv := c.cache.PV(name)
+	if pv == nil || claim.CreationTimestamp.Before(&pv.CreationTimestamp) {
+		return nil
+	}
+	// Timestamps have whole seconds, so only its name shows that a volume of the same second is new.
+	if own, _ := c.settings.ClaimVolumeName(claim); name == own || volume.NamedAfter(name, claim.UID) {
+		return nil
+	}
+	return pv
+}
+
+// tellOfKept is how a user without cluster-wide permissions learns that earlier data is left. It sends no request.
+func (c *Controller) tellOfKept(f rebind.Facts, boundTo string) {
+	kept := rebind.Kept(f, boundTo, time.Now())
+	// In node deployment, the node of the volume records the event.
+	if len(kept) > 0 && !c.reader.OnOtherNode(kept[0].PV) {
+		c.warnOnce(f.Claim, kept[0].PV, eventKept(kept))
+	}
 }
 
 // warnOfMissed names the earlier volumes that the claim has not got. It reads only those that the cache lacks.
@@ -104,10 +138,19 @@ func (c *Controller) dropSelectedNode(ctx context.Context, before *corev1.Persis
 
 func eventRebound(pvName string) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "VolumeRebound", FromProvisioner: true, Message: fmt.Sprintf(
-		"The claim is bound to PersistentVolume %s, which has the data of the earlier claim of this name", pvName)}
+		"The PVC is bound to PersistentVolume %s, which has the data of the earlier PVC of this name", pvName)}
+}
+
+func eventKept(kept []rebind.Volume) provisioning.Event {
+	if kept[0].IsReserved() {
+		return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "EarlierVolumeKept", FromProvisioner: true, Secondary: true,
+			Message: fmt.Sprintf("The PVC did not get PersistentVolume %s, which is reserved for its name. %s", kept[0].PV.Name, rebind.KeptAdvice(kept))}
+	}
+	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "EarlierVolumeKept", FromProvisioner: true, Secondary: true,
+		Message: fmt.Sprintf("PersistentVolume %s still has the data of an earlier PVC of this name. %s", kept[0].PV.Name, rebind.KeptAdvice(kept))}
 }
 
 func eventBoundElsewhere(boundTo string, v rebind.PassedOver) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
-		Message: fmt.Sprintf("The claim is bound to PersistentVolume %s. %s", boundTo, v.Warning())}
+		Message: fmt.Sprintf("The PVC is bound to PersistentVolume %s. %s", boundTo, v.Warning())}
 }

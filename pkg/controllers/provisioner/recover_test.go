@@ -212,7 +212,7 @@ func TestChangedSecretsStopOperation(t *testing.T) {
 				w.remove(w.api.Class("fast"))
 				w.put(fixture.Class("fast").UID("class-2").Provisioner(driverName).Obj())
 			},
-			"names other secrets",
+			"names different Secrets",
 			func(w *world) { w.remove(w.leaseOf("c")) }, []int{0},
 		},
 		"the class gives another secret, and the Lease is annotated": {
@@ -220,7 +220,7 @@ func TestChangedSecretsStopOperation(t *testing.T) {
 				w.put(fixture.Class("fast").UID("class-1").Provisioner(driverName).
 					Parameter("csi.storage.k8s.io/provisioner-secret-name", "other").Parameter("csi.storage.k8s.io/provisioner-secret-namespace", "default").Obj())
 			},
-			"names other secrets",
+			"names different Secrets",
 			func(w *world) { w.forget("c") }, []int{0},
 		},
 	} {

@@ -99,7 +99,7 @@ func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, res
 		retry(result.Err)
 	case provisioning.VolumeInUse:
 		trace.Fail(ctx, result.Err)
-		klog.FromContext(ctx).Error(result.Err, "Not saving the PersistentVolume, its volume is another one's", "PV", klog.KObj(s.PV))
+		klog.FromContext(ctx).Error(result.Err, "Not saving the PersistentVolume, because its volume belongs to another one", "PV", klog.KObj(s.PV))
 		c.metrics.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
 	case provisioning.Abandoned:
 		trace.Fail(ctx, errors.New(result.Cause))

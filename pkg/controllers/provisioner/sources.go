@@ -259,6 +259,6 @@ func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Out
 		return outcome.With(result, plan.WithSourceNote(err))
 	}
 	return outcome.With(outcome.Reschedule, fmt.Errorf(
-		"%w; the data source %s %s/%s is %s, which node %q cannot reach: the claim is given back, and the node of the source comes first again",
+		"%w; the data source %s %s/%s is %s, which node %q cannot reach: the PVC is given back, so that the node of the source can try first",
 		err, plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, plan.SourcePlace.Where, plan.SelectedNode))
 }

@@ -99,7 +99,7 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 	claim, existingPV, err := c.reader.Current(ctx, claim)
 	switch {
 	case err != nil:
-		klog.FromContext(ctx).Error(err, "Cannot read whether the claim still needs a volume, trying again")
+		klog.FromContext(ctx).Error(err, "Cannot read whether the PVC still needs a volume, trying again")
 		return loop.Requeue()
 	case claim == nil:
 		return c.notNeeded(ctx, p)
@@ -155,7 +155,7 @@ func (c *Controller) forgetSaved(ctx context.Context, p *pass, s provisioning.Sa
 func (c *Controller) missingClass(ctx context.Context, p *pass) loop.Result {
 	claim := p.claim
 	if s, ok := p.state.(provisioning.Skipped); !ok || s.Populator {
-		klog.FromContext(ctx).Error(nil, "Cannot provision the claim, its StorageClass does not exist",
+		klog.FromContext(ctx).Error(nil, "Cannot provision the PVC, its StorageClass does not exist",
 			"class", volume.ClassName(claim), "reason", provisioning.ReasonClassMissing)
 	}
 	c.metrics.provisionFailed(claim)

@@ -38,8 +38,8 @@ func TestSpans(t *testing.T) {
 			w.put(claim().FromSnapshot("gone").Obj())
 			w.pass(500 * time.Millisecond)
 		}, []string{
-			"  plan Unchanged VolumeSnapshot default/gone as data source: snapshot  not bound",
-			"provision Unchanged VolumeSnapshot default/gone as data source: snapshot  not bound",
+			"  plan Unchanged error getting handle for DataSource Type VolumeSnapshot by Name gone: snapshot  not bound (VolumeSnapshot default/gone)",
+			"provision Unchanged error getting handle for DataSource Type VolumeSnapshot by Name gone: snapshot  not bound (VolumeSnapshot default/gone)",
 		}},
 		"a wait for a turn": {func(w *world) {
 			w.driver.answers(answer{after: time.Second})

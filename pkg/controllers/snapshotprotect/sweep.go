@@ -109,7 +109,7 @@ func (c *Controller) usedIn(ctx context.Context, namespace string) (usage, error
 	used := usage{}
 	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, c.cfg.Client.CoreV1().PersistentVolumeClaims(namespace).List) {
 		if err != nil {
-			return nil, fmt.Errorf("list claims of namespace %q: %w", namespace, err)
+			return nil, fmt.Errorf("list PVCs of namespace %q: %w", namespace, err)
 		}
 		used.add(claim, c.cfg.Grants)
 	}

@@ -20,10 +20,10 @@ func IsPolled(server *version.Version, nameInUse bool) bool {
 
 // PolledAdvice is the way out if more than MaxPolled volumes are polled.
 const PolledAdvice = "raise --kube-api-qps of kube-controller-manager, which keeps all data. Or delete PersistentVolumes that nobody needs, " +
-	"or annotate the StorageClass with a shorter " + wellknown.AnnDeleteDelay + ": both erase the data of waiting volumes for good"
+	"or annotate the StorageClass with a shorter " + wellknown.AnnDeleteDelay + ": both permanently erase the data of waiting volumes"
 
 // TooManyPolled describes that so many volumes are polled, and the way out.
 func TooManyPolled(volumes int) string {
 	return fmt.Sprintf("%d volumes wait for their delete delay and each costs kube-controller-manager a request every 15 seconds, "+
-		"which can slow down the binding of all claims in the cluster; %s", volumes, PolledAdvice)
+		"which can slow down the binding of all PVCs in the cluster; %s", volumes, PolledAdvice)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -48,17 +49,17 @@ var guards = slices.Concat(
 	releaseGuards(),
 	[]guard{
 		{
-			kind: "ClaimDeleted", statement: "its claim does not exist any more, and no claim of its namespace asks for it",
+			kind: "ClaimDeleted", statement: "its PVC no longer exists, and no PVC in its namespace requests it",
 			reason: "ClaimExists", action: AwaitCluster, bindsCleanup: true, judge: claimDeleted,
 		},
 		{
-			kind: "DeleteDelayOver", statement: "it has no delete delay, or that is over",
+			kind: "DeleteDelayOver", statement: "it has no delete delay, or the delay has ended",
 			reason: "DeleteDelay", action: AwaitDelay, bindsCleanup: true, judge: delayOver,
 			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnTemporary, wellknown.AnnBetaStorageClass},
 		},
 		// Only the node of a volume rebinds it. If that is gone, the claim waits until the clean-up has removed the volume.
 		{
-			kind: "NoClaimToRebind", statement: "no pending claim of its old name may get it back",
+			kind: "NoClaimToRebind", statement: "no pending PVC with its old name might get it back",
 			reason: ReasonRebind, action: AwaitUser, bindsCleanup: false, judge: noClaimToRebind,
 			annotations: []string{wellknown.AnnRebind, wellknown.AnnRebindCopiedFor, wellknown.AnnDeletionBegun},
 		},
@@ -71,7 +72,7 @@ var guards = slices.Concat(
 			reason: "Shared", action: AwaitUser, notForTwins: true, bindsCleanup: false, judge: volumeUnshared,
 		},
 		{
-			kind: "VolumeDetached", statement: "the volume is attached to no node",
+			kind: "VolumeDetached", statement: "the volume is not attached to any node",
 			reason: "Attached", action: AwaitCluster, bindsCleanup: true, judge: detached,
 		},
 		{
@@ -198,7 +199,7 @@ func delayOver(f *Facts) Verdict {
 }
 
 var errRecorded = errors.New("the deletion waits until the CreateVolume operation of the volume has ended and its Lease " +
-	`is cleared: a call that got no answer could create the volume again; see "csi-provisioner operations"`)
+	"is cleared. A call that got no response could recreate the volume. For details, run: " + hint.Plugin("operations"))
 
 func recordCleared(f *Facts) Verdict {
 	if !f.Recorded {
@@ -224,7 +225,7 @@ func detached(f *Facts) Verdict {
 func clonesFinished(f *Facts) Verdict {
 	for _, clone := range f.Clones {
 		if clone.Until.IsZero() || f.Now.Before(clone.Until) {
-			return Verdict{Cause: fmt.Errorf("the deletion waits while the volume is being cloned for claim %s", clone.Claim)}
+			return Verdict{Cause: fmt.Errorf("the deletion waits while the volume is being cloned for PVC %s", clone.Claim)}
 		}
 	}
 	return Verdict{}

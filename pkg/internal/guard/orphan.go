@@ -24,8 +24,8 @@ type Orphan struct {
 func (o Orphan) End() provisioning.Input {
 	parameters := o.Operation.Plan.Request.GetParameters()
 	if o.Operation.Recovered && directory.ReusesAccessPoint(parameters) {
-		return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: "the claim does not need it any more, and the request " +
-			"of an earlier process is not repeated because with reuseAccessPoint it can return the access point of another cluster"}
+		return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: "the PVC no longer needs it, and the request of an earlier process is not repeated because with reuseAccessPoint it can " +
+			"return the access point of another cluster"}
 	}
 	parameter := directory.ReusedBy(parameters)
 	if parameter == "" {
@@ -43,14 +43,14 @@ func (o Orphan) End() provisioning.Input {
 	case o.Operation.Recovered: // a claim may have come and gone while no process was looking
 		why = "it was begun by an earlier process"
 	case o.HasSuccessor:
-		why = "another claim has the name " + o.Volume.Claim.String()
+		why = "another PVC has the name " + o.Volume.Claim.String()
 	case len(o.Others) > 0:
 		why = "volume " + o.Others[0].Name + " may have its directory"
 	default:
 		return nil
 	}
 	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(
-		"the claim does not need it any more, and the request is not repeated because claims can share a directory with the parameter %s, and %s",
+		"the PVC no longer needs it, and the request is not repeated because PVCs can share a directory with the parameter %s, and %s",
 		parameter, why)}
 }
 

@@ -15,8 +15,7 @@ func noClaimToRebind(f *Facts) Verdict {
 	if !rebind.MayGet(claim, rebind.Volume{PV: f.Volume.PV, Delay: f.Delay}) {
 		return Verdict{}
 	}
-	return Verdict{Cause: fmt.Errorf("the deletion waits while claim %s, which was created again in time, may get the volume back. "+
-		"The events of the claim say what it waits for", f.Volume.Claim)}
+	return Verdict{Cause: fmt.Errorf("the deletion waits because PVC %s was recreated in time, and may get the volume back. The events of the PVC say what it is waiting for", f.Volume.Claim)}
 }
 
 // NeedsMark reports whether the PersistentVolume must get the mark of rebind.MarkPatch before DeleteVolume is called. A

@@ -143,7 +143,7 @@ func directoryUnshared(f *Facts) Verdict {
 	}
 	verdict := func(action Action, t *Twin, because string) Verdict {
 		return Verdict{Action: action, Twin: t, Cause: fmt.Errorf(
-			"directory %q is also that of PersistentVolume %s, %s", f.Volume.Directory, t.Name, because)}
+			"directory %q is also used by PersistentVolume %s, %s", f.Volume.Directory, t.Name, because)}
 	}
 	if t := find((*Twin).retains); t != nil {
 		return verdict(Keep, t, "whose reclaim policy is Retain")
@@ -154,7 +154,7 @@ func directoryUnshared(f *Facts) Verdict {
 	// The creation may fail, and then nobody would delete the directory.
 	if t := find((*Twin).beingCreated); t != nil {
 		return Verdict{Action: AwaitSidecar, Twin: t, MayBeDeleting: true, Cause: fmt.Errorf(
-			"the deletion waits while the volume of claim %s is being created in the same directory, %q", t.Claim, f.Volume.Directory)}
+			"the deletion waits while the volume of PVC %s is being created in the same directory, %q", t.Claim, f.Volume.Directory)}
 	}
 	// A twin that will delete the directory and may not take it over either leaves first, or keeps less of it.
 	if t := find(f.willDelete); t != nil {
@@ -164,7 +164,7 @@ func directoryUnshared(f *Facts) Verdict {
 		return verdict(AwaitUser, t, "whose onDelete keeps less of it, so this volume waits until that one is gone")
 	}
 	if t := find(func(t *Twin) bool { return !t.isDue() }); t != nil {
-		v := verdict(Keep, t, "which only uses it or is another provisioner's, so that no volume will delete it")
+		v := verdict(Keep, t, "which only uses it or belongs to another provisioner, so no volume will delete it")
 		v.Warns = true
 		return v
 	}

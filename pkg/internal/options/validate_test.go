@@ -17,7 +17,7 @@ func TestValidate(t *testing.T) {
 		"all accepted forms of a socket address": {
 			args: []string{"--csi-address=unix:///x/csi.sock"},
 		},
-		"a relative socket":                 {args: []string{"--csi-address=csi.sock"}, want: []string{`--csi-address: CSI address "csi.sock" is invalid: give an absolute path`}},
+		"a relative socket":                 {args: []string{"--csi-address=csi.sock"}, want: []string{`--csi-address: CSI address "csi.sock" is invalid: specify an absolute path`}},
 		"a TCP address":                     {args: []string{"--csi-address=tcp://h:1"}, want: []string{"tcp://h:1"}},
 		"unix: without slashes":             {args: []string{"--csi-address=unix:x"}, want: []string{"unix:x"}},
 		"a path that fits no socket":        {args: []string{"--csi-address=/" + strings.Repeat("a", 107)}, want: []string{"--csi-address: CSI address"}},

@@ -53,7 +53,7 @@ func RestoredByVelero(claim *corev1.PersistentVolumeClaim) bool {
 
 // isFilledElsewhere reports whether the claim gets other content, which would overwrite that of an earlier volume.
 func isFilledElsewhere(claim *corev1.PersistentVolumeClaim) bool {
-	// A saved claim keeps its data source, Velero labels all that it restores, and such a claim can get no other volume.
+	// A saved claim keeps its data source, and can get no other volume.
 	if namesVolume(claim) {
 		return false
 	}
@@ -63,9 +63,12 @@ func isFilledElsewhere(claim *corev1.PersistentVolumeClaim) bool {
 
 // needsOwnVolume reports whether the claim selects its volume by labels, or lives only as long as a pod.
 func needsOwnVolume(claim *corev1.PersistentVolumeClaim) bool {
-	owner := metav1.GetControllerOfNoCopy(claim)
-	ephemeral := owner != nil && owner.APIVersion == "v1" && owner.Kind == "Pod"
 	// A restoring tool may add a selector for the volume that it fills. The user must still learn of the earlier one.
 	selects := claim.Spec.Selector != nil && !namesVolume(claim) && !isFilledElsewhere(claim)
-	return ephemeral || selects
+	return isEphemeral(claim) || selects
+}
+
+func isEphemeral(claim *corev1.PersistentVolumeClaim) bool {
+	owner := metav1.GetControllerOfNoCopy(claim)
+	return owner != nil && owner.APIVersion == "v1" && owner.Kind == "Pod"
 }

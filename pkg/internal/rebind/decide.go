@@ -121,17 +121,27 @@ func (f Facts) decideNamed(volumes []Volume) Decision {
 	}
 	// Kubernetes binds a volume that is reserved by name alone, but not to a claim that is Lost.
 	uid := volumes[i].PV.Spec.ClaimRef.UID
-	if needsNoHelp := uid == f.Claim.UID || uid == "" && f.Claim.Status.Phase != corev1.ClaimLost; needsNoHelp {
+	if needsNoHelp := uid == f.Claim.UID || uid == "" && f.Claim.Status.Phase != corev1.ClaimLost; needsNoHelp || f.wasRescued(volumes[i]) {
 		return Decision{}
 	}
 	if err := CheckClass(f.Class); err != nil {
 		return Decision{Action: AwaitUser, Cause: err}
+	}
+	if pv := volumes[i].PV; RestoredByVelero(f.Claim) && !DeletionBegun(pv) && pv.DeletionTimestamp == nil {
+		return Decision{Action: AwaitUser, Cause: errRestored(f.Claim, volumes[i])}
 	}
 	d := f.decideAmong(volumes[i : i+1])
 	if d.Action == Provision {
 		return Decision{Action: AwaitUser, Cause: errNamedInVain(f.Claim, d.PassedOver[0])}
 	}
 	return d
+}
+
+// wasRescued reports whether undelete has taken the volume from this very claim. In a namespace that is being deleted, such
+// a claim is Lost before it is terminating. Binding the two again would end the reservation.
+func (f Facts) wasRescued(v Volume) bool {
+	claimCameFirst := v.PV.Status.Phase == corev1.VolumeBound || f.Claim.CreationTimestamp.Time.Before(v.phaseChanged())
+	return v.IsReserved() && v.isRetained() && claimCameFirst
 }
 
 func (f Facts) decideAmong(volumes []Volume) (d Decision) {
@@ -143,7 +153,7 @@ func (f Facts) decideAmong(volumes []Volume) (d Decision) {
 		} else {
 			d.PassedOver = append(d.PassedOver, PassedOver{Volume: v, Reason: reason})
 		}
-		affected := reason == candidate || reason == ClaimOptsOut || reason == FilledElsewhere
+		affected := reason == candidate || reason == ClaimOptsOut
 		d.NeedsNamespace = d.NeedsNamespace || affected && f.lacksNamespace()
 	}
 	if len(candidates) > 0 {
@@ -202,7 +212,7 @@ func Reserved(pv *corev1.PersistentVolume) Decision {
 // choose returns what happens to a claim that has at least one candidate.
 func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, error) {
 	// With a misspelled "false", the claim would get the data that its user wants to be rid of.
-	if err := checkValue("the claim", f.Claim.Annotations); err != nil {
+	if err := checkValue("the PVC", f.Claim.Annotations); err != nil {
 		return AwaitUser, nil, err
 	}
 	slices.SortStableFunc(candidates, func(a, b Volume) int { return compareRelease(b, a) }) // A message names only the first few.

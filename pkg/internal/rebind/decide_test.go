@@ -143,11 +143,33 @@ func TestNamingAVolumeGivesNoRightToIt(t *testing.T) {
 	}
 }
 
+func TestRescuedVolumeIsNotGivenBackToItsLostClaim(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		phase corev1.PersistentVolumePhase
+		// since is the time from the creation of the claim to the change of the phase.
+		since time.Duration
+		want  Action
+	}{
+		"just reserved":                 {corev1.VolumeBound, 0, Provision},
+		"reserved under the claim":      {corev1.VolumeAvailable, time.Second, Provision},
+		"reserved before a saved claim": {corev1.VolumeAvailable, 0, Bind},
+	} {
+		f, pv := recreated()
+		f.Claim.Spec.VolumeName, f.Claim.Status.Phase = pv.Name, corev1.ClaimLost
+		pv.Spec.ClaimRef.UID, pv.Spec.PersistentVolumeReclaimPolicy = "", corev1.PersistentVolumeReclaimRetain
+		pv.Status = corev1.PersistentVolumeStatus{Phase: tc.phase, LastPhaseTransitionTime: &metav1.Time{Time: f.Claim.CreationTimestamp.Add(tc.since)}}
+		if d := decideAbout(f, pv); d.Action != tc.want {
+			t.Errorf("%s: action %d, want %d", name, d.Action, tc.want)
+		}
+	}
+}
+
 func TestMisfitTellsHowToKeepTheDataFirst(t *testing.T) {
 	t.Parallel()
 	f, pv := recreated()
 	pv.Spec.Capacity = nil
-	first, _, _ := strings.Cut(decideAbout(f, pv).Cause.Error(), "does not fit")
+	first, _, _ := strings.Cut(decideAbout(f, pv).Cause.Error(), "recreate the PVC")
 	if !strings.Contains(first, "2030-01-01T01:00:00Z") || !strings.Contains(first, `"Retain"`) {
 		t.Errorf("the Warning begins with %q", first)
 	}

@@ -14,14 +14,14 @@ func Misfit(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) st
 	wantedClass, attributesClass := ptr.Deref(claim.Spec.VolumeAttributesClassName, ""), ptr.Deref(pv.Spec.VolumeAttributesClassName, "")
 	switch {
 	case capacity.Cmp(*requested) < 0:
-		return fmt.Sprintf("it has %s, and the claim asks for %s", capacity, requested)
+		return fmt.Sprintf("it has %s, and the PVC requests %s", capacity, requested)
 	case !storagehelpers.CheckAccessModes(claim, pv):
-		return fmt.Sprintf("it has the access modes %v, and the claim asks for %v", pv.Spec.AccessModes, claim.Spec.AccessModes)
+		return fmt.Sprintf("it has the access modes %v, and the PVC requests %v", pv.Spec.AccessModes, claim.Spec.AccessModes)
 	case storagehelpers.CheckVolumeModeMismatches(&claim.Spec, &pv.Spec):
-		return fmt.Sprintf("it has the volume mode %s, and the claim asks for %s",
+		return fmt.Sprintf("it has the volume mode %s, and the PVC requests %s",
 			ptr.Deref(pv.Spec.VolumeMode, corev1.PersistentVolumeFilesystem), ptr.Deref(claim.Spec.VolumeMode, corev1.PersistentVolumeFilesystem))
 	case attributesClass != wantedClass:
-		return fmt.Sprintf("it has the VolumeAttributesClass %q, and the claim asks for %q", attributesClass, wantedClass)
+		return fmt.Sprintf("it has the VolumeAttributesClass %q, and the PVC requests %q", attributesClass, wantedClass)
 	}
 	return ""
 }

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -21,21 +22,20 @@ func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume
 	}
-	return "Unless it has Retain, a volume that the claim gives up is erased when its delay is over, which may be at once. " + optOutAdvice(claim)
+	return "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately. " + optOutAdvice(claim)
 }
 
-const noOtherVolume = "The claim names this volume, and can get no other"
+const noOtherVolume = "The PVC names this volume, and cannot get another one"
 
 func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume
 	}
-	return fmt.Sprintf("For a new, empty volume, run: kubectl annotate --overwrite -n %s pvc %s %s=%s",
-		claim.Namespace, claim.Name, wellknown.AnnRebind, Never)
+	return "For a new, empty volume, run: " + optOutCommand("-n "+claim.Namespace+" pvc "+claim.Name)
 }
 
 // expires reports whether the volume is deleted if nothing holds it.
-func (v Volume) expires() bool { return !v.isRetained() && v.PV.Spec.ClaimRef.UID != "" }
+func (v Volume) expires() bool { return !v.isRetained() && !v.IsReserved() }
 
 // deadline says when the delay of a volume that expires is over.
 func (v Volume) deadline() string {
@@ -48,12 +48,28 @@ func (v Volume) deadline() string {
 	return "at " + v.Delay.Until.UTC().Format(time.RFC3339)
 }
 
-func (v Volume) retainCommand() string {
-	return setOff(fmt.Sprintf(`kubectl patch pv %s -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`, v.PV.Name))
+func (v Volume) retainCommand() string { return hint.Command(undo.Retain("kubectl", v.PV.Name)) }
+
+// lifetime says how long the volume is kept.
+func (v Volume) lifetime() string {
+	if v.expires() {
+		return "Its delete delay ends " + v.deadline()
+	}
+	return "It is kept without a deadline"
 }
 
-// setOff shows where a command ends, so that nobody copies the full stop after it.
-func setOff(command string) string { return "`" + command + "`" }
+// heldByClaim is lifetime for a volume that a waiting claim holds beyond its deadline.
+func (v Volume) heldByClaim() string {
+	if v.expires() {
+		return v.lifetime() + ". After that, deleting this PVC erases the data, unless you first run: " + v.retainCommand()
+	}
+	return v.lifetime()
+}
+
+// optOutCommand returns the command that excludes an object, such as "pv NAME", from rebinding.
+func optOutCommand(object string) string {
+	return hint.Command("kubectl annotate --overwrite " + object + " " + wellknown.AnnRebind + "=" + Never)
+}
 
 func errUnknownValue(owner, value string) error {
 	return fmt.Errorf("the annotation %s of %s is %.50q: set it to %q, %q or %q",
@@ -61,40 +77,46 @@ func errUnknownValue(owner, value string) error {
 }
 
 func errNotReleased(pv *corev1.PersistentVolume) error {
-	return fmt.Errorf("kube-controller-manager has not released PersistentVolume %s from the earlier claim of this name yet", pv.Name)
+	return fmt.Errorf("kube-controller-manager has not released PersistentVolume %s from the earlier PVC of this name yet", pv.Name)
 }
 
 func errNotBound(pv *corev1.PersistentVolume) error {
-	return fmt.Errorf("PersistentVolume %s is reserved for the claim, and waits to be bound by kube-controller-manager", pv.Name)
+	return fmt.Errorf("PersistentVolume %s is reserved for the PVC, and waits to be bound by kube-controller-manager", pv.Name)
 }
 
 func errNotHandedOver(pv *corev1.PersistentVolume) error {
-	return fmt.Errorf("kube-controller-manager has not named the provisioner on the claim yet. "+
-		"The claim then gets PersistentVolume %s, unless Kubernetes finds an Available volume first", pv.Name)
+	return fmt.Errorf("kube-controller-manager has not named the provisioner on the PVC yet. "+
+		"The PVC then gets PersistentVolume %s, unless Kubernetes finds an Available volume first", pv.Name)
 }
 
 func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string) error {
-	const advice = "of the earlier claim of this name does not fit: %s. To get its data, create the claim again so that it fits. %s"
-	if !v.expires() {
-		return fmt.Errorf("PersistentVolume %s "+advice, v.PV.Name, difference, optOutAdvice(claim))
+	fresh := optOutAdvice(claim)
+	if v.expires() {
+		fresh = FreshVolumeAdvice(claim)
 	}
-	return fmt.Errorf("the delete delay of PersistentVolume %s ends %s. After that, deleting this claim deletes the data, "+
-		"unless you first run: %s. That volume "+advice, v.PV.Name, v.deadline(), v.retainCommand(), difference, FreshVolumeAdvice(claim))
+	return fmt.Errorf("the earlier volume does not fit: %s. That is PersistentVolume %s. %s. To get its data, recreate the PVC so that it fits. %s",
+		difference, v.PV.Name, v.heldByClaim(), fresh)
+}
+
+func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
+	return fmt.Errorf("the PVC was restored by Velero, and a file restore would overwrite its earlier volume. That is PersistentVolume %s. %s. "+
+		"Only if no files are going to be restored into the PVC, end the wait with: %s", v.PV.Name, v.heldByClaim(),
+		hint.Command("kubectl label -n "+claim.Namespace+" pvc "+claim.Name+" "+labelVeleroRestore+"-"))
 }
 
 // errNeedsAdministrator is for a volume that is older than its namespace. latest are the candidates that may have the latest data.
 func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
 	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
 		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may %s, which predates the namespace. %s. %s. "+
-			"To give up only the older one, run: kubectl annotate --overwrite pv %[2]s %[5]s=%[6]s",
-			others[len(others)-1].PV.Name, v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim), wellknown.AnnRebind, Never)
+			"To give up only the older one, run: %s",
+			others[len(others)-1].PV.Name, v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim), optOutCommand("pv "+v.PV.Name))
 	}
 	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
 		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
 }
 
 func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
-	return "If the data is yours, an administrator can run: " + setOff(undo.Bind("kubectl", v.PV.Name, claim))
+	return "If the data is yours, an administrator can run: " + hint.Command(undo.Bind("kubectl", v.PV.Name, claim))
 }
 
 func errNamedInVain(claim *corev1.PersistentVolumeClaim, p PassedOver) error {
@@ -113,15 +135,14 @@ func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []Volume) error 
 	if more := len(candidates) - len(named); more > 0 {
 		named = append(named, fmt.Sprintf("and %d more", more))
 	}
-	return fmt.Errorf("the claim waits for a choice among the volumes of earlier claims of this name, last released first: %s. "+
-		"Unless it has Retain, each volume that the claim does not get is erased when its delay is over, which may be at once. "+
-		"For each PersistentVolume that it is not to get, run: kubectl annotate --overwrite pv VOLUME %s=%s. %s",
-		strings.Join(named, ", "), wellknown.AnnRebind, Never, optOutAdvice(claim))
+	return fmt.Errorf("several earlier volumes are left, and you have to choose one. Most recently released first, they are: %s. "+
+		"Unless it has Retain, each volume that the PVC does not get is erased when its delay ends, possibly immediately. "+
+		"For each volume that you don't want, run: %s. %s", strings.Join(named, ", "), optOutCommand("pv VOLUME"), optOutAdvice(claim))
 }
 
 // String says why the claim does not get the volume.
 func (p PassedOver) String() string {
-	return fmt.Sprintf("PersistentVolume %s of an earlier claim of this name is passed over: %s", p.PV.Name, reasonTexts[p.Reason])
+	return fmt.Sprintf("PersistentVolume %s of an earlier PVC of this name is not used: %s", p.PV.Name, reasonTexts[p.Reason])
 }
 
 // Warning is String with how long the data is kept, and how to get it. It does not call that data the latest: after an
@@ -130,22 +151,22 @@ func (p PassedOver) Warning() string {
 	if p.Reason == BeingDeleted {
 		return p.String()
 	}
-	kept := "It is kept without a deadline"
+	kept := p.lifetime()
 	if p.expires() {
-		kept = fmt.Sprintf("Its delete delay ends %s. To keep it longer, run: %s", p.deadline(), p.retainCommand())
+		kept += ". To keep it longer, run: " + p.retainCommand()
 	}
 	return fmt.Sprintf("%s. %s. If its data is yours and you need it, an administrator can run: %s",
-		p, kept, "csi-provisioner explain pv/"+p.PV.Name)
+		p, kept, hint.Plugin("explain pv/"+p.PV.Name))
 }
 
 var reasonTexts = map[Reason]string{
 	Unprotected:        "it has neither the reclaim policy Retain nor a delete delay",
-	TooLate:            "the claim was created after the end of its delete delay",
+	TooLate:            "the PVC was created after the end of its delete delay",
 	VolumeOptsOut:      "it has the annotation " + wellknown.AnnRebind + "=" + Never,
-	ClaimOptsOut:       "the claim has the annotation " + wellknown.AnnRebind + "=" + Never,
-	HasOwnVolume:       "the claim is ephemeral, has a selector, is filled from elsewhere, or asks for a new volume",
+	ClaimOptsOut:       "the PVC has the annotation " + wellknown.AnnRebind + "=" + Never,
+	HasOwnVolume:       "the PVC is ephemeral, has a selector, is filled from elsewhere, or asks for a new volume",
 	BeingDeleted:       "its deletion has begun",
 	OlderThanNamespace: "it is older than the namespace, whose name may belong to another tenant now",
-	FilledElsewhere:    "the claim is filled from a data source, a backup or an import",
-	BoundElsewhere:     "Kubernetes has bound the claim to another volume",
+	FilledElsewhere:    "the PVC is filled from a data source, a backup or an import",
+	BoundElsewhere:     "Kubernetes has bound the PVC to another volume",
 }

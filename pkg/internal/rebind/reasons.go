@@ -63,7 +63,7 @@ func (f Facts) reasonAgainst(v Volume) Reason {
 		return TooLate
 	case wanted && ofEarlierTenant:
 		return OlderThanNamespace
-	case ofEarlierTenant:
+	case ofEarlierTenant && optsOut(f.Claim.Annotations):
 		return HasOwnVolume // Nobody misses it, and this claim has no say about it.
 	case optsOut(f.Claim.Annotations):
 		return ClaimOptsOut

@@ -15,6 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -143,7 +144,7 @@ func summarize(mistakes []string) string {
 	}
 	message := strings.Join(mistakes[:shown], separator)
 	if shown < len(mistakes) {
-		message += fmt.Sprintf(`. "csi-provisioner status" shows %d more`, len(mistakes)-shown)
+		message += fmt.Sprintf(". To see %d more, run: %s", len(mistakes)-shown, hint.Plugin("status"))
 	}
 	return message
 }

@@ -77,7 +77,7 @@ func TestNoMistakeIsCutShort(t *testing.T) {
 	t.Parallel()
 	mistake := strings.Repeat("x", 400)
 	got := summarize(slices.Repeat([]string{mistake}, 5))
-	if len(got) > text.MaxEventBytes || strings.Count(got, mistake) != 2 || !strings.HasSuffix(got, "3 more") {
+	if len(got) > text.MaxEventBytes || strings.Count(got, mistake) != 2 || !strings.Contains(got, "To see 3 more") {
 		t.Errorf("got %q", got)
 	}
 }

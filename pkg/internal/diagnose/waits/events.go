@@ -18,7 +18,7 @@ var (
 	// otherReasons are those of the sidecar's other warnings.
 	otherReasons = []string{
 		"OperationNotRecorded", "OperationNotReplayed", "OperationForgotten", "NodeGone", "NodeWithoutDriver",
-		"VolumeKept", "VolumeUnreachable", "VolumeNotRebound",
+		"VolumeKept", "VolumeUnreachable", "VolumeNotRebound", "EarlierVolumeKept",
 	}
 )
 

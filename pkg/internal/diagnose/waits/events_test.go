@@ -9,6 +9,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -84,5 +85,17 @@ func TestAnUnschedulablePodIsStuckAfterFiveMinutes(t *testing.T) {
 	})
 	if w.Stuck(tried.Add(299*time.Second)) || !w.Stuck(tried.Add(300*time.Second)) {
 		t.Errorf("%+v", w)
+	}
+}
+
+// The plugin may be newer than the sidecar.
+func TestAwaitedVolumeIsFoundInTheEventsOfAllReleases(t *testing.T) {
+	t.Parallel()
+	const start = "Waiting until the driver has deleted an earlier volume with the same directory"
+	for _, message := range []string{start + `: see "csi-provisioner explain pv/old"`, start + ". For details, run: " + hint.Plugin("explain pv/old")} {
+		f := ClaimFacts{Deletion: func(string) (Wait, bool) { return Wait{Level: Failing}, true }}
+		if w, _ := f.announced(&corev1.Event{Reason: ReasonWaitForDeletion, Message: message}); w.HeldBy != "old" {
+			t.Errorf("got %+v for %q", w, message)
+		}
 	}
 }

@@ -1,0 +1,65 @@
+package rebind
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// This file finds the earlier data of a claim whose class has a delete delay, but does not rebind.
+
+// KeepsVolumes reports whether this driver serves the class, which may be nil, and the class rebinds or has a delete delay.
+func KeepsVolumes(s provisioning.Settings, class *storagev1.StorageClass) bool {
+	if class == nil || !s.Serves(class.Provisioner) {
+		return false
+	}
+	hasDelay := s.DeleteDelay > 0
+	if value, annotated := delay.OfClass(class); annotated {
+		duration, err := delay.Parse(value)
+		hasDelay = duration > 0 || err != nil // An invalid delay keeps the volumes too.
+	}
+	return hasDelay || Enabled(class)
+}
+
+// Kept returns the other volumes of the name that still have their data when the claim gets bound to the PersistentVolume
+// boundTo. The first is a reserved one, or else the one that was released last.
+func Kept(f Facts, boundTo string, now time.Time) []Volume {
+	if _, isTemporary := delay.ForNewVolume(f.Claim, f.Class)[wellknown.AnnTemporary]; isTemporary || isEphemeral(f.Claim) {
+		return nil
+	}
+	kept := slices.DeleteFunc(f.namesakes(), func(v Volume) bool { return v.PV.Name == boundTo || f.isUnused(v.PV) || !v.isKept(now) })
+	slices.SortStableFunc(kept, func(a, b Volume) int { return compareRelease(b, a) })
+	if i := slices.IndexFunc(kept, Volume.IsReserved); i > 0 {
+		kept[0], kept[i] = kept[i], kept[0]
+	}
+	return kept
+}
+
+func (v Volume) isKept(now time.Time) bool {
+	if v.PV.DeletionTimestamp != nil || DeletionBegun(v.PV) {
+		return false
+	}
+	delayIsAhead := awaitsRelease(v.PV) && v.Delay.Duration > 0
+	return !v.expires() || delayIsAhead || v.Delay.Holds(now)
+}
+
+// IsReserved reports whether the volume waits for any claim of its name.
+func (v Volume) IsReserved() bool { return v.PV.Spec.ClaimRef.UID == "" }
+
+// KeptAdvice says how long the first result of Kept stays, and how to get its data. It does not call that data the latest,
+// because after a rescue it is the volume that the application had in the meantime.
+func KeptAdvice(kept []Volume) string {
+	advice := kept[0].lifetime()
+	if len(kept) > 1 {
+		advice += fmt.Sprintf(". In total, %d earlier volumes of this name are left", len(kept))
+	}
+	return advice + ". If you need its data, an administrator can run: " + hint.Command(undo.Undelete(hint.PluginName, kept[0].PV.Name))
+}
