@@ -141,6 +141,7 @@ func TestCommandsNameTheWaitForOtherCopies(t *testing.T) {
 
 func TestStatusWithRightsInOneNamespace(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many commands")
 	s, neighbor := withDriver(t, memdriver.Config{}), withDriver(t, memdriver.Config{})
 	neighbor.Claim(t, fixture.Claim("other").Class("no-such-class"))
 	s.startLeader(controllerPod)
@@ -178,6 +179,7 @@ func TestStatusWithRightsInOneNamespace(t *testing.T) {
 
 func TestCommandsShowEscapeCodesAsText(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "every command in every format")
 	const raw, shown = "\x1b[2J\u009b1m", `\x1b[2J\u009b1m`
 	s := withDriver(t, memdriver.Config{})
 	in := &installed{&onCall{environment: s}}
@@ -212,6 +214,7 @@ func TestCommandsShowEscapeCodesAsText(t *testing.T) {
 // Neither a Lease nor the pod spec tells the driver of such a workload.
 func TestCommandsAgreeOnWorkloadsWithoutElection(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many commands")
 	s := &environment{t: t, World: sidecar.NewWorld(t, cluster.StartForTest(t, cluster.Options{NoControllerManager: true}), memdriver.Config{})}
 	in := &installed{&onCall{environment: s}}
 	s.register(s.Driver.Name())

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -45,6 +46,7 @@ func (s *environment) onTerminal(columns uint16, args ...string) string {
 
 func TestCommandsFitTheTerminal(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "every command in a real terminal")
 	s := withDriver(t, memdriver.Config{})
 	pod := (&installed{&onCall{environment: s}}).addWorkload("controller", ourImage, func(*corev1.PodSpec) {})
 	s.startLeader(pod.Name, "--delete-delay=1h")

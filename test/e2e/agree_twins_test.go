@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
@@ -14,6 +15,7 @@ import (
 
 func TestCommandsAgreeThatAVolumeWaitsToBeArchived(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many commands")
 	habits := inAttributes
 	habits.ArchiveParameter = "onDelete"
 	s := withFiles(t, habits)
@@ -28,6 +30,7 @@ func TestCommandsAgreeThatAVolumeWaitsToBeArchived(t *testing.T) {
 
 func TestCommandsAgreeThatAVolumeWaitsForADoubtfulTwin(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many commands")
 	s := withFiles(t, inClassOnly)
 	s.startLeader(controllerPod, "--delete-delay=24h")
 	class := s.Class(t, accessPointClass())

@@ -151,6 +151,7 @@ func findsNoStorage(s *environment) {
 // The answer is Yes only from the moment at which a claim gets its volume.
 func TestCheckFollowsThePods(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many commands and restarts")
 	s, ws, command, template := workloadCase{}.install(t)
 	s.Claim(t, fixture.Claim("data").Class(s.defaultClass()))
 	waits := func(works preflight.Verdict, says string) {

@@ -6,12 +6,14 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
 // Runbooks begin with check, so the role for people on call must be enough to learn which rights a sidecar lacks.
 func TestCheckWithTheExplainRole(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many commands")
 	for name, tc := range map[string]struct {
 		workloadCase
 		withSecret bool

@@ -265,7 +265,7 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 			}
 			must[*snapv1.VolumeSnapshot](t)(snapshots.UpdateStatus(t.Context(), snapshot, metav1.UpdateOptions{}))
 			c.pendingClaim(fixture.Claim("restored").Class(class).FromSnapshot("snap"))
-			c.explains("restored", "/restored is blocked: ", "snapshot snap not bound: too many snapshots")
+			c.explains("restored", "/restored is blocked: ", "snapshot snap not bound", "/snap): too many snapshots")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -278,6 +278,7 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 // One installation goes from no sidecar to a failing driver, a stopped driver and a stopped sidecar.
 func TestDocumentedExplainFindsTheSidecar(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many commands and restarts")
 	c := newOnCall(t, memdriver.Config{})
 	c.register(c.Driver.Name())
 	c.register("second." + c.Driver.Name()) // or the workload of another test could only be that of the first

@@ -36,6 +36,7 @@ func (s *environment) settingWarnings(namespace, name string) (found []corev1.Ev
 
 func TestMistakenSettingsAreToldBeforeADeletion(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many commands")
 	const key, ignored = wellknown.AnnDeleteDelay, "its volume is deleted immediately."
 	c := newOnCall(t, memdriver.Config{})
 	c.startDeployment()

@@ -11,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -25,6 +26,7 @@ func commandsWithoutPlugin(explained string) [][]string {
 
 func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the deletion of a namespace")
 	c := newOnCall(t, memdriver.Config{})
 	c.startDeployment("--delete-delay=24h")
 	app := *c.World

@@ -111,6 +111,7 @@ func (s *environment) deploymentTemplate(namespace, name string) *corev1.PodTemp
 // Two drivers are installed as the manual says. Neither the second one nor the removal of the first harms the other.
 func TestInstallTwoDrivers(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "two installations")
 	const page, name = "install.md", "csi-provisioner"
 	demanding := memdriver.Config{Capabilities: memdriver.AllCapabilities()}
 	first := &environment{World: sidecar.NewWorld(t, cluster.Shared(t), demanding, "base"), t: t}

@@ -21,6 +21,7 @@ const nameTemplate = "--volume-name-template=K8s_${pvc.name}.${pvc.namespace}"
 // The process is killed during the calls for two claims, one of which is then deleted. The next has other flags.
 func TestVolumesKeepTheirNamesWhenTheTemplateChanges(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "several restarts")
 	s := &environment{World: newWorld(t), t: t}
 	class := s.Class(t, fixture.Class("c"))
 	rule, release := memdriver.Block("CreateVolume")

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -32,6 +33,7 @@ func runOperations(t *testing.T, o sidecar.Options, socket string) []operation {
 // The operations command lists operations in flight and can forget one.
 func TestListAndForgetOperations(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the sidecar takes up to 30 seconds to notice")
 	s, o := newExplainEnvironment(t, explainCase{})
 	socket := "--csi-address=" + s.Driver.Socket()
 	sidecar.Start(t, o)

@@ -120,5 +120,5 @@ func TestVolumeThatIsRestoredByHandLosesItsCopiedOptOut(t *testing.T) {
 
 	s.release(data.pv)
 	s.Claim(t, fixture.Claim("data").Class(class))
-	s.waitForFailure("data", "choice", data.pv.Name, empty.Name)
+	s.waitForFailure("data", "choose", data.pv.Name, empty.Name)
 }

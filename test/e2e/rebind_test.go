@@ -190,7 +190,7 @@ func TestClaimThatDoesNotFitWaitsUntilItAsksForANewVolume(t *testing.T) {
 	t.Parallel()
 	s, class, data := withEarlierVolume(t, rebindingClass("true"))
 	for difference, claim := range map[string]*fixture.ClaimBuilder{
-		"asks for 2Gi":  fixture.Claim("data").Size("2Gi"),
+		"requests 2Gi":  fixture.Claim("data").Size("2Gi"),
 		"ReadWriteMany": fixture.Claim("data").Modes(corev1.ReadWriteMany),
 		"Block":         fixture.Claim("data").Block(),
 	} {
@@ -199,7 +199,7 @@ func TestClaimThatDoesNotFitWaitsUntilItAsksForANewVolume(t *testing.T) {
 		s.removeClaims("data")
 	}
 	s.Claim(t, fixture.Claim("data").Class(class).Size("3Gi"))
-	s.waitForFailure("data", "asks for 3Gi")
+	s.waitForFailure("data", "requests 3Gi")
 	s.wantVolumeCount(1)
 	s.setRebindOfClaim("false")
 	second := userData{pv: s.wantNewVolume()}
@@ -225,7 +225,7 @@ func TestClaimWithSeveralEarlierVolumesWaitsForAChoice(t *testing.T) {
 	s.startInPod()
 	s.waitForFailure("data", first.pv.Name, second.pv.Name, "kubectl annotate")
 
-	if e := s.explain(s.Options(), "--driver="+s.Driver.Name(), "-n", s.Namespace, "data"); e.Answer != "refuse" || !strings.Contains(e.Cause, "choice") {
+	if e := s.explain(s.Options(), "--driver="+s.Driver.Name(), "-n", s.Namespace, "data"); e.Answer != "refuse" || !strings.Contains(e.Cause, "choose") {
 		t.Errorf("explain says %s", e.text)
 	}
 	_, status, _ := runCommand(t, sidecar.Options{Kubeconfig: s.explainKubeconfig}, "status", "--driver="+s.Driver.Name(), "-o", "json")

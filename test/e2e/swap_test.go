@@ -198,6 +198,7 @@ func TestSwapOfCharts(t *testing.T) {
 // A Role that is bound to another account than that of the sidecar gives a swap without crash safety.
 func TestSwapTakesTheServiceAccountFromTheWorkload(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "kustomize for each kind of workload")
 	w := newWorld(t)
 	for name, tc := range map[string]struct {
 		chart, settings string

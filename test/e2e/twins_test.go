@@ -282,7 +282,7 @@ func TestPrintedCommandBindsAClaimFromSavedYAML(t *testing.T) {
 			events := s.awaitPVEvent(data.pv.Name, corev1.EventTypeNormal, start)
 			s.wantKept(data)
 			_, command, _ := strings.Cut(events[slices.IndexFunc(events, mentioning(start))].Message, start)
-			manual.NewWorkstation(t, s.World).Run(start + command)
+			manual.NewWorkstation(t, s.World).Run(start + strings.TrimSuffix(command, "`"))
 			s.Bound(t, name)
 			s.wantIntact(data)
 		})
