@@ -17,7 +17,7 @@ func checkMount(path string) error {
 		return checkMount(parent)
 	}
 	if err != nil {
-		return nil //nolint:nilerr // A directory that cannot be opened proves nothing.
+		return nil // A directory that cannot be opened proves nothing.
 	}
 	defer func() { _ = dir.Close() }()
 	if _, err := dir.Readdirnames(1); errors.Is(err, fs.ErrNotExist) && isStillAt(dir, parent) {

@@ -104,7 +104,7 @@ func (p *proxy) untilThrottled(ctx context.Context, next http.Handler) http.Hand
 		request, cancel := context.WithCancel(r.Context())
 		defer cancel()
 		defer context.AfterFunc(healthy, cancel)()
-		next.ServeHTTP(w, r.WithContext(request))
+		next.ServeHTTP(w, r.WithContext(request)) //nolint:contextcheck // It derives from the context of the request.
 	}
 }
 

@@ -214,7 +214,7 @@ func (d *diagnosis) sidecarsWords(o explainedObject) (failure, wait string) {
 // the sidecar, and each situation has its right answer.
 func TestCommandsAgree(t *testing.T) {
 	t.Parallel()
-	cluster.Long(t, "a control plane of its own, and hundreds of commands")
+	cluster.Long(t, "every command for each of many situations")
 	m := newMixedCluster(t)
 	verifiers := map[string]func(*testing.T, *diagnosis){}
 	for _, s := range situations {

@@ -61,7 +61,6 @@ func TestPromisedDelayOutlastsItsSource(t *testing.T) {
 // A backup tool restores the claim with its volumeName, and with a new UID.
 func TestVolumeIsKeptForAClaimThatAsksForItByName(t *testing.T) {
 	t.Parallel()
-	cluster.Long(t, "the resync of kube-controller-manager")
 	for _, delay := range []string{"0", "24h"} {
 		t.Run("delay "+delay, func(t *testing.T) {
 			t.Parallel()

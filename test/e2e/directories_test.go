@@ -273,7 +273,6 @@ func TestChangedClassDoesNotEraseTheDirectoryOfANamesake(t *testing.T) {
 // The claims are deleted and applied again while the driver still deletes their directories.
 func TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply(t *testing.T) {
 	t.Parallel()
-	cluster.Long(t, "slow deletions of many directories")
 	for name, tc := range map[string]struct {
 		habits  memdriver.Habits
 		class   *fixture.ClassBuilder

@@ -33,7 +33,7 @@ func runOperations(t *testing.T, o sidecar.Options, socket string) []operation {
 // The operations command lists operations in flight and can forget one.
 func TestListAndForgetOperations(t *testing.T) {
 	t.Parallel()
-	cluster.Long(t, "the sidecar takes up to 30 seconds to notice")
+	cluster.Long(t, "it waits until the sidecar notices a forgotten operation")
 	s, o := newExplainEnvironment(t, explainCase{})
 	socket := "--csi-address=" + s.Driver.Socket()
 	sidecar.Start(t, o)
@@ -55,7 +55,7 @@ func TestListAndForgetOperations(t *testing.T) {
 		t.Fatalf("operations: %v", got)
 	}
 	code, stdout, stderr := runCommand(t, o, "operations", socket)
-	if code != 0 || !strings.Contains(stdout, got[0].Lease) || !strings.Contains(stdout, "LAST ANSWER") {
+	if code != 0 || !strings.Contains(stdout, got[0].Lease) || !strings.Contains(stdout, "LAST RESULT") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
 	release()

@@ -27,6 +27,7 @@ func (w *world) reserveOld() {
 }
 
 func TestRecreatedClaimIsToldOfItsEarlierVolume(t *testing.T) {
+	t.Parallel()
 	const normal, command = "Normal EarlierVolumeKept", "kubectl csi-provisioner undelete pv/old"
 	for name, tc := range map[string]struct {
 		before func(*world)
@@ -121,6 +122,7 @@ func (s indexSpy) PVsOfClaimName(string, types.NamespacedName) []*corev1.Persist
 }
 
 func TestOnlyAClassThatKeepsVolumesCostsAnIndex(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		class *fixture.ClassBuilder
 		flag  time.Duration

@@ -86,7 +86,7 @@ func operationReportOf(record operations.Record, saved bool, now time.Time) oper
 	return r
 }
 
-// maxAnswerBytes limits the column LAST ANSWER, unless the table is wide.
+// maxAnswerBytes limits the column LAST RESULT, unless the table is wide.
 const maxAnswerBytes = 80
 
 // WriteTable implements query.Answer.
@@ -103,13 +103,13 @@ func (r operationsReport) WriteTable(p *query.Page, wide bool) {
 		}
 		rows = append(rows, []string{op.Lease, op.State, age, query.OrNone(op.Claim), query.OrNone(op.Volume), op.Namespace, query.OrNone(op.Node), last})
 	}
-	p.Table("", []string{"LEASE", "STATE", "AGE", "CLAIM", "VOLUME", "NAMESPACE", "NODE", "LAST ANSWER"}, rows)
+	p.Table("", []string{"LEASE", "STATE", "AGE", "CLAIM", "VOLUME", "NAMESPACE", "NODE", "LAST RESULT"}, rows)
 	for _, note := range r.Notes {
 		p.Textf("%s", note)
 	}
 }
 
-// outcome returns the column LAST ANSWER.
+// outcome returns the column LAST RESULT.
 func (op operationReport) outcome() string {
 	switch {
 	case op.Problem != "" && op.PersistentVolume != "":
