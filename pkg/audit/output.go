@@ -62,7 +62,8 @@ func (a auditAnswer) WriteTable(p *query.Page, _ bool) {
 		p.Textf("%s: %d", title, len(rows))
 		p.Table("  ", header, rows)
 	}
-	p.Textf("driver %s: %d volumes, %d PersistentVolumes, %d unbound PVCs", a.Driver, a.Volumes, a.PersistentVolumes, a.UnboundClaims)
+	p.Textf("driver %s: %s, %s, %s", a.Driver, query.Count(a.Volumes, "volume", "volumes"),
+		query.Count(a.PersistentVolumes, "PersistentVolume", "PersistentVolumes"), query.Count(a.UnboundClaims, "unbound PVC", "unbound PVCs"))
 	if len(inUse) > 0 {
 		list("Volumes in use, although no PersistentVolume has their ID", inUse, "VOLUME ID", "CAPACITY", "PUBLISHED TO", "PROBABLE PERSISTENTVOLUME")
 	}

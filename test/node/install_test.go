@@ -101,7 +101,7 @@ func TestInstallAndDiagnose(t *testing.T) {
 		shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.Yes, preflight.Yes)
 		for _, tc := range []struct{ page, command, want string }{
 			{"troubleshooting.md", "kubectl exec .* explain", "/data is not waiting for anything"},
-			{"troubleshooting.md", "kubectl exec .* audit", "1 volumes, 1 PersistentVolumes"},
+			{"troubleshooting.md", "kubectl exec .* audit", "1 volume, 1 PersistentVolume,"},
 			{"reference/commands.md", "kubectl exec .* operations", i.Driver.Name()},
 		} {
 			if !strings.Contains(shell.Run(shell.Command(tc.page, tc.command)), tc.want) {

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-func TestParity(t *testing.T) {
+func TestParity(t *testing.T) { //nolint:tparallel // Some scenarios must run alone.
 	s := chooseSubject(t)
 	// The outcomes are those of a control plane that has this API.
 	cluster.Shared(t).Require(t, cluster.AttributesClasses)

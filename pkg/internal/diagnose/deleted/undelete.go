@@ -81,7 +81,7 @@ func NewUndeleteCommand(o *options.Options) query.Command {
 	c.Own.BoolVar(&c.all, "all", false, "Undelete all deleted PVCs in --namespace.")
 	c.Own.StringVar(&c.asClaim, "as-claim", "", "Create a PVC with this `name` for the volume, in its old namespace.")
 	c.Own.BoolVar(&c.reserveNow, "reserve-now", false,
-		"Reserve the volume of a Terminating PVC even if its pods are still running. Delete them right afterwards: a kubelet that restarts would unmount the volume.")
+		"Reserve the volume of a Terminating PVC even if its pods are still running. Delete the pods immediately afterwards: a kubelet that restarts would unmount the volume.")
 	c.Own.BoolVar(&c.trustNamespace, "trust-namespace", false,
 		"Continue even if the namespace is missing or newer than the volume. Whoever has a namespace of that name can then get the data.")
 	c.Own.StringVar((*string)(&c.dryRun), "dry-run", string(dryRunNone),
