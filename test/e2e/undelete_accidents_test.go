@@ -137,7 +137,8 @@ var accidents = map[string]struct {
 	},
 	"one PVC is back": {
 		happen: func(v *victim) {
-			v.kubectl("delete pvc/data-db-1 pod/db-1")
+			v.kubectl("delete pvc data-db-1 --wait=false") // kubectl could end up waiting for the recreated claim.
+			v.kubectl("delete pod db-1")
 			v.comeBack()
 		},
 		rescue: (*victim).followName, erases: []string{"data-db-1"},

@@ -130,10 +130,13 @@ func (d *scripted) next(script *[]answer, fill func(*moment), record *[]moment) 
 }
 
 func (d *scripted) answer(ctx context.Context, next answer) error {
-	select {
-	case <-time.After(next.after):
-	case <-ctx.Done():
-		return status.FromContextError(ctx.Err()).Err()
+	// With the race detector, a select on a timer that is already due can crash the Go runtime in a synctest bubble.
+	if next.after > 0 {
+		select {
+		case <-time.After(next.after):
+		case <-ctx.Done():
+			return status.FromContextError(ctx.Err()).Err()
+		}
 	}
 	switch {
 	case next.plain:
