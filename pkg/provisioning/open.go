@@ -116,6 +116,8 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 		return s, []Action{Requeue{Delay: DelayExactly, After: s.nodeGoneSince.Add(spacing).Sub(now)}}
 	case now.Before(s.notBefore):
 		return s, []Action{Requeue{Delay: DelayExactly, After: s.notBefore.Sub(now)}}
+	case in.Standing == Orphaned && now.Before(s.orphanNotBefore):
+		return s, []Action{Requeue{Delay: DelayExactly, After: s.orphanNotBefore.Sub(now)}}
 	case in.Err != nil:
 		return s, []Action{RecordEvent{EventFailed(in.Err)}, Requeue{}}
 	}

@@ -97,10 +97,11 @@ type Operation struct {
 	Blocked Blocked
 
 	// These times are zero for never.
-	cutOffAt      time.Time // the last call was cut off
-	notBefore     time.Time // of the first call after a takeover
-	nodeGoneSince time.Time
-	repeatUntil   time.Time // the end of the calls with an outdated topology
+	cutOffAt        time.Time // the last call was cut off
+	notBefore       time.Time // of the first call after a takeover
+	orphanNotBefore time.Time // the same, but only if the operation is orphaned
+	nodeGoneSince   time.Time
+	repeatUntil     time.Time // the end of the calls with an outdated topology
 
 	// topologySeen reports that this process has compared the topology of the request with that of the cluster.
 	topologySeen bool

@@ -114,8 +114,16 @@ func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 	// Until the driver answers, it is assumed to be busy with an earlier call.
 	op.Calls, op.BusySince = unknownCalls(now), now
 	op.Progress.Open = true
+	delayEnds := in.Takeover.At.Add(min(m.CreateTimeout(in.Plan.Request), maxTakeoverDelay))
 	if in.Takeover.OtherPod {
-		op.notBefore = in.Takeover.At.Add(min(m.CreateTimeout(in.Plan.Request), maxTakeoverDelay))
+		op.notBefore = delayEnds
+	}
+	// If the driver has responded to every call, as it does during an outage of its backend, the next call probably starts
+	// the restore. A snapshotter that has restarted with us may be about to delete the snapshot, and some drivers no longer
+	// find a volume once its source is gone. Nobody is waiting for an orphan, so it lets the snapshotter go first.
+	respondedToAll := in.Progress.Open && !in.Progress.CutOff
+	if respondedToAll && in.Plan.Request.GetVolumeContentSource().GetSnapshot() != nil {
+		op.orphanNotBefore = delayEnds
 	}
 	// The source keeps its finalizer for now, but is watched from here on.
 	return Uncertain{op}, []Action{ReleaseSource{in.Plan}}

@@ -451,6 +451,40 @@ func TestOrphanHoldsNoSnapshot(t *testing.T) {
 	}
 }
 
+// After a restart, the snapshotter gets time to delete a snapshot before a restore starts that nobody needs.
+func TestOrphanedRestoreWaitsAfterARestart(t *testing.T) {
+	t.Parallel()
+	const timeout = 5 * time.Second
+	for name, tc := range map[string]struct {
+		first       answer
+		claimExists bool
+		waits       bool
+	}{
+		"the backend was down": {first: answer{code: codes.Unavailable}, waits: true},
+		"a call was cut off":   {first: timedOut},
+		"the claim exists":     {first: answer{code: codes.Unavailable}, claimExists: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(cfg *setup) { cfg.Timeout = timeout; withSnapshot(cfg) }, func(t *testing.T, w *world) {
+				w.driver.answers(tc.first)
+				w.put(restore("a").Obj())
+				w.pass(0)
+				w.die()
+				if !tc.claimExists {
+					w.remove(w.live("a"))
+				}
+				w.start()
+				w.pass(time.Minute)
+				if tc.waits {
+					w.calls(0, int(timeout.Seconds()))
+				} else {
+					w.calls(0, 0)
+				}
+			})
+		})
+	}
+}
+
 // The snapshot is deleted between the plan and the write of the finalizer.
 func TestSnapshotIsDeletedBeforeItIsProtected(t *testing.T) {
 	var client *snapfake.Clientset
