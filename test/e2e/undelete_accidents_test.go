@@ -187,6 +187,19 @@ var accidents = map[string]struct {
 		happen: func(v *victim) { v.kubectl("delete pvc data-db-1 wal-db-1 --wait=false") },
 		rescue: (*victim).followName, only: "no delay",
 	},
+	"one PVC is back, and another is Terminating": {
+		happen: func(v *victim) {
+			v.kubectl("delete pvc data-db-0 data-db-1 --wait=false")
+			v.kubectl("delete pod db-1")
+			v.comeBack()
+			v.ws.Values["CLAIM"] = "data-db-0 data-db-1"
+		},
+		rescue: (*victim).followName, only: "a delay",
+	},
+	"several PVCs are Terminating, and the user starts with the list": {
+		happen: func(v *victim) { v.kubectl("delete pvc data-db-0 wal-db-1 --wait=false") },
+		rescue: (*victim).followList, only: "no delay",
+	},
 	"the PersistentVolume is Terminating too": {
 		happen: func(v *victim) { v.kubectl("delete --wait=false pvc/data-db-1 pv/" + v.before["data-db-1"].pv.Name) },
 		rescue: func(v *victim) string {

@@ -53,7 +53,7 @@ func (a adviser) advise() []string {
 		return []string{"The same pods hold other deleted PVCs, whose data can be erased as soon as the pods stop. Run this now: " +
 			a.undelete(append(a.arguments(), companions...)...)}
 	case len(rescues) > 0:
-		return a.rescue(rescues)
+		return append(a.rescue(rescues), a.leftBehind()...)
 	case a.incomplete: // An application that is deployed before all its volumes are reserved gets empty ones.
 		return nil
 	}
@@ -133,6 +133,34 @@ func (a adviser) rescue(plans []plan) []string {
 	return []string{"When you are ready to restart the application, run: " + commands}
 }
 
+// leftBehind returns what remains to be done after the commands of rescue. Those name only the claims that pods still hold,
+// so their output would suggest that the whole application is ready.
+func (a adviser) leftBehind() []string {
+	var recreated, failed []string
+	for _, r := range a.results {
+		switch p := r.plan; {
+		case p.podsRun, p.vanishes:
+		case !r.Success:
+			failed = appendNew(failed, r.name(false))
+		case p.replacement() != nil:
+			recreated = append(recreated, p.argument())
+		}
+	}
+	switch {
+	case len(failed) > 0:
+		return []string{"Don't redeploy until you have resolved what is reported for " + waits.Enumerate(failed, ", ") +
+			". Otherwise, the application can come back without that data."}
+	case len(recreated) == 0:
+		return nil
+	case a.all:
+		return []string{keepsNewVolume}
+	}
+	return []string{"Afterward, to switch the recreated PVCs back to their old data, run: " + a.undelete(recreated...)}
+}
+
+// keepsNewVolume is the advice of --all for a recreated claim, which may be healthy.
+const keepsNewVolume = "A recreated PVC keeps its new volume. To switch one back, run undelete with its name instead of --all."
+
 // afterSuccess returns how the application gets the volumes, which are all reserved or bound.
 func (a adviser) afterSuccess() []string {
 	var advice []string
@@ -152,7 +180,7 @@ func (a adviser) afterSuccess() []string {
 		case p.existing == nil:
 			advice = appendNew(advice, "Redeploy the application. The new PVC must not request more than the volume offers.")
 		case p.replacement() != nil && a.all:
-			advice = appendNew(advice, "A recreated PVC keeps its new volume. To switch one back, run undelete with its name instead of --all.")
+			advice = appendNew(advice, keepsNewVolume)
 		case a.obstacle(p) != "":
 			advice = append(advice, fmt.Sprintf("Don't delete PVC %s: %s. To give the old volume a PVC of its own, run: %s",
 				p.target.Name, a.obstacle(p), a.undeleteAsOwnClaim(p.pv.Name, p.target.Name)))

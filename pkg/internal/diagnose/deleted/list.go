@@ -5,7 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
+
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
@@ -148,14 +151,21 @@ func writeUnwrapped(p *query.Page, indent string, rows [][]string) {
 	p.Lines(table.String())
 }
 
-// advice names the claim in its command only if there is no other.
+// advice names all claims in its command, or none. Of several, it names only terminating ones, because the user must
+// choose among released volumes: some were discarded on purpose.
 func (r listReport) advice() string {
-	first := r.Volumes[0]
-	claim, namespace := first.Claim, first.Namespace
-	if slices.ContainsFunc(r.Volumes, func(e entry) bool { return e.Claim != claim || e.Namespace != namespace }) {
-		claim, namespace = "CLAIM", cmp.Or(r.Namespace, "NAMESPACE")
+	claims, namespaces, allTerminating := sets.New[string](), sets.New[string](), true
+	for _, e := range r.Volumes {
+		claims.Insert(e.Claim)
+		namespaces.Insert(e.Namespace)
+		allTerminating = allTerminating && e.Deletion == deletionTerminating
 	}
-	command := hint.Plugin("undelete " + claim + " -n " + namespace + r.sameCluster)
+	first := r.Volumes[0]
+	names, namespace := strings.Join(sets.List(claims), " "), first.Namespace
+	if userChooses := len(namespaces) > 1 || (len(claims) > 1 && !allTerminating); userChooses {
+		names, namespace = "CLAIM", cmp.Or(r.Namespace, "NAMESPACE")
+	}
+	command := hint.Plugin("undelete " + names + " -n " + namespace + r.sameCluster)
 	if first.Deletion == deletionTerminating {
 		return "To get the data of a Terminating PVC back, run this before its pods stop: " + command
 	}

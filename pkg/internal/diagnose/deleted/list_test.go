@@ -4,14 +4,17 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/golden"
 )
 
@@ -27,6 +30,14 @@ func TestList(t *testing.T) {
 		{"recreated", all(second, boundTo("data"))},
 		{"reserved", reservedFor("data")},
 		{"all namespaces", all(second, boundTo("wal"), deleting("wal"), func(w *world) { w.namespace = "" })},
+		{"several are released", all(second, releasedFrom("wal"))},
+		{"several are terminating", all(held, second, boundTo("wal"), deleting("wal"))},
+		{"terminating in several namespaces", all(held, second, func(w *world) {
+			w.namespace, w.pv.Spec.ClaimRef.Namespace, w.pv.Spec.ClaimRef.UID = "", "shop", "new"
+			w.claims[types.NamespacedName{Namespace: "shop", Name: "data"}] = fixture.Claim("data").Namespace("shop").UID("new").Bound("w").Obj()
+			w.namespaces["shop"] = namespaceFacts{missing: true, deleted: noon}
+			phase(corev1.VolumeBound, time.Minute)(w)
+		})},
 		{"terminating without a delay", all(held, noDelay)},
 		{"terminating in a class that rebinds", all(held, onClass(wellknown.AnnRebind, "true"))},
 		{"terminating with Retain", all(held, retained)},

@@ -61,6 +61,8 @@ type result struct {
 
 	notes []string
 	err   error
+	// keepsRetain reports that the chosen volume has Retain, although its class does not ask for that.
+	keepsRetain bool
 	// plan is zero unless the command has done all that it can do for the volume.
 	plan plan
 }
@@ -82,8 +84,11 @@ func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[st
 			others = append(others, v)
 		}
 		done.Retained = done.Retained || retained.Has(v.pv.Name)
-		if retained.Has(v.pv.Name) || v.mayHaveBeenRetained() {
-			done.notes = append(done.notes, v.retainNote(chosen))
+		switch hasRetain := retained.Has(v.pv.Name) || v.mayHaveBeenRetained(); {
+		case hasRetain && chosen:
+			done.keepsRetain = true
+		case hasRetain && v.heldBy != nil:
+			done.notes = append(done.notes, "Volume "+v.pv.Name+hasRetainAdvice)
 		}
 		if namedByUser := chosen && (r.asClaim != "" || r.Claim == v.formerName()); !namedByUser {
 			done.notes = append(done.notes, v.renameNote())
@@ -102,16 +107,30 @@ func (v *volume) mayHaveBeenRetained() bool {
 	return guard.Retains(v.pv) && !classRetains
 }
 
-// retainNote says when to restore Delete. That is never a command, because somebody could run it too early.
-func (v *volume) retainNote(chosen bool) string {
-	const advice = " has the reclaim policy Retain, which keeps its data. Restore Delete only once the new PVC is Bound to it."
-	switch {
-	case chosen:
-		return "The volume" + advice
-	case v.heldBy != nil:
-		return "Volume " + v.pv.Name + advice
+// hasRetainAdvice says when to restore Delete. That is never a command, because somebody could run it too early.
+const hasRetainAdvice = " has the reclaim policy Retain, which keeps its data. Restore Delete only once the new PVC is Bound to it."
+
+// retainNote says which of the chosen volumes keep Retain. It is "" if none does.
+func (r undeleteReport) retainNote() string {
+	var names []string
+	severalNamespaces := r.spansNamespaces()
+	for _, done := range r.Results {
+		if done.keepsRetain {
+			names = appendNew(names, done.name(severalNamespaces))
+		}
 	}
-	return ""
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return "The volume of " + names[0] + hasRetainAdvice
+	}
+	return "The volumes of " + strings.Join(names, ", ") +
+		" have the reclaim policy Retain, which keeps their data. Restore Delete on each only once its new PVC is Bound to it."
+}
+
+func (r undeleteReport) spansNamespaces() bool {
+	return slices.ContainsFunc(r.Results, func(done *result) bool { return done.Namespace != r.Results[0].Namespace })
 }
 
 // renameNote says where a volume is that --as-claim has renamed. It is "" for any other.
@@ -146,7 +165,7 @@ func (r undeleteReport) WriteTable(p *query.Page, wide bool) {
 	if r.DryRun {
 		p.Textf("This is a dry run: nothing changes, and no data is protected. A real run would report:")
 	}
-	severalNamespaces := slices.ContainsFunc(r.Results, func(done *result) bool { return done.Namespace != r.Results[0].Namespace })
+	severalNamespaces := r.spansNamespaces()
 	for _, done := range r.Results {
 		p.Textf("%s: %s.", done.name(severalNamespaces), done.summary())
 		if !done.DeleteAt.IsZero() {

@@ -160,6 +160,7 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 func (u *undeleter) run(ctx context.Context, requests []request, a adviser) undeleteReport {
 	report := undeleteReport{Version: query.ReportVersion, DryRun: u.dryRun != dryRunNone, Results: u.undelete(ctx, requests, !a.all), now: u.now}
 	a.snapshot, a.incomplete = u.snapshot, a.incomplete || report.err() != nil
+	report.Notes = appendNew(nil, report.retainNote())
 	byNamespace := map[string][]*result{}
 	for _, done := range report.Results {
 		byNamespace[done.Namespace] = append(byNamespace[done.Namespace], done)

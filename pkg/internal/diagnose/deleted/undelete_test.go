@@ -87,6 +87,8 @@ func TestUndelete(t *testing.T) {
 	unscheduled := func(w *world) { w.pods["team"].items[0].Spec.NodeName = "" }
 	readOnly := func(w *world) { w.patchErr = forbidden("persistentvolumes") }
 	const switchable = "exit 0 reserved v=Delete,data/ w=Delete,data/new"
+	heldLog := all(func(w *world) { w.addVolume("x") }, boundTo("log"), deleting("log"), pod("logger", "log"))
+	const withLog = "v=Delete,data/ w=Delete,data/new x=Retain,log/new"
 	var transcript strings.Builder
 	for _, tc := range []struct {
 		name     string
@@ -132,6 +134,9 @@ func TestUndelete(t *testing.T) {
 		{"recreated with an uncertain delay", all(unseenSidecar, onVolume(wellknown.AnnDeleteDelay, "24h"), recreated), "data", switchable},
 		{"recreated as a temporary PVC", all(recreated, onVolume(wellknown.AnnTemporary, "new")), "data", switchable},
 		{"recreated, with --all", recreated, "--all", switchable},
+		{"one is recreated, and one is terminating", all(recreated, heldLog), "data log", "exit 1 reserved retained+Retain " + withLog},
+		{"the same with --all", all(recreated, heldLog), "--all", "exit 1 retained+Retain reserved " + withLog},
+		{"one is refused, and one is terminating", all(second, heldLog), "--all", "exit 1 retained+Retain refused v=Delete,data/gone w=Delete,data/gone x=Retain,log/new"},
 		{"recreated larger", all(recreated, larger), "data", switchable},
 		{"recreated by Velero", all(recreated, restored), "data", switchable},
 		{"recreated, and the pods are unknown", all(recreated, unlistable), "data", switchable},
