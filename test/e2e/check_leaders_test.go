@@ -31,6 +31,7 @@ func (tc workloadCase) startLeader(t *testing.T) (s *environment, ws *manual.Wor
 // external-provisioner still runs for the same driver in another namespace.
 func TestCheckNamesTwoLeaders(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs the command many times")
 	s, ws, check := workloadCase{}.startLeader(t)
 	old, _, _, template := workloadCase{pod: func(spec *corev1.PodSpec) { spec.Containers[0].Image = chartImage }}.install(t)
 	cluster.Create(t, s.Client.CoordinationV1().Leases(old.Namespace).Create, &coordinationv1.Lease{

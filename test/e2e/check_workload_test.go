@@ -205,6 +205,7 @@ func TestCheckPredictsTheSidecar(t *testing.T) {
 // What check cannot see is unknown, until a flag tells it.
 func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs the command many times")
 	const yes, unknown = preflight.Yes, preflight.Undecided
 	key := &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: "hidden"}, Key: "key"}
 	s, ws, command, template := workloadCase{

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -37,6 +38,7 @@ func maxConcurrent(calls []memdriver.Call) int {
 // do not block others.
 func TestCreatesPerSourceAreLimited(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "many restores at the same time")
 	s := newEnvironment(t, feature{}, shippedRights(t, baseRights, "rbac-snapshots.yaml", "rbac-topology.yaml"),
 		"--create-threads=5", "--delete-threads=1", "--max-creates-per-source=2", "--timeout=1m")
 	class := s.Class(t, fixture.Class("c"))

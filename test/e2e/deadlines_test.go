@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
@@ -13,6 +14,7 @@ import (
 // Calls that take longer than --timeout succeed without a retry if their kind has a longer timeout.
 func TestTimeoutsByKindOfCall(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "each call takes four seconds")
 	s := newEnvironment(t, feature{}, shippedRights(t, baseRights, "rbac-snapshots.yaml", "rbac-topology.yaml"),
 		"--timeout=3s", "--create-timeout=1m", "--restore-timeout=1m", "--clone-timeout=1m", "--delete-timeout=1m")
 	const longer = 4 * time.Second

@@ -225,6 +225,7 @@ func TestReplayDoesNotOverwriteTheFilesOfANewClaim(t *testing.T) {
 // All claims of a namespace have one directory. One of them is deleted before it is bound.
 func TestClaimThatNeverBoundLeavesItsNeighborsFiles(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the settling time after a call that was cut off")
 	for name, killed := range map[string]bool{"the pod is killed": true, "the pod lives on": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -386,6 +387,7 @@ func TestEndOfADelayLeavesTheDataOfANewClaim(t *testing.T) {
 
 func TestVolumesThatAreDueTogetherDeleteTheirDirectoryOnceAndLast(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "forty volumes, and several restarts")
 	for _, kills := range []int{0, 4} {
 		t.Run(fmt.Sprint(kills, " kills"), func(t *testing.T) {
 			t.Parallel()

@@ -204,6 +204,7 @@ func claimSource(name string) corev1.VolumeSource {
 
 func TestDocumentedExplainFindsTheCause(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs the command many times")
 	wrong := map[string]string{"type": "wrong"}
 	all := newOnCall(t, memdriver.Config{Habits: memdriver.Habits{WrongParameters: wrong}})
 	all.startDeployment("--volume-name-prefix=found")
@@ -336,6 +337,7 @@ func TestDocumentedExplainShowsAFailedDetach(t *testing.T) {
 
 // Not parallel: the command explains the oldest claims of the whole cluster.
 func TestDocumentedExplainAll(t *testing.T) {
+	cluster.Long(t, "no other test can run at the same time")
 	c := newOnCall(t, memdriver.Config{})
 	c.Claim(t, fixture.Claim("late").Class(c.Class(t, fixture.Class("late").WaitForFirstConsumer())))
 	c.Claim(t, fixture.Claim("classless").Class("nosuch"))

@@ -75,6 +75,7 @@ func TestMistakenSettingsAreToldBeforeADeletion(t *testing.T) {
 
 func TestProtectionIsPromisedOnlyWhileOurSidecarServes(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs the command many times")
 	c := newOnCall(t, memdriver.Config{})
 	class := c.Class(t, fixture.Class("c").Annotation(wellknown.AnnRebind, "true"))
 	ws, only := manual.NewWorkstation(t, c.World), " --driver="+c.Driver.Name()
@@ -97,6 +98,7 @@ func TestProtectionIsPromisedOnlyWhileOurSidecarServes(t *testing.T) {
 
 func TestExplainNamesEarlierVolumesAndTheSpaceThatTheyHold(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs the command many times")
 	c := newOnCall(t, memdriver.Config{CapacityBytes: 2 << 30})
 	c.startDeployment("--delete-delay=24h")
 	ws := manual.NewWorkstation(t, c.World)

@@ -267,6 +267,7 @@ func TestExplainDeletion(t *testing.T) {
 // Explain reports a missing right instead of a missing object, and ignores rights that the claim does not need.
 func TestExplainReportsMissingRights(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs the command many times")
 	for name, tc := range map[string]struct {
 		drop func(deploy.Right) bool
 		want string // "" for an answer

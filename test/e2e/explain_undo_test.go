@@ -68,6 +68,7 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 // The printed patch and a second installation bring the data back. A claim that is made by hand would make Helm fail.
 func TestUndoAfterHelmUninstall(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it installs a chart twice")
 	requireHelm(t)
 	c := newOnCall(t, memdriver.Config{})
 	c.startDeployment("--delete-delay=24h")

@@ -48,6 +48,7 @@ func failure(namespace, claim string, uid types.UID, message string) *corev1.Eve
 
 func TestDocumentedExplainNamesTheOrphanThatHoldsASource(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it runs the command many times")
 	c := newOnCall(t, memdriver.Config{})
 	// With a volume of this driver, the sidecars of other tests leave the finalizer alone.
 	pv := fixture.PV("source-" + c.Namespace).Class(c.defaultClass()).Driver(c.Driver.Name()).Obj()

@@ -26,8 +26,6 @@ type feature struct {
 	// env returns environment variables and creates the objects that they refer to. It is called before the sidecar starts.
 	env func(*testing.T, *sidecar.World) []string
 	use func(*environment)
-	// timer is what use waits for, if that makes it long.
-	timer string
 }
 
 // nodeCleanupTimer is what the tests of the node cleanup wait for.
@@ -208,7 +206,6 @@ var features = map[string]feature{
 		driver:    memdriver.Config{Capabilities: []memdriver.Capability{memdriver.CreateDelete}, Topology: map[string]string{zoneKey: "a"}},
 		args:      []string{"--node-deployment", "--node-deployment-cleanup"},
 		env:       nodeEnvironment,
-		timer:     nodeCleanupTimer,
 		use: func(s *environment) {
 			s.createOrphans()
 			// The cleanup reads nodes in its second round, after a minute.

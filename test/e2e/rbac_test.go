@@ -58,15 +58,13 @@ func (p feature) reportForbidden(t *testing.T, line string) {
 // shipped right.
 func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparallel // the used rights are checked after all subtests
 	t.Parallel()
+	cluster.Long(t, "a sidecar for each feature, and "+nodeCleanupTimer)
 	var mu sync.Mutex
 	used := map[string]bool{}
 	t.Run("features", func(t *testing.T) { // returns after its parallel subtests
 		for name, p := range features {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				if p.timer != "" {
-					cluster.Long(t, p.timer)
-				}
 				s := newEnvironment(t, p, shippedRights(t, p.manifests...), "-v=6")
 				s.sidecar.MustBeReady(t)
 				p.use(s)
@@ -95,7 +93,7 @@ func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparall
 			})
 		}
 	})
-	if t.Failed() || testing.Short() { // Only all features together use all rights.
+	if t.Failed() { // Only all features together use all rights.
 		return
 	}
 	for _, right := range shippedRights(t, "rbac-*.yaml").all() {

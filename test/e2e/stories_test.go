@@ -164,6 +164,7 @@ func TestCopyBesideItsSourceIsKept(t *testing.T) {
 // With some drivers, each call with a wrong key makes a doomed volume, and makes the calls of healthy claims fail.
 func TestWrongRequestsEndWithTheirClaimsAndClass(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "thirty claims that keep failing")
 	wrong := map[string]string{"key": "wrong"}
 	s := withDriver(t, memdriver.Config{Habits: memdriver.Habits{WrongParameters: wrong, AbortedByDefault: true, AlternateAlreadyExists: true}})
 	process := sidecar.Start(t, s.Options("--timeout=1m", "--retry-interval-start=1s"))

@@ -131,6 +131,7 @@ func TestPrintedRoleFollowsTheLeases(t *testing.T) {
 // With the lines of the page for vendors, a chart has a crash-safe sidecar that the PodMonitor finds.
 func TestVendorsChart(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "it installs a chart")
 	requireHelm(t)
 	const page, name = "vendors.md", "csi-controller"
 	s := &environment{World: newWorld(t), t: t}

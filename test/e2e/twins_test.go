@@ -26,6 +26,7 @@ const annDirectory = "provisioner.storage.kubernetes.io/directory"
 
 func TestDeletionReadsNoVolumeThatOnlyHasItsServer(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "twenty volumes, and a restart")
 	s := withFiles(t, memdriver.Habits{CommonAttributes: map[string]string{"server": "nas.example.com"}})
 	s.startInPod()
 	class := s.Class(t, fixture.Class("c"))

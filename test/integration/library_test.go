@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -177,6 +178,7 @@ func scenarios() map[string]scenario {
 // Our controller and that of the library, with the same plans and drivers with the same behaviour, have the same observable
 // results, except for documented differences.
 func TestSameBehaviourAsLibrary(t *testing.T) { //nolint:tparallel // the library's constructor allows no concurrent clients
+	cluster.Long(t, "two controllers for each scenario")
 	libraries := map[string]*comparedController{}
 	for name, b := range scenarios() {
 		s := b.newController(t)

@@ -55,6 +55,7 @@ func TestProvisionAndDelete(t *testing.T) {
 // Claims are created and deleted repeatedly with the same names. Nothing leaks, and each volume is deleted once.
 func TestClaimsAreDeletedImmediately(t *testing.T) {
 	t.Parallel()
+	controlplane.Long(t, "thirty claims")
 	g := newDriverEnvironment(t, memdriver.Config{})
 	g.startProcess()
 	const rounds, names = 6, 5
