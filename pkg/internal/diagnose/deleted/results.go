@@ -84,11 +84,8 @@ func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[st
 			others = append(others, v)
 		}
 		done.Retained = done.Retained || retained.Has(v.pv.Name)
-		switch hasRetain := retained.Has(v.pv.Name) || v.mayHaveBeenRetained(); {
-		case hasRetain && chosen:
-			done.keepsRetain = true
-		case hasRetain && v.heldBy != nil:
-			done.notes = append(done.notes, "Volume "+v.pv.Name+hasRetainAdvice)
+		if retained.Has(v.pv.Name) || v.mayHaveBeenRetained() {
+			done.noteRetain(v)
 		}
 		if namedByUser := chosen && (r.asClaim != "" || r.Claim == v.formerName()); !namedByUser {
 			done.notes = append(done.notes, v.renameNote())
@@ -109,6 +106,16 @@ func (v *volume) mayHaveBeenRetained() bool {
 
 // hasRetainAdvice says when to restore Delete. That is never a command, because somebody could run it too early.
 const hasRetainAdvice = " has the reclaim policy Retain, which keeps its data. Restore Delete only once the new PVC is Bound to it."
+
+// noteRetain records that a volume of the requested name has Retain. The report has one note for all chosen volumes.
+func (r *result) noteRetain(v *volume) {
+	switch {
+	case v.pv.Name == r.Volume:
+		r.keepsRetain = true
+	case v.heldBy != nil:
+		r.notes = append(r.notes, "Volume "+v.pv.Name+hasRetainAdvice)
+	}
+}
 
 // retainNote says which of the chosen volumes keep Retain. It is "" if none does.
 func (r undeleteReport) retainNote() string {
