@@ -189,9 +189,12 @@ var accidents = map[string]struct {
 	},
 	"one PVC is back, and another is Terminating": {
 		happen: func(v *victim) {
-			v.kubectl("delete pvc data-db-0 data-db-1 --wait=false")
+			v.kubectl("delete pvc data-db-1 --wait=false")
 			v.kubectl("delete pod db-1")
 			v.comeBack()
+			// This comes last. Without a kubelet db-0 stays Pending, and the StatefulSet controller recreates no further pod
+			// while a Pending one has a Terminating claim.
+			v.kubectl("delete pvc data-db-0 --wait=false")
 			v.ws.Values["CLAIM"] = "data-db-0 data-db-1"
 		},
 		rescue: (*victim).followName, only: "a delay",
