@@ -64,7 +64,7 @@ func (p *program) main() int {
 	root.SetArgs(o.Trim(root, p.args[1:]))
 	if command, err := root.ExecuteC(); err != nil {
 		code = exitUsage
-		p.printError(command.CommandPath(), err)
+		p.printError(&query.Page{Program: invocation(p.args[0])}, command.CommandPath(), err)
 		fmt.Fprintf(p.stderr, "See %s --help.\n", command.CommandPath())
 		if command == root || command.Name() == options.RunCommand {
 			p.terminationMessage(err)
@@ -188,7 +188,7 @@ func (p *program) runQuery(q query.Command) int {
 	q.ValidateArgs(&f)
 	o.ValidateShared(&f)
 	if len(f.Errs) > 0 {
-		p.printError(name, errors.Join(f.Errs...))
+		p.printError(o.NewPage(), name, errors.Join(f.Errs...))
 		fmt.Fprintf(p.stderr, "See %s --help.\n", name)
 		return exitUsage
 	}
@@ -196,7 +196,7 @@ func (p *program) runQuery(q query.Command) int {
 	logger, err := o.StartLog()
 	if err == nil {
 		for _, warning := range f.Warnings {
-			p.printError(name, errors.New("warning: "+warning))
+			p.printError(o.NewPage(), name, errors.New("warning: "+warning))
 		}
 		ctx, cancel := context.WithTimeoutCause(klog.NewContext(context.Background(), logger), o.Wait,
 			fmt.Errorf("timed out after %s (--wait)", o.Wait))
@@ -207,7 +207,7 @@ func (p *program) runQuery(q query.Command) int {
 		}
 	}
 	if err != nil {
-		p.printError(name, err)
+		p.printError(o.NewPage(), name, err)
 		return exitError
 	}
 	return exitOK

@@ -83,9 +83,8 @@ func setUp(o *options.Options) (klog.Logger, error) {
 	return logger, problem
 }
 
-// printError prints an error with the name of the command before each line.
-func (p *program) printError(command string, err error) {
-	page := query.Page{Program: invocation(p.args[0])}
+// printError prints an error on an empty page, with the name of the command before each line.
+func (p *program) printError(page *query.Page, command string, err error) {
 	for line := range strings.SplitSeq(err.Error(), "\n") {
 		if query.HasCommand(line) { // Only a paragraph gives a command a line of its own.
 			page.Textf("%s", line)

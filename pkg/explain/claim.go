@@ -218,7 +218,7 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 		e.passUntil("SecretsUnchanged", cause)
 		e.Answer = AnswerRefuse
 		e.tellf("The operation of an earlier process continues when the StorageClass names these secrets again. "+
-			"Otherwise you can end it, but the driver may then keep a volume without a PersistentVolume: %s", x.forgetCommand(e.record))
+			"Otherwise you can end it, but the driver may then keep a volume without a PersistentVolume: %s", forgetCommand(e.record))
 		return
 	}
 	e.passAll()

@@ -1,7 +1,6 @@
 package explain
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -35,13 +34,12 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 		e.tellf("Its class rebinds: if PVC %s/%s is recreated in time, it automatically gets the volume, or a Warning that says why not.", ref.Namespace, ref.Name)
 	}
 	e.undelete = x.undeleteCommand(pv, holder)
-	kubectl := cmp.Or(cmp.Or(x.Surroundings, &Surroundings{}).kubectl, "kubectl")
-	if e.undo, err = undoCommands(kubectl, pv); err != nil {
+	if e.undo, err = undoCommands(pv); err != nil {
 		return err
 	}
 	switch {
 	case holder != nil:
-		e.undo[0] = undo.Bind(kubectl, pv.Name, holder)
+		e.undo[0] = undo.Bind("kubectl", pv.Name, holder)
 		e.afterPatch = "That binds it to PVC " + holder.Namespace + "/" + holder.Name + ", which requests it. " + undo.RestoreWarning
 	case f.Claim == nil:
 		e.afterPatch = "Then redeploy the application: its PVC " + ref.Namespace + "/" + ref.Name + " gets this volume. " + undo.RestoreWarning
@@ -53,7 +51,7 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 		if claim.Namespace != ref.Namespace && holder == nil {
 			e.tellf("PVC %s/%s in another namespace requests the volume, but that does not prevent its deletion: %s. "+
 				"If that namespace is allowed to have the data, bind the two before then: %s",
-				claim.Namespace, claim.Name, f.Delay, hint.Command(undo.Bind(kubectl, pv.Name, claim)))
+				claim.Namespace, claim.Name, f.Delay, hint.Command(undo.Bind("kubectl", pv.Name, claim)))
 		}
 	}
 	return nil
@@ -68,12 +66,12 @@ func (x *Explainer) undeleteCommand(pv *corev1.PersistentVolume, holder *corev1.
 	if holder != nil && holder.Name != ref.Name {
 		return ""
 	}
-	return undo.Undelete(s.program, pv.Name) + s.sameCluster
+	return undo.Undelete(hint.PluginName, pv.Name)
 }
 
 // undoCommands returns the commands that bind a released PersistentVolume to a new claim of the old name. The first one
 // ends the countdown, and keeps the volume reserved for that name.
-func undoCommands(kubectl string, pv *corev1.PersistentVolume) ([]string, error) {
+func undoCommands(pv *corev1.PersistentVolume) ([]string, error) {
 	ref := pv.Spec.ClaimRef
 	claim := undo.ClaimFor(pv, ref.Name)
 	manifest, err := json.Marshal(struct {
@@ -85,8 +83,8 @@ func undoCommands(kubectl string, pv *corev1.PersistentVolume) ([]string, error)
 		return nil, fmt.Errorf("print a PVC for PersistentVolume %s: %w", pv.Name, err)
 	}
 	return []string{
-		undo.Reserve(kubectl, pv.Name),
-		fmt.Sprintf("%[1]s get namespace %[2]s || %[1]s create namespace %[2]s", kubectl, query.Quote(ref.Namespace)),
-		fmt.Sprintf("echo %s | %s create -f -", query.Quote(string(manifest)), kubectl),
+		undo.Reserve("kubectl", pv.Name),
+		fmt.Sprintf("kubectl get namespace %[1]s || kubectl create namespace %[1]s", query.Quote(ref.Namespace)),
+		fmt.Sprintf("echo %s | kubectl create -f -", query.Quote(string(manifest))),
 	}, nil
 }

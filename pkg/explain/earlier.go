@@ -53,12 +53,12 @@ func (q *inquiry) describeEarlier(ctx context.Context, name types.NamespacedName
 		isUnreserved := claim == nil && pv.Spec.ClaimRef.UID != ""
 		isReplaced := claim != nil && claim.Spec.VolumeName != ""
 		if recoverable && (isUnreserved || isReplaced) {
-			text += " To get its data back, run " + hint.Command(undo.Undelete(hint.PluginName, pv.Name)+q.SameCluster())
+			text += " To get its data back, run " + hint.Command(undo.Undelete(hint.PluginName, pv.Name))
 		}
 		texts = append(texts, text)
 	}
 	if more := len(earlier) - maxEarlier; more > 0 {
-		texts = append(texts, fmt.Sprintf("To list %d more, run %s", more, hint.Plugin("deleted -o wide -n "+name.Namespace+q.SameCluster())))
+		texts = append(texts, fmt.Sprintf("To list %d more, run %s", more, hint.Plugin("deleted -o wide -n "+name.Namespace)))
 	}
 	return texts
 }
@@ -96,7 +96,7 @@ func (s *Surroundings) stateOfEarlier(
 	pv *corev1.PersistentVolume, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim, now time.Time,
 ) (state string, recoverable bool) {
 	delay := provisioning.Settings{DeleteDelay: ptr.Deref(s.delayFlag, 0)}.DeletionDelay(pv, class, now)
-	see := ". For details, run " + hint.Plugin("explain pv/"+pv.Name+s.sameCluster)
+	see := ". For details, run " + hint.Plugin("explain pv/"+pv.Name)
 	switch {
 	case pv.DeletionTimestamp != nil, rebind.DeletionBegun(pv):
 		return "its deletion has begun, so the data may be gone", false

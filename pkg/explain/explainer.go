@@ -60,9 +60,5 @@ type Surroundings struct {
 	// ours means that this program is seen to. delayFlag is its --delete-delay; nil if that is unknown.
 	ours      bool
 	delayFlag *time.Duration
-	// program begins our own commands, and sameCluster has their flags.
-	program, sameCluster string
-	// kubectl begins the commands that are printed; empty for the plain one.
-	kubectl string
-	pods    podCache
+	pods      podCache
 }

@@ -147,8 +147,6 @@ func (q *inquiry) explain(ctx context.Context, v *driverView, namespace, name st
 // open finds the sidecar of a driver and fills the caches as the sidecar does.
 func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
 	surroundings, opts := q.sidecarOf(ctx, name)
-	surroundings.kubectl = "kubectl" + q.SameCluster()
-	surroundings.program, surroundings.sameCluster = q.Program, q.SameCluster()
 	opts.Capacity.Enabled = false // it does not affect the answer, and needs further caches
 	identity := q.identity
 	view := &driverView{report: newReport(ptr.Deref(identity, driver.Identity{Name: name}), opts.NodeName())}

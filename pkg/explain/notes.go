@@ -1,7 +1,6 @@
 package explain
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -16,13 +15,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// plugin returns a command of the plugin that reaches the same cluster as this one.
-func (x *Explainer) plugin(arguments string) string {
-	return hint.Plugin(arguments + cmp.Or(x.Surroundings, &Surroundings{}).sameCluster)
-}
-
-func (x *Explainer) forgetCommand(record *operations.Record) string {
-	return x.plugin("operations forget -n " + record.Lease.Namespace + " " + record.Lease.Name)
+func forgetCommand(record *operations.Record) string {
+	return hint.Plugin("operations forget -n " + record.Lease.Namespace + " " + record.Lease.Name)
 }
 
 // backoff says when a failed attempt is repeated.

@@ -20,24 +20,24 @@ import (
 // The JSON output. Its names are API; docs/reference/commands.md explains them.
 type (
 	reportJSON struct {
-		Version          int               `json:"version"`
-		Object           reportObject      `json:"object"`
-		Driver           reportDriver      `json:"driver"`
-		Node             string            `json:"node,omitempty"`
-		Answer           Answer            `json:"answer"`
-		Status           Status            `json:"status"`
-		StatusCause      string            `json:"statusCause,omitempty"`
-		Summary          string            `json:"summary"`
-		Cause            string            `json:"cause,omitempty"`
-		Checks           []reportCheck     `json:"checks"`
-		LastFailure      *waits.Failure    `json:"lastFailure,omitempty"`
-		Call             *reportCall       `json:"call,omitempty"`
-		PersistentVolume *reportPV         `json:"persistentVolume,omitempty"`
-		Finalizers       []reportFinalizer `json:"finalizers,omitempty"`
-		Notes            []string          `json:"notes,omitempty"`
-		Undo             []string          `json:"undo,omitempty"`
-		Undelete         string            `json:"undelete,omitempty"`
-		OnDeletion       *retention.Fate   `json:"onDeletion,omitempty"`
+		Version          int                 `json:"version"`
+		Object           reportObject        `json:"object"`
+		Driver           reportDriver        `json:"driver"`
+		Node             string              `json:"node,omitempty"`
+		Answer           Answer              `json:"answer"`
+		Status           Status              `json:"status"`
+		StatusCause      string              `json:"statusCause,omitempty"`
+		Summary          string              `json:"summary"`
+		Cause            string              `json:"cause,omitempty"`
+		Checks           []reportCheck       `json:"checks"`
+		LastFailure      *waits.Failure      `json:"lastFailure,omitempty"`
+		Call             *reportCall         `json:"call,omitempty"`
+		PersistentVolume *reportPV           `json:"persistentVolume,omitempty"`
+		Finalizers       []reportFinalizer   `json:"finalizers,omitempty"`
+		Notes            []string            `json:"notes,omitempty"`
+		Undo             []query.CommandLine `json:"undo,omitempty"`
+		Undelete         query.CommandLine   `json:"undelete,omitempty"`
+		OnDeletion       *retention.Fate     `json:"onDeletion,omitempty"`
 
 		told []string // the notes of the short table
 		word Status   // the status in texts
@@ -108,7 +108,10 @@ func (j reportJSON) withClaim(e *ClaimExplanation) (_ reportJSON, err error) {
 func (j reportJSON) withVolume(e *VolumeExplanation) (_ reportJSON, err error) {
 	j.Object = reportObject{Kind: "PersistentVolume", Name: e.PV.Name, UID: e.PV.UID}
 	j.setExplanation(e.Explanation)
-	j.Undelete, j.Undo, j.afterPatch, j.needsClaim = e.undelete, e.undo, e.afterPatch, e.needsClaim
+	j.Undelete, j.afterPatch, j.needsClaim = query.CommandLine(e.undelete), e.afterPatch, e.needsClaim
+	for _, command := range e.undo {
+		j.Undo = append(j.Undo, query.CommandLine(command))
+	}
 	action := map[volume.FinalizerChange]string{volume.AddFinalizer: "add", volume.RemoveFinalizer: "remove"}[e.Finalizer]
 	if action != "" {
 		j.Finalizers = append(j.Finalizers, reportFinalizer{

@@ -46,9 +46,9 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 	h := x.health(e.node, record)
 	e.addObserved("SidecarRunning", "a sidecar of the driver is active", results[h.State], h.Cause)
 	if h.Kubectl != "" {
-		e.tellf("Next, run %s", hint.Command(s.kubectl+" "+h.Kubectl))
+		e.tellf("Next, run %s", hint.Command("kubectl "+h.Kubectl))
 	} else if h.Check != "" {
-		e.tellf("To list all missing permissions, run %s", x.plugin(h.Check))
+		e.tellf("To list all missing permissions, run %s", hint.Plugin(h.Check))
 	}
 	switch {
 	case h.State == locate.Down:

@@ -55,20 +55,20 @@ func (j reportJSON) writeUndo(p *query.Page) {
 	if j.Undelete != "" {
 		p.Blank()
 		p.Textf("To get the data back, run:")
-		p.Linef("  %s", j.Undelete)
+		p.Linef("  %s", p.Command(j.Undelete))
 	}
 	if len(j.Undo) == 0 {
 		return
 	}
 	p.Blank()
 	p.Textf("To stop the deletion without the plugin:")
-	p.Linef("  %s", j.Undo[0])
+	p.Linef("  %s", p.Command(j.Undo[0]))
 	p.Textf("%s", j.afterPatch)
 	if j.needsClaim {
 		p.Blank()
 		p.Textf("Only if nothing will create that PVC, create it manually. A manually created PVC makes \"helm install\" fail.")
 		for _, command := range j.Undo[1:] {
-			p.Linef("  %s", command)
+			p.Linef("  %s", p.Command(command))
 		}
 	}
 }

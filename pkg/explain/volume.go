@@ -79,7 +79,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	switch {
 	case verdict.Operation:
 		e.tellf("You can end the wait, which deletes the volume with its data. A call that is still running may then leak the volume. "+
-			"To do so, run %s", x.forgetCommand(record))
+			"To do so, run %s", forgetCommand(record))
 	case record != nil:
 		e.tellf("The operation has finished, but %s.", waits.OfFinished(*record, f.Now).Cause)
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
@@ -146,7 +145,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 
 // check makes all checks once. It returns an error only if there is no answer.
 func (o *command) check(ctx context.Context) (*checkAnswer, error) {
-	a := &checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}, status: hint.PluginName + " status" + o.SameCluster()}
+	a := &checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}}
 	check := o.checkWorkload
 	if o.workload.Name == "" {
 		check = o.checkCommandLine
@@ -328,7 +327,7 @@ func (o *command) accountClients(
 		return own, nil // impersonating oneself needs a right too
 	}
 	impersonating := *o.Options
-	impersonating.Connection.As = user
+	impersonating.Connection.As, impersonating.AsGroups = user, nil // The caller's groups would add their permissions.
 	return query.ReadOnlyClients(ctx, &impersonating)
 }
 
@@ -376,7 +375,7 @@ func (o *command) checkDriver(ctx context.Context, report *Report) driver.Identi
 
 // checkCluster reads the facts with the caller's own clients and with those of the sidecar's account, and evaluates them.
 func (o *command) checkCluster(ctx context.Context, a *checkAnswer, own, account *cluster.Clients, s Settings) {
-	a.Driver, s.sameCluster = s.Driver, o.SameCluster()
+	a.Driver = s.Driver
 	facts, err := ReadAs(ctx, own.Core, account.Core, s)
 	if err != nil {
 		a.AddObstacle(Failed, "APIServer", "%v", err)

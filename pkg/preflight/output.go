@@ -15,8 +15,8 @@ type checkAnswer struct {
 	// Serving answers whether this program serves the driver now; nil without --serving.
 	Serving *Answer `json:"serving,omitempty"`
 
-	// These are commands. printRights is empty unless it prints a right that is missing.
-	status, printRights string
+	// printRights is the command that prints the missing permissions, or empty if it would print none.
+	printRights string
 	// fates has a row for each StorageClass: its name, and what deleting a new PVC does.
 	fates [][]string
 }
@@ -49,5 +49,5 @@ func (a checkAnswer) WriteTable(p *query.Page, wide bool) {
 	if a.printRights != "" {
 		p.Textf("To print the missing RBAC permissions as manifests, run %s", hint.Command(a.printRights))
 	}
-	p.Textf("If PVCs are stuck, run %s", hint.Command(a.status))
+	p.Textf("If PVCs are stuck, run %s", hint.Plugin("status"))
 }

@@ -39,7 +39,7 @@ func TestOutput(t *testing.T) {
 			*fixture.Class("standard").Provisioner(s.Driver).Obj(),
 		}
 		change(&s, &f)
-		a := checkAnswer{Report: Report{Driver: s.Driver}, status: hint.PluginName + " status"}
+		a := checkAnswer{Report: Report{Driver: s.Driver}}
 		a.Evaluate(s, f)
 		a.Serving, a.fates = new(serving(s, f, a.Works)), a.noteRetention(s, f)
 		if f.lacksLeaseRole() {

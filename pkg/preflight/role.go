@@ -214,5 +214,5 @@ func (o *command) rightsCommand(s Settings, f Facts) string {
 	if s.delayGiven {
 		command += " --delete-delay=" + s.deleteDelay.String()
 	}
-	return command + o.SameCluster()
+	return command
 }

@@ -19,7 +19,7 @@ func (r *Report) checkHealth(s Settings, f Facts) {
 	report := func(i impact, prefix string) {
 		r.add(i, kind, "%s%s", prefix, h.Cause)
 		if h.Kubectl != "" { // Only the row gets the command, so that the verdict stays on one line for scripts.
-			r.Checks[len(r.Checks)-1].Message += ". Run " + hint.Command("kubectl "+h.Kubectl+s.sameCluster)
+			r.Checks[len(r.Checks)-1].Message += ". Run " + hint.Command("kubectl "+h.Kubectl)
 		}
 	}
 	switch h.Reason {

@@ -50,8 +50,6 @@ type Settings struct {
 	changed bool
 	// beside means that check runs in the container of a running sidecar.
 	beside bool
-	// sameCluster has the flags that point a suggested command at the checked cluster.
-	sameCluster string
 	// caller has the options of the command. It is nil if a workload is checked.
 	caller *options.Options
 }

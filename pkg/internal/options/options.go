@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 	cliflag "k8s.io/component-base/cli/flag"
@@ -36,6 +37,9 @@ type Options struct {
 	Flags Flags
 	// Adopted means that a command has taken these options from the sidecar that is running in its container.
 	Adopted bool
+	// AsGroups and RequestTimeout are flags of the commands only, and mean the same as in kubectl.
+	AsGroups       []string
+	RequestTimeout time.Duration
 }
 
 // Group is a part of the options, and a section of the help.

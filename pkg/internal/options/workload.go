@@ -92,6 +92,7 @@ func (o *Options) ConnectAs(caller *Options) {
 	c := &o.Connection
 	c.Kubeconfig, c.Master = caller.Connection.Kubeconfig, caller.Connection.Master
 	c.Context, c.As = caller.Connection.Context, caller.Connection.As
+	o.AsGroups, o.RequestTimeout = caller.AsGroups, caller.RequestTimeout
 	c.AsKubectl = caller.Connection.AsKubectl
 	o.Environment.Kubeconfig = caller.Environment.Kubeconfig
 	o.Environment.Home = caller.Environment.Home

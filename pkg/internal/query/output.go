@@ -58,20 +58,21 @@ func (o *Base) Print(w io.Writer, a Answer) error {
 }
 
 func (o *Base) format(a Answer, terminal int) (string, error) {
-	page := Page{Terminal: terminal, Program: o.Program}
+	page := o.NewPage()
+	page.Terminal = terminal
 	if named, ok := a.(Named); ok && o.Output == outputName {
 		page.Lines(strings.Join(named.Names(), "\n"))
 		return page.String(), nil
 	}
 	if o.Output == OutputTable || o.Output == OutputWide {
-		a.WriteTable(&page, o.Output == OutputWide)
+		a.WriteTable(page, o.Output == OutputWide)
 		return page.String(), nil
 	}
 	data, err := json.MarshalIndent(a, "", "  ")
 	if err != nil {
 		return "", err
 	}
-	data = append(escapeControls(data), '\n')
+	data = append(escapeControls(page.completeJSON(data)), '\n')
 	if o.Output == OutputYAML {
 		data, err = yaml.JSONToYAML(data)
 	}

@@ -29,12 +29,21 @@ type Page struct {
 	// Program replaces the name of the plugin in commands, unless it is empty.
 	Program string
 
-	out strings.Builder
+	connection connectionFlags
+	out        strings.Builder
+}
+
+// NewPage returns a page for a pipe, whose commands reach the cluster in the same way as this command.
+func (o *Base) NewPage() *Page { return &Page{Program: o.Program, connection: o.givenConnection()} }
+
+// Command returns a command as the user has to type it. Paragraphs and tables do this for their marked commands.
+func (p *Page) Command(command CommandLine) string {
+	return hint.AsCalled(p.connection.addTo(string(command)), p.Program)
 }
 
 func (p *Page) String() string { return p.out.String() }
 
-// Linef adds one line that is never broken, such as a command to copy.
+// Linef adds one line that is never broken, such as the result of Command.
 func (p *Page) Linef(format string, args ...any) {
 	p.out.WriteString(Visible(fmt.Sprintf(format, args...)) + "\n")
 }
@@ -70,7 +79,7 @@ func (p *Page) wrap(label, text string, width int) {
 			line, blank = indent, ""
 		}
 		if command != "" {
-			p.Linef("%s  %s", indent, hint.AsCalled(command, p.Program))
+			p.Linef("%s  %s", indent, p.Command(CommandLine(command)))
 		} else {
 			line, blank = line+blank+word, " "
 		}
@@ -118,7 +127,7 @@ func (p *Page) Columns(indent string, rows [][]string) {
 		if start, last := indent+cells.String(), row[len(row)-1]; p.Terminal > 0 && (length(start+last) > p.Terminal || HasCommand(last)) {
 			p.wrap(start, last, p.Terminal)
 		} else {
-			p.Linef("%s", start+hint.AsCalled(last, p.Program))
+			p.Linef("%s", start+hint.AsCalled(p.connection.addToMarked(last), p.Program))
 		}
 	}
 }

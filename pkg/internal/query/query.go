@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"k8s.io/client-go/tools/clientcmd"
 	logsapi "k8s.io/component-base/logs/api/v1"
 	"k8s.io/klog/v2"
 
@@ -38,6 +39,8 @@ type Base struct {
 	ListsNames bool
 	// Completions are by the name of their flag, or Arguments.
 	Completions map[string]Completion
+
+	beforeAdoption connectionFlags
 }
 
 // NewBase returns the options of a command without its flags. wait is the default of --wait.
@@ -54,6 +57,12 @@ func (o *Base) AddShared() {
 	o.Own.StringVar(&o.Connection.Context, "context", "",
 		"`Name` of the kubeconfig context to use. Defaults to the current context.")
 	o.Own.StringVar(&o.Connection.As, "as", "", "`User` to impersonate, as in kubectl.")
+	o.Own.StringArrayVar(&o.AsGroups, "as-group", nil, "`Group` to impersonate, as in kubectl. May be repeated.")
+	o.Own.Func("request-timeout", "Timeout of each request to the API server, as a `duration` or in seconds. Defaults to 0, which means none.",
+		func(value string) (err error) {
+			o.RequestTimeout, err = clientcmd.ParseTimeout(value)
+			return err
+		})
 	o.Own.DurationVar(&o.Wait, "wait", o.Wait,
 		"Timeout of the command. It waits at most 5s for the driver.")
 }
@@ -77,6 +86,9 @@ func (o *Base) ValidateShared(f *options.Findings) {
 		f.Errorf("--output must be one of %s, got %q", strings.Join(o.outputFormats(), ", "), o.Output)
 	}
 	f.Positive("wait", o.Wait)
+	if o.RequestTimeout < 0 {
+		f.Errorf("--request-timeout must not be negative, got %s", o.RequestTimeout)
+	}
 	if o.Own.Changed("capabilities") && o.Driver == "" {
 		f.Errorf("--capabilities needs --driver")
 	}
@@ -115,6 +127,7 @@ func (o *Base) AdoptProcess() {
 		if err != nil {
 			continue // a command like this one
 		}
+		o.beforeAdoption = o.givenConnection()
 		o.AdoptCluster(args)
 		sidecar.ConnectAs(o.Options)
 		sidecar.Adopted = true

@@ -28,8 +28,6 @@ type adviser struct {
 	all bool
 	// incomplete is set if any request of the command has not succeeded.
 	incomplete bool
-	// sameCluster has the flags with which a command reaches the cluster.
-	sameCluster string
 }
 
 // advise returns paragraphs.
@@ -227,7 +225,7 @@ func (a adviser) switchBack(plans []plan) []string {
 		if delay := newer.certainDelay(a.now); delay > 0 {
 			fate = "will be kept for " + duration.HumanDuration(delay)
 		} else if !guard.Retains(newer.pv) {
-			commands = append(commands, hint.Command(undo.Retain("kubectl"+a.sameCluster, newer.pv.Name)))
+			commands = append(commands, hint.Command(undo.Retain("kubectl", newer.pv.Name)))
 		}
 		// By the time the user runs the command, the name of a claim that is deleted already may belong to its successor.
 		if !a.isDeleted(p.existing) {
@@ -265,7 +263,7 @@ func (a adviser) deletePods(pods []string) []string {
 }
 
 func (a adviser) kubectl(arguments string) string {
-	return hint.Command("kubectl" + a.sameCluster + " " + arguments)
+	return hint.Command("kubectl " + arguments)
 }
 
 // undelete returns our own command with the given arguments, and with the consent that the user has given already.
@@ -273,7 +271,7 @@ func (a adviser) undelete(arguments ...string) string {
 	if a.trustNamespace {
 		arguments = append(arguments, "--trust-namespace")
 	}
-	return hint.Plugin("undelete -n " + a.Namespace + " " + strings.Join(arguments, " ") + a.sameCluster)
+	return hint.Plugin("undelete -n " + a.Namespace + " " + strings.Join(arguments, " "))
 }
 
 // undeleteAsOwnClaim returns the command that gives the volume a name that no claim or volume has.

@@ -58,7 +58,6 @@ func (o *listCommand) ValidateArgs(f *options.Findings) {
 
 // Answer implements query.Command.
 func (o *listCommand) Answer(ctx context.Context) (query.Answer, error) {
-	sameCluster := o.SameCluster()
 	o.AdoptProcess()
 	c, err := connect(ctx, o.Options, false)
 	if err == nil && !o.all {
@@ -71,13 +70,13 @@ func (o *listCommand) Answer(ctx context.Context) (query.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.list(o.only, sameCluster), nil
+	return s.list(o.only), nil
 }
 
 // list returns the report about the driver with the given name, or about all drivers for "".
-func (s *snapshot) list(only, sameCluster string) listReport {
+func (s *snapshot) list(only string) listReport {
 	volumes := s.volumes(func(v *volume) bool { return v.lacksClaim() && (only == "" || v.driver == s.drivers[only]) })
-	r := listReport{Version: query.ReportVersion, Time: s.now, Namespace: s.namespace, Volumes: s.entries(volumes), sameCluster: sameCluster}
+	r := listReport{Version: query.ReportVersion, Time: s.now, Namespace: s.namespace, Volumes: s.entries(volumes)}
 	for _, v := range volumes {
 		r.Notes = appendNew(r.Notes, v.sidecarNote())
 	}
@@ -105,7 +104,6 @@ type listReport struct {
 	Volumes   []entry   `json:"volumes"`
 	Notes     []string  `json:"notes,omitempty"`
 
-	sameCluster string
 	// complete reports that neither a filter nor a failed read can have hidden a volume.
 	complete bool
 }
@@ -165,7 +163,7 @@ func (r listReport) advice() string {
 	if userChooses := len(namespaces) > 1 || (len(claims) > 1 && !allTerminating); userChooses {
 		names, namespace = "CLAIM", cmp.Or(r.Namespace, "NAMESPACE")
 	}
-	command := hint.Plugin("undelete " + names + " -n " + namespace + r.sameCluster)
+	command := hint.Plugin("undelete " + names + " -n " + namespace)
 	if first.Deletion == deletionTerminating {
 		return "To get the data of a Terminating PVC back, run this before its pods stop: " + command
 	}

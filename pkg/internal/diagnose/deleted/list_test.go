@@ -47,7 +47,7 @@ func TestList(t *testing.T) {
 		{"in a terminating namespace", all(boundTo("data"), namespaceDeleted)},
 		{"in an unreadable namespace", all(boundTo("data"), inNamespace(namespaceFacts{err: forbidden("namespaces")}))},
 	} {
-		report := newWorld(tc.world).list("", "")
+		report := newWorld(tc.world).list("")
 		wideTable, _, _ := strings.Cut(onScreen(report, true), "\n\n")
 		fmt.Fprintf(&transcript, "\n# %s\n$ deleted\n%s$ deleted -o wide\n%s\n", tc.name, onScreen(report, false), wideTable)
 	}

@@ -130,7 +130,6 @@ func (o *undeleteCommand) ValidateArgs(f *options.Findings) {
 
 // Answer implements query.Command.
 func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
-	sameCluster := o.SameCluster()
 	o.AdoptProcess()
 	c, err := connect(ctx, o.Options, o.dryRun == dryRunNone)
 	if err != nil {
@@ -152,7 +151,7 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 		return nil, fmt.Errorf("no volume of a deleted PVC is left in namespace %s. If a deleted PVC did not get its volume back, %s", o.Namespace, dataIsGone)
 	}
 	u := &undeleter{snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string]()}
-	report := u.run(ctx, requests, adviser{request: o.request, all: o.all, sameCluster: sameCluster, incomplete: wrongNames != nil})
+	report := u.run(ctx, requests, adviser{request: o.request, all: o.all, incomplete: wrongNames != nil})
 	return report, errors.Join(wrongNames, report.err())
 }
 

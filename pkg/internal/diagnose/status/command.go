@@ -53,7 +53,7 @@ func (o *command) ValidateArgs(f *options.Findings) {
 
 // Answer implements query.Command.
 func (o *command) Answer(ctx context.Context) (query.Answer, error) {
-	caller, sameCluster := o.Options, o.SameCluster()
+	caller := o.Options
 	o.AdoptProcess()
 	clients, err := query.ReadOnlyClients(ctx, caller)
 	if err != nil {
@@ -69,7 +69,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := judge(s, view{only: o.only, namespace: o.namespace, program: o.Program, sameCluster: sameCluster, now: time.Now(), caller: o.Options})
+	r := judge(s, view{only: o.only, namespace: o.namespace, now: time.Now(), caller: o.Options})
 	r.ClientVersion = o.Version
 	if r.Verdict != verdictOK {
 		return r, errors.New(r.Summary)

@@ -165,7 +165,7 @@ func (d *driver) report() driverReport {
 	r.Warnings = append(r.Warnings, stalledRollouts(d.now, d.SidecarsOf(d.name)...)...)
 	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
 	r.StrandedPods = group(d.stranded, false, d.now)
-	r.Next = r.next(d.overallHealth(), d.view)
+	r.Next = query.CommandLine(r.next(d.overallHealth()))
 	return r
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
@@ -22,9 +23,7 @@ import (
 type view struct {
 	only      string // the driver; "" for all
 	namespace string // of the claims; "" for all
-	// program begins a command of ours, and sameCluster has the flags of all commands.
-	program, sameCluster string
-	now                  time.Time
+	now       time.Time
 	// caller has the options of the command.
 	caller *options.Options
 }
@@ -92,23 +91,23 @@ func (d *driverReport) isStuck() bool {
 }
 
 // next returns the command that tells most about the trouble of a driver whose sidecar has that health, "" for none.
-func (d *driverReport) next(h locate.Health, v view) string {
+func (d *driverReport) next(h locate.Health) string {
 	if s := d.Sidecar; h.State != locate.Down && s.isBroken() {
 		h = s.Workloads[slices.IndexFunc(s.Workloads, s.isFault)].health
 	}
 	switch {
 	case h.Kubectl != "" && d.isStuck():
-		return "kubectl " + h.Kubectl + v.sameCluster
+		return "kubectl " + h.Kubectl
 	case h.Check != "":
-		return v.program + " " + h.Check + v.sameCluster
+		return hint.PluginName + " " + h.Check
 	}
 	for _, l := range d.lists() {
 		if l.Stuck > 0 {
-			return v.program + " " + l.Causes[0].next + v.sameCluster
+			return hint.PluginName + " " + l.Causes[0].next
 		}
 	}
 	if h.State == locate.Unknown && h.Kubectl != "" {
-		return "kubectl " + h.Kubectl + v.sameCluster
+		return "kubectl " + h.Kubectl
 	}
 	return ""
 }

@@ -103,7 +103,7 @@ func TestJudge(t *testing.T) {
 			s.pvs["a"].Annotations[wellknown.AnnTemporary] = "gone"
 		}, verdictStuck, "1 stuck InProgress"},
 		"a new claim":       {func(s *snapshot) { s.claim(plain(), time.Minute) }, verdictOK, "1 waiting InProgress"},
-		"an old claim":      {func(s *snapshot) { s.claim(plain(), time.Hour) }, verdictStuck, "Next p explain -n default c --context=x"},
+		"an old claim":      {func(s *snapshot) { s.claim(plain(), time.Hour) }, verdictStuck, "Next kubectl csi-provisioner explain -n default c"},
 		"no pod for a year": {func(s *snapshot) { s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour) }, verdictOK, "1 waiting NoPod"},
 		"the first pod after a year": {func(s *snapshot) {
 			s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour)
@@ -119,7 +119,7 @@ func TestJudge(t *testing.T) {
 		"no leader":                   {func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = nil; s.claim(plain(), 0) }, verdictStuck, "1 stuck NoLeader"},
 		"a delay":                     {func(s *snapshot) { s.released("a", "24h", time.Hour) }, verdictOK, "1 waiting DeleteDelay"},
 		"a delay that has just ended": {func(s *snapshot) { s.released("a", "59m", time.Hour) }, verdictOK, `1 waiting InProgress, oldest pv/a \(60s\)`},
-		"a delay that is over":        {func(s *snapshot) { s.released("a", "1m", time.Hour) }, verdictStuck, "Next p explain pv/a"},
+		"a delay that is over":        {func(s *snapshot) { s.released("a", "1m", time.Hour) }, verdictStuck, "Next kubectl csi-provisioner explain pv/a"},
 		"a delay that is none":        {func(s *snapshot) { s.released("a", "7", 0) }, verdictStuck, "InvalidDeleteDelay"},
 		"the delay of another":        {func(s *snapshot) { s.released("a", "24h", 0); s.released("b", "1m", time.Hour) }, verdictOK, "of PersistentVolume a, which waits for its delete delay"},
 		"an orphan":                   {func(s *snapshot) { s.record("a", time.Hour) }, verdictStuck, "1 stuck Orphaned, oldest ns/gone"},
@@ -161,7 +161,7 @@ func TestJudge(t *testing.T) {
 	} {
 		s := healthy()
 		tc.change(s)
-		r := judge(s, view{program: "p", sameCluster: " --context=x", now: now})
+		r := judge(s, view{now: now})
 		var table query.Page
 		r.WriteTable(&table, false)
 		if r.Verdict != tc.verdict || !regexp.MustCompile(tc.want).MatchString(strings.Join(strings.Fields(table.String()), " ")) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
 // The verdicts about a cluster. The values are API.
@@ -51,8 +52,8 @@ type (
 		// VolumesIncomplete is set if not all PersistentVolumes can be read, so that Volumes may be too low.
 		VolumesIncomplete bool `json:"volumesIncomplete,omitempty"`
 		// Warnings are about what harms or misleads although nothing is stuck.
-		Warnings []string `json:"warnings,omitempty"`
-		Next     string   `json:"next,omitempty"`
+		Warnings []string          `json:"warnings,omitempty"`
+		Next     query.CommandLine `json:"next,omitempty"`
 
 		polled int // see guard.IsPolled
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -66,7 +67,7 @@ func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverRe
 			if stranger.Lease != nil {
 				r.Sidecar.Leader, r.Sidecar.Program = l.PodAmong(stranger), programOurs
 			}
-			r.Warnings, r.Next = stalled, r.next(h, v)
+			r.Warnings, r.Next = stalled, query.CommandLine(r.next(h))
 			all = append(all, r)
 		}
 	}

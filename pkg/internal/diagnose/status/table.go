@@ -63,13 +63,13 @@ func (d driverReport) write(p *query.Page, wide bool) {
 	for _, warning := range d.Warnings {
 		row(p, "Warning", warning)
 	}
-	switch { // The command is never wrapped, so that it can be pasted.
-	case d.Next == "":
-	case p.Terminal > 0 && labelWidth+len(d.Next) > p.Terminal:
+	switch next := p.Command(d.Next); { // The command is never wrapped, so that it can be pasted.
+	case next == "":
+	case p.Terminal > 0 && labelWidth+len(next) > p.Terminal:
 		p.Linef("  Next")
-		p.Linef("    %s", d.Next)
+		p.Linef("    %s", next)
 	default:
-		p.Linef("%-*s%s", labelWidth, "  Next", d.Next)
+		p.Linef("%-*s%s", labelWidth, "  Next", next)
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
@@ -77,7 +76,7 @@ func TestOutput(t *testing.T) {
 		s.Classes["fast"].Annotations = map[string]string{wellknown.AnnDeleteDelay: "72h"}
 		change(s)
 		page := query.Page{Terminal: 80}
-		judge(s, view{program: hint.PluginName, now: now}).WriteTable(&page, false)
+		judge(s, view{now: now}).WriteTable(&page, false)
 		golden.Compare(t, "testdata/"+title+".golden", page.String())
 		if lines := strings.Count(page.String(), "\n"); title == "healthy" && lines > 22 {
 			t.Errorf("%d lines and two prompts do not fit a screen of 24", lines)
