@@ -60,7 +60,7 @@ help: ## list the targets (the default)
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
-build: ## the static binary bin/csi-provisioner, its version stamped
+build: ## the static binary bin/csi-provisioner, with its version
 	$(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o '$(BINARY)' ./cmd/csi-provisioner
 	@# As an image has it. The linker writes through a mapping; the kernel may map such a file in bigger pieces: up to 1.4 MiB more are resident.
 	@cp '$(BINARY)' '$(BINARY).new' && mv '$(BINARY).new' '$(BINARY)'
@@ -68,7 +68,7 @@ build: ## the static binary bin/csi-provisioner, its version stamped
 		"$$(wc -c < '$(BINARY)' | awk '{print $$1 / 1e6}')" "$$($(RUN_GO) version -m '$(BINARY)' | grep -c '^	dep	')"
 
 .PHONY: test
-test: build cluster-binaries ## unit, integration and end-to-end tests, set-up included; what has not changed is not run again
+test: build cluster-binaries ## unit, integration and end-to-end tests, including their setup; unchanged tests are cached
 	$(BUILD) $(COMMON)
 	@# Linker, tests and tools collect garbage less often. The tests start the sidecar without GOGC.
 	@GOGC=$${GOGC:-400} $(TEST_SUITES) MODE=-short LONG= test-cluster test-unit $(KEEP_LOG)
@@ -109,7 +109,7 @@ test-upgrade: cluster-binaries ## upgrade from earlier releases and downgrade to
 	$(TEST) -count=1 -v -parallel=$(PARALLEL) -run='$(UPGRADE)' $(TESTARGS) ./test/e2e | grep -v '^=== '
 
 .PHONY: test-parity
-test-parity: cluster-binaries ## scenarios against the recorded outcomes of external-provisioner; AGAINST=<binary> plays that, UPDATE=1 records from it
+test-parity: cluster-binaries ## scenarios against the recorded outcomes of external-provisioner; AGAINST=<binary> runs that instead, UPDATE=1 records from it
 	@# Without a package argument, go caches nothing and prints the closing line with the counts.
 	PARITY_AGAINST='$(AGAINST)' PARITY_UPDATE='$(UPDATE)' $(RUN_GO) -C test/parity test $(TEST_FLAGS) -parallel=8 $(TESTARGS)
 
@@ -127,11 +127,11 @@ deflake: build cluster-binaries ## the tests that changed since SINCE=<revision>
 	@$(RUN_GO) run ./hack/deflake -since='$(SINCE)' $(COUNT:%=-count=%) $(COUNT:%=-slow-count=%) $(JOBS:%=-jobs=%) $(PACKAGES)
 
 .PHONY: test-planted
-test-planted: cluster-binaries ## plants faults one at a time, and names the test that catches each; FAULTS= chooses
+test-planted: cluster-binaries ## plants faults one at a time, and names the test that catches each; FAULTS= selects some
 	@$(RUN_GO) run ./test/planted $(FAULTS)
 
 .PHONY: test-versions
-test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34 and 1.37; VERSIONS= chooses
+test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34 and 1.37; VERSIONS= selects some
 	@hack/test-versions.sh $(TESTARGS)
 
 .PHONY: test-driver test-driver-usage
@@ -158,12 +158,12 @@ fmt: ## format the code and order its imports
 	$(RUN_GO) tool -modfile=hack/tools/go.mod golangci-lint fmt --config hack/golangci.yml
 
 .PHONY: generate
-generate: ## write what is derived: the recorded help, docs/reference and docs/runbooks.md
+generate: ## regenerate the recorded help, docs/reference and docs/runbooks.md
 	$(RUN_GO) test ./pkg/app -run 'AsRecorded$$' -update
 	$(RUN_GO) run ./hack/refdoc
 
 .PHONY: verify
-verify: ## prove that the tree is tidy, formatted, generated, linted and free of unwanted modules
+verify: ## check that the tree is tidy, formatted, generated, linted and free of unwanted modules
 	@hack/verify.sh
 
 .PHONY: tools
@@ -171,7 +171,7 @@ tools: ## helm, promtool and shellcheck in bin/tools; without them, some checks 
 	@hack/test-tools.sh
 
 .PHONY: cluster-binaries
-cluster-binaries: ## the control plane in bin/cluster, prebuilt if possible; KUBERNETES=1.31 or KUBERNETES=source chooses
+cluster-binaries: ## the control plane in bin/cluster, prebuilt if possible; KUBERNETES=1.31 or KUBERNETES=source selects the version
 	@hack/cluster-binaries.sh $(CONTROL_PLANE)
 
 # A kubelet must not be newer than its control plane.
@@ -180,7 +180,7 @@ cluster-from-source:
 	@KUBERNETES=source hack/cluster-binaries.sh
 
 .PHONY: node-binaries
-node-binaries: ## kubelet, containerd and other sidecars in bin/node, where out of date; minutes the first time
+node-binaries: ## kubelet, containerd and other sidecars in bin/node, if outdated; the first build takes minutes
 	@hack/node-binaries.sh
 
 .PHONY: release
@@ -192,30 +192,30 @@ push: ## upload the image of `make release` as IMAGE=REGISTRY/NAME:TAG
 	@$(RELEASE) push '$(IMAGE)'
 
 .PHONY: image
-image: ## the image of the Dockerfile, where docker, podman or buildah is at hand
+image: ## the image of the Dockerfile, built with docker, podman or buildah
 	@hack/image.sh '$(IMAGE)' '$(VERSION)'
 
 .PHONY: demo
 # Without KEEP=1 the demo needs no more than these.
 demo: CONTROL_PLANE = $(if $(filter-out 0,$(KEEP)),,etcd kube-apiserver kube-controller-manager)
-demo: build cluster-binaries ## one claim, from creation to deletion, on a control plane of its own; KEEP=1 leaves it up
+demo: build cluster-binaries ## create and delete a PVC on a local control plane; KEEP=1 leaves it running
 	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/memdriver/cmd/memdriver ./test/demo
 	@exec bin/demo $(if $(filter-out 0,$(KEEP)),--keep)
 
 .PHONY: node
-node: build cluster-from-source node-binaries ## the demo with a real node, where pods write to volumes; needs Linux and root; KEEP=1 leaves it up
+node: build cluster-from-source node-binaries ## the demo with a real node, where pods write to volumes; needs Linux and root; KEEP=1 leaves it running
 	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/memdriver/cmd/memdriver ./test/demo
 	@exec bin/demo --node $(if $(filter-out 0,$(KEEP)),--keep)
 
 .PHONY: node-down
-node-down: ## end the nodes that run on this machine, and remove what is left of those that were killed
+node-down: ## stop the test nodes on this machine, and clean up after killed ones
 	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/demo
 	@bin/demo --node-down
 
 .PHONY: bench
 # The figures in the docs are measured on this control plane.
 bench: export KUBERNETES ?= source
-bench: build cluster-binaries ## what a volume costs on a real control plane (LOAD=<arguments>, LOAD=no: not; AGAINST=<binary> compares), then micro benchmarks; BASE=<git revision> compares these
+bench: build cluster-binaries ## what a volume costs on a real control plane (LOAD=<arguments>, LOAD=no skips this; AGAINST=<binary> compares), then micro benchmarks; BASE=<git revision> compares these
 	@BASE='$(BASE)' LOAD='$(LOAD)' AGAINST='$(AGAINST)' hack/bench.sh
 
 .PHONY: clean
