@@ -34,8 +34,11 @@ var reserved = map[string]bool{
 	wellknown.ParamControllerModifySecretNamespace:  true,
 }
 
-// Parameters returns the parameters of a StorageClass for CreateVolume and GetCapacity: those without the reserved
-// prefix. The result is never nil and belongs to the caller. The outcome of an error is Failed.
+// Parameters returns the parameters of a StorageClass without those that have the reserved prefix. They are sent with
+// CreateVolume, and with the GetCapacity call by which a node checks that a claim fits. The GetCapacity calls for
+// CSIStorageCapacity objects send all parameters instead.
+//
+// The result is never nil and belongs to the caller. The outcome of an error is Failed.
 func Parameters(parameters map[string]string) (map[string]string, error) {
 	stripped := make(map[string]string, len(parameters))
 	var unknown []string
