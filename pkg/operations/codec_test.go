@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -74,6 +76,44 @@ func wantOperation(t *testing.T, got, want Operation) {
 	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 		t.Errorf("operation (-want +got):\n%s", diff)
 	}
+}
+
+// unsetFields returns the paths of the fields that are zero in a struct, and in the structs of this project that it contains.
+func unsetFields(sample any) (paths []string) {
+	for field, value := range reflect.ValueOf(sample).Fields() {
+		switch {
+		case value.IsZero():
+			paths = append(paths, field.Name)
+		case value.Kind() == reflect.Struct && strings.Contains(field.Type.PkgPath(), "external-provisioner"):
+			for _, inner := range unsetFields(value.Interface()) {
+				paths = append(paths, field.Name+"."+inner)
+			}
+		}
+	}
+	return paths
+}
+
+// A field that is added to a plan or an operation must survive a restart, or be listed here with a reason.
+func TestGoldenSampleFillsEveryField(t *testing.T) {
+	want := []string{
+		"Class.Namespace",         // A StorageClass has none.
+		"TopologyReduced",         // TestLongTopologyIsReduced covers it.
+		"ClassDigest", "Progress", // TestStatusFormat covers them.
+		"Takeover", // It describes the process that reads the Lease.
+	}
+	if got := unsetFields(full()); !slices.Equal(got, want) {
+		t.Errorf("the sample leaves out %v, want only %v", got, want)
+	}
+
+	op := full()
+	op.TopologyReduced, op.ClassDigest = true, "digest"
+	want = []string{"SourcePlace", "VAC"} // They are read again for each attempt.
+	if got := unsetFields(*op.Plan()); !slices.Equal(got, want) {
+		t.Errorf("a recovered plan lacks %v, want only %v", got, want)
+	}
+	again := Of(op.Plan())
+	again.Driver, again.Node = op.Driver, op.Node
+	wantOperation(t, again, op)
 }
 
 // The golden file of a version never changes. The next version can read it.

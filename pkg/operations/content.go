@@ -21,6 +21,10 @@ const placeholderUID = types.UID("00000000-0000-0000-0000-000000000000")
 // maxCreateDelay is the longest time between renewTime and the creation of a Lease that is no copy.
 const maxCreateDelay = time.Minute
 
+// labelExcludeFromBackup keeps a Lease out of Velero's backups, because restoring it over the existing one could revive a
+// finished operation. It is not among the labels that identify our Leases, since those of earlier releases lack it.
+const labelExcludeFromBackup = "velero.io/exclude-from-backup"
+
 // content is what a Lease says about an operation. The zero value is that of a free Lease.
 type content struct {
 	// operation is the JSON of the operation, with placeholderUID as the UID of the Lease.
@@ -64,6 +68,7 @@ func (c *Config) fill(lease *coordinationv1.Lease, with content, acquired, now t
 	}
 	maps.Copy(lease.Labels, c.Labels)
 	maps.Copy(lease.Labels, c.names().labels())
+	lease.Labels[labelExcludeFromBackup] = "true"
 	lease.Spec.HolderIdentity = new("")
 	lease.Spec.AcquireTime = &metav1.MicroTime{Time: acquired}
 	lease.Spec.RenewTime = &metav1.MicroTime{Time: now}

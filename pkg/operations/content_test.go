@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -28,6 +29,7 @@ func TestStatusFormat(t *testing.T) {
 		// Earlier releases read a later field in the same way.
 		`{"claimUID":"claim-uid","requestedAt":"2026-01-02T03:04:05Z","later":1}`: bare,
 	}
+	neverSet := unsetFields(bare)
 	for file, status := range map[string]operationStatus{
 		"v1-status.json": {Claim: "claim-uid", ClassDigest: "0123456789abcdef", LeftBy: "pod_1", Progress: provisioning.Progress{
 			RequestedAt: at, Open: true, CutOff: true, Replaced: true, WaitingSince: at, OrphanedSince: at, Unattended: true,
@@ -45,6 +47,10 @@ func TestStatusFormat(t *testing.T) {
 			t.Errorf("%s: encoded %s, %v", file, text, err)
 		}
 		texts[string(golden)] = status
+		neverSet = slices.DeleteFunc(neverSet, func(field string) bool { return !slices.Contains(unsetFields(status), field) })
+	}
+	if len(neverSet) > 0 {
+		t.Errorf("no golden file has the fields %v", neverSet)
 	}
 	for text, want := range texts {
 		lease := &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{AcquireTime: &metav1.MicroTime{Time: at}}}
