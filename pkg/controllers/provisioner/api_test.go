@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	authorizationv1 "k8s.io/api/authorization/v1"
@@ -30,6 +31,8 @@ type apiServer struct {
 	deletes int      // number of DELETE requests
 	fail    func(verb, resource, name string) error
 	denied  map[string]bool // verb on persistentvolumes → denied
+	// distant delays each request by 300 ms.
+	distant atomic.Bool
 
 	caches
 }
@@ -51,6 +54,11 @@ func (a *apiServer) client(dead func() bool) *fake.Clientset {
 		}
 		if _, discovery := action.(clienttesting.ActionImpl); discovery {
 			return false, nil, nil
+		}
+		if a.distant.Load() {
+			client.Unlock() // The clientset holds its lock during a request, which would block the others and simulated time.
+			time.Sleep(300 * time.Millisecond)
+			client.Lock()
 		}
 		object, err := a.react(action)
 		return true, object, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -75,8 +76,26 @@ func recordOf(op provisioning.Operation) operations.Operation {
 // isStillWanted reports whether the claim, as cached before and after a wait, still needs the same volume of that class.
 func (c *Controller) isStillWanted(before, after *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
 	classNow := c.cache.Class(class.Name)
-	return before != nil && !provisioning.IsOrphaned(after) && sameRequest(before, after) &&
-		classNow != nil && classNow.UID == class.UID
+	sameClass := classNow != nil && classNow.UID == class.UID
+	if before == nil || provisioning.IsOrphaned(after) || !sameClass {
+		return false
+	}
+	// Labels and other annotations might just as well have changed during the call. If they counted, a controller that
+	// updates the claim faster than a Lease can be written would keep it from ever getting a volume.
+	return before == after || equality.Semantic.DeepEqual(before.Spec, after.Spec) &&
+		maps.Equal(kubernetesAnnotations(before), kubernetesAnnotations(after))
+}
+
+// kubernetesAnnotations returns the annotations under *.kubernetes.io/, except those of kubectl. They include the selected
+// node, the provisioner and the settings of this sidecar.
+func kubernetesAnnotations(claim *corev1.PersistentVolumeClaim) map[string]string {
+	kept := map[string]string{}
+	for key, value := range claim.Annotations {
+		if strings.Contains(key, ".kubernetes.io/") && !strings.HasPrefix(key, "kubectl.kubernetes.io/") {
+			kept[key] = value
+		}
+	}
+	return kept
 }
 
 // sameRequest reports whether two versions of a claim request the same volume. Either may be from the cache, which
