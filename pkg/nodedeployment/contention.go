@@ -16,6 +16,9 @@ import (
 // cannot end that: it is also called while another node has the claim, which may give it back, too.
 const refusalMemory = time.Hour
 
+// repeatWarningAfter is the interval of the warnings that a claim does not fit. By default, events expire after an hour.
+const repeatWarningAfter = 20 * time.Minute
+
 // ContentionConfig describes a Contention.
 type ContentionConfig struct {
 	// Base is the longest first wait (--node-deployment-base-delay). Zero: no wait.
@@ -54,6 +57,8 @@ type refusal struct {
 type attempt struct {
 	tries int
 	due   time.Time
+	// warnAt is the earliest time of the next warning that the claim does not fit.
+	warnAt time.Time
 }
 
 // NewContention returns a Contention without claims.
@@ -87,9 +92,33 @@ func (c *Contention) Wait(uid types.UID, now time.Time, order Order) time.Durati
 		default:
 			next = c.attempt(0, now)
 		}
+		next.warnAt = c.endOfFirstRound(uid, now)
 		c.claims[uid] = next
 	}
 	return max(0, next.due.Sub(now))
+}
+
+// endOfFirstRound returns when every node will have had a turn at a claim for which this one begins to contend now.
+func (c *Contention) endOfFirstRound(uid types.UID, now time.Time) time.Time {
+	round := min(c.cfg.Base, c.cfg.Max)
+	if source := c.searches[uid].place; source.Where != "" && !source.OutOfReach {
+		round += SourcePriority // The data source is on this node, so the others begin that much later.
+	}
+	return now.Add(round)
+}
+
+// takeWarning reports whether it is time to warn that the claim does not fit, and if so schedules the next warning. The
+// first try never warns, because another node may have room.
+func (c *Contention) takeWarning(uid types.UID, now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	current := c.claims[uid]
+	if current.tries == 0 || now.Before(current.warnAt) {
+		return false
+	}
+	current.warnAt = now.Add(repeatWarningAfter)
+	c.claims[uid] = current
+	return true
 }
 
 // lastWait returns a first wait that is longer than that of any node that has not given the claim back. Its random part
@@ -127,6 +156,7 @@ func (c *Contention) Backoff(uid types.UID, now time.Time) time.Duration {
 		tries = last.tries + 1
 	}
 	next := c.attempt(tries, now)
+	next.warnAt = c.claims[uid].warnAt
 	c.claims[uid] = next
 	return max(0, next.due.Sub(now))
 }

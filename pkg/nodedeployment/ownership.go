@@ -9,7 +9,6 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
@@ -151,16 +150,12 @@ func (o *Ownership) Forget(claim types.UID) { o.Contention.Forget(claim) }
 // wait returns how long to wait before this node may try to become the owner of the claim.
 func (o *Ownership) wait(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) time.Duration {
 	uid := claim.UID
-	var order Order
 	if o.Contention.Has(uid) {
-		return o.Contention.Wait(uid, time.Now(), order)
+		return o.Contention.Wait(uid, time.Now(), Order{})
 	}
-	// With allowedTopologies the wait is random: a node does not know which others the class admits.
-	if o.Peers != nil && len(class.AllowedTopologies) == 0 {
-		if !o.Peers.Ready() {
-			return peersPoll
-		}
-		order = OrderOf(uid, o.Reader.Node, o.Peers.Nodes())
+	order, ready := o.order(uid, class)
+	if !ready {
+		return peersPoll
 	}
 	if hasSource(claim) {
 		reading, cancel := loop.UntilStop(ctx, 0)
@@ -173,16 +168,42 @@ func (o *Ownership) wait(ctx context.Context, claim *corev1.PersistentVolumeClai
 	return o.Contention.Wait(uid, time.Now(), order)
 }
 
+// order returns the rank of this node for the claim. ready is false while the other nodes are still being listed.
+func (o *Ownership) order(claim types.UID, class *storagev1.StorageClass) (_ Order, ready bool) {
+	// With allowedTopologies there is no order, because a node does not know which others the class admits.
+	if o.Peers == nil || len(class.AllowedTopologies) > 0 {
+		return Order{}, true
+	}
+	if !o.Peers.Ready() {
+		return Order{}, false
+	}
+	return OrderOf(claim, o.Reader.Node, o.Peers.Nodes()), true
+}
+
+// warnOfShortage records why the claim does not fit on this node, if no other node has taken it in its turn.
+func (o *Ownership) warnOfShortage(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, shortage error) {
+	due := o.Contention.takeWarning(claim.UID, time.Now())
+	if !due {
+		return
+	}
+	// Without an order, every node of a large cluster would warn, so none does.
+	if order, _ := o.order(claim.UID, class); order.Of > 0 && order.Place < reportingNodes {
+		o.Events.Record(claim, provisioning.EventFailed(
+			fmt.Errorf("no node has taken the PVC, and it does not fit on node %q: %w. Add capacity, or request a smaller volume", o.Reader.Node, shortage)))
+	}
+}
+
 // contend tries to make this node the owner of the claim, if it has the capacity.
 func (o *Ownership) contend(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) loop.Result {
 	logger := klog.FromContext(ctx)
 	asking, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	fits := o.HasCapacity(asking, claim, class)
+	shortage := o.checkCapacity(asking, claim, class)
 	if asking.Err() != nil {
 		return loop.Requeue() // stopped
 	}
-	if !fits {
+	if shortage != nil {
+		o.warnOfShortage(claim, class, shortage)
 		wait := o.Contention.Backoff(claim.UID, time.Now())
 		logger.V(4).Info("Not enough capacity on this node", "after", wait)
 		return loop.RequeueAfter(max(wait, o.RetryStart))
@@ -191,9 +212,8 @@ func (o *Ownership) contend(ctx context.Context, claim *corev1.PersistentVolumeC
 	if err != nil {
 		wait := o.Contention.Backoff(claim.UID, time.Now())
 		logger.Error(err, "Cannot become the owner of the PVC, trying again", "node", o.Reader.Node, "after", wait)
-		if !apierrors.IsConflict(err) { // else another node was faster
-			o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the PVC: %w", o.Reader.Node, err)))
-		}
+		// Losing to another node is no error. A conflict means that the claim has changed during each of several updates.
+		o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the PVC: %w", o.Reader.Node, err)))
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
 	o.Taken(claim)
@@ -225,26 +245,33 @@ func (o *Ownership) selectNode(ctx context.Context, claim *corev1.PersistentVolu
 // HasCapacity reports whether this node has the capacity for the claim. It is true if that cannot be determined: the owner reports the
 // error. It reads no more than it needs, because all nodes call it.
 func (o *Ownership) HasCapacity(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
+	return o.checkCapacity(ctx, claim, class) == nil
+}
+
+// checkCapacity returns why the claim does not fit on this node, or nil if it may fit.
+func (o *Ownership) checkCapacity(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) error {
 	if o.Driver == nil {
-		return true
+		return nil
 	}
 	facts := o.Reader.CapacityFacts(ctx, claim, class, provisioning.Placement{Node: o.Reader.Node})
 	request, err := provisioning.CapacityRequest(facts, o.Reader.Settings)
 	size := request.GetCapacityRange().GetRequiredBytes()
 	if err != nil || size == 0 {
-		return true
+		return nil //nolint:nilerr // the owner reports the error
 	}
+	shortage := errors.New("the topology requirement excludes the node")
 	for _, accessible := range capacityTopologies(request.GetAccessibilityRequirements(), o.Reader.NodeTopology) {
 		answer, err := o.Driver.GetCapacity(ctx, &csi.GetCapacityRequest{
 			VolumeCapabilities: request.GetVolumeCapabilities(), Parameters: request.GetParameters(), AccessibleTopology: accessible,
 		})
 		if err != nil {
 			klog.FromContext(ctx).V(2).Info("Cannot read the capacity of this node, trying to create the volume", "err", err)
-			return true
+			return nil
 		}
 		if hasCapacity(size, answer) {
-			return true
+			return nil
 		}
+		shortage = errNoCapacity(size, answer)
 	}
-	return false
+	return shortage
 }

@@ -74,3 +74,31 @@ func TestSourceNodeComesFirstAgain(t *testing.T) {
 		}
 	}
 }
+
+// The second try of a node can come before the first of another one, which may have room for the claim.
+func TestNoWarningBeforeAllNodesHadATurn(t *testing.T) {
+	t.Parallel()
+	const base = 20 * time.Second
+	for name, tc := range map[string]struct {
+		source provisioning.SourcePlace
+		want   time.Duration
+	}{
+		"no source":                {want: base},
+		"a source on another node": {provisioning.SourcePlace{Where: "there", OutOfReach: true}, base},
+		"a source on this node":    {provisioning.SourcePlace{Where: "here"}, SourcePriority + base},
+	} {
+		c, err := NewContention(ContentionConfig{Base: base, Max: base, Random: func() float64 { return 0.9 }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		now := time.Now()
+		c.searches["uid"] = search{place: tc.source}
+		c.Wait("uid", now, Order{Of: 3})
+		c.Backoff("uid", now)
+		early := c.takeWarning("uid", now.Add(tc.want-time.Second))
+		inTime := c.takeWarning("uid", now.Add(tc.want))
+		if early || !inTime {
+			t.Errorf("%s: a warning before %s: %t, and then: %t", name, tc.want, early, inTime)
+		}
+	}
+}

@@ -1,7 +1,10 @@
 package nodedeployment
 
 import (
+	"fmt"
+
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"k8s.io/apimachinery/pkg/api/resource"
 )
 
 // TopologyWarning returns what an operator should know about the topology that the driver reports for its node; nil: it
@@ -49,4 +52,15 @@ func contains(segments, part map[string]string) bool {
 func hasCapacity(sizeBytes int64, answer *csi.GetCapacityResponse) bool {
 	limit := answer.GetMaximumVolumeSize()
 	return answer.GetAvailableCapacity() >= sizeBytes && (limit == nil || limit.GetValue() >= sizeBytes)
+}
+
+// errNoCapacity says why the answer does not allow a volume of that size.
+func errNoCapacity(sizeBytes int64, answer *csi.GetCapacityResponse) error {
+	size := resource.NewQuantity(sizeBytes, resource.BinarySI)
+	if limit := answer.GetMaximumVolumeSize(); limit != nil && limit.GetValue() < sizeBytes {
+		return fmt.Errorf("it requests %s, but the driver's maximum volume size there is %s",
+			size, resource.NewQuantity(limit.GetValue(), resource.BinarySI))
+	}
+	return fmt.Errorf("it requests %s, but the driver's available capacity there is %s",
+		size, resource.NewQuantity(answer.GetAvailableCapacity(), resource.BinarySI))
 }

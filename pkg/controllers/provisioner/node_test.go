@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	snapfake "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned/fake"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -117,30 +118,27 @@ func TestGetCapacityReadsNoSource(t *testing.T) {
 	})
 }
 
-// A node that may not set itself as the selected node records an event on the claim, and takes the claim when it may. A conflict causes no
-// event.
+// A node that may not set itself as the selected node records an event on the claim, and takes the claim when it may. The same applies to a claim
+// that changes so often that every update conflicts.
 func TestNodeWithoutPermissionToTakeClaim(t *testing.T) {
 	t.Parallel()
 	claims := schema.GroupResource{Resource: "persistentvolumeclaims"}
-	for name, tc := range map[string]struct {
-		refusal error
-		told    bool
-	}{
-		"forbidden": {apierrors.NewForbidden(claims, "c", errors.New("no right to update")), true},
-		"conflict":  {apierrors.NewConflict(claims, "c", errors.New("somebody was faster")), false},
+	for name, refusal := range map[string]error{
+		"forbidden": apierrors.NewForbidden(claims, "c", errors.New("no right to update")),
+		"conflict":  apierrors.NewConflict(claims, "c", errors.New("it has changed again")),
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, onNode, func(t *testing.T, w *world) {
 				w.api.failing(func(verb, resource, _ string) error {
 					if verb == "update" && resource == claims.Resource {
-						return tc.refusal
+						return refusal
 					}
 					return nil
 				})
 				w.put(fixture.Claim("c").UID("u").Class("fast").For(driverName).Obj())
 				w.pass(time.Minute)
-				told := w.events.having("Warning ProvisioningFailed", `select node "here" for the PVC`, tc.refusal.Error())
-				if (len(told) > 0) != tc.told || len(told) != len(w.events.having()) {
+				told := w.events.having("Warning ProvisioningFailed", `select node "here" for the PVC`, refusal.Error())
+				if len(told) == 0 || len(told) != len(w.events.having()) {
 					t.Errorf("events %q", w.events.having())
 				}
 				if n := len(w.driver.createCalls()); n != 0 {
@@ -154,6 +152,19 @@ func TestNodeWithoutPermissionToTakeClaim(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLosingAClaimToAnotherNodeCausesNoEvent(t *testing.T) {
+	inWorld(t, onNode, func(t *testing.T, w *world) {
+		w.api.distant.Store(true)
+		w.claim("c")
+		w.pass(450 * time.Millisecond) // The claim has been read, and its update is on the way.
+		w.selectNode("there")
+		w.pass(time.Minute)
+		if updates := w.api.wrote("update persistentvolumeclaims"); updates != 1 || len(w.events.having()) > 0 {
+			t.Errorf("%d updates and the events %q, want one conflict and no event", updates, w.events.having())
+		}
+	})
 }
 
 // A claim with a populator is taken by one node, like any other, and that node records one event that names the populator.
@@ -458,6 +469,54 @@ func TestNodeOutOfReachGivesClaimBack(t *testing.T) {
 				if w.pv("pvc-uid-of-a") == nil {
 					t.Errorf("no volume after calls at %v", w.driver.at())
 				}
+			})
+		})
+	}
+}
+
+// onlySmall is a driver with much capacity and a small maximum volume size.
+type onlySmall struct{}
+
+func (onlySmall) GetCapacity(context.Context, *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
+	return &csi.GetCapacityResponse{AvailableCapacity: 1 << 60, MaximumVolumeSize: wrapperspb.Int64(512 << 20)}, nil
+}
+
+func TestWarningForAClaimThatDoesNotFit(t *testing.T) {
+	t.Parallel()
+	nodes := []string{"here", "there", "yonder"}
+	for name, tc := range map[string]struct {
+		known   []string
+		place   int
+		driver  nodedeployment.CapacityGetter
+		takenBy string
+		want    string // empty for no warning
+	}{
+		"the first node":         {known: nodes, driver: onlySmall{}, want: "requests 1Gi, but the driver's maximum volume size there is 512Mi"},
+		"the second node":        {known: nodes, place: 1, driver: full{}, want: "requests 1Gi, but the driver's available capacity there is 0"},
+		"the third node":         {known: nodes, place: 2, driver: full{}},
+		"an unknown order":       {driver: full{}},
+		"the last node has room": {known: nodes, driver: full{}, takenBy: "yonder"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(cfg *setup) {
+				withPeers(&peers{nodes: tc.known})(cfg)
+				cfg.Node.Driver = tc.driver
+			}, func(t *testing.T, w *world) {
+				w.put(fixture.Claim("c").UID(uidAt(t, tc.place, nodes)).Class("fast").For(driverName).Obj())
+				w.pass(20 * time.Second)
+				w.wantTold(0, "Warning")
+				if tc.takenBy != "" {
+					w.selectNode(tc.takenBy)
+				}
+				if tc.want == "" {
+					w.pass(time.Hour)
+					w.wantTold(0, "Warning")
+					return
+				}
+				w.pass(40 * time.Second)
+				w.wantTold(1, "Warning ProvisioningFailed", `node "here"`, tc.want)
+				w.pass(50 * time.Minute) // Events expire after an hour.
+				w.wantTold(3, "Warning")
 			})
 		})
 	}
