@@ -128,6 +128,7 @@ linters:
             - k8s.io/utils/clock$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/jitter$
+            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
         # The half of the edge that speaks gRPC. It has no client of the API server.
         edge-grpc:

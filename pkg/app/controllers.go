@@ -126,6 +126,7 @@ var (
 	_ optional.AllNodes       = (*segments.Index)(nil)
 	_ optional.NodeLabels     = (*segments.Index)(nil)
 	_ optional.Contender      = (*nodedeployment.Ownership)(nil)
+	_ optional.Reconnector    = (*driver.Driver)(nil)
 )
 
 // capacity returns the controller of CSIStorageCapacity objects. It reads their owner from the API server.

@@ -62,6 +62,8 @@ type Driver struct {
 	// back is closed when a lost driver is connected again. It is nil while the driver is connected.
 	back chan struct{}
 	wait *waitReporter // of the last loss
+	// onReconnect has the functions that OnReconnect has registered.
+	onReconnect []func()
 }
 
 // Identity returns the identity of the driver, which never changes.

@@ -43,6 +43,14 @@ func (d *Driver) Gate(ctx context.Context) error {
 	}
 }
 
+// OnReconnect registers a function that is called whenever a lost driver is connected again, just before Gate opens. The
+// function must not block.
+func (d *Driver) OnReconnect(f func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.onReconnect = append(d.onReconnect, f)
+}
+
 // Supervise connects again whenever the connection is lost. Gate blocks until the driver is ready and has the same identity as
 // before. Supervise returns nil when ctx ends. It returns an error if the identity has changed, after a permanent error, and when
 // it gives up after Config.AwayLimit; Gate then continues to block. The end of ctx does not cancel calls.
@@ -81,6 +89,12 @@ func (d *Driver) reconnect(ctx context.Context) error {
 	if err := difference(d.identity, identity); err != nil {
 		l.retire()
 		return fmt.Errorf("the CSI driver at %q came back changed: %w", d.cfg.Address, err)
+	}
+	d.mu.Lock()
+	listeners := d.onReconnect
+	d.mu.Unlock()
+	for _, notify := range listeners {
+		notify()
 	}
 	d.mu.Lock()
 	d.link = l

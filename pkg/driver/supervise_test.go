@@ -59,10 +59,15 @@ func TestSuperviseReconnects(t *testing.T) {
 	gate := make(chan error, 1)
 	go func() { gate <- d.Gate(ctx) }()
 
+	var notified atomic.Int32
+	d.OnReconnect(func() { notified.Add(1) })
 	back := newFake("d")
 	back.listen(t, path)
 	if err := within(t, "the gate", gate); err != nil {
 		t.Fatal(err)
+	}
+	if got := notified.Load(); got != 1 {
+		t.Errorf("%d notifications before the gate opened, want 1", got)
 	}
 	eventually(t, "driver_connected tells of the return", func() bool { return connectedSeries(t, m) == "d 1" })
 	if _, err := d.CreateVolume(ctx, &csi.CreateVolumeRequest{Name: "v"}); err != nil {

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/status"
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/klog/v2"
 )
@@ -96,6 +95,14 @@ func (l *Loop[K]) AddAfter(key K, d time.Duration) { l.queue.AddAfter(key, d) }
 // Forget resets the backoff of the key.
 func (l *Loop[K]) Forget(key K) { l.queue.Forget(key) }
 
+// DriverReconnected retries a few failing keys of each class and error code without a delay, because a restart may have
+// cured the driver. If they succeed, they wake the others; see ObserveCall.
+func (l *Loop[K]) DriverReconnected() { l.wake(l.retries.reconnected()) }
+
+// WokenAfterReconnect reports whether the key was woken to repeat a call that failed before the driver reconnected. It
+// stays true until the next call of the key.
+func (l *Loop[K]) WokenAfterReconnect(key K) bool { return l.retries.wokenAfterReconnect(key) }
+
 // Len returns the number of queued keys, without delayed ones.
 func (l *Loop[K]) Len() int { return l.queue.Len() }
 
@@ -127,11 +134,11 @@ func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], worke
 			l.queue.Done(key)
 			l.fair.release(t)
 		}
-		wasWoken := l.retries.begin(key)
 		if !l.admit(stop, key) {
 			finish()
 			continue
 		}
+		wasWoken := l.retries.begin(key) // This comes after Gate, so that a key that waits there for the driver can be woken.
 		workers.Go(func() {
 			defer finish()
 			growStack()
@@ -148,6 +155,7 @@ func (l *Loop[K]) admit(stop context.Context, key K) bool {
 	}
 	err := Guard(stop, l.cfg.Name, func() error { return l.cfg.Gate(stop) })
 	if _, panicked := errors.AsType[*PanicError](err); panicked {
+		l.retries.begin(key)
 		l.schedule(key, Requeue())
 	}
 	return err == nil
@@ -163,7 +171,7 @@ func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], w
 			l.cfg.Waited(t.flow.Class, waited)
 		}
 		if err != nil {
-			l.retries.callFailed(t.key, t.flow.Class, status.Code(err))
+			l.retries.callFailed(t.key, t.flow.Class, causeOf(err))
 			return
 		}
 		l.wake(l.retries.callSucceeded(t.key, t.flow.Class))

@@ -1,15 +1,36 @@
 package loop
 
 import (
+	"errors"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
 // wakesPerSuccess is how many keys a successful retry wakes. So the calls double while they succeed, and a backend that
 // throttles refuses at most that many additional calls for each one that it serves.
 const wakesPerSuccess = 2
+
+// wakesPerReconnect is how many keys of each class and cause are woken when the driver is back. Waking all of them would
+// multiply the load on a driver that keeps restarting, and a single one might fail for a reason of its own.
+const wakesPerReconnect = 8
+
+// cause is how a call has failed. Keys of a class that have the same cause are likely to recover together.
+type cause struct {
+	code codes.Code
+	// connectionLost tells a call that ended with the connection from one to which the driver responded with that code.
+	connectionLost bool
+}
+
+func causeOf(err error) cause {
+	code := outcome.Code(err)
+	known, classified := errors.AsType[*outcome.Error](err)
+	cutOff := classified && known.CutOff
+	return cause{code: code, connectionLost: cutOff && code != codes.DeadlineExceeded}
+}
 
 // retries remembers the keys that have failed, and decides when they are tried again: after their backoff, or earlier
 // when another key shows that the cause has gone. Its methods may be called concurrently.
@@ -17,6 +38,8 @@ type retries[K comparable] struct {
 	mu       sync.Mutex
 	keys     map[K]*failure[K]
 	backends map[string]*backend[K] // by class, while the last call of one of its keys has failed
+	// connection counts how often the driver has reconnected.
+	connection int
 }
 
 // failure is the state of a key from its first failure until it is done.
@@ -29,9 +52,12 @@ type failure[K comparable] struct {
 	// early is set if the key was woken for its last pass.
 	early bool
 
-	// backend and code describe the last call. backend is nil unless that has failed.
-	backend *backend[K]
-	code    codes.Code
+	// backend, cause and connection describe the last call. backend is nil unless that has failed.
+	backend    *backend[K]
+	cause      cause
+	connection int
+	// wokenAfterReconnect is set if the key has been woken since that call, and the driver had reconnected by then.
+	wokenAfterReconnect bool
 }
 
 type phase int
@@ -49,7 +75,7 @@ type backend[K comparable] struct {
 	// stalled is true from a call that ran into its deadline until one succeeds. Other errors do not end it: many
 	// drivers answer Aborted at once while an earlier call hangs.
 	stalled  bool
-	sleepers map[codes.Code]*fifo[K]
+	sleepers map[cause]*fifo[K]
 }
 
 // wakeUp is a key to queue, and when.
@@ -88,19 +114,19 @@ func (r *retries[K]) begin(key K) (wasWoken bool) {
 	return f.early
 }
 
-func (r *retries[K]) callFailed(key K, class string, code codes.Code) {
+func (r *retries[K]) callFailed(key K, class string, why cause) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	b := r.backends[class]
 	if b == nil {
-		b = &backend[K]{class: class, sleepers: map[codes.Code]*fifo[K]{}}
+		b = &backend[K]{class: class, sleepers: map[cause]*fifo[K]{}}
 		r.backends[class] = b
 	}
 	b.failures++ // before forgetCall, which drops a backend without failures
-	b.stalled = b.stalled || code == codes.DeadlineExceeded
+	b.stalled = b.stalled || why.code == codes.DeadlineExceeded
 	f := r.failureOf(key)
 	r.forgetCall(key, f)
-	f.backend, f.code = b, code
+	f.backend, f.cause, f.connection = b, why, r.connection
 }
 
 // callSucceeded returns the keys to wake: some of those that have failed like this one.
@@ -116,6 +142,28 @@ func (r *retries[K]) callSucceeded(key K, class string) []wakeUp[K] {
 	}
 	defer r.forgetCall(key, f)
 	return r.wakeLike(f, wakesPerSuccess)
+}
+
+// reconnected returns the keys to wake now that the driver is back.
+func (r *retries[K]) reconnected() (wakeUps []wakeUp[K]) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.connection++
+	for _, b := range r.backends {
+		for why, sleepers := range b.sleepers {
+			if !why.connectionLost { // Otherwise the call may have crashed the driver, and could do so again.
+				wakeUps = append(wakeUps, r.wakeFirst(sleepers, wakesPerReconnect)...)
+			}
+		}
+	}
+	return wakeUps
+}
+
+func (r *retries[K]) wokenAfterReconnect(key K) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := r.keys[key]
+	return f != nil && f.wokenAfterReconnect
 }
 
 // passOn returns a key to wake in place of one that was woken and made no call, for instance because it was deleted.
@@ -186,28 +234,43 @@ func (r *retries[K]) forgetCall(key K, f *failure[K]) {
 	if f.backend.failures == 0 {
 		delete(r.backends, f.backend.class)
 	}
-	f.backend = nil
+	f.backend, f.wokenAfterReconnect = nil, false
 }
 
-func (r *retries[K]) wakeLike(f *failure[K], count int) (wakeUps []wakeUp[K]) {
+func (r *retries[K]) wakeLike(f *failure[K], count int) []wakeUp[K] {
 	if f.backend == nil {
 		return nil
 	}
+	return r.wakeFirst(f.peers(), count)
+}
+
+// wakeFirst wakes up to count of the sleepers, and returns those that have to be queued.
+func (r *retries[K]) wakeFirst(sleepers *fifo[K], count int) (wakeUps []wakeUp[K]) {
+	now := time.Now()
 	for range count {
-		if key, ok := f.peers().pop(); ok {
-			r.keys[key].phase = woken
-			wakeUps = append(wakeUps, wakeUp[K]{key, r.keys[key].earliest})
+		key, ok := sleepers.pop()
+		if !ok {
+			break
+		}
+		f := r.keys[key]
+		f.phase = woken
+		hasReconnected := f.connection != r.connection
+		if hasReconnected && !f.cause.connectionLost { // The shortest delay was meant for a process that is gone.
+			f.wokenAfterReconnect, f.earliest = true, now
+		}
+		if f.due.After(now) { // Otherwise the key is already in the queue, and would be processed twice.
+			wakeUps = append(wakeUps, wakeUp[K]{key, f.earliest})
 		}
 	}
 	return wakeUps
 }
 
-// peers returns the sleeping keys with the same class and code.
+// peers returns the sleeping keys with the same class and cause.
 func (f *failure[K]) peers() *fifo[K] {
-	if f.backend.sleepers[f.code] == nil {
-		f.backend.sleepers[f.code] = &fifo[K]{}
+	if f.backend.sleepers[f.cause] == nil {
+		f.backend.sleepers[f.cause] = &fifo[K]{}
 	}
-	return f.backend.sleepers[f.code]
+	return f.backend.sleepers[f.cause]
 }
 
 func (f *failure[K]) activate(key K) {

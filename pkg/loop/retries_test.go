@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
 func TestOutage(t *testing.T) {
@@ -47,8 +50,8 @@ type sleepers struct {
 	passes atomic.Int32 // since they fell asleep
 }
 
-// newSleepers lets 20 keys for each prefix fail, and then uses process. Keys in the namespace "aborted" fail with that
-// code, and those in "spaced" return RequeueAfter.
+// newSleepers lets 20 keys for each prefix fail, and then uses process. Keys in the namespaces "aborted" and "unavailable"
+// fail with that code, those in "lost" lose their connection, and those in "spaced" return RequeueAfter.
 func newSleepers(t *testing.T, process Process[string], prefixes ...string) *sleepers {
 	t.Helper()
 	s := &sleepers{Loop: newLoop(t, Config[string]{Workers: 100, Flow: flowByName, RetryStart: time.Second, RetryMax: time.Hour})}
@@ -64,6 +67,11 @@ func newSleepers(t *testing.T, process Process[string], prefixes ...string) *sle
 		switch flowByName(key).Namespace {
 		case "aborted":
 			return call(ctx, 0, codes.Aborted)
+		case "unavailable":
+			return call(ctx, 0, codes.Unavailable)
+		case "lost":
+			ObserveCall(ctx, outcome.WithoutAnswer(status.Error(codes.Unavailable, "EOF")))
+			return Requeue()
 		case "spaced":
 			call(ctx, 0, codes.Internal)
 			return RequeueAfter(time.Hour)
@@ -158,6 +166,58 @@ func TestEventsStartNoSecondChainOfRetries(t *testing.T) {
 		time.Sleep(time.Hour)
 		if got := passes.Load(); got != 5+60 {
 			t.Errorf("%d passes, want 5 for the events and one a minute", got)
+		}
+	})
+}
+
+func TestReconnectWakesEightKeysPerClassAndCodeOncePerDelay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fail := func(ctx context.Context, _ string) Result { return call(ctx, 0, codes.Internal) }
+		s := newSleepers(t, fail, "a/x/", "a/aborted/", "b/x/")
+		for _, perGroup := range []int32{8, 16, 20, 20} {
+			s.DriverReconnected()
+			s.wantPasses(t, time.Minute, 3*perGroup)
+		}
+	})
+}
+
+func TestReconnectWakesNoKeyThatLostItsConnection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSleepers(t, succeed, "a/lost/", "a/unavailable/")
+		s.DriverReconnected()
+		s.wantPasses(t, time.Minute, 20)
+		s.Add("a/lost/0") // Only the success of one of them wakes the others.
+		s.wantPasses(t, time.Minute, 40)
+	})
+}
+
+func TestKeyThatBecameDueWithoutTheDriverIsWokenOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		began, back := time.Now(), make(chan struct{})
+		l := newLoop(t, Config[string]{Workers: 2, Gate: func(context.Context) error {
+			if time.Since(began) > 0 {
+				<-back
+			}
+			return nil
+		}})
+		var passes, woken atomic.Int32
+		run(t, l, func(ctx context.Context, key string) Result {
+			passes.Add(1)
+			if l.WokenAfterReconnect(key) {
+				woken.Add(1)
+			}
+			return call(ctx, 0, codes.InvalidArgument)
+		})
+		addMany(l, "", 2) // One of them will wait at the gate, and the other in the queue.
+		time.Sleep(time.Minute)
+		l.DriverReconnected()
+		close(back)
+		time.Sleep(time.Second / 2)
+		if passes.Load() != 4 || woken.Load() != 2 {
+			t.Errorf("%d passes, of which %d were woken, want 4 and 2", passes.Load(), woken.Load())
 		}
 	})
 }

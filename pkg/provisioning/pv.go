@@ -18,11 +18,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The faults of a volume that have rules of their own.
-var (
-	errTooSmall      = errors.New("less than requested capacity")
-	errSourceMissing = errors.New("volume content source missing")
-)
+// errTooSmall is the only fault of a volume that has a rule of its own; see Plan.MayBeImported.
+var errTooSmall = errors.New("less than requested capacity")
 
 // NewPV returns the PersistentVolume for the driver's response to the request of the plan. translator is only used for a translated plan.
 //
@@ -34,7 +31,8 @@ func (s Settings) NewPV(plan *Plan, resp *csi.CreateVolumeResponse, translator T
 		if vol.GetVolumeId() == "" {
 			return nil, "", outcome.With(outcome.Background, err)
 		}
-		return nil, vol.GetVolumeId(), outcome.WithSlow(outcome.Failed, err)
+		// Such a volume is often left by a copy that failed halfway. Once it is deleted, the same request can succeed.
+		return nil, vol.GetVolumeId(), outcome.With(outcome.Failed, err)
 	}
 	pv = s.buildPV(plan, vol)
 	if !plan.Translated {
@@ -62,7 +60,7 @@ func checkVolume(req *csi.CreateVolumeRequest, vol *csi.Volume) error {
 	case size > 0 && size < required:
 		return fmt.Errorf("created volume capacity %d %w %d", size, errTooSmall, required)
 	case req.GetVolumeContentSource() != nil && vol.GetContentSource() == nil:
-		return fmt.Errorf("%w: driver returned volume %q without the requested content source", errSourceMissing, id)
+		return fmt.Errorf("volume content source missing: driver returned volume %q without the requested content source", id)
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func TestNewPVChecksTheResponse(t *testing.T) {
 			if tc.wantUnusable != "" {
 				want = outcome.Failed
 			}
-			if got := outcome.Of(err); got != want || outcome.Slow(err) != (want == outcome.Failed) {
+			if got := outcome.Of(err); got != want || outcome.Slow(err) {
 				t.Errorf("outcome %s, slow %v; want %s", got, outcome.Slow(err), want)
 			}
 		})

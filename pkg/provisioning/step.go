@@ -1,7 +1,6 @@
 package provisioning
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -20,13 +19,16 @@ const (
 	// refusedFor is how long the API server must refuse the PersistentVolume of a deleted claim before its volume is deleted. The reason may be
 	// temporary, such as missing permissions. An invalid PersistentVolume is not retried.
 	refusedFor = time.Minute
+	// maxPause limits the pause after an infeasible request, because the cause may be fixed in the storage system, where the
+	// sidecar cannot see it. external-provisioner pauses for the same time.
+	maxPause = 5 * time.Minute
 )
 
 // Machine is the state machine for the volume of a claim. It has configuration only.
 type Machine struct {
 	// Driver is the name of the driver for events.
 	Driver string
-	// RetryMax is the delay before an infeasible request is retried without a change (--retry-interval-max).
+	// RetryMax is the longest backoff (--retry-interval-max). Up to five minutes, it is also the pause after an infeasible request.
 	RetryMax time.Duration
 	// CreateTimeout returns the timeout of the CreateVolume call with this request.
 	CreateTimeout func(*csi.CreateVolumeRequest) time.Duration
@@ -196,9 +198,6 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 		event, next = eventRepeatsOutdated(in.Err), Requeue{Delay: delayAfter(in.Err)}
 	case !op.nodeGoneSince.IsZero(): // the claim is rescheduled then, however long its backoff is
 		next = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
-	// Some drivers omit the content source only if the volume exists already, as it may after the call without an answer.
-	// That volume is deleted by now, so the same request can succeed.
-	case errors.Is(in.Err, errSourceMissing):
 	case op.Calls.LastFinal && outcome.Slow(in.Err):
 		op.Blocked, event = m.blocked(op.Plan, in, now), eventInfeasible(in.Err)
 	case in.Call.Code == codes.AlreadyExists && op.Progress.Replaced:
@@ -210,7 +209,7 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 }
 
 func (m Machine) blocked(plan *Plan, in Failed, now time.Time) Blocked {
-	return Blocked{Plan: plan, Until: now.Add(m.RetryMax), SecretVersion: in.SecretVersion}
+	return Blocked{Plan: plan, Until: now.Add(min(m.RetryMax, maxPause)), SecretVersion: in.SecretVersion}
 }
 
 // abandon ends an operation whose volume may exist. The report comes first, so that a crash cannot lose both.

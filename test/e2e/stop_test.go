@@ -83,6 +83,20 @@ func TestDriverRestart(t *testing.T) {
 	}
 }
 
+func TestDriverRestartEndsTheBackoff(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	sidecar.Start(t, w.Options("--retry-interval-start=1h", "--retry-interval-max=1h"))
+	repair := w.Driver.Add(memdriver.Fail("CreateVolume", codes.InvalidArgument, 0))
+	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
+	w.Event(t, "data", "ProvisioningFailed")
+	repair()
+	if err := w.Driver.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	w.Bound(t, "data")
+}
+
 func TestDriverWithAnotherNameEndsTheProcess(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -141,7 +141,7 @@ func TestInvalidDriverResponses(t *testing.T) {
 	}{
 		"no volume":                 {memdriver.NoVolume(1), nil, "ProvisioningFailed", []string{"volume"}, 0},
 		"no id":                     {memdriver.EmptyID(1), nil, "ProvisioningFailed", []string{"id"}, 0},
-		"too small":                 {memdriver.Size(1, 1), nil, "ProvisioningFailed", []string{"infeasible", "1073741824"}, 1},
+		"too small":                 {memdriver.Size(1, 1), nil, "ProvisioningFailed", []string{"less than requested capacity", "1073741824"}, 1},
 		"an empty topology segment": {memdriver.EmptySegment(1), func(cfg *kit.Setup) { cfg.Settings.Capabilities.Topology = true }, "ProvisioningSucceeded", []string{"pvc-"}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -162,6 +162,9 @@ func New(cfg Config) (*Controller, error) {
 	if err := errors.Join(errWaited, errQueue); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
+	if driver, ok := cfg.Driver.(optional.Reconnector); ok {
+		driver.OnReconnect(c.queue.DriverReconnected)
+	}
 	cfg.Creations.OnOperationChange(c.queueWaitingFor)
 	c.deletions.OnAwaited(c.queue.Add)
 	return c, nil

@@ -171,6 +171,9 @@ func (c *Controller) newQueues(cfg Config) error {
 	if err != nil {
 		return err
 	}
+	if driver, ok := cfg.Driver.(optional.Reconnector); ok {
+		driver.OnReconnect(c.claims.DriverReconnected)
+	}
 	c.unsaved, err = loop.New(loop.Config[types.UID]{
 		Name: "unsavedpvs", Workers: saveWorkers, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
 	})

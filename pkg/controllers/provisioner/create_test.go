@@ -356,14 +356,14 @@ func TestInvalidResponses(t *testing.T) {
 		want        []int
 		event       string
 	}{
-		"a small volume is cleaned up, and the request is put off": {small, nil, 1, []int{0, 511}, "infeasible"},
-		"an empty id is tried again":                               {answer{made: true, edit: func(v *csi.Volume) { v.VolumeId = "" }}, nil, 0, []int{0, 1}, "volume"},
+		"a small volume is cleaned up, and the request is repeated": {small, nil, 1, []int{0, 1}, "less than requested"},
+		"an empty id is tried again":                                {answer{made: true, edit: func(v *csi.Volume) { v.VolumeId = "" }}, nil, 0, []int{0, 1}, "volume"},
 		"a clean-up that fails is in background": {
 			small,
 			[]answer{final, final, final, final, final}, 5,
 			[]int{0, 1}, "orphaned",
 		},
-		"a clean-up has five tries": {small, []answer{final, final, final, final}, 5, []int{0, 511}, "infeasible"},
+		"a clean-up has five tries": {small, []answer{final, final, final, final}, 5, []int{0, 1}, "less than requested"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
@@ -380,6 +380,42 @@ func TestInvalidResponses(t *testing.T) {
 				}
 				if w.pv("pvc-uid-of-c") == nil || w.recorded("c") {
 					t.Errorf("at the end: PersistentVolume %v, recorded %v", w.pv("pvc-uid-of-c"), w.recorded("c"))
+				}
+			})
+		})
+	}
+}
+
+func withLongBackoff(cfg *setup) { cfg.RetryMax = 30 * time.Minute }
+
+// A copy that fails halfway leaves a volume that the next call returns as it is.
+func TestCloneIsRetriedAfterAnUnusableVolume(t *testing.T) {
+	t.Parallel()
+	small := answer{edit: func(v *csi.Volume) { v.CapacityBytes = 1 }}
+	empty := answer{edit: func(v *csi.Volume) { v.ContentSource = nil }}
+	const remove, retain = corev1.PersistentVolumeReclaimDelete, corev1.PersistentVolumeReclaimRetain
+	for name, tc := range map[string]struct {
+		policy      corev1.PersistentVolumeReclaimPolicy
+		script      []answer
+		want        []int
+		wantDeletes int
+	}{
+		"too small":                  {remove, []answer{final, small}, []int{0, 1, 3}, 1},
+		"too small after a timeout":  {remove, []answer{noAnswer, small}, []int{0, 1, 3}, 1},
+		"without its source":         {remove, []answer{final, empty}, []int{0, 1, 3}, 1},
+		"the backoff keeps growing":  {remove, []answer{small, small, empty, empty}, []int{0, 1, 3, 7, 15}, 4},
+		"Retain keeps it and pauses": {retain, []answer{final, small}, []int{0, 1, 511}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, withLongBackoff, func(t *testing.T, w *world) {
+				w.put(plainClass().UID("class-1").Policy(tc.policy).Obj())
+				w.driver.answers(tc.script...)
+				w.origin("source")
+				w.clone("c", "source")
+				w.pass(10 * time.Minute)
+				w.calls(tc.want...)
+				if got := len(w.driver.deleteCalls()); got != tc.wantDeletes || w.pv(pvOfC) == nil {
+					t.Errorf("%d DeleteVolume calls, want %d; PersistentVolume %v", got, tc.wantDeletes, w.pv(pvOfC))
 				}
 			})
 		})

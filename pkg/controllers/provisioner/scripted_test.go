@@ -51,6 +51,17 @@ type scripted struct {
 	volumes map[string]bool // name → exists
 	running map[string]int  // id of the volume that is cloned → calls at this moment
 	most    map[string]int  // the same → most calls at any moment
+
+	onReconnect []func()
+}
+
+func (d *scripted) OnReconnect(f func()) { d.onReconnect = append(d.onReconnect, f) }
+
+// reconnect tells the controllers that the driver has restarted.
+func (d *scripted) reconnect() {
+	for _, notify := range d.onReconnect {
+		notify()
+	}
 }
 
 func (d *scripted) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {

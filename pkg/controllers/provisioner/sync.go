@@ -253,6 +253,11 @@ func (c *Controller) stillBlocked(
 	if class == nil || !time.Now().Before(s.Until) {
 		return false
 	}
+	// A restarted driver may accept the request. Only the claims that the queue has woken try that, or each restart would
+	// cost a call for every paused claim.
+	if c.claims.WokenAfterReconnect(claim.UID) {
+		return false
+	}
 	if !isSameVersion(class, s.Plan.Class) || !sameRequest(claim, s.Plan.Claim) {
 		return false
 	}

@@ -103,6 +103,7 @@ func TestSlowRetry(t *testing.T) {
 		want      []int
 	}{
 		"the window is five minutes, looked at with back-off": {nil, func(*world) {}, []int{0, 511}},
+		"a longer --retry-interval-max does not extend it":    {withLongBackoff, func(*world) {}, []int{0, 511}},
 		"--retry-interval-max bounds the window":              {window, func(*world) {}, []int{0, 31}},
 		"a change of the claim ends it at once": {window, func(w *world) {
 			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Annotations["a"] = "b" })

@@ -81,6 +81,8 @@ type world struct {
 	ended   chan error
 	// started counts the instances.
 	started int
+	// silent discards the log of the instances that start from now on.
+	silent bool
 }
 
 // leaseNamespace is the namespace of the driver.
@@ -131,6 +133,9 @@ func (w *world) start() {
 		w.Fatal(err)
 	}
 	w.logger = ktesting.NewLogger(w, ktesting.NewConfig(ktesting.Verbosity(4), ktesting.BufferLogs(true)))
+	if w.silent {
+		w.logger = klog.Logger{}
+	}
 	logging := klog.NewContext(context.Background(), w.logger)
 	stop, stopping := context.WithCancel(logging)
 	work, killing := context.WithCancel(logging)

@@ -50,3 +50,8 @@ type CloneOperations interface {
 	// Clones returns the operations that copy the volume of a claim. released is when that volume was released.
 	Clones(source *corev1.ObjectReference, released time.Time) []guard.Clone
 }
+
+// Reconnector is a VolumeDriver of the provisioner or the deleter that reports when its connection comes back.
+type Reconnector interface {
+	OnReconnect(f func())
+}

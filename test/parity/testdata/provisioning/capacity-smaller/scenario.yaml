@@ -1,5 +1,4 @@
 # The driver's first volume is smaller than requested.
-difference: A volume that is too small or lacks its content source
 driver:
   answers:
   - {method: CreateVolume, capacity: 1000, times: 1}

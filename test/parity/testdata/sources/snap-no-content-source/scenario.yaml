@@ -1,5 +1,4 @@
 # The driver never confirms the source of a restored volume.
-difference: A volume that is too small or lacks its content source
 driver:
   capabilities: [CREATE_DELETE_VOLUME, CREATE_DELETE_SNAPSHOT, CLONE_VOLUME]
   answers:
