@@ -5,10 +5,14 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
 var identifier = regexp.MustCompile(`\w+`)
+
+// setByUsers names the constants of the annotations that the page lists first.
+var setByUsers = []string{"AnnDeleteDelay", "AnnTemporaryOwners", "AnnRebind", "AnnForgetOperation", "AnnAllowVolumeModeChange"}
 
 // annotationsPage returns the page of annotations, finalizers, labels and class parameters, from the constants of
 // pkg/wellknown. A constant without a comment shares that of the one before.
@@ -25,12 +29,27 @@ func annotationsPage(root string) (string, error) {
 	var b strings.Builder
 	b.WriteString("# Annotations, finalizers, labels and parameters\n\n" + generated)
 	constants := constantsWith(files, keys)
-	for _, section := range []struct{ title, prefix string }{
-		{"Annotations", "Ann"}, {"Finalizers", "Finalizer"}, {"Labels", "Label"},
-		{"StorageClass parameters", "Param"}, {"Deprecated StorageClass parameters", "DeprecatedParam"},
+	var settings, ours, others []constant
+	for _, c := range constants {
+		switch {
+		case slices.Contains(setByUsers, c.name):
+			settings = append(settings, c)
+		case strings.HasPrefix(c.value, "provisioner.storage.kubernetes.io/"):
+			ours = append(ours, c)
+		default:
+			others = append(others, c)
+		}
+	}
+	for _, section := range []struct {
+		title, prefix string
+		constants     []constant
+	}{
+		{"Annotations that you set", "Ann", settings}, {"Annotations that csi-provisioner writes", "Ann", ours},
+		{"Standard Kubernetes annotations", "Ann", others}, {"Finalizers", "Finalizer", constants}, {"Labels", "Label", constants},
+		{"StorageClass parameters", "Param", constants}, {"Deprecated StorageClass parameters", "DeprecatedParam", constants},
 	} {
 		fmt.Fprintf(&b, "## %s\n\n| Key | Meaning |\n|---|---|\n", section.title)
-		rows := annotationRows(constants, keys, section.prefix)
+		rows := annotationRows(section.constants, keys, section.prefix)
 		if rows == "" {
 			return "", fmt.Errorf("no constant begins with %s", section.prefix)
 		}

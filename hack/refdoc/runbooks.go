@@ -34,7 +34,7 @@ func runbooksPage(root string) (string, error) {
 	var b strings.Builder
 	b.WriteString("# Runbooks\n\n" + generated +
 		"What to do when an alert fires. The [rules](../deploy/monitoring/csi-provisioner.rules.yaml) have the expressions. " +
-		"The commands need [the kubectl plugin](install.md#build-the-image-and-the-plugin).\n")
+		"The commands need [the kubectl plugin](install.md#install-only-the-plugin).\n")
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			if rule.Alert == "" {
@@ -47,8 +47,8 @@ func runbooksPage(root string) (string, error) {
 			if rule.For != "" {
 				after = ", after " + rule.For
 			}
-			fmt.Fprintf(&b, "\n## %s\n\n%s\n\n%s\n\nSeverity: %s%s.\n",
-				rule.Alert, rule.Annotations["summary"], linkPages(rule.Annotations["runbook"]), rule.Labels["severity"], after)
+			fmt.Fprintf(&b, "\n## %s\n\n%s Severity: %s%s.\n\n%s\n",
+				rule.Alert, rule.Annotations["summary"], rule.Labels["severity"], after, linkPages(rule.Annotations["runbook"]))
 		}
 	}
 	return b.String(), nil

@@ -1,5 +1,5 @@
 package wellknown
 
-// AnnNoTopology on a leader lease is the identity of a holder whose driver lacks VOLUME_ACCESSIBILITY_CONSTRAINTS. It is
-// for the command check, which cannot ask the driver from outside the pod. It counts only while that process leads.
+// AnnNoTopology on the leader Lease names a holder whose driver lacks VOLUME_ACCESSIBILITY_CONSTRAINTS. While that process
+// leads, check uses it instead of querying the driver.
 const AnnNoTopology = "provisioner.storage.kubernetes.io/no-topology"

@@ -5,33 +5,32 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 )
 
-// Annotations of claims.
+// Annotations of PVCs.
 const (
-	// AnnStorageProvisioner names the provisioner that must serve a claim. Written by kube-controller-manager.
+	// AnnStorageProvisioner names the provisioner that must serve a PVC. Written by kube-controller-manager.
 	AnnStorageProvisioner = storagehelpers.AnnStorageProvisioner
 	// AnnBetaStorageProvisioner is the older form of AnnStorageProvisioner, and read only if that is missing.
 	AnnBetaStorageProvisioner = storagehelpers.AnnBetaStorageProvisioner
-	// AnnMigratedTo names the CSI driver that serves an object of an in-tree plugin; on claims and PersistentVolumes.
+	// AnnMigratedTo names the CSI driver for a PVC or PV of an in-tree plugin.
 	AnnMigratedTo = storagehelpers.AnnMigratedTo
 	// AnnBetaStorageClass is the older form of spec.storageClassName, and has precedence over it, even if empty.
 	AnnBetaStorageClass = corev1.BetaStorageClassAnnotation
-	// AnnSelectedNode is the node that the scheduler (or, in node deployment, an instance of ours) chose.
+	// AnnSelectedNode is the node that the scheduler or, in node deployment, a sidecar selected.
 	AnnSelectedNode = storagehelpers.AnnSelectedNode
 	// AnnAlphaSelectedNode is the older form of AnnSelectedNode, and read only if that is missing.
 	AnnAlphaSelectedNode = "volume.alpha.kubernetes.io/selected-node"
-	// AnnProvisioningInProgress is obsolete and removed from claims.
+	// AnnProvisioningInProgress is obsolete and removed from PVCs.
 	AnnProvisioningInProgress = "provisioner.storage.kubernetes.io/provisioning-in-progress"
 )
 
-// Annotations of PersistentVolumes.
+// Annotations of PVs.
 const (
-	// AnnProvisionedBy is the provisioner of the StorageClass of a PersistentVolume.
+	// AnnProvisionedBy is the provisioner of the StorageClass of a PV.
 	AnnProvisionedBy = storagehelpers.AnnDynamicallyProvisioned
-	// The secret for DeleteVolume. Both are
-	// always set on our PersistentVolumes; both empty means no secret.
+	// The Secret for DeleteVolume. Both are set on every provisioned PV, and are empty if there is no Secret.
 	AnnDeletionSecretName      = "volume.kubernetes.io/provisioner-deletion-secret-name"
 	AnnDeletionSecretNamespace = "volume.kubernetes.io/provisioner-deletion-secret-namespace"
-	// The secret for ControllerModifyVolume; read by the resizer.
+	// The Secret for ControllerModifyVolume; read by the resizer.
 	AnnModifySecretName      = "volume.kubernetes.io/controller-modify-secret-name"
 	AnnModifySecretNamespace = "volume.kubernetes.io/controller-modify-secret-namespace"
 )
@@ -47,21 +46,21 @@ const LabelSnapshotNode = "snapshot.storage.kubernetes.io/managed-by"
 
 // Finalizers that we add and remove.
 const (
-	// FinalizerPV keeps a PersistentVolume until its volume is deleted.
+	// FinalizerPV keeps a PV until its volume is deleted.
 	FinalizerPV = storagehelpers.PVDeletionProtectionFinalizer
-	// FinalizerCloneSource keeps a claim while it is the source of a clone.
+	// FinalizerCloneSource keeps a PVC while it is the source of a clone.
 	FinalizerCloneSource = "provisioner.storage.kubernetes.io/cloning-protection"
-	// FinalizerSnapshotSource keeps a VolumeSnapshot while it is restored from. It keeps only the object, not its data.
+	// FinalizerSnapshotSource keeps a VolumeSnapshot object, but not its data, during a restore.
 	FinalizerSnapshotSource = "provisioner.storage.kubernetes.io/volumesnapshot-as-source-protection"
-	// FinalizerProvisioningInProgress is obsolete and removed from claims.
+	// FinalizerProvisioningInProgress is obsolete and removed from PVCs.
 	FinalizerProvisioningInProgress = AnnProvisioningInProgress
 )
 
-// Annotations of the leader lease.
+// Annotations of the leader Lease.
 const (
-	// AnnReleasedAt on the leader lease is when this program last released it.
+	// AnnReleasedAt on the leader Lease is when csi-provisioner last released it.
 	AnnReleasedAt = "provisioner.storage.kubernetes.io/released-at"
-	// AnnForeignUntil on the leader lease is when this program last took it over from another program.
+	// AnnForeignUntil on the leader Lease is when csi-provisioner last took over from another program.
 	AnnForeignUntil = "provisioner.storage.kubernetes.io/foreign-until"
 )
 
@@ -77,14 +76,13 @@ const (
 
 // Annotations and labels of the Leases in which CreateVolume operations are recorded.
 const (
-	// AnnOperation is the recorded operation, as JSON. A Lease without it is free.
+	// AnnOperation on a Lease is the recorded operation, as JSON. A Lease without it is free.
 	AnnOperation = "provisioner.storage.kubernetes.io/operation"
-	// AnnOperationStatus has what is known about the course of the operation, as JSON.
+	// AnnOperationStatus is that operation's progress, as JSON.
 	AnnOperationStatus = "provisioner.storage.kubernetes.io/operation-status"
-	// AnnForgetOperation ends the operation if set to "true". A volume that it may have created must be deleted by
-	// hand, unless a PersistentVolume has it.
+	// AnnForgetOperation set to "true" on a Lease ends its operation, which can leave a volume behind.
 	AnnForgetOperation = "provisioner.storage.kubernetes.io/forget"
-	// LabelOperationsOf is the driver whose operations the Lease is for: its name or, if that is not a valid label value, a hash.
+	// LabelOperationsOf on a Lease is the driver's name, hashed if it isn't a valid label value.
 	LabelOperationsOf = "provisioner.storage.kubernetes.io/operations-of"
 	// LabelOperationsNode is a hash of the node's name, in node deployment.
 	LabelOperationsNode = "provisioner.storage.kubernetes.io/operations-node"
