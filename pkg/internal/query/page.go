@@ -95,12 +95,7 @@ func (p *Page) Table(indent string, header []string, rows [][]string) {
 	if len(rows) == 0 {
 		return
 	}
-	all := slices.Concat([][]string{header}, rows)
-	widths, needed := columnWidths(all), len(indent)
-	for _, width := range widths[:len(widths)-1] {
-		needed += width + gap
-	}
-	if p.Terminal == 0 || needed+min(widths[len(widths)-1], minColumn) <= p.Terminal {
+	if all := slices.Concat([][]string{header}, rows); p.fits(indent, all) {
 		p.Columns(indent, all)
 		return
 	}
@@ -114,6 +109,32 @@ func (p *Page) Table(indent string, header []string, rows [][]string) {
 		}
 		p.Columns(indent, cells)
 	}
+}
+
+// NarrowTable is like Table, but leaves out optional columns, in the given order, if that makes the table fit the terminal.
+func (p *Page) NarrowTable(header []string, rows [][]string, optional ...string) {
+	all, omitted := slices.Concat([][]string{header}, rows), 0
+	for ; omitted < len(optional) && !p.fits("", all); omitted++ {
+		column := slices.Index(all[0], optional[omitted])
+		for i, row := range all {
+			all[i] = slices.Concat(row[:column], row[column+1:])
+		}
+	}
+	if omitted == 0 || len(rows) == 0 || !p.fits("", all) {
+		p.Table("", header, rows)
+		return
+	}
+	p.Columns("", all)
+	p.Textf("Use -o wide to see %s.", strings.Join(optional[:omitted], ", "))
+}
+
+// fits reports whether the terminal is wide enough for the columns, if the last one is wrapped.
+func (p *Page) fits(indent string, rows [][]string) bool {
+	widths, needed := columnWidths(rows), len(indent)
+	for _, width := range widths[:len(widths)-1] {
+		needed += width + gap
+	}
+	return p.Terminal == 0 || needed+min(widths[len(widths)-1], minColumn) <= p.Terminal
 }
 
 // Columns adds at least one row with aligned cells. The last cell is wrapped to fit the terminal.
@@ -198,7 +219,7 @@ var boilerplate = regexp.MustCompile(`error generating accessibility requirement
 // begins with what failed and ends with the cause. It loses its commands too: their conditions may be among those words.
 func Shorten(message string, limit int) string {
 	message = boilerplate.ReplaceAllString(OneLine(message), "")
-	if len(message) > limit && HasCommand(message) { // A message with advice has its cause in the first sentence.
+	if len(message) > limit && HasCommand(message) { // An event has no field for its cause, but gives it in the first sentence.
 		message, _, _ = strings.Cut(message, ". ")
 	}
 	if len(message) <= limit {

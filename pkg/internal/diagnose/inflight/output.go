@@ -103,7 +103,12 @@ func (r operationsReport) WriteTable(p *query.Page, wide bool) {
 		}
 		rows = append(rows, []string{op.Lease, op.State, age, query.OrNone(op.Claim), query.OrNone(op.Volume), op.Namespace, query.OrNone(op.Node), last})
 	}
-	p.Table("", []string{"LEASE", "STATE", "AGE", "CLAIM", "VOLUME", "NAMESPACE", "NODE", "LAST RESULT"}, rows)
+	header := []string{"LEASE", "STATE", "AGE", "CLAIM", "VOLUME", "NAMESPACE", "NODE", "LAST RESULT"}
+	if wide {
+		p.Table("", header, rows)
+	} else {
+		p.NarrowTable(header, rows, "NODE", "VOLUME", "NAMESPACE")
+	}
 	for _, note := range r.Notes {
 		p.Textf("%s", note)
 	}
