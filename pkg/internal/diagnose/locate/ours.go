@@ -64,6 +64,9 @@ func (d *Deployed) probesReadyz(c *corev1.Container) bool {
 // beganToProvision matches what this program logs at any verbosity, as text or JSON, once it has its driver and its caches.
 var beganToProvision = regexp.MustCompile(`(\] |"msg":)"Provisioning"[ ,].*workers`)
 
+// IsOurLog reports whether a log shows that this program has begun to provision.
+func IsOurLog(log []byte) bool { return beganToProvision.Match(log) }
+
 // ReadLog reads the start of a pod's log if ProvisioningPod has no other proof.
 func (d *Deployed) ReadLog(ctx context.Context, client kubernetes.Interface) error {
 	pod := d.witness()
@@ -78,6 +81,6 @@ func (d *Deployed) ReadLog(ctx context.Context, client kubernetes.Interface) err
 		return fmt.Errorf("read the log of pod %s: %w", pod.Name, err)
 	}
 	log, _ := result.Raw()
-	d.logShowsOurs = beganToProvision.Match(log)
+	d.logShowsOurs = IsOurLog(log)
 	return nil
 }
