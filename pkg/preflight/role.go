@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"sigs.k8s.io/yaml"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
@@ -212,7 +213,7 @@ func (o *command) rightsCommand(s Settings, f Facts) string {
 		command += " --leader-election-namespace=" + s.Namespace
 	}
 	if s.delayGiven {
-		command += " --delete-delay=" + s.deleteDelay.String()
+		command += " --delete-delay=" + delay.Format(s.deleteDelay)
 	}
 	return command
 }

@@ -35,6 +35,11 @@ func Parse(value string) (time.Duration, error) {
 	return sum, nil
 }
 
+// Format returns a delay as users type it: "72h" for what Go prints as "72h0m0s".
+func Format(d time.Duration) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+}
+
 // IsValid reports whether Parse accepts the value.
 func IsValid(value string) bool {
 	_, err := Parse(value)

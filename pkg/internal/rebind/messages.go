@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -43,7 +44,7 @@ func (v Volume) deadline() string {
 	case v.Delay.Err != nil:
 		return "when its value is corrected, or later"
 	case v.PV.Status.Phase != corev1.VolumeReleased, v.Delay.FromSeen, v.Delay.Until.IsZero():
-		return v.Delay.Duration.String() + " after its release"
+		return delay.Format(v.Delay.Duration) + " after its release"
 	}
 	return "at " + v.Delay.Until.UTC().Format(time.RFC3339)
 }

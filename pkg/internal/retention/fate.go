@@ -64,6 +64,11 @@ func OfClass(class *storagev1.StorageClass, flag *time.Duration) Fate {
 
 // OfVolume returns the fate of a bound volume. class may be nil. rebinds is the decision about its NextClaim.
 func OfVolume(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration, rebinds bool) Fate {
+	return OfData(pv, class, flag).withRebinding(class, pv.DeletionTimestamp == nil && rebinds)
+}
+
+// OfData is like OfVolume, but says only how long the data is kept, and nothing about rebinding.
+func OfData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration) Fate {
 	f := keeping(pv, class, flag)
 	own, err := delay.Parse(pv.Annotations[wellknown.AnnDeleteDelay])
 	overridden := err == nil && f.delay.Err == nil && own > f.delay.Duration
@@ -77,9 +82,9 @@ func OfVolume(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *
 	case delay.IsTemporary(pv):
 		f = Fate{Outcome: Deleted, Text: "deleted immediately, because its PersistentVolume has the annotation " + wellknown.AnnTemporary}
 	case overridden:
-		f.Text += fmt.Sprintf(", because the StorageClass overrides the PersistentVolume's delay of %s", brief(own))
+		f.Text += fmt.Sprintf(", because the StorageClass overrides the PersistentVolume's delay of %s", delay.Format(own))
 	}
-	return f.withRebinding(class, !terminating && rebinds)
+	return f
 }
 
 // NeedsOurs reports whether external-provisioner would treat the volume differently.
@@ -119,7 +124,7 @@ func keeping(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *t
 	d := provisioning.Settings{DeleteDelay: ptr.Deref(flag, 0)}.DeletionDelay(delay.AsReleased(pv), class, time.Time{})
 	_, classDecides := delay.OfClass(class)
 	certain := classDecides || flag != nil
-	length := brief(d.Duration)
+	length := delay.Format(d.Duration)
 	switch {
 	case d.Err != nil:
 		return Fate{Outcome: Kept, Text: fmt.Sprintf("kept until the invalid delay %.50q is corrected", d.Value), delay: d}
@@ -145,9 +150,4 @@ func (f Fate) withRebinding(class *storagev1.StorageClass, offered bool) Fate {
 		f.Text += "; rebinds"
 	}
 	return f
-}
-
-// brief returns "72h" for what Go prints as "72h0m0s".
-func brief(d time.Duration) string {
-	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }

@@ -84,7 +84,7 @@ func (e entry) onClass(class *storagev1.StorageClass, flag *time.Duration) strin
 	want := e.wantedValue()
 	if e.isRead() {
 		if want == "" {
-			return ""
+			return e.underFlux(class)
 		}
 		return fmt.Sprintf("%s has the invalid value %.50q: write %s%s", e, e.value, want, e.danger(class, flag))
 	}
@@ -140,7 +140,7 @@ func (e entry) danger(class *storagev1.StorageClass, flag *time.Duration) string
 	case current.Err != nil:
 		return ". Released volumes are currently kept indefinitely: a valid delay would shorten that, " + erases
 	case err == nil && wished < current.Duration:
-		return fmt.Sprintf(". Correcting it would shorten the delay from %s to %s, %s", brief(current.Duration), brief(wished), erases)
+		return fmt.Sprintf(". Correcting it would shorten the delay from %s to %s, %s", delay.Format(current.Duration), delay.Format(wished), erases)
 	case annotated:
 		return ""
 	}

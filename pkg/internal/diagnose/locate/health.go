@@ -39,6 +39,8 @@ const (
 type Health struct {
 	State         State
 	Reason, Cause string
+	// Detail is the rest of a Cause that begins by repeating the State, for output that shows both. Otherwise it is empty.
+	Detail string
 	// Unproven means that the State is Unknown although all was seen, and nothing speaks against the sidecar.
 	Unproven bool
 	// Kubectl has the arguments of the kubectl command that tells more, Check those of our command check; "" for none.
@@ -262,6 +264,7 @@ func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault) (h Health,
 		h = down(ReasonPodDown, "no sidecar is active: %s", fault.Cause)
 	case kind == workload.SidecarDown:
 		h = down(ReasonSidecarDown, "the sidecar is down: %s", fault.Cause)
+		h.Detail = fault.Cause
 	case kind == workload.SidecarUnready && d.Rights == nil:
 		h = down(ReasonNoRights, "the sidecar probably lacks RBAC permissions, or cannot open the socket: the driver is running, and %s", fault.Cause)
 	case kind == workload.SidecarUnready:

@@ -162,7 +162,7 @@ func (d *driver) report() driverReport {
 	}
 	incomplete := locate.ErrIn(d.namespace, d.claimsErr) != nil
 	r.WaitingClaims, r.TerminatingClaims = group(pending, incomplete, d.now), group(terminating, incomplete, d.now)
-	r.Warnings = append(r.Warnings, stalledRollouts(d.now, d.SidecarsOf(d.name)...)...)
+	r.Warnings = slices.Concat(d.dataWarnings(terminating), r.Warnings, stalledRollouts(d.now, d.SidecarsOf(d.name)...))
 	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
 	r.StrandedPods = group(d.stranded, false, d.now)
 	r.Next = query.CommandLine(r.next(d.overallHealth()))
@@ -218,7 +218,7 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 	if w.HeldBy != "" {
 		next = "explain pv/" + w.HeldBy
 	}
-	return waiter{Wait: w, name: key.String(), words: []string{claim.Namespace, claim.Name}, next: next}
+	return waiter{Wait: w, name: key.String(), words: []string{claim.Namespace, claim.Name}, next: next, claim: claim}
 }
 
 // deletionOf returns the wait of a PersistentVolume, false if it has none. Call deletions first.

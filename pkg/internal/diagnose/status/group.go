@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 )
 
@@ -16,6 +18,8 @@ type waiter struct {
 	name, next string
 	// words are its own names, which tell nothing about its cause.
 	words []string
+	// claim is nil unless the object is a PVC.
+	claim *corev1.PersistentVolumeClaim
 }
 
 // group returns the objects by cause: stuck ones first, then the most frequent.
@@ -57,7 +61,7 @@ func stuckFirst(a, b bool) int {
 var (
 	word  = regexp.MustCompile(`[\w.-]*\w`)
 	digit = regexp.MustCompile(`\d`)
-	// instance matches the name of an object in our causes, and a time.
+	// instance matches the name of an object, and a time. Many causes are quoted from events, so only their text is known.
 	instance = regexp.MustCompile(`\b(pod|node|Lease|VolumeAttachment|PersistentVolume|clone|pending PVC) [^\s,;:)]+|\d{4}-\d\d-\d\dT[\d:.]+Z`)
 )
 

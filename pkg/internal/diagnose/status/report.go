@@ -69,6 +69,8 @@ type (
 		Version           string   `json:"version"`
 		CrashSafe         string   `json:"crashSafe"`
 		CrashSafeCause    string   `json:"crashSafeCause,omitempty"`
+
+		detail string // See locate.Health.
 	}
 	workloadReport struct {
 		Kind      string `json:"kind"`

@@ -87,7 +87,7 @@ func stalledRollouts(now time.Time, sidecars ...*locate.Deployed) (warnings []st
 // newSidecarReport has what the workloads tell.
 func newSidecarReport(h locate.Health, l locate.Leadership, now time.Time, sidecars ...*locate.Deployed) *sidecarReport {
 	r := &sidecarReport{
-		State: h.State, Reason: h.Reason, Cause: h.Cause, Workloads: []workloadReport{}, Program: unknown, CrashSafe: unknown,
+		State: h.State, Reason: h.Reason, Cause: h.Cause, detail: h.Detail, Workloads: []workloadReport{}, Program: unknown, CrashSafe: unknown,
 	}
 	versions := sets.New[string]()
 	for _, d := range sidecars {

@@ -78,7 +78,7 @@ func (s *sidecarReport) write(p *query.Page, driver string, wide bool) {
 	if s.Leader != "" {
 		state += ", leader " + s.Leader
 	}
-	row(p, "Sidecar", withCause(state, strings.TrimPrefix(s.Cause, "the sidecar is down: "))) // The row already says so.
+	row(p, "Sidecar", withCause(state, cmp.Or(s.detail, s.Cause)))
 	for _, workload := range s.Workloads {
 		s.writeWorkload(p, workload, wide)
 	}

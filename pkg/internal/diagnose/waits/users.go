@@ -12,6 +12,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// FinalizerInUse is the finalizer with which Kubernetes keeps a deleted PVC while a pod uses it.
+const FinalizerInUse = "kubernetes.io/pvc-protection"
+
 // Users are what may use a claim. With an error, the field before it may lack some.
 type Users struct {
 	// Pods use the claim; see Uses.
@@ -85,7 +88,7 @@ func finalizers(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 		switch finalizer {
 		case wellknown.FinalizerCloneSource:
 			w = heldByClones(claim, u)
-		case "kubernetes.io/pvc-protection":
+		case FinalizerInUse:
 			w = heldByPods(u)
 		}
 		w.Cause += " (finalizer " + finalizer + ")"
