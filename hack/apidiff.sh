@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Fails if an exported name under pkg/ has changed incompatibly since the baseline, or is new and not listed in
-# api-additions.txt. pkg/internal is exempt.
+# api-additions.txt. A type under pkg/internal counts if an exported signature or field uses it.
 # Exit code 77: the history lacks the baseline, so that nothing was compared.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
-baseline=be96e54838f540e80d580adb94759898a25e7259
+baseline=a52138fd3764289ead5edb4f856661b80070375d
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"

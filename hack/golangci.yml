@@ -281,6 +281,7 @@ linters:
           files:
             - "**/pkg/controllers/*/{checks,plan}.go"
             - "**/pkg/controllers/capacity/state.go"
+            - "**/pkg/internal/diagnose/deleted/{plan,refusals,rescue,situation,step,turns}.go"
             - "**/pkg/nodedeployment/{contention,order,topology}.go"
             - "**/pkg/operations/{classify,codec,content,names,operation,slot}.go"
           deny:

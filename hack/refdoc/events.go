@@ -21,7 +21,7 @@ var meanings = map[string]string{
 	"CapacityUnknown Warning":      "The driver rejects GetCapacity for a StorageClass. The event is on the class, in the namespace `default`.",
 	"DeleteDelayLost Warning":      "The PersistentVolume of a bound PVC is being deleted. Unless it is set to Retain, its data is deleted with the PVC, without a delay.",
 	"DriverNotConnected Warning":   "The driver has been disconnected for 25 s. If more than 100 PVCs are waiting, an event on the sidecar's pod gives their number.",
-	"EarlierVolumeKept Normal":     "The PVC was bound while another volume of its name is still waiting, so you can [get that data back](../deletion.md#the-pvc-is-back-and-empty).",
+	"EarlierVolumeKept Normal":     "The PVC was bound while another volume of its name is still waiting, so you can [get that data back](../deletion.md#undo-a-deletion).",
 	"EarlierVolumeKept Warning":    "The PVC did not get the volume that is reserved for its name, for example because it requests more.",
 	"InvalidSetting Warning":       "An annotation of a StorageClass or pending PVC is [misspelled, misplaced or invalid](../troubleshooting.md#is-my-data-protected).",
 	"NodeGone Warning":             "[Node cleanup](topology.md#clean-up-after-lost-nodes) has rescheduled a PVC, or removed a PersistentVolume.",

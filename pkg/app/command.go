@@ -111,7 +111,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 		deleted.NewListCommand(o), deleted.NewUndeleteCommand(o),
 	} {
 		shared := q.Shared()
-		shared.Program = invocation(p.args[0])
+		shared.Program, shared.Stderr = invocation(p.args[0]), p.stderr
 		command := &cobra.Command{Use: shared.Name, Short: shared.Short, Long: shared.Long, Args: cobra.ArbitraryArgs,
 			Run: func(_ *cobra.Command, args []string) {
 				if shared.Args = args; o.Connection.ShowVersion {

@@ -83,10 +83,6 @@ func lacksRight(err error) bool {
 	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), ` resource "leases" in API group `)
 }
 
-func exceedsQuota(err error) bool {
-	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")
-}
-
 // withRule adds the missing RBAC rule to the error of a request with that verb.
 func withRule(err error, verb string) error {
 	if !lacksRight(err) {

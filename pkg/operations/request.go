@@ -165,7 +165,7 @@ func (s *Store) handleFailure(r request, err error) {
 	if slot.lease == nil && shared.failsOpen(now) {
 		s.giveUpCreating(slot)
 	}
-	if exceedsQuota(err) {
+	if apierr.OverQuota(err) {
 		s.quotaExceededAt = now
 		s.scheduleAll()
 	}

@@ -228,3 +228,6 @@ func (c *Cluster) process(name string) *Process {
 	defer c.mu.Unlock()
 	return c.processes[name]
 }
+
+// ControllerManager returns the process of kube-controller-manager, for a test that suspends it.
+func (c *Cluster) ControllerManager() *Process { return c.process(controllerManagerBinary) }

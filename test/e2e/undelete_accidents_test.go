@@ -1,119 +1,18 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
-	"github.com/csi-sidecars/external-provisioner/test/manual"
-	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
-
-// database has two pods with two claims each. No kubelet runs, so the pods must go without a grace period.
-const database = `apiVersion: v1
-kind: Namespace
-metadata: {name: %[1]s}
----
-apiVersion: apps/v1
-kind: StatefulSet
-metadata: {name: db, namespace: %[1]s}
-spec:
-  replicas: 2
-  podManagementPolicy: Parallel
-  selector: {matchLabels: {app: db}}
-  template:
-    metadata: {labels: {app: db}}
-    spec: {terminationGracePeriodSeconds: 0, tolerations: [{operator: Exists}], containers: [{name: db, image: none}]}
-  volumeClaimTemplates:
-  - metadata: {name: data}
-    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: %[2]s}
-  - metadata: {name: wal}
-    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: %[2]s}
-`
-
-var databaseClaims = []string{"data-db-0", "data-db-1", "wal-db-0", "wal-db-1"}
-
-// victim is a user whose database runs in a namespace of its own.
-type victim struct {
-	*environment
-	ws *manual.Workstation
-	// before has the files of each claim before the accident, and since those on the volumes that have replaced them.
-	before map[string]userData
-	since  []userData
-}
-
-func newVictim(t *testing.T, c *cluster.Cluster, class *fixture.ClassBuilder) *victim {
-	t.Helper()
-	driver := &environment{t: t, World: sidecar.NewWorld(t, c, memdriver.Config{Dir: t.TempDir()})}
-	className := driver.Class(t, class)
-	driver.startLeader(controllerPod)
-	v := &victim{environment: &environment{t: t, World: new(*driver.World)}, before: map[string]userData{}}
-	v.Namespace += "-app"
-	v.ws = manual.NewWorkstation(t, v.World)
-	v.ws.Values["CLAIM"] = "data-db-1"
-	v.ws.Write("db.yaml", fmt.Sprintf(database, v.Namespace, className))
-	v.deploy()
-	for _, claim := range databaseClaims {
-		v.before[claim] = v.fill(claim, 2)
-	}
-	return v
-}
-
-func (v *victim) kubectl(arguments string) { v.ws.Run("kubectl -n " + v.Namespace + " " + arguments) }
-
-// deploy applies the manifest, and waits until both pods are scheduled. Their claims are Bound then.
-func (v *victim) deploy() {
-	v.kubectl("apply -f db.yaml")
-	sidecar.Eventually(v.t, "both pods are scheduled", func(ctx context.Context) (bool, error) {
-		pods, err := v.Client.CoreV1().Pods(v.Namespace).List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=node"})
-		return err == nil && len(pods.Items) == 2, err
-	})
-}
-
-// comeBack deploys the database before anybody has noticed the accident, and writes files to its new volumes.
-func (v *victim) comeBack() {
-	v.deploy()
-	for _, claim := range databaseClaims {
-		if _, pv := v.Bound(v.t, claim); pv.Name != v.before[claim].pv.Name {
-			v.since = append(v.since, v.fill(claim, 1))
-		}
-	}
-}
-
-// stopSlowly runs a command after which both pods are stopping. A finalizer keeps them until letPodsExit.
-func (v *victim) stopSlowly(arguments string) {
-	v.kubectl(`patch pod db-0 db-1 -p '{"metadata":{"finalizers":["example.com/stopping"]}}'`)
-	v.kubectl(arguments + " --wait=false")
-	sidecar.Eventually(v.t, "the pods are stopping", func(ctx context.Context) (bool, error) {
-		pods, err := v.Client.CoreV1().Pods(v.Namespace).List(ctx, metav1.ListOptions{})
-		return err == nil && !slices.ContainsFunc(pods.Items, func(pod corev1.Pod) bool { return pod.DeletionTimestamp == nil }), err
-	})
-}
-
-func (v *victim) letPodsExit() {
-	v.kubectl(`patch pod db-0 db-1 --type=merge -p '{"metadata":{"finalizers":null}}'`)
-}
-
-// follow runs a command of the manual, and all commands that follow from it.
-func (v *victim) follow(pattern string) string {
-	return v.ws.Obey(v.ws.Command("deletion.md", "kubectl csi-provisioner "+pattern))
-}
-
-func (v *victim) followList() string { return v.follow("deleted -n") }
-
-func (v *victim) followName() string { return v.follow("undelete CLAIM") }
-
-func (v *victim) followAll() string { return v.follow("undelete --all .*--trust-namespace") }
 
 // accidents are what happens to a victim, and how the victim begins the rescue.
 var accidents = map[string]struct {
@@ -123,6 +22,8 @@ var accidents = map[string]struct {
 	erases []string
 	// only limits the accident to one kind of class.
 	only string
+	// alone is set if the accident affects the whole control plane.
+	alone bool
 }{
 	"one PVC is Terminating": {
 		happen: func(v *victim) { v.kubectl("delete pvc data-db-1 --wait=false") },
@@ -137,14 +38,13 @@ var accidents = map[string]struct {
 	},
 	"one PVC is back": {
 		happen: func(v *victim) {
-			v.kubectl("delete pvc data-db-1 --wait=false") // kubectl could end up waiting for the recreated claim.
-			v.kubectl("delete pod db-1")
+			v.loseClaim("data-db-1", "db-1")
 			v.comeBack()
 		},
 		rescue: (*victim).followName, erases: []string{"data-db-1"},
 	},
 	"the namespace is Terminating": {
-		happen: func(v *victim) { v.stopSlowly("delete namespace " + v.Namespace) },
+		happen: func(v *victim) { v.stopSlowly("delete --wait=false namespace " + v.Namespace) },
 		rescue: func(v *victim) string {
 			output := v.followAll()
 			v.letPodsExit()
@@ -176,7 +76,7 @@ var accidents = map[string]struct {
 		rescue: (*victim).followAll, only: "no delay",
 	},
 	"the application is uninstalled and still stopping": {
-		happen: func(v *victim) { v.stopSlowly("delete statefulset,pvc --all") },
+		happen: func(v *victim) { v.stopSlowly("delete --wait=false statefulset,pvc --all") },
 		rescue: func(v *victim) string {
 			defer v.letPodsExit()
 			return v.followAll()
@@ -189,11 +89,8 @@ var accidents = map[string]struct {
 	},
 	"one PVC is back, and another is Terminating": {
 		happen: func(v *victim) {
-			v.kubectl("delete pvc data-db-1 --wait=false")
-			v.kubectl("delete pod db-1")
+			v.loseClaim("data-db-1", "db-1")
 			v.comeBack()
-			// This comes last. Without a kubelet db-0 stays Pending, and the StatefulSet controller recreates no further pod
-			// while a Pending one has a Terminating claim.
 			v.kubectl("delete pvc data-db-0 --wait=false")
 			v.ws.Values["CLAIM"] = "data-db-0 data-db-1"
 		},
@@ -206,9 +103,14 @@ var accidents = map[string]struct {
 	"the PersistentVolume is Terminating too": {
 		happen: func(v *victim) { v.kubectl("delete --wait=false pvc/data-db-1 pv/" + v.before["data-db-1"].pv.Name) },
 		rescue: func(v *victim) string {
-			output := v.followList()
-			v.deploy() // The StatefulSet may have been too slow for the last command, and too fast for the reservation.
-			return output + v.followName()
+			recipe := v.printed("data-db-1")
+			v.ws.Run(recipe[0])
+			v.kubectl("delete pod db-1 --wait=false")
+			v.ws.Run(recipe[1])
+			v.ws.Try(recipe[0]) // The user pastes the commands again, when the file is the only copy.
+			v.comeBack()
+			v.ws.Run(recipe[2])
+			return v.ws.Obey(recipe[3])
 		},
 		only: "no delay",
 	},
@@ -221,16 +123,176 @@ var accidents = map[string]struct {
 		},
 		rescue: (*victim).followList, only: "no delay",
 	},
+	"the command is pasted into another cluster": {
+		happen: func(v *victim) { v.kubectl("delete pvc data-db-1 --wait=false") },
+		rescue: func(v *victim) string {
+			command := v.printed("data-db-1")[0]
+			v.pasteElsewhere(command)
+			return v.ws.Obey(command)
+		},
+		only: "no delay",
+	},
+	"a pod without a controller owns a second PVC": {
+		happen: func(v *victim) {
+			v.before["home"] = v.createAndFill("home", v.class)
+			v.deleteUnderPod("notes", v.class)
+			v.since = append(v.since, v.fill("notes", 1))
+			uid := v.ws.Run("kubectl get pod notes -o jsonpath={.metadata.uid} -n " + v.Namespace)
+			v.kubectl(`patch pvc home -p '{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"Pod","name":"notes","uid":"` + uid + `"}]}}'`)
+		},
+		rescue: func(v *victim) string {
+			v.told(v.followList(), "pod notes owns PVC home")
+			v.wantAnswer(v.Cluster.Kubeconfig(), "undelete notes --restart", 1, "refused")
+			v.kubectl("get pod notes")
+			return ""
+		},
+		only: "no delay",
+	},
+	"the user names only one of two replicas": {
+		happen: func(v *victim) { v.kubectl("delete pvc data-db-0 data-db-1 --wait=false") },
+		rescue: (*victim).followName, only: "no delay",
+	},
+	"a local-path PVC is Terminating, and later retained": {
+		happen: func(v *victim) {
+			pv := fixture.PV(v.Namespace).Class(v.Namespace).Annotation(wellknown.AnnProvisionedBy, "example.com/local-path").Obj()
+			pv.Spec.PersistentVolumeSource = corev1.PersistentVolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: v.t.TempDir()}}
+			cluster.Create(v.t, v.Client.CoreV1().PersistentVolumes().Create, pv)
+			v.ws.Write("web.yaml", fmt.Sprintf(website, v.Namespace, ""))
+			v.kubectl("apply -f web.yaml")
+			v.awaitReady("web", 1)
+			v.kubectl("delete pvc uploads --wait=false")
+		},
+		rescue: func(v *victim) string {
+			v.told(v.followList(), "pvc/uploads is Bound to its old volume")
+			v.kubectl("delete -f web.yaml")
+			v.told(v.followList(), "Redeploy")
+			v.kubectl("apply -f web.yaml")
+			v.awaitReady("web", 1) // Its class has no other volume.
+			return ""
+		},
+		only: "no delay",
+	},
+	"the StatefulSet is scaled down with whenScaled Delete": {
+		happen: func(v *victim) {
+			v.kubectl(`patch statefulset db -p '{"spec":{"persistentVolumeClaimRetentionPolicy":{"whenScaled":"Delete"}}}'`)
+			v.stopSlowly(`patch statefulset db -p '{"spec":{"replicas":0}}'`)
+		},
+		rescue: func(v *victim) string {
+			v.told(v.followList(), "wait until its PVC is gone and run this command again")
+			v.letPodsExit()
+			for _, data := range v.before {
+				v.awaitPV(data.pv.Name, "is released", func(pv *corev1.PersistentVolume) bool { return pv.Status.Phase == corev1.VolumeReleased })
+			}
+			v.ws.Values["CLAIM"] = strings.Join(databaseClaims, " ")
+			return v.followName()
+		},
+		only: "no delay",
+	},
+	"the binder lags": {
+		happen: func(v *victim) {
+			v.kubectl("scale statefulset db --replicas=1")
+			v.release(v.before["data-db-1"].pv)
+		},
+		rescue: func(v *victim) string {
+			signal := func(s syscall.Signal) {
+				expect(v.t, v.Cluster.ControllerManager().Signal(s) == nil, "a running controller manager")
+			}
+			signal(syscall.SIGSTOP)
+			defer signal(syscall.SIGCONT)
+			v.wantAnswer(v.Cluster.Kubeconfig(), "undelete data-db-1", 1, "Don't redeploy yet")
+			signal(syscall.SIGCONT)
+			return v.followName()
+		},
+		only: "a delay", alone: true,
+	},
+	"the StatefulSet's template has grown": {
+		happen: func(v *victim) {
+			v.recreateSet("2Gi")
+			v.kubectl("delete pvc data-db-1 --wait=false")
+		},
+		rescue: func(v *victim) string {
+			v.told(v.followList(), "--cascade=orphan")
+			v.recreateSet("1Gi")
+			return v.followName()
+		},
+		only: "no delay",
+	},
+	"a second accident leaves only the leftover of the first": {
+		happen: func(v *victim) {
+			v.loseClaim("data-db-1", "db-1")
+			v.comeBack()
+			v.followName()
+			v.kubectl("scale statefulset db --replicas=1")
+			v.release(v.before["data-db-1"].pv)
+			v.kubectl("delete pv " + v.before["data-db-1"].pv.Name)
+			v.before["data-db-1"] = v.since[0]
+		},
+		rescue: func(v *victim) string {
+			output := v.followName()
+			v.told(output, "Volume: "+v.since[0].pv.Name+", created ")
+			v.told(output, " ago, released ")
+			return output
+		},
+		only: "a delay",
+	},
+	"a Deployment's PVC is Terminating": {
+		happen: func(v *victim) {
+			v.deployWebsite()
+			v.kubectl("delete pvc uploads --wait=false")
+		},
+		rescue: func(v *victim) string {
+			defer v.awaitReady("web", 1) // Nobody redeploys it.
+			return v.followList()
+		},
+	},
+	"Flux manages the class that gets a delay": {
+		happen: func(v *victim) {
+			v.ws.Write("class.yaml", "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: "+v.class+"}, provisioner: "+v.Driver.Name()+"}")
+			v.kubectl("apply --server-side --field-manager=kustomize-controller -f class.yaml")
+			v.ws.Values["CLASS"] = v.class
+			v.ws.Run(v.ws.Command("deletion.md", "kubectl annotate"))
+		},
+		rescue: func(v *victim) string {
+			_, output := v.ws.Try("kubectl csi-provisioner status --driver=" + v.Driver.Name())
+			v.told(output, "Flux")
+			return output
+		},
+		only: "no delay",
+	},
+}
+
+// recreateSet changes the size in the templates, which are immutable, and waits until the new StatefulSet has the pods.
+func (v *victim) recreateSet(size string) {
+	v.kubectl("delete statefulset db --cascade=orphan")
+	v.ws.Run("sed s/1Gi/" + size + "/ db.yaml | kubectl apply -f -")
+	v.kubectl("wait --timeout=1h --for=jsonpath={.status.readyReplicas}=2 statefulset/db")
+}
+
+// pasteElsewhere runs the command in a cluster that has a healthy claim of the same name: first with another volume, and
+// then also with a volume of the same name, as after a restore.
+func (v *victim) pasteElsewhere(command string) {
+	other := cluster.Shared(v.t)
+	core, ws := other.Client().CoreV1(), *v.ws
+	ws.Kubeconfig = other.Kubeconfig()
+	cluster.Create(v.t, core.Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v.Namespace}})
+	claim := fixture.Claim("data-db-1").Namespace(v.Namespace).Class("").Volume(v.Namespace).Obj()
+	claim = cluster.Create(v.t, core.PersistentVolumeClaims(v.Namespace).Create, claim)
+	for _, name := range []string{v.Namespace, v.before[claim.Name].pv.Name} {
+		pv := fixture.PV(name).Driver(v.Driver.Name()).Policy(corev1.PersistentVolumeReclaimRetain).BoundTo(claim).Obj()
+		cluster.Create(v.t, core.PersistentVolumes().Create, pv)
+		code, output := ws.Try(command)
+		v.told(output, "printed for another cluster")
+		expect(v.t, code == 1 && !strings.Contains(output, "is gone"), "exit code 1, and no false alarm", code)
+		state := ws.Run("kubectl get -o yaml -n " + v.Namespace + " pvc/" + claim.Name + " pv/" + name)
+		expect(v.t, !strings.Contains(state, "deletionTimestamp") && !strings.Contains(state, wellknown.AnnUndeleted), "no change")
+	}
+	ws.Run("kubectl delete --wait=false namespace/" + v.Namespace + " pv/" + v.Namespace + " pv/" + v.before[claim.Name].pv.Name)
 }
 
 // A user who runs the printed commands unchanged gets the data back, and erases nothing else.
 func TestObedientUserGetsTheDataBack(t *testing.T) {
 	t.Parallel()
-	cluster.Long(t, "a control plane with the StatefulSet controller, and the deletion of namespaces")
-	c := cluster.StartForTest(t, cluster.Options{Scheduler: true, ControllerManagerArgs: []string{"--controllers=statefulset-controller"}})
-	node := fixture.Node("node", nil)
-	node.Status.Capacity = corev1.ResourceList{corev1.ResourcePods: resource.MustParse("1000")}
-	cluster.Create(t, c.Client().CoreV1().Nodes().Create, node)
+	c := startWorkloadCluster(t)
 	for name, accident := range accidents {
 		for kind, class := range map[string]*fixture.ClassBuilder{
 			"no delay": fixture.Class("c"),
@@ -242,7 +304,9 @@ func TestObedientUserGetsTheDataBack(t *testing.T) {
 				continue
 			}
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				t.Parallel()
+				if !accident.alone {
+					t.Parallel()
+				}
 				v := newVictim(t, c, class)
 				accident.happen(v)
 				isTooLate := kind == "no delay" && len(accident.erases) > 0
@@ -257,15 +321,7 @@ func TestObedientUserGetsTheDataBack(t *testing.T) {
 					t.Error("the output does not say that the data is gone")
 				}
 				v.deploy()
-				v.passBy()
-				for claim, data := range v.before {
-					pvc, pv := v.Bound(t, claim)
-					expect(t, pv.Name == data.pv.Name && pvc.DeletionTimestamp == nil, claim+" alive on "+data.pv.Name, pv.Name, pvc.DeletionTimestamp)
-					v.wantIntact(data)
-				}
-				for _, data := range v.since {
-					v.wantIntact(data)
-				}
+				v.wantAllData()
 			})
 		}
 	}

@@ -27,6 +27,8 @@ const (
 	beforeDays = "e74288f"
 	// beforeRescue cannot undelete a claim that is still terminating.
 	beforeRescue = "be96e54"
+	// beforeRestart lacks undelete --restart, and its part of the receipt.
+	beforeRestart = "a52138f"
 )
 
 // buildingRelease keeps parallel tests from building the same release.

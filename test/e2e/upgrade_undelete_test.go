@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"net/http"
 	"os/exec"
+	"path"
 	"testing"
 
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -9,7 +11,15 @@ import (
 
 func TestUpgradeKeepsReservationsAndReceipts(t *testing.T) {
 	t.Parallel()
-	earlier := earlierRelease(t, beforeRescue)
+	for _, commit := range []string{beforeRescue, beforeRestart} {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			keepsReceiptsOf(t, earlierRelease(t, commit))
+		})
+	}
+}
+
+func keepsReceiptsOf(t *testing.T, earlier string) {
 	s, class, data := withDeletedClaim(t)
 	admin, logs := s.Cluster.Kubeconfig(), s.createAndFill("logs", class)
 	s.release(logs.pv)
@@ -26,4 +36,31 @@ func TestUpgradeKeepsReservationsAndReceipts(t *testing.T) {
 		s.Claim(t, fixture.Claim(claim).Class(class))
 		s.wantBackIn(claim, files)
 	}
+}
+
+// Without the receipt, the earlier release would not know that the volume is back, and would reserve the leftover one.
+func TestDowngradeReadsTheReceiptOfARestart(t *testing.T) {
+	t.Parallel()
+	earlier := earlierRelease(t, beforeRestart)
+	s, class, data := withDeletedClaim(t)
+	admin, interim := s.Cluster.Kubeconfig(), s.createAndFill("data", class)
+	wantSkipped := func() {
+		t.Helper()
+		out, err := exec.CommandContext(t.Context(), earlier, "undelete", "--all", "-n", s.Namespace, "--kubeconfig="+admin).CombinedOutput()
+		expect(t, err == nil, "exit code 0", err)
+		wantOutput(t, string(out), "data: skipped")
+	}
+	cannotFinish := interceptAPI(t, admin, func(w http.ResponseWriter, r *http.Request) bool {
+		restoresManagers := r.Method == http.MethodPatch && path.Base(r.URL.Path) == "data" && !r.URL.Query().Has("dryRun")
+		if restoresManagers {
+			http.Error(w, "not now", http.StatusForbidden)
+		}
+		return restoresManagers
+	})
+	s.wantAnswer(cannotFinish, "undelete data --restart", 1, "not now")
+	s.wantBackIn("data", data)
+	wantSkipped()
+	s.wantAnswer(admin, "undelete data --restart", 0, "is Bound to its old volume")
+	wantSkipped()
+	s.wantIntact(interim)
 }

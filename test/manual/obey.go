@@ -7,6 +7,14 @@ import (
 
 var suggestedCommand = regexp.MustCompile(`(?m)^ +(kubectl .*)$`)
 
+// Suggested returns the commands in the output of the plugin.
+func Suggested(output string) (commands []string) {
+	for _, match := range suggestedCommand.FindAllStringSubmatch(output, -1) {
+		commands = append(commands, match[1])
+	}
+	return commands
+}
+
 // Obey runs a command of the plugin, and then each command that it prints, unchanged, as a trusting user would. It returns
 // all output as one line. Only the plugin may fail, because it exits with 1 while a rescue is unfinished.
 func (ws *Workstation) Obey(command string) string {
@@ -25,8 +33,8 @@ func (ws *Workstation) obey(command string, depth int) string {
 		ws.t.Fatalf("exit code %d", code)
 	}
 	all := []string{output}
-	for _, match := range suggestedCommand.FindAllStringSubmatch(output, -1) {
-		all = append(all, ws.obey(match[1], depth-1))
+	for _, next := range Suggested(output) {
+		all = append(all, ws.obey(next, depth-1))
 	}
 	return strings.Join(all, "")
 }

@@ -28,15 +28,16 @@ func TestPodsUseVolumes(t *testing.T) {
 	s := newEnvironment(t, memdriver.Config{CapacityBytes: 400 * mib})
 	t.Run("parallel", func(t *testing.T) {
 		for name, test := range map[string]func(*testing.T, *environment){
-			"copies":            copies,
-			"late binding":      lateBinding,
-			"block volume":      blockVolume,
-			"ephemeral volumes": ephemeralVolumes,
-			"capacity":          capacity,
-			"StatefulSet":       statefulSet,
-			"rebinding":         rebinding,
-			"rescue":            rescue,
-			"expansion":         expansion,
+			"copies":             copies,
+			"late binding":       lateBinding,
+			"block volume":       blockVolume,
+			"ephemeral volumes":  ephemeralVolumes,
+			"capacity":           capacity,
+			"StatefulSet":        statefulSet,
+			"rebinding":          rebinding,
+			"StatefulSet rescue": rescue,
+			"Deployment rescue":  rescueDeployment,
+			"expansion":          expansion,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -186,6 +187,9 @@ func rebinding(t *testing.T, s *environment) {
 	s.waitPVDeleted(t, pv.Name)
 }
 
+// restoreDelete undoes the Retain of a rescue, because the later tests need an empty driver.
+const restoreDelete = ` -p '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}'`
+
 // rescue deletes a StatefulSet's claim under its running pod, in a class without a delay. After the commands that the
 // plugin prints, the next pod reads the file of the first.
 func rescue(t *testing.T, s *environment) {
@@ -199,9 +203,40 @@ func rescue(t *testing.T, s *environment) {
 	ws.Obey("kubectl csi-provisioner deleted -n " + s.Namespace)
 	s.waitForLog(t, pod, func(log string) bool { return log == "kept\n" })
 
-	// The later tests need an empty driver.
-	ws.Run("kubectl patch pv " + pv.Name + ` -p '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}'`)
+	ws.Run("kubectl patch pv " + pv.Name + restoreDelete)
 	s.scaleSet(t, 0)
+	s.waitPVDeleted(t, pv.Name)
+}
+
+// rescueDeployment is rescue for a claim that no controller recreates.
+func rescueDeployment(t *testing.T, s *environment) {
+	s.Claim(t, fixture.Claim("data").Class(s.late).Size("5Mi"))
+	pod := Pod("", "trap exit TERM; "+writeOrRead+"; while :; do sleep 1; done", "data")
+	pod.Labels, pod.Spec.RestartPolicy = map[string]string{"app": "web"}, corev1.RestartPolicyAlways
+	cluster.Create(t, s.Client.AppsV1().Deployments(s.Namespace).Create, &appsv1.Deployment{
+		ObjectMeta: metav1.ObjectMeta{Name: "web"},
+		Spec: appsv1.DeploymentSpec{
+			Selector: &metav1.LabelSelector{MatchLabels: pod.Labels}, Template: corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec},
+		},
+	})
+	wantLog := func(want string) {
+		var pods *corev1.PodList
+		sidecar.Eventually(t, "the Deployment has one pod", func(ctx context.Context) (_ bool, err error) {
+			pods, err = s.Client.CoreV1().Pods(s.Namespace).List(ctx, metav1.ListOptions{})
+			return err == nil && len(pods.Items) == 1, err
+		})
+		s.waitForLog(t, pods.Items[0].Name, func(log string) bool { return log == want })
+	}
+	wantLog("written\n")
+	_, pv := s.Bound(t, "data")
+
+	s.DeleteClaim(t, "data")
+	ws := manual.NewWorkstation(t, s.World)
+	ws.Obey("kubectl csi-provisioner deleted -n " + s.Namespace)
+	wantLog("kept\n")
+
+	ws.Run("kubectl patch pv " + pv.Name + restoreDelete)
+	ws.Run("kubectl delete deployment/web pvc/data -n " + s.Namespace)
 	s.waitPVDeleted(t, pv.Name)
 }
 

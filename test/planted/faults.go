@@ -81,6 +81,34 @@ var otherFaults = []fault{
 	{"TakenVolumeSaved", []suite{{e2e, "^TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames$"}, stories}, []shortcut{
 		{provisioner, "refuseTakenVolume", "nil"},
 	}},
+
+	inRestart("HeldVolumeNotRetained", "retainHeld", "step{}"),
+	inRestart("InterimNotRetained", "retainInterim", "step{}"),
+	inRestart("BinderNotAwaited", "awaitAvailable", "step{}"),
+	inRestart("BindingNotAwaited", "awaitClaim", "step{}"),
+	inRestart("ClaimNotRecreated", "bringBack", "step{}"),
+	inRestart("UIDNotChecked", "checkUID", "nil"),
+	inRestart("WritesForAnotherUID", "isMisdirected", "false"),
+	inRestart("RefusalsIgnored", "rulesFor", "nil"),
+	inRestart("OtherDeletedIgnored", "holdsOtherDeleted", `""`),
+	inRestart("OtherRecreatedIgnored", "holdsOtherRecreated", `""`),
+	inRestart("OwnedClaimIgnored", "podOwnsClaim", `""`),
+	inRestart("TemplateIgnored", "missesTemplate", `""`),
+	inRestart("BarePodDeleted", "podMayNotReturn", `""`),
+	inRestart("FinalizerIgnored", "hasForeignFinalizer", `""`),
+	inRestart("DeadNodeIgnored", "podMayBeStuck", `""`),
+	inRestart("NoTurns", "isServing", "false"),
+	inRestart("ReadyNotAwaited", "blockers", "nil"),
+	inRestart("MissingReplicaIgnored", "expectedPods", "w.pods"),
+	inRestart("NoGroups", "goesWith", "func(plan) bool { return false }"),
+	inRestart("RestoredReceiptTrusted", "lastRestart", "v.receipt().Restart"),
+	inRestart("ManagersNotRestored", "lacksManagers", "false"),
+}
+
+// inRestart returns a fault in the decision of undelete --restart. The property test gets the first chance to catch it.
+func inRestart(name, function, result string) fault {
+	const pkg = "pkg/internal/diagnose/deleted"
+	return fault{name, []suite{{pkg, "^TestRestartInRandomNamespaces$"}, {pkg, "."}}, []shortcut{{pkg, function, result}}}
 }
 
 // guardOff returns the fault that the guard of this name lets each volume pass.

@@ -3,6 +3,7 @@ package apierr
 import (
 	"errors"
 	"net/http"
+	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
@@ -34,6 +35,11 @@ func Refused(err error) bool {
 func Denied(err error) bool {
 	code, _ := code(err)
 	return code == http.StatusUnauthorized || code == http.StatusForbidden
+}
+
+// OverQuota reports whether a ResourceQuota forbids the request. Only the message tells that from other causes of a 403.
+func OverQuota(err error) bool {
+	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")
 }
 
 func code(err error) (_ int32, answered bool) {

@@ -27,6 +27,7 @@ type Base struct {
 	Name, Short, Long string
 	Program           string // as the user has called it
 	Args              []string
+	Stderr            io.Writer // for progress
 	Output            string
 	Wait              time.Duration
 	Own               *pflag.FlagSet // the flags of this command

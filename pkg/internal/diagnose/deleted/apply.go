@@ -3,6 +3,7 @@ package deleted
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 // undeleter carries out plans.
@@ -70,44 +72,47 @@ func (u *undeleter) undelete(ctx context.Context, requests []request, explicit b
 
 // retain sets Retain on each volume of the requested name that a deleted claim still has.
 func (u *undeleter) retain(ctx context.Context, r request) error {
-	for _, v := range u.related(r) {
-		if v.heldBy == nil || guard.Retains(v.pv) {
-			continue
+	for _, v := range u.endangered(r) {
+		if err := u.setRetain(ctx, v); err != nil {
+			return err
 		}
-		written, err := u.write(ctx, v.pv, v.retainPatch)
-		if err != nil {
-			return fmt.Errorf("the reclaim policy could not be set to Retain, so stopping a pod of the PVC can erase the data: %w", err)
-		}
-		v.pv = written.DeepCopy()
-		v.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain // --dry-run=client has sent nothing.
-		u.retained.Insert(v.pv.Name)
 	}
+	return nil
+}
+
+func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
+	written, err := u.write(ctx, v.pv, v.retainPatch())
+	if err != nil {
+		return fmt.Errorf("the reclaim policy could not be set to Retain, so the data can be erased when the PVC and its pods are gone: %w", err)
+	}
+	v.pv = written.DeepCopy()
+	v.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain // --dry-run=client has sent nothing.
+	u.retained.Insert(v.pv.Name)
 	return nil
 }
 
 // attempt returns how far it has got, even with an error. conflict is a reason to refuse the request; nil for none.
 func (u *undeleter) attempt(ctx context.Context, r request, conflict error) (*result, error) {
-	done := &result{Namespace: r.Namespace, Claim: r.Claim, Volume: r.PV, Outcome: outcomeFailed}
 	retainErr := u.retain(ctx, r)
-	u.readPods(ctx, u.client, r.Namespace)
+	u.readWorkloads(ctx, u.client, r.Namespace)
 	p, err := u.decide(r)
-	if p.volume != nil {
-		done.Claim, done.Volume = cmp.Or(r.Claim, p.claim.Name), p.pv.Name
-		_, _, done.DeleteAt = p.deletion(u.now)
-	}
+	done := u.newResult(p)
 	switch err = cmp.Or(retainErr, conflict, err); {
 	case retainErr != nil, errors.Is(err, errPodsUnknown):
 		return done, err
 	case err != nil:
 		done.Outcome = outcomeRefused
 		return done, err
-	case p.vanishes:
+	case p.situation == volumeTerminating:
 		done.plan = p
-		return done, fmt.Errorf("the PersistentVolume is being deleted too, and disappears with the PVC. "+
-			"With Retain, its data stays in the storage system as volume %q", p.driver.objects.Volume(p.pv.Name).Handle)
-	case p.podsRun:
+		where := ""
+		if handle := provisioning.CSIHandle(p.pv); handle != "" {
+			where = fmt.Sprintf(" as volume %q", handle)
+		}
+		return done, errors.New("the PersistentVolume is being deleted too, and disappears with the PVC. With Retain, its data stays in the storage system" + where)
+	case p.onlyRetains != nil:
 		done.plan, done.Outcome = p, outcomeRetained
-		return done, errors.New("a pod still uses the deleted PVC")
+		return done, p.onlyRetains
 	}
 	return done, u.reserve(ctx, p, done)
 }
@@ -116,7 +121,7 @@ func (u *undeleter) attempt(ctx context.Context, r request, conflict error) (*re
 func (u *undeleter) reserve(ctx context.Context, p plan, done *result) error {
 	done.Claim = p.target.Name
 	if p.writes {
-		if _, err := u.write(ctx, p.pv, p.patch); err != nil {
+		if _, err := u.write(ctx, p.pv, p.reservePatch(p.begun())); err != nil {
 			return err
 		}
 	}
@@ -128,16 +133,19 @@ func (u *undeleter) reserve(ctx context.Context, p plan, done *result) error {
 	if err := u.finish(ctx, p); err != nil {
 		return err
 	}
-	if p.binds || p.creates {
+	if p.binds() || p.creates() {
 		done.Outcome = outcomeBound
+	}
+	if done.Doubt != "" {
+		p.safe = safety{doubt: done.Doubt}
 	}
 	done.plan = p
 	return nil
 }
 
 // write patches the PersistentVolume, and returns the new version.
-func (u *undeleter) write(ctx context.Context, pv *corev1.PersistentVolume, patch func() ([]byte, error)) (*corev1.PersistentVolume, error) {
-	body, err := patch()
+func (u *undeleter) write(ctx context.Context, pv *corev1.PersistentVolume, patch mergePatch) (*corev1.PersistentVolume, error) {
+	body, err := json.Marshal(patch)
 	if err == nil && u.dryRun != dryRunClient {
 		pv, err = u.client.CoreV1().PersistentVolumes().Patch(ctx, pv.Name, types.MergePatchType, body, metav1.PatchOptions{DryRun: u.dryRun.option()})
 	}
@@ -173,7 +181,7 @@ func (u *undeleter) confirm(ctx context.Context, p plan) (doubt string) {
 	if p.safe.covers(written) {
 		return ""
 	}
-	if _, err := u.write(ctx, v.pv, p.receiptPatch); err != nil {
+	if _, err := u.write(ctx, v.pv, withReceipt(p.newReceipt(nil), "")); err != nil {
 		return p.safe.doubt + ", which another run of this command might not notice"
 	}
 	return p.safe.doubt
@@ -181,7 +189,7 @@ func (u *undeleter) confirm(ctx context.Context, p plan) (doubt string) {
 
 // finish does what follows the reservation.
 func (u *undeleter) finish(ctx context.Context, p plan) error {
-	if p.creates {
+	if p.creates() {
 		if u.namespaces[p.target.Namespace].missing {
 			return fmt.Errorf("the PVC was not created: create namespace %s, and run the command again", p.target.Namespace)
 		}
@@ -194,7 +202,7 @@ func (u *undeleter) finish(ctx context.Context, p plan) error {
 		}
 		return nil
 	}
-	if p.PV == "" || p.binds || len(u.byClaim[p.target]) < 2 {
+	if p.PV == "" || p.binds() || len(u.byClaim[p.target]) < 2 {
 		return nil
 	}
 	// No write can be conditional on two objects, so somebody may have chosen another volume at the same moment.

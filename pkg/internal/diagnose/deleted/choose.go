@@ -15,8 +15,10 @@ import (
 // request asks for one volume, by its own name or by the name of its claim.
 type request struct {
 	query.Object
-	asClaim                    string
-	trustNamespace, reserveNow bool
+	asClaim                             string
+	trustNamespace, reserveNow, restart bool
+	// all is set for the requests of --all, which also meets healthy claims.
+	all bool
 }
 
 // argument returns how a command line names the volume.
@@ -54,9 +56,9 @@ func (s *snapshot) choose(r request) (*volume, error) {
 		if v := s.named(r.PV); v != nil {
 			return v, nil
 		}
-		return nil, errors.New("the PersistentVolume is gone, or does not belong to a CSI driver")
+		return nil, errors.New("the PersistentVolume is gone, or does not belong to a PVC in this namespace")
 	}
-	all := s.related(r)
+	all := slices.DeleteFunc(s.related(r), func(v *volume) bool { return s.isPassedOver(v, r) })
 	candidates := slices.DeleteFunc(slices.Clone(all), func(v *volume) bool { return v.state == inUse })
 	switch earlier := s.chosenEarlier(r, len(candidates) > 0); {
 	case earlier != nil:
@@ -67,18 +69,42 @@ func (s *snapshot) choose(r request) (*volume, error) {
 		return nil, severalError(candidates)
 	case len(all) > 0: // The plan says why that one is refused.
 		return all[0], nil
+	case len(s.related(r)) > 0:
+		return nil, errors.New("only the volumes below are left. Choose one, and run the command again with pv/VOLUME")
 	case slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool { return pv.Name == r.Claim }):
 		return nil, fmt.Errorf("this is the name of a PersistentVolume: write pv/%s", r.Claim)
 	}
-	return nil, fmt.Errorf("no CSI volume of this PVC is left in namespace %s. If both names are correct, %s", r.Namespace, dataIsGone)
+	return nil, fmt.Errorf("no volume of this PVC is left in namespace %s. If both names are correct, %s", r.Namespace, dataIsGone)
+}
+
+// isPassedOver reports whether a claim's name does not stand for the volume, because a migration to CSI has probably left
+// it behind. It can still be requested as pv/VOLUME.
+func (s *snapshot) isPassedOver(v *volume, r request) bool {
+	if !v.driver.notCSI || v.state != released {
+		return false
+	}
+	isSuccessor := func(other *volume) bool {
+		return !other.driver.notCSI && !other.pv.CreationTimestamp.Before(&v.pv.CreationTimestamp)
+	}
+	return (r.all && s.claims[v.claim] != nil) || slices.ContainsFunc(s.byClaim[v.claim], isSuccessor)
+}
+
+// endangered returns the volumes of the requested name that a deleted claim still has, and that lack Retain.
+func (s *snapshot) endangered(r request) []*volume {
+	return filter(s.related(r), (*volume).isEndangered)
 }
 
 // chosenEarlier returns the volume that an earlier run of the same request chose, or nil. A repeated run must not take
 // the one that is left over, such as the empty volume that the application had in the meantime.
 func (s *snapshot) chosenEarlier(r request, othersWait bool) *volume {
-	for _, v := range s.byClaim[types.NamespacedName{Namespace: r.Namespace, Name: cmp.Or(r.asClaim, r.Claim)}] {
-		done := v.receipt()
-		finished := v.state == inUse && done.From != ""
+	namesakes := s.byClaim[types.NamespacedName{Namespace: r.Namespace, Name: cmp.Or(r.asClaim, r.Claim)}]
+	for _, v := range namesakes {
+		if r.asClaim == "" && s.situate(v, r).begun() != nil {
+			return v
+		}
+	}
+	for _, v := range namesakes {
+		done, finished := v.receipt(), v.isRescued()
 		switch {
 		case finished && r.asClaim == "":
 			return v

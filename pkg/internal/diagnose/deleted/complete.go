@@ -24,7 +24,7 @@ func completion(o *options.Options, namespace string, wordsOf func(*corev1.Persi
 		_ = s.readClaims(ctx, c) // Without the claims, only the terminating ones are not offered.
 		for _, pv := range all {
 			lacksClaim := pv.Spec.ClaimRef != nil && (showsRelease(pv) || pv.Spec.ClaimRef.UID == "" || s.isDeleted(s.claims[guard.ClaimOf(pv)]))
-			if lacksClaim && locate.VolumeDriver(pv) != locate.NoDriver {
+			if lacksClaim {
 				words = append(words, wordsOf(pv)...)
 			}
 		}
@@ -34,7 +34,12 @@ func completion(o *options.Options, namespace string, wordsOf func(*corev1.Persi
 
 func namespaceOf(pv *corev1.PersistentVolume) []string { return []string{pv.Spec.ClaimRef.Namespace} }
 
-func driverOf(pv *corev1.PersistentVolume) []string { return []string{locate.VolumeDriver(pv)} }
+func driverOf(pv *corev1.PersistentVolume) []string {
+	if name := locate.VolumeDriver(pv); name != locate.NoDriver {
+		return []string{name}
+	}
+	return nil
+}
 
 func (o *undeleteCommand) completeArgument(ctx context.Context) ([]string, error) {
 	namespace, err := namespaceOrDefault(ctx, o.Options, o.Namespace)

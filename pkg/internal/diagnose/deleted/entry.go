@@ -58,7 +58,7 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 	all := make([]entry, len(volumes))
 	for i, v := range volumes {
 		e := entry{
-			Namespace: v.claim.Namespace, Claim: v.claim.Name, Volume: v.pv.Name, Driver: v.driver.objects.Settings.Driver,
+			Namespace: v.claim.Namespace, Claim: v.claim.Name, Volume: v.pv.Name, Driver: v.driver.name,
 			Class: storagehelpers.GetPersistentVolumeClass(v.pv), Size: v.pv.Spec.Capacity.Storage().String(),
 			Created: v.pv.CreationTimestamp.UTC(), Released: v.releasedAt(s.now), Rebinds: s.rebinds(v),
 		}
@@ -67,6 +67,9 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 		if v.state == terminating {
 			e.Released = time.Time{}
 			e.erasedIn, _ = v.afterPodExit(s.now)
+			if s.deletedAt(v.heldBy).IsZero() {
+				e.deleted = "not yet"
+			}
 		}
 		all[i] = e
 	}
@@ -93,8 +96,8 @@ func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 		return deletionReserved, "it is kept for the next PVC of its name", at
 	case guard.Retains(v.pv):
 		return deletionRetained, "its reclaim policy is Retain", at
-	case v.driver.original:
-		return deletionDue, "external-provisioner deletes a released volume immediately", at
+	case v.driver.ignoresDelays() != "":
+		return deletionDue, v.driver.ignoresDelays(), at
 	}
 	judged := v.driver.objects.Volume(v.pv.Name)
 	if !showsRelease(v.pv) {
@@ -131,7 +134,7 @@ func (v *volume) afterPodExit(now time.Time) (erasedIn, cause string) {
 		return "never", "the data is kept, because the reclaim policy is Retain"
 	case certain > 0:
 		return "pod exit+" + duration.HumanDuration(certain), "the data is kept for " + duration.HumanDuration(certain) + ", and then erased"
-	case mayBeDelayed && !vanishes && !v.driver.original:
+	case mayBeDelayed && !vanishes && v.driver.ignoresDelays() == "":
 		return unknown, "the data may be erased immediately, because no delete delay is certain"
 	}
 	return "pod exit", "the data is erased immediately"
@@ -146,7 +149,7 @@ func (s *snapshot) rebinds(v *volume) string {
 		return no
 	case v.state == reserved: // Kubernetes does that, whatever the class says.
 		return yes
-	case v.driver.original, !rebind.Enabled(v.class):
+	case v.driver.original, v.driver.notCSI, !rebind.Enabled(v.class):
 		return no
 	case claim == nil, s.isDeleted(claim):
 		claim = undo.ClaimFor(v.pv, v.claim.Name)
@@ -179,6 +182,8 @@ func (s *snapshot) stateCell(v *volume) string {
 	switch claim := s.claims[v.claim]; {
 	case v.state == terminating:
 		return "Terminating"
+	case v.state == released && (s.isPassedOver(v, request{}) || slices.ContainsFunc(s.byClaim[v.claim], (*volume).isRescued)):
+		return "Released" // It is left over from a migration or a rescue, and the claim has its data.
 	case claim != nil && hasOtherVolume(claim, v.pv) && !s.isDeleted(claim):
 		return "Recreated"
 	case v.state == reserved:

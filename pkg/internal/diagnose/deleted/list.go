@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -116,7 +117,7 @@ func (r listReport) WriteTable(p *query.Page, wide bool) {
 		p.Blank()
 		p.Textf("%s", r.advice())
 	case r.Namespace != "" && r.complete:
-		p.Textf("No CSI volumes of deleted PVCs found in namespace %s. If a deleted PVC did not get its volume back, %s. Use -A to list all namespaces.", r.Namespace, dataIsGone)
+		p.Textf("No volumes of deleted PVCs found in namespace %s. If a deleted PVC did not get its volume back, %s. Use -A to list all namespaces.", r.Namespace, dataIsGone)
 	default:
 		p.Textf("No volumes of deleted PVCs found.")
 	}
@@ -149,25 +150,33 @@ func writeUnwrapped(p *query.Page, indent string, rows [][]string) {
 	p.Lines(table.String())
 }
 
-// advice names all claims in its command, or none. Of several, it names only terminating ones, because the user must
-// choose among released volumes: some were discarded on purpose.
+// advice names the Terminating claims in its commands. Among several others the user must choose, because some were
+// discarded on purpose.
 func (r listReport) advice() string {
-	claims, namespaces, allTerminating := sets.New[string](), sets.New[string](), true
+	terminating, others := map[string][]string{}, sets.New[string]()
 	for _, e := range r.Volumes {
-		claims.Insert(e.Claim)
-		namespaces.Insert(e.Namespace)
-		allTerminating = allTerminating && e.Deletion == deletionTerminating
+		if e.Deletion == deletionTerminating {
+			terminating[e.Namespace] = append(terminating[e.Namespace], e.Claim)
+		} else {
+			others.Insert(e.Namespace + "/" + e.Claim)
+		}
 	}
-	first := r.Volumes[0]
-	names, namespace := strings.Join(sets.List(claims), " "), first.Namespace
-	if userChooses := len(namespaces) > 1 || (len(claims) > 1 && !allTerminating); userChooses {
-		names, namespace = "CLAIM", cmp.Or(r.Namespace, "NAMESPACE")
+	command := func(names, namespace string) string { return hint.Plugin("undelete " + names + " -n " + namespace) }
+	switch {
+	case len(terminating) > 0:
+	case len(others) == 1:
+		return "To get the data back, run: " + command(r.Volumes[0].Claim, r.Volumes[0].Namespace)
+	default:
+		return "To get the data back, run: " + command("CLAIM", cmp.Or(r.Namespace, "NAMESPACE"))
 	}
-	command := hint.Plugin("undelete " + names + " -n " + namespace)
-	if first.Deletion == deletionTerminating {
-		return "To get the data of a Terminating PVC back, run this before its pods stop: " + command
+	advice := []string{"To get the data of a Terminating PVC back, run this before its pods stop:"}
+	for _, namespace := range slices.Sorted(maps.Keys(terminating)) {
+		advice = append(advice, command(strings.Join(terminating[namespace], " "), namespace))
 	}
-	return "To get the data back, run: " + command
+	if len(others) > 0 {
+		advice = append(advice, "Add the names of any other PVCs that you want back.")
+	}
+	return strings.Join(advice, " ")
 }
 
 // Names implements query.Named. The names have the form that undelete takes.

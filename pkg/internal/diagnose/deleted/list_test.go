@@ -44,6 +44,9 @@ func TestList(t *testing.T) {
 		{"terminating with its PV", all(held, pvDeleted)},
 		{"terminating under external-provisioner", all(held, original)},
 		{"terminating under an unknown sidecar", all(held, unseenSidecar)},
+		{"not a CSI volume", all(notCSI, second, notCSI, retained, releasedFrom("kept"), heldClaim("wal"), notCSI)},
+		{"doomed by scaling down", all(noVolumes, noDelay, healthy("data-db-2"), ownedBy("data-db-2", "v1", "Pod", "db-2"))},
+		{"owned by a pod, but healthy", all(noVolumes, healthy("ws-agent-x7"), ownedBy("ws-agent-x7", "v1", "Pod", "agent-x7"), pod("db-2"), withEphemeral)},
 		{"in a terminating namespace", all(boundTo("data"), namespaceDeleted)},
 		{"in an unreadable namespace", all(boundTo("data"), inNamespace(namespaceFacts{err: forbidden("namespaces")}))},
 	} {

@@ -1,29 +1,14 @@
 package deleted
 
 import (
-	"cmp"
 	"encoding/json"
+	"maps"
 
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// newReceipt returns the value of wellknown.AnnUndeleted after the write.
-func (p plan) newReceipt() (string, error) {
-	// A volume keeps the name that it had before --as-claim, so that it can still be found by that name.
-	r := receipt{From: cmp.Or(p.formerName(), p.claim.Name), SafeUntil: p.safe.until}
-	if p.target != p.claim { // A repeated run looks for the name that was requested.
-		r.From = cmp.Or(p.Claim, r.From)
-	}
-	finishesEarlierRun := p.receipt().To == p.target.Name
-	if p.binds || p.creates || finishesEarlierRun || r.From != p.target.Name {
-		r.To = p.target.Name
-	}
-	text, err := json.Marshal(r)
-	return string(text), err
-}
 
 // mergePatch is a JSON merge patch of a PersistentVolume, in which nil removes a key.
 type mergePatch struct {
@@ -37,46 +22,44 @@ type mergePatch struct {
 	} `json:"spec,omitzero"`
 }
 
-// patch returns the write for the version that was judged. The deleter's mark is conditional too, so only one succeeds.
-func (p plan) patch() ([]byte, error) {
-	text, err := p.newReceipt()
-	if err != nil {
-		return nil, err
-	}
-	var patch mergePatch
-	patch.Metadata.ResourceVersion = p.pv.ResourceVersion
-	patch.Metadata.Annotations = map[string]*string{
-		wellknown.AnnUndeleted: &text,
+// withReceipt returns a patch that writes the receipt to that version of the PersistentVolume, or to any version for "".
+func withReceipt(r receipt, version string) (patch mergePatch) {
+	text, _ := json.Marshal(r) // All its parts came from JSON or are strings.
+	patch.Metadata.ResourceVersion = version
+	patch.Metadata.Annotations = map[string]*string{wellknown.AnnUndeleted: new(string(text))}
+	return patch
+}
+
+// reservePatch returns the write for the version that was judged. The deleter's mark is conditional too, so only one succeeds.
+func (p plan) reservePatch(restart *restartRecord) mergePatch {
+	patch := withReceipt(p.newReceipt(restart), p.pv.ResourceVersion)
+	maps.Copy(patch.Metadata.Annotations, map[string]*string{
 		// With this annotation, Kubernetes offers the volume to all claims if its own gets another one.
 		storagehelpers.AnnBoundByController: nil,
 		// Only an outdated mark gets here, which a repeat could not tell from a valid one.
 		wellknown.AnnDeletionBegun: nil,
 		// With an opt-out, the next reinstall would get the volume that the application had in the meantime.
 		wellknown.AnnRebind: nil, wellknown.AnnRebindCopiedFor: nil,
-	}
+	})
 	patch.Spec.ClaimRef = map[string]*string{"name": &p.target.Name, "uid": nil, "resourceVersion": nil}
-	if p.binds { // Without its UID, a claim from saved YAML stays Lost.
+	if p.binds() { // Without its UID, a claim from saved YAML stays Lost.
 		patch.Spec.ClaimRef["uid"] = new(string(p.existing.UID))
 	}
-	return json.Marshal(patch)
+	return patch
 }
 
-// receiptPatch returns a write of the receipt alone, for any version.
-func (p plan) receiptPatch() ([]byte, error) {
-	text, err := p.newReceipt()
-	if err != nil {
-		return nil, err
-	}
-	var patch mergePatch
-	patch.Metadata.Annotations = map[string]*string{wellknown.AnnUndeleted: &text}
-	return json.Marshal(patch)
+// finishPatch records that the restart has ended, and removes the copy of the claim.
+func (p plan) finishPatch() mergePatch {
+	r := p.receipt()
+	r.Restart.Claim, r.Restart.Finished = nil, true
+	return withReceipt(r, p.pv.ResourceVersion)
 }
 
 // retainPatch sets Retain on the version that was read. That version is not Released, so if the write succeeds, no
 // provisioner can have begun to delete the volume.
-func (v *volume) retainPatch() ([]byte, error) {
+func (v *volume) retainPatch() mergePatch {
 	var patch mergePatch
 	patch.Metadata.ResourceVersion = v.pv.ResourceVersion
 	patch.Spec.Policy = corev1.PersistentVolumeReclaimRetain
-	return json.Marshal(patch)
+	return patch
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -22,37 +22,25 @@ type plan struct {
 	*volume
 	request
 	// target is the name that gets the volume, and existing the claim of that name; nil for none.
-	target   types.NamespacedName
-	existing *corev1.PersistentVolumeClaim
-	// binds reports that the existing claim asks for the volume, and creates that the command creates the claim.
-	binds, creates bool
-	// These two say why the volume of a deleted claim only gets Retain for now. podsRun is set if a pod still uses it, and
-	// vanishes if the PersistentVolume is being deleted too.
-	podsRun, vanishes bool
+	target    types.NamespacedName
+	existing  *corev1.PersistentVolumeClaim
+	situation situation
+	// interim is the volume that a recreated claim has; nil in other situations, and if it is missing.
+	interim *volume
+	// onlyRetains says why the volume of a deleted claim is not reserved yet; nil if it is.
+	onlyRetains error
 	// writes is false if the PersistentVolume is as wanted already.
 	writes bool
 	safe   safety
-}
-
-// holder returns the deleted claim that still has the volume, or nil.
-func (p plan) holder() *corev1.PersistentVolumeClaim {
-	if p.volume == nil {
-		return nil
-	}
-	return p.heldBy
-}
-
-// replacement returns the existing claim if it has another volume, or nil.
-func (p plan) replacement() *corev1.PersistentVolumeClaim {
-	if p.existing != nil && hasOtherVolume(p.existing, p.pv) {
-		return p.existing
-	}
-	return nil
+	// err is why --restart cannot serve the request.
+	err error
 }
 
 var (
 	errBound       = errors.New("the volume is bound")
 	errPodsUnknown = errors.New("the pods of the PVC are unknown")
+	errStillUsed   = errors.New("a pod still uses the deleted PVC")
+	errDoomed      = errors.New("the PVC will be deleted with its pod, because the StatefulSet was scaled down")
 	// errNeedsOwnClaim is followed by the command with --as-claim.
 	errNeedsOwnClaim = errors.New("to give the volume a PVC of its own, run")
 )
@@ -62,21 +50,18 @@ var (
 func (s *snapshot) decide(r request) (plan, error) {
 	v, err := s.choose(r)
 	if err != nil {
-		return plan{}, err
+		return plan{request: r}, err
 	}
-	target := types.NamespacedName{Namespace: v.claim.Namespace, Name: cmp.Or(r.asClaim, r.Claim, v.claim.Name)}
-	p := plan{volume: v, request: r, target: target, existing: s.claims[target], safe: v.safety(s.now)}
-	// The UID of a deleted claim is never written back, because that would release the volume when the claim goes.
-	p.binds = p.existing != nil && p.existing.Spec.VolumeName == v.pv.Name && !s.isDeleted(p.existing)
-	p.creates = p.existing == nil && r.asClaim != ""
-	if v.heldBy != nil && v.pv.DeletionTimestamp != nil {
-		p.vanishes = true
+	p := s.situate(v, r)
+	// Kubernetes binds the claim that a restart has created, so there is nothing left to check or write.
+	isComingBack := r.restart && p.target == v.claim && (v.isRescued() || (p.begun() != nil && p.binds()))
+	if p.situation == volumeTerminating || isComingBack {
 		return p, nil
 	}
 	if err := s.checkVolume(p); err != nil || v.state == inUse {
 		return p, err
 	}
-	if err := cmp.Or(s.checkTarget(p), checkNoRival(s.pvs, v.pv.Name, target)); err != nil {
+	if err := cmp.Or(s.checkTarget(p), checkNoRival(s.pvs, v.pv.Name, p.target)); err != nil {
 		return p, err
 	}
 	return s.planWrite(p)
@@ -85,33 +70,42 @@ func (s *snapshot) decide(r request) (plan, error) {
 // planWrite completes the plan for a volume that can go to its target.
 func (s *snapshot) planWrite(p plan) (plan, error) {
 	v := p.volume
-	givesAccess := v.state != reserved || p.target != v.claim || p.binds || p.creates
+	if p.situation == claimDoomed { // If the StatefulSet is scaled up again, the claim survives, and a reservation would leave it Lost.
+		p.onlyRetains = errDoomed
+		return p, nil
+	}
+	givesAccess := v.state != reserved || p.target != v.claim || p.binds() || p.creates()
 	if distrust := s.distrust(v); distrust != "" && givesAccess && !p.trustNamespace {
 		return p, fmt.Errorf("%s. If that is acceptable, add --trust-namespace", distrust)
 	}
 	p.writes = givesAccess || metav1.HasAnnotation(v.pv.ObjectMeta, storagehelpers.AnnBoundByController) || rebind.Excluded(v.pv)
 	// A reservation makes the claim Lost, and a kubelet that restarts then unmounts the volume under the running pod.
 	if v.state == terminating && !p.reserveNow {
-		p.podsRun = s.hasRunningPod(v.heldBy)
-		return p, s.pods[p.target.Namespace].check()
+		app := s.apps[p.target.Namespace]
+		if len(app.holders(p.target.Name)) > 0 {
+			p.onlyRetains = errStillUsed
+		}
+		return p, app.checkPods()
 	}
 	return p, nil
 }
 
-func (l podList) check() error {
-	if l.err != nil {
-		return fmt.Errorf("%w (%s)", errPodsUnknown, waits.Unreadable("list pods", l.err))
+// checkRestartable returns an error in the situations that plain undelete handles, but --restart doesn't.
+func (p plan) checkRestartable(now time.Time) error {
+	isAtRisk := p.situation == claimGone || p.situation == claimPending || p.situation == claimBinding
+	switch {
+	case p.situation == claimDoomed:
+		return fmt.Errorf("%w. Run undelete without --restart for the next steps", errDoomed)
+	case p.situation == volumeTerminating:
+		return errors.New("the PersistentVolume is being deleted too. Run undelete without --restart to see how to save it")
+	case isAtRisk && !p.writes && p.begun() == nil && !p.safe.covers(now):
+		return errors.New("the volume is reserved, but its data may be gone: " + p.safe.doubt)
 	}
 	return nil
 }
 
-// hasRunningPod reports whether a pod that is not stopping keeps the claim. Only scheduled pods do.
-func (s *snapshot) hasRunningPod(claim *corev1.PersistentVolumeClaim) bool {
-	return slices.ContainsFunc(s.users(claim), func(pod *corev1.Pod) bool { return pod.DeletionTimestamp == nil && pod.Spec.NodeName != "" })
-}
-
 func (s *snapshot) checkVolume(p plan) error {
-	isRepeat := p.binds && p.receipt().To == p.target.Name
+	isRepeat := p.binds() && p.receipt().To == p.target.Name
 	nothingToRescue := p.receipt().From == "" && len(s.related(p.request)) == 1
 	switch {
 	case p.state == inUse && nothingToRescue:
@@ -135,9 +129,9 @@ func (s *snapshot) checkTarget(p plan) error {
 	case p.heldBy != nil && !rebind.IsBound(p.heldBy) && p.heldBy.Status.Phase != corev1.ClaimLost: // Kubernetes would bind the two again.
 		return fmt.Errorf("PVC %s was deleted before it was bound. Run the command again when it is gone", p.claim)
 	case p.heldBy != nil, p.existing == nil:
-	case p.asClaim != "" && !p.binds && !takesOldNameBack:
+	case p.asClaim != "" && !p.binds() && !takesOldNameBack:
 		return fmt.Errorf("PVC %s already exists; give --as-claim another name", p.target)
-	case p.replacement() != nil:
+	case p.situation == claimRecreated:
 	case s.isDeleted(p.existing): // Kubernetes would bind the two, and the countdown would begin again behind the user's back.
 		return fmt.Errorf("PVC %s is being deleted, and would take the volume with it; %w", p.target, errNeedsOwnClaim)
 	case rebind.RestoredByVelero(p.existing):

@@ -1,6 +1,7 @@
 package deleted
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
@@ -23,9 +24,9 @@ func (w *world) describeDecision() string {
 	switch {
 	case !p.writes:
 		action = "leave"
-	case p.binds:
+	case p.binds():
 		action = "bind"
-	case p.creates:
+	case p.creates():
 		action = "create"
 	}
 	if !p.safe.covers(noon) {
@@ -76,7 +77,7 @@ func TestDecisions(t *testing.T) {
 		"marked":                   {[]change{marked, retained}, "refuse: its deletion has begun"},
 		"marked, reserved by hand": {[]change{marked, reservedFor("data")}, "refuse: its deletion has begun"},
 		"an outdated mark":         {[]change{onVolume(wellknown.AnnDeletionBegun, "earlier")}, safe},
-		"none":                     {[]change{reservedFor("other")}, "refuse: no CSI volume"},
+		"none":                     {[]change{reservedFor("other")}, "refuse: no volume"},
 
 		"two, one opts out":         {[]change{second, onVolume(wellknown.AnnRebind, "false")}, "refuse: 2 volumes"},
 		"two, one reserved":         {[]change{second, reservedFor("data"), inTime}, "refuse: 2 volumes"},
@@ -125,7 +126,7 @@ func TestPatchIsConditionalAndHasTheGoldenReceipt(t *testing.T) {
 		`"provisioner.storage.kubernetes.io/rebind":null,"provisioner.storage.kubernetes.io/rebind-copied-for":null,`+
 		`"provisioner.storage.kubernetes.io/undeleted":%q,"pv.kubernetes.io/bound-by-controller":null}},`+
 		`"spec":{"claimRef":{"name":"old","resourceVersion":null,"uid":null}}}`, goldenReceipt(t))
-	if got, err := p.patch(); err != nil || string(got) != want {
+	if got, err := json.Marshal(p.reservePatch(nil)); err != nil || string(got) != want {
 		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
 }

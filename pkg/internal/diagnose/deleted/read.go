@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -18,7 +19,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
@@ -36,17 +36,12 @@ type snapshot struct {
 	attachments    map[string][]*storagev1.VolumeAttachment // by PersistentVolume
 	attachmentsErr error
 	namespaces     map[string]namespaceFacts
-	// pods are by namespace. Only undelete reads them.
-	pods map[string]podList
+	// apps are by namespace. Only undelete reads them.
+	apps map[string]workloads
 
 	// The method index sets these. byClaim has the volumes of the namespace by the name in their claimRef.
 	byClaim map[types.NamespacedName][]*volume
 	drivers map[string]*driver
-}
-
-type podList struct {
-	items []*corev1.Pod
-	err   error
 }
 
 // namespaceFacts are what decides whether a namespace is the one in which a volume was created.
@@ -59,7 +54,7 @@ type namespaceFacts struct {
 
 // read lists each kind of object, all at the same time. It needs claims, PersistentVolumes and StorageClasses.
 func read(ctx context.Context, c *connection, caller *options.Options, namespace string) (*snapshot, error) {
-	s := &snapshot{caller: caller, namespace: namespace, attachments: map[string][]*storagev1.VolumeAttachment{}, pods: map[string]podList{}}
+	s := &snapshot{caller: caller, namespace: namespace, attachments: map[string][]*storagev1.VolumeAttachment{}, apps: map[string]workloads{}}
 	var pvsErr, claimsErr error
 	var reading sync.WaitGroup
 	reading.Go(func() {
@@ -99,7 +94,7 @@ func (s *snapshot) readClaims(ctx context.Context, c *connection) error {
 	s.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
 	list := c.CoreV1().PersistentVolumeClaims(s.namespace).List
 	return locate.Each(ctx, locate.Query{Resource: "persistentvolumeclaims"}, list, func(claim *corev1.PersistentVolumeClaim) {
-		s.claims[types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}] = claim
+		s.claims[keyOf(claim)] = claim
 	})
 }
 
@@ -163,15 +158,13 @@ func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
 	})
 }
 
-// readPods lists the pods of the namespace, unless the snapshot has them.
-func (s *snapshot) readPods(ctx context.Context, c *connection, namespace string) {
-	if _, done := s.pods[namespace]; !done {
-		items, err := locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, c.CoreV1().Pods(namespace).List)
-		s.pods[namespace] = podList{items: items, err: err}
+// readWorkloads lists the pods and StatefulSets of the namespace, unless the snapshot has them.
+func (s *snapshot) readWorkloads(ctx context.Context, c *connection, namespace string) {
+	if _, done := s.apps[namespace]; done {
+		return
 	}
-}
-
-// users returns the pods that use the claim.
-func (s *snapshot) users(claim *corev1.PersistentVolumeClaim) []*corev1.Pod {
-	return slices.DeleteFunc(slices.Clone(s.pods[claim.Namespace].items), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) })
+	var w workloads
+	w.pods, w.podsErr = locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, c.CoreV1().Pods(namespace).List)
+	w.sets, w.setsErr = locate.All[appsv1.StatefulSet](ctx, locate.Query{Resource: "statefulsets"}, c.AppsV1().StatefulSets(namespace).List)
+	s.apps[namespace] = w
 }

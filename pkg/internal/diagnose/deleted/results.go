@@ -47,6 +47,9 @@ type result struct {
 	Volume    string `json:"volume,omitempty"`
 	Success   bool   `json:"success"`
 	Outcome   string `json:"outcome"`
+	// Created and Released let the user tell the old data from the empty leftover of an earlier rescue.
+	Created  time.Time `json:"created,omitzero"`
+	Released time.Time `json:"released,omitzero"`
 	// Retained reports that the command has set Retain on a volume of this name.
 	Retained bool `json:"retained,omitempty"`
 	// Cause is why the command has not got further, and Doubt why the data may be gone.
@@ -65,6 +68,33 @@ type result struct {
 	keepsRetain bool
 	// plan is zero unless the command has done all that it can do for the volume.
 	plan plan
+}
+
+// newResult describes the volume of the plan, if it has one. The outcome is failed until the caller knows better.
+func (s *snapshot) newResult(p plan) *result {
+	done := &result{Namespace: p.Namespace, Claim: p.Claim, Volume: p.PV, Outcome: outcomeFailed}
+	if p.volume == nil {
+		return done
+	}
+	done.Claim, done.Volume, done.Created = cmp.Or(p.Claim, p.claim.Name), p.pv.Name, p.pv.CreationTimestamp.UTC()
+	_, _, done.DeleteAt = p.deletion(s.now)
+	if p.state == released {
+		done.Released = p.releasedAt(s.now)
+	}
+	return done
+}
+
+// isUnresolved reports whether the result is a failure for which the advice has no next step.
+func (r *result) isUnresolved() bool {
+	return !r.Success && r.Outcome != outcomeRetained && r.plan.situation != volumeTerminating
+}
+
+// age says when the volume was created and, if that is known, released.
+func (r *result) age(now time.Time) string {
+	if r.Released.IsZero() {
+		return "created " + ago(r.Created, now)
+	}
+	return "created " + ago(r.Created, now) + ", released " + ago(r.Released, now)
 }
 
 func (r *result) conclude(err error) {
@@ -168,7 +198,7 @@ func (r undeleteReport) err() error {
 }
 
 // WriteTable implements query.Answer.
-func (r undeleteReport) WriteTable(p *query.Page, wide bool) {
+func (r undeleteReport) WriteTable(p *query.Page, _ bool) {
 	if r.DryRun {
 		p.Textf("This is a dry run: nothing changes, and no data is protected. A real run would report:")
 	}
@@ -178,8 +208,8 @@ func (r undeleteReport) WriteTable(p *query.Page, wide bool) {
 		if !done.DeleteAt.IsZero() {
 			p.Linef("  The volume will be erased at %s.", timeCell(done.DeleteAt))
 		}
-		if done.Volume != "" && (wide || len(done.Others) > 0) {
-			p.Linef("  Volume: %s", done.Volume)
+		if !done.Created.IsZero() {
+			p.Linef("  Volume: %s, %s", done.Volume, done.age(r.now))
 		}
 		if len(done.Others) > 0 {
 			p.Linef("  Other volumes of this name:")
@@ -217,7 +247,7 @@ func (r *result) summary() string {
 		return r.Outcome + ": " + r.Cause
 	case r.Outcome == outcomeBound:
 		return "the data is safe, and bound to this PVC"
-	case r.plan.replacement() != nil:
+	case r.plan.situation == claimRecreated:
 		return "the old data is safe, but not in use yet"
 	}
 	return "the data is safe, and reserved for the next PVC of this name"

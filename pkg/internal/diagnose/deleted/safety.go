@@ -1,49 +1,12 @@
 package deleted
 
 import (
-	"cmp"
-	"encoding/json"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// receipt is the value of wellknown.AnnUndeleted, which later releases read. A reservation erases the time of the
-// release, and --as-claim the name of the claim, so a repeated command could not find either.
-type receipt struct {
-	// From is the name of the deleted claim. To is the name of the claim that the command has bound or created; "" for none.
-	From string `json:"from"`
-	To   string `json:"to,omitempty"`
-	// SafeUntil is safety.until as it was before the write.
-	SafeUntil time.Time `json:"safeUntil,omitzero"`
-}
-
-// lastReceipt returns what the command has left on the volume. It is zero if the volume has got another name since.
-func (v *volume) lastReceipt() (r receipt) {
-	text := v.pv.Annotations[wellknown.AnnUndeleted]
-	if text == "" || json.Unmarshal([]byte(text), &r) != nil || cmp.Or(r.To, r.From) != v.claim.Name {
-		return receipt{}
-	}
-	return r
-}
-
-// receipt is like lastReceipt, but also zero if the claim has been deleted again.
-func (v *volume) receipt() receipt {
-	if v.state == released || v.state == terminating {
-		return receipt{}
-	}
-	return v.lastReceipt()
-}
-
-// formerName returns the name of the claim that had the volume before --as-claim renamed it, or "".
-func (v *volume) formerName() string {
-	if from := v.lastReceipt().From; from != v.claim.Name {
-		return from
-	}
-	return ""
-}
 
 // certainDelay returns for how long the sidecar is certain to keep a bound volume after its release; 0 if it might not.
 func (v *volume) certainDelay(now time.Time) time.Duration {
@@ -104,8 +67,8 @@ func (v *volume) safetyOfDelay(now time.Time) safety {
 	_, hasCopy := v.pv.Annotations[wellknown.AnnDeleteDelay]
 	hasNone := d.Duration == 0 && d.Err == nil
 	switch {
-	case v.driver.original:
-		return safety{doubt: "external-provisioner deletes a released volume immediately"}
+	case v.driver.ignoresDelays() != "":
+		return safety{doubt: v.driver.ignoresDelays()}
 	case !v.driver.objects.Settings.OursPV(v.pv):
 		return safety{doubt: "another provisioner deletes it, and ignores delete delays"}
 	case hasNone && v.mayHaveUnseenDelay():

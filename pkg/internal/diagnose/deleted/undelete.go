@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,15 +23,18 @@ import (
 const undeleteHelp = `Rescue the volume of a deleted PVC, and print the next steps. The volume is
 reserved for the next PVC with the same name and namespace. If the PVC is still
 Terminating, its volume first gets the reclaim policy Retain, which needs no
-delete delay. The command deletes nothing, and you can run it again.
+delete delay. You can run the command again at any time.
+
+Only --restart deletes anything. It replaces a Terminating or recreated PVC with
+one that has the old volume, and restarts its pods. It keeps both volumes.
 
 Usage: kubectl csi-provisioner undelete CLAIM... -n NAMESPACE [flags]
        kubectl csi-provisioner undelete pv/VOLUME... [flags]
        kubectl csi-provisioner undelete --all -n NAMESPACE [flags]
 
 It exits with 0 if every volume is safe and reserved or bound. It exits with 1
-if one is refused, is still in use by a pod, or may have lost its data, and
-with 2 if the command line is invalid.`
+if one is refused, is still in use by a pod, may have lost its data, or is not
+ready in time, and with 2 if the command line is invalid.`
 
 // dryRun is the value of --dry-run.
 type dryRun string
@@ -70,7 +72,7 @@ type undeleteCommand struct {
 	// request has the flags that apply to each of requests.
 	request
 	requests []request
-	all      bool
+	ifUID    []string
 	dryRun   dryRun
 }
 
@@ -80,6 +82,10 @@ func NewUndeleteCommand(o *options.Options) query.Command {
 	c.Own.StringVarP(&c.Namespace, "namespace", "n", "", "The `namespace` of the deleted PVC. Defaults to the namespace of the current context.")
 	c.Own.BoolVar(&c.all, "all", false, "Undelete all deleted PVCs in --namespace.")
 	c.Own.StringVar(&c.asClaim, "as-claim", "", "Create a PVC with this `name` for the volume, in its old namespace.")
+	c.Own.BoolVar(&c.restart, "restart", false,
+		"Delete the PVC and its pods, and wait until a new PVC is Bound to the old volume. PodDisruptionBudgets are ignored.")
+	c.Own.StringSliceVar(&c.ifUID, "if-uid", nil,
+		"With --restart, change nothing unless the UID of each PVC begins with one of these `prefixes`, of at least eight characters.")
 	c.Own.BoolVar(&c.reserveNow, "reserve-now", false,
 		"Reserve the volume of a Terminating PVC even if its pods are still running. Delete the pods immediately afterwards: a kubelet that restarts would unmount the volume.")
 	c.Own.BoolVar(&c.trustNamespace, "trust-namespace", false,
@@ -122,21 +128,49 @@ func (o *undeleteCommand) ValidateArgs(f *options.Findings) {
 	if problems := validation.IsDNS1123Subdomain(o.asClaim); o.Own.Changed("as-claim") && len(problems) > 0 {
 		f.Errorf("--as-claim: %q is not a valid PVC name: %s", o.asClaim, strings.Join(problems, "; "))
 	}
-	for _, consent := range []string{"trust-namespace", "reserve-now", "all"} {
+	for _, consent := range []string{"trust-namespace", "reserve-now", "all", "restart"} {
 		o.RefuseStrayBool(f, consent)
 	}
+	o.validateRestart(f)
 	o.ValidateSidecar(f)
 }
+
+func (o *undeleteCommand) validateRestart(f *options.Findings) {
+	namespaces := sets.New[string]()
+	for _, r := range o.requests {
+		namespaces.Insert(r.Namespace)
+	}
+	// An empty value, as from an unset shell variable, must not turn the check off.
+	isTooShort := len(o.ifUID) == 0 || slices.ContainsFunc(o.ifUID, func(prefix string) bool { return len(prefix) < uidLength })
+	switch {
+	case o.restart && (o.all || o.asClaim != "" || o.reserveNow):
+		f.Errorf("--restart cannot be combined with --all, --as-claim or --reserve-now")
+	case o.restart && len(namespaces.Delete("")) > 1:
+		f.Errs = append(f.Errs, errOneNamespace)
+	case !o.Own.Changed("if-uid"):
+	case !o.restart:
+		f.Errorf("--if-uid needs --restart")
+	case isTooShort:
+		f.Errorf("--if-uid needs the first %d characters of each PVC's UID, not %q", uidLength, strings.Join(o.ifUID, ","))
+	}
+}
+
+var errOneNamespace = errors.New("--restart takes the PVCs of one namespace: run it once for each")
 
 // Answer implements query.Command.
 func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 	o.AdoptProcess()
-	c, err := connect(ctx, o.Options, o.dryRun == dryRunNone)
+	// The dry run of a deletion is marked in its body, so a read-only client would reject it.
+	mayWrite := o.dryRun == dryRunNone || (o.restart && o.dryRun == dryRunServer)
+	c, err := connect(ctx, o.Options, mayWrite)
 	if err != nil {
 		return nil, err
 	}
 	// One wrong name must not keep the other volumes from being rescued.
 	requests, scope, wrongNames := o.resolve(ctx, c)
+	if o.restart {
+		return o.answerRestart(ctx, c, requests, scope, wrongNames)
+	}
 	if len(requests) == 0 && !o.all {
 		return nil, wrongNames
 	}
@@ -147,41 +181,38 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 	if o.all {
 		requests = s.requestsForAll(o.request)
 	}
-	if len(requests) == 0 {
+	if skipped := s.volumes((*volume).lacksClaim); len(requests) == 0 && len(skipped) > 0 {
+		return nil, fmt.Errorf("--all skips the volumes in namespace %s, such as pv/%s, because a migration to CSI may have left them behind. "+
+			"To get one back, name it instead of --all", o.Namespace, skipped[0].pv.Name)
+	} else if len(requests) == 0 {
 		return nil, fmt.Errorf("no volume of a deleted PVC is left in namespace %s. If a deleted PVC did not get its volume back, %s", o.Namespace, dataIsGone)
 	}
 	u := &undeleter{snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string]()}
-	report := u.run(ctx, requests, adviser{request: o.request, all: o.all, incomplete: wrongNames != nil})
+	report := u.run(ctx, requests, adviser{request: o.request, incomplete: wrongNames != nil})
 	return report, errors.Join(wrongNames, report.err())
 }
 
-// run serves the requests, and adds the advice for each of their namespaces.
-func (u *undeleter) run(ctx context.Context, requests []request, a adviser) undeleteReport {
-	report := undeleteReport{Version: query.ReportVersion, DryRun: u.dryRun != dryRunNone, Results: u.undelete(ctx, requests, !a.all), now: u.now}
-	a.snapshot, a.incomplete = u.snapshot, a.incomplete || report.err() != nil
-	report.Notes = appendNew(nil, report.retainNote())
-	byNamespace := map[string][]*result{}
-	for _, done := range report.Results {
-		byNamespace[done.Namespace] = append(byNamespace[done.Namespace], done)
-		report.Notes = appendNew(report.Notes, done.notes...)
+// answerRestart is Answer for --restart. It takes the results of resolve.
+func (o *undeleteCommand) answerRestart(ctx context.Context, c *connection, found []request, scope string, wrongNames error) (query.Answer, error) {
+	if len(o.ifUID) > 0 && apierrors.IsNotFound(wrongNames) { // On another cluster, a missing volume doesn't mean that data is gone.
+		wrongNames = errOtherUID
 	}
-	for _, namespace := range slices.Sorted(maps.Keys(byNamespace)) {
-		u.readPods(ctx, u.client, namespace)
-		a.Namespace, a.results = namespace, byNamespace[namespace]
-		advice := []string{"To make these changes, run the command without --dry-run."}
-		if !report.DryRun { // Nothing is protected after a dry run, so the commands would erase data.
-			advice = a.advise()
-		}
-		report.advice = appendNew(report.advice, advice...)
-		for _, done := range a.results {
-			if errors.Is(done.err, errNeedsOwnClaim) {
-				done.Cause += ": " + a.undeleteAsOwnClaim(done.Volume, done.Claim)
-			} else if done.plan.volume != nil {
-				done.Next = strings.Join(advice, " ")
-			}
-		}
+	switch {
+	case scope == "" && len(found) > 0:
+		return nil, errOneNamespace
+	case scope == "":
+		return nil, wrongNames
 	}
-	return report
+	s, err := read(ctx, c, o.Options, scope)
+	if err != nil {
+		return nil, err
+	}
+	// The wrong names stay among the requests, where they are refused, so that no pod restarts without one of its volumes.
+	for i := range o.requests {
+		o.requests[i].Namespace = scope
+	}
+	report := o.runRestart(ctx, &undeleter{snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string]()})
+	return report, report.err()
 }
 
 // resolve returns the requests whose namespace is found. scope is that namespace, or "" if there are several.
@@ -225,7 +256,10 @@ func (o *undeleteCommand) findNamespace(ctx context.Context, c *connection, name
 // requestsForAll returns a request for each name that has a volume to undelete or has had one, the most urgent first.
 func (s *snapshot) requestsForAll(r request) (all []request) {
 	seen := sets.New[string]()
-	for _, e := range s.entries(s.volumes(func(v *volume) bool { return v.lacksClaim() || v.receipt().From == v.claim.Name })) {
+	isWanted := func(v *volume) bool {
+		return (v.lacksClaim() && !s.isPassedOver(v, r)) || v.receipt().From == v.claim.Name
+	}
+	for _, e := range s.entries(s.volumes(isWanted)) {
 		if !seen.Has(e.Claim) {
 			seen.Insert(e.Claim)
 			r.Claim = e.Claim

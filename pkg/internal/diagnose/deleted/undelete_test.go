@@ -1,18 +1,18 @@
 package deleted
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/client-go/kubernetes/fake"
-	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
@@ -31,45 +31,62 @@ func onScreen(a query.Answer, wide bool) string {
 	return page.String()
 }
 
-// undelete runs the command on the world. It returns the output, and a summary of the results and the volumes afterwards.
-func (w *world) undelete(t *testing.T, commandLine string) (output, summary string) {
-	t.Helper()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+func parse(commandLine string) (*undeleteCommand, error) {
 	o := NewUndeleteCommand(options.New(options.Environment{})).(*undeleteCommand)
-	check(o.Own.Parse(strings.Fields(commandLine + " -n team")))
+	findings := options.Findings{Errs: []error{o.Own.Parse(strings.Fields(commandLine))}}
 	o.Args = o.Own.Args()
-	var findings options.Findings
 	o.ValidateArgs(&findings)
-	check(errors.Join(findings.Errs...))
-	if o.all {
-		o.requests = w.requestsForAll(o.request)
-	}
-	client := fake.NewSimpleClientset(w.class)
-	for _, pv := range w.pvs {
-		check(client.Tracker().Add(pv))
-	}
-	client.PrependReactor("patch", "*", func(clienttesting.Action) (bool, runtime.Object, error) { return w.patchErr != nil, nil, w.patchErr })
-	u := &undeleter{snapshot: &w.snapshot, client: &connection{Interface: client}, dryRun: o.dryRun, retained: sets.New[string]()}
-	u.client.date.Store(&noon)
-	report := u.run(t.Context(), o.requests, adviser{request: o.request, all: o.all})
+	return o, errors.Join(findings.Errs...)
+}
 
+var deletingCommand = regexp.MustCompile(`kubectl.* delete `)
+
+// undelete runs the command in simulated time, and returns all that it prints.
+func (s *simulation) undelete(commandLine string) (report undeleteReport, output string) {
+	s.t.Helper()
+	o, err := parse(commandLine + " -n team")
+	s.check(err)
+	var stderr strings.Builder
+	o.Stderr = &stderr
+	s.frozen = !o.restart
+	u := s.newUndeleter(o.dryRun)
+	if o.all {
+		o.requests = u.requestsForAll(o.request)
+	}
+	synctest.Test(s.t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errors.New("timed out"))
+		defer cancel()
+		if o.restart {
+			report = o.runRestart(ctx, u)
+		} else {
+			report = u.run(ctx, o.requests, adviser{request: o.request})
+		}
+	})
+	output = stderr.String() + onScreen(report, false)
+	if deletingCommand.MatchString(output) {
+		s.t.Errorf("the output has a command that deletes without checking:\n%s", output)
+	}
+	return report, output
+}
+
+func outcomes(report undeleteReport) string {
 	facts := []string{map[bool]string{true: "exit 0", false: "exit 1"}[report.err() == nil]}
 	for _, r := range report.Results {
 		facts = append(facts, r.Outcome+map[bool]string{true: "+Retain"}[r.Retained])
 	}
-	pvs, err := listPVs(t.Context(), u.client)
-	check(err)
-	for _, pv := range pvs {
-		facts = append(facts, fmt.Sprintf("%s=%s,%s/%s", pv.Name, pv.Spec.PersistentVolumeReclaimPolicy, pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID))
+	return strings.Join(facts, " ")
+}
+
+// transcribe runs commands that are separated by semicolons, and returns the outcomes of the last one.
+func (s *simulation) transcribe(transcript *strings.Builder, name, commands string) (last string) {
+	s.t.Helper()
+	fmt.Fprintf(transcript, "\n# %s\n", name)
+	for command := range strings.SplitSeq(commands, "; ") {
+		report, output := s.undelete(command)
+		fmt.Fprintf(transcript, "$ undelete %s\n%s", command, output)
+		last = outcomes(report)
 	}
-	w.pvs = pvs
-	w.reindex()
-	return onScreen(report, false), strings.Join(facts, " ")
+	return last
 }
 
 // The golden file has what the user sees, with every command that is suggested.
@@ -83,9 +100,9 @@ func TestUndelete(t *testing.T) {
 	larger := func(w *world) {
 		w.claim("data").Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("1Ti")
 	}
-	unlistable := func(w *world) { w.pods["team"] = podList{err: forbidden("pods")} }
-	unscheduled := func(w *world) { w.pods["team"].items[0].Spec.NodeName = "" }
-	readOnly := func(w *world) { w.patchErr = forbidden("persistentvolumes") }
+	unlistable, readOnly := deny("list", "pods"), deny("patch", "persistentvolumes")
+	rescued := onVolume(wellknown.AnnUndeleted, `{"from":"data"}`)
+	doomed := all(boundTo("data-db-2"), pod("db-2", "data-db-2"), ownedBy("data-db-2", "v1", "Pod", "db-2"))
 	const switchable = "exit 0 reserved v=Delete,data/ w=Delete,data/new"
 	heldLog := all(func(w *world) { w.addVolume("x") }, boundTo("log"), deleting("log"), pod("logger", "log"))
 	const withLog = "v=Delete,data/ w=Delete,data/new x=Retain,log/new"
@@ -145,6 +162,27 @@ func TestUndelete(t *testing.T) {
 		{"Velero is restoring it", all(withClaim(fixture.Claim("data")), restored), "data", "exit 1 refused v=Delete,data/gone"},
 		{"Velero names the volume", all(withClaim(fixture.Claim("data").Volume("v")), restored), "data; pv/v --as-claim data-old", "exit 0 bound v=Delete,data-old/"},
 
+		{"the binder is down", binderDown, "data", "exit 1 reserved v=Delete,data/"},
+		{"the binder is down, and the pod is stopping", all(held, stopping, binderDown), "data", "exit 1 reserved+Retain v=Retain,data/"},
+		{"the binder is down, and a restart follows", all(recreated, binderDown), "data", switchable},
+		{"a replacement pod waits", all(held, stopping, pod("next", "data"), unscheduled), "data", "exit 0 reserved+Retain v=Retain,data/"},
+		{"gone, and the template has grown", all(releasedFrom("data-db-0"), statefulSet(0), grownTemplate), "data-db-0", "exit 0 reserved v=Delete,data-db-0/"},
+		{"another pod's PVC is terminating", all(held, heldWAL, pod("other", "wal")), "data", "exit 1 retained+Retain v=Retain,data/new w=Delete,wal/new"},
+		{"another PVC is recreated", all(recreated, heldLog), "log", "exit 1 retained+Retain v=Delete,data/gone w=Delete,data/new x=Retain,log/new"},
+		{"another PVC is already rescued", all(recreated, rescued, heldLog), "log", "exit 1 retained+Retain v=Delete,data/gone w=Delete,data/new x=Retain,log/new"},
+		{"doomed by scaling down", doomed, "data-db-2", "exit 1 retained+Retain v=Retain,data-db-2/new"},
+		{"a doomed PVC is never reserved", all(doomed, stopping), "--all --reserve-now", "exit 1 retained+Retain v=Retain,data-db-2/new"},
+		{"doomed, and then deleted", all(doomed, stopping, deleting("data-db-2")), "data-db-2", "exit 0 reserved+Retain v=Retain,data-db-2/"},
+
+		{"not CSI, and terminating", all(held, notCSI), "data", "exit 1 retained+Retain v=Retain,data/new"},
+		{"not CSI, and its PV is terminating", all(held, notCSI, pvDeleted), "data", "exit 1 failed+Retain v=Retain,data/new"},
+		{"not CSI, and retained", all(notCSI, retained), "--all", "exit 0 reserved v=Retain,data/"},
+		{"not CSI, so the delay doesn't apply", notCSI, "data", "exit 1 reserved v=Delete,data/"},
+		{"not CSI, and recreated", all(notCSI, retained, recreated, notCSI), "data", "exit 0 reserved v=Retain,data/ w=Delete,data/new"},
+		{"not CSI, and recreated, with --all", all(notCSI, retained, recreated, notCSI, heldLog), "--all", "exit 1 retained+Retain v=Retain,data/gone w=Delete,data/new x=Retain,log/new"},
+		{"left behind by a migration", all(notCSI, retained, second), "data", "exit 0 reserved v=Retain,data/gone w=Delete,data/"},
+		{"left behind, beside a healthy PVC", all(notCSI, retained, recreated), "data", "exit 1 refused v=Retain,data/gone w=Delete,data/new"},
+
 		{"renamed", looked, "data", "exit 0 reserved v=Delete,data/"},
 		{"renamed, and the empty one is left too", all(looked, second), "data", "exit 1 refused v=Delete,look/gone w=Delete,data/gone"},
 		{"renamed, and reserved for its new name", all(looked, second), "pv/v; data; pv/v --as-claim=data", "exit 0 bound v=Delete,data/ w=Delete,data/gone"},
@@ -154,13 +192,12 @@ func TestUndelete(t *testing.T) {
 		{"both names of one volume", looked, "data look", "exit 1 refused refused v=Delete,look/gone"},
 		{"a name from an earlier accident", all(looked, boundTo("look"), second), "data --as-claim look", "exit 1 refused v=Delete,look/new w=Delete,data/gone"},
 	} {
-		w := newWorld(tc.world)
-		fmt.Fprintf(&transcript, "\n# %s\n", tc.name)
-		var output, got string
-		for command := range strings.SplitSeq(tc.commands, "; ") {
-			output, got = w.undelete(t, command)
-			fmt.Fprintf(&transcript, "$ undelete %s\n%s", command, output)
+		s := simulate(t, tc.world)
+		facts := []string{s.transcribe(&transcript, tc.name, tc.commands)}
+		for _, pv := range stored[*corev1.PersistentVolume](s) {
+			facts = append(facts, fmt.Sprintf("%s=%s,%s/%s", pv.Name, pv.Spec.PersistentVolumeReclaimPolicy, pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID))
 		}
+		got := strings.Join(append(facts, s.deletions...), " ")
 		if got != tc.want {
 			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
 		}

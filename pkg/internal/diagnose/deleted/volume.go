@@ -57,7 +57,7 @@ func showsRelease(pv *corev1.PersistentVolume) bool {
 	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
 }
 
-// volume is a PersistentVolume of a CSI driver that has a claimRef.
+// volume is a PersistentVolume that has a claimRef.
 type volume struct {
 	pv     *corev1.PersistentVolume
 	claim  types.NamespacedName
@@ -86,9 +86,9 @@ func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
 	return v
 }
 
-// isDeleted reports whether the claim, which may be nil, or its namespace is terminating.
+// isDeleted reports whether the claim, which may be nil, is terminating, or is about to go with its namespace or its pod.
 func (s *snapshot) isDeleted(claim *corev1.PersistentVolumeClaim) bool {
-	return !s.deletedAt(claim).IsZero()
+	return claim != nil && (!s.deletedAt(claim).IsZero() || isDoomed(claim))
 }
 
 func (s *snapshot) deletedAt(claim *corev1.PersistentVolumeClaim) time.Time {
@@ -100,6 +100,7 @@ func (s *snapshot) deletedAt(claim *corev1.PersistentVolumeClaim) time.Time {
 
 // driver is what can be seen of the sidecar of one driver.
 type driver struct {
+	name    string
 	volumes []*corev1.PersistentVolume
 	records []operations.Record
 	objects guard.Objects
@@ -107,34 +108,53 @@ type driver struct {
 	original, ours bool
 	// flagSeen reports that --delete-delay is known.
 	flagSeen bool
+	// notCSI marks the entry that stands for all other provisioners, and for static volumes.
+	notCSI bool
+}
+
+// ignoresDelays says why no delete delay applies to the driver's volumes; "" if one may.
+func (d *driver) ignoresDelays() string {
+	switch {
+	case d.notCSI:
+		return "it is not a CSI volume, so no delete delay applies"
+	case d.original:
+		return "external-provisioner deletes a released volume immediately"
+	}
+	return ""
 }
 
 // index sorts the PersistentVolumes by driver and by claim.
 func (s *snapshot) index() {
-	s.drivers, s.byClaim = map[string]*driver{}, map[types.NamespacedName][]*volume{}
+	s.drivers = map[string]*driver{}
 	for _, pv := range s.pvs {
 		s.NoteVolume(pv)
 		name := locate.VolumeDriver(pv)
-		if name == locate.NoDriver {
-			continue
-		}
 		if s.drivers[name] == nil {
-			s.drivers[name] = &driver{}
+			s.drivers[name] = &driver{name: name, notCSI: name == locate.NoDriver}
 		}
-		d, claim := s.drivers[name], guard.ClaimOf(pv)
-		d.volumes = append(d.volumes, pv)
-		if s.covers(pv) {
-			s.byClaim[claim] = append(s.byClaim[claim], s.newVolume(pv, d))
-		}
+		s.drivers[name].volumes = append(s.drivers[name].volumes, pv)
 	}
 	for _, r := range operations.RecordsOf(s.Leases) {
 		if d := s.drivers[locate.Described(r).Driver]; d != nil {
 			d.records = append(d.records, r)
 		}
 	}
-	s.Assign(slices.Collect(maps.Keys(s.drivers))...)
-	for name, d := range s.drivers {
-		s.findSidecar(name, d)
+	names := filter(slices.Collect(maps.Keys(s.drivers)), func(name string) bool { return name != locate.NoDriver })
+	s.Assign(names...)
+	for _, name := range names {
+		s.findSidecar(name, s.drivers[name])
+	}
+	s.indexClaims()
+}
+
+// indexClaims sets byClaim. It must be repeated after a claim or a PersistentVolume has changed.
+func (s *snapshot) indexClaims() {
+	s.byClaim = map[types.NamespacedName][]*volume{}
+	for _, pv := range s.pvs {
+		if s.covers(pv) {
+			v := s.newVolume(pv, s.drivers[locate.VolumeDriver(pv)])
+			s.byClaim[v.claim] = append(s.byClaim[v.claim], v)
+		}
 	}
 }
 
@@ -167,7 +187,31 @@ func (s *snapshot) volumes(matches func(*volume) bool) (found []*volume) {
 	return found
 }
 
+// volumeOf returns the volume that the claim names, or nil if there is none that refers back to it.
+func (s *snapshot) volumeOf(claim *corev1.PersistentVolumeClaim) *volume {
+	return cmp.Or(filter(s.byClaim[keyOf(claim)], func(v *volume) bool { return v.pv.Name == claim.Spec.VolumeName })...)
+}
+
+func keyOf(claim *corev1.PersistentVolumeClaim) types.NamespacedName {
+	return types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
+}
+
+// isRecreated reports whether the claim has a new volume while an earlier one waits. What a rescue or a migration has left
+// over doesn't count.
+func (s *snapshot) isRecreated(claim *corev1.PersistentVolumeClaim) bool {
+	current := s.volumeOf(claim)
+	isEarlier := func(v *volume) bool { return v.lacksClaim() && !s.isPassedOver(v, request{}) }
+	return current != nil && current.state == inUse && !current.isRescued() && slices.ContainsFunc(s.byClaim[current.claim], isEarlier)
+}
+
 func (v *volume) lacksClaim() bool { return v.state != inUse }
+
+func (v *volume) isEndangered() bool { return v.heldBy != nil && !guard.Retains(v.pv) }
+
+// isOffered reports whether kube-controller-manager has seen the reservation, or has bound the volume already.
+func (v *volume) isOffered() bool {
+	return v.state == inUse || (v.state == reserved && v.pv.Status.Phase == corev1.VolumeAvailable)
+}
 
 // releasedAt returns when the claim went; zero if that is unknown.
 func (v *volume) releasedAt(now time.Time) time.Time {
@@ -201,13 +245,13 @@ func (v *volume) deletionBegun() bool {
 // mayHaveUnseenDelay reports whether --delete-delay applies to the volume, and is unknown.
 func (v *volume) mayHaveUnseenDelay() bool {
 	_, classDecides := delay.OfClass(v.class)
-	return !v.driver.original && !v.driver.flagSeen && !classDecides && !delay.IsTemporary(v.pv)
+	return v.driver.ignoresDelays() == "" && !v.driver.flagSeen && !classDecides && !delay.IsTemporary(v.pv)
 }
 
 // sidecarNote warns if the delays of the volume's driver may not be kept; "" if they are.
 func (v *volume) sidecarNote() string {
-	switch name := v.driver.objects.Settings.Driver; {
-	case v.driver.ours, guard.Retains(v.pv):
+	switch name := v.driver.name; {
+	case v.driver.ours, v.driver.notCSI, guard.Retains(v.pv):
 		return ""
 	case v.driver.original:
 		return "external-provisioner serves driver " + name + ", and ignores delete delays."
