@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
 )
 
@@ -109,11 +110,15 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	if err != nil {
 		return nil, fmt.Errorf("HTTP client: %w", err)
 	}
+	clock := &serverclock.Clock{}
+	direct = settingClock(direct, clock)
 	leases := direct
 	if clients.OperationsConnection {
 		if leases, err = newHTTPClient(cfg, clients.Version, batcher); err != nil {
 			return nil, fmt.Errorf("HTTP client for operations: %w", err)
 		}
+		fallback := &connectionFallback{main: direct.Transport}
+		leases = intercept(leases, fallback.send)
 	}
 	var renewals renewalPriority
 	shared := intercept(direct, renewals.yield)
@@ -140,9 +145,11 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		{"background", &c.Background, backgroundLimits, shared},
 		{"capacity", &c.Capacity, clients.Capacity, shared},
 	} {
-		if *client.into, err = newClient(limited(cfg, client.limits, contentTypeProtobuf), client.http, serializer); err != nil {
+		clientset, err := newClient(limited(cfg, client.limits, contentTypeProtobuf), client.http, serializer)
+		if err != nil {
 			return nil, fmt.Errorf("%s client: %w", client.name, err)
 		}
+		*client.into = serverclock.Client{Interface: clientset, Clock: clock}
 	}
 	if err := c.addJSONClients(cfg, clients.Provisioning, shared); err != nil {
 		return nil, err
@@ -182,6 +189,17 @@ func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher)
 	c.Dial = batcher.Dial(c.Dial)
 	c.Wrap(batcher.Wrap)
 	return rest.HTTPClientFor(c)
+}
+
+// settingClock returns a copy of the client whose responses set the clock.
+func settingClock(client *http.Client, clock *serverclock.Clock) *http.Client {
+	return intercept(client, func(next http.RoundTripper, r *http.Request) (*http.Response, error) {
+		response, err := next.RoundTrip(r)
+		if err == nil {
+			clock.Observe(response)
+		}
+		return response, err
+	})
 }
 
 // intercept returns a copy of the client whose requests pass through send.

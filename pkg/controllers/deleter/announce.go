@@ -29,7 +29,7 @@ func (p *protector) announceDelay(
 	}
 	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
 	if s.foundReleased && s.announced == "" && !wait.FromSeen {
-		released := wait.Until.Add(-wait.Duration)
+		released := p.releasedAt(pv).Add(p.postponement(pv, time.Now()))
 		if s.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.has(ctx, p.background, pv.UID, event) {
 			return
 		}

@@ -126,7 +126,7 @@ func (p *protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 	}
 	for _, pv := range surplus {
 		// An old release gets no event, or each restart would cost a request for each volume that waits.
-		if !p.states.get(pv.UID).backlogReported && time.Since(p.releasedAt(pv)) < eventTTL {
+		if !p.states.get(pv.UID).backlogReported && p.correctedNow(pv).Sub(p.releasedAt(pv)) < eventTTL {
 			p.states.update(pv.UID, pv.Name, func(s *state) { s.backlogReported = true })
 			p.events.Record(pv, event)
 			p.forgetDeleted(pv)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -42,7 +43,18 @@ func (c *common) delayOf(pv *corev1.PersistentVolume, class *storagev1.StorageCl
 
 // isInDelay reports whether the delete delay holds pv, according to the caches.
 func (c *common) isInDelay(pv *corev1.PersistentVolume) bool {
-	return c.delayOf(pv, c.classOf(pv)).Holds(time.Now())
+	return c.delayOf(pv, c.classOf(pv)).Holds(c.correctedNow(pv))
+}
+
+// postponement returns how much later the waits of pv end, because the local clock is ahead of the API server's.
+func (c *common) postponement(pv *corev1.PersistentVolume, now time.Time) time.Duration {
+	return serverclock.Of(c.client).Postponement(pv, cmp.Or(c.states.get(pv.UID).releaseSeen, now), now)
+}
+
+// correctedNow returns the current time for comparisons with the release of pv and with the end of its delay.
+func (c *common) correctedNow(pv *corev1.PersistentVolume) time.Time {
+	now := time.Now()
+	return now.Add(-c.postponement(pv, now))
 }
 
 // releasedAt returns when pv was released or, if it does not tell, when this process saw that.

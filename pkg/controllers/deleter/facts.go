@@ -81,9 +81,10 @@ func (c *Controller) addMemory(f *guard.Facts) {
 		f.Volume.PV, f.Volume.Directory = promised, directory.OfPV(promised)
 	}
 	f.Delay = c.settings.DeletionDelay(f.Volume.PV, f.Volume.Class, cmp.Or(s.releaseSeen, f.Now))
+	f.Postponement = c.postponement(pv, f.Now)
 	f.Recorded = !c.operations.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
 	if c.clones != nil {
-		f.Clones = c.clones.Clones(pv.Spec.ClaimRef, c.releasedAt(pv))
+		f.Clones = c.clones.Clones(pv.Spec.ClaimRef, c.releasedAt(pv).Add(f.Postponement))
 	}
 }
 

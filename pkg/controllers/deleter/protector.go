@@ -164,7 +164,7 @@ func (p *protector) protect(ctx context.Context, pv *corev1.PersistentVolume) lo
 		return loop.Requeue()
 	}
 	missing := p.promise(pv, class)
-	if wait := p.delayOf(pv, class); wait.Holds(time.Now()) {
+	if wait := p.delayOf(pv, class); wait.Holds(p.correctedNow(pv)) {
 		return p.protectDelayed(ctx, pv, wait, missing)
 	}
 	change := volume.NeededFinalizerChange(pv)

@@ -42,6 +42,10 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	backingOff := next == loop.Requeue() && j.Action != guard.AwaitDelay
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing, s.backingOff = standing, backingOff })
 	c.reportWait(ctx, pv, j.Verdict)
+	if j.InOwnDelay() && j.facts.Postponement > 0 {
+		klog.FromContext(ctx).V(2).Info("The clock of this node is ahead of the API server's, so the delete delay ends later by the local clock",
+			"by", j.facts.Postponement.Round(time.Second))
+	}
 
 	if twin := j.Twin; twin != nil && twin.PV != nil {
 		c.setAwaited(pv, twin.PV.UID)

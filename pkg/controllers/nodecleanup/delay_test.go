@@ -1,6 +1,7 @@
 package nodecleanup
 
 import (
+	"net/http"
 	"testing"
 	"time"
 
@@ -24,4 +25,26 @@ func TestVolumeIsLeftAloneDuringItsDeleteDelay(t *testing.T) {
 			s.Error("the PersistentVolume stays after its delay")
 		}
 	}, pv)
+}
+
+func TestClockThatIsAheadDoesNotEndTheDelay(t *testing.T) {
+	inScene(t, func(s *scene) {
+		serverNow := time.Now().UTC().Add(-96 * time.Hour)
+		s.clock.Observe(&http.Response{StatusCode: http.StatusOK, Header: http.Header{"Date": {serverNow.Format(http.TimeFormat)}}})
+		pv := leftover(1, "gone")
+		metav1.SetMetaDataAnnotation(&pv.ObjectMeta, wellknown.AnnDeleteDelay, "2h")
+		pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: serverNow.Add(-time.Hour)}
+		if err := s.client.Tracker().Add(pv); err != nil {
+			s.Fatal(err)
+		}
+		s.onPV(nil, pv)
+		s.pass(59 * time.Minute)
+		if !s.hasPV(pv.Name) {
+			s.Error("the PersistentVolume was removed during its delay")
+		}
+		s.pass(2*time.Minute + defaultVolumeGrace)
+		if s.hasPV(pv.Name) {
+			s.Error("the PersistentVolume stays after its delay")
+		}
+	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -45,7 +46,10 @@ func (c *Controller) judge(r releasedPV, claim *corev1.PersistentVolumeClaim) gu
 		Claim:         func(_, _ string) *corev1.PersistentVolumeClaim { return claim },
 		Asking:        func(string) []*corev1.PersistentVolumeClaim { return nil },
 		AttachmentsOf: c.cfg.Cache.AttachmentsOf,
-		Complete:      func(f *guard.Facts) { f.Delay = f.Settings.DeletionDelay(r.pv, v.Class, r.seen) },
+		Complete: func(f *guard.Facts) {
+			f.Delay = f.Settings.DeletionDelay(r.pv, v.Class, r.seen)
+			f.Postponement = serverclock.Of(c.cfg.Client).Postponement(r.pv, r.seen, f.Now)
+		},
 	}
 	if claims, ok := c.cfg.Cache.(claimCache); ok {
 		objects.Asking = claims.ClaimsAskingFor

@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -28,6 +29,7 @@ import (
 type scene struct {
 	*testing.T
 	client   *fake.Clientset
+	clock    serverclock.Clock
 	recorder *record.FakeRecorder
 	c        *Controller
 
@@ -90,7 +92,8 @@ func inScene(t *testing.T, test func(s *scene), objects ...runtime.Object) {
 		s := &scene{T: t, client: fake.NewClientset(objects...), recorder: record.NewFakeRecorder(1000)}
 		s.client.PrependReactor("*", "*", s.reactTo)
 		var err error
-		s.c, err = New(Config{Cache: s, Client: s.client, Recorder: s.recorder, Driver: testDriver})
+		client := serverclock.Client{Interface: s.client, Clock: &s.clock}
+		s.c, err = New(Config{Cache: s, Client: client, Recorder: s.recorder, Driver: testDriver})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -79,7 +80,8 @@ func (c *Controller) olderVolume(claim *corev1.PersistentVolumeClaim, name strin
 
 // tellOfKept is how a user without cluster-wide permissions learns that earlier data is left. It sends no request.
 func (c *Controller) tellOfKept(f rebind.Facts, boundTo string) {
-	kept := rebind.Kept(f, boundTo, time.Now())
+	now := time.Now()
+	kept := rebind.Kept(f, boundTo, now.Add(-serverclock.Of(c.reader.Client).Skew(now)))
 	// In node deployment, the node of the volume records the event.
 	if len(kept) > 0 && !c.reader.OnOtherNode(kept[0].PV) {
 		c.warnOnce(f.Claim, kept[0].PV, eventKept(kept))

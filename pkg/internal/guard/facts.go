@@ -20,6 +20,8 @@ type Facts struct {
 	// Volume has the PersistentVolume that is judged and its class, and Delay is its delete delay.
 	Volume provisioning.Volume
 	Delay  provisioning.DeletionDelay
+	// Postponement is how much later than Delay.Until the delay ends, because Now is ahead of the API server's clock.
+	Postponement time.Duration
 	// Claim is the claim with the name in claimRef, whatever its UID; nil for none.
 	Claim *corev1.PersistentVolumeClaim
 	// Circumstances are those of Claim, if that is pending.

@@ -184,7 +184,7 @@ func claimDeleted(f *Facts) Verdict {
 }
 
 func delayOver(f *Facts) Verdict {
-	if !f.Delay.Holds(f.Now) {
+	if !f.Delay.Holds(f.Now.Add(-f.Postponement)) {
 		return Verdict{}
 	}
 	// If a twin retains the data, the volume stays in any case, and after the delay that twin might be gone. But a claim
@@ -195,7 +195,7 @@ func delayOver(f *Facts) Verdict {
 	if f.Delay.Err != nil {
 		return Verdict{Cause: f.Delay.Err, Reason: "InvalidDeleteDelay", Warns: true, Failing: true}
 	}
-	return Verdict{Cause: errors.New(f.Delay.String()), Until: f.Delay.Until}
+	return Verdict{Cause: errors.New(f.Delay.String()), Until: f.Delay.Until.Add(f.Postponement)}
 }
 
 var errRecorded = errors.New("the deletion waits until the CreateVolume operation of the volume has ended and its Lease " +

@@ -1,0 +1,75 @@
+// Package serverclock notices when the clock of this node is ahead of the API server's. A delete delay counts from a
+// timestamp that the API server wrote, so such a node would otherwise delete volumes early.
+package serverclock
+
+import (
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
+)
+
+// tolerance is the largest difference that is ignored. The Date header has whole seconds, and takes time to arrive.
+const tolerance = 5 * time.Second
+
+// Clock follows the Date header of responses. Until it has seen one, it trusts the local clock. It is safe for
+// concurrent use.
+type Clock struct{ latest atomic.Pointer[reading] }
+
+// reading is a Date header with the local time of its arrival.
+type reading struct{ date, received time.Time }
+
+// Client is a client whose responses set a Clock.
+type Client struct {
+	kubernetes.Interface
+	Clock *Clock
+}
+
+// Of returns the Clock of a Client. For any other client, the result trusts the local clock.
+func Of(client kubernetes.Interface) *Clock {
+	if c, ok := client.(Client); ok {
+		return c.Clock
+	}
+	return &Clock{}
+}
+
+// Observe sets the clock from a response that has just arrived.
+func (c *Clock) Observe(response *http.Response) {
+	// An error or a redirect often comes from a load balancer, which has its own clock.
+	if response.StatusCode < http.StatusOK || response.StatusCode >= http.StatusMultipleChoices {
+		return
+	}
+	if date, err := http.ParseTime(response.Header.Get("Date")); err == nil {
+		c.latest.Store(&reading{date: date, received: time.Now()})
+	}
+}
+
+// Skew returns how far now, a result of time.Now, is ahead of the API server. It is never negative, because a proxy may
+// have written the header, and must not be able to shorten a delay.
+func (c *Clock) Skew(now time.Time) time.Duration {
+	latest := c.latest.Load()
+	if latest == nil {
+		return 0
+	}
+	// The time since the response is monotonic, so a jump of the local clock shows even before the next response.
+	serverNow := latest.date.Add(now.Sub(latest.received))
+	if skew := now.Sub(serverNow); skew > tolerance {
+		return skew
+	}
+	return 0
+}
+
+// Postponement returns how much later a wait that counts from the release of pv must end by the local clock. seen is
+// when this process first saw the release.
+func (c *Clock) Postponement(pv *corev1.PersistentVolume, seen, now time.Time) time.Duration {
+	released := pv.Status.LastPhaseTransitionTime
+	if released.IsZero() { // The wait counts from seen, which is a local time already.
+		return 0
+	}
+	// The release cannot be later than when it was seen, so a wrong header does not keep a volume forever. Both ages are
+	// measured from now, because the local clock may have jumped since seen.
+	apparentAge, observedAge := now.Sub(released.Time), now.Sub(seen)
+	return max(0, min(c.Skew(now), apparentAge-observedAge))
+}

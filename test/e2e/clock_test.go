@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+)
+
+// withClockAhead returns a volume of the deleted PVC "data" that waits for a delay of 72 hours. To make the sidecar's
+// clock appear 96 hours ahead, it backdates the release and the Date headers.
+func withClockAhead(t *testing.T, class *fixture.ClassBuilder) (*environment, *corev1.PersistentVolume) {
+	t.Helper()
+	serverNow := func() time.Time { return time.Now().UTC().Add(-96 * time.Hour) }
+	s := &environment{World: newWorld(t), t: t}
+	first := sidecar.Start(t, s.Options("--delete-delay=72h"))
+	pv := s.releaseNew("data", s.Class(t, class))
+	stopCleanly(t, first)
+	pvs := s.Client.CoreV1().PersistentVolumes()
+	if err := cluster.Modify(t.Context(), pv.Name, pvs.Get, pvs.UpdateStatus, func(live *corev1.PersistentVolume) {
+		live.Status.LastPhaseTransitionTime = &metav1.Time{Time: serverNow()}
+		pv = live
+	}); err != nil {
+		t.Fatal(err)
+	}
+	s.Kubeconfig = apiproxy.Start(t, s.Kubeconfig, apiproxy.Hooks{Response: func(r *http.Response) error {
+		r.Header.Set("Date", serverNow().Format(http.TimeFormat))
+		return nil
+	}})
+	s.sidecar = sidecar.Start(t, s.Options("--delete-delay=72h"))
+	end := pv.Status.LastPhaseTransitionTime.Add(72 * time.Hour)
+	s.awaitPVEvent(pv.Name, corev1.EventTypeNormal, "kept until "+end.Format(time.RFC3339))
+	return s, pv
+}
+
+func TestClockThatIsAheadDoesNotEndTheDelay(t *testing.T) {
+	t.Parallel()
+	s, pv := withClockAhead(t, fixture.Class("c"))
+	s.Claim(t, fixture.Claim("data").Class(pv.Spec.StorageClassName))
+	s.Event(t, "data", "EarlierVolumeKept")
+	if calls := s.Driver.Calls("DeleteVolume"); len(calls) > 0 {
+		t.Errorf("the volume was deleted during its delay: %v", calls)
+	}
+}
+
+// The creation time of the new PVC is not backdated, so by the API server's own timestamps it comes after the delay.
+func TestClockThatIsAheadDoesNotExtendRebinding(t *testing.T) {
+	t.Parallel()
+	s, earlier := withClockAhead(t, fixture.Class("c").Annotation(wellknown.AnnRebind, "true"))
+	s.Claim(t, fixture.Claim("data").Class(earlier.Spec.StorageClassName))
+	if _, pv := s.Bound(t, "data"); pv.Name == earlier.Name {
+		t.Error("a PVC that was created after the delay got the earlier volume")
+	}
+}
