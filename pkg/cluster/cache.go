@@ -56,6 +56,9 @@ type Cache struct {
 	trim  cache.TransformFunc
 	// optional means that the right to read the resource may be missing; see forbidden.
 	optional bool
+	// required means that no controller starts before the cache has synced. A cache that only one feature needs is
+	// neither required nor optional.
+	required bool
 	// onAhead is called when the cache is ahead of the API server. Nil means that this is not checked.
 	onAhead func(error)
 

@@ -145,7 +145,7 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 // superviseAll makes Supervise and WaitForSync look at the caches.
 func (i *Informers) superviseAll() {
 	for _, c := range i.builtIn() {
-		c.onAhead = i.reportAhead
+		c.onAhead, c.required = i.reportAhead, !c.optional
 		ready := c.HasSynced
 		if c.optional {
 			ready = c.tried

@@ -21,7 +21,7 @@ const anyVersion = "0"
 
 // listAll fills the cache from an API server without streaming lists.
 func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list runtime.Object, err error) {
-	defer func() { c.awaitServer(ctx, err) }()
+	defer func() { c.awaitList(ctx, err) }()
 	version := options.ResourceVersion
 	if err := c.checkNotAhead(ctx, version); err != nil {
 		return nil, err
@@ -149,6 +149,16 @@ func (c *Cache) awaitServer(ctx context.Context, err error) {
 	if !c.fromWatchCache {
 		outage.Await(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
 	}
+}
+
+// awaitList is awaitServer for the error of a list. If no work can be done without the cache, missing permissions count
+// as an outage too.
+func (c *Cache) awaitList(ctx context.Context, err error) {
+	if c.required && !c.fromWatchCache {
+		outage.AwaitAccess(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
+		return
+	}
+	c.awaitServer(ctx, err)
 }
 
 // relistAfterOutage hides a refused connection from the reflector, so that it lists again and does not resume the

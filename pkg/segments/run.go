@@ -25,6 +25,9 @@ import (
 // liveTimeout bounds one call of Live. It includes the wait for the client's rate limiter, which is long if many nodes are gone.
 const liveTimeout = 30 * time.Second
 
+// listErrorInterval is the shortest time between two log lines about a list that keeps failing.
+const listErrorInterval = 30 * time.Second
+
 // Run watches Nodes and CSINodes until ctx ends, and returns soon after; see loop.RunUntil. It must be called once.
 func (x *Index) Run(ctx context.Context) {
 	logger := klog.FromContext(ctx)
@@ -116,19 +119,27 @@ type reader[L runtime.Object] interface {
 
 // listerWatcher returns the reflector's source for a resource. It records errors for LastError. client is the client that reader is from.
 func listerWatcher[L runtime.Object](x *Index, resource string, reader reader[L], client any) cache.ListerWatcher {
-	finish := func(ctx context.Context, err error) error {
-		x.recordError(resource, err)
-		outage.Await(ctx, err, reader.List, func(err error) { x.recordError(resource, err) })
-		return err
-	}
+	record := func(err error) { x.recordError(resource, err) }
 	return cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			list, err := reader.List(ctx, options)
-			return list, finish(ctx, err)
+			record(err)
+			var logged time.Time
+			outage.AwaitAccess(ctx, err, reader.List, func(err error) {
+				record(err)
+				// The reflector logs the error only after this wait, which may need an administrator to end it.
+				if time.Since(logged) >= listErrorInterval {
+					logged = time.Now()
+					klog.FromContext(ctx).Error(err, "List failed, retrying", "resource", resource)
+				}
+			})
+			return list, err
 		},
 		WatchFuncWithContext: func(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 			w, err := reader.Watch(ctx, options)
-			return w, finish(ctx, err)
+			record(err)
+			outage.Await(ctx, err, reader.List, record)
+			return w, err
 		},
 	}, client)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -30,18 +31,48 @@ func playAPIDown(election bool) func(context.Context, *stage, int) error {
 		if err := s.cluster.StartAPIServer(ctx); err != nil {
 			return err
 		}
-		back := time.Now()
-		if err := s.submit(ctx, &tenant{namespace: "first-after", class: className, claims: 1}); err != nil {
+		return s.noteRecovery(ctx, args)
+	}
+}
+
+// playAPIStarting responds to all requests for size seconds as k3s does while it starts, and then measures the time to
+// the next volume.
+func playAPIStarting(election bool) func(context.Context, *stage, int) error {
+	return func(ctx context.Context, s *stage, size int) error {
+		args := []string{fmt.Sprint("--leader-election=", election)}
+		if err := s.warmUp(ctx, args...); err != nil {
 			return err
 		}
-		// The watcher of the benchmark is in client-go's backoff, so it would see the volume late.
-		err = s.keepRunning(ctx, args, func() bool {
-			pvs, err := s.cluster.Client().CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
-			return err == nil && len(pvs.Items) > 1
+		if _, err := s.program.quiet(ctx, s.world); err != nil {
+			return err
+		}
+		endOutage := s.proxy.beginOutage(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			fmt.Fprint(w, `{"kind":"Status","apiVersion":"v1","status":"Failure","message":"starting","reason":"ServiceUnavailable","code":503}`)
 		})
-		s.note("first volume after, s", time.Since(back).Seconds())
+		end := time.Now().Add(time.Duration(size) * time.Second)
+		if err := s.keepRunning(ctx, args, func() bool { return time.Now().After(end) }); err != nil {
+			return err
+		}
+		endOutage()
+		return s.noteRecovery(ctx, args)
+	}
+}
+
+// noteRecovery measures the time to the first volume after an outage that has just ended.
+func (s *stage) noteRecovery(ctx context.Context, args []string) error {
+	back := time.Now()
+	if err := s.submit(ctx, &tenant{namespace: "first-after", class: className, claims: 1}); err != nil {
 		return err
 	}
+	// The watcher of the benchmark may be in client-go's backoff, so it would see the volume late.
+	err := s.keepRunning(ctx, args, func() bool {
+		pvs, err := s.cluster.Client().CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
+		return err == nil && len(pvs.Items) > 1
+	})
+	s.note("first volume after, s", time.Since(back).Seconds())
+	return err
 }
 
 // directKubeconfig bypasses the proxy, so that connections are refused. It is for a service account, because an API server
@@ -78,8 +109,11 @@ func playThrottled(ctx context.Context, s *stage, size int) error {
 	if _, err := s.program.quiet(ctx, s.world); err != nil {
 		return err
 	}
-	s.proxy.throttle()
+	s.proxy.beginOutage(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Retry-After", "1")
+		http.Error(w, "too many requests", http.StatusTooManyRequests)
+	})
 	err := sleep(ctx, time.Duration(size)*time.Second)
-	s.note("requests", float64(s.proxy.throttled.Load()))
+	s.note("requests", float64(s.proxy.rejected.Load()))
 	return err
 }

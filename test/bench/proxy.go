@@ -31,9 +31,10 @@ import (
 type proxy struct {
 	kubeconfig string // for the program
 	server     *http.Server
-	// throttle ends all open requests, and makes the proxy respond to new ones with 429. throttled counts those.
-	throttle  func()
-	throttled atomic.Int64
+	// cutOff ends all open requests. During an outage, reject responds to new ones, and rejected counts those.
+	cutOff   func()
+	reject   atomic.Pointer[http.HandlerFunc]
+	rejected atomic.Int64
 
 	mu     sync.Mutex
 	counts map[operation]*traffic // guarded by mu; the values are atomic
@@ -75,7 +76,7 @@ func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string, r
 		ErrorLog:      log.New(io.Discard, "", 0), // ignore errors of watches that are open when the program ends
 	}
 	p.server = &http.Server{
-		Handler: p.untilThrottled(ctx, forward), ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0),
+		Handler: p.withOutage(ctx, forward), ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0),
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS12},
 		HTTP2:     &http.HTTP2Config{MaxConcurrentStreams: streams},
 	}
@@ -91,21 +92,29 @@ func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string, r
 	return p, nil
 }
 
-func (p *proxy) untilThrottled(ctx context.Context, next http.Handler) http.HandlerFunc {
-	healthy, throttle := context.WithCancel(context.WithoutCancel(ctx))
-	p.throttle = throttle
+func (p *proxy) withOutage(ctx context.Context, next http.Handler) http.HandlerFunc {
+	beforeOutage, cutOff := context.WithCancel(context.WithoutCancel(ctx))
+	p.cutOff = cutOff
 	return func(w http.ResponseWriter, r *http.Request) {
-		if healthy.Err() != nil {
-			p.throttled.Add(1)
-			w.Header().Set("Retry-After", "1")
-			http.Error(w, "too many requests", http.StatusTooManyRequests)
-			return
-		}
 		request, cancel := context.WithCancel(r.Context())
 		defer cancel()
-		defer context.AfterFunc(healthy, cancel)()
+		if beforeOutage.Err() == nil {
+			defer context.AfterFunc(beforeOutage, cancel)()
+		}
+		if reject := p.reject.Load(); reject != nil {
+			p.rejected.Add(1)
+			reject.ServeHTTP(w, r)
+			return
+		}
 		next.ServeHTTP(w, r.WithContext(request)) //nolint:contextcheck // It derives from the context of the request.
 	}
+}
+
+// beginOutage ends all open requests, and lets reject respond to new ones until end is called. Call it only once.
+func (p *proxy) beginOutage(reject http.HandlerFunc) (end func()) {
+	p.reject.Store(&reject)
+	p.cutOff()
+	return func() { p.reject.Store(nil) }
 }
 
 func (p *proxy) stop() { _ = p.server.Close() }

@@ -31,6 +31,8 @@ var scenarios = selection{
 	{name: "unavailable", size: 100, play: playOutage(codes.Unavailable), situation: "The same, with the code Unavailable."},
 	{name: "api-down", size: 70, play: playAPIDown(true), situation: "The API server is down for that many seconds. The time counts from its return."},
 	{name: "api-down-alone", size: 70, play: playAPIDown(false), situation: "The same, without leader election."},
+	{name: "api-starting", size: 70, play: playAPIStarting(true), situation: "All requests get a 503 with a Status object for that many seconds."},
+	{name: "api-starting-alone", size: 70, play: playAPIStarting(false), situation: "The same, without leader election."},
 	{name: "throttled", size: 60, play: playThrottled, situation: "All requests get the response 429 for that many seconds."},
 	{name: "backlog", size: 200, play: playBacklog, situation: "The sidecar starts with deletions due, among 25 times as many volumes."},
 	{name: "directory", size: 1000, play: playDirectory, situation: "It starts with deletions due in one directory."},

@@ -15,33 +15,62 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
-// Jitter makes each pause up to twice as long.
-const firstPause, longestPause = 250 * time.Millisecond, 2 * time.Second
+const (
+	// Jitter makes each pause up to twice as long.
+	firstPause, longestPause = 250 * time.Millisecond, 2 * time.Second
+	// After quickDenials, the permission is probably missing for good, and deniedPause spares the audit log.
+	quickDenials, deniedPause = 60, 30 * time.Second
+)
 
-// Await returns immediately unless err shows that the API server is unreachable. In that case it lists one item until
-// the server responds or ctx ends, and passes each failure to report.
-func Await[L runtime.Object](ctx context.Context, err error, list func(context.Context, metav1.ListOptions) (L, error), report func(error)) {
-	for failures := 0; isUnreachable(err) && ctx.Err() == nil; failures++ {
+type listFunc[L runtime.Object] = func(context.Context, metav1.ListOptions) (L, error)
+
+// Await returns immediately unless err shows that the API server is unavailable. In that case it lists one item until
+// the server is back or ctx ends, and passes each failure to report.
+func Await[L runtime.Object](ctx context.Context, err error, list listFunc[L], report func(error)) {
+	probeWhile(ctx, isUnavailable, err, list, report)
+}
+
+// AwaitAccess is like Await, but also waits while the API server responds with 401 or 403. Call it only after a failed
+// list. An informer that may list but not watch stays current only by listing again, and nothing must hold that up.
+func AwaitAccess[L runtime.Object](ctx context.Context, err error, list listFunc[L], report func(error)) {
+	probeWhile(ctx, func(err error) bool { return isUnavailable(err) || apierr.Denied(err) }, err, list, report)
+}
+
+func probeWhile[L runtime.Object](ctx context.Context, isOutage func(error) bool, err error, list listFunc[L], report func(error)) {
+	denials := 0
+	for failures := 0; isOutage(err) && ctx.Err() == nil; failures++ {
 		report(err)
+		pause := backoff.Delay(firstPause, longestPause, failures)
+		if apierr.Denied(err) {
+			denials++
+			if denials >= quickDenials {
+				pause = deniedPause
+			}
+		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(wait.Jitter(backoff.Delay(firstPause, longestPause, failures), 1)):
+		case <-time.After(wait.Jitter(pause, 1)):
 			// The request has no timeout of its own, or a server that is merely slow would never count as reachable.
 			_, err = list(ctx, metav1.ListOptions{Limit: 1})
 		}
 	}
 }
 
-// isUnreachable reports whether the request got no response, or only a load balancer's. An API server that responds is
-// protected by the backoff of client-go.
-func isUnreachable(err error) bool {
+// isUnavailable reports whether the request got no response, only a load balancer's, or a 503. An API server that is
+// overloaded responds with 429 or 504, and is protected by the backoff of client-go.
+func isUnavailable(err error) bool {
 	if response, ok := errors.AsType[*apierrors.StatusError](err); ok {
-		code := response.Status().Code
-		isGatewayError := code == http.StatusBadGateway || code == http.StatusServiceUnavailable || code == http.StatusGatewayTimeout
-		return isGatewayError && apierrors.IsUnexpectedServerError(err) // The API server would have sent a Status object.
+		switch response.Status().Code {
+		case http.StatusServiceUnavailable:
+			return true // While k3s starts, it sends this code with a Status object.
+		case http.StatusBadGateway, http.StatusGatewayTimeout:
+			return apierrors.IsUnexpectedServerError(err) // The API server would have sent a Status object.
+		}
+		return false
 	}
 	var transportErr net.Error
 	return errors.As(err, &transportErr)

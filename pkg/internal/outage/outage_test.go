@@ -2,6 +2,7 @@ package outage_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,13 +15,20 @@ import (
 	"testing/synctest"
 	"time"
 
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
+	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/outage"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 )
 
@@ -126,7 +134,10 @@ func (s *server) start(t *testing.T, onNode bool) (informers *cluster.Informers,
 func TestInformersAreBackSoonAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	const outage, longestPause, firstBackoff = 5 * time.Minute, 4 * time.Second, 1600 * time.Millisecond
-	for name, fail := range map[string]failure{"refused": refused, "502": fromLoadBalancer(502), "503": fromLoadBalancer(503), "504": fromLoadBalancer(504)} {
+	for name, fail := range map[string]failure{
+		"refused": refused, "502": fromLoadBalancer(502), "503": fromLoadBalancer(503), "504": fromLoadBalancer(504),
+		"503 with a Status object": fromAPIServer(503),
+	} {
 		for _, startsDuringIt := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				s := &server{fail: fail}
@@ -162,10 +173,11 @@ func TestBackoffStaysForResponsesAndOnNodes(t *testing.T) {
 		onNode bool
 	}{
 		"429":             {fail: fromAPIServer(429)},
-		"503":             {fail: fromAPIServer(503)},
 		"504":             {fail: fromAPIServer(504)},
 		"a proxy's 429":   {fail: fromLoadBalancer(429)},
 		"node deployment": {fail: refused, onNode: true},
+		"503 on a node":   {fail: fromAPIServer(503), onNode: true},
+		"403 on a node":   {fail: fromAPIServer(403), onNode: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &server{fail: tc.fail}
@@ -197,6 +209,114 @@ func TestStopDuringAnOutage(t *testing.T) {
 		took := time.Since(began)
 		if time.Sleep(time.Minute); took > 0 || s.requests.Load() != requests {
 			t.Errorf("the stop took %s, and %d requests followed", took, s.requests.Load()-requests)
+		}
+	})
+}
+
+func TestInformersAreBackSoonAfterPermissionsReturn(t *testing.T) {
+	t.Parallel()
+	// A running informer fails twice: when it resumes its watch, and when it lists.
+	const longestPause, secondBackoff = 4 * time.Second, 3200 * time.Millisecond
+	for _, code := range []int{http.StatusUnauthorized, http.StatusForbidden} {
+		for _, startsWithout := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				s := &server{fail: fromAPIServer(code)}
+				s.down.Store(startsWithout)
+				informers, stop := s.start(t, false)
+				defer stop()
+				time.Sleep(10 * time.Second)
+				s.crash()
+				time.Sleep(70 * time.Second)
+				if startsWithout && informers.Refused() == nil {
+					t.Errorf("%d: the denial is not reported", code)
+				}
+				s.down.Store(false)
+				time.Sleep(longestPause + secondBackoff)
+				synctest.Wait()
+				if int(s.watches.Load()) != len(lists) || !informers.Synced() {
+					t.Errorf("%d, denied from the start: %t; %d watches, missing %q", code, startsWithout, s.watches.Load(), informers.Missing())
+				}
+			})
+		}
+	}
+}
+
+func TestProbesSlowDownAfterSixtyDenials(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		denials, last := 0, time.Now()
+		outage.AwaitAccess(t.Context(), errForbidden, func(context.Context, metav1.ListOptions) (runtime.Object, error) {
+			shortest, longest := 250*time.Millisecond, 4*time.Second
+			if denials >= 60 {
+				shortest, longest = 30*time.Second, time.Minute
+			}
+			if pause := time.Since(last); pause < shortest || pause > longest {
+				t.Errorf("the pause after %d denials is %s, want %s to %s", denials, pause, shortest, longest)
+			}
+			last = time.Now()
+			if denials == 70 {
+				return &metav1.List{}, nil
+			}
+			return nil, errForbidden
+		}, func(error) { denials++ })
+		if denials != 70 {
+			t.Errorf("the wait ended after %d denials, want 70", denials)
+		}
+	})
+}
+
+var errForbidden = apierrors.NewForbidden(storagev1.Resource("volumeattachments"), "", errors.New("no rule"))
+
+// startWithoutProbes starts informers, and checks that they do not probe the API server in their first minute.
+func startWithoutProbes(t *testing.T, client *fake.Clientset, config cluster.InformersConfig) *cluster.Informers {
+	t.Helper()
+	config.Client, config.Driver = client, "d"
+	informers, err := cluster.NewInformers(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	go informers.Run(klog.NewContext(t.Context(), klog.Logger{}))
+	time.Sleep(time.Minute)
+	for _, action := range client.Actions() {
+		if list, ok := action.(clienttesting.ListActionImpl); ok && list.ListOptions.Limit == 1 {
+			t.Fatalf("%s are probed", list.Resource.Resource)
+		}
+	}
+	return informers
+}
+
+func TestOptionalCacheDoesNotProbeForPermissions(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		client := fake.NewClientset()
+		client.PrependReactor("list", "volumeattachments", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, errForbidden })
+		if informers := startWithoutProbes(t, client, cluster.InformersConfig{OptionalAttachments: true}); !informers.Synced() {
+			t.Errorf("missing %q", informers.Missing())
+		}
+	})
+}
+
+// If the cache missed a VolumeAttachment, an attached volume could be deleted.
+func TestCacheThatMayNotWatchKeepsListing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		client := fake.NewClientset()
+		client.PrependWatchReactor("volumeattachments", clienttesting.DefaultWatchReactor(nil, errForbidden))
+		var attached atomic.Bool
+		client.PrependReactor("list", "volumeattachments", func(clienttesting.Action) (bool, runtime.Object, error) {
+			list := &storagev1.VolumeAttachmentList{} // Without a resource version, only a probe lists a single item.
+			if attached.Load() {
+				source := storagev1.VolumeAttachmentSource{PersistentVolumeName: new("pv")}
+				list.Items = []storagev1.VolumeAttachment{{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: storagev1.VolumeAttachmentSpec{Source: source}}}
+			}
+			return true, list, nil
+		})
+		informers := startWithoutProbes(t, client, cluster.InformersConfig{Attachments: true})
+		attached.Store(true)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if len(informers.AttachmentsOf("pv")) != 1 {
+			t.Error("the cache lacks the new VolumeAttachment")
 		}
 	})
 }
