@@ -387,14 +387,15 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 func TestProcessors(t *testing.T) {
 	t.Parallel()
 	follows := fmt.Sprintf("processors=%d", runtime.GOMAXPROCS(0)) // the test itself runs with the runtime's default
+	atStart := fmt.Sprintf("processors=%d", min(runtime.GOMAXPROCS(0), 4))
 	tests := map[string]struct {
 		env, args []string
 		want      []string
 		silent    bool // no other line speaks of it
 	}{
-		"not asked for":            {want: []string{"processors=1"}, silent: true},
+		"not asked for":            {want: []string{atStart}, silent: true},
 		"asked for":                {args: []string{"--automaxprocs"}, want: []string{"follows the CPU limit", follows}},
-		"asked for and taken back": {args: []string{"--automaxprocs", "--automaxprocs=false"}, want: []string{"processors=1"}, silent: true},
+		"asked for and taken back": {args: []string{"--automaxprocs", "--automaxprocs=false"}, want: []string{atStart}, silent: true},
 		"the environment":          {env: []string{"GOMAXPROCS=3"}, want: []string{"processors=3"}, silent: true},
 		"the environment wins": {
 			env: []string{"GOMAXPROCS=3"}, args: []string{"--automaxprocs"}, want: []string{`from the environment" GOMAXPROCS=3`, "processors=3"},

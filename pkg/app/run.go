@@ -14,9 +14,17 @@ import (
 // Run runs the sidecar until ctx ends, and logs to the logger of ctx. Then it stops its parts in the reverse order of
 // their start. It returns nil if ctx has ended, else the error. Several sidecars may run in one process, for different
 // drivers.
-func Run(ctx context.Context, o *Options) error { return run(ctx, o.internal()) }
+func Run(ctx context.Context, o *Options) error {
+	return runSidecar(ctx, o.internal(), false) // GOMAXPROCS belongs to the program that embeds the sidecar.
+}
 
+// run is Run for a process whose Go runtime was configured by setUpRuntime.
 func run(ctx context.Context, o *options.Options) error {
+	userChoseProcs := o.Environment.GOMAXPROCS != "" || o.Connection.SetMaxProcs
+	return runSidecar(ctx, o, !userChoseProcs)
+}
+
+func runSidecar(ctx context.Context, o *options.Options, reduceProcs bool) error {
 	if _, err := o.Validate(); err != nil {
 		return err
 	}
@@ -24,6 +32,10 @@ func run(ctx context.Context, o *options.Options) error {
 	if err := wire(ctx, o, group); err != nil {
 		return group.Stop(err)
 	}
+	group.Go(ctx, "runtime", func(ctx context.Context) error {
+		settleRuntime(ctx, reduceProcs)
+		return nil
+	})
 	return group.Wait()
 }
 

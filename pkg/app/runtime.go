@@ -1,10 +1,12 @@
 package app
 
 import (
+	"context"
 	"errors"
 	"io"
 	"runtime"
 	"runtime/debug"
+	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"google.golang.org/grpc/grpclog"
@@ -19,9 +21,17 @@ const (
 	gcPercent = 75
 	// limitShare is the part of the container's memory limit that becomes GOMEMLIMIT.
 	limitShare = 0.9
-	// procs is GOMAXPROCS. One processor is enough for hundreds of volumes a second. More of them cost wake-ups of idle
-	// threads: 15 % of the CPU on two cores, and more on bigger nodes.
+	// executableBytes is the room that GOMEMLIMIT leaves for the pages of the executable. They count against the
+	// container's limit too, and without room the kernel keeps evicting them and reading them back.
+	executableBytes = 24 << 20
+	// maxStartupProcs limits GOMAXPROCS during startup, when the caches decode their lists in parallel.
+	maxStartupProcs = 4
+	// procs is GOMAXPROCS after startup. One processor is enough for hundreds of volumes a second. More of them cost
+	// wake-ups of idle threads: 15 % of the CPU on two cores, and more on bigger nodes.
 	procs = 1
+	// settleDelay is how long startup continues after the caches have synced. In that time the controllers go through
+	// all cached objects, and serve the PVCs that have been waiting.
+	settleDelay = time.Second
 )
 
 // silenceGRPC discards the log of gRPC, which has a format of its own; package driver logs failed connections. The
@@ -50,7 +60,7 @@ func setUpMemory(logger klog.Logger, env options.Environment, containerLimit mem
 	}
 	switch bytes, err := containerLimit(); {
 	case err == nil:
-		limit := int64(limitShare * float64(bytes))
+		limit := heapLimit(float64(bytes))
 		debug.SetMemoryLimit(limit)
 		logger.V(2).Info("The heap stays within the memory limit of the container",
 			"containerBytes", bytes, "GOMEMLIMIT", limit)
@@ -61,6 +71,13 @@ func setUpMemory(logger klog.Logger, env options.Environment, containerLimit mem
 	}
 }
 
+// heapLimit returns GOMEMLIMIT for a container with that memory limit.
+func heapLimit(containerBytes float64) int64 {
+	limit := min(limitShare*containerBytes, containerBytes-executableBytes)
+	// In a tiny container, so little would be left that the garbage collector would run all the time.
+	return int64(max(limit, containerBytes/2))
+}
+
 // setUpProcs sets GOMAXPROCS unless the environment does. follow is --automaxprocs: use the CPU limit of the container,
 // which is the default of the Go runtime.
 func setUpProcs(logger klog.Logger, env options.Environment, follow bool) {
@@ -69,8 +86,21 @@ func setUpProcs(logger klog.Logger, env options.Environment, follow bool) {
 		runtime.SetDefaultGOMAXPROCS()
 		logger.Info("GOMAXPROCS follows the CPU limit", "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	case env.GOMAXPROCS == "":
-		runtime.GOMAXPROCS(procs)
+		runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxStartupProcs))
 	case follow:
 		logger.Info("GOMAXPROCS keeps its value from the environment", "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	}
+}
+
+// settleRuntime gives back what only startup needs, unless ctx ends first. Call it when the caches have synced.
+func settleRuntime(ctx context.Context, reduceProcs bool) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-time.After(settleDelay):
+	}
+	if reduceProcs {
+		runtime.GOMAXPROCS(procs)
+	}
+	debug.FreeOSMemory() // Decoding the initial lists takes twice as much memory as the caches do.
 }

@@ -3,8 +3,11 @@ package app
 import (
 	"math"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"k8s.io/klog/v2"
@@ -20,7 +23,7 @@ func TestMemoryLimitOfTheHeap(t *testing.T) { //nolint:paralleltest // it change
 		limit     int64
 		gcPercent int
 	}{
-		"a limit of the container":          {options.Environment{}, nil, 90 << 20, gcPercent},
+		"a limit of the container":          {options.Environment{}, nil, 76 << 20, gcPercent},
 		"none":                              {options.Environment{}, memlimit.ErrNoLimit, math.MaxInt64, gcPercent},
 		"it cannot be read":                 {options.Environment{}, os.ErrPermission, math.MaxInt64, gcPercent},
 		"a limit, and one of GOMEMLIMIT":    {options.Environment{GOMEMLIMIT: "50MiB"}, nil, math.MaxInt64, gcPercent},
@@ -31,5 +34,44 @@ func TestMemoryLimitOfTheHeap(t *testing.T) { //nolint:paralleltest // it change
 		if gotLimit, gotPercent := debug.SetMemoryLimit(oldLimit), debug.SetGCPercent(oldPercent); gotLimit != tc.limit || gotPercent != tc.gcPercent {
 			t.Errorf("%s: limit %d at %d %%, want %d at %d %%", name, gotLimit, gotPercent, tc.limit, tc.gcPercent)
 		}
+	}
+}
+
+func TestHeapLimitLeavesRoomForTheExecutable(t *testing.T) {
+	t.Parallel()
+	// The manual advises 104 MiB for 10,000 volumes.
+	for containerMiB, wantMiB := range map[float64]int64{1000: 900, 240: 216, 104: 80, 48: 24, 32: 16, 20: 10} {
+		if got := heapLimit(containerMiB * (1 << 20)); got != wantMiB<<20 {
+			t.Errorf("a container of %v MiB gets %d bytes, want %d MiB", containerMiB, got, wantMiB)
+		}
+	}
+}
+
+func TestRuntimeSettlesASecondAfterTheCachesHaveSynced(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	forcedCollections := func() uint32 {
+		var stats runtime.MemStats
+		runtime.ReadMemStats(&stats)
+		return stats.NumForcedGC
+	}
+	for _, tc := range []struct {
+		reduce                      bool
+		available, atStart, settled int
+	}{{true, 16, 4, 1}, {true, 2, 2, 1}, {false, 2, 2, 2}} {
+		runtime.GOMAXPROCS(tc.available)
+		setUpProcs(klog.Background(), options.Environment{}, false)
+		synctest.Test(t, func(t *testing.T) {
+			before := forcedCollections()
+			wantAfter := func(wait time.Duration, wantProcs int, wantCollections uint32) {
+				time.Sleep(wait)
+				synctest.Wait()
+				if got, collections := runtime.GOMAXPROCS(0), forcedCollections()-before; got != wantProcs || collections != wantCollections {
+					t.Errorf("%+v: %d processors and %d collections, want %d and %d", tc, got, collections, wantProcs, wantCollections)
+				}
+			}
+			go settleRuntime(t.Context(), tc.reduce)
+			wantAfter(999*time.Millisecond, tc.atStart, 0)
+			wantAfter(time.Millisecond, tc.settled, 1)
+		})
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -285,15 +284,13 @@ func (s *syncConditions) Synced() bool {
 }
 
 // WaitForSync blocks until all required caches are in sync, or until ctx ends; then the error wraps its cause and names
-// the missing caches. Every 30 seconds it logs which caches are missing, and why. At the end it begins to return memory to the
-// operating system: decoding the initial lists takes twice as much as the caches do.
+// the missing caches. Every 30 seconds it logs which caches are missing, and why.
 func (s *syncConditions) WaitForSync(ctx context.Context) error {
 	poll, report := time.NewTicker(20*time.Millisecond), time.NewTicker(30*time.Second)
 	defer poll.Stop()
 	defer report.Stop()
 	for {
 		if s.Synced() {
-			go debug.FreeOSMemory() // In a large cluster that takes a second, for which no claim should wait.
 			return nil
 		}
 		select {

@@ -133,3 +133,15 @@ func TestWaitForAPIServer(t *testing.T) {
 	process.MustBeReady(t)
 	w.Bound(t, "data")
 }
+
+func TestProcessorsAfterStartup(t *testing.T) {
+	t.Parallel()
+	for variable, want := range map[string]string{"GOMAXPROCS=": "1", "GOMAXPROCS=3": "3"} {
+		s := &environment{World: newWorld(t), t: t}
+		o := s.Options()
+		o.Env = append(o.Env, variable)
+		s.sidecar = sidecar.Start(t, o)
+		s.awaitSample("go_gc_cycles_forced_gc_cycles_total 1") // Returning memory is the last step of startup.
+		s.awaitSample("go_sched_gomaxprocs_threads " + want)
+	}
+}

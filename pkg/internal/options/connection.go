@@ -44,7 +44,7 @@ func (c *Connection) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.ShowVersion, "version", false, "Print the version and exit.")
 	fs.BoolFunc("automaxprocs",
 		"Set GOMAXPROCS from the CPU limit of the container and log it. The environment variable GOMAXPROCS takes precedence. Without either, "+
-			"one processor is used, which is enough for hundreds of volumes per second.", func(text string) (err error) {
+			"one processor is used after startup, which is enough for hundreds of volumes per second.", func(text string) (err error) {
 			if c.SetMaxProcs = true; text != "" { // --automaxprocs= is how some manifests write it
 				if c.SetMaxProcs, err = strconv.ParseBool(text); err != nil {
 					return errors.New("want true or false")
