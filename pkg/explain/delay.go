@@ -37,15 +37,8 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 	if e.undo, err = undoCommands(pv); err != nil {
 		return err
 	}
-	switch {
-	case holder != nil:
+	if holder != nil {
 		e.undo[0] = undo.Bind("kubectl", pv.Name, holder)
-		e.afterPatch = "That binds it to PVC " + holder.Namespace + "/" + holder.Name + ", which requests it. " + undo.RestoreWarning
-	case f.Claim == nil:
-		e.afterPatch = "Then redeploy the application: its PVC " + ref.Namespace + "/" + ref.Name + " gets this volume. " + undo.RestoreWarning
-		e.needsClaim = true
-	default:
-		e.afterPatch = "That keeps the volume, but PVC " + ref.Namespace + "/" + ref.Name + " was recreated, and may have another one. To use both, then set spec.claimRef.name of this PersistentVolume to the name of a new PVC."
 	}
 	for _, claim := range f.Asking {
 		if claim.Namespace != ref.Namespace && holder == nil {

@@ -33,6 +33,8 @@ type Explainer struct {
 	Surroundings *Surroundings
 
 	maxCreatesPerSource int
+	// callerDescribesDeletion means that the caller adds the answer of the command deleted for a Terminating claim.
+	callerDescribesDeletion bool
 }
 
 // Surroundings is what the caller has found out about the sidecar at one moment.

@@ -229,7 +229,8 @@ func (q *inquiry) newExplainer(o *options.Options, c *caches.Caches) (_ *Explain
 			_, err := secrets.Namespace(namespace).Get(ctx, name, metav1.GetOptions{})
 			return err
 		},
-		maxCreatesPerSource: o.Work.MaxCreatesPerSource,
+		maxCreatesPerSource:     o.Work.MaxCreatesPerSource,
+		callerDescribesDeletion: true,
 	}, nil
 }
 

@@ -18,7 +18,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -81,9 +80,8 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 	if awaitsPod && f.PodsErr != nil {
 		e.addObserved("PodScheduled", "a pod that uses the PVC can be scheduled", CheckUnknown, waits.Unreadable("list pods", f.PodsErr))
 	}
-	if e.Claim.DeletionTimestamp != nil && e.Claim.Status.Phase == corev1.ClaimBound {
-		e.tellf("The PVC was deleted, so stopping its pods can erase its data. If that was an accident, first run %s",
-			hint.Plugin("undelete "+e.Claim.Name+" -n "+e.Claim.Namespace))
+	if !x.callerDescribesDeletion {
+		e.warnIfDeleted()
 	}
 	e.wait, sidecarsTurn = waits.OfClaim(f)
 	// The event has the next command. It is shown also if the sidecar seems down, which then is the cause.

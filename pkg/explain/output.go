@@ -41,9 +41,6 @@ type (
 
 		told []string // the notes of the short table
 		word Status   // the status in texts
-		// afterPatch and needsClaim are those of the VolumeExplanation.
-		afterPatch string
-		needsClaim bool
 	}
 	reportObject struct {
 		Kind      string    `json:"kind"`
@@ -108,7 +105,7 @@ func (j reportJSON) withClaim(e *ClaimExplanation) (_ reportJSON, err error) {
 func (j reportJSON) withVolume(e *VolumeExplanation) (_ reportJSON, err error) {
 	j.Object = reportObject{Kind: "PersistentVolume", Name: e.PV.Name, UID: e.PV.UID}
 	j.setExplanation(e.Explanation)
-	j.Undelete, j.afterPatch, j.needsClaim = query.CommandLine(e.undelete), e.afterPatch, e.needsClaim
+	j.Undelete = query.CommandLine(e.undelete)
 	for _, command := range e.undo {
 		j.Undo = append(j.Undo, query.CommandLine(command))
 	}

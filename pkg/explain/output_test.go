@@ -146,7 +146,7 @@ func TestOutput(t *testing.T) {
 	var transcript strings.Builder
 	for _, commandLine := range []string{
 		"-A", "shop/new", "shop/failing", "shop/failing --as=tenant", "shop/no-class", "shop/no-pod", "shop/clone", "shop/restore",
-		"shop/restore --as=tenant", "shop/held", "shop/uploads", "shop/too-large", "shop/saved", "shop/gone",
+		"shop/restore --as=tenant", "shop/held --as=tenant", "shop/held", "shop/uploads", "shop/too-large", "shop/saved", "shop/gone",
 		"pv/pv-gone", "pv/pv-uploads", "pv/pv-saved", "pv/pv-attached", "shop/new -o wide", "pv/pv-attached -o wide",
 	} {
 		o := explaining(t, options.Environment{}, append(strings.Fields(commandLine), "--master="+server.URL)...)
@@ -161,6 +161,10 @@ func TestOutput(t *testing.T) {
 			answer.WriteTable(&page, o.Output == query.OutputWide)
 		}
 		fmt.Fprintf(&transcript, "\n$ explain %s\n%s", commandLine, &page)
+	}
+	// A pasted command runs later, perhaps twice, and perhaps on another cluster.
+	if command := regexp.MustCompile(`(?m)^ *kubectl .*\bdelete .*`).FindString(transcript.String()); command != "" {
+		t.Errorf("the output suggests %s", command)
 	}
 	golden.Compare(t, "testdata/output.golden", transcript.String())
 }

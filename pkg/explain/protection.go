@@ -2,6 +2,10 @@ package explain
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -9,8 +13,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/deleted"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -20,6 +26,7 @@ import (
 type listed struct {
 	pvs     map[string]*corev1.PersistentVolume
 	classes locate.Classes
+	deleted *deleted.Describer
 }
 
 // list fills q.listed, once.
@@ -37,7 +44,8 @@ func (q *inquiry) list(ctx context.Context) error {
 	}
 	classes, err := locate.ReadClasses(ctx, q.api.Caches)
 	if err == nil {
-		q.listed = listed{pvs: pvs, classes: classes}
+		describer := &deleted.Describer{Options: q.Options, Namespace: q.namespace, PVs: slices.Collect(maps.Values(pvs))}
+		q.listed = listed{pvs: pvs, classes: classes, deleted: describer}
 	}
 	return err
 }
@@ -53,14 +61,22 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 		return err
 	}
 	claim, s := e.Claim, x.Surroundings
+	rescue, err := q.deleted.Describe(ctx, types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, claim)
+	if err != nil {
+		e.warnIfDeleted()
+		e.tellf("It is unknown whether a deleted PVC of this name still has a volume: %v.", err)
+	}
 	pv := q.pvs[claim.Spec.VolumeName]
 	if pv != nil && claim.Status.Phase == corev1.ClaimBound && x.Reader.Settings.OursPV(pv) {
-		x.addFate(ctx, e, pv, q.classOf(pv))
+		x.setFate(ctx, e, pv, q.classOf(pv))
+	}
+	if e.fate != nil && !rescue.Terminating {
+		e.tellFate(s)
+	}
+	for _, paragraph := range rescue.Paragraphs {
+		e.tellf("%s", paragraph)
 	}
 	e.addMistakes(q.classes[volume.ClassName(claim)], s.delayFlag)
-	for _, sentence := range q.describeEarlier(ctx, types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, claim) {
-		e.tellf("%s", sentence)
-	}
 	if claim.Spec.VolumeName == "" && (*waits.Failure)(e.LastFailure).LacksSpace() && !s.original {
 		if held := waits.HeldSpace(x.Reader.Settings, q.pvs, q.classes, time.Now()); held != "" {
 			e.tellf("A possible cause: %s.", held)
@@ -72,8 +88,32 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 	return nil
 }
 
-// addFate says what deleting the claim does to pv, to which it is bound. class may be nil.
-func (x *Explainer) addFate(ctx context.Context, e *ClaimExplanation, pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
+// withEarlier adds to the error about a claim that does not exist which volumes it has left.
+func (q *inquiry) withEarlier(ctx context.Context, notFound error) error {
+	var rescue deleted.Description
+	err := q.list(ctx)
+	if err == nil {
+		rescue, err = q.deleted.Describe(ctx, types.NamespacedName{Namespace: q.namespace, Name: q.claim}, nil)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w\nIt is unknown whether it left a volume behind: %s", notFound, waits.Unreadable("list persistentvolumes and storageclasses", err))
+	case len(rescue.Paragraphs) == 0:
+		return notFound
+	}
+	return fmt.Errorf("%w\n%s", notFound, strings.Join(rescue.Paragraphs, "\n"))
+}
+
+// warnIfDeleted stands in for the answer of the command deleted where that is not available.
+func (e *ClaimExplanation) warnIfDeleted() {
+	if e.Claim.DeletionTimestamp != nil && e.Claim.Status.Phase == corev1.ClaimBound {
+		e.tellf("The PVC was deleted, so stopping its pods can erase its data. If that was an accident, first run %s",
+			hint.Plugin("undelete "+e.Claim.Name+" -n "+e.Claim.Namespace))
+	}
+}
+
+// setFate predicts what deleting the claim does to pv, to which it is bound. class may be nil.
+func (x *Explainer) setFate(ctx context.Context, e *ClaimExplanation, pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
 	s := x.Surroundings
 	next := retention.NextClaim(x.Reader.Settings, e.Claim, pv, class)
 	decision, err := x.Reader.DecideRebind(ctx, &next)
@@ -87,7 +127,10 @@ func (x *Explainer) addFate(ctx context.Context, e *ClaimExplanation, pv *corev1
 	}
 	fate.Served = s.ours
 	e.fate = &fate
-	e.tellf("When the PVC is deleted, its volume is %s.", fate.Text)
+}
+
+func (e *ClaimExplanation) tellFate(s *Surroundings) {
+	e.tellf("When the PVC is deleted, its volume is %s.", e.fate.Text)
 	if !s.ours && !s.original {
 		e.tellf("But %s.", retention.NoPromise)
 	}

@@ -47,29 +47,10 @@ func (j reportJSON) WriteTable(p *query.Page, wide bool) {
 	for _, note := range notes {
 		p.Labeled("  ", note)
 	}
-	j.writeUndo(p)
-}
-
-// writeUndo prints the commands that bring the data of a released volume back.
-func (j reportJSON) writeUndo(p *query.Page) {
 	if j.Undelete != "" {
 		p.Blank()
 		p.Textf("To get the data back, run:")
 		p.Linef("  %s", p.Command(j.Undelete))
-	}
-	if len(j.Undo) == 0 {
-		return
-	}
-	p.Blank()
-	p.Textf("To stop the deletion without the plugin:")
-	p.Linef("  %s", p.Command(j.Undo[0]))
-	p.Textf("%s", j.afterPatch)
-	if j.needsClaim {
-		p.Blank()
-		p.Textf("Only if nothing will create that PVC, create it manually. A manually created PVC makes \"helm install\" fail.")
-		for _, command := range j.Undo[1:] {
-			p.Linef("  %s", p.Command(command))
-		}
 	}
 }
 

@@ -33,11 +33,9 @@ type VolumeExplanation struct {
 	// Secret is read for the call; nil for none.
 	Secret *corev1.SecretReference
 
-	// undo has the commands that bring the data back: a patch, and two that create a claim, which only help if
-	// needsClaim. afterPatch says what follows the patch.
-	undo       []string
-	afterPatch string
-	needsClaim bool
+	// undo has the kubectl commands that bring the data back: a patch, and two that create a claim. They make none of
+	// the checks of undelete, so only the JSON output has them.
+	undo []string
 	// undelete is our command that does all that; empty if it would refuse.
 	undelete string
 }

@@ -97,7 +97,7 @@ func (d DeletionDelay) String() string {
 		start = "its release was seen"
 	}
 	return fmt.Sprintf("the volume is kept until %s, %s after %s (%s), and then deleted unless something else holds it",
-		d.Until.UTC().Format(time.RFC3339), d.Duration, start, d.Source)
+		d.Until.UTC().Format(time.RFC3339), delay.Format(d.Duration), start, d.Source)
 }
 
 // EventDelayed is for a volume that waits. protected reports that its PersistentVolume has the finalizer.

@@ -38,7 +38,7 @@ func TestDeletionDelay(t *testing.T) {
 	}{
 		"flag": {
 			class: fixture.Class("c").Obj(), edit: copyOf("59m"),
-			wait: time.Hour, says: "until 2026-01-02T04:00:00Z, 1h0m0s after its release (--delete-delay)",
+			wait: time.Hour, says: "until 2026-01-02T04:00:00Z, 1h after its release (--delete-delay)",
 		},
 		"copy of the flag":       {edit: copyOf("60m"), wait: time.Hour, says: "--delete-delay"},
 		"class is created again": {class: fixture.Class("c").Obj(), wait: 3 * time.Hour, says: "of PersistentVolume pv"},

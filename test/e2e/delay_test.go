@@ -130,7 +130,7 @@ func TestDeleteDelayOfAClass(t *testing.T) {
 	ws := manual.NewWorkstation(t, s.World)
 	ws.Values["CLASS"] = class
 	ws.Run(ws.Command("deletion.md", "kubectl annotate"))
-	s.awaitPVEvent(pv.Name, "Normal", "72h0m0s after its release")
+	s.awaitPVEvent(pv.Name, "Normal", "72h after its release")
 	s.wantVolumeCount(1)
 
 	released := pv.Status.LastPhaseTransitionTime.Time

@@ -18,10 +18,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
-// commandsWithoutPlugin returns the commands that explain prints for a user who does not run undelete.
-func commandsWithoutPlugin(explained string) [][]string {
-	_, steps, _ := strings.Cut(explained, "without the plugin:")
-	return regexp.MustCompile(`(?m)^  (.*kubectl .*)$`).FindAllStringSubmatch(steps, -1)
+// undoCommands returns the kubectl commands in the JSON of explain: a patch, and two that create the claim.
+func (c *onCall) undoCommands(t *testing.T, pvName string) []string {
+	t.Helper()
+	explained, _ := ask[struct{ Undo []string }](t, c.Cluster.Kubeconfig(), "explain", "pv/"+pvName, "--request-timeout=1m")
+	if len(explained.Undo) != 3 || strings.Count(strings.Join(explained.Undo, " "), "--request-timeout=") != 4 {
+		t.Fatalf("want three commands with the flag in each call of kubectl, got %q", explained.Undo)
+	}
+	return explained.Undo
 }
 
 func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
@@ -34,7 +38,6 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	app.Claim(t, fixture.Claim("data").Class(c.defaultClass()).Size("3Gi").Block().Modes(corev1.ReadWriteMany))
 	old, pv := app.Bound(t, "data")
 	ws := manual.NewWorkstation(t, c.World)
-	ws.Values["VOLUME"] = pv.Name
 	ws.Run("kubectl delete --wait=false namespace " + app.Namespace)
 	sidecar.Eventually(t, "the namespace is gone", func(ctx context.Context) (bool, error) {
 		_, err := c.Client.CoreV1().Namespaces().Get(ctx, app.Namespace, metav1.GetOptions{})
@@ -47,15 +50,10 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	if all := c.run(explainAllDoc, "", only); !strings.Contains(all, "no deletion is stuck") || !strings.Contains(all, "1 released volume is waiting") {
 		t.Error("-A takes the wait for a failure")
 	}
-	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is kept until ", "24h0m0s after its release")
+	c.prints(explainVolumeDoc, pv.Name, "is waiting: the volume is kept until ", "24h after its release")
 
-	explained := ws.Run("kubectl " + ws.Command(explainVolumeDoc.page, explainVolumeDoc.pattern))
-	commands := commandsWithoutPlugin(explained)
-	if len(commands) != 3 {
-		t.Fatalf("commands %q", commands)
-	}
-	for _, command := range commands {
-		ws.Run(command[1])
+	for _, command := range c.undoCommands(t, pv.Name) {
+		ws.Run(command)
 	}
 	if claim, again := app.Bound(t, "data"); claim.UID == old.UID || again.UID != pv.UID {
 		t.Errorf("claim %s has PersistentVolume %s", claim.UID, again.Name)
@@ -65,7 +63,7 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	}
 }
 
-// The printed patch and a second installation bring the data back. A claim that is made by hand would make Helm fail.
+// The printed command and a second installation bring the data back.
 func TestUndoAfterHelmUninstall(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it installs a chart twice")
@@ -84,12 +82,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, stor
 	ws.Run("helm uninstall app -n " + c.Namespace)
 	c.waitForRelease(pv.Name)
 
-	steps, fallback, _ := strings.Cut(ws.Run("kubectl csi_provisioner explain pv/"+pv.Name), "Only if nothing will create")
-	commands := commandsWithoutPlugin(steps)
-	if len(commands) != 1 || !strings.Contains(steps, "Then redeploy the application") || !strings.Contains(fallback, "helm install") {
-		t.Fatalf("commands %q", commands)
-	}
-	ws.Run(commands[0][1])
+	ws.Obey("kubectl csi-provisioner explain pv/" + pv.Name)
 	ws.Run(install)
 	if claim, again := c.Bound(t, "data"); claim.UID == old.UID || again.UID != pv.UID {
 		t.Errorf("claim %s has PersistentVolume %s", claim.UID, again.Name)
@@ -111,12 +104,7 @@ func TestUndoForAClaimThatNamesTheVolume(t *testing.T) {
 	c.Claim(t, fixture.Claim("data").Class(c.defaultClass()).Volume(pv.Name))
 
 	ws := manual.NewWorkstation(t, c.World)
-	explained := ws.Run("kubectl csi_provisioner explain pv/" + pv.Name)
-	commands := commandsWithoutPlugin(explained)
-	if len(commands) != 1 || !strings.Contains(explained, "That binds it to PVC") {
-		t.Fatalf("commands %q", commands)
-	}
-	ws.Run(commands[0][1])
+	ws.Run(c.undoCommands(t, pv.Name)[0])
 	c.Bound(t, "data")
 }
 

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
@@ -133,7 +134,7 @@ func (v *volume) afterPodExit(now time.Time) (erasedIn, cause string) {
 	case guard.Retains(v.pv):
 		return "never", "the data is kept, because the reclaim policy is Retain"
 	case certain > 0:
-		return "pod exit+" + duration.HumanDuration(certain), "the data is kept for " + duration.HumanDuration(certain) + ", and then erased"
+		return "pod exit+" + delay.Format(certain), "the data is kept for " + delay.Format(certain) + ", and then erased"
 	case mayBeDelayed && !vanishes && v.driver.ignoresDelays() == "":
 		return unknown, "the data may be erased immediately, because no delete delay is certain"
 	}
@@ -182,8 +183,8 @@ func (s *snapshot) stateCell(v *volume) string {
 	switch claim := s.claims[v.claim]; {
 	case v.state == terminating:
 		return "Terminating"
-	case v.state == released && (s.isPassedOver(v, request{}) || slices.ContainsFunc(s.byClaim[v.claim], (*volume).isRescued)):
-		return "Released" // It is left over from a migration or a rescue, and the claim has its data.
+	case s.isLeftOver(v):
+		return "Released" // Another volume has the claim's data.
 	case claim != nil && hasOtherVolume(claim, v.pv) && !s.isDeleted(claim):
 		return "Recreated"
 	case v.state == reserved:

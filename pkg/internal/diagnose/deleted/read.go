@@ -54,6 +54,14 @@ type namespaceFacts struct {
 
 // read lists each kind of object, all at the same time. It needs claims, PersistentVolumes and StorageClasses.
 func read(ctx context.Context, c *connection, caller *options.Options, namespace string) (*snapshot, error) {
+	return readWith(ctx, c, caller, namespace, listPVs)
+}
+
+// readWith is like read, but gets the PersistentVolumes from pvs.
+func readWith(
+	ctx context.Context, c *connection, caller *options.Options, namespace string,
+	pvs func(context.Context, *connection) ([]*corev1.PersistentVolume, error),
+) (*snapshot, error) {
 	s := &snapshot{caller: caller, namespace: namespace, attachments: map[string][]*storagev1.VolumeAttachment{}, apps: map[string]workloads{}}
 	var pvsErr, claimsErr error
 	var reading sync.WaitGroup
@@ -62,7 +70,7 @@ func read(ctx context.Context, c *connection, caller *options.Options, namespace
 		noFlags := options.New(options.Environment{})
 		s.Inventory = locate.Survey{Client: c, Caller: noFlags, Fallback: caller.LeaseNamespace(), SkipRights: true}.Read(ctx)
 	})
-	reading.Go(func() { s.pvs, pvsErr = listPVs(ctx, c) })
+	reading.Go(func() { s.pvs, pvsErr = pvs(ctx, c) })
 	reading.Go(func() { claimsErr = s.readClaims(ctx, c) })
 	reading.Go(func() { s.attachmentsErr = s.readAttachments(ctx, c) })
 	reading.Wait()
