@@ -1,5 +1,5 @@
 package wellknown
 
-// AnnUndeleted on a PersistentVolume is what the command undelete needs to give the same result when it is run again, as
-// JSON: the earlier name of the claim, the new one, and until when the data was safe. The sidecar does not read it.
+// AnnUndeleted on a PV lets a later run of undelete finish a rescue. It records the PVC's old and new name, how long the
+// data was safe, and the state of a restart, as JSON. The sidecar doesn't read it.
 const AnnUndeleted = "provisioner.storage.kubernetes.io/undeleted"
