@@ -54,6 +54,10 @@ func (s subject) measure(ctx context.Context, w *world, n int, idle time.Duratio
 	if err := r.start(ctx, s, w); err != nil {
 		return result{}, err
 	}
+	// The sidecar returns memory a second after it is ready. That belongs to the start, although it may be idle until then.
+	if err := sleep(ctx, time.Second); err != nil {
+		return result{}, err
+	}
 	begin, err := s.quiet(ctx, w)
 	if err != nil {
 		return result{}, err
