@@ -128,13 +128,13 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		return nil, err
 	}
 	if client, _ := core.RESTClient().(*rest.RESTClient); client != nil { // a fake clientset has none
-		i.claims.reader = &listReader{client, "persistentvolumeclaims", &corev1.PersistentVolumeClaim{}}
-		i.pvs.reader = &listReader{client, "persistentvolumes", &corev1.PersistentVolume{}}
+		i.claims.reader = &listReader{client, "persistentvolumeclaims", &corev1.PersistentVolumeClaim{}, ignoresManagedFields}
+		i.pvs.reader = &listReader{client, "persistentvolumes", &corev1.PersistentVolume{}, ignoresManagedFields}
 	}
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments
 		if client, _ := storage.RESTClient().(*rest.RESTClient); client != nil {
-			i.attachments.reader = &listReader{client, "volumeattachments", &storagev1.VolumeAttachment{}}
+			i.attachments.reader = &listReader{client, "volumeattachments", &storagev1.VolumeAttachment{}, ignoresManagedFields}
 		}
 	}
 	i.superviseAll()

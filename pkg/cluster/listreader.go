@@ -39,6 +39,7 @@ const (
 // protobufObject is an object of a built-in resource.
 type protobufObject interface {
 	runtime.Object
+	metav1.ObjectMetaAccessor
 	Unmarshal(data []byte) error
 }
 
@@ -48,6 +49,8 @@ type listReader struct {
 	client   rest.Interface
 	resource string
 	example  protobufObject
+	// ignoresManagedFields, if set, reports whether the cache has no use for the managed fields of an object.
+	ignoresManagedFields func(obj any) bool
 }
 
 // largePages returns the function that reads the pages of one list. The first page shows how large the objects are, and
@@ -151,8 +154,8 @@ func (l *listReader) addField(c *Cache, list *internalversion.List, number uint6
 	case fieldListMeta:
 		return list.ListMeta.Unmarshal(data)
 	case fieldItem:
-		item := l.example.DeepCopyObject().(protobufObject) //nolint:forcetypeassert // a copy has the same type
-		if err := item.Unmarshal(data); err != nil {
+		item, err := l.decodeItem(data)
+		if err != nil {
 			return err
 		}
 		return c.addTrimmed(list, item)

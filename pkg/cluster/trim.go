@@ -74,6 +74,13 @@ func (t *trimmer) claim(obj any) (any, error) {
 	return short, nil
 }
 
+// ignoresManagedFields reports whether the trimmer drops the managed fields of obj without reading them. It needs them
+// only to learn when the node of a pending claim was selected.
+func ignoresManagedFields(obj any) bool {
+	claim, isClaim := obj.(*corev1.PersistentVolumeClaim)
+	return !isClaim || provisioned(claim) || claim.Annotations[wellknown.AnnSelectedNode] == ""
+}
+
 // provisioned reports whether a claim is bound and has no marker of a pre-release, which must be removed.
 func provisioned(claim *corev1.PersistentVolumeClaim) bool {
 	_, marked := claim.Annotations[wellknown.AnnProvisioningInProgress]
