@@ -290,7 +290,7 @@ func (v *victim) pasteElsewhere(command string) {
 }
 
 // A user who runs the printed commands unchanged gets the data back, and erases nothing else.
-func TestObedientUserGetsTheDataBack(t *testing.T) {
+func TestObedientUserGetsTheDataBack(t *testing.T) { //nolint:tparallel // All subtests are parallel, except those that must run alone.
 	t.Parallel()
 	c := startWorkloadCluster(t)
 	for name, accident := range accidents {

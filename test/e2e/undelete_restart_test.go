@@ -87,7 +87,8 @@ func TestRestartWithWorkloadControllers(t *testing.T) {
 	}
 }
 
-// repeatableAccident can happen again after each rescue. writes is how many the printed command needs to undo it.
+// repeatableAccident can happen again after each rescue. writes is how many the printed command needs to undo it. It needs
+// one more if a lagging scheduler gives the deleted claim to the replacement pod.
 type repeatableAccident struct {
 	claim  string
 	happen func(*victim)
@@ -125,10 +126,10 @@ func (a repeatableAccident) rescue(v *victim, restart func(command string)) {
 
 func finishesAfterKills(v *victim, accident repeatableAccident) {
 	v.deployWebsite()
-	for write := int32(1); write <= accident.writes+1; write++ {
+	for write, killed := int32(1), true; killed; write++ {
 		accident.rescue(v, func(command string) {
-			killed := v.killAfterWrite(command, write)
-			expect(v.t, killed == (write <= accident.writes), fmt.Sprint(accident.writes, " writes"), write, killed)
+			killed = v.killAfterWrite(command, write)
+			expect(v.t, killed || write > accident.writes, fmt.Sprint("at least ", accident.writes, " writes"), write-1)
 			v.ws.Run(command)
 		})
 	}

@@ -104,8 +104,8 @@ func (p *Page) Table(indent string, header []string, rows [][]string) {
 			p.Blank()
 		}
 		var cells [][]string
-		for column, cell := range row {
-			cells = append(cells, []string{header[column], cell})
+		for column, title := range header[:len(row)] {
+			cells = append(cells, []string{title, row[column]})
 		}
 		p.Columns(indent, cells)
 	}

@@ -2,13 +2,13 @@ package deleted
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	clienttesting "k8s.io/client-go/testing"
 )
 
@@ -194,10 +194,15 @@ func (a *accident) ending(last step) string {
 func TestRestartInRandomNamespaces(t *testing.T) {
 	t.Parallel()
 	const seeds = 150
-	endings, played := map[string]int{}, 0
+	endings := make([]string, seeds)
+	t.Cleanup(func() {
+		if kinds := sets.New(endings...); !kinds.Has("") && len(kinds) != 4 { // A seed that -run has left out has no ending.
+			t.Errorf("the namespaces only end with %v", sets.List(kinds))
+		}
+	})
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			played++
+			t.Parallel()
 			a := newAccident(t, seed)
 			t.Log("undelete --restart", a.command)
 			for range a.random.IntN(4) {
@@ -209,7 +214,7 @@ func TestRestartInRandomNamespaces(t *testing.T) {
 				t.Fatal("the command goes in circles")
 			}
 			ending := a.ending(last)
-			endings[ending]++
+			endings[seed] = ending
 			a.settle()
 			switch gotEmpty := stored[*corev1.PersistentVolume](a.simulation)[0]; {
 			case strings.HasPrefix(gotEmpty.Name, "empty-"):
@@ -226,8 +231,5 @@ func TestRestartInRandomNamespaces(t *testing.T) {
 				t.Errorf("after a %s, one more run writes %d times, and ends with a %s", ending, a.writes-writes, a.ending(again))
 			}
 		})
-	}
-	if t.Log(endings); played == seeds && len(endings) != 4 {
-		t.Errorf("the namespaces only end with %v", slices.Collect(maps.Keys(endings)))
 	}
 }
