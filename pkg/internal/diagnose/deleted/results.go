@@ -47,9 +47,6 @@ type result struct {
 	Volume    string `json:"volume,omitempty"`
 	Success   bool   `json:"success"`
 	Outcome   string `json:"outcome"`
-	// Created and Released let the user tell the old data from the empty leftover of an earlier rescue.
-	Created  time.Time `json:"created,omitzero"`
-	Released time.Time `json:"released,omitzero"`
 	// Retained reports that the command has set Retain on a volume of this name.
 	Retained bool `json:"retained,omitempty"`
 	// Cause is why the command has not got further, and Doubt why the data may be gone.
@@ -61,6 +58,9 @@ type result struct {
 	Others []entry `json:"others,omitempty"`
 	// DeleteAt is the end of a countdown that the command has not stopped.
 	DeleteAt time.Time `json:"deleteAt,omitzero"`
+	// Created and Released let the user tell the old data from the empty leftover of an earlier rescue.
+	Created  time.Time `json:"created,omitzero"`
+	Released time.Time `json:"released,omitzero"`
 
 	notes []string
 	err   error
