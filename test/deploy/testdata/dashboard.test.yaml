@@ -37,12 +37,12 @@ tests:
     exp_samples:
     - {labels: '{driver_name="nfs"}', value: 1}
     - {labels: '{driver_name="smb"}', value: -1}
-  - expr: PANEL Claims waiting for a worker
+  - expr: PANEL PVCs waiting for a worker
     eval_time: 20m
     exp_samples:
     - {labels: '{driver_name="nfs"}', value: 0}
     - {labels: '{driver_name="smb"}', value: -1}
-  - expr: PANEL Failing claims
+  - expr: PANEL Failing PVCs
     eval_time: 20m
     exp_samples:
     - {labels: '{driver_name="nfs"}', value: 2}
@@ -57,7 +57,7 @@ tests:
     exp_samples:
     - {labels: '{driver_name="nfs"}', value: 2}
     - {labels: '{driver_name="smb"}', value: -1}
-  - expr: PANEL Unanswered CreateVolume operations
+  - expr: PANEL CreateVolume outcome unknown
     eval_time: 20m
     exp_samples:
     - {labels: '{driver_name="nfs"}', value: 2}
@@ -115,7 +115,7 @@ tests:
     eval_time: 21m
     exp_samples:
     - {labels: '{class="new"}', value: 1}
-  - expr: PANEL Time from claim to volume
+  - expr: PANEL Time from PVC to volume
     eval_time: 21m
     exp_samples:
     - {labels: '{class="new"}', value: 1.5}
