@@ -26,8 +26,8 @@ CONTROL_PLANE ?=
 TESTARGS ?=
 # What `make test` and `make test-long` add to each `go test`.
 MODE :=
-# `make verify` runs vet. The timeout, a package's, is for what hangs; it suffices on a machine that is ten times slower.
-TEST_FLAGS = -vet=off -timeout=40m $(MODE)
+# `make verify` runs vet. The timeout, a package's, is for what hangs. With the race detector, test/e2e takes over half an hour on two busy cores.
+TEST_FLAGS = -vet=off -timeout=60m $(MODE)
 # Go's test cache sees only the files of the repository. The tests read the checksums of the programs outside of it.
 TEST = TEST_PROGRAMS="$$(cksum $$(type -P helm promtool "$${CSI_PROVISIONER:-}") $${CLUSTER_BIN:+"$$CLUSTER_BIN"/*} </dev/null)" \
 	$(RUN_GO) test $(TEST_FLAGS)
