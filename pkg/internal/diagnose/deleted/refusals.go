@@ -217,7 +217,7 @@ func (r *rescue) manifestNamesVolume(p plan) string {
 
 func (r *rescue) hasForeignFinalizer(p plan) string {
 	foreign := filter(p.existing.Finalizers, func(name string) bool {
-		return name != "kubernetes.io/pvc-protection" && name != metav1.FinalizerDeleteDependents
+		return name != waits.FinalizerInUse && name != metav1.FinalizerDeleteDependents
 	})
 	return naming("the finalizer %s would keep the PVC, and the application would stay down. Run undelete again once that finalizer is gone", foreign)
 }
