@@ -156,7 +156,7 @@ linters:
           files:
             - "**/pkg/**/*.go"
             - "!**/pkg/{app,audit,controllers,driver,election,explain,preflight,process,trace}/**"
-            - "!**/pkg/internal/{caches,diagnose,options,query,workload}/**"
+            - "!**/pkg/internal/{caches,options,plugin,query,workload}/**"
             - "!$test"
           allow:
             - $gostd
@@ -222,7 +222,7 @@ linters:
           list-mode: strict
           files:
             - "**/pkg/{audit,explain,preflight}/**"
-            - "**/pkg/internal/{caches,diagnose,options,query}/**"
+            - "**/pkg/internal/{caches,options,plugin,query}/**"
             - "!$test"
           allow:
             - $gostd
@@ -247,7 +247,7 @@ linters:
           files:
             - "**/pkg/**/*.go"
             - "!**/pkg/{app,audit,explain,preflight}/**"
-            - "!**/pkg/internal/{caches,diagnose,options,query}/**"
+            - "!**/pkg/internal/{caches,options,plugin,query}/**"
             - "!$test"
           allow: [github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$]
           deny:
@@ -256,7 +256,7 @@ linters:
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/explain, desc: a higher layer}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/caches, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/plugin, desc: a higher layer}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/options, desc: a higher layer}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/query, desc: a higher layer}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/preflight, desc: a higher layer}
@@ -264,7 +264,7 @@ linters:
           list-mode: lax
           files:
             - "**/pkg/{outcome,provisioning,secret,source,text,topology,volume,wellknown}/*.go"
-            - "**/pkg/internal/{delay,deletions,diagnose/waits,directory,guard,rebind,retention}/*.go"
+            - "**/pkg/internal/{delay,deletions,directory,guard,plugin/waits,rebind,retention}/*.go"
             - "!$test"
           deny:
             - {pkg: context, desc: this package gets values and never waits}
@@ -281,7 +281,7 @@ linters:
           files:
             - "**/pkg/controllers/*/{checks,plan}.go"
             - "**/pkg/controllers/capacity/state.go"
-            - "**/pkg/internal/diagnose/deleted/{plan,refusals,rescue,situation,step,turns}.go"
+            - "**/pkg/internal/plugin/deleted/{plan,refusals,rescue,situation,step,turns}.go"
             - "**/pkg/nodedeployment/{contention,order,topology}.go"
             - "**/pkg/operations/{classify,codec,content,names,operation,slot}.go"
           deny:

@@ -17,16 +17,11 @@ import (
 	"k8s.io/component-base/logs"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/audit"
-	"github.com/csi-sidecars/external-provisioner/pkg/explain"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/deleted"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/inflight"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/status"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
@@ -54,8 +49,8 @@ func recoverClientGoPanics() {
 // main returns the exit code.
 func (p *program) main() int {
 	// To complete the command line of a plugin, kubectl runs the program with this prefix in its name.
-	if plugin, ok := strings.CutPrefix(filepath.Base(p.args[0]), "kubectl_complete-"); ok {
-		p.args = append([]string{"kubectl-" + plugin, cobra.ShellCompRequestCmd}, p.args[1:]...)
+	if name, ok := strings.CutPrefix(filepath.Base(p.args[0]), "kubectl_complete-"); ok {
+		p.args = append([]string{"kubectl-" + name, cobra.ShellCompRequestCmd}, p.args[1:]...)
 	}
 	o := options.New(options.ReadEnvironment(p.getenv, p.accountDir))
 	o.Version = p.version
@@ -106,10 +101,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	if isPlugin(p.args[0]) { // on a workstation, a sidecar would serve whatever cluster kubectl points at
 		root.Run = func(*cobra.Command, []string) { p.pluginHelp(root, o) }
 	}
-	for _, q := range []query.Command{
-		status.NewCommand(o), explain.NewCommand(o), preflight.NewCommand(o), inflight.NewCommand(o), audit.NewCommand(o),
-		deleted.NewListCommand(o), deleted.NewUndeleteCommand(o),
-	} {
+	for _, q := range plugin.Commands(o) {
 		shared := q.Shared()
 		shared.Program, shared.Stderr = invocation(p.args[0]), p.stderr
 		command := &cobra.Command{Use: shared.Name, Short: shared.Short, Long: shared.Long, Args: cobra.ArbitraryArgs,

@@ -3,7 +3,7 @@ package explain
 import (
 	"context"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 )
 
 // WithoutDriver is Claim while the driver is not connected, because of cause.

@@ -3,8 +3,8 @@ package preflight
 import (
 	storagev1 "k8s.io/api/storage/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/diagnose/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
 // checkFit warns of a delete delay or a name template that does not do what its user expects.

@@ -107,7 +107,7 @@ var otherFaults = []fault{
 
 // inRestart returns a fault in the decision of undelete --restart. The property test gets the first chance to catch it.
 func inRestart(name, function, result string) fault {
-	const pkg = "pkg/internal/diagnose/deleted"
+	const pkg = "pkg/internal/plugin/deleted"
 	return fault{name, []suite{{pkg, "^TestRestartInRandomNamespaces$"}, {pkg, "."}}, []shortcut{{pkg, function, result}}}
 }
 

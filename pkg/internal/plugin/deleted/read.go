@@ -1,0 +1,178 @@
+package deleted
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/client-go/util/workqueue"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+)
+
+// snapshot is all that the commands read.
+type snapshot struct {
+	*locate.Inventory
+	now time.Time
+	// caller has the flags of the command. They stand in for those of a sidecar that cannot be seen.
+	caller *options.Options
+	// namespace is that of the claims; "" for all. The PersistentVolumes are always those of the whole cluster.
+	namespace      string
+	claims         map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	pvs            []*corev1.PersistentVolume
+	attachments    map[string][]*storagev1.VolumeAttachment // by PersistentVolume
+	attachmentsErr error
+	namespaces     map[string]namespaceFacts
+	// apps are by namespace. Only undelete reads them.
+	apps map[string]workloads
+
+	// The method index sets these. byClaim has the volumes of the namespace by the name in their claimRef.
+	byClaim map[types.NamespacedName][]*volume
+	drivers map[string]*driver
+}
+
+// namespaceFacts are what decides whether a namespace is the one in which a volume was created.
+type namespaceFacts struct {
+	created, deleted time.Time
+	// missing is also set for one that is being deleted.
+	missing bool
+	err     error
+}
+
+// read lists each kind of object, all at the same time. It needs claims, PersistentVolumes and StorageClasses.
+func read(ctx context.Context, c *connection, caller *options.Options, namespace string) (*snapshot, error) {
+	return readWith(ctx, c, caller, namespace, listPVs)
+}
+
+// readWith is like read, but gets the PersistentVolumes from pvs.
+func readWith(
+	ctx context.Context, c *connection, caller *options.Options, namespace string,
+	pvs func(context.Context, *connection) ([]*corev1.PersistentVolume, error),
+) (*snapshot, error) {
+	s := &snapshot{caller: caller, namespace: namespace, attachments: map[string][]*storagev1.VolumeAttachment{}, apps: map[string]workloads{}}
+	var pvsErr, claimsErr error
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		// A flag of the command must not win over the sidecar's: it would promise a delay that nobody keeps.
+		noFlags := options.New(options.Environment{})
+		s.Inventory = locate.Survey{Client: c, Caller: noFlags, Fallback: caller.LeaseNamespace(), SkipRights: true}.Read(ctx)
+	})
+	reading.Go(func() { s.pvs, pvsErr = pvs(ctx, c) })
+	reading.Go(func() { claimsErr = s.readClaims(ctx, c) })
+	reading.Go(func() { s.attachmentsErr = s.readAttachments(ctx, c) })
+	reading.Wait()
+	if claimsErr == nil && slices.ContainsFunc(s.pvs, s.contradictsClaims) {
+		claimsErr = s.readClaims(ctx, c)
+	}
+	if err := cmp.Or(context.Cause(ctx), pvsErr, claimsErr, s.ClassesErr); err != nil {
+		return nil, withRole(err)
+	}
+	s.now = c.now()
+	s.readNamespaces(ctx, c)
+	s.index()
+	return s, nil
+}
+
+// withRole adds the way out to the error of a read that was refused.
+func withRole(err error) error {
+	if apierrors.IsForbidden(err) {
+		return fmt.Errorf("%w; ask for the ClusterRole of explain-rights.yaml", err)
+	}
+	return err
+}
+
+func listPVs(ctx context.Context, c *connection) ([]*corev1.PersistentVolume, error) {
+	return locate.All[corev1.PersistentVolume](ctx, locate.Query{Resource: "persistentvolumes"}, c.CoreV1().PersistentVolumes().List)
+}
+
+func (s *snapshot) readClaims(ctx context.Context, c *connection) error {
+	s.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
+	list := c.CoreV1().PersistentVolumeClaims(s.namespace).List
+	return locate.Each(ctx, locate.Query{Resource: "persistentvolumeclaims"}, list, func(claim *corev1.PersistentVolumeClaim) {
+		s.claims[keyOf(claim)] = claim
+	})
+}
+
+func (s *snapshot) readAttachments(ctx context.Context, c *connection) error {
+	return locate.Each(ctx, locate.Query{Resource: "volumeattachments"}, c.StorageV1().VolumeAttachments().List, func(a *storagev1.VolumeAttachment) {
+		name := ptr.Deref(a.Spec.Source.PersistentVolumeName, "")
+		s.attachments[name] = append(s.attachments[name], a)
+	})
+}
+
+// contradictsClaims reports whether the claim of pv may have been created or removed after the claims were listed.
+func (s *snapshot) contradictsClaims(pv *corev1.PersistentVolume) bool {
+	return s.covers(pv) && showsRelease(pv) != (stateOf(pv, s.claims[guard.ClaimOf(pv)]) == released)
+}
+
+// covers reports whether the snapshot has the claim of pv, if that exists.
+func (s *snapshot) covers(pv *corev1.PersistentVolume) bool {
+	return pv.Spec.ClaimRef != nil && (s.namespace == "" || s.namespace == pv.Spec.ClaimRef.Namespace)
+}
+
+// readNamespaces reads the namespaces of the volumes. If it cannot list them, it reads them one by one.
+func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
+	wanted := sets.New[string]()
+	for _, pv := range s.pvs {
+		if s.covers(pv) {
+			wanted.Insert(pv.Spec.ClaimRef.Namespace)
+		}
+	}
+	names, namespaces := wanted.UnsortedList(), c.CoreV1().Namespaces()
+	// The next namespace with the name of a missing one is newer than all volumes.
+	missing := namespaceFacts{missing: true, created: s.now.Add(time.Second)}
+	s.namespaces = map[string]namespaceFacts{}
+	for _, name := range names {
+		s.namespaces[name] = missing
+	}
+	note := func(namespace *corev1.Namespace) {
+		facts := namespaceFacts{created: namespace.CreationTimestamp.Time}
+		if namespace.DeletionTimestamp != nil {
+			facts = missing
+			facts.deleted = namespace.DeletionTimestamp.Time
+		}
+		s.namespaces[namespace.Name] = facts
+	}
+	if len(names) > 1 {
+		if err := locate.Each(ctx, locate.Query{Resource: "namespaces"}, namespaces.List, note); err == nil {
+			return
+		}
+	}
+	const workers = 16
+	var mu sync.Mutex
+	// Each name gets its turn even after a timeout, so that it has the error.
+	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), workers, len(names), func(i int) {
+		namespace, err := namespaces.Get(ctx, names[i], metav1.GetOptions{})
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil {
+			note(namespace)
+		} else if !apierrors.IsNotFound(err) {
+			s.namespaces[names[i]] = namespaceFacts{err: err}
+		}
+	})
+}
+
+// readWorkloads lists the pods and StatefulSets of the namespace, unless the snapshot has them.
+func (s *snapshot) readWorkloads(ctx context.Context, c *connection, namespace string) {
+	if _, done := s.apps[namespace]; done {
+		return
+	}
+	var w workloads
+	w.pods, w.podsErr = locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, c.CoreV1().Pods(namespace).List)
+	w.sets, w.setsErr = locate.All[appsv1.StatefulSet](ctx, locate.Query{Resource: "statefulsets"}, c.AppsV1().StatefulSets(namespace).List)
+	s.apps[namespace] = w
+}

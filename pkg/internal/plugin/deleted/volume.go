@@ -1,0 +1,261 @@
+package deleted
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// state is what a volume is to the claim in its claimRef. The phase does not tell, because it lags behind.
+type state int
+
+const (
+	// inUse: the claim exists, and has the volume or is about to get it.
+	inUse state = iota
+	// released: the claim is gone, or has got another volume.
+	released
+	// reserved: the next claim of the name gets the volume.
+	reserved
+	// terminating: the claim or its namespace is being deleted, so the volume is released when the pods have stopped.
+	terminating
+)
+
+// stateOf returns the state of pv, which must have a claimRef. claim is the one with that name; nil for none.
+func stateOf(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) state {
+	switch uid := pv.Spec.ClaimRef.UID; {
+	case uid == "" && claim != nil && claim.Spec.VolumeName == pv.Name && !guard.AsksByName(claim):
+		return inUse
+	case uid == "":
+		return reserved
+	case claim == nil, claim.UID != uid, hasOtherVolume(claim, pv):
+		return released
+	}
+	return inUse
+}
+
+func hasOtherVolume(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
+	return claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
+}
+
+func showsRelease(pv *corev1.PersistentVolume) bool {
+	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
+}
+
+// volume is a PersistentVolume that has a claimRef.
+type volume struct {
+	pv     *corev1.PersistentVolume
+	claim  types.NamespacedName
+	state  state
+	class  *storagev1.StorageClass // nil if it is gone
+	driver *driver
+	// heldBy is the deleted claim that still has the volume, even if that is reserved by now; nil for none.
+	heldBy *corev1.PersistentVolumeClaim
+}
+
+func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
+	v := &volume{pv: pv, claim: guard.ClaimOf(pv), driver: d, class: s.Classes[storagehelpers.GetPersistentVolumeClass(pv)]}
+	claim := s.claims[v.claim]
+	switch v.state = stateOf(pv, claim); {
+	case !s.isDeleted(claim), v.state == released:
+	case pv.Spec.ClaimRef.UID == "":
+		v.state = reserved
+		if claim.Spec.VolumeName == pv.Name {
+			v.heldBy = claim
+		}
+	case showsRelease(pv): // The claim went after it was read, so the deletion of the volume may have begun.
+		v.state = released
+	default:
+		v.state, v.heldBy = terminating, claim
+	}
+	return v
+}
+
+// isDeleted reports whether the claim, which may be nil, is terminating, or is about to go with its namespace or its pod.
+func (s *snapshot) isDeleted(claim *corev1.PersistentVolumeClaim) bool {
+	return claim != nil && (!s.deletedAt(claim).IsZero() || isDoomed(claim))
+}
+
+func (s *snapshot) deletedAt(claim *corev1.PersistentVolumeClaim) time.Time {
+	if claim == nil {
+		return time.Time{}
+	}
+	return cmp.Or(claim.DeletionTimestamp, &metav1.Time{Time: s.namespaces[claim.Namespace].deleted}).Time
+}
+
+// driver is what can be seen of the sidecar of one driver.
+type driver struct {
+	name    string
+	volumes []*corev1.PersistentVolume
+	records []operations.Record
+	objects guard.Objects
+	// original and ours say which program is seen to serve the driver. Both may be false.
+	original, ours bool
+	// flagSeen reports that --delete-delay is known.
+	flagSeen bool
+	// notCSI marks the entry that stands for all other provisioners, and for static volumes.
+	notCSI bool
+}
+
+// ignoresDelays says why no delete delay applies to the driver's volumes; "" if one may.
+func (d *driver) ignoresDelays() string {
+	switch {
+	case d.notCSI:
+		return "it is not a CSI volume, so no delete delay applies"
+	case d.original:
+		return "external-provisioner deletes a released volume immediately"
+	}
+	return ""
+}
+
+// index sorts the PersistentVolumes by driver and by claim.
+func (s *snapshot) index() {
+	s.drivers = map[string]*driver{}
+	for _, pv := range s.pvs {
+		s.NoteVolume(pv)
+		name := locate.VolumeDriver(pv)
+		if s.drivers[name] == nil {
+			s.drivers[name] = &driver{name: name, notCSI: name == locate.NoDriver}
+		}
+		s.drivers[name].volumes = append(s.drivers[name].volumes, pv)
+	}
+	for _, r := range operations.RecordsOf(s.Leases) {
+		if d := s.drivers[locate.Described(r).Driver]; d != nil {
+			d.records = append(d.records, r)
+		}
+	}
+	names := filter(slices.Collect(maps.Keys(s.drivers)), func(name string) bool { return name != locate.NoDriver })
+	s.Assign(names...)
+	for _, name := range names {
+		s.findSidecar(name, s.drivers[name])
+	}
+	s.indexClaims()
+}
+
+// indexClaims sets byClaim. It must be repeated after a claim or a PersistentVolume has changed.
+func (s *snapshot) indexClaims() {
+	s.byClaim = map[types.NamespacedName][]*volume{}
+	for _, pv := range s.pvs {
+		if s.covers(pv) {
+			v := s.newVolume(pv, s.drivers[locate.VolumeDriver(pv)])
+			s.byClaim[v.claim] = append(s.byClaim[v.claim], v)
+		}
+	}
+}
+
+func (s *snapshot) findSidecar(name string, d *driver) {
+	sidecars, leadership := s.SidecarsOf(name), s.Leadership(name, d.records, s.now)
+	d.original, d.ours = leadership.RunsOriginal(sidecars...), leadership.RunsOurs(sidecars...)
+	opts := s.caller
+	if len(sidecars) > 0 && sidecars[0].Options != nil {
+		opts = sidecars[0].Options.Options
+	}
+	settings, flag := opts.Provisioning.Settings, leadership.DeleteDelay(s.caller, sidecars...)
+	settings.DeleteDelay, d.flagSeen = ptr.Deref(flag, 0), flag != nil
+	lists := waits.Lists{Driver: name, Volumes: d.volumes, Claims: s.claims, Classes: s.Classes, Attachments: s.attachments}
+	d.objects = lists.Objects(settings, opts.Node.Enabled, s.now)
+	d.objects.Circumstances = func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
+		return rebind.Circumstances{NamespaceCreated: s.namespaces[claim.Namespace].created}
+	}
+}
+
+// volumes returns those that match, sorted by name.
+func (s *snapshot) volumes(matches func(*volume) bool) (found []*volume) {
+	for _, namesakes := range s.byClaim {
+		for _, v := range namesakes {
+			if matches(v) {
+				found = append(found, v)
+			}
+		}
+	}
+	slices.SortFunc(found, func(a, b *volume) int { return cmp.Compare(a.pv.Name, b.pv.Name) })
+	return found
+}
+
+// volumeOf returns the volume that the claim names, or nil if there is none that refers back to it.
+func (s *snapshot) volumeOf(claim *corev1.PersistentVolumeClaim) *volume {
+	return cmp.Or(filter(s.byClaim[keyOf(claim)], func(v *volume) bool { return v.pv.Name == claim.Spec.VolumeName })...)
+}
+
+func keyOf(claim *corev1.PersistentVolumeClaim) types.NamespacedName {
+	return types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
+}
+
+// isRecreated reports whether the claim has a new volume while an earlier one waits. What a rescue or a migration has left
+// over doesn't count.
+func (s *snapshot) isRecreated(claim *corev1.PersistentVolumeClaim) bool {
+	current := s.volumeOf(claim)
+	isEarlier := func(v *volume) bool { return v.lacksClaim() && !s.isPassedOver(v, request{}) }
+	return current != nil && current.state == inUse && !current.isRescued() && slices.ContainsFunc(s.byClaim[current.claim], isEarlier)
+}
+
+func (v *volume) lacksClaim() bool { return v.state != inUse }
+
+func (v *volume) isEndangered() bool { return v.heldBy != nil && !guard.Retains(v.pv) }
+
+// isOffered reports whether kube-controller-manager has seen the reservation, or has bound the volume already.
+func (v *volume) isOffered() bool {
+	return v.state == inUse || (v.state == reserved && v.pv.Status.Phase == corev1.VolumeAvailable)
+}
+
+// releasedAt returns when the claim went; zero if that is unknown.
+func (v *volume) releasedAt(now time.Time) time.Time {
+	switch {
+	case v.state != released && v.state != terminating:
+		return time.Time{}
+	case !showsRelease(v.pv): // The release can come at any moment.
+		return now
+	}
+	return ptr.Deref(v.pv.Status.LastPhaseTransitionTime, metav1.Time{}).UTC()
+}
+
+// asReleased returns the PersistentVolume as the deleter sees it after the release. If the time of that is unknown, it
+// has the earliest possible one.
+func (v *volume) asReleased(now time.Time) *corev1.PersistentVolume {
+	pv := delay.AsReleased(v.pv)
+	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: cmp.Or(v.releasedAt(now), v.pv.CreationTimestamp.Time)}
+	// The claim that was removed from claimRef may have been the temporary one.
+	if uid := v.pv.Annotations[wellknown.AnnTemporary]; uid != "" && v.state == reserved {
+		pv.Spec.ClaimRef = &corev1.ObjectReference{UID: types.UID(uid)}
+	}
+	return pv
+}
+
+// deletionBegun reports whether the sidecar has marked the volume. A patch by hand removes the UID that the mark is
+// compared with, so on a reserved volume any mark counts.
+func (v *volume) deletionBegun() bool {
+	return rebind.DeletionBegun(v.pv) || (v.state == reserved && v.pv.Annotations[wellknown.AnnDeletionBegun] != "")
+}
+
+// mayHaveUnseenDelay reports whether --delete-delay applies to the volume, and is unknown.
+func (v *volume) mayHaveUnseenDelay() bool {
+	_, classDecides := delay.OfClass(v.class)
+	return v.driver.ignoresDelays() == "" && !v.driver.flagSeen && !classDecides && !delay.IsTemporary(v.pv)
+}
+
+// sidecarNote warns if the delays of the volume's driver may not be kept; "" if they are.
+func (v *volume) sidecarNote() string {
+	switch name := v.driver.name; {
+	case v.driver.ours, v.driver.notCSI, guard.Retains(v.pv):
+		return ""
+	case v.driver.original:
+		return "external-provisioner serves driver " + name + ", and ignores delete delays."
+	default:
+		return "No Lease shows that csi-provisioner serves driver " + name + ". external-provisioner would ignore delete delays."
+	}
+}

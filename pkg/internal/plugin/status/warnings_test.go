@@ -1,0 +1,96 @@
+package status
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+// terminating adds a deleted PVC of the class "fast" that a running pod still uses.
+func (s *snapshot) terminating(claimName string) {
+	s.bound(claimName, "fast", corev1.PersistentVolumeReclaimDelete)
+	claim := fixture.Claim(claimName).Class("fast").Bound(claimName).Obj()
+	claim.DeletionTimestamp, claim.Finalizers = &metav1.Time{Time: now}, []string{waits.FinalizerInUse}
+	s.addClaim(claim)
+	source := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claimName}}
+	s.addPod(&corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: claim.Namespace, Name: "user-of-" + claimName},
+		Spec:       corev1.PodSpec{NodeName: "node-of-" + claimName, Volumes: []corev1.Volume{{VolumeSource: source}}},
+	})
+}
+
+func textOf(r report) string {
+	var page query.Page
+	r.WriteTable(&page, false)
+	return query.OneLine(page.String())
+}
+
+func TestAStuckTerminatingPVCSaysWhatHappensToItsData(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*snapshot){
+		"the data is kept for 72h.* first run kubectl csi-provisioner undelete data -n default": func(*snapshot) {},
+		"the data is deleted immediately. If":                                                   func(s *snapshot) { s.Classes["fast"].Annotations = nil },
+		"the data is retained": func(s *snapshot) {
+			s.pvs["data"].Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+		},
+		"the data is deleted immediately, because its Pers":           func(s *snapshot) { s.pvs["data"].DeletionTimestamp = &metav1.Time{} },
+		"the data is deleted immediately, because external":           func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = &s.Sidecars[0].Pods[0].Name },
+		"might be erased .* not confirmed to enforce":                 func(s *snapshot) { s.Leases, s.Sidecars = nil, nil },
+		"might be erased .* StorageClass is unknown":                  func(s *snapshot) { s.Classes, s.ClassesErr = nil, refused("storageclasses") },
+		"might be erased .* policy is unknown":                        func(s *snapshot) { s.pvs, s.pvsErr = nil, refused("persistentvolumes") },
+		"2 stuck InUse.* default/data, default/wal stop.* deleted -A": func(s *snapshot) { s.terminating("wal") },
+		"default/data stop, the data is kept.* default/wal stop, the data is deleted": func(s *snapshot) {
+			s.terminating("wal")
+			s.pvs["wal"].Spec.StorageClassName = "late"
+		},
+	} {
+		s := healthy()
+		s.deploy()
+		s.Classes["fast"].Annotations = map[string]string{wellknown.AnnDeleteDelay: "3d"}
+		s.terminating("data")
+		change(s)
+		if got := textOf(judge(s, view{now: now})); !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("want %q in: %s", want, got)
+		}
+	}
+}
+
+func TestFluxRemovesWhatOnlyKubectlHasSet(t *testing.T) {
+	t.Parallel()
+	const flux = "kustomize-controller"
+	for title, tc := range map[string]struct {
+		creator string
+		owners  []string
+		warns   bool
+	}{
+		"kubectl annotate":            {flux, []string{"kubectl-annotate"}, true},
+		"two kinds of kubectl":        {flux, []string{"kubectl", "kubectl-edit"}, true},
+		"in Git":                      {flux, []string{flux}, false},
+		"added to Git afterward":      {flux, []string{"kubectl-annotate", flux}, false},
+		"a manager that Flux accepts": {flux, []string{"flux-client-side-apply"}, false},
+		"no owner":                    {flux, nil, false},
+		"no Flux":                     {"helm", []string{"kubectl-annotate"}, false},
+	} {
+		for key, value := range map[string]string{wellknown.AnnDeleteDelay: "72h", wellknown.AnnRebind: "true"} {
+			s := healthy()
+			class := s.Classes["fast"]
+			class.Annotations, class.ManagedFields = map[string]string{key: value}, []metav1.ManagedFieldsEntry{{Manager: tc.creator}}
+			for _, owner := range tc.owners {
+				fields := metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{".":{},"f:` + key + `":{}}}}`)
+				class.ManagedFields = append(class.ManagedFields, metav1.ManagedFieldsEntry{Manager: owner, FieldsV1: fields})
+			}
+			r := judge(s, view{now: now})
+			if got := textOf(r); strings.Contains(got, "put the annotation in Git") != tc.warns || r.Verdict != verdictOK {
+				t.Errorf("%s, %s: %s", title, key, got)
+			}
+		}
+	}
+}

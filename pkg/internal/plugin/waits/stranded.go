@@ -1,0 +1,189 @@
+package waits
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// ReasonVolumesConflict is the Reason of a pod whose volumes exclude each other.
+const ReasonVolumesConflict = "VolumesConflict"
+
+// Mount is a bound claim of a pod. Class is that of PV, and may be nil.
+type Mount struct {
+	Claim *corev1.PersistentVolumeClaim
+	PV    *corev1.PersistentVolume
+	Class *storagev1.StorageClass
+}
+
+// Conflict is a pod without a node, and two of its volumes that no node reaches together.
+type Conflict struct {
+	Wait
+	Pod *corev1.Pod
+	// Older and Newer are named by the age of their volumes.
+	Older, Newer Mount
+}
+
+// PodFacts are the objects that the volumes of pods are looked up in.
+type PodFacts struct {
+	Claims  map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	PVs     map[string]*corev1.PersistentVolume
+	Classes locate.Classes
+	// Nodes is called only if two node affinities alone do not tell.
+	Nodes func() ([]*corev1.Node, error)
+}
+
+// MayConflict reports whether the pod waits for a node, and has several claims.
+func MayConflict(pod *corev1.Pod) bool {
+	claims := 0
+	for i := range pod.Spec.Volumes {
+		if ClaimName(pod, &pod.Spec.Volumes[i]) != "" {
+			claims++
+		}
+	}
+	return claims > 1 && pod.Spec.NodeName == "" && pod.DeletionTimestamp == nil && !workload.HasEnded(pod)
+}
+
+// Conflicts returns those of pods for which MayConflict holds. They arise if the scheduler selects a node before one
+// claim gets its earlier volume back, and another claim is provisioned on that node. With the error of Nodes, some may
+// be missing.
+func (f PodFacts) Conflicts(pods []*corev1.Pod) (all []Conflict, nodesErr error) {
+	for _, pod := range pods {
+		mounts := f.confinedMounts(pod)
+		for i, older := range mounts {
+			for _, newer := range mounts[i+1:] {
+				level, excluded, err := f.exclude(older, newer)
+				nodesErr = cmp.Or(nodesErr, err)
+				if excluded {
+					c := Conflict{Pod: pod, Older: older, Newer: newer}
+					c.Wait = wait(level, ReasonVolumesConflict, c.cause()).notBefore(pod.CreationTimestamp.Time, newer.PV.CreationTimestamp.Time)
+					all = append(all, c)
+				}
+			}
+		}
+	}
+	return all, nodesErr
+}
+
+// exclude reports whether no node reaches both volumes.
+func (f PodFacts) exclude(a, b Mount) (_ Level, excluded bool, _ error) {
+	switch {
+	case equality.Semantic.DeepEqual(a.terms(), b.terms()):
+		return Intended, false, nil
+	case contradict(a.terms(), b.terms()):
+		return Blocked, true, nil
+	}
+	// This is less certain, because a node may yet get the labels of both.
+	nodes, err := f.Nodes()
+	return Transient, err == nil && onDifferentNodes(a.PV, b.PV, nodes), err
+}
+
+// confinedMounts returns those that have a node affinity, the oldest volume first.
+func (f PodFacts) confinedMounts(pod *corev1.Pod) (mounts []Mount) {
+	for i := range pod.Spec.Volumes {
+		claim := f.Claims[types.NamespacedName{Namespace: pod.Namespace, Name: ClaimName(pod, &pod.Spec.Volumes[i])}]
+		if claim == nil || ClaimWaits(claim) {
+			continue
+		}
+		if pv := f.PVs[claim.Spec.VolumeName]; pv != nil && pv.Spec.NodeAffinity != nil && pv.Spec.NodeAffinity.Required != nil {
+			mounts = append(mounts, Mount{Claim: claim, PV: pv, Class: f.Classes[storagehelpers.GetPersistentVolumeClass(pv)]})
+		}
+	}
+	slices.SortStableFunc(mounts, func(a, b Mount) int { return a.PV.CreationTimestamp.Compare(b.PV.CreationTimestamp.Time) })
+	return mounts
+}
+
+func (m Mount) terms() []corev1.NodeSelectorTerm {
+	return m.PV.Spec.NodeAffinity.Required.NodeSelectorTerms
+}
+
+// isNewBeside reports whether the volume was made for its claim after the other claim had come for an existing volume.
+// Any other volume is likely to have data.
+func (m Mount) isNewBeside(other Mount) bool {
+	return m.isMadeForClaim() && !other.isMadeForClaim() && !m.PV.CreationTimestamp.Before(&other.Claim.CreationTimestamp)
+}
+
+func (m Mount) isMadeForClaim() bool {
+	// A name need not have the UID. A static volume may be younger than its claim, but has no provisioner.
+	provisionedLater := m.PV.Annotations[wellknown.AnnProvisionedBy] != "" && m.Claim.CreationTimestamp.Before(&m.PV.CreationTimestamp)
+	return volume.NamedAfter(m.PV.Name, m.Claim.UID) || provisionedLater
+}
+
+// cause has no command to copy, because only the user knows whether a volume is empty.
+func (c Conflict) cause() string {
+	cause := fmt.Sprintf("pod %s cannot be scheduled: no node can reach the volumes of both PVC %s and PVC %s. ",
+		c.Pod.Name, c.Older.Claim.Name, c.Newer.Claim.Name)
+	kept, fresh := c.Older, c.Newer
+	if kept.isNewBeside(fresh) { // Times have whole seconds.
+		kept, fresh = fresh, kept
+	}
+	if !fresh.isNewBeside(kept) {
+		return cause + "Both may contain data, and deleting a PVC can erase it. Only if one is still empty, delete that PVC and then the pod, and recreate both"
+	}
+	cause += fmt.Sprintf("Keep PVC %s, which has an earlier volume. If the new PVC %s is still empty, delete it and then the pod, and recreate both; "+
+		"that can erase whatever is on its volume", kept.Claim.Name, fresh.Claim.Name)
+	if rebind.Offers(fresh.Class, fresh.PV) {
+		cause += fmt.Sprintf(". Before that, annotate PersistentVolume %s with %s=%s, or the PVC gets it back", fresh.PV.Name, wellknown.AnnRebind, rebind.Never)
+	}
+	return cause
+}
+
+// contradict reports whether no labels can match a term of each.
+func contradict(first, second []corev1.NodeSelectorTerm) bool {
+	for _, a := range first {
+		for _, b := range second {
+			if !termsContradict(a, b) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func termsContradict(first, second corev1.NodeSelectorTerm) bool {
+	for _, a := range first.MatchExpressions {
+		for _, b := range second.MatchExpressions {
+			bothList := a.Operator == corev1.NodeSelectorOpIn && b.Operator == corev1.NodeSelectorOpIn
+			if a.Key == b.Key && bothList && !sets.New(a.Values...).HasAny(b.Values...) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// onDifferentNodes reports whether each volume has a node, and none has both. Two drivers rarely use the same keys.
+func onDifferentNodes(a, b *corev1.PersistentVolume, nodes []*corev1.Node) bool {
+	var hasA, hasB bool
+	for _, node := range nodes {
+		reachesA, reachesB := storagehelpers.CheckNodeAffinity(a, node.Labels) == nil, storagehelpers.CheckNodeAffinity(b, node.Labels) == nil
+		if reachesA && reachesB {
+			return false
+		}
+		hasA, hasB = hasA || reachesA, hasB || reachesB
+	}
+	return hasA && hasB
+}
+
+// MountOf returns the newer of the two mounts that has this driver; "" stands for any CSI driver.
+func (c Conflict) MountOf(driver string) (_ Mount, found bool) {
+	for _, m := range []Mount{c.Newer, c.Older} {
+		if own := locate.VolumeDriver(m.PV); own != locate.NoDriver && (driver == "" || driver == own) {
+			return m, true
+		}
+	}
+	return Mount{}, false
+}

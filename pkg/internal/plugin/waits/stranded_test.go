@@ -1,0 +1,73 @@
+package waits
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+func TestConflicts(t *testing.T) {
+	t.Parallel()
+	// mount is a claim whose volume needs one of the values of a label. The times are seconds.
+	type mount struct {
+		key, values, class string
+		claimAt, volumeAt  int64
+	}
+	rebound := mount{"zone", "a", "", 100, 1}
+	nodes := []*corev1.Node{
+		fixture.Node("1", map[string]string{"zone": "a", "host": "1"}), fixture.Node("2", map[string]string{"zone": "b", "host": "2"}),
+	}
+	for name, tc := range map[string]struct {
+		logs     mount
+		nodesErr error
+		level    Level
+		want     string
+	}{
+		"the same zone":                 {logs: mount{"zone", "a", "", 100, 101}},
+		"a regional volume":             {logs: mount{"zone", "b a", "", 100, 101}},
+		"a node of the zone":            {logs: mount{"host", "1", "", 100, 101}},
+		"a node that is gone":           {logs: mount{"host", "3", "", 100, 101}},
+		"nodes that cannot be read":     {logs: mount{"host", "2", "", 100, 101}, nodesErr: errors.New("refused")},
+		"another zone":                  {logs: mount{"zone", "b", "", 100, 101}, level: Blocked, want: "If the new PVC logs is still empty"},
+		"a node of another zone":        {logs: mount{"host", "2", "", 100, 101}, level: Transient, want: "Keep PVC data"},
+		"a claim that was there before": {logs: mount{"zone", "b", "", 50, 51}, level: Blocked, want: "Both may contain data"},
+		"two rebound claims":            {logs: mount{"zone", "b", "", 100, 2}, level: Blocked, want: "Both may contain data"},
+		"a new claim that would rebind": {logs: mount{"zone", "b", "rebinds", 100, 101}, level: Blocked, want: "annotate PersistentVolume logs"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := PodFacts{
+				Claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, PVs: map[string]*corev1.PersistentVolume{},
+				Classes: locate.Classes{"rebinds": fixture.Class("rebinds").Annotation(wellknown.AnnRebind, "true").Obj()},
+				Nodes:   func() ([]*corev1.Node, error) { return nodes, tc.nodesErr },
+			}
+			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default"}}
+			for name, m := range map[string]mount{"data": rebound, "logs": tc.logs} {
+				claim, pv := fixture.Claim(name).Bound(name).Obj(), fixture.PV(name).ProvisionedBy("d").Class(m.class).Obj()
+				claim.CreationTimestamp, pv.CreationTimestamp = metav1.Unix(m.claimAt, 0), metav1.Unix(m.volumeAt, 0)
+				pv.Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
+					MatchExpressions: []corev1.NodeSelectorRequirement{{Key: m.key, Operator: corev1.NodeSelectorOpIn, Values: strings.Fields(m.values)}},
+				}}}}
+				f.Claims[types.NamespacedName{Namespace: pod.Namespace, Name: name}], f.PVs[name] = claim, pv
+				pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{VolumeSource: corev1.VolumeSource{
+					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
+				}})
+			}
+			got, err := f.Conflicts([]*corev1.Pod{pod})
+			if !errors.Is(err, tc.nodesErr) || len(got) != min(len(tc.want), 1) {
+				t.Fatalf("got %d conflicts and error %v", len(got), err)
+			}
+			if len(got) > 0 && (got[0].Level != tc.level || !strings.Contains(got[0].Cause, tc.want)) {
+				t.Errorf("got %+v, want level %d and %q", got[0].Wait, tc.level, tc.want)
+			}
+		})
+	}
+}
