@@ -12,4 +12,6 @@ esac
 case ${1:-} in
 test | run) GOGC=$gogc ;; # The program collects garbage as in production.
 esac
+# With the race detector, each test and each program that it starts would otherwise sleep for a second before it exits.
+export GORACE="atexit_sleep_ms=0 ${GORACE:-}"
 exec "${GO:-go}" "$@"

@@ -63,7 +63,7 @@ func (term *terminal) run(command string) (output string, err error) {
 		"if [ -f variables ]; then . ./variables; fi\n"+command+"\ncode=$?; export -p >variables; exit $code")
 	shell.Dir = term.dir
 	// Until the demo's kubeconfig is set, there is none.
-	shell.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + term.dir, "GORACE=atexit_sleep_ms=0"}
+	shell.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + term.dir, "GORACE=" + os.Getenv("GORACE")}
 	out, err := shell.CombinedOutput()
 	return string(out), err
 }

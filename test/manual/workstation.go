@@ -85,8 +85,8 @@ func (ws *Workstation) Try(command string) (code int, output string) {
 	shell.WaitDelay = time.Second // a child of the killed shell may keep the output open
 	shell.Dir = ws.dir
 	shell.Env = []string{
-		"PATH=" + ws.dir + ":" + os.Getenv("PATH"), "HOME=" + ws.dir, "KUBECONFIG=" + ws.Kubeconfig, "GORACE=atexit_sleep_ms=0",
-		"GOGC=" + os.Getenv("GOGC"),
+		"PATH=" + ws.dir + ":" + os.Getenv("PATH"), "HOME=" + ws.dir, "KUBECONFIG=" + ws.Kubeconfig,
+		"GORACE=" + os.Getenv("GORACE"), "GOGC=" + os.Getenv("GOGC"),
 	}
 	out, err := shell.CombinedOutput()
 	if shell.ProcessState == nil {

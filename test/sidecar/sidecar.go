@@ -78,8 +78,7 @@ func Start(tb testing.TB, o Options) *Sidecar {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	// By default, the race detector waits a second for further reports when a process ends.
-	race := os.Getenv("GORACE") + " atexit_sleep_ms=50 suppressions=" + filepath.Join(root, "test/sidecar/race.supp")
+	race := os.Getenv("GORACE") + " suppressions=" + filepath.Join(root, "test/sidecar/race.supp")
 	env := []string{"KUBECONFIG=", "GOGC=", "GORACE=" + race}
 	if o.Binary == "" {
 		o.Binary = Binary(tb)
