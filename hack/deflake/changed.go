@@ -1,127 +1,29 @@
 package main
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/scanner"
-	"go/token"
-	"maps"
-	"regexp"
 	"slices"
-	"strings"
+
+	"github.com/csi-sidecars/external-provisioner/hack/testsource"
 )
 
 // usersPerHelper is how many tests a changed helper selects. Without a limit, a helper that all tests use would select
 // its whole package.
 const usersPerHelper = 3
 
-// testName matches what go test runs, except TestMain and benchmarks.
-var testName = regexp.MustCompile(`^(Test|Fuzz|Example)($|\P{Ll})`)
-
-// declarations are the top-level declarations in the test files of a package, by name. Names are not resolved, so
-// methods of the same name are one declaration.
-type declarations map[string]*declaration
-
-type declaration struct {
-	isTest bool
-	// sources has the tokens of each declaration of that name, sorted. Comments and formatting are no part of them.
-	sources []string
-	// mentions has all identifiers in it.
-	mentions map[string]bool
-}
-
-// add adds the declarations of a file.
-func (all declarations) add(filename, source string) error {
-	files := token.NewFileSet()
-	file, err := parser.ParseFile(files, filename, source, parser.SkipObjectResolution)
-	if err != nil {
-		return err
-	}
-	for _, decl := range file.Decls {
-		for name, node := range namedIn(decl) {
-			if all[name] == nil {
-				all[name] = &declaration{mentions: map[string]bool{}}
-			}
-			all[name].scan(source[files.Position(node.Pos()).Offset:files.Position(node.End()).Offset])
-			if function, ok := node.(*ast.FuncDecl); ok && function.Recv == nil {
-				all[name].isTest = testName.MatchString(name) && name != "TestMain"
-			}
-		}
-	}
-	return nil
-}
-
-// namedIn returns the functions, variables, constants and types of a declaration, by name.
-func namedIn(decl ast.Decl) map[string]ast.Node {
-	named := map[string]ast.Node{}
-	switch decl := decl.(type) {
-	case *ast.FuncDecl:
-		named[decl.Name.Name] = decl
-	case *ast.GenDecl:
-		for _, spec := range decl.Specs {
-			switch spec := spec.(type) {
-			case *ast.TypeSpec:
-				named[spec.Name.Name] = spec
-			case *ast.ValueSpec:
-				for _, name := range spec.Names {
-					named[name.Name] = spec
-				}
-			}
-		}
-	}
-	delete(named, "_") // Nothing can refer to it, but nearly every test mentions it.
-	return named
-}
-
-// scan adds source code that has been parsed without an error.
-func (d *declaration) scan(source string) {
-	var s scanner.Scanner
-	s.Init(token.NewFileSet().AddFile("", -1, len(source)), []byte(source), nil, 0)
-	var tokens strings.Builder
-	for _, kind, literal := s.Scan(); kind != token.EOF; _, kind, literal = s.Scan() {
-		if kind == token.IDENT {
-			d.mentions[literal] = true
-		}
-		if kind != token.SEMICOLON && kind != token.COMMA { // These come and go with line breaks.
-			tokens.WriteString(kind.String() + literal + " ")
-		}
-	}
-	d.sources = append(d.sources, tokens.String())
-	slices.Sort(d.sources)
-}
-
 // changedTests returns the tests that are new or differ from the earlier ones, and some users of each helper or table
 // that does, sorted.
-func changedTests(earlier, current declarations) []string {
+func changedTests(earlier, current testsource.Declarations) []string {
 	var tests []string
 	for name, now := range current {
 		switch before := earlier[name]; {
-		case before != nil && slices.Equal(before.sources, now.sources):
-		case now.isTest:
+		case before != nil && slices.Equal(before.Sources, now.Sources):
+		case now.IsTest:
 			tests = append(tests, name)
 		default:
-			tests = append(tests, current.nearestUsers(name)...)
+			users := current.Users(name)
+			tests = append(tests, users[:min(len(users), usersPerHelper)]...)
 		}
 	}
 	slices.Sort(tests)
 	return slices.Compact(tests)
-}
-
-// nearestUsers returns at most usersPerHelper tests that use the helper: first those that name it, then those that name
-// one of its users, and so on.
-func (all declarations) nearestUsers(helper string) (tests []string) {
-	names, seen := slices.Sorted(maps.Keys(all)), map[string]bool{helper: true}
-	for queue := []string{helper}; len(queue) > 0 && len(tests) < usersPerHelper; queue = queue[1:] {
-		for _, name := range names {
-			if seen[name] || !all[name].mentions[queue[0]] {
-				continue
-			}
-			if seen[name] = true; all[name].isTest {
-				tests = append(tests, name)
-			} else {
-				queue = append(queue, name)
-			}
-		}
-	}
-	return tests[:min(len(tests), usersPerHelper)]
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/csi-sidecars/external-provisioner/hack/testsource"
 )
 
 func TestChangedTests(t *testing.T) {
@@ -26,9 +28,9 @@ func TestC(t *testing.T) { start() }
 func TestD(t *testing.T) { start() }
 func TestE(t *testing.T) { start(); t.Log("a b") }
 `
-	parse := func(source string) declarations {
-		all := declarations{}
-		if err := all.add("p_test.go", source); err != nil {
+	parse := func(source string) testsource.Declarations {
+		all := testsource.Declarations{}
+		if err := all.Add("p_test.go", source); err != nil {
 			t.Fatal(err)
 		}
 		return all

@@ -8,6 +8,8 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+
+	"github.com/csi-sidecars/external-provisioner/hack/testsource"
 )
 
 // suite is a package with those of its tests that are to be repeated.
@@ -25,7 +27,7 @@ const needsNode = "test/node"
 // suites returns the tests of the packages that differ from those at the revision since; all if that is empty. The
 // working tree counts, with its untracked files.
 func (r repository) suites(since string, patterns []string) ([]suite, error) {
-	var earlier map[string]declarations
+	var earlier map[string]testsource.Declarations
 	if since != "" {
 		var err error
 		if earlier, err = r.declarationsAt(since); err != nil {
@@ -57,14 +59,14 @@ func (r repository) suites(since string, patterns []string) ([]suite, error) {
 }
 
 // declarationsIn reads files of a directory of the working tree.
-func (r repository) declarationsIn(dir string, files []string) (declarations, error) {
-	all := declarations{}
+func (r repository) declarationsIn(dir string, files []string) (testsource.Declarations, error) {
+	all := testsource.Declarations{}
 	for _, file := range files {
 		source, err := os.ReadFile(filepath.Join(r.root, dir, file))
 		if err != nil {
 			return nil, err
 		}
-		if err := all.add(path.Join(dir, file), string(source)); err != nil {
+		if err := all.Add(path.Join(dir, file), string(source)); err != nil {
 			return nil, err
 		}
 	}
@@ -72,12 +74,12 @@ func (r repository) declarationsIn(dir string, files []string) (declarations, er
 }
 
 // declarationsAt reads the test files of a revision, and returns their declarations by directory.
-func (r repository) declarationsAt(revision string) (map[string]declarations, error) {
+func (r repository) declarationsAt(revision string) (map[string]testsource.Declarations, error) {
 	files, err := r.output("git", "ls-tree", "-r", "-z", "--name-only", "--end-of-options", revision)
 	if err != nil {
 		return nil, fmt.Errorf("SINCE must be a revision that this clone has: %w", err)
 	}
-	byDir := map[string]declarations{}
+	byDir := map[string]testsource.Declarations{}
 	for file := range strings.SplitSeq(files, "\x00") {
 		if !strings.HasSuffix(file, "_test.go") {
 			continue
@@ -88,9 +90,9 @@ func (r repository) declarationsAt(revision string) (map[string]declarations, er
 		}
 		dir := path.Dir(file)
 		if byDir[dir] == nil {
-			byDir[dir] = declarations{}
+			byDir[dir] = testsource.Declarations{}
 		}
-		_ = byDir[dir].add(file, source) // If the file could not be parsed then, all that it has today counts as changed.
+		_ = byDir[dir].Add(file, source) // If the file could not be parsed then, all that it has today counts as changed.
 	}
 	return byDir, nil
 }
