@@ -26,34 +26,49 @@ CONTROL_PLANE ?=
 TESTARGS ?=
 # What `make test` and `make test-long` add to each `go test`.
 MODE :=
+# -race for the race detector, which the tests then also build into the sidecar. E2E_RACE is for test/e2e.
+RACE :=
+E2E_RACE :=
 # `make verify` runs vet. The timeout, a package's, is for what hangs. With the race detector, test/e2e takes over half an hour on two busy cores.
-TEST_FLAGS = -vet=off -timeout=60m $(MODE)
+TEST_FLAGS = -vet=off -timeout=60m $(MODE) $(RACE)
+# The directory in which `make test`, `make test-long` and `make test-race` collect the results of their suites.
+RESULTS :=
+GOTESTSUM := bin/gotestsum
+RECORD = $(GOTESTSUM) --format=$(FORMAT) --hide-summary=skipped --jsonfile=$(RESULTS)/$@.json --raw-command --
+FORMAT = $(if $(filter -v,$(TESTARGS)),standard-verbose,standard-quiet)
+# Its argument, which is optional, is the directory in which go runs.
+GO_TEST = $(if $(RESULTS),$(RECORD)) $(RUN_GO) $(1:%=-C %) test $(if $(RESULTS),-json) $(TEST_FLAGS)
 # Go's test cache sees only the files of the repository. The tests read the checksums of the programs outside of it.
 TEST = TEST_PROGRAMS="$$(cksum $$(type -P helm promtool "$${CSI_PROVISIONER:-}") $${CLUSTER_BIN:+"$$CLUSTER_BIN"/*} </dev/null)" \
-	$(RUN_GO) test $(TEST_FLAGS)
+	$(call GO_TEST)
 TEST_LOG = bin/$@.log
 # The logs of controllers bury a failure, so its first lines are repeated at the end.
 KEEP_LOG = 2>&1 | tee $(TEST_LOG) || { echo 'What failed, from $(TEST_LOG):'; \
-	grep -E -A3 '^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300; exit 1; }
-TEST_SUITES = $(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries
+	grep -E -A3 '^=== FAIL|^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300; exit 1; }
+TEST_SUITES = $(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries RESULTS=$(OWN_RESULTS)
+OWN_RESULTS = bin/$@.results
+CLEAR_RESULTS = rm -rf $(OWN_RESULTS) && mkdir -p $(OWN_RESULTS)
+SLOWEST = echo 'The slowest tests:'; cat $(OWN_RESULTS)/*.json | $(GOTESTSUM) tool slowest --num=15 | sed 's,^[^ ]*/external-provisioner/,  ,'
+PHASE = hack/phase.sh
 # What the suites have in common is compiled first, or each would compile it.
 COMMON := ./pkg/... ./test/kit ./test/manual
 # Two packages at a time, each with a control plane of its own.
 PARALLEL := 12
-CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(SKIP:%=-skip='%') $(TESTARGS)
+CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
 # The tests of test/e2e that run an earlier release. `make test-long` runs them apart, so that its output names each.
 UPGRADE := ^Test(Upgrade|Downgrade)
-SKIP :=
+# What `make test-long` leaves to `make test`: the tests of test/e2e that -short doesn't change.
+REPEATS :=
 UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fakeapi/... ./test/fixture/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/cluster/...
 # Not in `make test`: they play random stories, or build programs and start many control planes.
 LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 # Packages start in the order of their first mention, so the longest come first.
-E2E = ./test/e2e $(LONG) $$($(RUN_GO) list ./test/... | \
-	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|fakeapi|fixture|integration|memdriver|node|parity)(/|$$)')
+BESIDE_E2E = $(LONG) $$($(RUN_GO) list ./test/... | \
+	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|e2e|fakeapi|fixture|integration|memdriver|node|parity)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days. Nor in `make test`: it copies each object in each process.
-test-cluster test-integration test-e2e test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
+test-cluster test-integration test-e2e long-e2e long-beside-e2e test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
 
 .PHONY: help
 help: ## list the targets (the default)
@@ -67,22 +82,43 @@ build: ## the static binary bin/csi-provisioner, with its version
 	@printf '$(BINARY) %s: %.1f MB stripped, %d modules linked in\n' '$(VERSION)' \
 		"$$(wc -c < '$(BINARY)' | awk '{print $$1 / 1e6}')" "$$($(RUN_GO) version -m '$(BINARY)' | grep -c '^	dep	')"
 
-.PHONY: test
-test: build cluster-binaries ## unit, integration and end-to-end tests, including their setup; unchanged tests are cached
-	$(BUILD) $(COMMON)
-	@# Linker, tests and tools collect garbage less often. The tests start the sidecar without GOGC.
-	@GOGC=$${GOGC:-400} $(TEST_SUITES) MODE=-short LONG= test-cluster test-unit $(KEEP_LOG)
+$(GOTESTSUM): hack/tools/go.mod
+	GOWORK=off $(BUILD) -modfile=hack/tools/go.mod -o $@ gotest.tools/gotestsum
 
-.PHONY: test-long
-test-long: build cluster-binaries ## these and all other tests that need no root, shuffled and with the race detector
-	$(BUILD) -race $(COMMON)
-	@# The chaos tests run alone: on a starved machine the sidecar rightly gives up its lease, or goes on without a record.
-	@{ status=0; long=(MODE='-race -shuffle=on' PARALLEL=4 UNIT_FLAGS=-p=1); \
-		$(TEST_SUITES) "$${long[@]}" SKIP='$(UPGRADE)' test-cluster test-unit test-release || status=1; \
-		$(TEST_SUITES) "$${long[@]}" test-upgrade test-benchmarks || status=1; \
-		$(TEST_SUITES) "$${long[@]}" AGAINST= UPDATE= test-parity || status=1; \
-		$(TEST_SUITES) "$${long[@]}" test-chaos && exit $$status; \
+.PHONY: test
+test: build cluster-binaries $(GOTESTSUM) ## unit, integration and end-to-end tests, including their setup; unchanged tests are cached
+	@$(CLEAR_RESULTS)
+	$(PHASE) '$@: compile' $(BUILD) $(COMMON)
+	@# Linker, tests and tools collect garbage less often. The tests start the sidecar without GOGC.
+	@{ status=0; \
+		GOGC=$${GOGC:-400} $(PHASE) '$@: run' $(TEST_SUITES) MODE=-short LONG= test-cluster test-unit || status=1; \
+		$(SLOWEST); exit $$status; \
 	} $(KEEP_LOG)
+
+.PHONY: test-long test-race
+test-long: ## the other tests that need no root, and most of `make test` again; shuffled, and all but test/e2e with the race detector
+test-long: LONG_MODE = REPEATS="$$($(RUN_GO) run ./hack/shorttests test/e2e)"
+test-race: ## all tests that need no root, shuffled and with the race detector
+test-race: LONG_MODE = E2E_RACE=-race
+test-long test-race: build cluster-binaries $(GOTESTSUM)
+	@$(CLEAR_RESULTS)
+	$(PHASE) '$@: compile' $(BUILD) -race $(COMMON)
+	@# The chaos tests run alone: on a starved machine the sidecar rightly gives up its lease, or goes on without a record.
+	@{ status=0; long=($(TEST_SUITES) MODE=-shuffle=on RACE=-race PARALLEL=4 UNIT_FLAGS=-p=1 $(LONG_MODE)); \
+		$(PHASE) '$@: unit, integration, end-to-end' "$${long[@]}" --jobs=3 long-e2e long-beside-e2e test-unit test-release || status=1; \
+		$(PHASE) '$@: upgrade, benchmarks' "$${long[@]}" test-upgrade test-benchmarks || status=1; \
+		$(PHASE) '$@: parity' "$${long[@]}" AGAINST= UPDATE= test-parity || status=1; \
+		$(PHASE) '$@: chaos' "$${long[@]}" test-chaos || status=1; \
+		$(SLOWEST); exit $$status; \
+	} $(KEEP_LOG)
+
+# These two are test-cluster in halves, because only one of them may need the race detector.
+.PHONY: long-e2e long-beside-e2e
+long-e2e test-upgrade: override RACE = $(E2E_RACE)
+long-e2e: build cluster-binaries
+	@$(TEST) -parallel=$(if $(RACE),$(PARALLEL),6) -skip='$(UPGRADE)$(if $(REPEATS),|^($(REPEATS))$$)' $(TESTARGS) ./test/e2e
+long-beside-e2e: build cluster-binaries
+	$(TEST) -p=1 -parallel=$(PARALLEL) $(TESTARGS) $(INTEGRATION) $(BESIDE_E2E)
 
 .PHONY: test-unit
 test-unit: ## the tests that need no control plane
@@ -94,7 +130,7 @@ test-release: ## the program behind `make release` and `make push`, with a small
 
 .PHONY: test-cluster
 test-cluster: build cluster-binaries ## both of the following, concurrently
-	$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(E2E)
+	$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(BESIDE_E2E)
 
 .PHONY: test-integration
 test-integration: cluster-binaries ## controllers against a real API server and an in-memory driver
@@ -102,16 +138,17 @@ test-integration: cluster-binaries ## controllers against a real API server and 
 
 .PHONY: test-e2e
 test-e2e: build cluster-binaries ## the built binary with the shipped RBAC rules on a real control plane, and all other tests
-	$(CLUSTER_TEST) $(E2E)
+	$(CLUSTER_TEST) ./test/e2e $(BESIDE_E2E)
 
 .PHONY: test-upgrade
+test-upgrade: FORMAT = standard-verbose
 test-upgrade: cluster-binaries ## upgrade from earlier releases and downgrade to them; it builds them from the git history
 	$(TEST) -count=1 -v -parallel=$(PARALLEL) -run='$(UPGRADE)' $(TESTARGS) ./test/e2e | grep -v '^=== '
 
 .PHONY: test-parity
 test-parity: cluster-binaries ## scenarios against the recorded outcomes of external-provisioner; AGAINST=<binary> runs that instead, UPDATE=1 records from it
 	@# Without a package argument, go caches nothing and prints the closing line with the counts.
-	PARITY_AGAINST='$(AGAINST)' PARITY_UPDATE='$(UPDATE)' $(RUN_GO) -C test/parity test $(TEST_FLAGS) -parallel=8 $(TESTARGS)
+	PARITY_AGAINST='$(AGAINST)' PARITY_UPDATE='$(UPDATE)' $(call GO_TEST,test/parity) -parallel=8 $(TESTARGS)
 
 .PHONY: test-benchmarks
 test-benchmarks: ## each micro benchmark once, to show that it still works; `make bench` measures

@@ -15,8 +15,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
+// These count the scenarios that have been played.
+var equal, decided, failed atomic.Int32
+
 func TestMain(m *testing.M) {
 	os.Exit(sidecar.Main(func() int {
+		defer printCounts() // A summary of `go test -json` shows only what is printed outside of the tests.
 		return cluster.Main(m, cluster.Options{
 			Scheduler: true,
 			// Pods are scheduled without a service account, and on nodes without a kubelet.
@@ -27,14 +31,14 @@ func TestMain(m *testing.M) {
 	}))
 }
 
+func printCounts() {
+	fmt.Printf("Outcomes: %d equal to the original's, %d decided differences, %d failed\n", equal.Load(), decided.Load(), failed.Load())
+}
+
 func TestParity(t *testing.T) { //nolint:tparallel // Some scenarios must run alone.
 	s := chooseSubject(t)
 	// The outcomes are those of a control plane that has this API.
 	cluster.Shared(t).Require(t, cluster.AttributesClasses)
-	var equal, decided, failed atomic.Int32
-	t.Cleanup(func() {
-		fmt.Printf("Outcomes: %d equal to the original's, %d decided differences, %d failed\n", equal.Load(), decided.Load(), failed.Load())
-	})
 	t.Parallel()
 	for _, name := range scenarioNames(t) {
 		t.Run(name, func(t *testing.T) {
