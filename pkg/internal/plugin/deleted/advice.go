@@ -17,9 +17,9 @@ import (
 // adviser puts into words what the user has to do next in one namespace. Its commands may be run late, twice or on
 // another cluster, so none of them deletes anything without checking again.
 type adviser struct {
-	*rescue
+	rescue *rescue
 	// request has the namespace and the flags of the command.
-	request
+	request request
 	results []*result
 	// incomplete is set if any request of the command is unresolved.
 	incomplete bool
@@ -29,7 +29,7 @@ type adviser struct {
 func (a adviser) plansToFinish(s *snapshot) (plans []plan) {
 	for _, done := range a.results {
 		p := done.plan
-		mayBeHealthy := a.all && p.situation == claimRecreated && !s.isDeleted(p.existing)
+		mayBeHealthy := a.request.all && p.situation == claimRecreated && !s.isDeleted(p.existing)
 		if p.volume != nil && !mayBeHealthy {
 			plans = append(plans, p)
 		}
@@ -40,7 +40,7 @@ func (a adviser) plansToFinish(s *snapshot) (plans []plan) {
 // advise returns the paragraphs of plain undelete.
 func (a adviser) advise() []string {
 	var advice []string
-	switch refusals, restarting := a.refusals(), filter(a.plans, a.needsRestart); {
+	switch refusals, restarting := a.rescue.refusals(), filter(a.rescue.plans, a.rescue.needsRestart); {
 	case len(refusals) > 0:
 		for _, refused := range refusals {
 			advice = append(advice, refused.sentence())
@@ -60,7 +60,7 @@ func (a adviser) advise() []string {
 
 // in returns the plans that are in the situation.
 func (a adviser) in(s situation) []plan {
-	return filter(a.plans, func(p plan) bool { return p.situation == s })
+	return filter(a.rescue.plans, func(p plan) bool { return p.situation == s })
 }
 
 // offerRestart returns the one command that finishes the rescue. It names volumes and UIDs, because the name of a claim
@@ -80,7 +80,7 @@ func (a adviser) offerRestart(plans []plan) []string {
 	if len(volumes) > 1 {
 		goal += "s"
 	}
-	if pods := podNames(a.podsToStop(plans)); len(pods) > 1 {
+	if pods := podNames(a.rescue.podsToStop(plans)); len(pods) > 1 {
 		goal += naming(" and restart pods %s", pods)
 	} else {
 		goal += naming(" and restart pod %s", pods)
@@ -104,7 +104,7 @@ func (a adviser) saveVolumes() string {
 // recreateVolumes returns the whole recipe for those PersistentVolumes.
 func (a adviser) recreateVolumes() []string {
 	before := a.saveVolumes()
-	if err := a.checkPods(); err != nil {
+	if err := a.rescue.app.checkPods(); err != nil {
 		return []string{"Don't stop any pod yet: " + err.Error() + ".", before}
 	}
 	if others := a.in(claimTerminating); len(others) > 0 {
@@ -116,7 +116,7 @@ func (a adviser) recreateVolumes() []string {
 		volumes = append(volumes, "pv/"+p.pv.Name)
 	}
 	after = append(after, a.undelete(append(volumes, arguments(a.in(claimRecreated))...)...))
-	pods := podNames(a.podsToStop(append(a.in(volumeTerminating), a.in(claimTerminating)...)))
+	pods := podNames(a.rescue.podsToStop(append(a.in(volumeTerminating), a.in(claimTerminating)...)))
 	return []string{before, "Then " + naming("stop pod %s, and ", pods) + "recreate the PersistentVolume: " + strings.Join(after, " ")}
 }
 
@@ -132,7 +132,7 @@ func (a adviser) unfinishedWork(hasAdvice bool) (advice []string) {
 		case p.situation == claimDoomed:
 			advice = append(advice, "To keep a PVC whose pod is still running, scale the StatefulSet up again. "+
 				"If a pod has begun to stop, first wait until its PVC is gone and run this command again, or that replica comes back empty.")
-		case p.situation == claimRecreated && !a.isNamed(p.existing):
+		case p.situation == claimRecreated && !a.rescue.isNamed(p.existing):
 			advice = append(advice, "A recreated PVC keeps its new volume. To switch one back, run undelete with its name instead of --all.")
 		}
 	}
@@ -145,7 +145,7 @@ func (a adviser) unfinishedWork(hasAdvice bool) (advice []string) {
 
 // afterSuccess returns how the application gets the volumes, which are all reserved or bound and need no restart.
 func (a adviser) afterSuccess() (advice []string) {
-	for _, p := range a.plans {
+	for _, p := range a.rescue.plans {
 		advice = appendNew(advice, a.lastStep(p))
 	}
 	if slices.ContainsFunc(a.results, func(done *result) bool { return done.Outcome == outcomeReserved }) {
@@ -156,11 +156,11 @@ func (a adviser) afterSuccess() (advice []string) {
 
 func (a adviser) lastStep(p plan) string {
 	switch {
-	case p.restart && p.situation == claimBound:
-		return naming("Not Ready yet: pod %s.", podNames(a.starting()))
+	case p.request.restart && p.situation == claimBound:
+		return naming("Not Ready yet: pod %s.", podNames(a.rescue.starting()))
 	case p.binds(), p.creates():
 		return "Use the PVC in a pod. Kubernetes may take a few seconds to show it as Bound. Deleting the PVC releases its volume again."
-	case p.situation == claimTerminating && len(a.holders(p.target.Name)) > 0:
+	case p.situation == claimTerminating && len(a.rescue.app.holders(p.target.Name)) > 0:
 		return "The deleted PVC stays until you delete its pods. Once it is gone, redeploy, unless a controller recreates it."
 	case p.situation == claimTerminating:
 		return "Once the deleted PVC is gone, redeploy, unless a controller recreates it."
@@ -171,7 +171,7 @@ func (a adviser) lastStep(p plan) string {
 		return fmt.Sprintf("The old volume does not fit PVC %s, because %s. %s", p.target.Name, misfit, a.ownClaim(p))
 	}
 	return fmt.Sprintf("PVC %s is Pending. If it gets a volume other than %s, run undelete again. To find out, run: %s",
-		p.target.Name, p.pv.Name, kubectl("-n "+a.Namespace+" get pvc "+p.target.Name))
+		p.target.Name, p.pv.Name, kubectl("-n "+a.request.Namespace+" get pvc "+p.target.Name))
 }
 
 // afterRestart returns the paragraphs of --restart.
@@ -181,10 +181,10 @@ func (a adviser) afterRestart(end ending, isDryRun bool) []string {
 		return []string{"To protect the data and see your options, run undelete without --restart and --dry-run."}
 	case isDryRun:
 		var objects []string
-		for _, p := range filter(a.plans, plan.replaces) {
+		for _, p := range filter(a.rescue.plans, plan.replaces) {
 			objects = appendNew(objects, "pvc/"+p.target.Name)
 		}
-		for _, name := range podNames(a.podsToStop(a.plans)) {
+		for _, name := range podNames(a.rescue.podsToStop(a.rescue.plans)) {
 			objects = append(objects, "pod/"+name)
 		}
 		return []string{cmp.Or(naming("It would delete %s.", objects), "It would delete nothing."), repeatForReal}
@@ -202,9 +202,9 @@ func (a adviser) hasResult(claim string) bool {
 
 // unnamedCompanions returns the deleted claims that the command should have named too.
 func (a adviser) unnamedCompanions() (names []string) {
-	for _, refused := range a.refusals() {
+	for _, refused := range a.rescue.refusals() {
 		if refused.wayOut == nameCompanions {
-			names = appendNew(names, a.deletedCompanions(refused.plan)...)
+			names = appendNew(names, a.rescue.deletedCompanions(refused.plan)...)
 		}
 	}
 	return slices.DeleteFunc(names, a.hasResult)
@@ -214,12 +214,12 @@ func (a adviser) unnamedCompanions() (names []string) {
 func (a adviser) overlooked() []string {
 	var endangered, recreated, notes []string
 	companions := a.unnamedCompanions()
-	for key, claim := range a.claims {
-		switch v := a.volumeOf(claim); {
-		case key.Namespace != a.Namespace, v == nil, a.hasResult(key.Name), slices.Contains(companions, key.Name):
+	for key, claim := range a.rescue.claims {
+		switch v := a.rescue.volumeOf(claim); {
+		case key.Namespace != a.request.Namespace, v == nil, a.hasResult(key.Name), slices.Contains(companions, key.Name):
 		case v.isEndangered():
 			endangered = append(endangered, key.Name)
-		case a.isRecreated(claim):
+		case a.rescue.isRecreated(claim):
 			recreated = append(recreated, key.Name)
 		}
 	}
@@ -233,7 +233,7 @@ func (a adviser) overlooked() []string {
 // arguments returns the names with which the plans were requested.
 func arguments(plans []plan) (names []string) {
 	for _, p := range plans {
-		names = append(names, p.argument())
+		names = append(names, p.request.argument())
 	}
 	return names
 }
@@ -242,16 +242,16 @@ func kubectl(arguments string) string { return hint.Command("kubectl " + argumen
 
 // undelete returns our own command with the given arguments, and with the consent that the user has given already.
 func (a adviser) undelete(arguments ...string) string {
-	if a.trustNamespace {
+	if a.request.trustNamespace {
 		arguments = append(arguments, "--trust-namespace")
 	}
-	return hint.Plugin("undelete -n " + a.Namespace + " " + strings.Join(arguments, " "))
+	return hint.Plugin("undelete -n " + a.request.Namespace + " " + strings.Join(arguments, " "))
 }
 
 // undeleteAsOwnClaim returns the command that gives the volume a name that no claim or volume has.
 func (a adviser) undeleteAsOwnClaim(pvName, oldName string) string {
-	claim := types.NamespacedName{Namespace: a.Namespace, Name: oldName}
-	for a.claims[claim] != nil || len(a.byClaim[claim]) > 0 {
+	claim := types.NamespacedName{Namespace: a.request.Namespace, Name: oldName}
+	for a.rescue.claims[claim] != nil || len(a.rescue.byClaim[claim]) > 0 {
 		claim.Name += "-old"
 	}
 	return a.undelete("pv/"+pvName, "--as-claim", claim.Name)

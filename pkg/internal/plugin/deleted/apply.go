@@ -202,7 +202,7 @@ func (u *undeleter) finish(ctx context.Context, p plan) error {
 		}
 		return nil
 	}
-	if p.PV == "" || p.binds() || len(u.byClaim[p.target]) < 2 {
+	if p.request.PV == "" || p.binds() || len(u.byClaim[p.target]) < 2 {
 		return nil
 	}
 	// No write can be conditional on two objects, so somebody may have chosen another volume at the same moment.

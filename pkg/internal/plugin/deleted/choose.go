@@ -137,9 +137,9 @@ func (s *snapshot) conflicts(requests []request) map[request]error {
 		for _, other := range plans {
 			switch {
 			case p.target == other.target && p.volume != other.volume:
-				found[p.request] = fmt.Errorf("%s and %s are two volumes of one PVC: name only one of them", p.argument(), other.argument())
+				found[p.request] = fmt.Errorf("%s and %s are two volumes of one PVC: name only one of them", p.request.argument(), other.request.argument())
 			case p.target != other.target && p.volume == other.volume:
-				found[p.request] = fmt.Errorf("%s and %s are the same volume: name only one of them", p.argument(), other.argument())
+				found[p.request] = fmt.Errorf("%s and %s are the same volume: name only one of them", p.request.argument(), other.request.argument())
 			}
 		}
 	}

@@ -42,8 +42,8 @@ func driverOf(pv *corev1.PersistentVolume) []string {
 }
 
 func (o *undeleteCommand) completeArgument(ctx context.Context) ([]string, error) {
-	namespace, err := namespaceOrDefault(ctx, o.Options, o.Namespace)
-	if err != nil || o.all {
+	namespace, err := namespaceOrDefault(ctx, o.Options, o.request.Namespace)
+	if err != nil || o.request.all {
 		return nil, err
 	}
 	return completion(o.Options, namespace, func(pv *corev1.PersistentVolume) []string {
@@ -51,7 +51,7 @@ func (o *undeleteCommand) completeArgument(ctx context.Context) ([]string, error
 		case slices.Contains(o.Args, claim.Name), slices.Contains(o.Args, "pv/"+pv.Name):
 		case claim.Namespace == namespace:
 			return []string{claim.Name, "pv/" + pv.Name}
-		case o.Namespace == "": // A volume needs no --namespace.
+		case o.request.Namespace == "": // A volume needs no --namespace.
 			return []string{"pv/" + pv.Name}
 		}
 		return nil

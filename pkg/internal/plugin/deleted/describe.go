@@ -63,7 +63,7 @@ func (d *Describer) Describe(ctx context.Context, name types.NamespacedName, cla
 // lists all pods of the cluster.
 func (d *Describer) mayBeListed(ctx context.Context, name types.NamespacedName, claim *corev1.PersistentVolumeClaim) bool {
 	s := snapshot{
-		Inventory: &locate.Inventory{}, namespace: name.Namespace, pvs: d.PVs,
+		inventory: &locate.Inventory{}, namespace: name.Namespace, pvs: d.PVs,
 		claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{name: claim},
 	}
 	s.readNamespaces(ctx, d.connection)

@@ -20,7 +20,8 @@ import (
 // plan is what undelete does with a volume.
 type plan struct {
 	*volume
-	request
+	// request is what the user typed, whereas the fields of the volume describe the cluster.
+	request request
 	// target is the name that gets the volume, and existing the claim of that name; nil for none.
 	target    types.NamespacedName
 	existing  *corev1.PersistentVolumeClaim
@@ -75,12 +76,12 @@ func (s *snapshot) planWrite(p plan) (plan, error) {
 		return p, nil
 	}
 	givesAccess := v.state != reserved || p.target != v.claim || p.binds() || p.creates()
-	if distrust := s.distrust(v); distrust != "" && givesAccess && !p.trustNamespace {
+	if distrust := s.distrust(v); distrust != "" && givesAccess && !p.request.trustNamespace {
 		return p, fmt.Errorf("%s. If that is acceptable, add --trust-namespace", distrust)
 	}
 	p.writes = givesAccess || metav1.HasAnnotation(v.pv.ObjectMeta, storagehelpers.AnnBoundByController) || rebind.Excluded(v.pv)
 	// A reservation makes the claim Lost, and a kubelet that restarts then unmounts the volume under the running pod.
-	if v.state == terminating && !p.reserveNow {
+	if v.state == terminating && !p.request.reserveNow {
 		app := s.apps[p.target.Namespace]
 		if len(app.holders(p.target.Name)) > 0 {
 			p.onlyRetains = errStillUsed
@@ -121,15 +122,15 @@ func (s *snapshot) checkVolume(p plan) error {
 }
 
 func (s *snapshot) checkTarget(p plan) error {
-	takesOldNameBack := p.asClaim == p.formerName()
+	takesOldNameBack := p.request.asClaim == p.formerName()
 	switch {
-	case p.heldBy != nil && (p.asClaim != "" || p.target != p.claim):
+	case p.heldBy != nil && (p.request.asClaim != "" || p.target != p.claim):
 		return fmt.Errorf("the deleted PVC %s still has the volume, and a second PVC would let two pods write to it. "+
 			"Run the command again when the PVC is gone", p.claim)
 	case p.heldBy != nil && !rebind.IsBound(p.heldBy) && p.heldBy.Status.Phase != corev1.ClaimLost: // Kubernetes would bind the two again.
 		return fmt.Errorf("PVC %s was deleted before it was bound. Run the command again when it is gone", p.claim)
 	case p.heldBy != nil, p.existing == nil:
-	case p.asClaim != "" && !p.binds() && !takesOldNameBack:
+	case p.request.asClaim != "" && !p.binds() && !takesOldNameBack:
 		return fmt.Errorf("PVC %s already exists; give --as-claim another name", p.target)
 	case p.situation == claimRecreated:
 	case s.isDeleted(p.existing): // Kubernetes would bind the two, and the countdown would begin again behind the user's back.

@@ -101,14 +101,14 @@ func (a *accident) run(maxSteps int) (last step, ended bool) {
 	l := &restarter{undeleter: u, order: u.newOrder(o.requests, o.ifUID), progress: func(line string) { a.t.Log(line) }}
 	for left := maxSteps; left > 0; left-- {
 		isQuiet := len(a.moves()) == 0
-		a.check(l.refresh(a.t.Context(), l.requests))
+		a.check(l.refresh(a.t.Context(), l.order.requests))
 		r := l.rescueFor(l.order)
 		last = r.next(l.order)
 		if last.action == stop || (last.action == await && isQuiet) {
 			return last, true
 		}
 		if last.action == deleteClaim || last.action == deletePods {
-			a.checkDeletion(r, last, l.rehearsed)
+			a.checkDeletion(r, last, l.order.rehearsed)
 		}
 		if left == 1 && len(last.pods) > 1 { // The run is interrupted in the middle of this step.
 			last.pods = last.pods[:1]

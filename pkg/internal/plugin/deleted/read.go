@@ -25,8 +25,8 @@ import (
 
 // snapshot is all that the commands read.
 type snapshot struct {
-	*locate.Inventory
-	now time.Time
+	inventory *locate.Inventory
+	now       time.Time
 	// caller has the flags of the command. They stand in for those of a sidecar that cannot be seen.
 	caller *options.Options
 	// namespace is that of the claims; "" for all. The PersistentVolumes are always those of the whole cluster.
@@ -68,7 +68,7 @@ func readWith(
 	reading.Go(func() {
 		// A flag of the command must not win over the sidecar's: it would promise a delay that nobody keeps.
 		noFlags := options.New(options.Environment{})
-		s.Inventory = locate.Survey{Client: c, Caller: noFlags, Fallback: caller.LeaseNamespace(), SkipRights: true}.Read(ctx)
+		s.inventory = locate.Survey{Client: c, Caller: noFlags, Fallback: caller.LeaseNamespace(), SkipRights: true}.Read(ctx)
 	})
 	reading.Go(func() { s.pvs, pvsErr = pvs(ctx, c) })
 	reading.Go(func() { claimsErr = s.readClaims(ctx, c) })
@@ -77,7 +77,7 @@ func readWith(
 	if claimsErr == nil && slices.ContainsFunc(s.pvs, s.contradictsClaims) {
 		claimsErr = s.readClaims(ctx, c)
 	}
-	if err := cmp.Or(context.Cause(ctx), pvsErr, claimsErr, s.ClassesErr); err != nil {
+	if err := cmp.Or(context.Cause(ctx), pvsErr, claimsErr, s.inventory.ClassesErr); err != nil {
 		return nil, withRole(err)
 	}
 	s.now = c.now()

@@ -75,7 +75,7 @@ func (p plan) newReceipt(restart *restartRecord) receipt {
 	// A volume keeps the name that it had before --as-claim, so that it can still be found by that name.
 	r := receipt{From: cmp.Or(p.formerName(), p.claim.Name), SafeUntil: p.safe.until, Restart: restart}
 	if p.target != p.claim { // A repeated run looks for the name that was requested.
-		r.From = cmp.Or(p.Claim, r.From)
+		r.From = cmp.Or(p.request.Claim, r.From)
 	}
 	finishesEarlierRun := p.receipt().To == p.target.Name
 	if p.binds() || p.creates() || finishesEarlierRun || r.From != p.target.Name {

@@ -113,14 +113,14 @@ func (r *rescue) holdsOtherDeleted(p plan) string {
 }
 
 func (r *rescue) holdsOtherRecreated(p plan) string {
-	if p.PV != "" { // That is how the user asks to switch only one.
+	if p.request.PV != "" { // That is how the user asks to switch only one.
 		return ""
 	}
 	return naming("its pods also use the recreated PVC %s, and would start with a mix of old and new data", claimNames(r.companions(p, r.isRecreated)))
 }
 
 func (r *rescue) podOwnsClaim(p plan) string {
-	for _, pod := range r.users(p.target.Name) {
+	for _, pod := range r.app.users(p.target.Name) {
 		var owned []string
 		for _, claim := range r.claims {
 			isOwned := slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool { return owner.UID == pod.UID })
@@ -140,9 +140,9 @@ func isEphemeralOf(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
 }
 
 func (r *rescue) missesTemplate(p plan) string {
-	set, claim := r.template(p.target.Name)
+	set, claim := r.app.template(p.target.Name)
 	// If the set has no such replica, the restart recreates the claim from its copy.
-	if usesCopy := r.needsRestart(p) && !r.isFromTemplate(p.target.Name, r.expected); set == nil || usesCopy {
+	if usesCopy := r.needsRestart(p) && !r.app.isFromTemplate(p.target.Name, r.expected); set == nil || usesCopy {
 		return ""
 	}
 	misfit := rebind.Misfit(claim, p.pv)
@@ -185,10 +185,10 @@ func (r *rescue) cannotSwitch(p plan) string {
 
 func (r *rescue) cannotSee(p plan) string {
 	switch namespaceErr := r.namespaces[p.target.Namespace].err; {
-	case r.podsErr != nil:
-		return r.checkPods().Error()
-	case r.setsErr != nil && slices.ContainsFunc(r.users(p.target.Name), isReplica):
-		return "its StatefulSet is unknown (" + waits.Unreadable("list statefulsets", r.setsErr) + ")"
+	case r.app.podsErr != nil:
+		return r.app.checkPods().Error()
+	case r.app.setsErr != nil && slices.ContainsFunc(r.app.users(p.target.Name), isReplica):
+		return "its StatefulSet is unknown (" + waits.Unreadable("list statefulsets", r.app.setsErr) + ")"
 	case namespaceErr != nil:
 		return "its namespace might be Terminating (" + waits.Unreadable("get namespaces", namespaceErr) + ")"
 	}

@@ -27,12 +27,12 @@ func (u *undeleter) rehearse(ctx context.Context, r *rescue, p plan) error {
 			return err
 		}
 	}
-	for _, pod := range r.holders(p.target.Name) {
+	for _, pod := range r.app.holders(p.target.Name) {
 		if err := dry.deletePod(ctx, pod); err != nil {
 			return err
 		}
 	}
-	_, claim := r.template(p.target.Name)
+	_, claim := r.app.template(p.target.Name)
 	if record.Claim != nil {
 		if err := dry.restoreManagers(ctx, p.existing, record.Claim); err != nil {
 			return err

@@ -19,7 +19,7 @@ import (
 
 // run serves the requests of plain undelete, and adds the advice for each of their namespaces.
 func (u *undeleter) run(ctx context.Context, requests []request, a adviser) undeleteReport {
-	results := u.undelete(ctx, requests, !a.all)
+	results := u.undelete(ctx, requests, !a.request.all)
 	if u.dryRun == dryRunNone {
 		u.awaitBinder(ctx, requests, results)
 	}
@@ -31,7 +31,7 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 	}
 	for _, namespace := range slices.Sorted(maps.Keys(byNamespace)) {
 		u.readWorkloads(ctx, u.client, namespace)
-		a.Namespace, a.results = namespace, byNamespace[namespace]
+		a.request.Namespace, a.results = namespace, byNamespace[namespace]
 		a.rescue = u.newRescue(namespace, a.plansToFinish(u.snapshot))
 		if report.DryRun { // Nothing is protected after a dry run, so the next steps would erase data.
 			report.addAdvice(a, []string{repeatForReal})
@@ -75,8 +75,8 @@ func (o *undeleteCommand) runRestart(ctx context.Context, u *undeleter) undelete
 	}
 	end := run(ctx)
 	a := adviser{rescue: end.rescue, request: o.requests[0]}
-	for i, p := range end.plans {
-		done := end.newResult(p)
+	for i, p := range end.rescue.plans {
+		done := end.rescue.newResult(p)
 		done.Released = first.newResult(first.plans[i]).Released // The reservation has erased that time.
 		if p.err == nil {
 			done.plan = p
@@ -86,14 +86,14 @@ func (o *undeleteCommand) runRestart(ctx context.Context, u *undeleter) undelete
 		if done.conclude(err); done.Success { // That includes a dry run, which describes a real one.
 			done.DeleteAt = time.Time{}
 		}
-		if !end.isMisdirected() { // What the command says about another cluster's volumes would only confuse.
-			done.notes = []string{end.leftoverNote(p)}
-			end.describeRelated(done, p.request, u.retained)
+		if !end.rescue.isMisdirected() { // What the command says about another cluster's volumes would only confuse.
+			done.notes = []string{end.rescue.leftoverNote(p)}
+			end.rescue.describeRelated(done, p.request, u.retained)
 		}
 		a.results = append(a.results, done)
 	}
 	report := u.newReport(a.results)
-	if !end.isMisdirected() {
+	if !end.rescue.isMisdirected() {
 		report.addAdvice(a, a.afterRestart(end, report.DryRun))
 	}
 	return report
@@ -114,14 +114,14 @@ func (e ending) outcomeOf(p plan, isDryRun bool) (string, error) {
 		if refused.plan.request == p.request {
 			return outcomeRefused, cmp.Or(p.err, errors.New(refused.cause))
 		}
-		err = cmp.Or(err, errors.New("the restart was refused for "+refused.plan.argument()))
+		err = cmp.Or(err, errors.New("the restart was refused for "+refused.plan.request.argument()))
 	}
 	switch {
 	case p.err != nil:
 		return outcomeRefused, p.err
 	case p.situation == claimBound && p.begun() == nil:
 		return outcomeBound, nil
-	case isDryRun && err == nil && (p.situation != claimGone || e.needsRestart(p)):
+	case isDryRun && err == nil && (p.situation != claimGone || e.rescue.needsRestart(p)):
 		return outcomeBound, nil
 	case err == nil, p.state == reserved, p.state == inUse:
 		return outcomeReserved, err

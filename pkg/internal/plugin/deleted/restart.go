@@ -17,7 +17,7 @@ import (
 // restarter is the loop of --restart: read, decide one step, take it. A run that was killed needs no code of its own.
 type restarter struct {
 	*undeleter
-	order
+	order order
 	// progress prints a line.
 	progress func(line string)
 	said     string
@@ -25,7 +25,7 @@ type restarter struct {
 
 // ending is how the loop has ended. Without refusals and an error, every claim is Bound or its volume reserved.
 type ending struct {
-	*rescue
+	rescue   *rescue
 	refusals []refusal
 	err      error
 }
@@ -34,10 +34,10 @@ func (l *restarter) loop(ctx context.Context) ending {
 	end, awaited := ending{rescue: l.rescueFor(l.order)}, "the API server"
 	for idle := 0; ctx.Err() == nil; pause(ctx, idle) {
 		var s step
-		err := l.refresh(ctx, l.requests)
+		err := l.refresh(ctx, l.order.requests)
 		if err = cmp.Or(err, l.passingError()); err == nil {
 			end.rescue = l.rescueFor(l.order)
-			s = end.next(l.order)
+			s = end.rescue.next(l.order)
 			if end.refusals = s.refusals; s.action == stop {
 				return end
 			}
@@ -109,10 +109,10 @@ func (l *restarter) take(ctx context.Context, r *rescue, s *step) (err error) {
 	case reserveVolume:
 		var done result
 		line, err = "pv/"+p.pv.Name+" reserved for "+p.target.Name, l.reserve(ctx, p, &done)
-		l.doubts[p.pv.Name] = done.Doubt
+		l.order.doubts[p.pv.Name] = done.Doubt
 	case rehearse:
 		s.plan, err = l.rehearseAll(ctx, r)
-		l.rehearsed = err == nil
+		l.order.rehearsed = err == nil
 	case beginRestart:
 		if p.state != reserved {
 			line = "pv/" + p.pv.Name + " reserved for " + p.target.Name

@@ -72,11 +72,11 @@ type result struct {
 
 // newResult describes the volume of the plan, if it has one. The outcome is failed until the caller knows better.
 func (s *snapshot) newResult(p plan) *result {
-	done := &result{Namespace: p.Namespace, Claim: p.Claim, Volume: p.PV, Outcome: outcomeFailed}
+	done := &result{Namespace: p.request.Namespace, Claim: p.request.Claim, Volume: p.request.PV, Outcome: outcomeFailed}
 	if p.volume == nil {
 		return done
 	}
-	done.Claim, done.Volume, done.Created = cmp.Or(p.Claim, p.claim.Name), p.pv.Name, p.pv.CreationTimestamp.UTC()
+	done.Claim, done.Volume, done.Created = cmp.Or(p.request.Claim, p.claim.Name), p.pv.Name, p.pv.CreationTimestamp.UTC()
 	_, _, done.DeleteAt = p.deletion(s.now)
 	if p.state == released {
 		done.Released = p.releasedAt(s.now)

@@ -61,7 +61,7 @@ func (s *snapshot) situate(v *volume, r request) plan {
 func (p plan) binds() bool { return p.situation == claimBinding || p.situation == claimBound }
 
 // creates reports whether --as-claim creates the claim.
-func (p plan) creates() bool { return p.situation == claimGone && p.asClaim != "" }
+func (p plan) creates() bool { return p.situation == claimGone && p.request.asClaim != "" }
 
 // replaces reports whether the existing claim has to make way for a new one.
 func (p plan) replaces() bool {

@@ -74,7 +74,7 @@ var (
 // checkUID returns an error if the order was not given for the plan's claim.
 func (s *snapshot) checkUID(o order, p plan) error {
 	uid := p.oldUID()
-	if claim := s.claims[types.NamespacedName{Namespace: p.Namespace, Name: p.Claim}]; p.situation == noVolume && claim != nil {
+	if claim := s.claims[types.NamespacedName{Namespace: p.request.Namespace, Name: p.request.Claim}]; p.situation == noVolume && claim != nil {
 		uid = claim.UID
 	}
 	isListed := slices.ContainsFunc(o.ifUID, func(prefix string) bool { return strings.HasPrefix(string(uid), prefix) })
@@ -203,10 +203,10 @@ func (r *rescue) awaitClaim(p plan) step {
 	name := p.target.Name
 	switch {
 	case p.replaces():
-		pods := naming("pod %s to stop", podNames(filter(r.users(name), isScheduled)))
+		pods := naming("pod %s to stop", podNames(filter(r.app.users(name), isScheduled)))
 		return step{action: await, awaited: cmp.Or(pods, "the deleted pvc/"+name+" to go")}
 	case p.situation == claimGone:
-		return stepIf(r.isFromTemplate(name, r.expected), step{action: await, awaited: "the StatefulSet to recreate pvc/" + name})
+		return stepIf(r.app.isFromTemplate(name, r.expected), step{action: await, awaited: "the StatefulSet to recreate pvc/" + name})
 	}
 	return stepIf(p.situation != claimBound, step{action: await, awaited: "pvc/" + name + " to be Bound"})
 }

@@ -70,7 +70,7 @@ func (d dryRun) option() []string {
 type undeleteCommand struct {
 	query.Base
 	// request has the flags that apply to each of requests.
-	request
+	request  request
 	requests []request
 	ifUID    []string
 	dryRun   dryRun
@@ -79,16 +79,16 @@ type undeleteCommand struct {
 // NewUndeleteCommand returns the command undelete of csi-provisioner.
 func NewUndeleteCommand(o *options.Options) query.Command {
 	c := &undeleteCommand{Base: query.NewBase(o, 5*time.Minute, "undelete", "Rescue the volume of a deleted PVC", undeleteHelp)}
-	c.Own.StringVarP(&c.Namespace, "namespace", "n", "", "The `namespace` of the deleted PVC. Defaults to the namespace of the current context.")
-	c.Own.BoolVar(&c.all, "all", false, "Undelete all deleted PVCs in --namespace.")
-	c.Own.StringVar(&c.asClaim, "as-claim", "", "Create a PVC with this `name` for the volume, in its old namespace.")
-	c.Own.BoolVar(&c.restart, "restart", false,
+	c.Own.StringVarP(&c.request.Namespace, "namespace", "n", "", "The `namespace` of the deleted PVC. Defaults to the namespace of the current context.")
+	c.Own.BoolVar(&c.request.all, "all", false, "Undelete all deleted PVCs in --namespace.")
+	c.Own.StringVar(&c.request.asClaim, "as-claim", "", "Create a PVC with this `name` for the volume, in its old namespace.")
+	c.Own.BoolVar(&c.request.restart, "restart", false,
 		"Delete the PVC and its pods, and wait until a new PVC is Bound to the old volume. PodDisruptionBudgets are ignored.")
 	c.Own.StringSliceVar(&c.ifUID, "if-uid", nil,
 		"With --restart, change nothing unless the UID of each PVC begins with one of these `prefixes`, of at least eight characters.")
-	c.Own.BoolVar(&c.reserveNow, "reserve-now", false,
+	c.Own.BoolVar(&c.request.reserveNow, "reserve-now", false,
 		"Reserve the volume of a Terminating PVC even if its pods are still running. Delete the pods immediately afterwards: a kubelet that restarts would unmount the volume.")
-	c.Own.BoolVar(&c.trustNamespace, "trust-namespace", false,
+	c.Own.BoolVar(&c.request.trustNamespace, "trust-namespace", false,
 		"Continue even if the namespace is missing or newer than the volume. Whoever has a namespace of that name can then get the data.")
 	c.Own.StringVar((*string)(&c.dryRun), "dry-run", string(dryRunNone),
 		"Change nothing. With the `strategy` server, the API server still validates the writes; with client, they are not sent.")
@@ -101,32 +101,32 @@ func NewUndeleteCommand(o *options.Options) query.Command {
 // ValidateArgs implements query.Command.
 func (o *undeleteCommand) ValidateArgs(f *options.Findings) {
 	switch {
-	case o.all && (len(o.Args) > 0 || o.asClaim != ""):
+	case o.request.all && (len(o.Args) > 0 || o.request.asClaim != ""):
 		f.Errorf("--all takes neither a name nor --as-claim")
-	case o.all && o.Namespace == "":
+	case o.request.all && o.request.Namespace == "":
 		f.Errorf("--all needs --namespace")
-	case !o.all && len(o.Args) == 0:
+	case !o.request.all && len(o.Args) == 0:
 		f.Errorf("specify a PVC, a PersistentVolume as pv/NAME, or --all. To list them, run: %s", hint.Plugin("deleted -A"))
-	case len(o.Args) > 1 && o.asClaim != "":
+	case len(o.Args) > 1 && o.request.asClaim != "":
 		f.Errorf("--as-claim takes only one PVC or PersistentVolume")
 	}
 	var err error
 	for _, arg := range appendNew(nil, o.Args...) {
 		r := o.request
-		if r.Object, err = query.ParseObject(arg, o.Namespace); err != nil {
+		if r.Object, err = query.ParseObject(arg, o.request.Namespace); err != nil {
 			f.Errs = append(f.Errs, err)
 		}
 		f.Namespace("namespace", r.Namespace)
 		o.requests = append(o.requests, r)
 	}
-	if o.all {
-		f.Namespace("namespace", o.Namespace)
+	if o.request.all {
+		f.Namespace("namespace", o.request.Namespace)
 	}
 	if o.dryRun, err = parseDryRun(string(o.dryRun)); err != nil {
 		f.Errs = append(f.Errs, err)
 	}
-	if problems := validation.IsDNS1123Subdomain(o.asClaim); o.Own.Changed("as-claim") && len(problems) > 0 {
-		f.Errorf("--as-claim: %q is not a valid PVC name: %s", o.asClaim, strings.Join(problems, "; "))
+	if problems := validation.IsDNS1123Subdomain(o.request.asClaim); o.Own.Changed("as-claim") && len(problems) > 0 {
+		f.Errorf("--as-claim: %q is not a valid PVC name: %s", o.request.asClaim, strings.Join(problems, "; "))
 	}
 	for _, consent := range []string{"trust-namespace", "reserve-now", "all", "restart"} {
 		o.RefuseStrayBool(f, consent)
@@ -143,12 +143,12 @@ func (o *undeleteCommand) validateRestart(f *options.Findings) {
 	// An empty value, as from an unset shell variable, must not turn the check off.
 	isTooShort := len(o.ifUID) == 0 || slices.ContainsFunc(o.ifUID, func(prefix string) bool { return len(prefix) < uidLength })
 	switch {
-	case o.restart && (o.all || o.asClaim != "" || o.reserveNow):
+	case o.request.restart && (o.request.all || o.request.asClaim != "" || o.request.reserveNow):
 		f.Errorf("--restart cannot be combined with --all, --as-claim or --reserve-now")
-	case o.restart && len(namespaces.Delete("")) > 1:
+	case o.request.restart && len(namespaces.Delete("")) > 1:
 		f.Errs = append(f.Errs, errOneNamespace)
 	case !o.Own.Changed("if-uid"):
-	case !o.restart:
+	case !o.request.restart:
 		f.Errorf("--if-uid needs --restart")
 	case isTooShort:
 		f.Errorf("--if-uid needs the first %d characters of each PVC's UID, not %q", uidLength, strings.Join(o.ifUID, ","))
@@ -161,31 +161,31 @@ var errOneNamespace = errors.New("--restart takes the PVCs of one namespace: run
 func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 	o.AdoptProcess()
 	// The dry run of a deletion is marked in its body, so a read-only client would reject it.
-	mayWrite := o.dryRun == dryRunNone || (o.restart && o.dryRun == dryRunServer)
+	mayWrite := o.dryRun == dryRunNone || (o.request.restart && o.dryRun == dryRunServer)
 	c, err := connect(ctx, o.Options, mayWrite)
 	if err != nil {
 		return nil, err
 	}
 	// One wrong name must not keep the other volumes from being rescued.
 	requests, scope, wrongNames := o.resolve(ctx, c)
-	if o.restart {
+	if o.request.restart {
 		return o.answerRestart(ctx, c, requests, scope, wrongNames)
 	}
-	if len(requests) == 0 && !o.all {
+	if len(requests) == 0 && !o.request.all {
 		return nil, wrongNames
 	}
 	s, err := read(ctx, c, o.Options, scope)
 	if err != nil {
 		return nil, err
 	}
-	if o.all {
+	if o.request.all {
 		requests = s.requestsForAll(o.request)
 	}
 	if skipped := s.volumes((*volume).lacksClaim); len(requests) == 0 && len(skipped) > 0 {
 		return nil, fmt.Errorf("--all skips the volumes in namespace %s, such as pv/%s, because a migration to CSI may have left them behind. "+
-			"To get one back, name it instead of --all", o.Namespace, skipped[0].pv.Name)
+			"To get one back, name it instead of --all", o.request.Namespace, skipped[0].pv.Name)
 	} else if len(requests) == 0 {
-		return nil, fmt.Errorf("no volume of a deleted PVC is left in namespace %s. If a deleted PVC did not get its volume back, %s", o.Namespace, dataIsGone)
+		return nil, fmt.Errorf("no volume of a deleted PVC is left in namespace %s. If a deleted PVC did not get its volume back, %s", o.request.Namespace, dataIsGone)
 	}
 	u := &undeleter{snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string]()}
 	report := u.run(ctx, requests, adviser{request: o.request, incomplete: wrongNames != nil})
@@ -217,7 +217,7 @@ func (o *undeleteCommand) answerRestart(ctx context.Context, c *connection, foun
 
 // resolve returns the requests whose namespace is found. scope is that namespace, or "" if there are several.
 func (o *undeleteCommand) resolve(ctx context.Context, c *connection) (requests []request, scope string, errs error) {
-	scope = o.Namespace
+	scope = o.request.Namespace
 	for _, r := range o.requests {
 		var err error
 		if r.Namespace, err = o.findNamespace(ctx, c, r.Object); err != nil {
@@ -247,8 +247,8 @@ func (o *undeleteCommand) findNamespace(ctx context.Context, c *connection, name
 	switch {
 	case claim.Namespace == "" || claim.Name == "":
 		return "", fmt.Errorf("PersistentVolume %s does not refer to a PVC, so there is no deletion to undo", pv.Name)
-	case o.Namespace != "" && o.Namespace != claim.Namespace:
-		return "", fmt.Errorf("PersistentVolume %s belongs to namespace %q, not %q, and undelete does not move volumes between namespaces", pv.Name, claim.Namespace, o.Namespace)
+	case o.request.Namespace != "" && o.request.Namespace != claim.Namespace:
+		return "", fmt.Errorf("PersistentVolume %s belongs to namespace %q, not %q, and undelete does not move volumes between namespaces", pv.Name, claim.Namespace, o.request.Namespace)
 	}
 	return claim.Namespace, nil
 }

@@ -48,15 +48,15 @@ func (s *simulation) undelete(commandLine string) (report undeleteReport, output
 	s.check(err)
 	var stderr strings.Builder
 	o.Stderr = &stderr
-	s.frozen = !o.restart
+	s.frozen = !o.request.restart
 	u := s.newUndeleter(o.dryRun)
-	if o.all {
+	if o.request.all {
 		o.requests = u.requestsForAll(o.request)
 	}
 	synctest.Test(s.t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errors.New("timed out"))
 		defer cancel()
-		if o.restart {
+		if o.request.restart {
 			report = o.runRestart(ctx, u)
 		} else {
 			report = u.run(ctx, o.requests, adviser{request: o.request})

@@ -69,7 +69,7 @@ type volume struct {
 }
 
 func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
-	v := &volume{pv: pv, claim: guard.ClaimOf(pv), driver: d, class: s.Classes[storagehelpers.GetPersistentVolumeClass(pv)]}
+	v := &volume{pv: pv, claim: guard.ClaimOf(pv), driver: d, class: s.inventory.Classes[storagehelpers.GetPersistentVolumeClass(pv)]}
 	claim := s.claims[v.claim]
 	switch v.state = stateOf(pv, claim); {
 	case !s.isDeleted(claim), v.state == released:
@@ -127,20 +127,20 @@ func (d *driver) ignoresDelays() string {
 func (s *snapshot) index() {
 	s.drivers = map[string]*driver{}
 	for _, pv := range s.pvs {
-		s.NoteVolume(pv)
+		s.inventory.NoteVolume(pv)
 		name := locate.VolumeDriver(pv)
 		if s.drivers[name] == nil {
 			s.drivers[name] = &driver{name: name, notCSI: name == locate.NoDriver}
 		}
 		s.drivers[name].volumes = append(s.drivers[name].volumes, pv)
 	}
-	for _, r := range operations.RecordsOf(s.Leases) {
+	for _, r := range operations.RecordsOf(s.inventory.Leases) {
 		if d := s.drivers[locate.Described(r).Driver]; d != nil {
 			d.records = append(d.records, r)
 		}
 	}
 	names := filter(slices.Collect(maps.Keys(s.drivers)), func(name string) bool { return name != locate.NoDriver })
-	s.Assign(names...)
+	s.inventory.Assign(names...)
 	for _, name := range names {
 		s.findSidecar(name, s.drivers[name])
 	}
@@ -159,7 +159,7 @@ func (s *snapshot) indexClaims() {
 }
 
 func (s *snapshot) findSidecar(name string, d *driver) {
-	sidecars, leadership := s.SidecarsOf(name), s.Leadership(name, d.records, s.now)
+	sidecars, leadership := s.inventory.SidecarsOf(name), s.inventory.Leadership(name, d.records, s.now)
 	d.original, d.ours = leadership.RunsOriginal(sidecars...), leadership.RunsOurs(sidecars...)
 	opts := s.caller
 	if len(sidecars) > 0 && sidecars[0].Options != nil {
@@ -167,7 +167,7 @@ func (s *snapshot) findSidecar(name string, d *driver) {
 	}
 	settings, flag := opts.Provisioning.Settings, leadership.DeleteDelay(s.caller, sidecars...)
 	settings.DeleteDelay, d.flagSeen = ptr.Deref(flag, 0), flag != nil
-	lists := waits.Lists{Driver: name, Volumes: d.volumes, Claims: s.claims, Classes: s.Classes, Attachments: s.attachments}
+	lists := waits.Lists{Driver: name, Volumes: d.volumes, Claims: s.claims, Classes: s.inventory.Classes, Attachments: s.attachments}
 	d.objects = lists.Objects(settings, opts.Node.Enabled, s.now)
 	d.objects.Circumstances = func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
 		return rebind.Circumstances{NamespaceCreated: s.namespaces[claim.Namespace].created}

@@ -20,7 +20,7 @@ func (r refusal) sentence() string {
 // waysOut returns what to do about the refusals.
 func (a adviser) waysOut(refusals []refusal) (advice []string) {
 	var patches []string
-	for _, p := range a.plans {
+	for _, p := range a.rescue.plans {
 		if p.err == nil && p.interim != nil && !guard.Retains(p.interim.pv) {
 			patches = append(patches, hint.Command(undo.Retain("kubectl", p.interim.pv.Name)))
 		}
@@ -44,7 +44,7 @@ func (a adviser) wayOut(refused refusal) string {
 	case inCause:
 	case nameCompanions:
 		if companions := a.unnamedCompanions(); len(companions) > 0 {
-			return "Run this now: " + a.undelete(append(arguments(a.plans), companions...)...)
+			return "Run this now: " + a.undelete(append(arguments(a.rescue.plans), companions...)...)
 		}
 		return "Resolve what is reported for that PVC, and then name all these PVCs in one undelete command."
 	case nameOrChoose:
@@ -59,7 +59,7 @@ func (a adviser) wayOut(refused refusal) string {
 		if p.situation == claimRecreated {
 			return "Once the namespace is gone, recreate it and redeploy."
 		}
-		return "To reserve the volumes for the next deployment, run: " + a.undelete(append(arguments(a.plans), "--reserve-now")...)
+		return "To reserve the volumes for the next deployment, run: " + a.undelete(append(arguments(a.rescue.plans), "--reserve-now")...)
 	case restartByHand:
 		return "To finish manually, " + byHand
 	case repeatOrByHand:

@@ -49,7 +49,7 @@ func newWorld(changes ...change) *world {
 	w.class = fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, "24h").Obj()
 	w.Object = query.Object{Namespace: "team", Claim: "data"}
 	w.snapshot = snapshot{
-		Inventory: &locate.Inventory{Classes: locate.Classes{"c": w.class}}, now: noon, caller: options.New(options.Environment{}),
+		inventory: &locate.Inventory{Classes: locate.Classes{"c": w.class}}, now: noon, caller: options.New(options.Environment{}),
 		namespace: "team", apps: map[string]workloads{},
 		claims:     map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
 		namespaces: map[string]namespaceFacts{"team": {created: noon.AddDate(-1, 0, 0)}},
