@@ -35,35 +35,38 @@ type refusal struct {
 	plan   plan
 	cause  string
 	wayOut wayOut
+	// isHazard means that data is in danger no matter who stops the pods.
+	isHazard bool
 }
 
 // rule refuses a restart if check returns a cause.
 type rule struct {
-	check  func(*rescue, plan) string
-	wayOut wayOut
+	check    func(*rescue, plan) string
+	wayOut   wayOut
+	isHazard bool
 }
 
 // hazards endanger data no matter who stops the pods, so they are reported even if no restart is needed.
 var hazards = []rule{
-	{(*rescue).holdsOtherDeleted, nameCompanions},
-	{(*rescue).podOwnsClaim, removeOwner},
-	{(*rescue).missesTemplate, changeTemplate},
+	{check: (*rescue).holdsOtherDeleted, wayOut: nameCompanions, isHazard: true},
+	{check: (*rescue).podOwnsClaim, wayOut: removeOwner, isHazard: true},
+	{check: (*rescue).missesTemplate, wayOut: changeTemplate, isHazard: true},
 }
 
 // obstacles only keep --restart from working. Only the first cause is reported, so the rules that advise a restart by
 // hand come after all those that would make it harmful.
 var obstacles = []rule{
-	{(*rescue).namespaceIsTerminating, reserveAtOnce},
-	{(*rescue).dataMayBeGone, useOwnClaim},
-	{(*rescue).cannotSwitch, useOwnClaim},
-	{(*rescue).cannotSee, inCause},
-	{(*rescue).holdsOtherRecreated, nameOrChoose},
-	{(*rescue).hasForeignOwner, useOwnClaim},
-	{(*rescue).manifestNamesVolume, useOwnClaim},
-	{(*rescue).hasForeignFinalizer, inCause},
-	{(*rescue).podMayNotReturn, restartByHand},
-	{(*rescue).podBypassesScheduler, restartByHand},
-	{(*rescue).podMayBeStuck, repeatOrByHand},
+	{check: (*rescue).namespaceIsTerminating, wayOut: reserveAtOnce},
+	{check: (*rescue).dataMayBeGone, wayOut: useOwnClaim},
+	{check: (*rescue).cannotSwitch, wayOut: useOwnClaim},
+	{check: (*rescue).cannotSee, wayOut: inCause},
+	{check: (*rescue).holdsOtherRecreated, wayOut: nameOrChoose},
+	{check: (*rescue).hasForeignOwner, wayOut: useOwnClaim},
+	{check: (*rescue).manifestNamesVolume, wayOut: useOwnClaim},
+	{check: (*rescue).hasForeignFinalizer, wayOut: inCause},
+	{check: (*rescue).podMayNotReturn, wayOut: restartByHand},
+	{check: (*rescue).podBypassesScheduler, wayOut: restartByHand},
+	{check: (*rescue).podMayBeStuck, wayOut: repeatOrByHand},
 }
 
 // refusals returns the first refusal of each plan. Nothing may be deleted unless there is none.
@@ -75,7 +78,7 @@ func (r *rescue) refusals() (all []refusal) {
 		}
 		for _, rule := range r.rulesFor(p) {
 			if cause := rule.check(r, p); cause != "" {
-				all = append(all, refusal{p, cause, rule.wayOut})
+				all = append(all, refusal{plan: p, cause: cause, wayOut: rule.wayOut, isHazard: rule.isHazard})
 				break
 			}
 		}
@@ -92,7 +95,7 @@ func (r *rescue) rulesFor(p plan) []rule {
 	case p.hasOldClaim() && p.existing != nil:
 		return hazards
 	case p.situation == claimGone && !p.creates():
-		return []rule{{(*rescue).missesTemplate, changeTemplate}}
+		return []rule{{check: (*rescue).missesTemplate, wayOut: changeTemplate, isHazard: true}}
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package deleted
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -11,7 +10,7 @@ import (
 
 // sentence is how plain undelete reports the refusal.
 func (r refusal) sentence() string {
-	if isHazard := slices.ContainsFunc(hazards, func(h rule) bool { return h.wayOut == r.wayOut }); isHazard {
+	if r.isHazard {
 		return "Don't restart or redeploy the pods of PVC " + r.plan.target.Name + " yet: " + r.cause + "."
 	}
 	return "PVC " + r.plan.target.Name + " cannot be replaced automatically: " + r.cause + "."
