@@ -64,11 +64,11 @@ func OfClass(class *storagev1.StorageClass, flag *time.Duration) Fate {
 
 // OfVolume returns the fate of a bound volume. class may be nil. rebinds is the decision about its NextClaim.
 func OfVolume(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration, rebinds bool) Fate {
-	return OfData(pv, class, flag).withRebinding(class, pv.DeletionTimestamp == nil && rebinds)
+	return ofData(pv, class, flag).withRebinding(class, pv.DeletionTimestamp == nil && rebinds)
 }
 
-// OfData is like OfVolume, but says only how long the data is kept, and nothing about rebinding.
-func OfData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration) Fate {
+// ofData is like OfVolume, but says only how long the data is kept, and nothing about rebinding.
+func ofData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration) Fate {
 	f := keeping(pv, class, flag)
 	own, err := delay.Parse(pv.Annotations[wellknown.AnnDeleteDelay])
 	overridden := err == nil && f.delay.Err == nil && own > f.delay.Duration

@@ -9,10 +9,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -67,7 +67,7 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 		e.deleted, e.erasedIn, e.state = ago(cmp.Or(s.deletedAt(v.heldBy), e.Released), s.now), e.timeLeft(s.now), s.stateCell(v)
 		if v.state == terminating {
 			e.Released = time.Time{}
-			e.erasedIn, _ = v.afterPodExit(s.now)
+			e.erasedIn = v.afterPodExit().ErasedIn
 			if s.deletedAt(v.heldBy).IsZero() {
 				e.deleted = "not yet"
 			}
@@ -87,8 +87,7 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 	switch {
 	case v.state == terminating:
-		_, cause = v.afterPodExit(now)
-		return deletionTerminating, "when the pods of the PVC stop, " + cause, at
+		return deletionTerminating, "when the pods of the PVC stop, " + v.afterPodExit().Text, at
 	case v.pv.DeletionTimestamp != nil:
 		return deletionBegun, "the PersistentVolume is being deleted", at
 	case v.deletionBegun():
@@ -124,21 +123,12 @@ func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 	return deletionDue, "it has no delete delay, or the delay has ended", at
 }
 
-// afterPodExit says what happens to the volume of a terminating claim, as a cell of the table and as a clause.
-func (v *volume) afterPodExit(now time.Time) (erasedIn, cause string) {
-	configured, vanishes := v.delay(now), v.pv.DeletionTimestamp != nil
-	mayBeDelayed := configured.Duration > 0 || configured.Err != nil || v.mayHaveUnseenDelay()
-	switch certain := v.certainDelay(now); {
-	case guard.Retains(v.pv) && vanishes:
-		return "never", "the PersistentVolume is removed too, and the data stays only in the storage system"
-	case guard.Retains(v.pv):
-		return "never", "the data is kept, because the reclaim policy is Retain"
-	case certain > 0:
-		return "pod exit+" + delay.Format(certain), "the data is kept for " + delay.Format(certain) + ", and then erased"
-	case mayBeDelayed && !vanishes && v.driver.ignoresDelays() == "":
-		return unknown, "the data may be erased immediately, because no delete delay is certain"
-	}
-	return "pod exit", "the data is erased immediately"
+// afterPodExit says what happens to the volume of a terminating claim.
+func (v *volume) afterPodExit() retention.PodExit {
+	d := v.driver
+	return retention.Held{
+		PV: v.pv, Class: v.class, Settings: d.objects.Settings, FlagKnown: d.flagSeen, Ours: d.ours, Original: d.original, NotCSI: d.notCSI,
+	}.AfterPodExit()
 }
 
 // rebinds returns whether a claim of the old name that fits gets the volume without a command.

@@ -8,15 +8,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// certainDelay returns for how long the sidecar is certain to keep a bound volume after its release; 0 if it might not.
-func (v *volume) certainDelay(now time.Time) time.Duration {
-	enforced := v.driver.ours && !v.driver.original && v.driver.objects.Settings.OursPV(v.pv)
-	if !enforced || v.pv.DeletionTimestamp != nil { // Deleting a PersistentVolume cancels its delay.
-		return 0
-	}
-	return v.delay(now).Duration
-}
-
 // delay returns the configured delete delay of the volume, even if that is not released.
 func (v *volume) delay(now time.Time) provisioning.DeletionDelay {
 	return v.driver.objects.Settings.DeletionDelay(v.asReleased(now), v.class, now)

@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
@@ -15,7 +16,7 @@ import (
 // dataWarnings says what stopping the pods of the stuck Terminating PVCs does to their data, because that is the obvious
 // way to get such a PVC unstuck. PVCs with the same outcome share a warning.
 func (d *driver) dataWarnings(terminating []waiter) (warnings []string) {
-	byOutcome := map[string][]waiter{}
+	byOutcome := map[retention.PodExit][]waiter{}
 	for _, w := range terminating {
 		hasData, heldByPods := w.claim.Spec.VolumeName != "", slices.Contains(w.claim.Finalizers, waits.FinalizerInUse)
 		if w.Stuck(d.now) && hasData && heldByPods {
@@ -34,27 +35,21 @@ func (d *driver) dataWarnings(terminating []waiter) (warnings []string) {
 		} else if d.namespace != "" {
 			rescue = "deleted -n " + d.namespace
 		}
-		warnings = append(warnings, fmt.Sprintf("once the pods of Terminating PVC %s stop, %s. If the deletion was an accident, first run %s",
-			waits.Enumerate(names, ", "), outcome, hint.Plugin(rescue)))
+		warnings = append(warnings, fmt.Sprintf("once the pods of Terminating PVC %s stop, %s If the deletion was an accident, first run %s",
+			waits.Enumerate(names, ", "), strings.TrimSpace(outcome.Text+". "+outcome.Detail), hint.Plugin(rescue)))
 	}
 	slices.Sort(warnings)
 	return warnings
 }
 
 // afterPodExit says what happens to the data of a volume when its PVC is gone. pv is nil if it is missing or unreadable.
-func (d *driver) afterPodExit(pv *corev1.PersistentVolume) string {
-	const mightBeErased = "the data might be erased immediately, because "
-	if pv == nil {
-		return mightBeErased + "the reclaim policy is unknown"
+func (d *driver) afterPodExit(pv *corev1.PersistentVolume) retention.PodExit {
+	held := retention.Held{
+		PV: pv, ClassUnknown: d.ClassesErr != nil, Settings: d.settings(), FlagKnown: d.delayFlag() != nil,
+		Ours: d.leadership().RunsOurs(d.SidecarsOf(d.name)...), Original: d.original,
 	}
-	fate := retention.OfData(pv, d.Classes[storagehelpers.GetPersistentVolumeClass(pv)], d.delayFlag())
-	switch {
-	case d.original:
-		fate = fate.UnderOriginal()
-	case d.ClassesErr != nil && fate.Outcome != retention.Retained:
-		return mightBeErased + "the delete delay of the StorageClass is unknown"
-	case fate.NeedsOurs() && !d.leadership().RunsOurs(d.SidecarsOf(d.name)...):
-		return mightBeErased + "csi-provisioner is not confirmed to enforce the delete delay"
+	if pv != nil {
+		held.Class = d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]
 	}
-	return "the data is " + fate.Text
+	return held.AfterPodExit()
 }

@@ -37,17 +37,18 @@ func TestAStuckTerminatingPVCSaysWhatHappensToItsData(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*snapshot){
 		"the data is kept for 72h.* first run kubectl csi-provisioner undelete data -n default": func(*snapshot) {},
-		"the data is deleted immediately. If":                                                   func(s *snapshot) { s.Classes["fast"].Annotations = nil },
-		"the data is retained": func(s *snapshot) {
+		"the data is erased immediately. If":                                                    func(s *snapshot) { s.Classes["fast"].Annotations = nil },
+		"may be erased .* another provisioner":                                                  func(s *snapshot) { s.pvs["data"].Annotations[wellknown.AnnProvisionedBy] = "other.example.com" },
+		"the data is kept, because the reclaim policy is Retain": func(s *snapshot) {
 			s.pvs["data"].Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 		},
-		"the data is deleted immediately, because its Pers":           func(s *snapshot) { s.pvs["data"].DeletionTimestamp = &metav1.Time{} },
-		"the data is deleted immediately, because external":           func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = &s.Sidecars[0].Pods[0].Name },
-		"might be erased .* not confirmed to enforce":                 func(s *snapshot) { s.Leases, s.Sidecars = nil, nil },
-		"might be erased .* StorageClass is unknown":                  func(s *snapshot) { s.Classes, s.ClassesErr = nil, refused("storageclasses") },
-		"might be erased .* policy is unknown":                        func(s *snapshot) { s.pvs, s.pvsErr = nil, refused("persistentvolumes") },
+		"the data is erased immediately. The PersistentVolume is":     func(s *snapshot) { s.pvs["data"].DeletionTimestamp = &metav1.Time{} },
+		"the data is erased immediately. .* external-provisioner":     func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = &s.Sidecars[0].Pods[0].Name },
+		"may be erased .* not confirmed":                              func(s *snapshot) { s.Leases, s.Sidecars = nil, nil },
+		"may be erased .* StorageClass is unknown":                    func(s *snapshot) { s.Classes, s.ClassesErr = nil, refused("storageclasses") },
+		"may be erased .* policy is unknown":                          func(s *snapshot) { s.pvs, s.pvsErr = nil, refused("persistentvolumes") },
 		"2 stuck InUse.* default/data, default/wal stop.* deleted -A": func(s *snapshot) { s.terminating("wal") },
-		"default/data stop, the data is kept.* default/wal stop, the data is deleted": func(s *snapshot) {
+		"default/data stop, the data is kept.* default/wal stop, the data is erased": func(s *snapshot) {
 			s.terminating("wal")
 			s.pvs["wal"].Spec.StorageClassName = "late"
 		},
