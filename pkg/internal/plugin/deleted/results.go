@@ -209,7 +209,7 @@ func (r undeleteReport) WriteTable(p *query.Page, _ bool) {
 			p.Linef("  The volume will be erased at %s.", timeCell(done.DeleteAt))
 		}
 		if !done.Created.IsZero() {
-			p.Linef("  Volume: %s, %s", done.Volume, done.age(r.now))
+			p.Labeled("  Volume: ", done.Volume+", "+done.age(r.now))
 		}
 		if len(done.Others) > 0 {
 			p.Linef("  Other volumes of this name:")
