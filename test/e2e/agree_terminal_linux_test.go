@@ -19,8 +19,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
-// onTerminal returns what a command prints to a terminal with that many columns.
-func (s *environment) onTerminal(columns uint16, args ...string) string {
+// onTerminal returns the exit code of a command, and what it prints to a terminal with that many columns.
+func (s *environment) onTerminal(columns uint16, args ...string) (code int, output string) {
 	t := s.t
 	t.Helper()
 	screen := must[*os.File](t)(os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0))
@@ -39,9 +39,9 @@ func (s *environment) onTerminal(columns uint16, args ...string) string {
 	if _ = stdout.Close(); err != nil {
 		t.Fatal(err)
 	}
-	output, _ := io.ReadAll(screen) // It ends with an error when the process has closed the terminal.
-	_ = process.Wait()              // Only the output matters.
-	return strings.ReplaceAll(string(output), "\r", "")
+	printed, _ := io.ReadAll(screen) // It ends with an error when the process has closed the terminal.
+	_ = process.Wait()               // The exit code says as much as the error.
+	return process.ProcessState.ExitCode(), strings.ReplaceAll(string(printed), "\r", "")
 }
 
 func TestCommandsFitTheTerminal(t *testing.T) {
@@ -58,19 +58,32 @@ func TestCommandsFitTheTerminal(t *testing.T) {
 		live, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, pv.Name, metav1.GetOptions{})
 		return err == nil && live.Status.Phase == corev1.VolumeReleased, err
 	})
+	undoable := s.releaseNew("undoable", class)
 	// The advice for a claim that asks for a released volume ends with a long command.
 	s.Claim(t, fixture.Claim("data").Class(class).Volume(pv.Name))
 	s.Driver.Add(memdriver.Hang("CreateVolume", 0))
 	s.waitForCreate(volumeNameOf(s.Claim(t, fixture.Claim("slow").Class(class))))
+	s.agreeOn(s.Namespace+"/data", "NotBound", true)
 
 	const columns = 80
 	only := "--driver=" + s.Driver.Name()
-	for _, line := range [][]string{
-		{"status", "-n", s.Namespace}, {"status", "-n", s.Namespace, "-o", "wide"}, {"explain", "pv/" + pv.Name}, {"explain", "-A", only},
-		{"operations", only}, {"check", "-n", s.Namespace, "deploy/controller", only},
+	// status exits with 1 because the claim that asks for the released volume is stuck.
+	for line, wantCode := range map[string]int{
+		"status -n " + s.Namespace:                               1,
+		"status -n " + s.Namespace + " -o wide":                  1,
+		"explain pv/" + pv.Name:                                  0,
+		"explain -A " + only:                                     0,
+		"operations " + only:                                     0,
+		"check -n " + s.Namespace + " deploy/controller " + only: 0,
+		"audit --csi-address=" + s.Driver.Socket():               0,
+		"deleted -n " + s.Namespace:                              0,
+		"undelete pv/" + undoable.Name + " --dry-run":            0,
+		"undelete unknown -n " + s.Namespace:                     1,
 	} {
-		output, commands := s.onTerminal(columns, line...), 0
+		code, output := s.onTerminal(columns, strings.Fields(line)...)
 		t.Logf("$ %s\n%s", line, output)
+		expect(t, code == wantCode, fmt.Sprintf("exit code %d of %s", wantCode, line), code)
+		commands := 0
 		for text := range strings.Lines(output) {
 			text = strings.TrimRight(text, "\n")
 			if strings.Contains(text, "patch") || strings.Contains(text, `"claimRef"`) {
@@ -80,7 +93,7 @@ func TestCommandsFitTheTerminal(t *testing.T) {
 			isCommand := strings.Contains(text, "kubectl ") || strings.Contains(text, "csi-provisioner ")
 			expect(t, len(text) <= columns || isCommand, fmt.Sprint("at most ", columns, " columns"), text)
 		}
-		mustAdvise := line[len(line)-1] == "wide"
+		mustAdvise := strings.HasSuffix(line, " wide")
 		expect(t, output != "" && (commands > 0 || !mustAdvise), fmt.Sprint("an answer of ", line), output)
 	}
 }

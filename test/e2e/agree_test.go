@@ -222,10 +222,7 @@ func TestCommandsAgree(t *testing.T) {
 			verifiers[s.name] = s.arrange(m)
 		}
 	}
-	d := diagnose(t, m.Cluster)
-	if len(d.contradictions()) > 0 { // A Lease or an event may still have been on its way.
-		d = diagnose(t, m.Cluster)
-	}
+	d := m.diagnoseAtRest()
 	t.Logf("$ csi-provisioner status\n%s", d.table)
 	for _, contradiction := range d.contradictions() {
 		t.Error(contradiction)
