@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -38,7 +39,25 @@ func (s *environment) awaitDeleteCallFor(pv *corev1.PersistentVolume) {
 	sidecar.Eventually(s.t, "DeleteVolume is called", func(context.Context) (bool, error) { return len(s.deletesOf(pv)) > 0, nil })
 }
 
-// The writes of fifty commands are held up, and arrive around the end of their volume's delay.
+// delayRace is a run of undelete for a volume whose delete delay is about to end.
+type delayRace struct {
+	pv     *corev1.PersistentVolume
+	result undeleteResult
+}
+
+// run runs undelete, and holds up its write until wait returns.
+func (r *delayRace) run(s *environment, wait func()) {
+	answer, code := ask[undeleteAnswer](s.t, s.beforePatch(wait), "undelete", "pv/"+r.pv.Name)
+	r.result = answer.Results[0]
+	expect(s.t, r.result.Success == (code == 0), "exit code 0 only for a success", code, answer)
+}
+
+// afterRelease returns a function that waits until the volume has been released for that long.
+func (r *delayRace) afterRelease(d time.Duration) func() {
+	return func() { time.Sleep(time.Until(r.pv.Status.LastPhaseTransitionTime.Add(d))) }
+}
+
+// The writes of fifty commands are held up, and arrive around the end of their volume's delay. Both sides must win.
 func TestUndeleteAgainstTheEndOfTheDelay(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "fifty delete delays")
@@ -47,33 +66,46 @@ func TestUndeleteAgainstTheEndOfTheDelay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, class := withSidecarThatMarks(t, marks, delay)
-			pvs, results := make([]*corev1.PersistentVolume, rounds*atOnce), make([]undeleteResult, rounds*atOnce)
+			var races []*delayRace
+			release := func(class string) *delayRace {
+				r := &delayRace{pv: s.releaseNew(fmt.Sprint("data-", len(races)), class)}
+				races = append(races, r)
+				return r
+			}
 			var running sync.WaitGroup
-			for i := range pvs {
-				pvs[i] = s.releaseNew(fmt.Sprint("data-", i), class)
-				offset := time.Duration(i-len(pvs)/2) * 8 * time.Millisecond
-				arrival := pvs[i].Status.LastPhaseTransitionTime.Add(delay + offset)
-				kubeconfig := s.beforePatch(func() { time.Sleep(time.Until(arrival)) })
-				running.Go(func() {
-					answer, code := ask[undeleteAnswer](t, kubeconfig, "undelete", "pv/"+pvs[i].Name)
-					results[i] = answer.Results[0]
-					expect(t, results[i].Success == (code == 0), "exit code 0 only for a success", code, answer)
-				})
+			for i := range rounds * atOnce {
+				r, offset := release(class), time.Duration(i-rounds*atOnce/2)*8*time.Millisecond
+				running.Go(func() { r.run(s, r.afterRelease(delay+offset)) })
 				if (i+1)%atOnce == 0 {
 					running.Wait()
 				}
 			}
-			s.awaitDeleteCallFor(s.releaseNew("last", class)) // All other delays have ended by then.
-			counts := map[string]int{}
-			for i, pv := range pvs {
-				called := len(s.deletesOf(pv)) > 0
-				counts[fmt.Sprintf("(%s, success %t, DeleteVolume %t)", results[i].Outcome, results[i].Success, called)]++
-				if called {
-					_, code := ask[undeleteAnswer](t, s.Cluster.Kubeconfig(), "undelete", "pv/"+pv.Name)
-					expect(t, !results[i].Success && code == 1, "no success after DeleteVolume, nor of a repeat", pv.Name, results[i], code)
+			// On a slow machine all of these may come too late. The write then gets a growing head start.
+			succeeded := func(r *delayRace) bool { return r.result.Success }
+			lastClass := class
+			for lead := 2 * delay; !slices.ContainsFunc(races, succeeded); lead *= 2 {
+				if lead > sidecar.Patience/2 {
+					t.Fatalf("undelete has never succeeded, even with %s left; the last result is %+v", lead/2, races[len(races)-1].result)
+				}
+				lastClass = s.Class(t, fixture.Class(fmt.Sprint("lead-", lead)).Annotation(wellknown.AnnDeleteDelay, lead.String()))
+				release(lastClass).run(s, func() {})
+			}
+			loser := release(class)
+			loser.run(s, func() { s.awaitDeleteCallFor(loser.pv) })
+			s.awaitDeleteCallFor(s.releaseNew("last", lastClass)) // All other delays have ended by then.
+
+			var saved, erased int
+			for _, r := range races {
+				if len(s.deletesOf(r.pv)) > 0 {
+					erased++
+					_, code := ask[undeleteAnswer](t, s.Cluster.Kubeconfig(), "undelete", "pv/"+r.pv.Name)
+					expect(t, !r.result.Success && code == 1, "no success after DeleteVolume, nor of a repeat", r.pv.Name, r.result, code)
+				} else if r.result.Success {
+					saved++
 				}
 			}
-			t.Log(counts)
+			t.Logf("Of %d volumes, %d were saved and %d got DeleteVolume.", len(races), saved, erased)
+			expect(t, saved > 0 && erased > 0, "both outcomes", saved, erased)
 		})
 	}
 }
