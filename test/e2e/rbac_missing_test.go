@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -19,15 +20,15 @@ import (
 // missingRights has a test for each shipped right, in which the sidecar lacks it. The keys describe the effect.
 var missingRights = map[string]missingRight{
 	"without persistentvolumes nothing works": {
-		feature: "base", resource: "persistentvolumes", check: staysUnready,
+		feature: "base", resource: "persistentvolumes", check: unreadyWithout("persistentvolumes"),
 		wantLog: "grant the service account the verbs list and watch on persistentvolumes",
 	},
 	"without persistentvolumeclaims nothing works": {
-		feature: "base", resource: "persistentvolumeclaims", check: staysUnready,
+		feature: "base", resource: "persistentvolumeclaims", check: unreadyWithout("persistentvolumeclaims"),
 		wantLog: "grant the service account the verbs list and watch on persistentvolumeclaims",
 	},
 	"without storageclasses nothing works": {
-		feature: "base", resource: "storageclasses", check: staysUnready,
+		feature: "base", resource: "storageclasses", check: unreadyWithout("storageclasses"),
 		wantLog: "grant the service account the verbs list and watch on storageclasses.storage.k8s.io",
 	},
 	"without create on persistentvolumes volumes are not saved": {
@@ -99,10 +100,10 @@ var missingRights = map[string]missingRight{
 		wantLog: "grant the verbs list and update on volumesnapshots.snapshot.storage.k8s.io",
 	},
 	"without nodes nothing works with topology": {
-		feature: "topology", resource: "nodes", check: staysUnready, wantLog: `resource "nodes"`,
+		feature: "topology", resource: "nodes", check: unreadyWithout("nodes"), wantLog: `resource "nodes"`, short: true,
 	},
 	"without csinodes nothing works with topology": {
-		feature: "topology", resource: "csinodes", check: staysUnready, wantLog: `resource "csinodes"`,
+		feature: "topology", resource: "csinodes", check: unreadyWithout("csinodes"), wantLog: `resource "csinodes"`,
 	},
 	"without get on csinodes a deleted node cannot be recognized": {
 		feature: "topology", resource: "csinodes", verbs: "get", check: cannotReadNode, wantLog: `cannot get resource "csinodes"`,
@@ -118,10 +119,10 @@ var missingRights = map[string]missingRight{
 			})
 			cannotReadNode(s)
 		},
-		wantLog: `cannot get resource "nodes"`,
+		wantLog: `cannot get resource "nodes"`, short: true,
 	},
 	"without volumeattachments nothing works with drivers that attach": {
-		feature: "attachments", resource: "volumeattachments", check: staysUnready,
+		feature: "attachments", resource: "volumeattachments", check: unreadyWithout("volumeattachments"),
 		wantLog: "grant the service account the verbs list and watch on volumeattachments.storage.k8s.io",
 	},
 	"without secrets classes with secrets do not work": {
@@ -265,6 +266,13 @@ func (s *environment) mustProvision(claim string) {
 	s.Bound(s.t, claim)
 }
 
+// handOver creates a claim, and waits until kube-controller-manager has handed it to the provisioner.
+func (s *environment) handOver(claim string) {
+	s.t.Helper()
+	s.Claim(s.t, fixture.Claim(claim).Class(s.defaultClass()))
+	s.waitForAnnotation(claim, wellknown.AnnStorageProvisioner, true)
+}
+
 // mustFail creates a claim and checks that it is not bound and has a ProvisioningFailed event that contains cause.
 func (s *environment) mustFail(name string, claim *fixture.ClaimBuilder, cause string) {
 	s.t.Helper()
@@ -341,8 +349,12 @@ func cannotReadNode(s *environment) {
 func doesNotLead(s *environment) {
 	s.t.Helper()
 	s.waitForLog("Contending for the leader lease")
-	s.Claim(s.t, fixture.Claim("data").Class(s.defaultClass()))
 	s.waitForLog("Access to the leader Lease is forbidden; add this RBAC rule")
+	s.handOver("data")
+	wantStatus(s.t, s.sidecar, "/readyz", http.StatusServiceUnavailable)
+	if strings.Contains(s.sidecar.Log(), `"Leading"`) {
+		s.t.Error("the sidecar leads")
+	}
 	if calls := s.Driver.Calls("CreateVolume"); len(calls) > 0 {
 		s.t.Errorf("calls %v", calls)
 	}

@@ -2,7 +2,9 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -116,6 +118,8 @@ type missingRight struct {
 	check func(*environment)
 	// wantLog must be in the log.
 	wantLog string
+	// short runs the case in `make test` too.
+	short bool
 }
 
 func (r missingRight) matches(right deploy.Right) bool {
@@ -125,10 +129,12 @@ func (r missingRight) matches(right deploy.Right) bool {
 
 func TestMissingRightIsReported(t *testing.T) {
 	t.Parallel()
-	cluster.Long(t, "it starts a sidecar for each shipped right")
 	for name, r := range missingRights {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if !r.short {
+				cluster.Long(t, "it starts a sidecar for each shipped right")
+			}
 			p := features[r.feature]
 			left, dropped := shippedRights(t, p.manifests...).without(r.matches)
 			if dropped == 0 {
@@ -180,14 +186,30 @@ func featureManifests() map[string]bool {
 	return files
 }
 
-// staysUnready checks that the sidecar does not become ready and calls no CreateVolume.
+// staysUnready checks that the sidecar does not become ready, and provisions nothing, because it may not list something.
 func staysUnready(s *environment) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, "/readyz reports that the caches are not synced", func(ctx context.Context) (bool, error) {
-		status, body, err := s.sidecar.Get(ctx, "/readyz")
-		return err == nil && status == 503 && strings.Contains(body, "caches"), nil
-	})
-	if calls := s.Driver.Calls("CreateVolume"); len(calls) > 0 {
-		s.t.Errorf("calls %v", calls)
+	unreadyWithout(`\w+`)(s)
+}
+
+// unreadyWithout returns staysUnready for a resource, which /readyz must name. Every sidecar is unready while it starts,
+// so the check waits until the forbidden caches are the only ones missing.
+func unreadyWithout(resource string) func(*environment) {
+	onlyForbidden := regexp.MustCompile(`(?m)^not ready: caches: not synced yet: ([^;\n]*cannot (list|watch) resource "` + resource + `"[^;\n]*;?)+$`)
+	return func(s *environment) {
+		s.t.Helper()
+		lacksOnlyTheRight := func(ctx context.Context) (bool, error) {
+			status, body, err := s.sidecar.Get(ctx, "/readyz")
+			if status == http.StatusOK {
+				return false, errors.New("the sidecar is ready")
+			}
+			return status == http.StatusServiceUnavailable && onlyForbidden.MatchString(body), err
+		}
+		sidecar.Eventually(s.t, "/readyz names only the forbidden "+resource, lacksOnlyTheRight)
+		s.handOver("unserved")
+		sidecar.Eventually(s.t, "/readyz still names only the forbidden "+resource, lacksOnlyTheRight)
+		if calls := s.Driver.Calls("CreateVolume"); len(calls) > 0 {
+			s.t.Errorf("calls %v", calls)
+		}
 	}
 }
