@@ -63,6 +63,8 @@ UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fakeapi/... ./tes
 INTEGRATION := ./test/integration/... ./test/cluster/...
 # Not in `make test`: they play random stories, or build programs and start many control planes.
 LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
+# With -short, it plays only a few of its scenarios.
+SHORT_PARITY = $(if $(filter -short,$(MODE)),./test/parity)
 # Packages start in the order of their first mention, so the longest come first.
 BESIDE_E2E = $(LONG) $$($(RUN_GO) list ./test/... | \
 	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|e2e|fakeapi|fixture|integration|memdriver|node|parity)(/|$$)')
@@ -130,7 +132,7 @@ test-release: ## the program behind `make release` and `make push`, with a small
 
 .PHONY: test-cluster
 test-cluster: build cluster-binaries ## both of the following, concurrently
-	$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(BESIDE_E2E)
+	$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(SHORT_PARITY) $(BESIDE_E2E)
 
 .PHONY: test-integration
 test-integration: cluster-binaries ## controllers against a real API server and an in-memory driver

@@ -105,10 +105,16 @@ func (s *environment) waitForAnnotation(claim, annotation string, want bool) {
 func (s *environment) attach(claim string) (detach func()) {
 	s.t.Helper()
 	_, pv := s.Bound(s.t, claim)
+	return s.attachVolume(pv.Name)
+}
+
+// attachVolume is attach for a PersistentVolume.
+func (s *environment) attachVolume(pv string) (detach func()) {
+	s.t.Helper()
 	attachments := s.Client.StorageV1().VolumeAttachments()
-	cluster.Create(s.t, attachments.Create, fixture.Attachment(pv.Name, s.Driver.Name(), pv.Name, "some-node"))
+	cluster.Create(s.t, attachments.Create, fixture.Attachment(pv, s.Driver.Name(), pv, "some-node"))
 	return func() {
-		if err := attachments.Delete(s.t.Context(), pv.Name, metav1.DeleteOptions{}); err != nil {
+		if err := attachments.Delete(s.t.Context(), pv, metav1.DeleteOptions{}); err != nil {
 			s.t.Fatal(err)
 		}
 	}

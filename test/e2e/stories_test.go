@@ -310,11 +310,16 @@ func (s *environment) removeClaims(names ...string) {
 		s.DeleteClaim(s.t, name)
 	}
 	for _, name := range names {
-		sidecar.Eventually(s.t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
-			_, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
-			return err != nil, sidecar.IgnoreNotFound(err)
-		})
+		s.awaitClaimGone(name)
 	}
+}
+
+func (s *environment) awaitClaimGone(name string) {
+	s.t.Helper()
+	sidecar.Eventually(s.t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
+		_, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
+		return err != nil, sidecar.IgnoreNotFound(err)
+	})
 }
 
 // scheduleUntil selects the node whenever the claim has none, as the scheduler would.

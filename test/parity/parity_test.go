@@ -42,6 +42,9 @@ func TestParity(t *testing.T) { //nolint:tparallel // Some scenarios must run al
 	t.Parallel()
 	for _, name := range scenarioNames(t) {
 		t.Run(name, func(t *testing.T) {
+			if !slices.Contains(shortScenarios, name) {
+				cluster.Long(t, "hundreds of scenarios")
+			}
 			// Parallel subtests start only after all the others have finished.
 			if !readScenario(t, name, "unused").Alone {
 				t.Parallel()
