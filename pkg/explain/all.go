@@ -115,7 +115,7 @@ func (j *reportsJSON) admit(x *Explainer, name string) bool {
 	pv := x.Reader.Cache.PV(name)
 	switch {
 	case pv == nil, x.Reader.OnOtherNode(pv):
-	case !x.runsOriginal() && time.Now().Before(x.Reader.DeletionDelay(pv).Until):
+	case !x.runsOriginal() && x.clock.Now().Before(x.Reader.DeletionDelay(pv).Until):
 		j.Delayed++
 	case j.volumes == maxExplained:
 		j.RemainingVolumes++

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -33,7 +32,7 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 	if err != nil {
 		return nil, err
 	}
-	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{node: volume.SelectedNode(claim)}}
+	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{node: volume.SelectedNode(claim), clock: x.clock}}
 	if err := x.explainClaim(ctx, e); err != nil {
 		return nil, err
 	}
@@ -117,7 +116,7 @@ func (x *Explainer) isFinished(record operations.Record) bool {
 // the sidecar to another namespace.
 func (x *Explainer) isCurrent(record operations.Record, claim *corev1.PersistentVolumeClaim) bool {
 	s, node := x.Surroundings, record.Operation.Node
-	if s != nil && s.LeaseNamespace != "" && s.LeaseNamespace != record.Lease.Namespace && !record.Held(time.Now()) {
+	if s != nil && s.LeaseNamespace != "" && s.LeaseNamespace != record.Lease.Namespace && !record.Held(x.clock.Now()) {
 		return false
 	}
 	return !record.Forgotten && (node == x.Reader.Node || node == volume.SelectedNode(claim))
@@ -205,7 +204,7 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 	e.Answer = AnswerNothing
 	if x.isFinished(*e.record) {
 		e.passUntil("NoPersistentVolume", fmt.Sprintf("PersistentVolume %s was saved, and the operation has finished", op.VolumeName))
-		e.notef("The operation has finished, and %s.", waits.OfFinished(*e.record, time.Now()).Cause)
+		e.notef("The operation has finished, and %s.", waits.OfFinished(*e.record, x.clock.Now()).Cause)
 		return
 	}
 	e.tellf("The operation stays recorded in %s until the driver rejects it or the PersistentVolume is saved.", waits.Where(*e.record))
@@ -243,7 +242,7 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 	}
 	facts := x.Reader.Facts(ctx, e.Claim, class, provisioning.Placement{Node: volume.SelectedNode(e.Claim), Outstanding: true})
 	observed := provisioning.Replan(recorded.Plan, facts, x.Reader.Settings)
-	call := recorded.NextRequest(observed.Plan, time.Now())
+	call := recorded.NextRequest(observed.Plan, x.clock.Now())
 	switch {
 	case unread(observed.Err): // the sidecar may well be able to read it
 		e.Answer, e.Status = answerUnknown, StatusUnknown

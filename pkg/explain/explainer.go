@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -32,6 +33,8 @@ type Explainer struct {
 	// Surroundings is nil if a sidecar with this configuration is taken to run.
 	Surroundings *Surroundings
 
+	// clock is nil if the local time counts.
+	clock               *serverclock.Clock
 	maxCreatesPerSource int
 	// callerDescribesDeletion means that the caller adds the answer of the command deleted for a Terminating claim.
 	callerDescribesDeletion bool

@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -91,6 +92,8 @@ type Explanation struct {
 	// StatusBlocked because of a wait that needs no attention yet.
 	wait    waits.Wait
 	patient bool
+	// clock is that of the Explainer.
+	clock *serverclock.Clock
 
 	node string   // the selected node of a claim
 	told []string // the Notes that are about this object, not about the ordinary course of things

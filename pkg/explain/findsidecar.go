@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -90,7 +89,7 @@ func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, 
 		s.delayFlag = locate.Leadership{}.DeleteDelay(q.Options)
 		return s, q.Options
 	}
-	l := search.Leadership(ctx, records, time.Now())
+	l := search.Leadership(ctx, records, q.clock.Now())
 	h := l.Health()
 	s.Running, s.Cause, s.Pod, s.LeaseNamespace = results[h.State], h.Cause, l.Pod(), cmp.Or(l.Namespace, s.LeaseNamespace)
 	s.original = l.RunsOriginal()
@@ -119,7 +118,7 @@ func (q *inquiry) observePods(ctx context.Context, s *Surroundings, search locat
 		if pod, err := search.Pod(ctx, l); err == nil {
 			deployed, err := survey.Inspect(ctx, pod)
 			if err == nil {
-				s.health = func(node string) locate.Health { return deployed.Health(l, node, time.Now()) }
+				s.health = func(node string) locate.Health { return deployed.Health(l, node, q.clock.Now()) }
 				s.delayFlag = l.DeleteDelay(q.Options, deployed)
 			}
 			return deployed, err
@@ -135,7 +134,7 @@ func (q *inquiry) observePods(ctx context.Context, s *Surroundings, search locat
 		// Only its volumes tell a provisioner that is not CSI from a misspelt driver. If they cannot be read, the caches say so.
 		_ = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, q.api.Caches.CoreV1().PersistentVolumes().List, inventory.NoteVolume)
 	}
-	s.health = func(node string) locate.Health { return inventory.Health(name, l, node, time.Now()) }
+	s.health = func(node string) locate.Health { return inventory.Health(name, l, node, q.clock.Now()) }
 	s.original, s.Pod = l.RunsOriginal(sidecars...), l.PodAmong(sidecars...)
 	s.ours, s.delayFlag = l.RunsOurs(sidecars...), l.DeleteDelay(q.Options, sidecars...)
 	if len(sidecars) != 1 {

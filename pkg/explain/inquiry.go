@@ -21,6 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
@@ -32,7 +33,8 @@ const cachePoll = 20 * time.Millisecond
 // inquiry is one run of the command explain.
 type inquiry struct {
 	*command
-	api *cluster.Clients
+	api   *cluster.Clients
+	clock *serverclock.Clock
 	// identity is from the driver's socket or from --capabilities; nil without both.
 	identity *driver.Identity
 	// connection is nil without a socket. driverErr is why a socket does not answer.
@@ -59,6 +61,7 @@ func (o *command) Answer(ctx context.Context) (_ query.Answer, err error) {
 	if q.api, err = query.ReadOnlyClients(ctx, caller); err != nil {
 		return nil, err
 	}
+	q.clock = serverclock.Of(q.api.Caches)
 	if err := q.askDriver(ctx); err != nil {
 		return nil, err
 	}
@@ -229,6 +232,7 @@ func (q *inquiry) newExplainer(o *options.Options, c *caches.Caches) (_ *Explain
 			_, err := secrets.Namespace(namespace).Get(ctx, name, metav1.GetOptions{})
 			return err
 		},
+		clock:                   q.clock,
 		maxCreatesPerSource:     o.Work.MaxCreatesPerSource,
 		callerDescribesDeletion: true,
 	}, nil

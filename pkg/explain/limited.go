@@ -37,7 +37,7 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 			return source.Key(other) != source.ClaimKey(claim.Namespace, claim.Name)
 		})
 	}
-	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{Answer: answerUnknown}}
+	e := &ClaimExplanation{Claim: claim, Explanation: Explanation{Answer: answerUnknown, clock: q.clock}}
 	e.addObserved("ClusterReadable", "the objects that the sidecar reads can be read", CheckUnknown,
 		"only the PVC's namespace was read; the full checks need the ClusterRole of explain-rights.yaml")
 	switch x.observeWait(ctx, e, f); {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -41,6 +42,7 @@ type (
 
 		told []string // the notes of the short table
 		word Status   // the status in texts
+		now  time.Time
 	}
 	reportObject struct {
 		Kind      string    `json:"kind"`
@@ -137,7 +139,7 @@ func (j *reportJSON) setExplanation(e Explanation) {
 			j.Cause = check.Cause
 		}
 	}
-	j.LastFailure = (*waits.Failure)(e.LastFailure)
+	j.LastFailure, j.now = (*waits.Failure)(e.LastFailure), e.clock.Now()
 }
 
 // summary returns the status and its cause as a sentence.

@@ -78,7 +78,7 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 	}
 	e.addMistakes(q.classes[volume.ClassName(claim)], s.delayFlag)
 	if claim.Spec.VolumeName == "" && (*waits.Failure)(e.LastFailure).LacksSpace() && !s.original {
-		if held := waits.HeldSpace(x.Reader.Settings, q.pvs, q.classes, time.Now()); held != "" {
+		if held := waits.HeldSpace(x.Reader.Settings, q.pvs, q.classes, q.clock.Now()); held != "" {
 			e.tellf("A possible cause: %s.", held)
 		}
 	}

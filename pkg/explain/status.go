@@ -3,7 +3,6 @@ package explain
 import (
 	"cmp"
 	"strings"
-	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -55,7 +54,7 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 		e.Cause = cmp.Or(e.Cause, h.Cause)
 	case s.Pod != "":
 		e.tellf("The sidecar runs in pod %s.", s.Pod)
-	case record != nil && record.Held(time.Now()):
+	case record != nil && record.Held(x.clock.Now()):
 		e.tellf("The sidecar that holds the operation is %s.", *record.Lease.Spec.HolderIdentity)
 	}
 	if len(s.Assumed) > 0 {
@@ -75,7 +74,7 @@ func (x *Explainer) health(node string, record *operations.Record) locate.Health
 	}
 	switch {
 	case record == nil, h.State == locate.Down:
-	case record.Held(time.Now()):
+	case record.Held(x.clock.Now()):
 		h.State, h.Cause = locate.Active, ""
 	case h.State == locate.Unknown, record.Operation.Node != x.Reader.Node:
 		h.State, h.Cause = locate.Down, "no sidecar is working on its operation in "+waits.Where(*record)
@@ -90,7 +89,7 @@ var (
 
 // adopt makes a wait the status and the cause.
 func (e *Explanation) adopt(w waits.Wait) {
-	e.Status, e.Cause, e.patient = StatusBlocked, w.Cause, !w.Stuck(time.Now())
+	e.Status, e.Cause, e.patient = StatusBlocked, w.Cause, !w.Stuck(e.clock.Now())
 	if w.Level == waits.Failing {
 		e.Status = StatusFailing
 	}
@@ -122,7 +121,7 @@ func (x *Explainer) conclude(e *Explanation) {
 	if e.LastFailure.ofAttempt() && e.Answer != AnswerNothing && e.Answer != AnswerWait {
 		e.notef("Failures are retried with exponential backoff: the next attempt comes at most %s after the last.", x.RetryMax)
 	}
-	if e.Status == StatusInProgress && e.wait.Stuck(time.Now()) {
+	if e.Status == StatusInProgress && e.wait.Stuck(x.clock.Now()) {
 		e.tellf("It has been waiting since %s, so it counts as stuck: check the sidecar's log.", waits.Time(e.wait.Since))
 	}
 	note := e.notef

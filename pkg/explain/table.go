@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
@@ -26,7 +25,7 @@ func (j reportJSON) WriteTable(p *query.Page, wide bool) {
 	p.Textf("%s", j.Summary)
 	if f := j.LastFailure; f != nil && (wide || j.Status != StatusIdle) {
 		line := fmt.Sprintf("Last failure (%s, last %s ago): %s",
-			query.Count(int(f.Count), "time", "times"), duration.HumanDuration(time.Since(f.Last)), f.Reason)
+			query.Count(int(f.Count), "time", "times"), duration.HumanDuration(j.now.Sub(f.Last)), f.Reason)
 		if !strings.Contains(j.StatusCause, f.Message) {
 			line += ": " + f.Message
 		}

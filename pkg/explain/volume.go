@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -46,7 +45,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	if pv == nil {
 		return nil, fmt.Errorf("PersistentVolume %s: %w", name, ErrNoObject)
 	}
-	e := &VolumeExplanation{PV: pv, Explanation: Explanation{Answer: AnswerNothing}}
+	e := &VolumeExplanation{PV: pv, Explanation: Explanation{Answer: AnswerNothing, clock: x.clock}}
 	f, record, unseen := x.volumeFacts(ctx, e)
 	w, facts, verdict := waits.OfVolume(f)
 	x.explainVolume(e, verdict)
@@ -100,7 +99,7 @@ func (x *Explainer) noteRetention(e *VolumeExplanation) {
 func (x *Explainer) volumeFacts(ctx context.Context, e *VolumeExplanation) (f waits.VolumeFacts, record *operations.Record, unseen error) {
 	reader := x.Reader
 	f = waits.VolumeFacts{
-		Objects: reader.Objects(), Volume: reader.VolumeOf(e.PV), Now: time.Now(), RetryMax: x.RetryMax, IgnoreDelays: x.runsOriginal(),
+		Objects: reader.Objects(), Volume: reader.VolumeOf(e.PV), Now: x.clock.Now(), RetryMax: x.RetryMax, IgnoreDelays: x.runsOriginal(),
 	}
 	f.Records, unseen = x.records(ctx)
 	if found, ok := waits.RecordOf(e.PV, f.Records); ok {

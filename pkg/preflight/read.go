@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 // Facts are read from the API server. An error field is set if the facts before it could not be read.
@@ -79,8 +80,8 @@ func Read(ctx context.Context, client kubernetes.Interface, s Settings) (Facts, 
 
 // ReadAs is Read for a caller with other rights: client reads the objects, and account has the rights of the sidecar.
 func ReadAs(ctx context.Context, client, account kubernetes.Interface, s Settings) (Facts, error) {
-	f := Facts{now: time.Now()}
 	classes, err := client.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
+	f := Facts{now: serverclock.Of(client).Now()}
 	switch {
 	case err == nil:
 		f.Classes = classes.Items
@@ -144,7 +145,7 @@ func readLeaders(ctx context.Context, survey locate.Survey, s Settings) leaders 
 	}
 	list := survey.Client.CoordinationV1().Leases(metav1.NamespaceAll).List
 	leases, err := locate.All[coordinationv1.Lease](ctx, locate.Named("leases", election.LeaseName(name)), list)
-	inventory, now := &locate.Inventory{Leases: leases}, time.Now()
+	inventory, now := &locate.Inventory{Leases: leases}, serverclock.Of(survey.Client).Now()
 	// The survey only names the workloads. Its list of all pods may be too much for the memory of a sidecar's container.
 	if _, several := inventory.Rivalry(name, now); several && !s.beside {
 		inventory = survey.Read(ctx)

@@ -2,12 +2,15 @@ package e2e
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	leaderelection "github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -58,5 +61,29 @@ func TestClockThatIsAheadDoesNotExtendRebinding(t *testing.T) {
 	s.Claim(t, fixture.Claim("data").Class(earlier.Spec.StorageClassName))
 	if _, pv := s.Bound(t, "data"); pv.Name == earlier.Name {
 		t.Error("a PVC that was created after the delay got the earlier volume")
+	}
+}
+
+// To make the workstation's clock appear ten minutes ahead, the test backdates the leader Lease and the Date headers.
+func TestCommandsUseTheClockOfTheAPIServer(t *testing.T) {
+	t.Parallel()
+	serverNow := func() time.Time { return time.Now().UTC().Add(-10 * time.Minute) }
+	s := &environment{World: newWorld(t), t: t}
+	s.Claim(t, fixture.Claim("data").Class(s.Class(t, fixture.Class("c"))))
+	s.Event(t, "data", "ExternalProvisioning")
+	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: leaderelection.LeaseName(s.Driver.Name())}}
+	lease.Spec = coordinationv1.LeaseSpec{HolderIdentity: new("leader"), LeaseDurationSeconds: new(int32(300)), RenewTime: &metav1.MicroTime{Time: serverNow()}}
+	cluster.Create(t, s.Client.CoordinationV1().Leases(s.Namespace).Create, lease)
+	behind := apiproxy.Start(t, s.Cluster.Kubeconfig(), apiproxy.Hooks{Response: func(r *http.Response) error {
+		r.Header.Set("Date", serverNow().Format(http.TimeFormat))
+		return nil
+	}})
+	for kubeconfig, hasExpired := range map[string]bool{behind: false, s.Cluster.Kubeconfig(): true} {
+		for command, argument := range map[string]string{"status": "--driver=" + s.Driver.Name(), "explain": "data"} {
+			_, stdout, stderr := runCommand(t, sidecar.Options{Kubeconfig: kubeconfig}, command, "-n", s.Namespace, "-o", "json", argument)
+			if strings.Contains(stdout, "nobody has renewed the leader lease") != hasExpired {
+				t.Errorf("the Lease has expired by the API server's clock: %t, but %s says:\n%s%s", hasExpired, command, stdout, stderr)
+			}
+		}
 	}
 }

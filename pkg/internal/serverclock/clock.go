@@ -1,5 +1,5 @@
-// Package serverclock notices when the clock of this node is ahead of the API server's. A delete delay counts from a
-// timestamp that the API server wrote, so such a node would otherwise delete volumes early.
+// Package serverclock follows the API server's clock. A delete delay counts from a timestamp that the API server wrote,
+// so a node whose clock is ahead would otherwise delete volumes early, and a workstation would misjudge Leases and deadlines.
 package serverclock
 
 import (
@@ -44,6 +44,16 @@ func (c *Clock) Observe(response *http.Response) {
 	if date, err := http.ParseTime(response.Header.Get("Date")); err == nil {
 		c.latest.Store(&reading{date: date, received: time.Now()})
 	}
+}
+
+// Now returns the API server's time, which can be up to a second behind because the header has whole seconds. A nil Clock
+// returns the local time.
+func (c *Clock) Now() time.Time {
+	if c == nil || c.latest.Load() == nil {
+		return time.Now()
+	}
+	latest := c.latest.Load()
+	return latest.date.Add(time.Since(latest.received))
 }
 
 // Skew returns how far now, a result of time.Now, is ahead of the API server. It is never negative, because a proxy may

@@ -68,7 +68,7 @@ func readWith(
 	reading.Go(func() {
 		// A flag of the command must not win over the sidecar's: it would promise a delay that nobody keeps.
 		noFlags := options.New(options.Environment{})
-		s.inventory = locate.Survey{Client: c, Caller: noFlags, Fallback: caller.LeaseNamespace(), SkipRights: true}.Read(ctx)
+		s.inventory = locate.Survey{Client: c.Interface, Caller: noFlags, Fallback: caller.LeaseNamespace(), SkipRights: true}.Read(ctx)
 	})
 	reading.Go(func() { s.pvs, pvsErr = pvs(ctx, c) })
 	reading.Go(func() { claimsErr = s.readClaims(ctx, c) })

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -111,8 +112,7 @@ func (s *simulation) react(action clienttesting.Action) (bool, runtime.Object, e
 
 // newUndeleter starts a run of the command.
 func (s *simulation) newUndeleter(d dryRun) *undeleter {
-	c, w := &connection{Interface: s.server}, *s.world
-	c.date.Store(&noon)
+	c, w := &connection{Interface: s.server, clock: func() time.Time { return noon }}, *s.world
 	w.pvs, w.apps = stored[*corev1.PersistentVolume](s), map[string]workloads{}
 	w.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
 	for _, claim := range stored[*corev1.PersistentVolumeClaim](s) {

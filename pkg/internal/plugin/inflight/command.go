@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
@@ -113,7 +114,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 func addOperations(ctx context.Context, report *operationsReport, clients *cluster.Clients, records []operations.Record) {
 	for _, record := range records {
 		saved, unseen := locate.IsSaved(ctx, clients.Caches, locate.Described(record))
-		r := operationReportOf(record, saved, time.Now())
+		r := operationReportOf(record, saved, serverclock.Of(clients.Caches).Now())
 		if r.PersistentVolumeUnknown = unseen != nil; unseen != nil && !slices.ContainsFunc(report.Operations, isUnknown) {
 			report.Notes = append(report.Notes,
 				fmt.Sprintf("The PersistentVolumes cannot be read, so some of these operations may have finished: %v.", unseen))

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
@@ -60,7 +61,7 @@ type Survey struct {
 
 // Read returns the inventory. Call Assign next.
 func (s Survey) Read(ctx context.Context) *Inventory {
-	inv := &Inventory{readAt: time.Now()}
+	inv := &Inventory{}
 	var pods []*corev1.Pod
 	var workloads []*Deployed
 	var reading sync.WaitGroup
@@ -75,6 +76,7 @@ func (s Survey) Read(ctx context.Context) *Inventory {
 		})
 	})
 	reading.Wait()
+	inv.readAt = serverclock.Of(s.Client).Now()
 	inv.Sidecars = withPods(workloads, pods)
 	for _, d := range inv.Sidecars {
 		d.PodsErr = inv.PodsErr

@@ -9,6 +9,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 const statusHelp = `csi-provisioner status shows, for each CSI driver, whether its sidecar
@@ -69,7 +70,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := judge(s, view{only: o.only, namespace: o.namespace, now: time.Now(), caller: o.Options})
+	r := judge(s, view{only: o.only, namespace: o.namespace, now: serverclock.Of(clients.Caches).Now(), caller: o.Options})
 	r.ClientVersion = o.Version
 	if r.Verdict != verdictOK {
 		return r, errors.New(r.Summary)
