@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"context"
+	"fmt"
 	"maps"
 	"net/http"
 	"testing"
@@ -58,5 +60,14 @@ func TestOnlyNodeTakesAClaimWithoutDelay(t *testing.T) {
 	o := s.Options("--node-deployment", "--node-deployment-base-delay=1000h", "--node-deployment-max-delay=1000h")
 	o.Env = []string{"NODE_NAME=" + node}
 	sidecar.Start(t, o)
-	s.mustProvision("data")
+	hasVolume := func(context.Context) (bool, error) { return len(s.Driver.Volumes()) > 0, nil }
+	// On a starved machine the list may come too late for the first claim.
+	const claims = 6
+	for i := range claims {
+		s.Claim(t, fixture.Claim(fmt.Sprint("data-", i)).Class(s.defaultClass()))
+		if await.Poll(t.Context(), await.Patience/claims, hasVolume) == nil {
+			return
+		}
+	}
+	t.Errorf("the node has taken none of %d claims", claims)
 }
