@@ -31,6 +31,11 @@ func (b build) plant() ([]fault, error) {
 			}
 		}
 	}
+	for _, f := range coreFaults {
+		if err := sources.edit(f); err != nil {
+			return nil, fmt.Errorf("%s: %w", f.name, err)
+		}
+	}
 	if err := b.write(sources); err != nil {
 		return nil, err
 	}
@@ -49,6 +54,9 @@ func (b build) plant() ([]fault, error) {
 		return nil, fmt.Errorf("the build does not list its guards, and says %q", out)
 	}
 	faults := slices.Clone(otherFaults)
+	for _, f := range coreFaults {
+		faults = append(faults, fault{name: f.name, suites: []suite{f.catcher}})
+	}
 	for name := range strings.FieldsSeq(string(out)) {
 		faults = append(faults, guardOff(name))
 	}
@@ -98,8 +106,28 @@ func (o overlay) insert(name string, s shortcut) error {
 	if found != 1 {
 		return fmt.Errorf("%s has %d functions %s, want one: bring test/planted/faults.go up to date", s.pkg, found, s.function)
 	}
-	o[filepath.Join(s.pkg, "planted.go")] = fmt.Sprintf("package %s\n\nimport \"os\"\n\nvar plantedFault = os.Getenv(%q)\n", filepath.Base(s.pkg), faultVariable)
+	o.declareFault(s.pkg)
 	return nil
+}
+
+// edit puts the fault's code in place of its anchor, which the file must have exactly once.
+func (o overlay) edit(f coreFault) error {
+	text, err := o.read(f.file)
+	if err != nil {
+		return err
+	}
+	if found := strings.Count(text, f.anchor); found != 1 {
+		return fmt.Errorf("%s has %q %d times, want once: bring test/planted/core.go up to date", f.file, f.anchor, found)
+	}
+	code := strings.NewReplacer("$ON", fmt.Sprintf("(plantedFault == %q)", f.name), "$ANCHOR", f.anchor).Replace(f.code)
+	o[f.file] = strings.Replace(text, f.anchor, code, 1)
+	o.declareFault(filepath.Dir(f.file))
+	return nil
+}
+
+// declareFault gives the package the variable with the name of the fault that is on.
+func (o overlay) declareFault(pkg string) {
+	o[filepath.Join(pkg, "planted.go")] = fmt.Sprintf("package %s\n\nimport \"os\"\n\nvar plantedFault = os.Getenv(%q)\n", filepath.Base(pkg), faultVariable)
 }
 
 func (o overlay) read(file string) (string, error) {

@@ -1,0 +1,137 @@
+package main
+
+import "strings"
+
+// coreFault is a fault in what external-provisioner does too, mostly in the wiring between the flags and the controllers.
+type coreFault struct {
+	name string
+	// catcher is a test of `make test`.
+	catcher suite
+	// code replaces anchor in file. In code, $ON is true while the fault is on, and $ANCHOR is the replaced text.
+	file, anchor, code string
+}
+
+const (
+	appControllers = "pkg/app/controllers.go"
+	appElection    = "pkg/app/election.go"
+	appSidecar     = "pkg/app/sidecar.go"
+	caches         = "pkg/internal/caches/caches.go"
+	settings       = "pkg/internal/options/settings.go"
+	ownership      = "pkg/nodedeployment/ownership.go"
+
+	// These are the most common forms of code: a statement is left out, or a condition is false.
+	skipped = "if !$ON { $ANCHOR }"
+	unmet   = "$ANCHOR && !$ON"
+)
+
+// only returns the suite of one test or subtest.
+func only(pkg, test string) suite {
+	return suite{pkg, "^" + strings.ReplaceAll(test, "/", "$/^") + "$"}
+}
+
+func scenario(name string) suite { return only("test/parity", "TestParity/"+name) }
+
+var coreFaults = []coreFault{
+	// Leader election and the start.
+	{
+		"StandbyCachesTrusted", only(e2e, "TestNewLeaderDoesNotTrustTheCachesOfItsStandbyTime"),
+		caches, "!o.Election.Enabled", "$ANCHOR || $ON",
+	},
+	{
+		"NodesNotAwaited", only(e2e, "TestMissingRightIsReported/without_nodes_nothing_works_with_topology"),
+		caches, `informers.Require("nodes and csinodes.storage.k8s.io", index.HasSynced, index.LastError)`, skipped,
+	},
+	{
+		"StandbyReleasesSources", only(e2e, "TestStandbyCallsAndWritesNothing"),
+		"pkg/app/run.go", "b.runAsLeader(ctx, leader,",
+		"if $ON { go cloneProtection.Run(ctx, ctx); cloneProtection = disabled{} }; $ANCHOR",
+	},
+	{
+		"LeaderHealthNotServed", only("pkg/app", "TestLeaderThatHangsIsUnhealthy"),
+		appElection, "b.http.SetElection(leader.Healthy)", skipped,
+	},
+
+	// Clone protection.
+	{
+		"RunningCloneUnseen", only(e2e, "TestSourceOutlivesTheCallForADeletedClone"),
+		appControllers, "Outstanding: provision,", "Outstanding: map[bool]cloneprotect.Outstanding{false: provision}[$ON],",
+	},
+	{
+		"CachedFinalizerTrusted", only(provisioner, "TestNoCloneStartsFromASourceThatHasLostItsFinalizer"),
+		provisioner + "/sources.go", "cached.DeletionTimestamp == nil", "($ANCHOR || $ON)",
+	},
+	{
+		"GrantsIgnored", scenario("sources/cross-clone-source-deleted"),
+		appControllers, "Grants:      b.grants(),", "Grants: map[bool]source.Grants{false: b.grants()}[$ON],",
+	},
+	{
+		"ForeignSourceReleased", only(e2e, "TestSourceOfAnotherDriverKeepsItsFinalizer"),
+		appControllers, "b.informers.PV,", "map[bool]func(string) *corev1.PersistentVolume{false: b.informers.PV}[$ON],",
+	},
+
+	// Node deployment.
+	{
+		"EveryNodeDeletes", scenario("node-deployment/node-delete-foreign"),
+		caches, "reader.NodeTopology = identity.Node.GetAccessibleTopology()", skipped,
+	},
+	{
+		"NodesShareCapacityLabel", scenario("node-deployment/node-capacity-other-nodes"),
+		appControllers, "ManagedBy(b.options.NodeName())", "ManagedBy(map[bool]string{false: b.options.NodeName()}[$ON])",
+	},
+	{
+		"CapacityNotChecked", scenario("node-deployment/node-no-capacity"),
+		settings, "return &nodedeployment.Ownership{", "if $ON { capacity = nil }; $ANCHOR",
+	},
+	{
+		"ErrorTakenForFull", scenario("node-deployment/node-capacity-fails"),
+		ownership, `klog.FromContext(ctx).V(2).Info("Cannot read the capacity of this node`, "if $ON { return err }; $ANCHOR",
+	},
+	{
+		"PeersNotListed", only(e2e, "TestOnlyNodeTakesAClaimWithoutDelay"),
+		"pkg/app/node.go", `b.background = append(b.background, task{"peers", peers.Run})`, skipped,
+	},
+	{
+		"ImmediateBindingForced", scenario("node-deployment/node-immediate-off"),
+		settings, "o.Node.ImmediateBinding", "$ANCHOR || $ON",
+	},
+
+	// Storage capacity.
+	{
+		"NoEarlyRefresh", scenario("capacity/capacity-after-create"),
+		appControllers, "parts.Observer = observer", skipped,
+	},
+	{
+		"NoRefreshAfterDeletion", scenario("capacity/capacity-after-delete"),
+		"pkg/controllers/deleter/delete.go", "c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)", skipped,
+	},
+	{
+		"NoRefreshAfterFailure", scenario("capacity/capacity-after-refusal"),
+		provisioner + "/create.go", "c.observer.CreateFailed(class)", skipped,
+	},
+
+	// Topology.
+	{
+		"UnreadNodeIsGone", only(e2e, "TestMissingRightIsReported/without_get_on_nodes_a_deleted_node_cannot_be_recognized"),
+		"pkg/segments/run.go", `return m, fmt.Errorf("read node %q: %w", node, err)`, "if $ON { return m, nil }; $ANCHOR",
+	},
+	{
+		"ImmediateTopologyForced", scenario("topology/topo-immediate-strict-noimm-none"),
+		settings, "s.Driver = identity.Name", "$ANCHOR; s.ImmediateTopology = s.ImmediateTopology || $ON",
+	},
+	{
+		"InTreeZonesUntranslated", scenario("in-tree/migrated-cinder"),
+		"pkg/internal/options/migration.go", "return t.lib.TranslateInTreeStorageClassToCSI(t.logger, inTree, class.DeepCopy())",
+		`translated, err := t.lib.TranslateInTreeStorageClassToCSI(t.logger, inTree, class.DeepCopy())
+		if $ON && err == nil { translated.AllowedTopologies = class.AllowedTopologies }
+		return translated, err`,
+	},
+
+	// Other flags that never reach their controller.
+	{
+		"PollIntervalIgnored", only(e2e, "TestCapacityFlagsReachTheController"),
+		appControllers, "o, env := b.options.Capacity, b.options.Environment", "$ANCHOR; if $ON { o.PollInterval = 60e9 }",
+	},
+	{"AllowedZonesIgnored", only(e2e, "TestCapacityFlagsReachTheController"), appControllers, "o.RespectAllowedTopologies", unmet},
+	{"LeaseLabelsIgnored", only(e2e, "TestLeaseAndHTTPFlagsTakeEffect"), appElection, "c := b.lease(b.settings.Driver)", "$ANCHOR; if $ON { c.Labels = nil }"},
+	{"PprofIgnored", only(e2e, "TestLeaseAndHTTPFlagsTakeEffect"), appSidecar, "Pprof: o.Pprof", unmet},
+}
