@@ -20,7 +20,7 @@ type event struct{ Reason, Type, Message string }
 var meanings = map[string]string{
 	"CapacityUnknown Warning":      "The driver rejects GetCapacity for a StorageClass. The event is on the class, in the namespace `default`.",
 	"DeleteDelayLost Warning":      "The PersistentVolume of a bound PVC is being deleted. Unless it is set to Retain, its data is deleted with the PVC, without a delay.",
-	"DriverNotConnected Warning":   "The driver has been disconnected for 25 s. If more than 100 PVCs are waiting, an event on the sidecar's pod gives their number.",
+	"DriverNotConnected Warning":   "The driver has been disconnected for 25 s. With leader election, the event comes shortly before the leader exits: after 10 s by default. If more than 100 PVCs are waiting, an event on the sidecar's pod gives their number.",
 	"EarlierVolumeKept Normal":     "The PVC was bound while another volume of its name is still waiting, so you can [get that data back](../deletion.md#undo-a-deletion).",
 	"EarlierVolumeKept Warning":    "The PVC did not get the volume that is reserved for its name, for example because it requests more.",
 	"InvalidSetting Warning":       "An annotation of a StorageClass or pending PVC is [misspelled, misplaced or invalid](../troubleshooting.md#is-my-data-protected).",
@@ -53,7 +53,8 @@ func eventsPage(root string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	folders = append(folders, filepath.Join(root, "pkg", "provisioning"), filepath.Join(root, "pkg", "internal", "settingwatch"))
+	folders = append(folders, filepath.Join(root, "pkg", "provisioning"),
+		filepath.Join(root, "pkg", "internal", "driveraway"), filepath.Join(root, "pkg", "internal", "settingwatch"))
 	var events []event
 	for _, folder := range folders {
 		files, err := parseFolder(folder)

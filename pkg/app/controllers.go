@@ -15,7 +15,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/cloneprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
-	"github.com/csi-sidecars/external-provisioner/pkg/controllers/driveraway"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
@@ -24,6 +23,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
@@ -212,6 +212,7 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 		Waiting:  provision.Waiting,
 		Recorder: b.recorder(),
 		Pod:      b.pod(),
+		Limit:    b.driverAwayLimit(),
 	})
 	if err != nil {
 		return nil, err

@@ -151,9 +151,6 @@ func TestOnlyALeaderCallsAndGivesUpItsDriver(t *testing.T) {
 	for holder, want := range map[string]bool{"other": false, "": true} {
 		s, r := testComponents(t, electing(mem.Socket()), fake.NewClientset(heldBy(holder)))
 		cfg := s.driverConfig()
-		if cfg.AwayLimit != driverAwayLimit {
-			t.Errorf("limit %s, want %s", cfg.AwayLimit, driverAwayLimit)
-		}
 		if cfg.MayGiveUp() || cfg.MayCall() == nil {
 			t.Error("it may give up or call its driver before the election has begun")
 		}
@@ -174,6 +171,18 @@ func TestOnlyALeaderCallsAndGivesUpItsDriver(t *testing.T) {
 	without.Election.Enabled = false
 	if cfg := (&sidecar{options: without}).driverConfig(); cfg.AwayLimit != 0 {
 		t.Errorf("limit %s without leader election, want none", cfg.AwayLimit)
+	}
+}
+
+// A standby waits no longer for a leader without a driver than for one that has crashed.
+func TestALeaderWaitsForItsDriverAsLongAsItsLease(t *testing.T) {
+	t.Parallel()
+	for lease, want := range map[time.Duration]time.Duration{4: 4, 15: 15, 137: 30} {
+		o := electing("/csi.sock")
+		o.Election.LeaseDuration = lease * time.Second
+		if got := (&sidecar{options: o}).driverConfig().AwayLimit; got != want*time.Second {
+			t.Errorf("with a lease of %s the limit is %s, want %s", o.Election.LeaseDuration, got, want*time.Second)
+		}
 	}
 }
 

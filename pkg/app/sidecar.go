@@ -17,6 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
@@ -29,9 +30,6 @@ const (
 	// flushEventsFailing is the same after a failure, when the process should be restarted soon.
 	flushEventsFailing = 500 * time.Millisecond
 )
-
-// driverAwayLimit is how long a leader waits for its driver before it exits, so that another replica can lead.
-const driverAwayLimit = 30 * time.Second
 
 var errNoElection = errors.New("this process has not been elected")
 
@@ -145,12 +143,21 @@ func checkConnected(d *driver.Driver) error {
 	return nil
 }
 
+// driverAwayLimit returns how long a leader waits for its driver before it exits, and zero without leader election.
+// A standby may have a driver that works, and must not wait longer for the lease than if the leader had crashed.
+func (s *sidecar) driverAwayLimit() time.Duration {
+	if !s.options.Election.Enabled {
+		return 0
+	}
+	return min(s.options.Election.LeaseDuration, driveraway.MaxLimit)
+}
+
 // driverConfig describes the connection to the driver, and when to give it up.
 func (s *sidecar) driverConfig() driver.Config {
 	c := s.options.DriverConfig()
 	c.Metrics = s.callMetrics
 	if s.options.Election.Enabled {
-		c.AwayLimit = driverAwayLimit
+		c.AwayLimit = s.driverAwayLimit()
 		c.MayGiveUp = func() bool { // a standby waits without limit
 			leader := s.leader.Load()
 			return leader != nil && leader.Leading()

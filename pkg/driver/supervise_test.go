@@ -294,6 +294,32 @@ func TestSuperviseAwayLimit(t *testing.T) {
 	}
 }
 
+// With the default lease, a driver has enough time to restart, even if each attempt to connect comes as late as it can.
+func TestSuperviseOutlastsARestartOfTenSeconds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var w wire
+		first := newFake("d").serve(t, w.listen())
+		d := connect(t, quiet(t), Config{Address: "/mem", Timeout: 15 * time.Second, AwayLimit: 15 * time.Second, dial: w.dial})
+		ctx, cancel := context.WithCancel(quiet(t))
+		ended := supervising(t, ctx, d)
+		w.listen().Close()
+		first.Stop()
+		time.Sleep(10 * time.Second)
+		second := newFake("d").serve(t, w.listen())
+		time.Sleep(time.Minute)
+		if !d.Ready() {
+			t.Error("the driver is not connected again")
+		}
+		cancel()
+		if err := <-ended; err != nil {
+			t.Errorf("gave up: %v", err)
+		}
+		d.Close()
+		second.Stop()
+	})
+}
+
 func TestSuperviseContext(t *testing.T) {
 	t.Parallel()
 	tests := map[string]bool{"while the driver is there": false, "while it is away": true}

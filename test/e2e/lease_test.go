@@ -131,28 +131,57 @@ func TestLostLeaseEndsTheProcess(t *testing.T) {
 	waitForHolder(t, w, "other-holder")
 }
 
-// A leader exits after 30 s without its driver, so that a replica with a running driver can lead. Until then pending claims get an event.
+// A leader exits after its lease duration without its driver, and after 30 s at the latest, so that a replica with a running
+// driver can lead. Before that, pending claims get an event.
 func TestLeaderWithoutDriver(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "the 30 seconds that a leader waits for its driver")
+	for name, tc := range map[string]struct{ lease, renew, limit string }{
+		"a short lease": {lease: "4s", renew: "3s", limit: "4s"},
+		"a long lease":  {lease: "137s", renew: "107s", limit: "30s"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			// Without workers the claim is waiting already when the driver goes, however slow the machine is.
+			leader := startLeader(t, w, "first", "--worker-threads=0", "--leader-election-retry-period=200ms",
+				"--leader-election-lease-duration="+tc.lease, "--leader-election-renew-deadline="+tc.renew)
+			w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
+			w.Event(t, "data", "ExternalProvisioning")
+			w.Driver.Stop()
+			if code := leader.Exits(t, time.Minute); code != 1 {
+				t.Errorf("exit code %d, want 1", code)
+			}
+			leader.Says(t, "the driver has been unavailable for "+tc.limit, shortTimeout)
+			if message := w.Event(t, "data", "DriverNotConnected"); !strings.Contains(message, w.Driver.Name()) || !strings.Contains(message, "socket") {
+				t.Errorf("the event of the claim is %q", message)
+			}
+			waitForHolder(t, w, "")
+		})
+	}
+}
+
+// A standby whose own driver works takes over from a leader that has lost its driver, although that could renew its lease.
+func TestStandbyTakesOverFromALeaderWithoutDriver(t *testing.T) {
+	t.Parallel()
+	cluster.Long(t, "the 15 seconds that a leader waits for its driver")
 	w := newWorld(t)
-	leader := startLeader(t, w, "first")
+	defaults := []string{"--leader-election-lease-duration=15s", "--leader-election-renew-deadline=10s"}
+	leader := startLeader(t, w, "first", defaults...)
+	healthy := memdriver.Serve(t, memdriver.Config{Name: w.Driver.Name()})
+	startCandidate(t, w, "second", append(defaults, "--csi-address="+healthy.Socket())...).Says(t, "Standing by", sidecar.Patience)
 	w.Driver.Stop()
 	leader.Says(t, "Lost the connection to the CSI driver", shortTimeout)
+	sidecar.Eventually(t, "the metrics show the lost connection", func(ctx context.Context) (bool, error) {
+		_, metrics, err := leader.Get(ctx, "/metrics")
+		return strings.Contains(metrics, fmt.Sprintf("driver_connected{driver_name=%q} 0", w.Driver.Name())), err
+	})
 	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
-	// The metrics come first: the process exits five seconds after the event.
-	if status, metrics, err := leader.Get(t.Context(), "/metrics"); err != nil || status != http.StatusOK ||
-		!strings.Contains(metrics, fmt.Sprintf("driver_connected{driver_name=%q} 0", w.Driver.Name())) {
-		t.Errorf("the metrics do not show the lost connection: status %d, %v", status, err)
+	leader.Says(t, "the driver has been unavailable for 15s", time.Minute)
+	w.Bound(t, "data")
+	if volumes := healthy.Volumes(); len(volumes) != 1 {
+		t.Errorf("the standby's driver has the volumes %v, want one", volumes)
 	}
-	if message := w.Event(t, "data", "DriverNotConnected"); !strings.Contains(message, w.Driver.Name()) || !strings.Contains(message, "socket") {
-		t.Errorf("the event of the claim is %q", message)
-	}
-	if code := leader.Exits(t, time.Minute); code != 1 {
-		t.Errorf("exit code %d, want 1", code)
-	}
-	leader.Says(t, "the driver has been unavailable for 30s", shortTimeout)
-	waitForHolder(t, w, "")
 }
 
 // A graceful stop deletes the Leases of operations that have ended.

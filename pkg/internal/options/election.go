@@ -28,7 +28,8 @@ func (e *Election) addFlags(fs *pflag.FlagSet) {
 		"The `namespace` of the leader Lease and the operation Leases. Defaults to the POD_NAMESPACE environment variable, "+
 			"then the service account's namespace, then default.")
 	fs.DurationVar(&e.LeaseDuration, "leader-election-lease-duration", 15*time.Second,
-		"How long other replicas wait after they last saw the leader Lease renewed. Must be greater than --leader-election-renew-deadline.")
+		"How long other replicas wait after they last saw the leader Lease renewed. Must be greater than --leader-election-renew-deadline. "+
+			"A leader that has lost its driver exits after this time, or after 30s if that is less.")
 	fs.DurationVar(&e.RenewDeadline, "leader-election-renew-deadline", 10*time.Second,
 		"Deadline for renewing the leader Lease. Work pauses while the last renewal is older than this. "+
 			"Must be greater than 1.2 times --leader-election-retry-period.")

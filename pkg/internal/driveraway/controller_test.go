@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2/ktesting"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/controllers/driveraway"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
@@ -111,6 +111,40 @@ func TestEvents(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// The event must be written before a leader exits, whenever the driver is lost between two checks.
+func TestEventsComeBeforeTheLimit(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ limit, quiet, due time.Duration }{
+		{4 * time.Second, 2 * time.Second, 3 * time.Second},
+		{15 * time.Second, 10 * time.Second, 12500 * time.Millisecond},
+		{driveraway.MaxLimit, 25 * time.Second, 27500 * time.Millisecond},
+	} {
+		for lost := time.Duration(0); lost < 5*time.Second; lost += 300 * time.Millisecond {
+			synctest.Test(t, func(t *testing.T) {
+				w, events := &world{claims: 1}, record.NewFakeRecorder(10)
+				c, err := driveraway.New(driveraway.Config{Driver: "d", Away: w.away, Waiting: w.waiting, Recorder: events, Limit: tc.limit})
+				if err != nil {
+					t.Fatal(err)
+				}
+				_, ctx := ktesting.NewTestContext(t)
+				stop, end := context.WithCancel(ctx)
+				defer end()
+				go func() { _ = c.Run(stop, ctx) }()
+				time.Sleep(lost)
+				w.set(func(w *world) { w.since = time.Now() })
+				time.Sleep(tc.quiet - time.Millisecond)
+				if synctest.Wait(); len(events.Events) != 0 {
+					t.Errorf("limit %s: an event within %s", tc.limit, tc.quiet)
+				}
+				time.Sleep(tc.due - tc.quiet + time.Millisecond)
+				if synctest.Wait(); len(events.Events) != 1 {
+					t.Errorf("limit %s: %d events after %s, want one", tc.limit, len(events.Events), tc.due)
+				}
+			})
+		}
+	}
 }
 
 func TestNewChecksItsConfig(t *testing.T) {

@@ -1,6 +1,7 @@
 package driveraway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,18 +16,17 @@ import (
 )
 
 const (
-	// minAbsence is how long the driver must be disconnected before events are recorded. It is longer than most restarts of a driver, and
-	// shorter than the time after which a leader without a driver exits.
-	minAbsence = 25 * time.Second
-	// interval is the time between two checks.
-	interval = 5 * time.Second
+	// MaxLimit is the longest Config.Limit. It is longer than most restarts of a driver.
+	MaxLimit = 30 * time.Second
+	// maxLead is how long before Config.Limit the events are due, so that they are written before a leader exits.
+	maxLead = 5 * time.Second
 	// maxClaims is the number of claims that get an event during one absence of the driver.
 	maxClaims = 100
 	// reason is the reason of the events.
 	reason = "DriverNotConnected"
 )
 
-// Config describes a Controller. All fields but Pod are required.
+// Config describes a Controller. All fields but Pod and Limit are required.
 type Config struct {
 	// Driver is the name of the CSI driver.
 	Driver string
@@ -39,6 +39,8 @@ type Config struct {
 	Recorder record.EventRecorder
 	// Pod gets an event with the number of claims if more than maxClaims wait. Nil: there is no such event.
 	Pod *corev1.ObjectReference
+	// Limit is the absence of the driver by which the events must have been recorded. Zero means MaxLimit.
+	Limit time.Duration
 }
 
 // Controller records events while the driver is not connected. Use New to create one.
@@ -52,12 +54,16 @@ func New(cfg Config) (*Controller, error) {
 	if cfg.Driver == "" || cfg.Away == nil || cfg.Waiting == nil || cfg.Recorder == nil {
 		return nil, errors.New("driveraway: Driver, Away, Waiting and Recorder are required")
 	}
+	cfg.Limit = cmp.Or(cfg.Limit, MaxLimit)
 	return &Controller{cfg: cfg}, nil
 }
 
+// lead returns how long before Limit the events are due. The checks use up at most half of it.
+func (c *Controller) lead() time.Duration { return min(maxLead, c.cfg.Limit/2) }
+
 // Run checks the driver until stop ends. It may be called again after it has returned.
 func (c *Controller) Run(stop, _ context.Context) error {
-	ticker := time.NewTicker(interval)
+	ticker := time.NewTicker(c.lead() / 2)
 	defer ticker.Stop()
 	for {
 		select {
@@ -73,7 +79,7 @@ func (c *Controller) Run(stop, _ context.Context) error {
 func (c *Controller) check(ctx context.Context) {
 	since, why := c.cfg.Away()
 	var waiting []*corev1.PersistentVolumeClaim
-	if !since.IsZero() && time.Since(since) >= minAbsence {
+	if !since.IsZero() && time.Since(since) >= c.cfg.Limit-c.lead() {
 		waiting = c.cfg.Waiting()
 	}
 	claims, overflow := c.recorded.next(since, waiting)
