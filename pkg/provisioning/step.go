@@ -19,9 +19,6 @@ const (
 	// refusedFor is how long the API server must refuse the PersistentVolume of a deleted claim before its volume is deleted. The reason may be
 	// temporary, such as missing permissions. An invalid PersistentVolume is not retried.
 	refusedFor = time.Minute
-	// maxPause limits the pause after an infeasible request, because the cause may be fixed in the storage system, where the
-	// sidecar cannot see it. external-provisioner pauses for the same time.
-	maxPause = 5 * time.Minute
 )
 
 // Machine is the state machine for the volume of a claim. It has configuration only.
@@ -209,7 +206,7 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 }
 
 func (m Machine) blocked(plan *Plan, in Failed, now time.Time) Blocked {
-	return Blocked{Plan: plan, Until: now.Add(min(m.RetryMax, maxPause)), SecretVersion: in.SecretVersion}
+	return Blocked{Plan: plan, Until: now.Add(backoff.Pause(m.RetryMax)), SecretVersion: in.SecretVersion}
 }
 
 // abandon ends an operation whose volume may exist. The report comes first, so that a crash cannot lose both.

@@ -93,8 +93,10 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 	// The driver has refused the request. After any other answer the name stays, or a volume that has it could leak.
 	case s.Calls.LastInvalid && c.hasEarlierName(s.Plan):
 		recorded = withoutName(recorded)
-	case c.stillBlocked(ctx, s.Blocked, claim, class):
-		return loop.Requeue()
+	default:
+		if blocked, next := c.stillBlocked(ctx, s.Blocked, claim, class); blocked {
+			return next
+		}
 	}
 
 	ctx, span := c.claimSpan(ctx, spanProvision, p)

@@ -82,8 +82,15 @@ func (c *Controller) isStillWanted(before, after *corev1.PersistentVolumeClaim, 
 	}
 	// Labels and other annotations might just as well have changed during the call. If they counted, a controller that
 	// updates the claim faster than a Lease can be written would keep it from ever getting a volume.
-	return before == after || equality.Semantic.DeepEqual(before.Spec, after.Spec) &&
-		maps.Equal(kubernetesAnnotations(before), kubernetesAnnotations(after))
+	return sameRequest(before, after)
+}
+
+// sameRequest reports whether two versions of a claim request the same volume, as far as Kubernetes can tell.
+func sameRequest(a, b *corev1.PersistentVolumeClaim) bool {
+	if a == b {
+		return true
+	}
+	return equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(kubernetesAnnotations(a), kubernetesAnnotations(b))
 }
 
 // kubernetesAnnotations returns the annotations under *.kubernetes.io/, except those of kubectl. They include the selected
@@ -98,17 +105,15 @@ func kubernetesAnnotations(claim *corev1.PersistentVolumeClaim) map[string]strin
 	return kept
 }
 
-// sameRequest reports whether two versions of a claim request the same volume. Either may be from the cache, which
-// drops the annotation of kubectl apply.
-func sameRequest(a, b *corev1.PersistentVolumeClaim) bool {
+// sameMetadata reports whether two versions of a claim have the same labels and annotations. Either may be from the
+// cache, which drops the annotation of kubectl apply.
+func sameMetadata(a, b *corev1.PersistentVolumeClaim) bool {
 	annotations := func(claim *corev1.PersistentVolumeClaim) map[string]string {
 		kept := maps.Clone(claim.Annotations)
 		delete(kept, wellknown.AnnLastApplied)
 		return kept
 	}
-	return a == b ||
-		equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(a.Labels, b.Labels) &&
-			maps.Equal(annotations(a), annotations(b))
+	return maps.Equal(a.Labels, b.Labels) && maps.Equal(annotations(a), annotations(b))
 }
 
 // endForeignRecords ends the records that other processes have of the volume of a PersistentVolume.

@@ -13,6 +13,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -90,8 +91,8 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 			return next
 		}
 	case provisioning.Blocked:
-		if c.stillBlocked(ctx, s, claim, class) {
-			return loop.Requeue()
+		if blocked, next := c.stillBlocked(ctx, s, claim, class); blocked {
+			return next
 		}
 	case nil, provisioning.Skipped, provisioning.Beginning, provisioning.Creating, provisioning.Uncertain,
 		provisioning.Unsaved, provisioning.AwaitingNode:
@@ -244,38 +245,50 @@ func (c *Controller) needsNewVolume(
 	return true, loop.Done()
 }
 
+// metadataPause is the shortest pause after an infeasible request if only labels or other people's annotations change.
+// Some drivers read them, so a change may be the fix. But a controller may also update them several times a second.
+const metadataPause = 10 * time.Second
+
 // stillBlocked reports whether the claim must wait after a request that cannot succeed without a change: the wait is
-// not over, and neither the claim nor its class, VolumeAttributesClass or secret has changed. The latter two are not
-// watched but read at each retry; an error counts as unchanged.
+// not over, and neither the claim nor its class, VolumeAttributesClass or secret has changed. If it must wait, next is
+// the result for the key.
 func (c *Controller) stillBlocked(
 	ctx context.Context, s provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
-) bool {
+) (blocked bool, next loop.Result) {
 	if class == nil || !time.Now().Before(s.Until) {
-		return false
+		return false, loop.Done()
 	}
+	holder := c.states.holderFor(claim.UID)
+	switch {
 	// A restarted driver may accept the request. Only the claims that the queue has woken try that, or each restart would
 	// cost a call for every paused claim.
-	if c.claims.WokenAfterReconnect(claim.UID) {
-		return false
+	case c.claims.WokenAfterReconnect(claim.UID),
+		!isSameVersion(class, s.Plan.Class), !sameRequest(claim, s.Plan.Claim),
+		holder != "" && c.cache.PV(holder) == nil:
+		return false, loop.Done()
+	case !sameMetadata(claim, s.Plan.Claim):
+		pause := backoff.Pause(c.retryMax)
+		refused := s.Until.Add(-pause)
+		left := min(pause, metadataPause) - time.Since(refused)
+		return left > 0, loop.RequeueAfter(left)
+	case holder != "": // The driver has returned the volume of another claim, and no attribute or secret would change that.
+		return true, loop.Requeue()
 	}
-	if !isSameVersion(class, s.Plan.Class) || !sameRequest(claim, s.Plan.Claim) {
-		return false
-	}
-	// If the driver has returned the volume of another claim, no attribute or secret would change that.
-	if holder := c.states.holderFor(claim.UID); holder != "" {
-		return c.cache.PV(holder) != nil
-	}
+	return !c.attributesOrSecretChanged(ctx, s), loop.Requeue()
+}
+
+// attributesOrSecretChanged reads the VolumeAttributesClass and the secret of a refused request, which are not watched.
+// An error counts as unchanged.
+func (c *Controller) attributesOrSecretChanged(ctx context.Context, s provisioning.Blocked) bool {
 	if vac := s.Plan.VAC; vac != nil {
 		now, err := c.client.StorageV1().VolumeAttributesClasses().Get(ctx, vac.Name, metav1.GetOptions{})
 		if err == nil && now.ResourceVersion != vac.ResourceVersion {
-			return false
+			return true
 		}
 	}
 	if ref := s.Plan.Secrets.Provisioner; ref != nil {
 		now, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
-		if err == nil && now.ResourceVersion != s.SecretVersion {
-			return false
-		}
+		return err == nil && now.ResourceVersion != s.SecretVersion
 	}
-	return true
+	return false
 }

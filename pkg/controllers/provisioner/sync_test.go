@@ -2,6 +2,7 @@ package provisioner
 
 import (
 	"errors"
+	"strconv"
 	"testing"
 	"time"
 
@@ -105,9 +106,25 @@ func TestSlowRetry(t *testing.T) {
 		"the window is five minutes, looked at with back-off": {nil, func(*world) {}, []int{0, 511}},
 		"a longer --retry-interval-max does not extend it":    {withLongBackoff, func(*world) {}, []int{0, 511}},
 		"--retry-interval-max bounds the window":              {window, func(*world) {}, []int{0, 31}},
-		"a change of the claim ends it at once": {window, func(w *world) {
-			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Annotations["a"] = "b" })
+		"a change of the spec ends it at once": {window, func(w *world) {
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Spec.VolumeAttributesClassName = nil })
 		}, []int{0, 5}},
+		"an annotation of Kubernetes ends it at once": {window, func(w *world) {
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Annotations["volume.kubernetes.io/a"] = "b" })
+		}, []int{0, 5}},
+		"another annotation, which the driver may read, ends it after ten seconds": {window, func(w *world) {
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Annotations["example.com/a"] = "b" })
+		}, []int{0, 10}},
+		"so does a label": {window, func(w *world) {
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Labels = map[string]string{"a": "b"} })
+		}, []int{0, 10}},
+		"a label ends it at once if ten seconds have passed": {nil, func(w *world) {
+			w.pass(15 * time.Second)
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Labels = map[string]string{"a": "b"} })
+		}, []int{0, 20}},
+		"a label does not extend a shorter window": {func(cfg *setup) { cfg.RetryMax = 6 * time.Second }, func(w *world) {
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Labels = map[string]string{"a": "b"} })
+		}, []int{0, 6}},
 		"a change of the class ends it at once": {window, func(w *world) {
 			w.put(fixture.Class("fast").UID("class-1").Provisioner(driverName).Parameter("a", "b").Obj())
 		}, []int{0, 5}},
@@ -148,6 +165,33 @@ func TestSlowRetry(t *testing.T) {
 				if len(w.events.having("Warning ProvisioningFailed", "infeasible", "retries will be delayed", "rpc error: code = InvalidArgument desc = as told")) != 1 {
 					t.Errorf("events: %v", w.events.having())
 				}
+			})
+		})
+	}
+}
+
+// A controller that reports its progress on the claim must not turn the pause into a flood of calls.
+func TestBusyClaimKeepsItsPause(t *testing.T) {
+	t.Parallel()
+	invalid := answer{code: codes.InvalidArgument}
+	for name, script := range map[string][]answer{
+		"at the first call":      {invalid, invalid, invalid},
+		"with an open operation": {noAnswer, invalid, invalid, invalid},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(_ *testing.T, w *world) {
+				w.driver.answers(script...)
+				w.claim("c")
+				w.pass(2 * time.Second)
+				want := w.driver.at()
+				for progress := range 100 {
+					w.change("c", func(claim *corev1.PersistentVolumeClaim) {
+						claim.Annotations["example.com/progress"] = strconv.Itoa(progress)
+					})
+					w.pass(200 * time.Millisecond)
+				}
+				refused := want[len(want)-1]
+				w.calls(append(want, refused+10, refused+20)...)
 			})
 		})
 	}

@@ -17,3 +17,10 @@ func Scale(start, limit time.Duration, multiple float64) time.Duration {
 	}
 	return limit
 }
+
+// maxPause limits the pause after an infeasible request, because the cause may be fixed in the storage system, where the
+// sidecar cannot see it. external-provisioner pauses for the same time.
+const maxPause = 5 * time.Minute
+
+// Pause returns the pause after an infeasible request, given the longest delay of other retries.
+func Pause(retryMax time.Duration) time.Duration { return min(retryMax, maxPause) }
