@@ -47,12 +47,17 @@ func weight(uid types.UID, node string) uint64 {
 	return d.Sum64()
 }
 
-// firstWait returns the wait before the first try. It is zero for the first node. The others follow one after the other in the second
-// half of base, or of limit if that is less, and find a selected node unless those before them failed.
+// headStart is how long the first node has a claim to itself. That is enough to take it, even in a burst, and it is all
+// that the claim loses if that node is full or down.
+const headStart = time.Second
+
+// firstWait returns the wait before the first try. It is zero for the first node. The others follow one after the other between the
+// head start and base, or limit if that is less, and find a selected node unless those before them failed.
 func (o Order) firstWait(base, limit time.Duration) time.Duration {
 	if o.Place == 0 {
 		return 0
 	}
-	half := min(base, limit) / 2
-	return half + time.Duration(float64(half)*float64(o.Place)/float64(o.Of))
+	round := min(base, limit)
+	second := min(headStart, round/2)
+	return second + time.Duration(float64(round-second)*float64(o.Place-1)/float64(max(1, o.Of-1)))
 }

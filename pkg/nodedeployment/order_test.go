@@ -106,12 +106,50 @@ func TestFirstWaitsFollowTheOrder(t *testing.T) {
 			}
 			waits = append(waits, contention.Wait(uid, now, OrderOf(uid, node, fleet(size))))
 		}
-		if waits[0] != 0 || waits[1] <= base/2 || waits[size-1] >= base {
-			t.Errorf("claim %s: waits %v, want none for the first, and the others between %s and %s", uid, waits, base/2, base)
+		if waits[0] != 0 || waits[1] != time.Second || waits[size-1] >= base {
+			t.Errorf("claim %s: waits %v, want none for the first, and the others between %s and %s", uid, waits, time.Second, base)
 		}
 		for n := 1; n < size; n++ {
-			if waits[n]-waits[n-1] < base/2/size {
+			if waits[n]-waits[n-1] < time.Second {
 				t.Errorf("claim %s: the node at place %d tries %s after the one before", uid, n, waits[n]-waits[n-1])
+			}
+		}
+	}
+}
+
+// With random delays, as in external-provisioner, the first of ten nodes with room would try after 20 s / 11.
+func TestFullNodesDelayAClaimLessThanRandomWaits(t *testing.T) {
+	t.Parallel()
+	const base, claims = 20 * time.Second, 1000
+	nodes := fleet(20)
+	var total time.Duration
+	for i := range claims {
+		first := base
+		for _, withRoom := range nodes[:10] {
+			first = min(first, OrderOf(types.UID(fmt.Sprintf("uid-%d", i)), withRoom, nodes).firstWait(base, time.Minute))
+		}
+		total += first
+	}
+	if mean := total / claims; mean > base/11 {
+		t.Errorf("a node takes a claim after %s on average, want at most %s", mean, base/11)
+	}
+}
+
+// The warning says that no node has taken the claim, which would be premature before the last one has tried.
+func TestWarningFollowsTheLastTurn(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, base := range []time.Duration{300 * time.Millisecond, 20 * time.Second, time.Hour} {
+		for _, size := range []int{2, 3, 12, 5000} {
+			first, err := NewContention(ContentionConfig{Base: base, Max: time.Minute, Random: func() float64 { return 0.999 }})
+			if err != nil {
+				t.Fatal(err)
+			}
+			first.Wait("a", now, Order{Of: size})
+			first.Backoff("a", now)
+			lastTurn := now.Add(Order{Place: size - 1, Of: size}.firstWait(base, time.Minute))
+			if first.takeWarning("a", lastTurn) || !first.takeWarning("a", now.Add(base)) {
+				t.Errorf("base %s, %d nodes: want a warning only after the last turn", base, size)
 			}
 		}
 	}
@@ -127,10 +165,12 @@ func TestFirstWait(t *testing.T) {
 	}{
 		"the order is not known": {20 * time.Second, time.Minute, Order{}, 10 * time.Second, 30 * time.Second},
 		"first":                  {20 * time.Second, time.Minute, Order{0, 4}, 0, 30 * time.Second},
-		"second":                 {20 * time.Second, time.Minute, Order{1, 4}, 12500 * time.Millisecond, 30 * time.Second},
-		"last":                   {20 * time.Second, time.Minute, Order{3, 4}, 17500 * time.Millisecond, 30 * time.Second},
+		"second":                 {20 * time.Second, time.Minute, Order{1, 4}, time.Second, 30 * time.Second},
+		"last":                   {20 * time.Second, time.Minute, Order{19, 20}, 19 * time.Second, 30 * time.Second},
+		"second of two":          {20 * time.Second, time.Minute, Order{1, 2}, time.Second, 30 * time.Second},
+		"a short base":           {time.Second, time.Minute, Order{1, 4}, 500 * time.Millisecond, 1500 * time.Millisecond},
 		"no base":                {0, time.Minute, Order{3, 4}, 0, 0},
-		"max below base":         {20 * time.Second, 4 * time.Second, Order{2, 4}, 3 * time.Second, 0},
+		"max below base":         {20 * time.Second, 4 * time.Second, Order{2, 4}, 2 * time.Second, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -319,7 +319,7 @@ func uidAt(t *testing.T, place int, nodes []string) string {
 	return ""
 }
 
-// The first node takes a claim at once, and the second one half a base delay later if the first did not. Without a known order, the delays
+// The first node takes a claim at once, and the second one a second later if the first did not. Without a known order, the delays
 // are random.
 func TestOrderOfNodes(t *testing.T) {
 	t.Parallel()
@@ -335,8 +335,8 @@ func TestOrderOfNodes(t *testing.T) {
 	}{
 		"the first":                        {uid: first, peers: &peers{nodes: nodes}, within: 100 * time.Millisecond},
 		"the first, known later":           {uid: first, peers: &peers{nodes: nodes, after: 20}, after: 900 * time.Millisecond, within: 1100 * time.Millisecond},
-		"the second":                       {uid: second, peers: &peers{nodes: nodes}, after: 13 * time.Second, within: 14 * time.Second},
-		"the second, of two by now":        {uid: second, peers: &peers{nodes: []string{"here", "there"}}, within: 16 * time.Second},
+		"the second":                       {uid: second, peers: &peers{nodes: nodes}, after: 900 * time.Millisecond, within: 1100 * time.Millisecond},
+		"the second, of two by now":        {uid: second, peers: &peers{nodes: []string{"here", "there"}}, within: 1100 * time.Millisecond},
 		"nobody can be read":               {uid: first, peers: &peers{}, after: 19 * time.Second, within: 21 * time.Second},
 		"this node is not among them":      {uid: first, peers: &peers{nodes: nodes[1:]}, after: 19 * time.Second, within: 21 * time.Second},
 		"nobody is asked":                  {uid: first, after: 19 * time.Second, within: 21 * time.Second},
