@@ -9,6 +9,9 @@ function listens(before, word) {
 		tolower(before "=" word) ~ ("port=" port "$")
 }
 
+# The text of a line whose second and last field is quoted.
+function quoted() { return substr($0, length($1) + 3, length($0) - length($1) - 3) }
+
 $1 == "setting" { setting[$2] = $3; port = setting["port"] }
 $1 == "workload" { workload = $2; stopsFirst[workload] = workload !~ /^Deployment/ }
 $1 == "account" { account[workload] = $2 }
@@ -18,10 +21,16 @@ $1 == "hostNetwork" { hostNetwork[workload] = 1 }
 $1 == "container" { container = workload " " $2; owner[container] = workload; word = "" }
 $1 == "container" && !swapped { image[container] = $3 }
 $1 == "container" && swapped && $3 == setting["image"] { sidecar[container] = 1; sidecars[workload]++ }
-$1 == "program" { program[container] = $2 }
+$1 == "program" { program[container] = quoted() }
+$1 == "mount" && container in program {
+	directory = quoted()
+	sub(/\/*$/, "/", directory)
+	if (index(program[container] "/", directory) == 1) mounted[container] = 1
+}
 $1 == "word" {
 	before = word
-	word = substr($0, 7, length($0) - 7)
+	word = quoted()
+	if (word == "/csi-provisioner") startsSidecar[container] = 1
 	if (word ~ /csi-address/) callsDriver[container] = 1
 	if (!swapped && listens(before, word)) uses[container] = 1
 }
@@ -31,11 +40,31 @@ $1 == "port" && $2 == "TCP" && !swapped {
 }
 $1 == "probe" && $2 ~ /^[0-9]+$/ && $2 != port { otherProbe[container] = $2 }
 
-function checkContainer(c) {
-	if (sidecars[owner[c]] > 1 || c ~ / provisioner$/ && image[c] !~ /csi-provisioner/ && !(c in callsDriver))
+# Whether the container had the image of external-provisioner, as ../swap/steps/find.yaml knows it, or has ours already.
+function hadSidecarImage(c) {
+	return image[c] ~ /(^|\/|sig-storage-)(csi|external|ose-csi-external)-provisioner(-rhel[0-9]+)?(:|@|$)/ ||
+		image[c] == setting["image"]
+}
+
+function isWrapped(c) { return c in program && program[c] != "/csi-provisioner" }
+
+function checkContainer(c,    oneOfSeveral, onlyNamedSo) {
+	oneOfSeveral = sidecars[owner[c]] > 1 && !hadSidecarImage(c)
+	onlyNamedSo = c ~ / provisioner$/ && image[c] !~ /csi-provisioner/ && !(c in callsDriver)
+	if (oneOfSeveral || onlyNamedSo)
 		refuse(c " may not be external-provisioner: change the patterns in deploy/swap/steps/find.yaml")
-	if (c in program && program[c] != "\"/csi-provisioner\"")
-		refuse(c " starts " program[c] ", but the image has only /csi-provisioner: remove its command")
+	if (isWrapped(c)) checkWrapper(c)
+}
+
+# A wrapper may be all that keeps two replicas from provisioning, so only the sidecar's own path can safely be removed.
+function checkWrapper(c,    starts) {
+	starts = c " starts \"" program[c] "\""
+	if (c in mounted && !(c in startsSidecar))
+		refuse(starts " without /csi-provisioner, the only program of the image: pass that path as an argument of its own")
+	else if (program[c] ~ /(^|\/)(csi|external)-provisioner$/ && !(c in startsSidecar))
+		refuse(starts ", but the image has only /csi-provisioner: change its command to that")
+	else if (!(c in mounted))
+		refuse(starts ", but the image has only /csi-provisioner: mount the program from a volume, and pass it that path")
 }
 
 # With the Role bound to another account, the sidecar would run without crash safety, and nothing would fail.
@@ -49,6 +78,10 @@ function checkAccount(w) {
 
 function checkPort(c,    w, other, wayOut) {
 	w = owner[c]
+	if (sidecars[w] > 1)
+		refuse(c " shares its pod with another sidecar, and only one can listen on port " port ": remove the port from the settings")
+	if (isWrapped(c))
+		refuse(c " would not be ready while \"" program[c] "\" holds the sidecar back: remove the port from the settings")
 	wayOut = ": choose another port in the settings, or none"
 	for (other in uses)
 		if (other != c && (owner[other] == w || w in hostNetwork && owner[other] in hostNetwork))

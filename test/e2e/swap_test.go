@@ -31,6 +31,8 @@ const migrationPage, componentPage, swappedImage = "migrate.md", "reference/swap
 // swapCase is a chart in testdata/swap. Its workload "controller" has the sidecar as its first container.
 type swapCase struct {
 	chart string
+	// sidecars is the number of containers with a sidecar, if that is more than one.
+	sidecars int
 	// port and more are added to the settings of the manual.
 	port int32
 	more string
@@ -59,6 +61,13 @@ var swapCases = []swapCase{
 	{chart: "two-words", port: 8080, args: []string{"--http-endpoint", ":8080", "--timeout", "1m", "--http-endpoint=:8080"}},
 	{chart: "two-words", port: 9811, refused: "has a probe on port 8080"},
 	{chart: "script", refused: `starts "sh"`},
+	{chart: "wrapper"},
+	{chart: "wrapper", port: 9811, refused: "holds the sidecar back: remove the port"},
+	{chart: "wrapper-in-image", refused: "mount the program from a volume"},
+	{chart: "wrapper-hides-path", refused: "pass that path as an argument"},
+	{chart: "three-sidecars", sidecars: 3},
+	{chart: "three-sidecars", port: 9811, refused: "only one can listen on port 9811"},
+	{chart: "driver-named-provisioner", refused: "controller provisioner may not be external-provisioner"},
 	{chart: "other-program", refused: "may not be external-provisioner"},
 	{chart: "no-sidecar", refused: "no container has the name or the image"},
 }
@@ -83,8 +92,10 @@ func (tc swapCase) compare(t *testing.T, before, after string) {
 	t.Helper()
 	want, got := workloadsIn(t, before), workloadsIn(t, after)
 	pod := want["controller"].Spec.Template
+	for i := range max(1, tc.sidecars) {
+		pod.Spec.Containers[i].Image = swappedImage
+	}
 	c := &pod.Spec.Containers[0]
-	c.Image = swappedImage
 	if tc.port != 0 {
 		if c.Args = append(c.Args, "--http-endpoint=:"+strconv.Itoa(int(tc.port))); tc.args != nil {
 			c.Args = tc.args
