@@ -29,7 +29,16 @@ func (r *Report) checkWorkload(s Settings, f Facts) {
 		r.Add(Failed, kind, "automountServiceAccountToken is false, so the sidecar cannot reach the API server: "+
 			"set it to true in the pod spec")
 	}
-	if several := ptr.Deref(w.Replicas, 1) > 1 || w.Kind == workload.DaemonSet; several && !s.LeaderElection && !s.Node {
+	wrapper := workload.Wrapper(sidecar.Container)
+	if wrapper != "" && len(workload.MountsOf(sidecar.Container, wrapper)) == 0 {
+		r.Add(Warning, kind, "container %s starts the sidecar through %s, which is in none of its volumes. The image of "+
+			"csi-provisioner has no other program: mount that one, or build an image with both", sidecar.Container.Name, wrapper)
+	}
+	switch several := ptr.Deref(w.Replicas, 1) > 1 || w.Kind == workload.DaemonSet; {
+	case !several, s.LeaderElection, s.Node:
+	case wrapper != "":
+		r.Add(Warning, kind, "%s has no --leader-election: add it, unless %s starts the sidecar in only one pod at a time", w, wrapper)
+	default:
 		r.Add(Warning, kind, "all pods of %s work on the same PVCs: add --leader-election", w)
 	}
 	if highest, known := w.OwnerLevels(); s.Capacity && known && s.OwnerLevel > highest {
@@ -99,7 +108,8 @@ func (r *Report) checkPodSpec(s Settings, f Facts, owner string, spec *corev1.Po
 		}
 	}
 	r.checkPort(s, spec, c)
-	if c.ReadinessProbe == nil && s.servesReadyz(f) {
+	// If a wrapper holds the sidecar back in all pods but one, the probe would keep a rollout from ever finishing.
+	if c.ReadinessProbe == nil && s.servesReadyz(f) && workload.Wrapper(c) == "" {
 		r.Add(Warning, kind, "container %s has no readinessProbe: add one with /readyz of --http-endpoint, "+
 			"which fails while the driver or a cache is not ready", c.Name)
 	}

@@ -77,8 +77,8 @@ func (o *command) roles(ctx context.Context) (query.Answer, error) {
 		return nil, fmt.Errorf("the RBAC permissions depend on the driver's StorageClasses (--print-role does not): %w", err)
 	}
 	return newManifests(slices.Concat(
-		grant(sidecar, opts.LeaseNamespace(), roleName(w), leaseRules),
-		grant(sidecar, metav1.NamespaceAll, roleName(w), classRules(classes, opts.Provisioning.DeleteDelay)),
+		grant(sidecar, opts.LeaseNamespace(), roleName(w, sidecar), leaseRules),
+		grant(sidecar, metav1.NamespaceAll, roleName(w, sidecar), classRules(classes, opts.Provisioning.DeleteDelay)),
 	))
 }
 
@@ -117,12 +117,17 @@ func (o *command) readOwnClasses(ctx context.Context, client kubernetes.Interfac
 	return classes, nil
 }
 
-// roleName names the roles after the workload. Two drivers may share a service account, and need different rules.
-func roleName(w *workload.Workload) string {
+// roleName names the roles after the workload, and after the container if that has several sidecars. Two drivers may
+// share a service account, and need different rules.
+func roleName(w *workload.Workload, sidecar *workload.Sidecar) string {
 	if w.Kind == workload.Pod { // The next pod of its controller has another name.
 		w = workload.OfPod(w.Pod)
 	}
-	return strings.Join([]string{"csi-provisioner", w.Pod.Namespace, strings.ToLower(string(w.Kind)), w.Name}, ":")
+	parts := []string{"csi-provisioner", w.Pod.Namespace, strings.ToLower(string(w.Kind)), w.Name}
+	if len(workload.Sidecars(&w.Pod.Spec)) > 1 {
+		parts = append(parts, sidecar.Container.Name)
+	}
+	return strings.Join(parts, ":")
 }
 
 // classRules returns the rules that the delays and the rebinding of these classes need, and that a role which is

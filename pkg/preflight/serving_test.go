@@ -120,6 +120,7 @@ func TestEmbeddedSidecarIsUnknown(t *testing.T) {
 		"another program":                   {[]corev1.Container{{Name: "csi-provisioner", Command: []string{"/my-provisioner"}, Args: own}, {Name: "attacher"}}, Undecided},
 		"the sidecar's image":               {[]corev1.Container{{Name: "a", Image: "example.com/csi-provisioner:v1", Args: own}}, No},
 		"the sidecar's program":             {[]corev1.Container{{Name: "a", Command: []string{"/csi-provisioner"}, Args: own}}, No},
+		"a wrapper":                         {[]corev1.Container{{Name: "a", Command: []string{"/gate", "/csi-provisioner"}, Args: own}}, No},
 		"a renamed image beside its driver": {[]corev1.Container{{Name: "csi-provisioner", Image: "mirror:7", Args: own}, {Name: "driver"}}, No},
 	} {
 		pod := &corev1.Pod{Spec: corev1.PodSpec{Containers: tc.containers}}

@@ -202,6 +202,18 @@ func TestCheckPredictsTheSidecar(t *testing.T) {
 	}
 }
 
+// The flags that follow /csi-provisioner are the sidecar's, and those before it are the wrapper's.
+func TestCheckReadsPastAWrapper(t *testing.T) {
+	t.Parallel()
+	s, ws, command, template := workloadCase{args: []string{"--operation-leases=false"}, pod: func(spec *corev1.PodSpec) {
+		c := &spec.Containers[0]
+		c.Command = []string{c.VolumeMounts[0].MountPath + "/wait-for-leader"}
+		c.Args = append([]string{"--unknown-to-the-sidecar", "/csi-provisioner"}, c.Args...)
+	}}.install(t)
+	s.createReadyPodOf(s.Namespace, template)
+	wantOutput(t, ws.Check(command, preflight.Yes, preflight.No), "--operation-leases=false")
+}
+
 // What check cannot see is unknown, until a flag tells it.
 func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	t.Parallel()

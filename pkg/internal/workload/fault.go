@@ -99,9 +99,11 @@ func driverFault(pod *corev1.Pod, container, socket string) Fault {
 	if err != nil {
 		return Fault{}
 	}
+	provisioners := Sidecars(&pod.Spec)
 	for _, c := range Running(&pod.Spec) {
+		provisions := slices.ContainsFunc(provisioners, func(p *corev1.Container) bool { return p.Name == c.Name })
 		switch status := statusOf(pod, c.Name); {
-		case status.Name == "", status.Ready, !mayServe(&c, sidecar, socket):
+		case status.Name == "", status.Ready, provisions, !mayServe(&c, sidecar, socket):
 		case status.State.Running != nil:
 			return unready(DriverUnready, pod, c.Name)
 		case status.State.Waiting != nil && isStarting(status.State.Waiting):
@@ -140,11 +142,16 @@ func IsToken(mount corev1.VolumeMount) bool { return strings.Contains(mount.Moun
 
 // SocketMounts returns the mounts of the container that contain the socket with that address.
 func SocketMounts(c *corev1.Container, address string) []corev1.VolumeMount {
+	return MountsOf(c, strings.TrimPrefix(address, "unix:"))
+}
+
+// MountsOf returns the mounts of the container that contain the file.
+func MountsOf(c *corev1.Container, file string) []corev1.VolumeMount {
 	dir := func(name string) string { // In most images /var/run is a link to /run.
 		return strings.TrimPrefix(strings.TrimSuffix(path.Clean(name), "/")+"/", "/var")
 	}
 	return slices.DeleteFunc(slices.Clone(c.VolumeMounts), func(mount corev1.VolumeMount) bool {
-		return !strings.HasPrefix(dir(strings.TrimPrefix(address, "unix:")), dir("/"+mount.MountPath))
+		return !strings.HasPrefix(dir(file), dir("/"+mount.MountPath))
 	})
 }
 

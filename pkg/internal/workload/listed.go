@@ -106,6 +106,11 @@ func (w *Workload) Names(drivers sets.Set[string]) sets.Set[string] {
 	return drivers.Intersection(sets.New(w.words()...))
 }
 
+// NamedBy returns the drivers that the arguments and variables of one container name.
+func NamedBy(c *corev1.Container, drivers sets.Set[string]) sets.Set[string] {
+	return drivers.Intersection(sets.New(wordsOf(c)...))
+}
+
 // DriversWithLease returns the names that the driver with this leader lease can be shown to have. A "-" in the name of a
 // lease may stand for a ".", so such a name counts only as the pod spec spells it.
 func (w *Workload) DriversWithLease(lease string) []string {
@@ -116,18 +121,22 @@ func (w *Workload) DriversWithLease(lease string) []string {
 }
 
 // words returns those in the arguments, variables and host paths of the pod spec.
-func (w *Workload) words() []string {
-	var texts []string
+func (w *Workload) words() (words []string) {
 	for _, c := range slices.Concat(w.Pod.Spec.InitContainers, w.Pod.Spec.Containers) {
-		texts = slices.Concat(texts, c.Command, c.Args)
-		for _, variable := range c.Env {
-			texts = append(texts, variable.Value)
-		}
+		words = append(words, wordsOf(&c)...)
 	}
 	for _, volume := range w.Pod.Spec.Volumes {
 		if volume.HostPath != nil {
-			texts = append(texts, volume.HostPath.Path)
+			words = append(words, word.FindAllString(volume.HostPath.Path, -1)...)
 		}
+	}
+	return words
+}
+
+func wordsOf(c *corev1.Container) []string {
+	texts := slices.Concat(c.Command, c.Args)
+	for _, variable := range c.Env {
+		texts = append(texts, variable.Value)
 	}
 	return word.FindAllString(strings.Join(texts, " "), -1)
 }

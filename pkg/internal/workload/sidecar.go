@@ -52,12 +52,15 @@ func find(pod *corev1.Pod, container string, read configMapReader) (*Sidecar, er
 	if err != nil {
 		return nil, err
 	}
-	args := c.Args
-	if len(c.Command) > 0 {
-		if !strings.Contains(path.Base(c.Command[0]), "provisioner") {
-			return nil, fmt.Errorf("container %s starts %s, which hides the arguments of the provisioner", c.Name, c.Command[0])
-		}
-		args = slices.Concat(c.Command[1:], c.Args)
+	args := slices.Concat(c.Command, c.Args)
+	switch {
+	case len(c.Command) == 0:
+	case Wrapper(c) != "":
+		args = args[slices.Index(args, program)+1:]
+	case strings.Contains(path.Base(c.Command[0]), "provisioner"):
+		args = args[1:]
+	default:
+		return nil, fmt.Errorf("container %s starts %s, which hides the arguments of the provisioner", c.Name, c.Command[0])
 	}
 	s := &Sidecar{
 		Pod: pod, Container: c, Namespace: pod.Namespace, ServiceAccount: serviceAccount(pod),
@@ -69,13 +72,25 @@ func find(pod *corev1.Pod, container string, read configMapReader) (*Sidecar, er
 	return s, nil
 }
 
+// program is the path of the sidecar in its image.
+const program = "/csi-provisioner"
+
+// Wrapper returns the program through which the container starts the sidecar, "" for none. A wrapper may hold the
+// sidecar back, for example until its pod is the leader.
+func Wrapper(c *corev1.Container) string {
+	if len(c.Command) == 0 || slices.Index(slices.Concat(c.Command, c.Args), program) <= 0 {
+		return ""
+	}
+	return c.Command[0]
+}
+
 func serviceAccount(pod *corev1.Pod) string { return cmp.Or(pod.Spec.ServiceAccountName, "default") }
 
 // MayBeEmbedded reports whether the container may run another program, such as a driver, with the sidecar inside.
 func (s *Sidecar) MayBeEmbedded() bool {
 	c := s.Container
 	if len(c.Command) > 0 {
-		return !slices.Contains(usualNames, path.Base(c.Command[0]))
+		return Wrapper(c) == "" && !slices.Contains(usualNames, path.Base(c.Command[0]))
 	}
 	// A registry may rename the image. The usual name beside another container, the driver, is then the sign.
 	besideDriver := slices.Contains(usualNames, c.Name) && len(Running(&s.Pod.Spec)) > 1
@@ -120,15 +135,49 @@ func Container(spec *corev1.PodSpec, name string) (*corev1.Container, error) {
 		}
 		return &all[i], nil
 	}
-	slices.SortStableFunc(all, func(a, b corev1.Container) int { return likeness(&b) - likeness(&a) })
-	switch {
-	case len(all) == 0 || likeness(&all[0]) == 0:
+	best := likeliest(all)
+	switch len(best) {
+	case 0:
 		return nil, ErrNoSidecar
-	case len(all) > 1 && likeness(&all[0]) == likeness(&all[1]):
-		return nil, fmt.Errorf("the containers %s and %s both look like csi-provisioner", all[0].Name, all[1].Name)
+	case 1:
+		return best[0], nil
 	}
-	return &all[0], nil
+	var names []string
+	for _, c := range best {
+		names = append(names, c.Name)
+	}
+	return nil, fmt.Errorf("several containers look like csi-provisioner (%s)", strings.Join(names, ", "))
 }
+
+// Sidecars returns the containers that run a provisioner. A pod that serves several drivers has one for each.
+func Sidecars(spec *corev1.PodSpec) []*corev1.Container {
+	best := likeliest(Running(spec))
+	isDoubtful := func(c *corev1.Container) bool { // The image of a driver may have "csi-provisioner" in its name too.
+		isTwin := c.Image == best[0].Image && callsDriver(c)
+		return !officialImage.MatchString(path.Base(c.Image)) && !isTwin
+	}
+	if len(best) > 1 && slices.ContainsFunc(best, isDoubtful) {
+		return nil
+	}
+	return best
+}
+
+// likeliest returns the containers that look most like a provisioner.
+func likeliest(all []corev1.Container) (best []*corev1.Container) {
+	highest := 1
+	for i := range all {
+		switch rank := likeness(&all[i]); {
+		case rank > highest:
+			highest, best = rank, []*corev1.Container{&all[i]}
+		case rank == highest:
+			best = append(best, &all[i])
+		}
+	}
+	return best
+}
+
+// officialImage matches the last element of the image's name, as deploy/swap/steps/find.yaml does.
+var officialImage = regexp.MustCompile(`(^|sig-storage-)(csi|external|ose-csi-external)-provisioner(-rhel\d+)?(:|@|$)`)
 
 // externalImage does not match nfs-subdir-external-provisioner, which has nothing to do with CSI.
 var externalImage = regexp.MustCompile(`(^|csi-)external-provisioner`)
@@ -144,17 +193,19 @@ var usualNames = []string{"csi-provisioner", "external-provisioner"}
 // likeness ranks containers; 0 is no provisioner. The word "provisioner" alone is not enough, because drivers and
 // proxies for metrics have it in their names too.
 func likeness(c *corev1.Container) int {
-	image := path.Base(c.Image)
-	callsDriver := strings.Contains(strings.Join(slices.Concat(c.Command, c.Args), " "), "csi-address")
 	switch {
 	case hasUsualImage(c):
 		return 3
 	case slices.Contains(usualNames, c.Name):
 		return 2
-	case callsDriver && strings.Contains(c.Name+" "+image, "provisioner"):
+	case callsDriver(c) && strings.Contains(c.Name+" "+path.Base(c.Image), "provisioner"):
 		return 1
 	}
 	return 0
+}
+
+func callsDriver(c *corev1.Container) bool {
+	return strings.Contains(strings.Join(slices.Concat(c.Command, c.Args), " "), "csi-address")
 }
 
 // PortOf returns the number of a port, which may be given by its name in the container.

@@ -41,9 +41,12 @@ func TestFindRecognizesTheContainer(t *testing.T) {
 		{spec: `initContainers: [{name: csi-provisioner, restartPolicy: Always}]`, want: "found csi-provisioner []"},
 		{spec: `containers: [{name: csi-provisioner, command: [/csi-provisioner, -a], args: [-b]}]`, want: "[-a -b]"},
 		{spec: `containers: [{name: csi-provisioner, command: [sh, -c, x]}]`, want: "starts sh"},
+		{spec: `containers: [{name: csi-provisioner, command: [/shared/gate], args: [-own, /csi-provisioner, -a]}]`, want: "found csi-provisioner [-a]"},
+		{spec: `containers: [{name: csi-provisioner, command: [/provisioner-gate, /csi-provisioner, -a], args: [-b]}]`, want: "[-a -b]"},
+		{spec: `containers: [{name: csi-provisioner, command: [/shared/gate], args: [-a]}]`, want: "starts /shared/gate"},
 		{spec: `containers: [{name: provisioner, image: csi-provisioner/driver}]`, want: "no container looks like"},
 		{spec: `containers: [{name: nfs, image: nfs-subdir-external-provisioner}]`, want: "no container looks like"},
-		{spec: two, want: "a and b both"},
+		{spec: two, want: "several containers look like csi-provisioner (a, b)"},
 		{spec: two, container: "b", want: "found b []"},
 		{spec: two, container: "c", want: "no container c"},
 	} {
@@ -54,6 +57,29 @@ func TestFindRecognizesTheContainer(t *testing.T) {
 		}
 		if !strings.Contains(got, tc.want) {
 			t.Errorf("%s: %s, want %s", tc.spec, got, tc.want)
+		}
+	}
+}
+
+func TestSidecars(t *testing.T) {
+	t.Parallel()
+	const calls = "args: [--csi-address=/s]"
+	for containers, want := range map[string]string{
+		`{name: a, image: "r/csi-provisioner:v5"}, {name: driver}, {name: b, image: "r/csi-provisioner@sha256:0"}`: "a b",
+		`{name: a-provisioner, image: mirror, ` + calls + `}, {name: b-provisioner, image: mirror, ` + calls + `}`: "a-provisioner b-provisioner",
+		`{name: a, image: csi-provisioner}, {name: external-provisioner, image: driver}`:                           "a",
+		`{name: a, image: csi-provisioner}, {name: driver, image: acme-csi-provisioner, ` + calls + `}`:            "",
+	} {
+		var spec corev1.PodSpec
+		if err := yaml.UnmarshalStrict([]byte("containers: ["+containers+"]"), &spec); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, c := range workload.Sidecars(&spec) {
+			got = append(got, c.Name)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: %q, want %q", containers, got, want)
 		}
 	}
 }

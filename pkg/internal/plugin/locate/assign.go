@@ -68,6 +68,12 @@ func (inv *Inventory) driversWithClass() sets.Set[string] {
 // evidentDriver returns the driver whose Leases the pods hold or held, else the one that they name; "" for none.
 // It sets d.Lease.
 func (inv *Inventory) evidentDriver(d *Deployed, drivers sets.Set[string]) (driver, evidence string) {
+	if d.SharesPod() { // Neither a Lease nor the rest of the pod spec tells which of the containers serves a driver.
+		if named := workload.NamedBy(d.Container, drivers); len(named) == 1 {
+			return sets.List(named)[0], "its container names it"
+		}
+		return "", ""
+	}
 	const byLeases = "its pods hold or held the Leases of that driver"
 	byLease := map[string]string{}
 	for driver := range drivers {
@@ -134,7 +140,8 @@ func (inv *Inventory) eliminate(sidecars []*Deployed, drivers sets.Set[string], 
 // Identify sets the driver or the candidates of a workload that the caller has read itself, as Assign finds them.
 func (inv *Inventory) Identify(d *Deployed) {
 	i := slices.IndexFunc(inv.Sidecars, func(listed *Deployed) bool {
-		return listed.String() == d.String() || slices.ContainsFunc(listed.Pods, d.Has)
+		sameWorkload := listed.Workload.String() == d.Workload.String() || slices.ContainsFunc(listed.Pods, d.Has)
+		return sameWorkload && (!listed.SharesPod() || listed.Container.Name == d.Container.Name)
 	})
 	if i < 0 {
 		i, inv.Sidecars = len(inv.Sidecars), append(inv.Sidecars, d)

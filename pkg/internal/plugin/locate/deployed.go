@@ -19,7 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
-// Deployed is a workload with a sidecar, which may be external-provisioner.
+// Deployed is a workload with a sidecar, which may be external-provisioner. A workload has one for each of its sidecars.
 type Deployed struct {
 	*workload.Workload
 	Container *corev1.Container
@@ -38,7 +38,8 @@ type Deployed struct {
 	// Rights are nil if the caller may not review them.
 	Rights *Rights
 
-	logShowsOurs bool // See ReadLog.
+	// loggedBy is the pod whose log shows this program; see ReadLog.
+	loggedBy string
 }
 
 // Rights are those of a sidecar's service account.
@@ -48,26 +49,39 @@ type Rights struct {
 	Denied, DeniedLeases []string
 }
 
-// newDeployed returns the workload with its sidecar. Container is nil if it has none.
-func newDeployed(w *workload.Workload) *Deployed {
-	container, _ := workload.Container(&w.Pod.Spec, "")
-	return &Deployed{Workload: w, Container: container}
+// sidecarsIn returns the sidecars of a workload.
+func sidecarsIn(w *workload.Workload) (all []*Deployed) {
+	for _, container := range workload.Sidecars(&w.Pod.Spec) {
+		all = append(all, &Deployed{Workload: w, Container: container})
+	}
+	return all
+}
+
+// SharesPod reports whether the pod has several sidecars, so that only the container tells which one is meant.
+func (d *Deployed) SharesPod() bool { return len(workload.Sidecars(&d.Pod.Spec)) > 1 }
+
+// String names the workload, and the container if that is necessary.
+func (d *Deployed) String() string {
+	if d.SharesPod() {
+		return fmt.Sprintf("%s (container %s)", d.Workload, d.Container.Name)
+	}
+	return d.Workload.String()
 }
 
 // Inspect returns the sidecar of one pod.
 func (s Survey) Inspect(ctx context.Context, pod *corev1.Pod) (*Deployed, error) {
-	d := newDeployed(workload.OfPod(pod))
-	if d.Container == nil {
-		return nil, fmt.Errorf("pod %s: %w", pod.Name, workload.ErrNoSidecar)
+	container, err := workload.Container(&pod.Spec, "")
+	if err != nil {
+		return nil, fmt.Errorf("pod %s: %w", pod.Name, err)
 	}
-	d.Pods = []*corev1.Pod{pod}
+	d := &Deployed{Workload: workload.OfPod(pod), Container: container, Pods: []*corev1.Pod{pod}}
 	s.inspect(ctx, d)
 	return d, nil
 }
 
 // inspect reads the options, the permissions and, if necessary, the log.
 func (s Survey) inspect(ctx context.Context, d *Deployed) {
-	sidecar, err := workload.Find(ctx, s.Client, d.Pod, "")
+	sidecar, err := workload.Find(ctx, s.Client, d.Pod, d.Container.Name)
 	if err == nil {
 		d.Options, err = s.Caller.OfSidecar(sidecar)
 	}

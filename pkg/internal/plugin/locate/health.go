@@ -179,7 +179,7 @@ func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
 	var h Health
 	switch {
 	case d.Replicas != nil && *d.Replicas == 0 && !slices.ContainsFunc(all, func(h Health) bool { return h.State == Active }):
-		h = down(ReasonNoReplicas, "%s has zero replicas: scale it up, which also lets it erase the released volumes that are due", d)
+		h = down(ReasonNoReplicas, "%s has zero replicas: scale it up, which also lets it erase the released volumes that are due", d.Workload)
 		h.Kubectl = fmt.Sprintf("scale -n %s %s --replicas=1", d.Pod.Namespace, d.Arg())
 		return h
 	case len(all) > 0:
@@ -187,9 +187,9 @@ func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
 	case d.PodsErr != nil:
 		return l.Health()
 	case len(d.Pods) > 0:
-		h = down(ReasonPodDown, "%s has no pod on node %s", d, node)
+		h = down(ReasonPodDown, "%s has no pod on node %s", d.Workload, node)
 	default:
-		h = down(ReasonPodDown, "%s has no pod: see its events", d)
+		h = down(ReasonPodDown, "%s has no pod: see its events", d.Workload)
 	}
 	h.Kubectl = fmt.Sprintf("describe -n %s %s", d.Pod.Namespace, d.Arg())
 	return h
@@ -222,7 +222,7 @@ func (d *Deployed) podHealth(pod *corev1.Pod, l Leadership, now time.Time) Healt
 	case d.Options == nil:
 		return l.Health()
 	case !d.Options.Election.Enabled: // A leader lease can only be left from earlier times.
-		if hasProof := d.Rights != nil || d.Container.ReadinessProbe != nil || d.logShowsOurs; runs && hasProof {
+		if hasProof := d.Rights != nil || d.Container.ReadinessProbe != nil || d.loggedBy != ""; runs && hasProof {
 			return Health{State: Active}
 		}
 		h := unproven("pod %s has no leader election, and nothing shows that its sidecar works: run explain in its container", pod.Name)
@@ -279,6 +279,9 @@ func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault) (h Health,
 func (d *Deployed) denied(rights []string) Health {
 	h := down(ReasonNoRights, "the sidecar lacks RBAC permissions: service account %s is not allowed to %s", d.Rights.Account, strings.Join(rights, ", "))
 	h.Check = fmt.Sprintf("check -n %s %s", d.Pod.Namespace, d.Arg())
+	if d.SharesPod() {
+		h.Check += " --container=" + d.Container.Name
+	}
 	return h
 }
 

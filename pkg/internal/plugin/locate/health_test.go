@@ -24,10 +24,10 @@ import (
 // running returns a Deployment with leader election, whose pod runs on node "n".
 func running(name string) *Deployed {
 	spec := corev1.PodSpec{NodeName: "n", Containers: []corev1.Container{{Name: "csi-provisioner"}, {Name: "plugin"}, {Name: "csi-attacher"}}}
-	d := newDeployed(workload.Of(&appsv1.Deployment{
+	d := sidecarsIn(workload.Of(&appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name},
 		Spec:       appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: spec}, Replicas: new(int32(1))},
-	}))
+	}))[0]
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name + "-5d8f7c6b9d-x2x7q"}, Spec: spec}
 	for _, c := range spec.Containers {
 		pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses,

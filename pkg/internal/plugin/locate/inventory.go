@@ -92,7 +92,7 @@ func (s Survey) pods(ctx context.Context) (pods []*corev1.Pod, _ error) {
 		if s.OnPod != nil {
 			s.OnPod(pod)
 		}
-		if _, err := workload.Container(&pod.Spec, ""); err == nil {
+		if len(workload.Sidecars(&pod.Spec)) > 0 {
 			pods = append(pods, pod.DeepCopy()) // or its whole page stays in memory
 		}
 	})
@@ -101,11 +101,7 @@ func (s Survey) pods(ctx context.Context) (pods []*corev1.Pod, _ error) {
 
 // workloads returns those with a sidecar.
 func (s Survey) workloads(ctx context.Context) (all []*Deployed, _ error) {
-	add := func(w *workload.Workload) {
-		if d := newDeployed(w); d.Container != nil {
-			all = append(all, d)
-		}
-	}
+	add := func(w *workload.Workload) { all = append(all, sidecarsIn(w)...) }
 	apps := s.Client.AppsV1()
 	err := errors.Join(
 		EachIn(ctx, Query{Resource: "deployments", Fallback: s.Fallback}, apps.Deployments, func(o *appsv1.Deployment) { add(workload.Of(o)) }),
@@ -132,11 +128,15 @@ func withPods(all []*Deployed, pods []*corev1.Pod) []*Deployed {
 	for _, pod := range pods {
 		i := slices.IndexFunc(all, func(d *Deployed) bool { return d.Has(pod) })
 		if i < 0 {
-			i, all = len(all), append(all, newDeployed(workload.OfPod(pod)))
+			i, all = len(all), append(all, sidecarsIn(workload.OfPod(pod))...)
 		}
-		all[i].Pods = append(all[i].Pods, pod)
+		for _, d := range all[i:] {
+			if d.Workload == all[i].Workload {
+				d.Pods = append(d.Pods, pod)
+			}
+		}
 	}
-	slices.SortFunc(all, func(a, b *Deployed) int {
+	slices.SortStableFunc(all, func(a, b *Deployed) int {
 		return strings.Compare(a.Pod.Namespace+" "+a.Name, b.Pod.Namespace+" "+b.Name)
 	})
 	return all

@@ -34,24 +34,31 @@ func (d *Deployed) HasStoppingPod() bool {
 // ProvisioningPod returns a ready pod in which this program has begun to provision, or "". It is for a sidecar without
 // leader election, which writes no Lease while it is idle. The proof is the readiness probe, or what ReadLog has found.
 func (d *Deployed) ProvisioningPod() string {
-	pod := d.witness()
-	if pod == nil {
-		return ""
-	}
-	c, err := workload.Container(&pod.Spec, d.Container.Name)
-	if d.logShowsOurs || (err == nil && d.probesReadyz(c)) {
-		return pod.Name
+	for _, pod := range d.witnesses() {
+		c, err := workload.Container(&pod.Spec, d.Container.Name)
+		if pod.Name == d.loggedBy || (err == nil && d.probesReadyz(c)) {
+			return pod.Name
+		}
 	}
 	return ""
 }
 
-// witness returns a ready pod of a sidecar without leader election, or nil. After a rollout, one pod speaks for all.
-func (d *Deployed) witness() *corev1.Pod {
-	i := slices.IndexFunc(d.Pods, func(pod *corev1.Pod) bool { return d.Fault(pod).Kind == workload.NoFault })
-	if i < 0 || d.Options == nil || d.elects() {
+// witnesses returns ready pods of a sidecar without leader election. After a rollout, one pod speaks for all, unless
+// a wrapper may have started the sidecar in only one of the replicas.
+func (d *Deployed) witnesses() (ready []*corev1.Pod) {
+	if d.Options == nil || d.elects() {
 		return nil
 	}
-	return d.Pods[i]
+	mayStandBy := workload.Wrapper(d.Container) != "" && d.Replicas != nil
+	for _, pod := range d.Pods {
+		if d.Fault(pod).Kind != workload.NoFault {
+			continue
+		}
+		if ready = append(ready, pod); !mayStandBy {
+			break
+		}
+	}
+	return ready
 }
 
 // probesReadyz reports whether the readiness probe requests a path that external-provisioner does not serve.
@@ -67,20 +74,22 @@ var beganToProvision = regexp.MustCompile(`(\] |"msg":)"Provisioning"[ ,].*worke
 // IsOurLog reports whether a log shows that this program has begun to provision.
 func IsOurLog(log []byte) bool { return beganToProvision.Match(log) }
 
-// ReadLog reads the start of a pod's log if ProvisioningPod has no other proof.
-func (d *Deployed) ReadLog(ctx context.Context, client kubernetes.Interface) error {
-	pod := d.witness()
-	if pod == nil || d.ProvisioningPod() != "" {
+// ReadLog reads the start of the pods' logs if ProvisioningPod has no other proof.
+func (d *Deployed) ReadLog(ctx context.Context, client kubernetes.Interface) (failure error) {
+	if d.ProvisioningPod() != "" {
 		return nil
 	}
 	const startOfLog, patience = int64(1 << 20), 10 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience) // An unreachable kubelet must not use up the time of the command.
 	defer cancel()
-	result := client.CoreV1().Pods(pod.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Container: d.Container.Name, LimitBytes: new(startOfLog)}).Do(ctx)
-	if err := result.Error(); err != nil {
-		return fmt.Errorf("read the log of pod %s: %w", pod.Name, err)
+	for _, pod := range d.witnesses() {
+		result := client.CoreV1().Pods(pod.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Container: d.Container.Name, LimitBytes: new(startOfLog)}).Do(ctx)
+		if err := result.Error(); err != nil {
+			failure = fmt.Errorf("read the log of pod %s: %w", pod.Name, err)
+		} else if log, _ := result.Raw(); IsOurLog(log) {
+			d.loggedBy = pod.Name
+			return nil
+		}
 	}
-	log, _ := result.Raw()
-	d.logShowsOurs = IsOurLog(log)
-	return nil
+	return failure
 }

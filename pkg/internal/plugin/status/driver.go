@@ -139,7 +139,7 @@ func (d *driver) showsRecord(r operations.Record) bool {
 
 func (d *driver) leadership() locate.Leadership { return d.Leadership(d.name, d.recorded, d.now) }
 
-func (d *driver) report() driverReport {
+func (d *driver) report(warned rollouts) driverReport {
 	r := driverReport{Volumes: d.shownVolumes, VolumesIncomplete: d.pvsErr != nil}
 	if d.name != locate.NoDriver {
 		r.Name, r.Sidecar = d.name, d.sidecarReport()
@@ -162,7 +162,7 @@ func (d *driver) report() driverReport {
 	}
 	incomplete := locate.ErrIn(d.namespace, d.claimsErr) != nil
 	r.WaitingClaims, r.TerminatingClaims = group(pending, incomplete, d.now), group(terminating, incomplete, d.now)
-	r.Warnings = slices.Concat(d.dataWarnings(terminating), r.Warnings, stalledRollouts(d.now, d.SidecarsOf(d.name)...))
+	r.Warnings = slices.Concat(d.dataWarnings(terminating), r.Warnings, warned.stalled(d.now, d.SidecarsOf(d.name)...))
 	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
 	r.StrandedPods = group(d.stranded, false, d.now)
 	r.Next = query.CommandLine(r.next(d.overallHealth()))

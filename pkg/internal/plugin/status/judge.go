@@ -48,16 +48,17 @@ func judge(s *snapshot, v view) report {
 		}
 		names = sets.New(v.only)
 	}
+	warned := rollouts{}
 	for _, name := range sets.List(names) {
 		d := drivers.of(name, s, v)
 		if d.isRelevant() || v.only != "" {
-			r.Drivers = append(r.Drivers, d.report())
+			r.Drivers = append(r.Drivers, d.report(warned))
 		}
 	}
 	if v.only == "" {
 		r.ClaimsNotCSI = notCSI
 	}
-	r.Drivers = append(r.Drivers, strangerReports(s, r.Drivers, v)...)
+	r.Drivers = append(r.Drivers, strangerReports(s, r.Drivers, v, warned)...)
 	slices.SortStableFunc(r.Drivers, func(a, b driverReport) int { return stuckFirst(a.isStuck(), b.isStuck()) })
 	r.addClasses(drivers, s, v)
 	r.conclude(blind)

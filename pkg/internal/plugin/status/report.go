@@ -85,6 +85,8 @@ type (
 		// State and Cause are those of this workload alone. Another one may serve the driver in its place.
 		State locate.State `json:"state"`
 		Cause string       `json:"cause,omitempty"`
+		// Container is that of the sidecar if the pod has several.
+		Container string `json:"container,omitempty"`
 
 		health locate.Health
 	}

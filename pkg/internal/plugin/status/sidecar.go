@@ -54,7 +54,7 @@ func (d *driver) sidecarReport() *sidecarReport {
 
 // strangerReports describes the sidecars whose driver is unknown. It leaves out those that have no fault and stand
 // under a listed driver as its possible workload, so that no driver seems to be there twice.
-func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverReport) {
+func strangerReports(s *snapshot, listed []driverReport, v view, warned rollouts) (all []driverReport) {
 	for _, stranger := range s.SidecarsOf("") {
 		l := stranger.Leadership(v.now)
 		h := stranger.Health(l, "", v.now)
@@ -62,7 +62,7 @@ func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverRe
 		if isNarrowed := v.only != "" || v.namespace != ""; isNarrowed && !isListed {
 			continue
 		}
-		if stalled := stalledRollouts(v.now, stranger); h.State == locate.Down || !isListed || len(stalled) > 0 {
+		if stalled := warned.stalled(v.now, stranger); h.State == locate.Down || !isListed || len(stalled) > 0 {
 			r := driverReport{Sidecar: newSidecarReport(h, l, v.now, stranger)}
 			if stranger.Lease != nil {
 				r.Sidecar.Leader, r.Sidecar.Program = l.PodAmong(stranger), programOurs
@@ -74,11 +74,14 @@ func strangerReports(s *snapshot, listed []driverReport, v view) (all []driverRe
 	return all
 }
 
-// stalledRollouts returns a warning for each. Nothing is stuck because of them, as long as the old pods work.
-func stalledRollouts(now time.Time, sidecars ...*locate.Deployed) (warnings []string) {
+// rollouts has the workloads whose stalled rollout the report mentions, so that one with several sidecars is named once.
+type rollouts map[*workload.Workload]bool
+
+// stalled returns a warning for each new one. Nothing is stuck because of them, as long as the old pods work.
+func (warned rollouts) stalled(now time.Time, sidecars ...*locate.Deployed) (warnings []string) {
 	for _, d := range sidecars {
-		if rollout := d.Rollout(d.Pods, d.Container.Name, now); rollout.Stalled {
-			warnings = append(warnings, rollout.Cause)
+		if rollout := d.Rollout(d.Pods, d.Container.Name, now); rollout.Stalled && !warned[d.Workload] {
+			warnings, warned[d.Workload] = append(warnings, rollout.Cause), true
 		}
 	}
 	return warnings
@@ -115,6 +118,9 @@ func workloadReportOf(d *locate.Deployed, h locate.Health) workloadReport {
 	const maxProblems = 5
 	r, ready := workloadReport{Kind: string(d.Kind), Namespace: d.Pod.Namespace, Name: d.Name, Images: d.Images()}, 0
 	r.State, r.Cause, r.health = h.State, h.Cause, h
+	if d.SharesPod() {
+		r.Container = d.Container.Name
+	}
 	for _, pod := range d.Pods {
 		if workload.HasEnded(pod) {
 			continue // evicted pods stay for long

@@ -101,7 +101,11 @@ func (s *sidecarReport) writeWorkload(p *query.Page, workload workloadReport, wi
 	if workload.ReadyPods != nil {
 		ready = fmt.Sprintf("%d of %d", *workload.ReadyPods, workload.Pods)
 	}
-	row(p, "Workload", fmt.Sprintf("%s %s/%s, pods ready: %s", workload.Kind, workload.Namespace, workload.Name, ready))
+	name := workload.Kind + " " + workload.Namespace + "/" + workload.Name
+	if workload.Container != "" {
+		name += " (container " + workload.Container + ")"
+	}
+	row(p, "Workload", name+", pods ready: "+ready)
 	if s.isFault(workload) && workload.Cause != s.Cause {
 		row(p, "", workload.Cause)
 	}
