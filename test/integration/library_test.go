@@ -125,7 +125,7 @@ func scenarios() map[string]scenario {
 			run: func(s *comparedController) {
 				waitForFailure(s)
 				s.updateClaim("c", func(claim *corev1.PersistentVolumeClaim) bool {
-					claim.Labels = map[string]string{"a": "b"}
+					claim.Annotations["volume.kubernetes.io/a"] = "b"
 					return true
 				})
 				s.createClaim(s.assignedClaim("later"))

@@ -177,7 +177,7 @@ func TestCorrectedRequestIsRetriedSoon(t *testing.T) {
 		},
 		"the claim": func(g *driverEnvironment) error {
 			g.updateClaim("c", func(claim *corev1.PersistentVolumeClaim) bool {
-				claim.Labels = map[string]string{"tier": "1"}
+				metav1.SetMetaDataAnnotation(&claim.ObjectMeta, "volume.kubernetes.io/tier", "1")
 				return true
 			})
 			return nil
