@@ -38,7 +38,7 @@ func TestDocumentedFlags(t *testing.T) {
 	}
 	_, text, _ := strings.Cut(string(deploy.ReadFile(t, "..", "docs", "reference", "differences.md")), "\n## New flags\n")
 	section, _, _ := strings.Cut(text, "\n## ")
-	got := []string{"provisioning-marker-delay"} // only the upgrade notes have it
+	var got []string
 	for _, match := range flagSpan.FindAllStringSubmatch(section, -1) {
 		got = append(got, match[1])
 	}
