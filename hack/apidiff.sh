@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
-baseline=a52138fd3764289ead5edb4f856661b80070375d
+baseline=6c37d11e301db156e70fadfe4a904b996bbbe101
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"

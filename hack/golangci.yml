@@ -281,7 +281,7 @@ linters:
           files:
             - "**/pkg/controllers/*/{checks,plan}.go"
             - "**/pkg/controllers/capacity/state.go"
-            - "**/pkg/internal/plugin/deleted/{plan,refusals,rescue,situation,step,turns}.go"
+            - "**/pkg/internal/plugin/deleted/{companions,plan,refusals,rescue,situation,step,successor,turns}.go"
             - "**/pkg/nodedeployment/{contention,order,topology}.go"
             - "**/pkg/operations/{classify,codec,content,names,operation,slot}.go"
           deny:

@@ -40,7 +40,9 @@ func (q *inquiry) driverOfObject(ctx context.Context) (string, error) {
 }
 
 // reading returns an Explainer that can only read from the API server.
-func (q *inquiry) reading() *Explainer { return &Explainer{Reader: &lookup.Reader{Client: q.api.Core}} }
+func (q *inquiry) reading() *Explainer {
+	return &Explainer{Reader: &lookup.Reader{Client: q.api.Core}, clock: q.clock}
+}
 
 type foundSidecar struct {
 	surroundings *Surroundings

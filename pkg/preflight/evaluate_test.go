@@ -68,7 +68,7 @@ func TestEvaluate(t *testing.T) {
 		"rights that are unknown": {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
 		"somebody else's rights":  {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
 		"a default class that rebinds": {func(_ *Settings, f *Facts) {
-			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true", wellknown.AnnDeleteDelay: "1h", defaultClassKeys[0]: "true"}
+			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true", wellknown.AnnDeleteDelay: "1h", "storageclass.kubernetes.io/is-default-class": "true"}
 		}, Check{"StorageClasses", Warning, "use a separate class"}},
 		"a delay beside a reused directory": {func(_ *Settings, f *Facts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnDeleteDelay: "1h"}

@@ -12,9 +12,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// defaultClassKeys are the annotations that make a StorageClass the default one.
-var defaultClassKeys = []string{"storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"}
-
 func notRebound(class *storagev1.StorageClass) loss {
 	return loss{partial, "recreated PVCs of StorageClass " + class.Name + " stay Pending"}
 }
@@ -42,7 +39,7 @@ func (r *Report) checkRebind(s Settings, f Facts) {
 		if !rebind.Enabled(&class) {
 			continue
 		}
-		if slices.ContainsFunc(defaultClassKeys, func(key string) bool { return class.Annotations[key] == "true" }) {
+		if locate.IsDefault(&class) {
 			r.Add(Warning, classKind, "the default StorageClass %s has the annotation %s, so deleting a PVC does not reset it, "+
 				"even for operators that rebuild a replica that way: use a separate class", class.Name, wellknown.AnnRebind)
 		}

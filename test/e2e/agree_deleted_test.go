@@ -27,6 +27,10 @@ func (d *diagnosis) contradictionsOfDeleted(unless func(holds bool, format strin
 		case "due", "begun":
 			unless(!result.Success, "deleted says %+v, undelete %+v", v, result)
 		}
+		if fate, isHeld := strings.CutPrefix(v.Cause, "when the pods of the PVC stop, "); isHeld {
+			warnings := strings.Join(d.driver(v.Driver).Warnings, "\n")
+			unless(strings.Contains(warnings, v.Namespace+"/"+v.Claim+" stop, "+fate), "deleted says %+v, status %q", v, warnings)
+		}
 		if v.Deletion != "scheduled" {
 			continue
 		}
@@ -42,6 +46,7 @@ func (d *diagnosis) contradictionsOfDeleted(unless func(holds bool, format strin
 }
 
 // arrangeDeletedClaims releases a volume with a delay, one with Retain, and one whose delay external-provisioner ignores.
+// Pods hold two more PVCs with a delay, one of whose volumes belongs to another provisioner.
 func arrangeDeletedClaims(m *mixedCluster) func(*testing.T, *diagnosis) {
 	delayed := func() *fixture.ClassBuilder {
 		return fixture.Class("undoable").Annotation(wellknown.AnnDeleteDelay, "3d").Annotation(wellknown.AnnRebind, "always")
@@ -49,6 +54,15 @@ func arrangeDeletedClaims(m *mixedCluster) func(*testing.T, *diagnosis) {
 	waiting := m.releaseNew("undoable", m.Class(m.t, delayed()))
 	m.awaitPromise(waiting.Name, 72*time.Hour)
 	retained := m.releaseNew("kept", m.Class(m.t, fixture.Class("kept").Policy(corev1.PersistentVolumeReclaimRetain)))
+
+	held, _ := m.deleteUnderPod("held", waiting.Spec.StorageClassName)
+	foreign, _ := m.deleteUnderPod("held-elsewhere", waiting.Spec.StorageClassName)
+	pvs := m.Client.CoreV1().PersistentVolumes()
+	if err := cluster.Modify(m.t.Context(), foreign.Name, pvs.Get, pvs.Update, func(pv *corev1.PersistentVolume) {
+		pv.Annotations[wellknown.AnnProvisionedBy] = "other.example.com"
+	}); err != nil {
+		m.t.Fatal(err)
+	}
 
 	in := m.another("rolled-back.csi.example.com", originalImage, sidecar.AccountName)
 	in.lead(in.Driver.Name(), controllerPod, 0)
@@ -63,6 +77,10 @@ func arrangeDeletedClaims(m *mixedCluster) func(*testing.T, *diagnosis) {
 		}
 		for pv, want := range map[string]string{waiting.Name: "scheduled, rebinds: yes", retained.Name: "retained, rebinds: no", ignored.Name: "due, rebinds: no"} {
 			expect(t, got[pv] == want, want, got[pv])
+		}
+		for _, v := range d.deleted.Volumes {
+			want := map[string]string{held.Name: "kept for 72h", foreign.Name: "may be erased immediately"}[v.Volume]
+			expect(t, strings.Contains(v.Cause, want), want, v)
 		}
 		expect(t, strings.Contains(d.undeleted[ignored.Name].Doubt, "external-provisioner"), "a doubt that names the program", d.undeleted[ignored.Name])
 	}

@@ -102,17 +102,8 @@ var accidents = map[string]struct {
 	},
 	"the PersistentVolume is Terminating too": {
 		happen: func(v *victim) { v.kubectl("delete --wait=false pvc/data-db-1 pv/" + v.before["data-db-1"].pv.Name) },
-		rescue: func(v *victim) string {
-			recipe := v.printed("data-db-1")
-			v.ws.Run(recipe[0])
-			v.kubectl("delete pod db-1 --wait=false")
-			v.ws.Run(recipe[1])
-			v.ws.Try(recipe[0]) // The user pastes the commands again, when the file is the only copy.
-			v.comeBack()
-			v.ws.Run(recipe[2])
-			return v.ws.Obey(recipe[3])
-		},
-		only: "no delay",
+		rescue: (*victim).followList,
+		only:   "no delay",
 	},
 	"the PVC is back after a rescue that stopped at Retain": {
 		happen: func(v *victim) {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -70,6 +72,9 @@ func TestRestartWithWorkloadControllers(t *testing.T) {
 			appliesAfterRestart(v, "helm upgrade --install web ./chart")
 		},
 		"quotas and a disruption budget": restartsUnderPolicies,
+		"Ctrl-C":                         func(v *victim) { adviceFollows(v, syscall.SIGINT) },
+		"SIGTERM":                        func(v *victim) { adviceFollows(v, syscall.SIGTERM) },
+		"a closed pipe":                  outlivesItsReader,
 		"nodeName in the template":       refusesPinnedPods,
 	}
 	for name, accident := range repeatableAccidents {
@@ -266,4 +271,33 @@ func refusesPinnedPods(v *victim) {
 	v.awaitReady("web", 1)
 	v.DeleteClaim(v.t, "uploads")
 	v.wantAnswer(v.Cluster.Kubeconfig(), "undelete uploads --restart", 1, "sets nodeName")
+}
+
+// adviceFollows sends the signal while the Deployment is down, and checks that the user learns how to go on.
+func adviceFollows(v *victim, signal syscall.Signal) {
+	v.deployWebsite()
+	repeatableAccidents["a Deployment's PVC is Terminating"].rescue(v, func(printed string) {
+		v.kubectl(`get pod -l app=web -o name | xargs kubectl -n ` + v.Namespace + ` patch -p '{"metadata":{"finalizers":["example.com/stopping"]}}'`)
+		command := exec.CommandContext(v.t.Context(), sidecar.Binary(v.t), append(strings.Fields(printed)[2:], "--kubeconfig="+v.Cluster.Kubeconfig())...)
+		var report bytes.Buffer
+		command.Stdout = &report
+		progress := bufio.NewScanner(must[io.ReadCloser](v.t)(command.StderrPipe()))
+		expect(v.t, command.Start() == nil, "a running command")
+		interrupt := sync.OnceFunc(func() { expect(v.t, command.Process.Signal(signal) == nil, "a running command") })
+		for progress.Scan() {
+			if strings.HasSuffix(progress.Text(), " to stop") {
+				interrupt()
+			}
+		}
+		_ = command.Wait()
+		expect(v.t, command.ProcessState.ExitCode() == 1, "exit code 1", command.ProcessState)
+		v.told(report.String(), "run the same command again")
+		v.kubectl(`get pod -l app=web -o name | xargs kubectl -n ` + v.Namespace + ` patch --type=merge -p '{"metadata":{"finalizers":null}}'`)
+		v.ws.Run(printed)
+	})
+}
+
+func outlivesItsReader(v *victim) {
+	v.deployWebsite()
+	repeatableAccidents["a Deployment's PVC is Terminating"].rescue(v, func(command string) { v.ws.Run(command + " 2>&1 | head -1") })
 }

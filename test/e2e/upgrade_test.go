@@ -29,6 +29,8 @@ const (
 	beforeRescue = "be96e54"
 	// beforeRestart lacks undelete --restart, and its part of the receipt.
 	beforeRestart = "a52138f"
+	// beforeRecreation cannot recreate a Terminating PersistentVolume.
+	beforeRecreation = "6c37d11e"
 )
 
 // buildingRelease keeps parallel tests from building the same release.

@@ -11,7 +11,7 @@ import (
 
 func TestUpgradeKeepsReservationsAndReceipts(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{beforeRescue, beforeRestart} {
+	for _, commit := range []string{beforeRescue, beforeRestart, beforeRecreation} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			keepsReceiptsOf(t, earlierRelease(t, commit))
@@ -62,5 +62,24 @@ func TestDowngradeReadsTheReceiptOfARestart(t *testing.T) {
 	wantSkipped()
 	s.wantAnswer(admin, "undelete data --restart", 0, "is Bound to its old volume")
 	wantSkipped()
+	s.wantIntact(interim)
+}
+
+func TestUpgradeFinishesTheRestartOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	earlier := earlierRelease(t, beforeRecreation)
+	s, class, data := withDeletedClaim(t)
+	admin, interim := s.Cluster.Kubeconfig(), s.createAndFill("data", class)
+	cannotCreate := interceptAPI(t, admin, func(w http.ResponseWriter, r *http.Request) bool {
+		createsClaim := r.Method == http.MethodPost && !r.URL.Query().Has("dryRun")
+		if createsClaim {
+			http.Error(w, "not now", http.StatusForbidden)
+		}
+		return createsClaim
+	})
+	out, _ := exec.CommandContext(t.Context(), earlier, "undelete", "data", "--restart", "-n", s.Namespace, "--kubeconfig="+cannotCreate).CombinedOutput()
+	wantOutput(t, string(out), "pvc/data deleted")
+	s.wantAnswer(admin, "undelete data --restart", 0, "pvc/data created")
+	s.wantBackIn("data", data)
 	s.wantIntact(interim)
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -36,7 +37,8 @@ func TestPodsUseVolumes(t *testing.T) {
 			"StatefulSet":        statefulSet,
 			"rebinding":          rebinding,
 			"StatefulSet rescue": rescue,
-			"Deployment rescue":  rescueDeployment,
+			"Deployment rescue":  func(t *testing.T, s *environment) { rescueDeployment(t, s, false) },
+			"rescue with the PV": func(t *testing.T, s *environment) { rescueDeployment(t, s, true) },
 			"expansion":          expansion,
 		} {
 			t.Run(name, func(t *testing.T) {
@@ -209,7 +211,7 @@ func rescue(t *testing.T, s *environment) {
 }
 
 // rescueDeployment is rescue for a claim that no controller recreates.
-func rescueDeployment(t *testing.T, s *environment) {
+func rescueDeployment(t *testing.T, s *environment, isPVDeleted bool) {
 	s.Claim(t, fixture.Claim("data").Class(s.late).Size("5Mi"))
 	pod := Pod("", "trap exit TERM; "+writeOrRead+"; while :; do sleep 1; done", "data")
 	pod.Labels, pod.Spec.RestartPolicy = map[string]string{"app": "web"}, corev1.RestartPolicyAlways
@@ -232,12 +234,21 @@ func rescueDeployment(t *testing.T, s *environment) {
 
 	s.DeleteClaim(t, "data")
 	ws := manual.NewWorkstation(t, s.World)
+	if isPVDeleted {
+		ws.Run("kubectl delete --wait=false pv/" + pv.Name)
+	}
 	ws.Obey("kubectl csi-provisioner deleted -n " + s.Namespace)
 	wantLog("kept\n")
+	if _, now := s.Bound(t, "data"); now.Name != pv.Name || now.DeletionTimestamp != nil {
+		t.Errorf("the PVC has PersistentVolume %s, deleted at %v, want %s alive", now.Name, now.DeletionTimestamp, pv.Name)
+	}
 
 	ws.Run("kubectl patch pv " + pv.Name + restoreDelete)
 	ws.Run("kubectl delete deployment/web pvc/data -n " + s.Namespace)
 	s.waitPVDeleted(t, pv.Name)
+	if slices.ContainsFunc(s.Driver.Volumes(), func(v memdriver.Volume) bool { return v.ID == pv.Spec.CSI.VolumeHandle }) {
+		t.Errorf("the volume of %s has leaked", pv.Name)
+	}
 }
 
 func (s *environment) waitPVDeleted(t *testing.T, name string) {

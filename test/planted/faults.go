@@ -103,6 +103,16 @@ var otherFaults = []fault{
 	inRestart("NoGroups", "goesWith", "func(plan) bool { return false }"),
 	inRestart("RestoredReceiptTrusted", "lastRestart", "v.receipt().Restart"),
 	inRestart("ManagersNotRestored", "lacksManagers", "false"),
+	inRestart("GoneCompanionIgnored", "awaitsRescue", "false"),
+	inRestart("AttachmentIgnored", "awaitsDetach", "false"),
+	inRestart("DetachNotNoticed", "isStillAttached", "true"),
+	inRestart("UnknownFinalizerRemoved", "checkRemovable", "nil"),
+	inRestart("MissingClaimRefIgnored", "hasLostClaimRef", "false"),
+	inRestart("EarlierReplicaIgnored", "earlierReplicaIsDown", `""`),
+	inRestart("CloneIgnored", "staysCloneSource", `""`),
+	inRestart("CloneFinalizerNotAwaited", "awaitCloneRelease", "step{}"),
+	inRestart("VolumesNotReadAgain", "dependencies", "nil"),
+	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/internal/plugin/deleted", "holdSignals", "func() {}"}}},
 }
 
 // inRestart returns a fault in the decision of undelete --restart. The property test gets the first chance to catch it.

@@ -30,26 +30,40 @@ func (a adviser) plansToFinish(s *snapshot) (plans []plan) {
 	for _, done := range a.results {
 		p := done.plan
 		mayBeHealthy := a.request.all && p.situation == claimRecreated && !s.isDeleted(p.existing)
-		if p.volume != nil && !mayBeHealthy {
+		if p.volume != nil && !mayBeHealthy && !s.goesWithItsPod(p) {
 			plans = append(plans, p)
 		}
 	}
 	return plans
 }
 
+// goesWithItsPod reports whether the plan is for an ephemeral claim that a running pod still has. No restart can bring that back.
+func (s *snapshot) goesWithItsPod(p plan) bool {
+	return p.onlyRetains != nil && s.apps[p.target.Namespace].isEphemeral(p.target.Name)
+}
+
 // advise returns the paragraphs of plain undelete.
 func (a adviser) advise() []string {
+	r := a.rescue
+	refusals, restarting := r.refusals(), filter(r.plans, r.needsRestart)
+	isUnsaved := func(done *result) bool {
+		return errors.Is(done.err, errNotRecreated) || errors.Is(done.err, errLeftMissing)
+	}
+	isStillUsed := func(p plan) bool { return !r.isDraining(p.target.Name) }
 	var advice []string
-	switch refusals, restarting := a.rescue.refusals(), filter(a.rescue.plans, a.rescue.needsRestart); {
+	switch {
+	case slices.ContainsFunc(a.results, isUnsaved):
+		advice = []string{"Don't stop any pod, and don't redeploy yet. Resolve that cause, and run undelete again."}
+		return appendNew(advice, a.protectCompanions())
 	case len(refusals) > 0:
 		for _, refused := range refusals {
 			advice = append(advice, refused.sentence())
 		}
-		advice = appendNew(append(advice, a.waysOut(refusals)...), a.saveVolumes())
-	case len(a.in(volumeTerminating)) > 0:
-		advice = a.recreateVolumes()
+		advice = append(advice, a.waysOut(refusals)...)
 	case a.incomplete: // A recreated claim can wait, and should switch together with the unresolved ones.
 		advice = a.offerRestart(filter(restarting, func(p plan) bool { return p.situation != claimRecreated }))
+	case a.request.reserveNow && slices.ContainsFunc(a.in(claimTerminating), isStillUsed): // A restart of the other claims could be refused.
+		advice = []string{"To finish manually, " + a.stepsByHand(r.plans), undo.RestoreWarning}
 	case len(restarting) > 0:
 		advice = a.offerRestart(restarting)
 	case len(a.in(claimDoomed)) == 0:
@@ -80,50 +94,17 @@ func (a adviser) offerRestart(plans []plan) []string {
 	if len(volumes) > 1 {
 		goal += "s"
 	}
-	if pods := podNames(a.rescue.podsToStop(plans)); len(pods) > 1 {
-		goal += naming(" and restart pods %s", pods)
-	} else {
-		goal += naming(" and restart pod %s", pods)
-	}
+	goal += naming(" and restart pod[|s] %s", podNames(a.rescue.podsToStop(plans)))
 	return append([]string{goal + ", run: " + a.undelete(append(volumes, "--restart", "--if-uid="+strings.Join(uids, ","))...)}, fates...)
-}
-
-// saveVolumes returns how to save the PersistentVolumes that disappear with their claims; "" if there are none.
-func (a adviser) saveVolumes() string {
-	var commands []string
-	for _, p := range a.in(volumeTerminating) {
-		// It appends, because a second paste would otherwise empty the only copy. kubectl reads concatenated JSON.
-		commands = append(commands, kubectl("get pv "+p.pv.Name+" -o json >> "+p.pv.Name+".json"))
-	}
-	if len(commands) == 0 {
-		return ""
-	}
-	return "Save the PersistentVolume now, so that you can recreate it. Don't continue if a command fails: " + strings.Join(commands, " ")
-}
-
-// recreateVolumes returns the whole recipe for those PersistentVolumes.
-func (a adviser) recreateVolumes() []string {
-	before := a.saveVolumes()
-	if err := a.rescue.app.checkPods(); err != nil {
-		return []string{"Don't stop any pod yet: " + err.Error() + ".", before}
-	}
-	if others := a.in(claimTerminating); len(others) > 0 {
-		before += " " + a.undelete(append(arguments(others), "--reserve-now")...)
-	}
-	var after, volumes []string
-	for _, p := range a.in(volumeTerminating) {
-		after = append(after, kubectl("wait --for=delete --timeout=1h pv/"+p.pv.Name), kubectl("create -f "+p.pv.Name+".json"))
-		volumes = append(volumes, "pv/"+p.pv.Name)
-	}
-	after = append(after, a.undelete(append(volumes, arguments(a.in(claimRecreated))...)...))
-	pods := podNames(a.rescue.podsToStop(append(a.in(volumeTerminating), a.in(claimTerminating)...)))
-	return []string{before, "Then " + naming("stop pod %s, and ", pods) + "recreate the PersistentVolume: " + strings.Join(after, " ")}
 }
 
 // unfinishedWork returns what the advice so far leaves undone. hasAdvice reports whether there is any.
 func (a adviser) unfinishedWork(hasAdvice bool) (advice []string) {
-	var unresolved []string
+	var unresolved, leftAlone, ephemeral, doubtful []string
 	for _, done := range a.results {
+		if done.Doubt != "" {
+			doubtful = append(doubtful, done.Claim)
+		}
 		switch p := done.plan; {
 		case errors.Is(done.err, errNotOffered):
 			advice = append(advice, "Don't redeploy yet. Check kube-controller-manager, and run this command again until it succeeds.")
@@ -132,10 +113,18 @@ func (a adviser) unfinishedWork(hasAdvice bool) (advice []string) {
 		case p.situation == claimDoomed:
 			advice = append(advice, "To keep a PVC whose pod is still running, scale the StatefulSet up again. "+
 				"If a pod has begun to stop, first wait until its PVC is gone and run this command again, or that replica comes back empty.")
-		case p.situation == claimRecreated && !a.rescue.isNamed(p.existing):
-			advice = append(advice, "A recreated PVC keeps its new volume. To switch one back, run undelete with its name instead of --all.")
+		case p.situation == claimRecreated && !a.rescue.isNamed(p.target.Name):
+			leftAlone = append(leftAlone, p.target.Name)
+		case a.rescue.goesWithItsPod(p):
+			ephemeral = append(ephemeral, p.target.Name)
 		}
 	}
+	advice = append(advice,
+		naming("The recreated PVC[|s] %s keep[s|] [its|their] new volume[|s]. If a recreated PVC is missing data, don't redeploy yet, "+
+			"but run undelete with its name instead of --all.", leftAlone),
+		naming("PVC[|s] %s [is|are] ephemeral, and cannot outlive [its|their] pod[|s]. Retain keeps the data. "+
+			"If you need it, undelete it under another name once the pod is gone.", ephemeral),
+		naming("Check the files of PVC[|s] %s before you rely on them.", doubtful))
 	if hasAdvice || len(a.in(claimRecreated)) > 0 {
 		advice = append(advice, naming("Don't redeploy until you have resolved what is reported for %s, and have run undelete again. "+
 			"Otherwise, the application can come back without that data.", unresolved))
@@ -148,6 +137,10 @@ func (a adviser) afterSuccess() (advice []string) {
 	for _, p := range a.rescue.plans {
 		advice = appendNew(advice, a.lastStep(p))
 	}
+	if a.request.restart {
+		lacked := slices.DeleteFunc(a.rescue.lackedClaims(a.request.Namespace, a.rescue.starting()), a.rescue.isNamed)
+		advice = appendNew(advice, naming("The new pods also need the deleted PVC[|s] %s. Redeploy the application to recreate [it|them].", lacked))
+	}
 	if slices.ContainsFunc(a.results, func(done *result) bool { return done.Outcome == outcomeReserved }) {
 		advice = append(advice, undo.RestoreWarning)
 	}
@@ -155,15 +148,15 @@ func (a adviser) afterSuccess() (advice []string) {
 }
 
 func (a adviser) lastStep(p plan) string {
-	switch {
+	switch holders := a.rescue.app.holders(p.target.Name); {
 	case p.request.restart && p.situation == claimBound:
-		return naming("Not Ready yet: pod %s.", podNames(a.rescue.starting()))
+		return naming("Not Ready yet: pod[|s] %s.", podNames(a.rescue.starting()))
 	case p.binds(), p.creates():
 		return "Use the PVC in a pod. Kubernetes may take a few seconds to show it as Bound. Deleting the PVC releases its volume again."
-	case p.situation == claimTerminating && len(a.rescue.app.holders(p.target.Name)) > 0:
-		return "The deleted PVC stays until you delete its pods. Once it is gone, redeploy, unless a controller recreates it."
 	case p.situation == claimTerminating:
 		return "Once the deleted PVC is gone, redeploy, unless a controller recreates it."
+	case p.situation == claimGone && a.rescue.app.isFromTemplate(p.target.Name, holders):
+		return naming("Stop pod[|s] %s in the application's own way, because a StatefulSet recreates a PVC only for a new pod.", podNames(holders))
 	case p.situation == claimGone:
 		return "Redeploy the application. The new PVC must not request more than the volume offers."
 	}
@@ -214,20 +207,20 @@ func (a adviser) unnamedCompanions() (names []string) {
 func (a adviser) overlooked() []string {
 	var endangered, recreated, notes []string
 	companions := a.unnamedCompanions()
-	for key, claim := range a.rescue.claims {
-		switch v := a.rescue.volumeOf(claim); {
-		case key.Namespace != a.request.Namespace, v == nil, a.hasResult(key.Name), slices.Contains(companions, key.Name):
-		case v.isEndangered():
+	for key, volumes := range a.rescue.byClaim {
+		switch claim := a.rescue.claims[key]; {
+		case key.Namespace != a.request.Namespace, a.hasResult(key.Name), slices.Contains(companions, key.Name):
+		case slices.ContainsFunc(volumes, a.rescue.isEndangered):
 			endangered = append(endangered, key.Name)
-		case a.rescue.isRecreated(claim):
+		case claim != nil && a.rescue.isRecreated(claim):
 			recreated = append(recreated, key.Name)
 		}
 	}
 	if slices.Sort(endangered); len(endangered) > 0 {
-		notes = []string{"Other PVCs in this namespace are Terminating too, and are not protected. To keep their data, run this before their pods stop: " + a.undelete(endangered...)}
+		notes = []string{"Other PVCs in this namespace were deleted too, and are not protected. To keep their data, run this before their pods stop: " + a.undelete(endangered...)}
 	}
-	return appendNew(notes, naming("These other PVCs were recreated, and still have an earlier volume: %s. "+
-		"If they are missing data, name them in the same undelete command, so that they switch back together.", recreated))
+	return appendNew(notes, naming("PVC[|s] %s [was|were] recreated too, and still [has|have] an earlier volume. "+
+		"If data is missing there, name [it|them] in the same undelete command, so that all switch back together.", recreated))
 }
 
 // arguments returns the names with which the plans were requested.
@@ -236,6 +229,14 @@ func arguments(plans []plan) (names []string) {
 		names = append(names, p.request.argument())
 	}
 	return names
+}
+
+// protectCompanions returns the command that also names the unnamed companions; "" if there are none.
+func (a adviser) protectCompanions() string {
+	if companions := a.unnamedCompanions(); len(companions) > 0 {
+		return "Run this now: " + a.undelete(append(arguments(a.rescue.plans), companions...)...)
+	}
+	return ""
 }
 
 func kubectl(arguments string) string { return hint.Command("kubectl " + arguments) }

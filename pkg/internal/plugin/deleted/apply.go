@@ -6,9 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -16,8 +18,8 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 // undeleter carries out plans.
@@ -25,8 +27,30 @@ type undeleter struct {
 	*snapshot
 	client *connection
 	dryRun dryRun
-	// retained has the names of the PersistentVolumes on which this command has set Retain.
-	retained sets.Set[string]
+	// progress prints a line immediately, before the report.
+	progress func(line string)
+	// holdSignals is the function of that name.
+	holdSignals func() (release func())
+	// retained and recreated have the names of the PersistentVolumes on which this command has set Retain, and that it has recreated.
+	retained, recreated sets.Set[string]
+	// doubts say, by PersistentVolume, why a write of this command may have come too late.
+	doubts map[string]string
+}
+
+func (o *undeleteCommand) newUndeleter(s *snapshot, c *connection) *undeleter {
+	return &undeleter{
+		snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string](), recreated: sets.New[string](), doubts: map[string]string{},
+		progress: func(line string) { fmt.Fprintln(o.Stderr, query.Visible(line)) }, holdSignals: holdSignals,
+	}
+}
+
+// readAgain replaces the snapshot with a new one of the whole cluster.
+func (u *undeleter) readAgain(ctx context.Context) error {
+	s, err := read(ctx, u.client, u.caller, u.namespace)
+	if err == nil {
+		u.snapshot = s
+	}
+	return err
 }
 
 // retry calls attempt. If a volume has changed before a write, it reads everything again and repeats the call.
@@ -36,20 +60,16 @@ func (u *undeleter) retry(ctx context.Context, attempt func() error) error {
 		if err := attempt(); !apierrors.IsConflict(err) || n == maxAttempts {
 			return err
 		}
-		s, err := read(ctx, u.client, u.caller, u.namespace)
-		if err != nil {
+		if err := u.readAgain(ctx); err != nil {
 			return err
 		}
-		u.snapshot = s
 	}
 }
 
 // undelete serves the requests. explicit reports that the user has named them, which can make them contradict each other.
 func (u *undeleter) undelete(ctx context.Context, requests []request, explicit bool) (results []*result) {
-	// Any pod can stop at any moment, so all volumes get Retain before anything else happens.
-	for _, r := range requests {
-		_ = u.retry(ctx, func() error { return u.retain(ctx, r) }) // attempt tries again, and reports the error.
-	}
+	// Any pod can stop at any moment, so all volumes are protected before anything else happens.
+	unsaved := u.protect(ctx, requests)
 	conflicts := map[request]error{}
 	if explicit {
 		conflicts = u.conflicts(requests)
@@ -57,7 +77,7 @@ func (u *undeleter) undelete(ctx context.Context, requests []request, explicit b
 	for _, r := range requests {
 		var done *result
 		err := u.retry(ctx, func() (err error) {
-			done, err = u.attempt(ctx, r, conflicts[r])
+			done, err = u.attempt(ctx, r, unsaved[r], conflicts[r])
 			return err
 		})
 		if !explicit && errors.Is(err, errBound) { // The claim is back, which is all that was asked for.
@@ -65,12 +85,15 @@ func (u *undeleter) undelete(ctx context.Context, requests []request, explicit b
 		}
 		done.conclude(err)
 		u.describeRelated(done, r, u.retained)
+		if u.recreated.Has(done.Volume) {
+			done.notes = append(done.notes, "PersistentVolume "+done.Volume+" was Terminating too, and has been recreated for the same volume.")
+		}
 		results = append(results, done)
 	}
 	return results
 }
 
-// retain sets Retain on each volume of the requested name that a deleted claim still has.
+// retain sets Retain on each volume of the requested name that is endangered.
 func (u *undeleter) retain(ctx context.Context, r request) error {
 	for _, v := range u.endangered(r) {
 		if err := u.setRetain(ctx, v); err != nil {
@@ -88,28 +111,38 @@ func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
 	v.pv = written.DeepCopy()
 	v.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain // --dry-run=client has sent nothing.
 	u.retained.Insert(v.pv.Name)
+	// Without a claim, only the attachment has kept the volume, and the write was not conditional on that.
+	if v.heldBy == nil && v.awaitsDetach() && !u.isStillAttached(ctx, v) {
+		u.doubts[v.pv.Name] = "it may have been detached before it got the reclaim policy Retain"
+	}
 	return nil
 }
 
-// attempt returns how far it has got, even with an error. conflict is a reason to refuse the request; nil for none.
-func (u *undeleter) attempt(ctx context.Context, r request, conflict error) (*result, error) {
-	retainErr := u.retain(ctx, r)
+// isStillAttached is false if the attachments cannot be read.
+func (u *undeleter) isStillAttached(ctx context.Context, v *volume) bool {
+	return slices.ContainsFunc(v.attachments, func(known *storagev1.VolumeAttachment) bool {
+		list := u.client.StorageV1().VolumeAttachments().List
+		live, err := locate.All[storagev1.VolumeAttachment](ctx, locate.Named("volumeattachments", known.Name), list)
+		return err == nil && len(live) == 1 && live[0].UID == known.UID
+	})
+}
+
+// attempt returns how far it has got, even with an error. unsaved is the request's result of protect, and conflict a reason
+// to refuse it. Both may be nil.
+func (u *undeleter) attempt(ctx context.Context, r request, unsaved, conflict error) (*result, error) {
+	failure := cmp.Or(u.retain(ctx, r), unsaved)
 	u.readWorkloads(ctx, u.client, r.Namespace)
 	p, err := u.decide(r)
+	p = p.doubting(u.doubts)
 	done := u.newResult(p)
-	switch err = cmp.Or(retainErr, conflict, err); {
-	case retainErr != nil, errors.Is(err, errPodsUnknown):
+	switch err = cmp.Or(failure, conflict, err); {
+	case failure != nil, errors.Is(err, errPodsUnknown):
 		return done, err
 	case err != nil:
 		done.Outcome = outcomeRefused
 		return done, err
 	case p.situation == volumeTerminating:
-		done.plan = p
-		where := ""
-		if handle := provisioning.CSIHandle(p.pv); handle != "" {
-			where = fmt.Sprintf(" as volume %q", handle)
-		}
-		return done, errors.New("the PersistentVolume is being deleted too, and disappears with the PVC. With Retain, its data stays in the storage system" + where)
+		return done, fmt.Errorf("%w, because it changed while the command ran", errNotRecreated)
 	case p.onlyRetains != nil:
 		done.plan, done.Outcome = p, outcomeRetained
 		return done, p.onlyRetains
@@ -153,7 +186,7 @@ func (u *undeleter) write(ctx context.Context, pv *corev1.PersistentVolume, patc
 	case err == nil:
 		return pv, nil
 	case apierrors.IsNotFound(err):
-		return nil, errors.New("the PersistentVolume has just been deleted, so " + dataIsGone)
+		return nil, errors.New("the PersistentVolume has just been deleted. " + ifRecreatedEarlier)
 	case apierrors.IsForbidden(err):
 		return nil, fmt.Errorf("%w. Ask an administrator who has permission to patch persistentvolumes", err)
 	}

@@ -56,7 +56,7 @@ func (s *snapshot) choose(r request) (*volume, error) {
 		if v := s.named(r.PV); v != nil {
 			return v, nil
 		}
-		return nil, errors.New("the PersistentVolume is gone, or does not belong to a PVC in this namespace")
+		return nil, errors.New("the PersistentVolume is gone, or does not belong to a PVC in this namespace. Run deleted to see what is left")
 	}
 	all := slices.DeleteFunc(s.related(r), func(v *volume) bool { return s.isPassedOver(v, r) })
 	candidates := slices.DeleteFunc(slices.Clone(all), func(v *volume) bool { return v.state == inUse })
@@ -73,8 +73,10 @@ func (s *snapshot) choose(r request) (*volume, error) {
 		return nil, errors.New("only the volumes below are left. Choose one, and run the command again with pv/VOLUME")
 	case slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool { return pv.Name == r.Claim }):
 		return nil, fmt.Errorf("this is the name of a PersistentVolume: write pv/%s", r.Claim)
+	case s.lacksPV(s.claims[types.NamespacedName{Namespace: r.Namespace, Name: r.Claim}]):
+		return nil, errors.New("its PersistentVolume is missing. " + ifRecreatedEarlier)
 	}
-	return nil, fmt.Errorf("no volume of this PVC is left in namespace %s. If both names are correct, %s", r.Namespace, dataIsGone)
+	return nil, fmt.Errorf("no volume of this PVC is left in namespace %s. If both names are correct, %s", r.Namespace, s.noVolumeLeft())
 }
 
 // isPassedOver reports whether a claim's name does not stand for the volume, because a migration to CSI has probably left
@@ -84,14 +86,14 @@ func (s *snapshot) isPassedOver(v *volume, r request) bool {
 		return false
 	}
 	isSuccessor := func(other *volume) bool {
-		return !other.driver.notCSI && !other.pv.CreationTimestamp.Before(&v.pv.CreationTimestamp)
+		return !other.driver.notCSI && !createdAt(other.pv).Before(createdAt(v.pv))
 	}
 	return (r.all && s.claims[v.claim] != nil) || slices.ContainsFunc(s.byClaim[v.claim], isSuccessor)
 }
 
-// endangered returns the volumes of the requested name that a deleted claim still has, and that lack Retain.
+// endangered returns the volumes of the requested name that need Retain before their pods stop.
 func (s *snapshot) endangered(r request) []*volume {
-	return filter(s.related(r), (*volume).isEndangered)
+	return filter(s.related(r), s.isEndangered)
 }
 
 // chosenEarlier returns the volume that an earlier run of the same request chose, or nil. A repeated run must not take

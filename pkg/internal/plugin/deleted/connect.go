@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/util/workqueue"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
@@ -17,6 +18,8 @@ import (
 type connection struct {
 	kubernetes.Interface
 	clock func() time.Time
+	// workers is how many requests together sends at a time. Zero means one.
+	workers int
 }
 
 func connect(ctx context.Context, o *options.Options, mayWrite bool) (*connection, error) {
@@ -32,11 +35,16 @@ func connect(ctx context.Context, o *options.Options, mayWrite bool) (*connectio
 		return nil, err
 	}
 	// This client has no rate limit, which could make a write miss its deadline.
-	return &connection{Interface: clients.Caches, clock: serverclock.Of(clients.Caches).Now}, nil
+	return &connection{Interface: clients.Caches, clock: serverclock.Of(clients.Caches).Now, workers: 16}, nil
 }
 
 // now returns the API server's time, cut to whole seconds like all timestamps of Kubernetes.
 func (c *connection) now() time.Time { return c.clock().UTC().Truncate(time.Second) }
+
+// together calls read for each index below n, concurrently. Each gets its turn even after a timeout, so that it has the error.
+func (c *connection) together(ctx context.Context, n int, read func(i int)) {
+	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), max(c.workers, 1), n, read)
+}
 
 // namespaceOrDefault returns the given namespace, else that of the kubeconfig's context.
 func namespaceOrDefault(ctx context.Context, o *options.Options, given string) (string, error) {

@@ -103,7 +103,7 @@ func (s *snapshot) describe(name types.NamespacedName) (d Description) {
 
 func (s *snapshot) describeVolume(v *volume) string {
 	deletion, cause, _ := v.deletion(s.now)
-	pv := fmt.Sprintf("PersistentVolume %s (%s, created %s)", v.pv.Name, v.pv.Spec.Capacity.Storage(), timeCell(v.pv.CreationTimestamp.UTC()))
+	pv := fmt.Sprintf("PersistentVolume %s (%s, created %s)", v.pv.Name, v.pv.Spec.Capacity.Storage(), timeCell(createdAt(v.pv)))
 	undelete := hint.Plugin("undelete " + v.claim.Name + " -n " + v.claim.Namespace)
 	earlier := "An earlier PVC of this name left behind " + pv + ": " + cause + "."
 	claim := s.claims[v.claim]
@@ -130,7 +130,7 @@ func (s *snapshot) describeVolume(v *volume) string {
 func (s *snapshot) isLeftOver(v *volume) bool {
 	replaced := func(other *volume) bool {
 		wasUsedLater := other.state == inUse || other.releasedAt(s.now).After(v.releasedAt(s.now))
-		return other.lastReceipt().From != "" && wasUsedLater
+		return other.lastReceipt.From != "" && wasUsedLater
 	}
 	return v.state == released && (s.isPassedOver(v, request{}) || slices.ContainsFunc(s.byClaim[v.claim], replaced))
 }

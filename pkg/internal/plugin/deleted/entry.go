@@ -52,6 +52,8 @@ type entry struct {
 
 	// These are cells of the table.
 	deleted, erasedIn, state string
+	// isUrgent reports that the data has to be rescued before the pods of the claim stop.
+	isUrgent bool
 }
 
 // entries describes the volumes, the earliest deadline first.
@@ -61,7 +63,8 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 		e := entry{
 			Namespace: v.claim.Namespace, Claim: v.claim.Name, Volume: v.pv.Name, Driver: v.driver.name,
 			Class: storagehelpers.GetPersistentVolumeClass(v.pv), Size: v.pv.Spec.Capacity.Storage().String(),
-			Created: v.pv.CreationTimestamp.UTC(), Released: v.releasedAt(s.now), Rebinds: s.rebinds(v),
+			Created: createdAt(v.pv), Released: v.releasedAt(s.now), Rebinds: s.rebinds(v),
+			isUrgent: v.state == terminating || v.isVanishing() || s.isEndangered(v),
 		}
 		e.Deletion, e.Cause, e.DeleteAt = v.deletion(s.now)
 		e.deleted, e.erasedIn, e.state = ago(cmp.Or(s.deletedAt(v.heldBy), e.Released), s.now), e.timeLeft(s.now), s.stateCell(v)
@@ -88,6 +91,8 @@ func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 	switch {
 	case v.state == terminating:
 		return deletionTerminating, "when the pods of the PVC stop, " + v.afterPodExit().Text, at
+	case v.isVanishing() && v.heldBy == nil:
+		return deletionHeld, "the PersistentVolume is being deleted, but the volume is still attached to a node", at
 	case v.pv.DeletionTimestamp != nil:
 		return deletionBegun, "the PersistentVolume is being deleted", at
 	case v.deletionBegun():

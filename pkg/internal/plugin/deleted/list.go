@@ -90,7 +90,9 @@ func (s *snapshot) list(only string) listReport {
 			break
 		}
 	}
-	r.complete = only == "" && len(r.Notes) == 0
+	r.Notes = append(r.Notes, s.volumeNotes(s.namespace)...)
+	r.Unclaimed = filter(s.unclaimed(), func(v unclaimed) bool { return only == "" || v.Driver == only })
+	r.complete = only == "" && len(r.Notes) == 0 && len(r.Unclaimed) == 0
 	if s.attachmentsErr != nil {
 		r.Notes = append(r.Notes, "It is unknown whether the volumes are still attached: "+waits.Unreadable("list volumeattachments", s.attachmentsErr)+".")
 	}
@@ -99,11 +101,12 @@ func (s *snapshot) list(only string) listReport {
 
 // listReport is the JSON output of deleted. Its names are API.
 type listReport struct {
-	Version   int       `json:"version"`
-	Time      time.Time `json:"time"`
-	Namespace string    `json:"namespace,omitempty"`
-	Volumes   []entry   `json:"volumes"`
-	Notes     []string  `json:"notes,omitempty"`
+	Version   int         `json:"version"`
+	Time      time.Time   `json:"time"`
+	Namespace string      `json:"namespace,omitempty"`
+	Volumes   []entry     `json:"volumes"`
+	Unclaimed []unclaimed `json:"unclaimed,omitempty"`
+	Notes     []string    `json:"notes,omitempty"`
 
 	// complete reports that neither a filter nor a failed read can have hidden a volume.
 	complete bool
@@ -120,6 +123,10 @@ func (r listReport) WriteTable(p *query.Page, wide bool) {
 		p.Textf("No volumes of deleted PVCs found in namespace %s. If a deleted PVC did not get its volume back, %s. Use -A to list all namespaces.", r.Namespace, dataIsGone)
 	default:
 		p.Textf("No volumes of deleted PVCs found.")
+	}
+	if len(r.Unclaimed) > 0 {
+		p.Blank()
+		writeUnclaimed(p, r.Unclaimed, r.Time, r.Namespace, "")
 	}
 	writeParagraphs(p, r.Notes)
 }
@@ -155,8 +162,8 @@ func writeUnwrapped(p *query.Page, indent string, rows [][]string) {
 func (r listReport) advice() string {
 	terminating, others := map[string][]string{}, sets.New[string]()
 	for _, e := range r.Volumes {
-		if e.Deletion == deletionTerminating {
-			terminating[e.Namespace] = append(terminating[e.Namespace], e.Claim)
+		if e.isUrgent {
+			terminating[e.Namespace] = appendNew(terminating[e.Namespace], e.Claim)
 		} else {
 			others.Insert(e.Namespace + "/" + e.Claim)
 		}

@@ -48,6 +48,10 @@ func TestList(t *testing.T) {
 		{"doomed by scaling down", all(noVolumes, noDelay, healthy("data-db-2"), ownedBy("data-db-2", "v1", "Pod", "db-2"))},
 		{"owned by a pod, but healthy", all(noVolumes, healthy("ws-agent-x7"), ownedBy("ws-agent-x7", "v1", "Pod", "agent-x7"), pod("db-2"), withEphemeral)},
 		{"in a terminating namespace", all(boundTo("data"), namespaceDeleted)},
+		{"its finalizer was removed", all(noVolumes, heldClaim("data"), finalizerRemoved("wal"), finalizerRemoved("log"), pvDeleted)},
+		{"its claimRef was removed", claimRefRemoved},
+		{"its PV is missing", all(held, noVolumes)},
+		{"healthy, but its PV is terminating", all(boundTo("data"), pvDeleted)},
 		{"in an unreadable namespace", all(boundTo("data"), inNamespace(namespaceFacts{err: forbidden("namespaces")}))},
 	} {
 		report := newWorld(tc.world).list("")

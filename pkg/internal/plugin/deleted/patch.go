@@ -51,11 +51,12 @@ func (p plan) reservePatch(restart *restartRecord) mergePatch {
 // finishPatch records that the restart has ended, and removes the copy of the claim.
 func (p plan) finishPatch() mergePatch {
 	r := p.receipt()
+	r.Restart = new(*r.Restart)
 	r.Restart.Claim, r.Restart.Finished = nil, true
 	return withReceipt(r, p.pv.ResourceVersion)
 }
 
-// retainPatch sets Retain on the version that was read. That version is not Released, so if the write succeeds, no
+// retainPatch sets Retain on the version that was read. If that version is not Released and the write succeeds, no
 // provisioner can have begun to delete the volume.
 func (v *volume) retainPatch() mergePatch {
 	var patch mergePatch

@@ -46,6 +46,8 @@ var (
 	errNeedsOwnClaim = errors.New("to give the volume a PVC of its own, run")
 )
 
+const nothingLeftToDo = "Only the storage system or a backup can still have it"
+
 // decide returns what to do for the request, or why it is refused. The plan has its volume and target even then, unless
 // no volume could be chosen.
 func (s *snapshot) decide(r request) (plan, error) {
@@ -86,7 +88,9 @@ func (s *snapshot) planWrite(p plan) (plan, error) {
 		if len(app.holders(p.target.Name)) > 0 {
 			p.onlyRetains = errStillUsed
 		}
-		return p, app.checkPods()
+		if err := app.checkPods(); err != nil {
+			return p, fmt.Errorf("%w. Once they can be listed, run undelete again", err)
+		}
 	}
 	return p, nil
 }
@@ -98,9 +102,9 @@ func (p plan) checkRestartable(now time.Time) error {
 	case p.situation == claimDoomed:
 		return fmt.Errorf("%w. Run undelete without --restart for the next steps", errDoomed)
 	case p.situation == volumeTerminating:
-		return errors.New("the PersistentVolume is being deleted too. Run undelete without --restart to see how to save it")
+		return errors.New("the PersistentVolume is being deleted too. Run undelete without --restart to save it")
 	case isAtRisk && !p.writes && p.begun() == nil && !p.safe.covers(now):
-		return errors.New("the volume is reserved, but its data may be gone: " + p.safe.doubt)
+		return errors.New("the volume is reserved, but its data may be gone: " + p.safe.doubt + ". Run undelete without --restart for the next steps")
 	}
 	return nil
 }
@@ -109,14 +113,17 @@ func (s *snapshot) checkVolume(p plan) error {
 	isRepeat := p.binds() && p.receipt().To == p.target.Name
 	nothingToRescue := p.receipt().From == "" && len(s.related(p.request)) == 1
 	switch {
+	case p.state == inUse && p.pv.DeletionTimestamp != nil && !isRepeat: // A note says what that means for the data.
+		return fmt.Errorf("%w to PVC %s, so there is no deleted PVC to bring back", errBound, p.claim)
 	case p.state == inUse && nothingToRescue:
-		return fmt.Errorf("%w to PVC %s, and no earlier volume is left. If files are missing from it, %s", errBound, p.claim, dataIsGone)
+		return fmt.Errorf("%w to PVC %s, and no earlier volume is left. If files are missing from it, %s", errBound, p.claim, s.noVolumeLeft())
 	case p.state == inUse && !isRepeat:
-		return fmt.Errorf("%w to PVC %s", errBound, p.claim)
+		return fmt.Errorf("%w to PVC %s, so there is nothing to undo", errBound, p.claim)
+	case p.state == inUse:
 	case p.pv.DeletionTimestamp != nil:
-		return errors.New("the PersistentVolume is being deleted, which cannot be undone, so its data may be gone")
+		return errors.New("the PersistentVolume is being deleted, which cannot be undone, so its data may be gone. " + nothingLeftToDo)
 	case p.deletionBegun():
-		return fmt.Errorf("its deletion has begun (annotation %s), so its data may be gone", wellknown.AnnDeletionBegun)
+		return fmt.Errorf("its deletion has begun (annotation %s), so its data may be gone. %s", wellknown.AnnDeletionBegun, nothingLeftToDo)
 	}
 	return nil
 }
@@ -161,7 +168,7 @@ func (s *snapshot) distrust(v *volume) string {
 		return fmt.Sprintf("namespace %s may be newer than the volume (%s), and anyone who can create PVCs or pods there could get the data",
 			name, waits.Unreadable("get namespaces", namespace.err))
 	case v.state == terminating: // A claim of this namespace has the data already.
-	case v.pv.CreationTimestamp.Time.Before(namespace.created):
+	case createdAt(v.pv).Before(namespace.created):
 		return "namespace " + name + " is newer than the volume, and anyone who can create PVCs or pods there now could get the data"
 	}
 	return ""

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -119,14 +120,44 @@ func controllerOf(pod *corev1.Pod) metav1.OwnerReference {
 	return ptr.Deref(metav1.GetControllerOfNoCopy(pod), metav1.OwnerReference{})
 }
 
+func isReplaced(pod *corev1.Pod) bool {
+	return slices.Contains(replacingKinds, kindOf(controllerOf(pod)))
+}
+
 func isReplica(pod *corev1.Pod) bool { return kindOf(controllerOf(pod)) == statefulSetKind }
 
 // isDoomed reports whether a StatefulSet with whenScaled: Delete has handed the claim to a replica that it is removing.
 // The number in the pod's name tells it from the healthy workspace of a build agent.
 func isDoomed(claim *corev1.PersistentVolumeClaim) bool {
-	return slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool {
-		return kindOf(owner) == podKind && ordinal.MatchString(owner.Name) && strings.HasSuffix(claim.Name, "-"+owner.Name)
+	return slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool { return isOwnReplica(owner, claim) })
+}
+
+func isOwnReplica(owner metav1.OwnerReference, claim *corev1.PersistentVolumeClaim) bool {
+	return kindOf(owner) == podKind && ordinal.MatchString(owner.Name) && strings.HasSuffix(claim.Name, "-"+owner.Name)
+}
+
+// isEphemeral reports whether the claim belongs to a generic ephemeral volume of one of the pods.
+func (w workloads) isEphemeral(claim string) bool {
+	return slices.ContainsFunc(w.pods, func(pod *corev1.Pod) bool { return isEphemeralOf(pod, claim) })
+}
+
+func isEphemeralOf(pod *corev1.Pod, claim string) bool {
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil && waits.ClaimName(pod, &v) == claim })
+}
+
+// awaitedReplicas returns those of the pods that must be Ready before the StatefulSet of the replica recreates it.
+func (w workloads) awaitedReplicas(replica *corev1.Pod, pods []*corev1.Pod) []*corev1.Pod {
+	isOrdered := slices.ContainsFunc(w.sets, func(set *appsv1.StatefulSet) bool {
+		return metav1.IsControlledBy(replica, set) && set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement
 	})
+	return filter(pods, func(pod *corev1.Pod) bool {
+		return isOrdered && controllerOf(pod).UID == controllerOf(replica).UID && ordinalOf(pod) < ordinalOf(replica)
+	})
+}
+
+func ordinalOf(replica *corev1.Pod) int {
+	number, _ := strconv.Atoi(strings.TrimPrefix(ordinal.FindString(replica.Name), "-")) // The name of a replica ends with one.
+	return number
 }
 
 func isScheduled(pod *corev1.Pod) bool { return pod.Spec.NodeName != "" }

@@ -3,6 +3,7 @@ package deleted
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +17,8 @@ import (
 type accident struct {
 	*simulation
 	random *rand.Rand
-	named  []string
+	// named has the claims for --restart, and alsoNamed those that only plain undelete is given.
+	named, alsoNamed []string
 	// command has --if-uid for the UIDs that the named claims have at first, or for others if misdirected.
 	command     string
 	misdirected bool
@@ -37,6 +39,9 @@ func newAccident(t *testing.T, seed uint64) *accident {
 		}
 	}
 	replicas, claims := a.random.IntN(4), []string{"a", "b"}
+	if oneIn(15) {
+		replicas = 8 + a.random.IntN(3)
+	}
 	for i := range replicas {
 		claims = append(claims, fmt.Sprint("data-db-", i))
 	}
@@ -45,13 +50,21 @@ func newAccident(t *testing.T, seed uint64) *accident {
 			changes = append(changes, healthy(claim))
 			continue
 		}
+		if hasTriedSomething := i > 0 && oneIn(10); hasTriedSomething {
+			habits := []change{
+				finalizerRemoved(claim), all(finalizerRemoved(claim), pvDeleted), all(goneClaim(claim), claimRefRemoved, boundAs(claim, "new-"+claim)),
+			}
+			changes, a.alsoNamed, a.ordinary = append(changes, habits[a.random.IntN(len(habits))]), append(a.alsoNamed, claim), false
+			continue
+		}
 		changes = append(changes, []change{heldClaim(claim), heldClaim(claim), recreatedClaim(claim)}[a.random.IntN(3)])
 		if isForgotten := i > 0 && oneIn(8); isForgotten {
 			a.ordinary = false
 		} else {
 			a.named = append(a.named, claim)
 		}
-		complicate(60, pvDeleted, finalizer(claim, "example.com/other"), ownedBy(claim, "example.com/v1", "Import", "i"))
+		complicate(20, pvDeleted)
+		complicate(60, finalizer(claim, "example.com/other"), ownedBy(claim, "example.com/v1", "Import", "i"))
 	}
 	changes = append(changes, statefulSet(replicas, [][]string{nil, nil, {"b"}}[a.random.IntN(3)]...))
 	complicate(16, grownTemplate, binderDown)
@@ -60,6 +73,8 @@ func newAccident(t *testing.T, seed uint64) *accident {
 		changes = append(changes, pod(name, uses...), []change{all(), all(), withEphemeral, all(ofJob, completed)}[a.random.IntN(4)])
 		complicate(40, bare, onDeadNode, neverReadyAgain, all(healthy(name+"-own"), ownedBy(name+"-own", "v1", "Pod", name)))
 	}
+	complicate(8, all(pod("waiting", "a"), ofJob, unscheduled))
+	complicate(20, all(pod("finished", "a"), ofJob, completed, lingering))
 	if oneIn(8) {
 		changes, a.named, a.ordinary = append(changes, goneClaim("gone")), append(a.named, "gone"), false
 	}
@@ -97,13 +112,13 @@ func (a *accident) moveAtRandom() bool {
 func (a *accident) run(maxSteps int) (last step, ended bool) {
 	o, err := parse(a.command + " --restart -n team")
 	a.check(err)
-	u := a.newUndeleter(dryRunNone)
-	l := &restarter{undeleter: u, order: u.newOrder(o.requests, o.ifUID), progress: func(line string) { a.t.Log(line) }}
+	o.Stderr = a.t.Output()
+	l := a.newUndeleter(o).newRestarter(o.requests, o.ifUID)
 	for left := maxSteps; left > 0; left-- {
 		isQuiet := len(a.moves()) == 0
-		a.check(l.refresh(a.t.Context(), l.order.requests))
-		r := l.rescueFor(l.order)
-		last = r.next(l.order)
+		r, next, err := l.decideStep(a.t.Context())
+		a.check(err)
+		last = next
 		if last.action == stop || (last.action == await && isQuiet) {
 			return last, true
 		}
@@ -141,6 +156,12 @@ func (a *accident) checkDeletion(r *rescue, s step, rehearsed bool) {
 			isOwned := len(claim.OwnerReferences) > 0 && claim.OwnerReferences[0].UID == p.UID && claim.Name != p.Name+"-tmp"
 			if isHeld || isOwned {
 				a.checkRelease(claim)
+			}
+		}
+		for _, name := range claimsIn(p) {
+			old := a.pv("old-" + name)
+			if a.claim(name) == nil && old.Spec.ClaimRef != nil && (old.Spec.ClaimRef.UID != "" || old.DeletionTimestamp != nil) {
+				a.t.Fatalf("DATA LOST: pod %s is all that keeps volume %s", p.Name, old.Name)
 			}
 		}
 		a.checkTurn(p)
@@ -209,9 +230,11 @@ func TestRestartInRandomNamespaces(t *testing.T) {
 				a.run(1 + a.random.IntN(15))
 				t.Log("(interrupted)")
 			}
+			a.server.ClearActions()
 			last, ended := a.run(500)
-			if !ended {
-				t.Fatal("the command goes in circles")
+			const requestsPerClaim = 150
+			if requests := len(a.server.Actions()); !ended || requests > requestsPerClaim*(len(a.named)+1) {
+				t.Fatalf("the command goes in circles: %d requests for %d PVCs", requests, len(a.named))
 			}
 			ending := a.ending(last)
 			endings[seed] = ending
@@ -229,6 +252,48 @@ func TestRestartInRandomNamespaces(t *testing.T) {
 			writes := a.writes
 			if again, _ := a.run(500); a.ending(again) != ending || a.writes != writes {
 				t.Errorf("after a %s, one more run writes %d times, and ends with a %s", ending, a.writes-writes, a.ending(again))
+			}
+		})
+	}
+}
+
+var offeredRestart = regexp.MustCompile(`undelete -n team (.* --restart .*)`)
+
+// The simulation checks of each output that a failure has a next step.
+func TestAdviceInRandomNamespaces(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(150) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			a := newAccident(t, seed)
+			// Every name has a PersistentVolume with its data.
+			check := func(output string) string {
+				t.Log(output)
+				if strings.Contains(oneLine(output), "data is gone") {
+					t.Error("data with a PersistentVolume is called gone")
+				}
+				return output
+			}
+			check(onScreen(a.world.list(""), false))
+			names := slices.Concat(a.named, a.alsoNamed)
+			_, output := a.undelete(strings.Join(names, " "))
+			offer := offeredRestart.FindStringSubmatch(check(output))
+			for _, name := range names {
+				pv := a.pv("old-" + name)
+				isKept := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain || pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID == ""
+				if !isKept || pv.DeletionTimestamp != nil {
+					t.Errorf("volume %s is left unprotected", pv.Name)
+				}
+			}
+			if offer == nil {
+				_, output = a.undelete(strings.Join(names, " ") + " --restart")
+				check(output)
+				return
+			}
+			if report, output := a.undelete(offer[1]); strings.Contains(outcomes(report), outcomeRefused) {
+				t.Errorf("the offered restart is refused:\n%s", output)
+			} else {
+				check(output)
 			}
 		})
 	}

@@ -15,7 +15,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/client-go/util/workqueue"
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -98,6 +97,12 @@ func listPVs(ctx context.Context, c *connection) ([]*corev1.PersistentVolume, er
 	return locate.All[corev1.PersistentVolume](ctx, locate.Query{Resource: "persistentvolumes"}, c.CoreV1().PersistentVolumes().List)
 }
 
+// readPV returns nil if the PersistentVolume doesn't exist. It sends a list, which needs no permission beyond those of read.
+func readPV(ctx context.Context, c *connection, name string) (*corev1.PersistentVolume, error) {
+	found, err := locate.All[corev1.PersistentVolume](ctx, locate.Named("persistentvolumes", name), c.CoreV1().PersistentVolumes().List)
+	return cmp.Or(found...), err
+}
+
 func (s *snapshot) readClaims(ctx context.Context, c *connection) error {
 	s.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
 	list := c.CoreV1().PersistentVolumeClaims(s.namespace).List
@@ -151,10 +156,8 @@ func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
 			return
 		}
 	}
-	const workers = 16
 	var mu sync.Mutex
-	// Each name gets its turn even after a timeout, so that it has the error.
-	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), workers, len(names), func(i int) {
+	c.together(ctx, len(names), func(i int) {
 		namespace, err := namespaces.Get(ctx, names[i], metav1.GetOptions{})
 		mu.Lock()
 		defer mu.Unlock()
@@ -172,7 +175,12 @@ func (s *snapshot) readWorkloads(ctx context.Context, c *connection, namespace s
 		return
 	}
 	var w workloads
-	w.pods, w.podsErr = locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, c.CoreV1().Pods(namespace).List)
-	w.sets, w.setsErr = locate.All[appsv1.StatefulSet](ctx, locate.Query{Resource: "statefulsets"}, c.AppsV1().StatefulSets(namespace).List)
+	c.together(ctx, 2, func(i int) {
+		if i == 0 {
+			w.pods, w.podsErr = locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, c.CoreV1().Pods(namespace).List)
+		} else {
+			w.sets, w.setsErr = locate.All[appsv1.StatefulSet](ctx, locate.Query{Resource: "statefulsets"}, c.AppsV1().StatefulSets(namespace).List)
+		}
+	})
 	s.apps[namespace] = w
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -33,10 +34,10 @@ type restartRecord struct {
 	Finished bool        `json:"finished,omitempty"`
 }
 
-// lastReceipt returns what the command has left on the volume. It is zero if the volume has got another name since.
-func (v *volume) lastReceipt() (r receipt) {
-	text := v.pv.Annotations[wellknown.AnnUndeleted]
-	if text == "" || json.Unmarshal([]byte(text), &r) != nil || cmp.Or(r.To, r.From) != v.claim.Name {
+// receiptOf returns what the command has left on the PersistentVolume. It is zero if the volume has got another name since.
+func receiptOf(pv *corev1.PersistentVolume) (r receipt) {
+	text := pv.Annotations[wellknown.AnnUndeleted]
+	if text == "" || json.Unmarshal([]byte(text), &r) != nil || cmp.Or(r.To, r.From) != pv.Spec.ClaimRef.Name {
 		return receipt{}
 	}
 	return r
@@ -47,12 +48,12 @@ func (v *volume) receipt() receipt {
 	if v.state == released || v.state == terminating {
 		return receipt{}
 	}
-	return v.lastReceipt()
+	return v.lastReceipt
 }
 
 // formerName returns the name of the claim that had the volume before --as-claim renamed it, or "".
 func (v *volume) formerName() string {
-	if from := v.lastReceipt().From; from != v.claim.Name {
+	if from := v.lastReceipt.From; from != v.claim.Name {
 		return from
 	}
 	return ""

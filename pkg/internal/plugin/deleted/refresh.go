@@ -14,15 +14,27 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
-// refresh rereads what can change while the command waits for the requests. After an error, the snapshot stays usable.
-func (u *undeleter) refresh(ctx context.Context, requests []request) error {
+// volumeNames returns the names of the PersistentVolumes that the requests are about.
+func (s *snapshot) volumeNames(requests ...request) sets.Set[string] {
+	names := sets.New[string]()
+	for _, r := range requests {
+		for _, v := range s.related(r) {
+			names.Insert(v.pv.Name)
+		}
+	}
+	return names
+}
+
+// refresh rereads the claims and workloads of the requests, the named PersistentVolumes, and those whose claim has changed.
+// After an error, the snapshot stays usable.
+func (u *undeleter) refresh(ctx context.Context, requests []request, pvNames sets.Set[string]) error {
 	for {
 		var volumes []*volume
 		for _, r := range requests {
 			volumes = append(volumes, u.related(r)...)
 		}
 		before := u.snapshot
-		after, err := before.reread(ctx, u.client, volumes)
+		after, err := before.reread(ctx, u.client, requests, pvNames)
 		if err != nil {
 			return err
 		}
@@ -33,15 +45,18 @@ func (u *undeleter) refresh(ctx context.Context, requests []request) error {
 		if len(changed) == 0 {
 			return nil
 		}
+		pvNames = sets.New[string]()
+		for _, v := range changed {
+			pvNames.Insert(v.pv.Name)
+		}
 		gotUnknownVolume := func(v *volume) bool {
 			claim := after.claims[v.claim]
 			return claim != nil && claim.Spec.VolumeName != "" && after.volumeOf(claim) == nil
 		}
 		if slices.ContainsFunc(changed, gotUnknownVolume) {
-			if after, err = read(ctx, u.client, u.caller, u.namespace); err != nil {
+			if err := u.readAgain(ctx); err != nil {
 				return err
 			}
-			u.snapshot = after
 		}
 	}
 }
@@ -53,24 +68,23 @@ func isSameBinding(a, b *corev1.PersistentVolumeClaim) bool {
 	return a.UID == b.UID && a.Spec.VolumeName == b.Spec.VolumeName
 }
 
-// reread returns a snapshot with the current state of the volumes and their namespaces. It doesn't list the whole cluster.
-func (s *snapshot) reread(ctx context.Context, c *connection, volumes []*volume) (*snapshot, error) {
-	next, names := *s, sets.New[string]()
+// reread returns a snapshot with the current state of the named PersistentVolumes, and of the namespaces of the requests.
+// It doesn't list the whole cluster.
+func (s *snapshot) reread(ctx context.Context, c *connection, requests []request, pvNames sets.Set[string]) (*snapshot, error) {
+	next := *s
 	next.apps = map[string]workloads{}
-	for _, v := range volumes {
-		names.Insert(v.pv.Name)
-		next.readWorkloads(ctx, c, v.claim.Namespace)
+	for _, r := range requests {
+		next.readWorkloads(ctx, c, r.Namespace)
 	}
-	next.pvs = filter(s.pvs, func(pv *corev1.PersistentVolume) bool { return !names.Has(pv.Name) })
-	for _, name := range sets.List(names) {
-		// A list needs no permission beyond those of the first read.
-		found, err := locate.All[corev1.PersistentVolume](ctx, locate.Named("persistentvolumes", name), c.CoreV1().PersistentVolumes().List)
-		if err != nil {
-			return nil, err
-		}
-		// A PersistentVolume that was recreated for a driver that the snapshot lacks counts as gone.
-		next.pvs = append(next.pvs, filter(found, func(pv *corev1.PersistentVolume) bool { return s.drivers[locate.VolumeDriver(pv)] != nil })...)
+	names := sets.List(pvNames)
+	found, errs := make([]*corev1.PersistentVolume, len(names)), make([]error, len(names))
+	c.together(ctx, len(names), func(i int) { found[i], errs[i] = readPV(ctx, c, names[i]) })
+	if err := cmp.Or(errs...); err != nil {
+		return nil, err
 	}
+	// A PersistentVolume that was recreated for a driver that the snapshot lacks counts as gone.
+	found = filter(found, func(pv *corev1.PersistentVolume) bool { return pv != nil && s.drivers[locate.VolumeDriver(pv)] != nil })
+	next.pvs = append(filter(s.pvs, func(pv *corev1.PersistentVolume) bool { return !pvNames.Has(pv.Name) }), found...)
 	next.readNamespaces(ctx, c)
 	if err := next.readClaims(ctx, c); err != nil {
 		return nil, err
@@ -95,13 +109,13 @@ var errNotOffered = errors.New("kube-controller-manager has not been seen to mak
 func (u *undeleter) awaitBinder(ctx context.Context, requests []request, results []*result) {
 	waiting := filter(results, func(done *result) bool {
 		// --restart does its own waiting.
-		return done.Success && done.Outcome == outcomeReserved && !u.newRescue(done.Namespace, nil).needsRestart(done.plan)
+		return done.err == nil && done.Outcome == outcomeReserved && !u.newRescue(done.Namespace, nil).needsRestart(done.plan)
 	})
 	ctx, cancel := context.WithTimeout(ctx, binderPatience)
 	defer cancel()
 	for round := 1; len(waiting) > 0 && ctx.Err() == nil; round++ {
 		pause(ctx, round)
-		if err := u.refresh(ctx, requests); err != nil { // The next round tries again, and the result claims nothing that it has not seen.
+		if err := u.refresh(ctx, requests, u.volumeNames(requests...)); err != nil { // The next round tries again, and the result claims nothing that it has not seen.
 			continue
 		}
 		var rest []*result

@@ -1,17 +1,22 @@
 package deleted
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // wayOut is what the user can do about a refusal. The adviser puts it into words.
@@ -28,6 +33,7 @@ const (
 	reserveAtOnce
 	restartByHand
 	repeatOrByHand
+	repeatLater
 )
 
 // refusal is why the pods of one claim are not restarted.
@@ -59,13 +65,15 @@ var obstacles = []rule{
 	{check: (*rescue).namespaceIsTerminating, wayOut: reserveAtOnce},
 	{check: (*rescue).dataMayBeGone, wayOut: useOwnClaim},
 	{check: (*rescue).cannotSwitch, wayOut: useOwnClaim},
-	{check: (*rescue).cannotSee, wayOut: inCause},
+	{check: (*rescue).cannotSee, wayOut: repeatLater},
 	{check: (*rescue).holdsOtherRecreated, wayOut: nameOrChoose},
 	{check: (*rescue).hasForeignOwner, wayOut: useOwnClaim},
 	{check: (*rescue).manifestNamesVolume, wayOut: useOwnClaim},
-	{check: (*rescue).hasForeignFinalizer, wayOut: inCause},
+	{check: (*rescue).earlierReplicaIsDown, wayOut: repeatLater},
+	{check: (*rescue).hasForeignFinalizer, wayOut: restartByHand},
 	{check: (*rescue).podMayNotReturn, wayOut: restartByHand},
 	{check: (*rescue).podBypassesScheduler, wayOut: restartByHand},
+	{check: (*rescue).staysCloneSource, wayOut: repeatOrByHand},
 	{check: (*rescue).podMayBeStuck, wayOut: repeatOrByHand},
 }
 
@@ -92,54 +100,41 @@ func (r *rescue) rulesFor(p plan) []rule {
 		return slices.Concat(hazards, obstacles)
 	case p.begun() != nil: // The pods are down, and a refusal would keep them down.
 		return nil
-	case p.hasOldClaim() && p.existing != nil:
+	case p.hasOldClaim(), p.situation == claimGone && !p.creates():
 		return hazards
-	case p.situation == claimGone && !p.creates():
-		return []rule{{check: (*rescue).missesTemplate, wayOut: changeTemplate, isHazard: true}}
 	}
 	return nil
 }
 
-// deletedCompanions returns the names of the deleted claims that would go with the plan's pods, and come back empty.
-func (r *rescue) deletedCompanions(p plan) []string {
-	return claimNames(r.companions(p, func(claim *corev1.PersistentVolumeClaim) bool {
-		v := r.volumeOf(claim)
-		isReserved := v != nil && v.state == reserved && guard.Retains(v.pv) && v.pv.DeletionTimestamp == nil
-		// A restart recreates only the named claims, so the new pod would wait for this one forever.
-		isSettled := isReserved && (!r.needsRestart(p) || r.isDraining(claim.Name))
-		return r.isDeleted(claim) && claim.Spec.VolumeName != "" && !isSettled
-	}))
-}
-
 func (r *rescue) holdsOtherDeleted(p plan) string {
-	return naming("its pods also hold the deleted PVC %s, which is not rescued, and can be erased as soon as they stop", r.deletedCompanions(p))
+	return naming("its pods also use the deleted PVC[|s] %s, which [is|are] not rescued, and can be erased or come back empty", r.deletedCompanions(p))
 }
 
 func (r *rescue) holdsOtherRecreated(p plan) string {
 	if p.request.PV != "" { // That is how the user asks to switch only one.
 		return ""
 	}
-	return naming("its pods also use the recreated PVC %s, and would start with a mix of old and new data", claimNames(r.companions(p, r.isRecreated)))
+	isRecreated := func(name types.NamespacedName) bool { return r.claims[name] != nil && r.isRecreated(r.claims[name]) }
+	return naming("its pods also use the recreated PVC[|s] %s, and would start with a mix of old and new data", r.companions(p, isRecreated))
 }
 
 func (r *rescue) podOwnsClaim(p plan) string {
-	for _, pod := range r.app.users(p.target.Name) {
+	if p.existing == nil { // No pod has to stop.
+		return ""
+	}
+	for _, pod := range r.affected(p) {
 		var owned []string
 		for _, claim := range r.claims {
 			isOwned := slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool { return owner.UID == pod.UID })
-			if isRescued := r.isDeleted(claim) && r.isNamed(claim); isOwned && !isRescued && !isEphemeralOf(pod, claim) {
+			if isRescued := r.isDeleted(claim) && r.isNamed(claim.Name); isOwned && !isRescued && !isEphemeralOf(pod, claim.Name) {
 				owned = append(owned, claim.Name)
 			}
 		}
 		if len(owned) > 0 {
-			return naming("pod "+pod.Name+" owns PVC %s, which would be deleted with it", owned)
+			return naming("pod "+pod.Name+" owns PVC[|s] %s, which would be deleted with it", owned)
 		}
 	}
 	return ""
-}
-
-func isEphemeralOf(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
-	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil && waits.ClaimName(pod, &v) == claim.Name })
 }
 
 func (r *rescue) missesTemplate(p plan) string {
@@ -204,7 +199,8 @@ func (r *rescue) hasForeignOwner(p plan) string {
 	}
 	var owners []string
 	for _, owner := range p.existing.OwnerReferences {
-		if kindOf(owner) != statefulSetKind {
+		// A StatefulSet that scales down hands the claim to the replica that it removes.
+		if kindOf(owner) != statefulSetKind && !isOwnReplica(owner, p.existing) {
 			owners = append(owners, owner.Kind+" "+owner.Name)
 		}
 	}
@@ -218,46 +214,79 @@ func (r *rescue) manifestNamesVolume(p plan) string {
 	return ""
 }
 
+// earlierReplicaIsDown concerns only recreated claims, because the others wait for their turn until all replicas are Ready.
+func (r *rescue) earlierReplicaIsDown(p plan) string {
+	if p.situation != claimRecreated {
+		return ""
+	}
+	var down []*corev1.Pod
+	for _, replica := range filter(r.affected(p), isReady) {
+		down = append(down, filter(r.app.awaitedReplicas(replica, r.expected), func(pod *corev1.Pod) bool {
+			return !isReady(pod) && !slices.ContainsFunc(claimsOf([]*corev1.Pod{pod}), r.isNamed)
+		})...)
+	}
+	return naming("the earlier replica[|s] %s [is|are] not Ready, so the StatefulSet would not recreate the PVC's pod", podNames(down))
+}
+
 func (r *rescue) hasForeignFinalizer(p plan) string {
-	foreign := filter(p.existing.Finalizers, func(name string) bool {
-		return name != waits.FinalizerInUse && name != metav1.FinalizerDeleteDependents
-	})
-	return naming("the finalizer %s would keep the PVC, and the application would stay down. Run undelete again once that finalizer is gone", foreign)
+	known := []string{waits.FinalizerInUse, metav1.FinalizerDeleteDependents, wellknown.FinalizerCloneSource}
+	foreign := filter(p.existing.Finalizers, func(name string) bool { return !slices.Contains(known, name) })
+	return naming("the finalizer[|s] %s might keep the PVC even without its pods, and the application would stay down", foreign)
+}
+
+// staysCloneSource checks that the sidecar will remove its finalizer, which a claim keeps after its last clone until it is deleted.
+func (r *rescue) staysCloneSource(p plan) string {
+	if !slices.Contains(p.existing.Finalizers, wellknown.FinalizerCloneSource) {
+		return ""
+	}
+	var clones []string
+	for _, claim := range r.claims {
+		if source.Pending(claim) && source.Key(claim) == source.ClaimKey(p.target.Namespace, p.target.Name) {
+			clones = append(clones, claim.Name)
+		}
+	}
+	if !cmp.Or(p.interim, p.volume).driver.isActive {
+		return "no sidecar is seen to work that would remove the finalizer " + wellknown.FinalizerCloneSource + ", so the application would stay down"
+	}
+	return naming("its clone[|s] %s [is|are] still Pending, so the PVC would stay, and the application would be down meanwhile", clones)
 }
 
 func (r *rescue) podMayNotReturn(p plan) string {
-	pods := filter(r.unfinished(p), func(pod *corev1.Pod) bool { return !slices.Contains(replacingKinds, kindOf(controllerOf(pod))) })
-	return naming("pod %s might not come back, because no ReplicaSet, ReplicationController, StatefulSet or DaemonSet controls it", podNames(pods))
+	return naming("pod[|s] %s might not come back, because no ReplicaSet, ReplicationController, StatefulSet or DaemonSet controls [it|them]",
+		podNames(slices.DeleteFunc(r.unfinished(p), isReplaced)))
 }
 
 func (r *rescue) podBypassesScheduler(p plan) string {
-	if r.recreatedBySet(p) { // A StatefulSet creates no pod until the deleted claim is gone.
-		return ""
-	}
-	return naming("the template of pod %s sets nodeName, so each replacement would hold the deleted PVC too", podNames(filter(r.unfinished(p), bypassesScheduler)))
+	return naming("the template of pod[|s] %s sets nodeName, so each replacement would hold the deleted PVC too", podNames(r.pinned(p)))
 }
 
 func (r *rescue) podMayBeStuck(p plan) string {
-	scheduled := filter(r.unfinished(p), isScheduled)
+	scheduled := filter(r.affected(p), isScheduled)
 	// Once the restart has begun, a stopping pod is its own doing.
-	if p.existing.DeletionTimestamp == nil || p.begun() != nil || !slices.ContainsFunc(scheduled, isReady) {
+	if p.begun() != nil || !slices.ContainsFunc(scheduled, isReady) {
 		return ""
 	}
-	return naming("pod %s is stopping or not Ready. If its node is down, it never releases the PVC, and the Ready pods would not come back",
-		podNames(slices.DeleteFunc(scheduled, isReady)))
+	stuck := filter(scheduled, func(pod *corev1.Pod) bool {
+		// A pod of a recreated claim is often not Ready just because its volume is empty.
+		mayBeOnDeadNode := p.existing.DeletionTimestamp != nil && !isReady(pod) && !workload.HasEnded(pod)
+		return isStopping(pod) || mayBeOnDeadNode
+	})
+	return naming("pod[|s] %s [is|are] stopping or not Ready. If a finalizer or a dead node keeps a pod, it never releases the PVC, "+
+		"and the Ready pods would not come back", podNames(stuck))
 }
 
-// naming formats a text with the names of the objects that it is about. It returns "" if there are none.
+// inflection matches a choice between singular and plural, such as "[is|are]".
+var inflection = regexp.MustCompile(`\[(\w*)\|(\w*)\]`)
+
+// naming formats a text with the names of the objects that it is about, and resolves its inflections. It returns "" if
+// there are no names.
 func naming(format string, names []string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(format, strings.Join(slices.Sorted(slices.Values(names)), ", "))
-}
-
-func claimNames(claims []*corev1.PersistentVolumeClaim) (names []string) {
-	for _, claim := range claims {
-		names = append(names, claim.Name)
+	form := "$1"
+	if len(names) > 1 {
+		form = "$2"
 	}
-	return names
+	return fmt.Sprintf(inflection.ReplaceAllString(format, form), strings.Join(slices.Sorted(slices.Values(names)), ", "))
 }

@@ -1,7 +1,6 @@
 package deleted
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -59,7 +58,7 @@ func (u *undeleter) recheckQuotas(ctx context.Context, old, next *corev1.Persist
 		return fmt.Errorf("%w. Whether the new PVC fits once the old one is gone is unknown (%s)", exceeded, waits.Unreadable("list resourcequotas", err))
 	}
 	for _, quota := range quotas {
-		if !fitsInstead(quota, old, next) {
+		if !fitsInstead(quota, old, next, u.inventory.Classes.Default()) {
 			return exceeded
 		}
 	}
@@ -67,10 +66,12 @@ func (u *undeleter) recheckQuotas(ctx context.Context, old, next *corev1.Persist
 }
 
 // fitsInstead reports whether the quota admits the next claim once the old one is gone.
-func fitsInstead(quota *corev1.ResourceQuota, old, next *corev1.PersistentVolumeClaim) bool {
-	oldClass := storagehelpers.GetPersistentVolumeClaimClass(old)
-	// A template without a class gets the default one, as the old claim did.
-	freed, needed := usage(old, oldClass), usage(next, cmp.Or(storagehelpers.GetPersistentVolumeClaimClass(next), oldClass))
+func fitsInstead(quota *corev1.ResourceQuota, old, next *corev1.PersistentVolumeClaim, defaultClass string) bool {
+	nextClass := storagehelpers.GetPersistentVolumeClaimClass(next)
+	if !storagehelpers.PersistentVolumeClaimHasClass(next) { // It gets today's default, which may not be the class of the old claim.
+		nextClass = defaultClass
+	}
+	freed, needed := usage(old, storagehelpers.GetPersistentVolumeClaimClass(old)), usage(next, nextClass)
 	for name, total := range needed {
 		total.Add(quota.Status.Used[name])
 		total.Sub(freed[name])

@@ -24,6 +24,9 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 		u.awaitBinder(ctx, requests, results)
 	}
 	report := u.newReport(results)
+	if a.request.all || slices.ContainsFunc(results, (*result).lacksVolume) {
+		report.Unclaimed = u.unclaimed()
+	}
 	a.incomplete = a.incomplete || slices.ContainsFunc(results, (*result).isUnresolved)
 	byNamespace := map[string][]*result{}
 	for _, done := range results {
@@ -45,7 +48,7 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 const repeatForReal = "To make these changes, run the command without --dry-run."
 
 func (u *undeleter) newReport(results []*result) undeleteReport {
-	report := undeleteReport{Version: query.ReportVersion, DryRun: u.dryRun != dryRunNone, Results: results, now: u.now}
+	report := undeleteReport{Version: query.ReportVersion, DryRun: u.dryRun != dryRunNone, Results: results, now: u.now, namespace: u.namespace}
 	for _, done := range results {
 		report.Notes = appendNew(report.Notes, done.notes...)
 	}
@@ -55,7 +58,12 @@ func (u *undeleter) newReport(results []*result) undeleteReport {
 
 // addAdvice completes the results of the adviser's namespace.
 func (r *undeleteReport) addAdvice(a adviser, advice []string) {
-	r.advice, r.Notes = appendNew(r.advice, advice...), appendNew(a.overlooked(), r.Notes...)
+	var withoutVolume []string
+	for _, done := range filter(a.results, (*result).lacksVolume) {
+		withoutVolume = append(withoutVolume, done.Claim)
+	}
+	r.advice = appendNew(r.advice, advice...)
+	r.Notes = appendNew(append(a.overlooked(), a.rescue.volumeNotes(a.request.Namespace, withoutVolume...)...), r.Notes...)
 	for _, done := range a.results {
 		if errors.Is(done.err, errNeedsOwnClaim) {
 			done.Cause += ": " + a.undeleteAsOwnClaim(done.Volume, done.Claim)
@@ -67,8 +75,7 @@ func (r *undeleteReport) addAdvice(a adviser, advice []string) {
 
 // runRestart serves the requests of --restart, and reports how far each has got.
 func (o *undeleteCommand) runRestart(ctx context.Context, u *undeleter) undeleteReport {
-	l := &restarter{undeleter: u, order: u.newOrder(o.requests, o.ifUID)}
-	l.progress = func(line string) { fmt.Fprintln(o.Stderr, query.Visible(line)) }
+	l := u.newRestarter(o.requests, o.ifUID)
 	first, run := u.rescueFor(l.order), l.loop
 	if u.dryRun != dryRunNone {
 		run = l.preview
@@ -95,16 +102,19 @@ func (o *undeleteCommand) runRestart(ctx context.Context, u *undeleter) undelete
 	report := u.newReport(a.results)
 	if !end.rescue.isMisdirected() {
 		report.addAdvice(a, a.afterRestart(end, report.DryRun))
+		if slices.ContainsFunc(a.results, (*result).lacksVolume) {
+			report.Unclaimed = u.unclaimed()
+		}
 	}
 	return report
 }
 
-func (s *snapshot) newOrder(requests []request, ifUID []string) order {
-	o := order{requests: requests, ifUID: ifUID, known: sets.New[types.UID](), doubts: map[string]string{}}
-	for _, claim := range s.claims {
+func (u *undeleter) newRestarter(requests []request, ifUID []string) *restarter {
+	o := order{requests: requests, ifUID: ifUID, known: sets.New[types.UID](), doubts: u.doubts}
+	for _, claim := range u.claims {
 		o.known.Insert(claim.UID)
 	}
-	return o
+	return &restarter{undeleter: u, order: o, outdated: u.volumeNames(requests...)}
 }
 
 // outcomeOf returns how far the plan has got, and why not further. For a dry run, it returns what a real run would reach.

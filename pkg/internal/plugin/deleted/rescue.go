@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
@@ -26,8 +25,8 @@ func (s *snapshot) newRescue(namespace string, plans []plan) *rescue {
 }
 
 // isNamed reports whether the rescue takes care of the claim.
-func (r *rescue) isNamed(claim *corev1.PersistentVolumeClaim) bool {
-	return slices.ContainsFunc(r.plans, func(p plan) bool { return p.err == nil && p.target.Name == claim.Name })
+func (r *rescue) isNamed(claim string) bool {
+	return slices.ContainsFunc(r.plans, func(p plan) bool { return p.err == nil && p.target.Name == claim })
 }
 
 // isDraining reports whether all pods of the claim are going for good, as after helm uninstall. Reserving is enough then.
@@ -63,9 +62,24 @@ func (r *rescue) podsToStop(plans []plan) []*corev1.Pod {
 	return filter(r.app.pods, func(pod *corev1.Pod) bool { return slices.Contains(holders, pod) })
 }
 
-// unfinished returns the pods of the plan's claim that have not ended.
+// affected returns the pods that a restart of the plan's claim may delete. No pod can be scheduled with a Terminating claim,
+// so those that still wait for a node stay as they are.
+func (r *rescue) affected(p plan) []*corev1.Pod {
+	isTerminating := p.existing != nil && p.existing.DeletionTimestamp != nil
+	return filter(r.app.users(p.target.Name), func(pod *corev1.Pod) bool { return isScheduled(pod) || !isTerminating })
+}
+
+// unfinished returns the affected pods that have not ended.
 func (r *rescue) unfinished(p plan) []*corev1.Pod {
-	return slices.DeleteFunc(r.app.users(p.target.Name), workload.HasEnded)
+	return slices.DeleteFunc(r.affected(p), workload.HasEnded)
+}
+
+// pinned returns the pods of the plan's claim whose replacements would get a node at once, and so would hold the deleted claim too.
+func (r *rescue) pinned(p plan) []*corev1.Pod {
+	if r.recreatedBySet(p) { // A StatefulSet creates no pod until the deleted claim is gone.
+		return nil
+	}
+	return filter(filter(r.unfinished(p), isReplaced), bypassesScheduler)
 }
 
 // recreatedBySet reports whether the restart leaves it to a StatefulSet to create the new claim.
@@ -74,32 +88,4 @@ func (r *rescue) recreatedBySet(p plan) bool {
 		return record.Claim == nil
 	}
 	return r.app.isFromTemplate(p.target.Name, r.app.pods)
-}
-
-// companions returns the other claims that match and share a pod with the plan's claim, or with another companion.
-func (r *rescue) companions(p plan, matches func(*corev1.PersistentVolumeClaim) bool) []*corev1.PersistentVolumeClaim {
-	found := []*corev1.PersistentVolumeClaim{p.existing}
-	for i := 0; i < len(found); i++ {
-		for _, claim := range r.claimsOf(r.app.users(found[i].Name)) {
-			if !slices.Contains(found, claim) && !r.isNamed(claim) && matches(claim) {
-				found = append(found, claim)
-			}
-		}
-	}
-	return found[1:]
-}
-
-// claimsOf returns the existing claims of the pods, except ephemeral ones.
-func (r *rescue) claimsOf(pods []*corev1.Pod) (claims []*corev1.PersistentVolumeClaim) {
-	for _, pod := range pods {
-		for _, v := range pod.Spec.Volumes {
-			if v.PersistentVolumeClaim == nil {
-				continue
-			}
-			if claim := r.claims[types.NamespacedName{Namespace: pod.Namespace, Name: v.PersistentVolumeClaim.ClaimName}]; claim != nil {
-				claims = append(claims, claim)
-			}
-		}
-	}
-	return claims
 }

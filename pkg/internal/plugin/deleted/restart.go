@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
@@ -18,8 +19,8 @@ import (
 type restarter struct {
 	*undeleter
 	order order
-	// progress prints a line.
-	progress func(line string)
+	// outdated has the PersistentVolumes that the last step was about.
+	outdated sets.Set[string]
 	said     string
 }
 
@@ -33,11 +34,9 @@ type ending struct {
 func (l *restarter) loop(ctx context.Context) ending {
 	end, awaited := ending{rescue: l.rescueFor(l.order)}, "the API server"
 	for idle := 0; ctx.Err() == nil; pause(ctx, idle) {
-		var s step
-		err := l.refresh(ctx, l.order.requests)
-		if err = cmp.Or(err, l.passingError()); err == nil {
-			end.rescue = l.rescueFor(l.order)
-			s = end.rescue.next(l.order)
+		r, s, err := l.decideStep(ctx)
+		if err == nil {
+			end.rescue = r
 			if end.refusals = s.refusals; s.action == stop {
 				return end
 			}
@@ -65,6 +64,25 @@ func (l *restarter) loop(ctx context.Context) ending {
 	}
 	end.err = fmt.Errorf("%w while waiting for %s", context.Cause(ctx), awaited)
 	return end
+}
+
+// decideStep returns the next step, and the view on which it rests. It decides again until all that the step depends on has
+// just been read.
+func (l *restarter) decideStep(ctx context.Context) (*rescue, step, error) {
+	wanted, fresh := l.outdated, sets.New[string]()
+	for {
+		if err := cmp.Or(l.refresh(ctx, l.order.requests, wanted), l.passingError()); err != nil {
+			return nil, step{}, err
+		}
+		r := l.rescueFor(l.order)
+		s := r.next(l.order)
+		fresh = fresh.Union(wanted)
+		needed := r.dependencies(s)
+		if wanted = needed.Difference(fresh); len(wanted) == 0 {
+			l.outdated = needed.Union(r.volumeNames(s.plan.request))
+			return r, s, nil
+		}
+	}
 }
 
 // isOutdated reports whether a write has failed because somebody else, such as a second run, changed the object first.
@@ -109,7 +127,7 @@ func (l *restarter) take(ctx context.Context, r *rescue, s *step) (err error) {
 	case reserveVolume:
 		var done result
 		line, err = "pv/"+p.pv.Name+" reserved for "+p.target.Name, l.reserve(ctx, p, &done)
-		l.order.doubts[p.pv.Name] = done.Doubt
+		l.doubts[p.pv.Name] = cmp.Or(done.Doubt, l.doubts[p.pv.Name])
 	case rehearse:
 		s.plan, err = l.rehearseAll(ctx, r)
 		l.order.rehearsed = err == nil

@@ -3,10 +3,12 @@ package deleted
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -28,7 +30,12 @@ const (
 var (
 	heldByWeb      = all(noVolumes, heldClaim("data"), pod("web", "data"))
 	recreatedByWeb = all(noVolumes, recreatedClaim("data"), pod("web", "data"))
-	heldByReplica  = all(noVolumes, heldClaim("data-db-0"), statefulSet(1))
+	onceCloned     = finalizer("data", wellknown.FinalizerCloneSource)
+	// behindUnready has a recreated PVC for db-1, and db-0 is not Ready.
+	behindUnready = all(noVolumes, healthy("data-db-0"), recreatedClaim("data-db-1"), statefulSet(2), func(w *world) {
+		w.pods[0].Labels["broken"], w.pods[0].Status.Conditions = "true", nil
+	})
+	heldByReplica = all(noVolumes, heldClaim("data-db-0"), statefulSet(1))
 )
 
 func (s *simulation) want(command, wantOutcomes, wantText string) {
@@ -72,6 +79,16 @@ func TestRestart(t *testing.T) {
 		{"doomed", all(boundTo("data-db-0"), statefulSet(1), ownedBy("data-db-0", "v1", "Pod", "db-0")), "data-db-0 --restart", "exit 1 refused+Retain: "},
 		{"finished and unscheduled pods", all(heldByWeb, withEphemeral, pod("job", "data"), ofJob, completed, pod("next", "data"), unscheduled),
 			"data --restart", "exit 0 bound+Retain: pod/job pod/web"},
+		{"a Job and a debug pod are waiting", all(heldByWeb, pod("job", "data"), ofJob, unscheduled, pod("debug", "data"), bare, unscheduled),
+			"data --restart", "exit 0 bound+Retain: pod/web"},
+		{"it was once cloned", all(recreatedByWeb, onceCloned), pasted, "exit 0 bound+Retain: pvc/data pod/web"},
+		{"it has a clone in another namespace", all(recreatedByWeb, onceCloned, func(w *world) { w.hasHiddenClone = true }), pasted, "exit 1 reserved+Retain: pvc/data"},
+		{"its replica was removed by a scale-down", all(noVolumes, heldClaim("data-db-1"), ownedBy("data-db-1", "v1", "Pod", "db-1"), pod("job", "data-db-1"), ofJob, completed),
+			"data-db-1 --restart", "exit 0 bound+Retain: pod/job"},
+		{"the earlier replica is rescued too", all(replicas(recreatedClaim), statefulSet(2), func(w *world) { w.pods[0].Status.Conditions = nil }), both,
+			"exit 0 bound+Retain bound+Retain: pvc/data-db-0 pvc/data-db-1 pod/db-0 pod/db-1"},
+		{"a pod that lacks another PVC holds up no other", all(heldByWeb, goneClaim("wal"), reservedFor("wal"), pod("db", "data", "wal"), heldClaim("x"), pod("other", "x")),
+			"data x --restart", "exit 0 bound+Retain bound+Retain: pod/db pod/web pod/other"},
 		{"no obstacles for a StatefulSet", all(heldByReplica, pinned, ownedBy("data-db-0", "example.com/v1", "Database", "db"), finalizer("data-db-0", "foregroundDeletion")),
 			"data-db-0 --restart", "exit 0 bound+Retain: pod/db-0"},
 		{"scaled to zero", all(noVolumes, recreatedClaim("data-db-0"), statefulSet(0), grownTemplate, ownedBy("data-db-0", "apps/v1", "StatefulSet", "db")),
@@ -125,6 +142,11 @@ func TestRestartIsRefused(t *testing.T) {
 		{"a second recreated PVC", all(recreatedByWeb, recreatedClaim("wal"), pod("db", "data", "wal")), "data", "recreated PVC wal"},
 		{"a pod on a dead node", all(heldByWeb, pod("lost", "data"), onDeadNode), "data", "pod lost is stopping or not Ready"},
 		{"a finalizer", all(recreatedByWeb, finalizer("data", "example.com/backup")), "data", "finalizer example.com/backup"},
+		{"a Pending clone", all(recreatedByWeb, onceCloned, withClaim(fixture.Claim("copy").FromClaim("data")), binderDown), "data", "clone copy is still Pending"},
+		{"a former clone, and no sidecar", all(recreatedByWeb, onceCloned, func(w *world) { w.sidecar.isActive = false }), "data", "no sidecar is seen to work"},
+		{"an earlier replica that is not Ready", behindUnready, "data-db-1", "earlier replica db-0 is not Ready"},
+		{"a finished pod that never goes", all(heldByWeb, pod("job", "data"), ofJob, completed, lingering), "data", "pod job is stopping"},
+		{"a recreated PVC's pod that never goes", all(recreatedByWeb, pod("a", "data"), lingering, pod("b", "data"), lingering), "data", "pods a, b are stopping"},
 		{"volumeName in the manifest", all(recreatedByWeb, namesVolume), "data", "sets volumeName"},
 		{"nodeName in the template", all(heldByWeb, pinned), "data", "sets nodeName"},
 		{"a template that has grown", all(heldByReplica, grownTemplate), "data-db-0", "does not fit the template"},
@@ -265,6 +287,65 @@ func TestRestartUnderAQuota(t *testing.T) {
 		})
 		s.want(pasted, tc.want, "exceeded quota")
 	}
+}
+
+// The old PVC has the class "c", but a template without a class gets today's default.
+func TestRestartUnderTheQuotaOfANewDefaultClass(t *testing.T) {
+	t.Parallel()
+	s := simulate(t, heldByReplica, func(w *world) {
+		w.sets[0].Spec.VolumeClaimTemplates[0].Spec.StorageClassName = nil
+		w.inventory.Classes["new"] = fixture.Class("new").Annotation("storageclass.kubernetes.io/is-default-class", "true").Obj()
+		quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: "q"}}
+		quota.Status.Hard = corev1.ResourceList{"new.storageclass.storage.k8s.io/persistentvolumeclaims": resource.MustParse("0")}
+		w.quotas = append(w.quotas, quota)
+		w.errs[createClaims] = apierrors.NewForbidden(corev1.Resource("persistentvolumeclaims"), "data", errors.New("exceeded quota: q"))
+	})
+	s.want("data-db-0 --restart", "exit 1 refused+Retain", "exceeded quota")
+}
+
+func TestParallelStatefulSetWaitsForNoEarlierReplica(t *testing.T) {
+	t.Parallel()
+	s := simulate(t, behindUnready, func(w *world) { w.sets[0].Spec.PodManagementPolicy = appsv1.ParallelPodManagement })
+	s.want("data-db-1", "exit 0 reserved", "--restart")
+}
+
+func TestRequestsGrowNoFasterThanTheClaims(t *testing.T) {
+	t.Parallel()
+	for name, accident := range map[string]func(claim string) change{"recreated": recreatedClaim, "Terminating": heldClaim} {
+		requests := map[int]int{}
+		for _, n := range []int{10, 30} {
+			changes, command := []change{noVolumes}, "--restart"
+			for i := range n {
+				claim := fmt.Sprint("data", i)
+				changes, command = append(changes, accident(claim), pod("of-"+claim, claim)), command+" "+claim
+			}
+			s := simulate(t, changes...)
+			s.want(command, "exit 0"+strings.Repeat(" bound+Retain", n), "")
+			requests[n] = len(s.server.Actions())
+		}
+		t.Log(name, requests)
+		if requests[30] > 4*requests[10] {
+			t.Errorf("30 %s PVCs take %d requests, and 10 take %d", name, requests[30], requests[10])
+		}
+	}
+}
+
+// Most steps read only some PersistentVolumes again, but a deletion must never rest on an old reading.
+func TestDeletionsReadTheirVolumesAgain(t *testing.T) {
+	t.Parallel()
+	s := simulate(t, recreatedByWeb, recreatedClaim("wal"), pod("db", "wal"))
+	hasReverted := false
+	s.before("delete", "persistentvolumeclaims", func() {
+		if interim := s.pv("new-wal"); !hasReverted {
+			edit(s, interim, func(pv *corev1.PersistentVolume) {
+				pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
+			})()
+			hasReverted = true
+		} else if interim.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain {
+			t.Error("PVC wal is deleted although its volume has lost Retain")
+		}
+	})
+	s.want("data wal --restart", "exit 0 bound+Retain bound+Retain", "")
 }
 
 func TestNewClaimComesFromTheGoldenReceipt(t *testing.T) {

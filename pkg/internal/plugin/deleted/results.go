@@ -31,12 +31,15 @@ const (
 )
 
 type undeleteReport struct {
-	Version int       `json:"version"`
-	DryRun  bool      `json:"dryRun,omitempty"`
-	Results []*result `json:"results"`
-	Notes   []string  `json:"notes,omitempty"`
+	Version   int         `json:"version"`
+	DryRun    bool        `json:"dryRun,omitempty"`
+	Results   []*result   `json:"results"`
+	Unclaimed []unclaimed `json:"unclaimed,omitempty"`
+	Notes     []string    `json:"notes,omitempty"`
 
 	now time.Time
+	// namespace is that of all results; "" if there are several.
+	namespace string
 	// advice has the paragraphs that say what to do next.
 	advice []string
 }
@@ -76,7 +79,7 @@ func (s *snapshot) newResult(p plan) *result {
 	if p.volume == nil {
 		return done
 	}
-	done.Claim, done.Volume, done.Created = cmp.Or(p.request.Claim, p.claim.Name), p.pv.Name, p.pv.CreationTimestamp.UTC()
+	done.Claim, done.Volume, done.Created = cmp.Or(p.request.Claim, p.claim.Name), p.pv.Name, createdAt(p.pv)
 	_, _, done.DeleteAt = p.deletion(s.now)
 	if p.state == released {
 		done.Released = p.releasedAt(s.now)
@@ -86,7 +89,12 @@ func (s *snapshot) newResult(p plan) *result {
 
 // isUnresolved reports whether the result is a failure for which the advice has no next step.
 func (r *result) isUnresolved() bool {
-	return !r.Success && r.Outcome != outcomeRetained && r.plan.situation != volumeTerminating
+	return !r.Success && r.err != nil && r.Outcome != outcomeRetained
+}
+
+// lacksVolume reports whether the command has found no volume to rescue for the name.
+func (r *result) lacksVolume() bool {
+	return r.Claim != "" && ((r.Volume == "" && len(r.Candidates) == 0) || errors.Is(r.err, errBound))
 }
 
 // age says when the volume was created and, if that is known, released.
@@ -108,11 +116,13 @@ func (r *result) conclude(err error) {
 // on which the command has set Retain.
 func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[string]) {
 	var others []*volume
+	isInUse := false
 	for _, v := range s.related(r) {
 		chosen := v.pv.Name == done.Volume
 		if !chosen && v.lacksClaim() {
 			others = append(others, v)
 		}
+		isInUse = isInUse || (chosen && v.state == inUse)
 		done.Retained = done.Retained || retained.Has(v.pv.Name)
 		if retained.Has(v.pv.Name) || v.mayHaveBeenRetained() {
 			done.noteRetain(v)
@@ -120,6 +130,9 @@ func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[st
 		if namedByUser := chosen && (r.asClaim != "" || r.Claim == v.formerName()); !namedByUser {
 			done.notes = append(done.notes, v.renameNote())
 		}
+	}
+	if wasRescuedByName := isInUse && !r.restart && r.asClaim == ""; wasRescuedByName && len(others) > 0 {
+		done.notes = append(done.notes, "If PVC "+done.Claim+" has the wrong data, choose one of its other volumes, and name it as pv/VOLUME.")
 	}
 	if several, ok := errors.AsType[severalError](done.err); ok {
 		done.Candidates = s.entries(several)
@@ -222,10 +235,19 @@ func (r undeleteReport) WriteTable(p *query.Page, _ bool) {
 			writeUnwrapped(p, "  ", rows)
 		}
 	}
+	writeUnclaimed(p, r.Unclaimed, r.now, r.namespace, r.onlyClaimWithoutVolume())
 	for _, paragraph := range r.advice {
 		p.Textf("%s", paragraph)
 	}
 	writeParagraphs(p, r.Notes)
+}
+
+// onlyClaimWithoutVolume returns "" unless exactly one name that the user has typed lacks a volume.
+func (r undeleteReport) onlyClaimWithoutVolume() string {
+	if lacking := filter(r.Results, func(done *result) bool { return done.lacksVolume() && !done.Success }); len(lacking) == 1 {
+		return lacking[0].Claim
+	}
+	return ""
 }
 
 func (r *result) name(withNamespace bool) string {

@@ -24,6 +24,14 @@ type safety struct {
 // covers reports whether the data was safe during the whole second of that timestamp.
 func (s safety) covers(stamp time.Time) bool { return !stamp.Add(time.Second).After(s.until) }
 
+// doubting returns the plan with the doubt that an earlier write has left about its volume, if there is one.
+func (p plan) doubting(doubts map[string]string) plan {
+	if p.volume != nil && doubts[p.pv.Name] != "" {
+		p.safe = safety{doubt: doubts[p.pv.Name]}
+	}
+	return p
+}
+
 // noCountdown is the safety of a volume that is kept until somebody changes an object. That is not taken for granted
 // forever, because it is stored in the receipt.
 func noCountdown(now time.Time) safety {

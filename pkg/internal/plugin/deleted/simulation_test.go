@@ -12,9 +12,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/sets"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -59,6 +59,7 @@ func simulate(t *testing.T, changes ...change) *simulation {
 	add(s, w.pods...)
 	add(s, w.sets...)
 	add(s, w.quotas...)
+	add(s, slices.Concat(slices.Collect(maps.Values(w.attachments))...)...)
 	s.beforeRequest = func(a clienttesting.Action) {
 		if !a.Matches("list", "persistentvolumeclaims") {
 			return
@@ -92,13 +93,21 @@ func isDryRun(action clienttesting.Action) bool {
 
 func (s *simulation) react(action clienttesting.Action) (bool, runtime.Object, error) {
 	s.beforeRequest(action)
-	if err := s.world.errs[action.GetVerb()+" "+action.GetResource().Resource]; err != nil || isDryRun(action) {
+	err := s.world.errs[action.GetVerb()+" "+action.GetResource().Resource]
+	if a, ok := action.(clienttesting.PatchActionImpl); ok && err == nil && isDryRun(a) && s.pv(a.Name) != nil {
+		return true, s.pv(a.Name).DeepCopy(), nil
+	}
+	if err != nil || isDryRun(action) {
 		return true, nil, err
 	}
 	if a, ok := action.(clienttesting.CreateActionImpl); ok {
-		claim := a.Object.(*corev1.PersistentVolumeClaim)
-		claim.UID, claim.Finalizers = s.newUID(), []string{protection}
-		claim.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: a.CreateOptions.FieldManager}}
+		switch o := a.Object.(type) {
+		case *corev1.PersistentVolumeClaim:
+			o.UID, o.Finalizers = s.newUID(), []string{protection}
+			o.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: a.CreateOptions.FieldManager}}
+		case *corev1.PersistentVolume:
+			o.UID, o.CreationTimestamp = s.newUID(), metav1.NewTime(noon)
+		}
 	}
 	handled, response, err := s.server.React(action)
 	if verb := action.GetVerb(); err == nil && verb != "list" && verb != "get" {
@@ -111,7 +120,7 @@ func (s *simulation) react(action clienttesting.Action) (bool, runtime.Object, e
 }
 
 // newUndeleter starts a run of the command.
-func (s *simulation) newUndeleter(d dryRun) *undeleter {
+func (s *simulation) newUndeleter(o *undeleteCommand) *undeleter {
 	c, w := &connection{Interface: s.server, clock: func() time.Time { return noon }}, *s.world
 	w.pvs, w.apps = stored[*corev1.PersistentVolume](s), map[string]workloads{}
 	w.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
@@ -120,7 +129,9 @@ func (s *simulation) newUndeleter(d dryRun) *undeleter {
 	}
 	w.readNamespaces(s.t.Context(), c)
 	w.reindex()
-	return &undeleter{snapshot: &w.snapshot, client: c, dryRun: d, retained: sets.New[string]()}
+	u := o.newUndeleter(&w.snapshot, c)
+	u.holdSignals = func() func() { return func() {} } // Signals don't work in simulated time.
+	return u
 }
 
 func (s *simulation) newUID() types.UID {
@@ -191,12 +202,17 @@ func (s *simulation) settle() {
 }
 
 func (s *simulation) moveVolume(pv *corev1.PersistentVolume) func() {
+	if pv.Spec.ClaimRef == nil {
+		return nil
+	}
 	want := pv.Status.Phase
 	switch claim := s.claim(pv.Spec.ClaimRef.Name); {
 	case pv.Spec.ClaimRef.UID == "":
 		want = corev1.VolumeAvailable
 	case claim == nil, claim.UID != pv.Spec.ClaimRef.UID:
 		want = corev1.VolumeReleased
+	default:
+		want = corev1.VolumeBound
 	}
 	if want == pv.Status.Phase || s.world.binderIsDown {
 		return nil
@@ -218,6 +234,10 @@ func claimsIn(p *corev1.Pod) (names []string) {
 func (s *simulation) moveClaim(claim *corev1.PersistentVolumeClaim, pods []*corev1.Pod) func() {
 	isHeld := slices.ContainsFunc(pods, func(p *corev1.Pod) bool { return p.Spec.NodeName != "" && slices.Contains(claimsIn(p), claim.Name) })
 	switch {
+	case claim.DeletionTimestamp != nil && slices.Contains(claim.Finalizers, wellknown.FinalizerCloneSource) && !s.world.hasHiddenClone:
+		return edit(s, claim, func(claim *corev1.PersistentVolumeClaim) {
+			claim.Finalizers = slices.DeleteFunc(claim.Finalizers, func(name string) bool { return name == wellknown.FinalizerCloneSource })
+		})
 	case claim.DeletionTimestamp != nil && !isHeld && slices.Contains(claim.Finalizers, protection):
 		return edit(s, claim, func(claim *corev1.PersistentVolumeClaim) {
 			claim.Finalizers = slices.DeleteFunc(claim.Finalizers, func(name string) bool { return name == protection || name == metav1.FinalizerDeleteDependents })
@@ -233,7 +253,7 @@ func (s *simulation) bind(claim *corev1.PersistentVolumeClaim) {
 	name := claim.Spec.VolumeName
 	for _, pv := range stored[*corev1.PersistentVolume](s) {
 		fits := pv.Spec.Capacity.Storage().Cmp(*claim.Spec.Resources.Requests.Storage()) >= 0
-		if pv.Spec.ClaimRef.Name == claim.Name && pv.Status.Phase == corev1.VolumeAvailable && fits {
+		if pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Name == claim.Name && pv.Status.Phase == corev1.VolumeAvailable && fits {
 			name = cmp.Or(name, pv.Name)
 		}
 	}
@@ -265,6 +285,8 @@ func (s *simulation) movePod(p *corev1.Pod) func() {
 	case p.Status.Phase == corev1.PodSucceeded, slices.ContainsFunc(claimsIn(p), s.isUnusable):
 	case p.Spec.NodeName == "":
 		return edit(s, p, func(p *corev1.Pod) { p.Spec.NodeName = "node" })
+	case controllerKind(p) == "Job" && p.Status.Phase == "" && len(p.Status.Conditions) == 0:
+		return edit(s, p, func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded })
 	case len(p.Status.Conditions) == 0 && p.Labels["broken"] == "":
 		return edit(s, p, func(p *corev1.Pod) { p.Status.Conditions = readyCondition() })
 	}
@@ -298,7 +320,9 @@ func (s *simulation) replacePod(original *corev1.Pod, pods []*corev1.Pod) func()
 	if kind != "StatefulSet" || exists {
 		return nil
 	}
-	isBefore := func(p *corev1.Pod) bool { return controllerKind(p) == kind && p.Name < original.Name }
+	isBefore := func(p *corev1.Pod) bool {
+		return controllerKind(p) == kind && (len(p.Name) < len(original.Name) || (len(p.Name) == len(original.Name) && p.Name < original.Name))
+	}
 	switch own := s.claim("data-" + original.Name); {
 	case len(filter(filter(pods, isBefore), serves)) < len(filter(s.world.pods, isBefore)):
 	case own == nil:

@@ -18,7 +18,7 @@ const (
 	claimDoomed
 	// claimTerminating: the deleted claim still has the volume.
 	claimTerminating
-	// volumeTerminating: the same, and the PersistentVolume is deleted too, so it disappears with the claim.
+	// volumeTerminating: the PersistentVolume is deleted too, and stays only as long as the deleted claim or a pod has it.
 	volumeTerminating
 	// claimRecreated: a claim of the name has another volume, the interim one.
 	claimRecreated
@@ -37,7 +37,7 @@ func (s *snapshot) situate(v *volume, r request) plan {
 	target := types.NamespacedName{Namespace: v.claim.Namespace, Name: cmp.Or(r.asClaim, r.Claim, v.claim.Name)}
 	p := plan{volume: v, request: r, target: target, existing: s.claims[target], safe: v.safety(s.now)}
 	switch claim := p.existing; {
-	case v.heldBy != nil && v.pv.DeletionTimestamp != nil:
+	case v.isVanishing():
 		p.situation = volumeTerminating
 	case v.heldBy != nil && s.deletedAt(v.heldBy).IsZero():
 		p.situation = claimDoomed
@@ -70,7 +70,7 @@ func (p plan) replaces() bool {
 
 // hasOldClaim reports whether the existing claim is one that cannot stay with the volume.
 func (p plan) hasOldClaim() bool {
-	return p.replaces() || p.situation == claimDoomed || p.situation == volumeTerminating
+	return p.existing != nil && (p.replaces() || p.situation == claimDoomed || p.situation == volumeTerminating)
 }
 
 // begun returns the restart that is under way for this very volume and claim, or nil.
@@ -91,7 +91,7 @@ func (p plan) begun() *restartRecord {
 // oldUID returns the UID of the claim that a restart replaces or has replaced; "" if there is none.
 func (p plan) oldUID() types.UID {
 	switch {
-	case p.hasOldClaim() && p.existing != nil:
+	case p.hasOldClaim():
 		return p.existing.UID
 	case p.begun() != nil, p.situation == claimBound && p.lastRestart() != nil:
 		return p.lastRestart().ClaimUID

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // action is what --restart does next.
@@ -57,7 +58,7 @@ type order struct {
 	ifUID []string
 	// known has the claims that existed when the run began. It replaces no others, so it cannot go in circles.
 	known sets.Set[types.UID]
-	// doubts say, by PersistentVolume, why a reservation of this run may have come too late.
+	// doubts are those of the undeleter.
 	doubts    map[string]string
 	rehearsed bool
 }
@@ -93,9 +94,7 @@ func (s *snapshot) rescueFor(o order) *rescue {
 	plans := make([]plan, len(o.requests))
 	for i, r := range o.requests {
 		p, err := s.decide(r)
-		if p.volume != nil && o.doubts[p.pv.Name] != "" {
-			p.safe = safety{doubt: o.doubts[p.pv.Name]}
-		}
+		p = p.doubting(o.doubts)
 		p.err = cmp.Or(s.checkUID(o, p), conflicts[r], err, p.checkRestartable(s.now))
 		plans[i] = p
 	}
@@ -135,7 +134,7 @@ func (r *rescue) advance(group []plan) step {
 		pods := r.podsToStop(group)
 		return stepIf(len(pods) > 0, step{action: deletePods, pods: pods})
 	}
-	return firstStep(group, retainInterim, begin, awaitAvailable, removeClaim, stopPods, r.awaitClaim)
+	return firstStep(group, retainInterim, begin, awaitAvailable, removeClaim, awaitCloneRelease, stopPods, r.awaitClaim)
 }
 
 // firstStep returns the step of the first stage that has one for any of the plans.
@@ -186,6 +185,12 @@ func removeClaim(p plan) step {
 	return stepIf(p.replaces() && p.existing.DeletionTimestamp == nil, step{action: deleteClaim})
 }
 
+// awaitCloneRelease keeps the pods running for as long as the claim could not go. The command cannot see clones in other namespaces.
+func awaitCloneRelease(p plan) step {
+	isHeld := p.replaces() && slices.Contains(p.existing.Finalizers, wellknown.FinalizerCloneSource)
+	return stepIf(isHeld, step{action: await, awaited: "the sidecar to remove its finalizer from pvc/" + p.target.Name})
+}
+
 // bringBack returns the writes that follow the deletions.
 func (r *rescue) bringBack(p plan) step {
 	saved := p.begun().Claim
@@ -203,10 +208,35 @@ func (r *rescue) awaitClaim(p plan) step {
 	name := p.target.Name
 	switch {
 	case p.replaces():
-		pods := naming("pod %s to stop", podNames(filter(r.app.users(name), isScheduled)))
+		pods := naming("pod[|s] %s to stop", podNames(filter(r.app.users(name), isScheduled)))
 		return step{action: await, awaited: cmp.Or(pods, "the deleted pvc/"+name+" to go")}
 	case p.situation == claimGone:
 		return stepIf(r.app.isFromTemplate(name, r.expected), step{action: await, awaited: "the StatefulSet to recreate pvc/" + name})
 	}
 	return stepIf(p.situation != claimBound, step{action: await, awaited: "pvc/" + name + " to be Bound"})
+}
+
+// dependencies returns the names of the PersistentVolumes that must have been read again before the step is taken. Reading
+// all of them for every step would make the requests grow with the square of the number of claims.
+func (r *rescue) dependencies(s step) sets.Set[string] {
+	matters := func(p plan) bool { return p.request == s.plan.request }
+	switch s.action {
+	case setRetain, reserveVolume, beginRestart, finishRestart: // The write fails if the PersistentVolume has changed.
+		return nil
+	case stop, rehearse:
+		matters = func(plan) bool { return true }
+	case deletePods:
+		claims := claimsOf(s.pods)
+		matters = func(p plan) bool { return slices.Contains(claims, p.target.Name) }
+	case await: // Any claim that waits for kube-controller-manager may be the first to get on.
+		matters = func(p plan) bool {
+			return p.request == s.plan.request || (p.volume != nil && ((p.state == reserved && !p.isOffered()) || p.situation == claimBinding))
+		}
+	case deleteClaim, createClaim, restoreManagers:
+	}
+	names := sets.New[string]()
+	for _, p := range filter(r.plans, matters) {
+		names = names.Union(r.volumeNames(p.request))
+	}
+	return names
 }

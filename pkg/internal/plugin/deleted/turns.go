@@ -37,7 +37,7 @@ func (r *rescue) takeTurns() step {
 		if len(blockers) == 0 {
 			return r.advance(group)
 		}
-		waiting = step{action: await, awaited: naming("pod %s to be Ready before the next pod stops", podNames(blockers))}
+		waiting = step{action: await, awaited: naming("pod[|s] %s to be Ready before the next pod stops", podNames(blockers))}
 	}
 	return waiting
 }
@@ -78,7 +78,10 @@ func (r *rescue) goesWith(p plan) func(plan) bool {
 // blockers returns the pods outside the group that must be Ready before a Ready pod of the group stops: the other replicas
 // of its StatefulSets, and the pods of the claims that are back.
 func (r *rescue) blockers(group []plan) []*corev1.Pod {
-	pods := r.starting()
+	// A pod that lacks another claim stays Pending until the user redeploys, and a Job or a debug pod serves nobody.
+	pods := filter(r.starting(), func(pod *corev1.Pod) bool {
+		return isReplaced(pod) && len(r.lackedClaims(r.namespace, []*corev1.Pod{pod})) == 0
+	})
 	for _, replica := range filter(filter(r.podsToStop(group), isReady), isReplica) {
 		pods = append(pods, filter(r.expected, func(pod *corev1.Pod) bool {
 			return controllerOf(pod).UID == controllerOf(replica).UID && !isReady(pod)

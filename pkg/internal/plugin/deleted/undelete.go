@@ -23,10 +23,12 @@ import (
 const undeleteHelp = `Rescue the volume of a deleted PVC, and print the next steps. The volume is
 reserved for the next PVC with the same name and namespace. If the PVC is still
 Terminating, its volume first gets the reclaim policy Retain, which needs no
-delete delay. You can run the command again at any time.
+delete delay. If the PersistentVolume is Terminating too, it is recreated. You
+can run the command again at any time.
 
-Only --restart deletes anything. It replaces a Terminating or recreated PVC with
-one that has the old volume, and restarts its pods. It keeps both volumes.
+Only --restart deletes a PVC or a pod. It replaces a Terminating or recreated
+PVC with one that has the old volume, and restarts its pods. It keeps both
+volumes.
 
 Usage: kubectl csi-provisioner undelete CLAIM... -n NAMESPACE [flags]
        kubectl csi-provisioner undelete pv/VOLUME... [flags]
@@ -160,6 +162,7 @@ var errOneNamespace = errors.New("--restart takes the PVCs of one namespace: run
 // Answer implements query.Command.
 func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 	o.AdoptProcess()
+	ignoreClosedPipe()
 	// The dry run of a deletion is marked in its body, so a read-only client would reject it.
 	mayWrite := o.dryRun == dryRunNone || (o.request.restart && o.dryRun == dryRunServer)
 	c, err := connect(ctx, o.Options, mayWrite)
@@ -181,15 +184,30 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 	if o.request.all {
 		requests = s.requestsForAll(o.request)
 	}
-	if skipped := s.volumes((*volume).lacksClaim); len(requests) == 0 && len(skipped) > 0 {
-		return nil, fmt.Errorf("--all skips the volumes in namespace %s, such as pv/%s, because a migration to CSI may have left them behind. "+
-			"To get one back, name it instead of --all", o.request.Namespace, skipped[0].pv.Name)
-	} else if len(requests) == 0 {
-		return nil, fmt.Errorf("no volume of a deleted PVC is left in namespace %s. If a deleted PVC did not get its volume back, %s", o.request.Namespace, dataIsGone)
+	u := o.newUndeleter(s, c)
+	if len(requests) == 0 {
+		return u.nothingForAll()
 	}
-	u := &undeleter{snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string]()}
 	report := u.run(ctx, requests, adviser{request: o.request, incomplete: wrongNames != nil})
 	return report, errors.Join(wrongNames, report.err())
+}
+
+// nothingForAll is the answer if --all finds no claim to rescue.
+func (u *undeleter) nothingForAll() (query.Answer, error) {
+	report := u.newReport([]*result{})
+	report.Unclaimed, report.Notes = u.unclaimed(), u.volumeNotes(u.namespace)
+	err := fmt.Errorf("no volume of a deleted PVC is left in namespace %s", u.namespace)
+	switch skipped := u.volumes((*volume).lacksClaim); {
+	case len(skipped) > 0:
+		err = fmt.Errorf("--all skips the volumes in namespace %s, such as pv/%s, because a migration to CSI may have left them behind. "+
+			"To get one back, name it instead of --all", u.namespace, skipped[0].pv.Name)
+	case len(report.Notes) == 0:
+		err = fmt.Errorf("%w. If a deleted PVC did not get its volume back, %s", err, u.noVolumeLeft())
+	}
+	if len(report.Unclaimed) == 0 && len(report.Notes) == 0 {
+		return nil, err
+	}
+	return report, err
 }
 
 // answerRestart is Answer for --restart. It takes the results of resolve.
@@ -211,7 +229,10 @@ func (o *undeleteCommand) answerRestart(ctx context.Context, c *connection, foun
 	for i := range o.requests {
 		o.requests[i].Namespace = scope
 	}
-	report := o.runRestart(ctx, &undeleter{snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string]()})
+	// From here on, ending without a word could leave the application down.
+	ctx, stop := untilInterrupted(ctx)
+	defer stop()
+	report := o.runRestart(ctx, o.newUndeleter(s, c))
 	return report, report.err()
 }
 
@@ -239,12 +260,15 @@ func (o *undeleteCommand) findNamespace(ctx context.Context, c *connection, name
 	}
 	pv, err := c.CoreV1().PersistentVolumes().Get(ctx, named.PV, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return "", fmt.Errorf("%w. If the name is correct, %s", err, dataIsGone)
+		return "", fmt.Errorf("%w. %s", err, ifRecreatedEarlier)
 	} else if err != nil {
 		return "", withRole(err)
 	}
 	claim := guard.ClaimOf(pv)
 	switch {
+	case hasLostClaimRef(pv):
+		return "", fmt.Errorf("PersistentVolume %s has no claimRef, so any new PVC of its class can get its data, which might be another tenant's. "+
+			"If you are sure whose it is, fill in the capitalized words, and first run: %s", pv.Name, claimRefPatch(pv.Name, o.request.Namespace, ""))
 	case claim.Namespace == "" || claim.Name == "":
 		return "", fmt.Errorf("PersistentVolume %s does not refer to a PVC, so there is no deletion to undo", pv.Name)
 	case o.request.Namespace != "" && o.request.Namespace != claim.Namespace:

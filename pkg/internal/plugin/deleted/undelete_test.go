@@ -39,7 +39,12 @@ func parse(commandLine string) (*undeleteCommand, error) {
 	return o, errors.Join(findings.Errs...)
 }
 
-var deletingCommand = regexp.MustCompile(`kubectl.* delete `)
+var (
+	deletingCommand = regexp.MustCompile(`kubectl.* delete `)
+	prohibition     = regexp.MustCompile(`Don't [^.:]*(yet|any pod)`)
+	// nextStep matches something that the user can do, or the statement that nothing is left.
+	nextStep = regexp.MustCompile(`(?i)(\brun\b|redeploy|name (all|only|it)|write pv/|add --|ask an admin|--as-claim|nothing to undo|the data is gone|only the storage system)`)
+)
 
 // undelete runs the command in simulated time, and returns all that it prints.
 func (s *simulation) undelete(commandLine string) (report undeleteReport, output string) {
@@ -49,7 +54,7 @@ func (s *simulation) undelete(commandLine string) (report undeleteReport, output
 	var stderr strings.Builder
 	o.Stderr = &stderr
 	s.frozen = !o.request.restart
-	u := s.newUndeleter(o.dryRun)
+	u := s.newUndeleter(o)
 	if o.request.all {
 		o.requests = u.requestsForAll(o.request)
 	}
@@ -65,6 +70,9 @@ func (s *simulation) undelete(commandLine string) (report undeleteReport, output
 	output = stderr.String() + onScreen(report, false)
 	if deletingCommand.MatchString(output) {
 		s.t.Errorf("the output has a command that deletes without checking:\n%s", output)
+	}
+	if report.err() != nil && !nextStep.MatchString(prohibition.ReplaceAllString(oneLine(output), "")) {
+		s.t.Errorf("the output is a dead end:\n%s", output)
 	}
 	return report, output
 }
@@ -142,8 +150,8 @@ func TestUndelete(t *testing.T) {
 		{"terminating comes first", all(heldWAL, pod("db", "wal")), "--all", "exit 1 retained+Retain reserved v=Delete,data/ w=Retain,wal/new"},
 		{"the pod holds a second PVC", all(held, heldWAL, pod("both", "data", "wal"), pod("archiver", "wal")), "data; data wal", "exit 1 retained retained+Retain v=Retain,data/new w=Retain,wal/new"},
 		{"the stopping pod holds a second PVC", all(held, heldWAL, pod("both", "data", "wal"), stopping), "data", "exit 0 reserved+Retain v=Retain,data/ w=Delete,wal/new"},
-		{"the second PVC needs attention", all(held, heldWAL, pvDeleted, pod("both", "data", "wal")), "data; data wal", "exit 1 retained failed+Retain v=Retain,data/new w=Retain,wal/new"},
-		{"the PV is terminating too", all(held, pvDeleted), "data --reserve-now", "exit 1 failed+Retain v=Retain,data/new"},
+		{"the second PVC needs attention", all(held, heldWAL, pvDeleted, pod("both", "data", "wal")), "data; data wal", "exit 1 retained retained+Retain v=Retain,data/new w=Retain,wal/new"},
+		{"the PV is terminating too", all(held, pvDeleted), "data --reserve-now", "exit 0 reserved+Retain v=Retain,data/"},
 		{"the PV is terminating, and the pods are unknown", all(held, pvDeleted, unlistable), "data", "exit 1 failed+Retain v=Retain,data/new"},
 
 		{"recreated", recreated, "data", switchable},
@@ -175,7 +183,7 @@ func TestUndelete(t *testing.T) {
 		{"doomed, and then deleted", all(doomed, stopping, deleting("data-db-2")), "data-db-2", "exit 0 reserved+Retain v=Retain,data-db-2/"},
 
 		{"not CSI, and terminating", all(held, notCSI), "data", "exit 1 retained+Retain v=Retain,data/new"},
-		{"not CSI, and its PV is terminating", all(held, notCSI, pvDeleted), "data", "exit 1 failed+Retain v=Retain,data/new"},
+		{"not CSI, and its PV is terminating", all(held, notCSI, pvDeleted), "data", "exit 1 retained+Retain v=Retain,data/new"},
 		{"not CSI, and retained", all(notCSI, retained), "--all", "exit 0 reserved v=Retain,data/"},
 		{"not CSI, so the delay doesn't apply", notCSI, "data", "exit 1 reserved v=Delete,data/"},
 		{"not CSI, and recreated", all(notCSI, retained, recreated, notCSI), "data", "exit 0 reserved v=Retain,data/ w=Delete,data/new"},

@@ -65,11 +65,15 @@ type volume struct {
 	class  *storagev1.StorageClass // nil if it is gone
 	driver *driver
 	// heldBy is the deleted claim that still has the volume, even if that is reserved by now; nil for none.
-	heldBy *corev1.PersistentVolumeClaim
+	heldBy      *corev1.PersistentVolumeClaim
+	attachments []*storagev1.VolumeAttachment
+	// lastReceipt is the result of receiptOf.
+	lastReceipt receipt
 }
 
 func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
 	v := &volume{pv: pv, claim: guard.ClaimOf(pv), driver: d, class: s.inventory.Classes[storagehelpers.GetPersistentVolumeClass(pv)]}
+	v.attachments, v.lastReceipt = s.attachments[pv.Name], receiptOf(pv)
 	claim := s.claims[v.claim]
 	switch v.state = stateOf(pv, claim); {
 	case !s.isDeleted(claim), v.state == released:
@@ -106,6 +110,8 @@ type driver struct {
 	objects guard.Objects
 	// original and ours say which program is seen to serve the driver. Both may be false.
 	original, ours bool
+	// isActive reports that a sidecar of either program is seen to work.
+	isActive bool
 	// flagSeen reports that --delete-delay is known.
 	flagSeen bool
 	// notCSI marks the entry that stands for all other provisioners, and for static volumes.
@@ -161,6 +167,7 @@ func (s *snapshot) indexClaims() {
 func (s *snapshot) findSidecar(name string, d *driver) {
 	sidecars, leadership := s.inventory.SidecarsOf(name), s.inventory.Leadership(name, d.records, s.now)
 	d.original, d.ours = leadership.RunsOriginal(sidecars...), leadership.RunsOurs(sidecars...)
+	d.isActive = d.ours || s.inventory.Health(name, leadership, "", s.now).State == locate.Active
 	opts := s.caller
 	if len(sidecars) > 0 && sidecars[0].Options != nil {
 		opts = sidecars[0].Options.Options
@@ -206,7 +213,23 @@ func (s *snapshot) isRecreated(claim *corev1.PersistentVolumeClaim) bool {
 
 func (v *volume) lacksClaim() bool { return v.state != inUse }
 
-func (v *volume) isEndangered() bool { return v.heldBy != nil && !guard.Retains(v.pv) }
+// isEndangered reports whether only a pod keeps the volume from being erased, and Retain would come in time.
+func (s *snapshot) isEndangered(v *volume) bool {
+	if guard.Retains(v.pv) {
+		return false
+	}
+	return v.heldBy != nil || v.isVanishing() || (v.awaitsDetach() && !v.safety(s.now).covers(s.now))
+}
+
+// awaitsDetach reports whether the volume has lost its claim, but its deletion cannot have begun because it is still
+// attached. external-provisioner waits for that only if the driver can publish volumes, which the attacher's finalizer shows.
+func (v *volume) awaitsDetach() bool {
+	if !v.lacksClaim() || len(v.attachments) == 0 || v.deletionBegun() {
+		return false
+	}
+	isOurs := v.driver.ours && !v.driver.original && v.driver.objects.Settings.OursPV(v.pv)
+	return isOurs || slices.ContainsFunc(v.pv.Finalizers, isAttacherFinalizer)
+}
 
 // isOffered reports whether kube-controller-manager has seen the reservation, or has bound the volume already.
 func (v *volume) isOffered() bool {
@@ -228,7 +251,7 @@ func (v *volume) releasedAt(now time.Time) time.Time {
 // has the earliest possible one.
 func (v *volume) asReleased(now time.Time) *corev1.PersistentVolume {
 	pv := delay.AsReleased(v.pv)
-	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: cmp.Or(v.releasedAt(now), v.pv.CreationTimestamp.Time)}
+	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: cmp.Or(v.releasedAt(now), createdAt(v.pv))}
 	// The claim that was removed from claimRef may have been the temporary one.
 	if uid := v.pv.Annotations[wellknown.AnnTemporary]; uid != "" && v.state == reserved {
 		pv.Spec.ClaimRef = &corev1.ObjectReference{UID: types.UID(uid)}

@@ -1,7 +1,12 @@
 package deleted
 
 import (
+	"cmp"
+	"slices"
 	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
@@ -30,22 +35,63 @@ func (a adviser) waysOut(refusals []refusal) (advice []string) {
 	for _, refused := range refusals {
 		advice = appendNew(advice, a.wayOut(refused))
 	}
-	return advice
+	return appendNew(advice, a.manualWayOut(refusals))
+}
+
+// manualWayOut returns the steps by hand for all claims together, because the pods of one may have others. It returns ""
+// if no refusal calls for them, or if one makes them harmful.
+func (a adviser) manualWayOut(refusals []refusal) string {
+	plans, found := a.rescue.plans, sets.New[wayOut]()
+	for _, refused := range refusals {
+		if refused.wayOut == useOwnClaim {
+			plans = filter(plans, func(p plan) bool { return p.request != refused.plan.request })
+		} else {
+			found.Insert(refused.wayOut)
+		}
+	}
+	switch {
+	case len(found) == 0, !sets.New(restartByHand, repeatOrByHand).IsSuperset(found):
+		return ""
+	case found.Has(restartByHand):
+		return "To finish manually, " + a.stepsByHand(plans)
+	}
+	return "Once that has changed, run undelete again. To accept the risk instead, " + a.stepsByHand(plans)
+}
+
+// stepsByHand returns how to replace the claims of the plans. It has no command that deletes, which could be pasted too late.
+func (a adviser) stepsByHand(plans []plan) string {
+	plans = filter(plans, plan.replaces)
+	var recreated, all []string
+	var pinned []*corev1.Pod
+	var reserve, scale string
+	for _, p := range plans {
+		all, pinned = append(all, p.target.Name), append(pinned, a.rescue.pinned(p)...)
+		if p.existing.DeletionTimestamp == nil && p.situation == claimRecreated {
+			recreated = append(recreated, p.target.Name)
+		}
+		if p.state == terminating && !a.request.reserveNow {
+			reserve = "run undelete with --reserve-now"
+		}
+	}
+	if len(pinned) > 0 {
+		scale = "scale the application to zero"
+	}
+	others := slices.DeleteFunc(a.rescue.podsToStop(plans), func(pod *corev1.Pod) bool { return slices.Contains(pinned, pod) })
+	return strings.Join(appendNew(nil,
+		reserve,
+		scale,
+		naming("delete the PVC[|s] %s", recreated),
+		naming("stop pod[|s] %s in the application's own way", podNames(others)),
+		naming("wait for the deleted PVC[|s] %s to go, and redeploy.", all),
+	), ". Then ")
 }
 
 func (a adviser) wayOut(refused refusal) string {
 	p := refused.plan
-	byHand := "run undelete with --reserve-now, restart the pods in the application's own way, and recreate the PVC once it is gone."
-	if p.situation == claimRecreated {
-		byHand = "delete the PVC, restart the pods in the application's own way, and recreate the PVC once it is gone."
-	}
 	switch refused.wayOut {
-	case inCause:
+	case inCause, restartByHand, repeatOrByHand:
 	case nameCompanions:
-		if companions := a.unnamedCompanions(); len(companions) > 0 {
-			return "Run this now: " + a.undelete(append(arguments(a.rescue.plans), companions...)...)
-		}
-		return "Resolve what is reported for that PVC, and then name all these PVCs in one undelete command."
+		return cmp.Or(a.protectCompanions(), "Resolve what is reported for that PVC, and then name all these PVCs in one undelete command.")
 	case nameOrChoose:
 		return "Name all these PVCs in one undelete command, or write pv/" + p.pv.Name + " to switch only this one."
 	case removeOwner:
@@ -59,10 +105,8 @@ func (a adviser) wayOut(refused refusal) string {
 			return "Once the namespace is gone, recreate it and redeploy."
 		}
 		return "To reserve the volumes for the next deployment, run: " + a.undelete(append(arguments(a.rescue.plans), "--reserve-now")...)
-	case restartByHand:
-		return "To finish manually, " + byHand
-	case repeatOrByHand:
-		return "Run undelete again once that pod is Ready or gone. To accept the risk instead, " + byHand
+	case repeatLater:
+		return "Once that has changed, run undelete again."
 	}
 	return ""
 }

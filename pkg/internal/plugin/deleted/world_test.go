@@ -40,17 +40,19 @@ type world struct {
 	// errs are the responses to requests such as "list pods".
 	errs         map[string]error
 	binderIsDown bool
+	// hasHiddenClone means that a clone in another namespace keeps the sidecar from removing its finalizer.
+	hasHiddenClone bool
 }
 
 type change func(*world)
 
 func newWorld(changes ...change) *world {
-	w := &world{sidecar: driver{ours: true, flagSeen: true}, errs: map[string]error{}}
+	w := &world{sidecar: driver{ours: true, isActive: true, flagSeen: true}, errs: map[string]error{}}
 	w.class = fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, "24h").Obj()
 	w.Object = query.Object{Namespace: "team", Claim: "data"}
 	w.snapshot = snapshot{
 		inventory: &locate.Inventory{Classes: locate.Classes{"c": w.class}}, now: noon, caller: options.New(options.Environment{}),
-		namespace: "team", apps: map[string]workloads{},
+		namespace: "team", apps: map[string]workloads{}, attachments: map[string][]*storagev1.VolumeAttachment{},
 		claims:     map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
 		namespaces: map[string]namespaceFacts{"team": {created: noon.AddDate(-1, 0, 0)}},
 	}
@@ -72,6 +74,7 @@ func (w *world) reindex() {
 	w.index()
 	if d := w.drivers[driverName]; d != nil {
 		d.ours, d.original, d.flagSeen = w.sidecar.ours, w.sidecar.original, w.sidecar.flagSeen
+		d.isActive = w.sidecar.isActive
 	}
 }
 
@@ -156,10 +159,12 @@ func trusting(w *world) { w.trustNamespace = true }
 func retained(w *world) {
 	w.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 }
-func pvDeleted(w *world)     { w.pv.DeletionTimestamp = &metav1.Time{Time: noon} }
+func pvDeleted(w *world) {
+	w.pv.DeletionTimestamp, w.pv.Finalizers = &metav1.Time{Time: noon}, append(w.pv.Finalizers, finalizerPVInUse)
+}
 func noReleaseTime(w *world) { w.pv.Status.LastPhaseTransitionTime = nil }
 func noDelay(w *world)       { delete(w.class.Annotations, wellknown.AnnDeleteDelay) }
-func original(w *world)      { w.sidecar = driver{original: true} }
+func original(w *world)      { w.sidecar = driver{original: true, isActive: true} }
 func unseenSidecar(w *world) { w.sidecar = driver{} }
 
 const protection = "kubernetes.io/pvc-protection"
@@ -245,6 +250,11 @@ func onDeadNode(w *world)  { w.lastPod().Spec.NodeName, w.lastPod().Status = "de
 
 // neverReadyAgain keeps the replacement of the pod from becoming Ready.
 func neverReadyAgain(w *world) { w.lastPod().Labels["broken"] = "true" }
+
+// lingering makes the pod one that is stopping, and never goes.
+func lingering(w *world) {
+	w.lastPod().DeletionTimestamp, w.lastPod().Spec.NodeName = &metav1.Time{Time: noon}, "dead"
+}
 
 func pinned(w *world) {
 	w.lastPod().ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "kube-controller-manager", FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:nodeName":{}}}`)}}

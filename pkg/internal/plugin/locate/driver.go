@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -57,6 +58,22 @@ func ReadClasses(ctx context.Context, client kubernetes.Interface) (Classes, err
 	all := Classes{}
 	return all, Each(ctx, Query{Resource: "storageclasses"}, client.StorageV1().StorageClasses().List,
 		func(class *storagev1.StorageClass) { all[class.Name] = class })
+}
+
+// IsDefault reports whether the class is marked as the default one.
+func IsDefault(class *storagev1.StorageClass) bool {
+	return class.Annotations["storageclass.kubernetes.io/is-default-class"] == "true" ||
+		class.Annotations["storageclass.beta.kubernetes.io/is-default-class"] == "true"
+}
+
+// Default returns the name of the class that a new claim without one gets, or "". Of several, Kubernetes takes the newest.
+func (c Classes) Default() (name string) {
+	for _, candidate := range slices.Sorted(maps.Keys(c)) {
+		if IsDefault(c[candidate]) && (name == "" || c[name].CreationTimestamp.Before(&c[candidate].CreationTimestamp)) {
+			name = candidate
+		}
+	}
+	return name
 }
 
 // DriverOf returns the driver of a claim, or NoDriver. Until a node is selected, only its class may name one.

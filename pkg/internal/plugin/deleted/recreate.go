@@ -1,0 +1,172 @@
+package deleted
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+)
+
+const (
+	// swapPatience is how long the command tries to create a PersistentVolume that it may have removed, whatever --wait says.
+	swapPatience = time.Minute
+	// swapAttempt limits one attempt, so that a request that hangs does not use up that time.
+	swapAttempt = 10 * time.Second
+)
+
+var (
+	// errNotRecreated means that the PersistentVolume is still Terminating, and errLeftMissing that it may be gone.
+	errNotRecreated = errors.New("the PersistentVolume is being deleted too, and was not recreated")
+	errLeftMissing  = errors.New("the PersistentVolume may be missing, because it could not be created again")
+	errOldOneStays  = errors.New("the old PersistentVolume keeps changing")
+)
+
+// protect sets Retain on all endangered volumes of the requests, and then recreates their Terminating PersistentVolumes.
+// It returns, by request, why one of those is not saved.
+func (u *undeleter) protect(ctx context.Context, requests []request) map[request]error {
+	// Such a PersistentVolume can disappear at any moment, so this copy outlives the snapshot in which it was seen.
+	vanishing, requestOf := map[string]*volume{}, map[string]request{}
+	remember := func(r request) {
+		for _, v := range filter(u.related(r), (*volume).isVanishing) {
+			vanishing[v.pv.Name], requestOf[v.pv.Name] = v, r
+		}
+	}
+	for _, r := range requests {
+		remember(r)
+	}
+	for _, r := range requests {
+		_ = u.retry(ctx, func() error { // attempt tries again, and reports the error.
+			remember(r)
+			return u.retain(ctx, r)
+		})
+	}
+	failures := map[request]error{}
+	for _, name := range slices.Sorted(maps.Keys(vanishing)) {
+		if v, r := vanishing[name], requestOf[name]; guard.Retains(v.pv) && failures[r] == nil {
+			failures[r] = u.recreate(ctx, v, r)
+		}
+	}
+	if len(vanishing) > 0 && u.dryRun == dryRunNone {
+		if err := u.readAgain(ctx); err != nil {
+			for _, r := range requestOf {
+				failures[r] = cmp.Or(failures[r], fmt.Errorf("%w. Run the command again", err))
+			}
+		}
+	}
+	return failures
+}
+
+// recreate replaces the Terminating PersistentVolume with one of the same name. Under another name, the old one would stay
+// Terminating, and a later deletion would leak the volume.
+func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
+	if u.dryRun == dryRunNone {
+		u.printManifest(v.pv)
+	}
+	err := u.checkRecreatable(v, r)
+	if err == nil && u.dryRun != dryRunClient {
+		// The name is checked last, so AlreadyExists means that all else has passed.
+		if err = u.createVolume(ctx, v.pv, dryRunServer); apierrors.IsAlreadyExists(err) {
+			err = nil
+		} else if err != nil {
+			err = fmt.Errorf("a dry run of its creation failed: %w", err)
+		}
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: %w", errNotRecreated, err)
+	case u.dryRun != dryRunNone: // The rest of the dry run describes what follows a real one.
+		v.pv = v.pv.DeepCopy()
+		v.pv.DeletionTimestamp = nil
+	default:
+		release := u.holdSignals()
+		defer release()
+		if err := u.swap(ctx, v.pv); err != nil {
+			u.progress(fmt.Sprintf("pv/%s: %v", v.pv.Name, err)) // A signal that was held back ends the command before its report.
+			return err
+		}
+		u.progress("pv/" + v.pv.Name + " recreated")
+	}
+	u.recreated.Insert(v.pv.Name)
+	return nil
+}
+
+// printManifest prints the way back after a kill. It is stored nowhere, because a tenant could forge a copy on the PVC.
+func (u *undeleter) printManifest(old *corev1.PersistentVolume) {
+	manifest, _ := json.Marshal(successorOf(old)) // It came from the API server.
+	u.progress("pv/" + old.Name + " is Terminating. If it is ever missing, save the next line, and pass it to kubectl create -f.")
+	u.progress(string(manifest))
+}
+
+// swap removes the finalizers of the PersistentVolume, and creates its successor. Nothing ends it early, because the
+// PersistentVolume is missing between those two writes.
+func (u *undeleter) swap(ctx context.Context, old *corev1.PersistentVolume) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), swapPatience)
+	defer cancel()
+	s := swapping{undeleter: u, old: old}
+	for round := 0; ; round++ {
+		err := s.attempt(ctx)
+		if err == nil || errors.Is(err, errNotRecreated) {
+			return err
+		}
+		if pause(ctx, round); ctx.Err() != nil {
+			return fmt.Errorf("%w: %w. If it is, create it from the printed manifest", errLeftMissing, err)
+		}
+	}
+}
+
+// swapping is the progress of swap.
+type swapping struct {
+	undeleter *undeleter
+	// old is the latest version that has been checked.
+	old *corev1.PersistentVolume
+	// mayBeGone reports that a removal of the finalizers may have arrived.
+	mayBeGone bool
+}
+
+func (s *swapping) attempt(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, swapAttempt)
+	defer cancel()
+	u := s.undeleter
+	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"finalizers":null}}`, s.old.ResourceVersion)
+	_, err := u.client.CoreV1().PersistentVolumes().Patch(ctx, s.old.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+	if isLasting(err) && !s.mayBeGone {
+		return fmt.Errorf("%w: its finalizers could not be removed: %w", errNotRecreated, err)
+	}
+	// After any response but a conflict, the old one may be gone, and the create finds that out.
+	if !apierrors.IsConflict(err) {
+		s.mayBeGone = true
+		if err := u.createVolume(ctx, s.old, dryRunNone); !apierrors.IsAlreadyExists(err) {
+			return err
+		}
+	}
+	live, err := readPV(ctx, u.client, s.old.Name)
+	switch {
+	case err != nil:
+		return err
+	case live == nil:
+		return errOldOneStays
+	case live.UID != s.old.UID: // Another run has succeeded, or an attempt whose response was lost.
+		return nil
+	}
+	if err := checkRemovable(live); err != nil {
+		return fmt.Errorf("%w: %w", errNotRecreated, err)
+	}
+	s.old = live
+	return errOldOneStays
+}
+
+func (u *undeleter) createVolume(ctx context.Context, old *corev1.PersistentVolume, d dryRun) error {
+	_, err := u.client.CoreV1().PersistentVolumes().Create(ctx, successorOf(old), metav1.CreateOptions{DryRun: d.option()})
+	return err
+}

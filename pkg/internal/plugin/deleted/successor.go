@@ -1,0 +1,75 @@
+package deleted
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+const finalizerPVInUse = "kubernetes.io/pv-protection"
+
+func isAttacherFinalizer(name string) bool { return strings.HasPrefix(name, "external-attacher/") }
+
+// isVanishing reports whether the PersistentVolume of a deleted claim is Terminating, and its data is certain to be intact.
+func (v *volume) isVanishing() bool {
+	return v.pv.DeletionTimestamp != nil && (v.heldBy != nil || v.awaitsDetach())
+}
+
+// checkRecreatable returns why the vanishing PersistentVolume must not be recreated, or nil.
+func (s *snapshot) checkRecreatable(v *volume, r request) error {
+	// Rebinding compares the ages of volume and namespace, so it would take the new PersistentVolume for this tenant's.
+	// A namespace that has yet to be created is newer than that one too.
+	mayBeAnotherTenant := !s.namespaces[v.claim.Namespace].missing && v.heldBy == nil && !r.trustNamespace
+	if distrust := s.distrust(v); distrust != "" && mayBeAnotherTenant {
+		return fmt.Errorf("%s. If that is acceptable, add --trust-namespace", distrust)
+	}
+	return checkRemovable(v.pv)
+}
+
+// checkRemovable returns an error unless it is harmless to remove the finalizers of the Terminating PersistentVolume.
+func checkRemovable(pv *corev1.PersistentVolume) error {
+	if !guard.Retains(pv) { // Some provisioners erase a volume whose PersistentVolume disappears with Delete.
+		return errors.New("its reclaim policy is no longer Retain")
+	}
+	known := []string{finalizerPVInUse, storagehelpers.PVDeletionInTreeProtectionFinalizer, metav1.FinalizerDeleteDependents, wellknown.FinalizerPV}
+	foreign := filter(pv.Finalizers, func(name string) bool { return !slices.Contains(known, name) && !isAttacherFinalizer(name) })
+	if len(foreign) > 0 {
+		return errors.New(naming("it has the unknown finalizer[|s] %s, which you should remove only if [its|their] controller allows that", foreign))
+	}
+	return nil
+}
+
+// successorOf returns the PersistentVolume that takes the place of a Terminating one. It has no owners, which would delete
+// it again.
+func successorOf(old *corev1.PersistentVolume) *corev1.PersistentVolume {
+	pv := &corev1.PersistentVolume{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolume"},
+		ObjectMeta: metav1.ObjectMeta{
+			Name: old.Name, Labels: maps.Clone(old.Labels), Annotations: maps.Clone(old.Annotations),
+			Finalizers: filter(old.Finalizers, func(name string) bool { return name == finalizerPVInUse || isAttacherFinalizer(name) }),
+		},
+		Spec: *old.Spec.DeepCopy(),
+	}
+	metav1.SetMetaDataAnnotation(&pv.ObjectMeta, wellknown.AnnFirstCreated, createdAt(old).Format(time.RFC3339))
+	return pv
+}
+
+// createdAt returns when the volume got its first PersistentVolume. Users take the newest volume for the empty one, so a
+// recreated PersistentVolume must not look new.
+func createdAt(pv *corev1.PersistentVolume) time.Time {
+	first, err := time.Parse(time.RFC3339, pv.Annotations[wellknown.AnnFirstCreated])
+	if err == nil && first.Before(pv.CreationTimestamp.Time) {
+		return first.UTC()
+	}
+	return pv.CreationTimestamp.UTC()
+}
