@@ -37,8 +37,8 @@ func (a *doubleAccident) livePV() *corev1.PersistentVolume {
 	return must[*corev1.PersistentVolume](a.t)(a.Client.CoreV1().PersistentVolumes().Get(a.t.Context(), a.data.pv.Name, metav1.GetOptions{}))
 }
 
-// undeleteWith runs undelete. between gets the nth attempt to create the PersistentVolume, and may answer it.
-func (a *doubleAccident) undeleteWith(between func(n int32, p *os.Process, w http.ResponseWriter) bool) (*os.ProcessState, string) {
+// undeleteWith runs undelete, and returns its output. between gets the nth attempt to create the PersistentVolume, and may answer it.
+func (a *doubleAccident) undeleteWith(between func(n int32, p *os.Process, w http.ResponseWriter) bool) string {
 	var process atomic.Pointer[os.Process]
 	var requests atomic.Int32
 	started := make(chan struct{})
@@ -57,23 +57,22 @@ func (a *doubleAccident) undeleteWith(between func(n int32, p *os.Process, w htt
 	}
 	process.Store(command.Process)
 	close(started)
-	_ = command.Wait() // The caller checks the state.
+	_ = command.Wait() // Even a success exits with 1, because a pod still has the PVC.
 	a.t.Logf("%s(%s)", &output, command.ProcessState)
-	return command.ProcessState, output.String()
+	return output.String()
 }
 
 // signalled returns a test that sends the signal between the two writes. Only a process that survives it can repeat the
 // create, which fails the first time.
 func signalled(signal syscall.Signal) func(*doubleAccident) {
 	return func(a *doubleAccident) {
-		state, _ := a.undeleteWith(func(n int32, p *os.Process, w http.ResponseWriter) bool {
+		a.undeleteWith(func(n int32, p *os.Process, w http.ResponseWriter) bool {
 			if n == 1 {
 				expect(a.t, p.Signal(signal) == nil, "a running command")
 				http.Error(w, "not now", http.StatusInternalServerError)
 			}
 			return n == 1
 		})
-		expect(a.t, !state.Success(), "no success", state)
 	}
 }
 
@@ -104,7 +103,7 @@ var interruptedRecreations = map[string]func(*doubleAccident){
 	"SIGHUP":  signalled(syscall.SIGHUP),
 	"SIGTERM": signalled(syscall.SIGTERM),
 	"an outage": func(a *doubleAccident) {
-		_, output := a.undeleteWith(func(n int32, _ *os.Process, _ http.ResponseWriter) bool {
+		output := a.undeleteWith(func(n int32, _ *os.Process, _ http.ResponseWriter) bool {
 			if n <= 5 {
 				panic(http.ErrAbortHandler) // This closes the connection without a response.
 			}
@@ -113,7 +112,7 @@ var interruptedRecreations = map[string]func(*doubleAccident){
 		wantOutput(a.t, output, "the data is safe")
 	},
 	"kill -9": func(a *doubleAccident) {
-		_, output := a.undeleteWith(func(_ int32, p *os.Process, _ http.ResponseWriter) bool { return p.Kill() == nil })
+		output := a.undeleteWith(func(_ int32, p *os.Process, _ http.ResponseWriter) bool { return p.Kill() == nil })
 		a.wantAnswer(a.Cluster.Kubeconfig(), "undelete "+a.claim, 1, "has printed its manifest")
 		a.ws.Write(a.claim+".json", printedManifest.FindString(output))
 		a.ws.Run("kubectl create -f " + a.claim + ".json")

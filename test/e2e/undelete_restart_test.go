@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -74,6 +75,7 @@ func TestRestartWithWorkloadControllers(t *testing.T) {
 		"quotas and a disruption budget": restartsUnderPolicies,
 		"Ctrl-C":                         func(v *victim) { adviceFollows(v, syscall.SIGINT) },
 		"SIGTERM":                        func(v *victim) { adviceFollows(v, syscall.SIGTERM) },
+		"a second signal":                endsAtTheSecondSignal,
 		"a closed pipe":                  outlivesItsReader,
 		"nodeName in the template":       refusesPinnedPods,
 	}
@@ -273,28 +275,55 @@ func refusesPinnedPods(v *victim) {
 	v.wantAnswer(v.Cluster.Kubeconfig(), "undelete uploads --restart", 1, "sets nodeName")
 }
 
-// adviceFollows sends the signal while the Deployment is down, and checks that the user learns how to go on.
-func adviceFollows(v *victim, signal syscall.Signal) {
+// interruptRestart calls interrupt while the restart waits for the Deployment's pod, and then finishes the rescue.
+func (v *victim) interruptRestart(stdout io.Writer, interrupt func(*os.Process)) (state *os.ProcessState) {
 	v.deployWebsite()
+	setFinalizers := func(list string) {
+		v.kubectl(`get pod -l app=web -o name | xargs kubectl -n ` + v.Namespace + ` patch --type=merge -p '{"metadata":{"finalizers":` + list + `}}'`)
+	}
 	repeatableAccidents["a Deployment's PVC is Terminating"].rescue(v, func(printed string) {
-		v.kubectl(`get pod -l app=web -o name | xargs kubectl -n ` + v.Namespace + ` patch -p '{"metadata":{"finalizers":["example.com/stopping"]}}'`)
+		setFinalizers(`["example.com/stopping"]`)
 		command := exec.CommandContext(v.t.Context(), sidecar.Binary(v.t), append(strings.Fields(printed)[2:], "--kubeconfig="+v.Cluster.Kubeconfig())...)
-		var report bytes.Buffer
-		command.Stdout = &report
+		command.Stdout = stdout
 		progress := bufio.NewScanner(must[io.ReadCloser](v.t)(command.StderrPipe()))
 		expect(v.t, command.Start() == nil, "a running command")
-		interrupt := sync.OnceFunc(func() { expect(v.t, command.Process.Signal(signal) == nil, "a running command") })
+		once := sync.OnceFunc(func() { go interrupt(command.Process) })
 		for progress.Scan() {
 			if strings.HasSuffix(progress.Text(), " to stop") {
-				interrupt()
+				once()
 			}
 		}
-		_ = command.Wait()
-		expect(v.t, command.ProcessState.ExitCode() == 1, "exit code 1", command.ProcessState)
-		v.told(report.String(), "run the same command again")
-		v.kubectl(`get pod -l app=web -o name | xargs kubectl -n ` + v.Namespace + ` patch --type=merge -p '{"metadata":{"finalizers":null}}'`)
+		_ = command.Wait() // The caller checks the state.
+		state = command.ProcessState
+		setFinalizers("null")
 		v.ws.Run(printed)
 	})
+	return state
+}
+
+func adviceFollows(v *victim, signal syscall.Signal) {
+	var report bytes.Buffer
+	state := v.interruptRestart(&report, func(p *os.Process) { _ = p.Signal(signal) })
+	expect(v.t, state.ExitCode() == 1, "exit code 1", state)
+	v.told(report.String(), "run the same command again")
+}
+
+// endsAtTheSecondSignal gives the command a full pipe, so that it hangs when it prints its report after the first signal.
+func endsAtTheSecondSignal(v *victim) {
+	var ends [2]int
+	expect(v.t, syscall.Pipe(ends[:]) == nil && syscall.SetNonblock(ends[1], true) == nil, "a pipe")
+	for err := error(nil); err == nil; {
+		_, err = syscall.Write(ends[1], make([]byte, 4096))
+	}
+	expect(v.t, syscall.SetNonblock(ends[1], false) == nil, "a blocking pipe")
+	reader, full := os.NewFile(uintptr(ends[0]), "reader"), os.NewFile(uintptr(ends[1]), "full")
+	defer reader.Close()
+	defer full.Close()
+	state := v.interruptRestart(full, func(p *os.Process) {
+		_ = cluster.Poll(v.t.Context(), sidecar.Patience, func(context.Context) (bool, error) { return p.Signal(syscall.SIGTERM) != nil, nil })
+		_ = p.Kill()
+	})
+	expect(v.t, state.String() == "signal: terminated", "an end by SIGTERM", state)
 }
 
 func outlivesItsReader(v *victim) {

@@ -39,7 +39,8 @@ func (a adviser) plansToFinish(s *snapshot) (plans []plan) {
 
 // goesWithItsPod reports whether the plan is for an ephemeral claim that a running pod still has. No restart can bring that back.
 func (s *snapshot) goesWithItsPod(p plan) bool {
-	return p.onlyRetains != nil && s.apps[p.target.Namespace].isEphemeral(p.target.Name)
+	app := s.apps[p.target.Namespace]
+	return p.situation == claimTerminating && app.isEphemeral(p.target.Name) && len(app.holders(p.target.Name)) > 0
 }
 
 // advise returns the paragraphs of plain undelete.

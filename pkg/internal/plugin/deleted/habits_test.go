@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
@@ -199,7 +200,11 @@ func TestRecreationMeetsOtherWriters(t *testing.T) {
 			})
 		}, "exit 1 reserved+Retain", "the data may be gone"},
 		"the API server is away for a while": {func(s *simulation) { s.failCreates(50) }, recreated, "recreated"},
-		"the API server stays away":          {func(s *simulation) { s.failCreates(1000) }, stopped, "create it from the printed manifest"},
+		"--wait ends meanwhile": {func(s *simulation) {
+			atPatch(s, 1, func() { time.Sleep(time.Minute - time.Second) })
+			s.failCreates(20)
+		}, stopped, "pv/old-data recreated"},
+		"the API server stays away": {func(s *simulation) { s.failCreates(1000) }, stopped, "create it from the printed manifest"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -29,14 +29,14 @@ func (d *driver) dataWarnings(terminating []waiter) (warnings []string) {
 		for _, w := range alike {
 			names = append(names, w.name)
 		}
-		rescue := "deleted -A" // It lists the PVCs, and prints the undelete command.
+		noun, rescue := "PVCs", "deleted -A" // It lists the PVCs, and prints the undelete command.
 		if len(names) == 1 {
-			rescue = "undelete " + alike[0].claim.Name + " -n " + alike[0].claim.Namespace
+			noun, rescue = "PVC", "undelete "+alike[0].claim.Name+" -n "+alike[0].claim.Namespace
 		} else if d.namespace != "" {
 			rescue = "deleted -n " + d.namespace
 		}
-		warnings = append(warnings, fmt.Sprintf("once the pods of Terminating PVC %s stop, %s If the deletion was an accident, first run %s",
-			waits.Enumerate(names, ", "), strings.TrimSpace(outcome.Text+". "+outcome.Detail), hint.Plugin(rescue)))
+		warnings = append(warnings, fmt.Sprintf("once the pods of Terminating %s %s stop, %s If the deletion was an accident, first run %s",
+			noun, waits.Enumerate(names, ", "), strings.TrimSpace(outcome.Text+". "+outcome.Detail), hint.Plugin(rescue)))
 	}
 	slices.Sort(warnings)
 	return warnings
