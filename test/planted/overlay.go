@@ -20,21 +20,9 @@ func (b build) overlay() string { return filepath.Join(b.dir, "overlay.json") }
 
 // plant builds the binary and returns its faults.
 func (b build) plant() ([]fault, error) {
-	sources := overlay{}
-	for pkg, text := range additions {
-		sources[filepath.Join(pkg, "planted_guards.go")] = text
-	}
-	for _, f := range otherFaults {
-		for _, s := range f.shortcuts {
-			if err := sources.insert(f.name, s); err != nil {
-				return nil, fmt.Errorf("%s: %w", f.name, err)
-			}
-		}
-	}
-	for _, f := range coreFaults {
-		if err := sources.edit(f); err != nil {
-			return nil, fmt.Errorf("%s: %w", f.name, err)
-		}
+	sources, err := faultySources()
+	if err != nil {
+		return nil, err
 	}
 	if err := b.write(sources); err != nil {
 		return nil, err
@@ -61,6 +49,27 @@ func (b build) plant() ([]fault, error) {
 		faults = append(faults, guardOff(name))
 	}
 	return faults, nil
+}
+
+// faultySources returns the files that have faults.
+func faultySources() (overlay, error) {
+	sources := overlay{}
+	for pkg, text := range additions {
+		sources[filepath.Join(pkg, "planted_guards.go")] = text
+	}
+	for _, f := range otherFaults {
+		for _, s := range f.shortcuts {
+			if err := sources.insert(f.name, s); err != nil {
+				return nil, fmt.Errorf("%s: %w", f.name, err)
+			}
+		}
+	}
+	for _, f := range coreFaults {
+		if err := sources.edit(f); err != nil {
+			return nil, fmt.Errorf("%s: %w", f.name, err)
+		}
+	}
+	return sources, nil
 }
 
 // write saves the sources in the form of go's flag -overlay.
