@@ -116,13 +116,11 @@ func (r *result) conclude(err error) {
 // on which the command has set Retain.
 func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[string]) {
 	var others []*volume
-	isInUse := false
 	for _, v := range s.related(r) {
 		chosen := v.pv.Name == done.Volume
 		if !chosen && v.lacksClaim() {
 			others = append(others, v)
 		}
-		isInUse = isInUse || (chosen && v.state == inUse)
 		done.Retained = done.Retained || retained.Has(v.pv.Name)
 		if retained.Has(v.pv.Name) || v.mayHaveBeenRetained() {
 			done.noteRetain(v)
@@ -131,14 +129,22 @@ func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[st
 			done.notes = append(done.notes, v.renameNote())
 		}
 	}
-	if wasRescuedByName := isInUse && !r.restart && r.asClaim == ""; wasRescuedByName && len(others) > 0 {
-		done.notes = append(done.notes, "If PVC "+done.Claim+" has the wrong data, choose one of its other volumes, and name it as pv/VOLUME.")
+	if len(others) > 0 {
+		done.notes = append(done.notes, s.otherChoiceNote(done, r))
 	}
 	if several, ok := errors.AsType[severalError](done.err); ok {
 		done.Candidates = s.entries(several)
 	} else {
 		done.Others = s.entries(others)
 	}
+}
+
+// otherChoiceNote says how to get another volume if the requested claim is already back. It is "" otherwise.
+func (s *snapshot) otherChoiceNote(done *result, r request) string {
+	if v := s.named(done.Volume); v == nil || v.state != inUse || r.restart || r.asClaim != "" {
+		return ""
+	}
+	return "If PVC " + done.Claim + " has the wrong data, choose one of its other volumes, and name it as pv/VOLUME."
 }
 
 // mayHaveBeenRetained reports whether the volume has Retain although its class does not ask for that.

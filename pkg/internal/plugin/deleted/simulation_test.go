@@ -205,14 +205,12 @@ func (s *simulation) moveVolume(pv *corev1.PersistentVolume) func() {
 	if pv.Spec.ClaimRef == nil {
 		return nil
 	}
-	want := pv.Status.Phase
+	want := corev1.VolumeBound
 	switch claim := s.claim(pv.Spec.ClaimRef.Name); {
 	case pv.Spec.ClaimRef.UID == "":
 		want = corev1.VolumeAvailable
 	case claim == nil, claim.UID != pv.Spec.ClaimRef.UID:
 		want = corev1.VolumeReleased
-	default:
-		want = corev1.VolumeBound
 	}
 	if want == pv.Status.Phase || s.world.binderIsDown {
 		return nil
