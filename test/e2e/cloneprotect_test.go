@@ -17,16 +17,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
-// bindProtectedSource binds a claim to a retained volume of the driver, and gives it the finalizer of a clone's source.
-func (s *environment) bindProtectedSource(name, driver string) {
+// createProtectedSource creates a claim with the finalizer of a clone's source, and its retained volume of the driver. It
+// doesn't wait for the binder, which can take 15 seconds, because clone protection reads only the volume's name.
+func (s *environment) createProtectedSource(name, driver string) {
 	s.t.Helper()
-	s.bindStatic(name, fixture.PV(name+"-"+s.Namespace).Driver(driver).Class("static").Policy(corev1.PersistentVolumeReclaimRetain).Obj())
-	claims := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace)
-	if err := cluster.Modify(s.t.Context(), name, claims.Get, claims.Update, func(claim *corev1.PersistentVolumeClaim) {
-		claim.Finalizers = append(claim.Finalizers, wellknown.FinalizerCloneSource)
-	}); err != nil {
-		s.t.Fatal(err)
-	}
+	pvs := s.Client.CoreV1().PersistentVolumes()
+	pv := cluster.Create(s.t, pvs.Create, fixture.PV(name+"-"+s.Namespace).Driver(driver).Class("static").Policy(corev1.PersistentVolumeReclaimRetain).Obj())
+	s.cleanUp(func(ctx context.Context) error { return pvs.Delete(ctx, pv.Name, metav1.DeleteOptions{}) })
+	s.Claim(s.t, fixture.Claim(name).Class("static").Volume(pv.Name).Finalizer(wellknown.FinalizerCloneSource))
 }
 
 // The clone's PVC is gone, so only the provisioner knows that the driver is still copying the source.
@@ -59,11 +57,11 @@ func TestSourceOutlivesTheCallForADeletedClone(t *testing.T) {
 func TestSourceOfAnotherDriverKeepsItsFinalizer(t *testing.T) {
 	t.Parallel()
 	s := withDriver(t, memdriver.Config{})
-	s.bindProtectedSource("foreign", "other."+s.Driver.Name())
+	s.createProtectedSource("foreign", "other."+s.Driver.Name())
 	s.DeleteClaim(t, "foreign")
 	own := []string{"first", "second"}
 	for _, name := range own {
-		s.bindProtectedSource(name, s.Driver.Name())
+		s.createProtectedSource(name, s.Driver.Name())
 	}
 	s.onWrite(func(r *http.Request) {
 		expect(t, !strings.HasSuffix(r.URL.Path, "/persistentvolumeclaims/foreign"), "no write of the other driver's source", r.Method, r.URL.Path)

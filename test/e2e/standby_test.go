@@ -62,7 +62,7 @@ func TestStandbyCallsAndWritesNothing(t *testing.T) {
 	s.Class(t, fixture.Class("unpublished").WaitForFirstConsumer())
 	s.handOver("pending")
 	released := s.awaitPV(s.createReleased("released", class, "").Name, "is released", isReleased)
-	s.bindProtectedSource("source", s.Driver.Name())
+	s.createProtectedSource("source", s.Driver.Name())
 	s.DeleteClaim(t, "source")
 
 	var first sync.Once
