@@ -123,9 +123,15 @@ func obstacleCases() map[string]workloadCase {
 			process: func(s *environment, o *sidecar.Options) {
 				o.Args = append(o.Args, "--csi-address="+s.Driver.Socket()+"2")
 			},
-			works: no, crashSafe: yes, says: "contains the socket /csi/csi.sock", fails: waitsForDriver,
+			works: no, crashSafe: yes, says: "contains the socket /csi/csi.sock", fails: findsNoSocket,
 		},
 	}
+}
+
+// findsNoSocket also checks the log, because every sidecar is briefly unready until it has its driver.
+func findsNoSocket(s *environment) {
+	sidecarLogs("the driver container must create this socket")(s)
+	waitsForDriver(s)
 }
 
 func waitsForDriver(s *environment) {
