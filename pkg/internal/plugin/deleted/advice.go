@@ -220,8 +220,37 @@ func (a adviser) overlooked() []string {
 	if slices.Sort(endangered); len(endangered) > 0 {
 		notes = []string{"Other PVCs in this namespace were deleted too, and are not protected. To keep their data, run this before their pods stop: " + a.undelete(endangered...)}
 	}
-	return appendNew(notes, naming("PVC[|s] %s [was|were] recreated too, and still [has|have] an earlier volume. "+
+	return appendNew(notes, a.goneToo(slices.Concat(companions, endangered)), naming("PVC[|s] %s [was|were] recreated too, and still [has|have] an earlier volume. "+
 		"If data is missing there, name [it|them] in the same undelete command, so that all switch back together.", recreated))
+}
+
+// maxGoneToo limits the names in that note. Hourly backups leave dozens.
+const maxGoneToo = 10
+
+// goneToo names the other deleted claims that a redeployment would bring back empty, unless they are mentioned already.
+// Without pods, nothing shows which of them the application has. It returns "" if no plan leads to a redeployment.
+func (a adviser) goneToo(mentioned []string) string {
+	r := a.rescue
+	awaitsRedeployment := func(p plan) bool {
+		return (p.situation == claimGone || p.situation == claimTerminating) && !p.creates() && !r.needsRestart(p)
+	}
+	if !slices.ContainsFunc(r.plans, awaitsRedeployment) {
+		return ""
+	}
+	volumes := r.volumes(func(v *volume) bool {
+		isOverlooked := v.claim.Namespace == a.request.Namespace && !a.hasResult(v.claim.Name) && !slices.Contains(mentioned, v.claim.Name)
+		return isOverlooked && v.state == released && r.claims[v.claim] == nil && r.awaitsRescue(v.claim)
+	})
+	// The latest releases are most likely part of the accident.
+	slices.SortStableFunc(volumes, func(a, b *volume) int { return b.releasedAt(r.now).Compare(a.releasedAt(r.now)) })
+	var names []string
+	for _, v := range volumes {
+		if names = appendNew(names, v.claim.Name); len(names) == maxGoneToo {
+			break
+		}
+	}
+	return naming("PVC[|s] %s [was|were] deleted too, and still [has|have] a volume. Undelete each PVC that the application needs "+
+		"first, or it comes back empty. The command deleted lists them all.", names)
 }
 
 // arguments returns the names with which the plans were requested.

@@ -102,6 +102,7 @@ func TestUndeleteAfterOtherAttempts(t *testing.T) {
 		{"it is from another namespace", all(claimRefRemoved, attribute(wellknown.ParamClaimNamespace, "shop")), "data", "exit 1 refused", "the data is gone"},
 		{"--all shows it first", all(claimRefRemoved, goneClaim("wal")), "--all", "exit 0 reserved", "Then use undelete for that PVC. Redeploy"},
 
+		{"another PVC is gone too", goneClaim("wal"), "data", "exit 0 reserved", "PVC wal was deleted too"},
 		{"a doubt", noDelay, "data", "exit 1 reserved", "Redeploy the application"},
 		{"the wrong volume was rescued", all(boundTo("data"), rescued, second), "data", "exit 1 refused", "name it as pv/VOLUME"},
 		{"--all leaves a recreated PVC alone", all(recreatedByWeb, goneClaim("wal")), "--all", "exit 0 reserved reserved", "is missing data, don't redeploy yet"},
