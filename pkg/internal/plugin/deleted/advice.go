@@ -211,7 +211,7 @@ func (a adviser) overlooked() []string {
 	for key, volumes := range a.rescue.byClaim {
 		switch claim := a.rescue.claims[key]; {
 		case key.Namespace != a.request.Namespace, a.hasResult(key.Name), slices.Contains(companions, key.Name):
-		case slices.ContainsFunc(volumes, a.rescue.isEndangered):
+		case slices.ContainsFunc(volumes, a.rescue.isEndangered) && !a.rescue.wentWithItsPod(key):
 			endangered = append(endangered, key.Name)
 		case claim != nil && a.rescue.isRecreated(claim):
 			recreated = append(recreated, key.Name)

@@ -134,6 +134,19 @@ func TestUndeleteAfterOtherAttempts(t *testing.T) {
 	golden.Compare(t, "testdata/habits.golden", transcript.String())
 }
 
+// A restart deletes the ephemeral PVCs of the pods that it stops, and must not report that as another accident.
+func TestEphemeralPVCOfAStoppedPodIsNoAccident(t *testing.T) {
+	t.Parallel()
+	for name, ephemeral := range map[string]change{
+		"Terminating":    all(heldClaim("old-tmp"), ownedBy("old-tmp", "v1", "Pod", "old")),
+		"still attached": finalizerRemoved("old-tmp"),
+	} {
+		if _, output := simulate(t, heldByWeb, ephemeral).undelete("data"); strings.Contains(output, "old-tmp") {
+			t.Errorf("%s: the output names it:\n%s", name, output)
+		}
+	}
+}
+
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // The golden file is the stored format of the first creation time.
