@@ -71,7 +71,8 @@ func (l *restarter) loop(ctx context.Context) ending {
 func (l *restarter) decideStep(ctx context.Context) (*rescue, step, error) {
 	wanted, fresh := l.outdated, sets.New[string]()
 	for {
-		if err := cmp.Or(l.refresh(ctx, l.order.requests, wanted), l.passingError()); err != nil {
+		err := l.refresh(ctx, l.order.requests, wanted)
+		if err = cmp.Or(err, l.passingError()); err != nil {
 			return nil, step{}, err
 		}
 		r := l.rescueFor(l.order)
