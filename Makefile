@@ -194,7 +194,7 @@ lint: ## style, layers of packages, contextual logging, shell scripts
 
 .PHONY: fmt
 fmt: ## format the code and order its imports
-	$(RUN_GO) tool -modfile=hack/tools/go.mod golangci-lint fmt --config hack/golangci.yml
+	$(RUN_GO) tool -modfile=hack/tools/go.mod golangci-lint fmt
 
 .PHONY: generate
 generate: ## regenerate the recorded help, docs/reference and docs/runbooks.md

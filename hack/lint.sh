@@ -9,9 +9,9 @@ status=0
 tool() { go tool -modfile=hack/tools/go.mod "$@"; }
 
 echo "golangci-lint (the first time it is built from source: about 3 minutes)"
-tool golangci-lint run --allow-serial-runners --config hack/golangci.yml || status=1
+tool golangci-lint run --allow-serial-runners || status=1
 linter=$(tool -n golangci-lint)
-(cd hack/release && "$linter" run --allow-serial-runners --config ../golangci.yml) || status=1
+(cd hack/release && "$linter" run --allow-serial-runners) || status=1
 
 echo "actionlint: GitHub workflows"
 go -C hack/release tool actionlint || status=1

@@ -43,7 +43,7 @@ tidy() {
 
 formatted() {
   local diff
-  diff=$(go tool -modfile=hack/tools/go.mod golangci-lint fmt --config hack/golangci.yml --diff 2>&1) && [[ -z $diff ]] && return
+  diff=$(go tool -modfile=hack/tools/go.mod golangci-lint fmt --diff 2>&1) && [[ -z $diff ]] && return
   echo "$diff"
   echo "run 'make fmt'"
   return 1

@@ -1,8 +1,9 @@
-# Settings of golangci-lint, run by `make lint`. hack/README.md says what to do about a finding.
+# Settings of golangci-lint, for `make lint` and editors. hack/README.md says what to do about a finding.
 version: "2"
 
 run:
-  relative-path-mode: gitroot # The same paths in the module hack/release.
+  relative-path-mode: cfg # The paths are the same in the module hack/release, and without .git.
+  build-tags: [grpcnotrace] # Editors do not read hack/build-flags.sh.
   timeout: 15m
 
 issues:
