@@ -335,6 +335,12 @@ func TestRebindLeavesOutAClaimThatIsFilledFromElsewhere(t *testing.T) {
 		"Trident clone":  {returning().Annotation("trident.netapp.io/cloneFromPVC", "other"), "new"},
 		"Trident import": {returning().Annotation("trident.netapp.io/importOriginalName", "v"), "new"},
 		"populator":      {returning().From("volsync.backube", "ReplicationDestination", "r"), "nothing"},
+
+		"Trident snapshot":  {returning().Annotation("trident.netapp.io/cloneFromSnapshot", "s"), "new"},
+		"KubeVirt source":   {returning().Annotation("cdi.kubevirt.io/storage.import.source", "http"), "new"},
+		"KubeVirt endpoint": {returning().Annotation("cdi.kubevirt.io/storage.import.endpoint", "https://example.com/disk"), "new"},
+		"KubeVirt clone":    {returning().Annotation("k8s.io/CloneRequest", "images/golden"), "new"},
+		"KubeVirt upload":   {returning().Annotation("cdi.kubevirt.io/storage.upload.target", ""), "new"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
@@ -362,13 +368,21 @@ func TestRebindWarnsARestoredClaimInARecreatedNamespace(t *testing.T) {
 
 // The cache keeps little of a claim that names no provisioner, and the deleter judges by that.
 func TestRebindHoldsNoVolumeForARestoredClaim(t *testing.T) {
-	withEarlierVolume(t, nil, func(t *testing.T, w *world) {
-		w.apply(returning().Label("velero.io/restore-name", "r"))
-		w.pass(2 * time.Hour)
-		if w.pv("old") != nil {
-			t.Error("the volume is kept for a claim that cannot get it")
-		}
-	})
+	for name, claim := range map[string]*fixture.ClaimBuilder{
+		"Velero":   returning().Label("velero.io/restore-name", "r"),
+		"Trident":  returning().Annotation("trident.netapp.io/cloneFromSnapshot", "s"),
+		"KubeVirt": returning().Annotation("cdi.kubevirt.io/storage.upload.target", ""),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEarlierVolume(t, nil, func(t *testing.T, w *world) {
+				w.apply(claim)
+				w.pass(2 * time.Hour)
+				if w.pv("old") != nil {
+					t.Error("the volume is kept for a claim that cannot get it")
+				}
+			})
+		})
+	}
 }
 
 func TestRebindServesAClaimThatNamesItsVolume(t *testing.T) {

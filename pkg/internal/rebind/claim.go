@@ -1,6 +1,8 @@
 package rebind
 
 import (
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -11,16 +13,29 @@ import (
 
 // This file has what a claim shows by itself.
 
-// These say that a tool or the driver fills the volume of a claim that has no data source.
-const (
-	labelVeleroRestore = "velero.io/restore-name"
-	annTridentClone    = "trident.netapp.io/cloneFromPVC"
-	annTridentImport   = "trident.netapp.io/importOriginalName"
+const labelVeleroRestore = "velero.io/restore-name"
+
+// These annotations say that a tool or the driver fills the volume of a claim that has no data source.
+var (
+	// Trident's name a source, so they mean nothing if a chart leaves them empty.
+	tridentAnnotations = []string{
+		"trident.netapp.io/cloneFromPVC",
+		"trident.netapp.io/cloneFromSnapshot",
+		"trident.netapp.io/importOriginalName",
+	}
+	// KubeVirt's count with any value, because that of an upload target is empty.
+	kubeVirtAnnotations = []string{
+		"cdi.kubevirt.io/storage.import.endpoint",
+		"cdi.kubevirt.io/storage.import.source",
+		"cdi.kubevirt.io/storage.upload.target",
+		"k8s.io/CloneRequest",
+	}
 )
 
 // ClaimKeys returns the labels and annotations that a cache must keep of a claim that is not Bound.
 func ClaimKeys() (labels, annotations []string) {
-	return []string{labelVeleroRestore}, []string{wellknown.AnnRebind, wellknown.AnnSelectedNode, annTridentClone, annTridentImport}
+	annotations = []string{wellknown.AnnRebind, wellknown.AnnSelectedNode}
+	return []string{labelVeleroRestore}, slices.Concat(annotations, tridentAnnotations, kubeVirtAnnotations)
 }
 
 // IsPending reports whether the claim, which may be nil, waits for any volume, as opposed to one that it names.
@@ -57,8 +72,11 @@ func isFilledElsewhere(claim *corev1.PersistentVolumeClaim) bool {
 	if namesVolume(claim) {
 		return false
 	}
+
+	has := func(key string) bool { return metav1.HasAnnotation(claim.ObjectMeta, key) }
+	hasValue := func(key string) bool { return claim.Annotations[key] != "" }
 	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil || RestoredByVelero(claim) ||
-		claim.Annotations[annTridentClone] != "" || claim.Annotations[annTridentImport] != ""
+		slices.ContainsFunc(tridentAnnotations, hasValue) || slices.ContainsFunc(kubeVirtAnnotations, has)
 }
 
 // needsOwnVolume reports whether the claim selects its volume by labels, or lives only as long as a pod.
