@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -161,7 +162,7 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 		return nil
 	}
 	if claim.UID != pv.Spec.ClaimRef.UID {
-		if claim.Spec.VolumeName != pv.Name {
+		if claim.Spec.VolumeName != pv.Name || s.isPopulatorHelper(claim, pv) {
 			return nil
 		}
 		// A claim from a backup has a new UID, so Kubernetes does not bind it. Its user wants the data back.
@@ -174,6 +175,15 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 		return nil
 	}
 	return fmt.Errorf("%w: PersistentVolume %s refers to PVC %s/%s", ErrClaimExists, pv.Name, claim.Namespace, claim.Name)
+}
+
+// isPopulatorHelper reports whether a volume populator had the volume created for this claim, and has
+// handed it to the one in claimRef. Such a helper is named like prime-<UID>. It can stay behind as
+// Lost, although nobody wants the data back.
+func (s Settings) isPopulatorHelper(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
+	helper := &corev1.ObjectReference{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID}
+	target := string(pv.Spec.ClaimRef.UID)
+	return target != "" && strings.HasSuffix(claim.Name, target) && s.isNamedFor(pv.Name, helper)
 }
 
 // EventDeletionWaits is for a deletion that waits for something that needs no repair.

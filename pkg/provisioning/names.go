@@ -41,8 +41,11 @@ func (s Settings) LockNames(pv *corev1.PersistentVolume) []string {
 
 // NamedForItsClaim reports whether pv has the name that these flags, or earlier ones, give the volume of its claim.
 func (s Settings) NamedForItsClaim(pv *corev1.PersistentVolume) bool {
-	ref := pv.Spec.ClaimRef
-	return ref != nil && (volume.NamedAfter(pv.Name, ref.UID) || s.hasCurrentName(pv.Name, ref))
+	return pv.Spec.ClaimRef != nil && s.isNamedFor(pv.Name, pv.Spec.ClaimRef)
+}
+
+func (s Settings) isNamedFor(pvName string, claim *corev1.ObjectReference) bool {
+	return volume.NamedAfter(pvName, claim.UID) || s.hasCurrentName(pvName, claim)
 }
 
 // HasEarlierName reports whether pv was named for its claim by other flags than these.

@@ -164,3 +164,34 @@ func TestDeletionSecretsFromAnnotations(t *testing.T) {
 		})
 	}
 }
+
+// A populator has the volume created for a helper PVC, and then points claimRef at the user's PVC.
+func TestLostHelperOfPopulatorHoldsNoVolume(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		claim, uid string
+		deletes    int
+	}{
+		"the helper":                          {"prime-uid-of-target", "uid-of-first", 1},
+		"a user's PVC whose volume was moved": {"data", "uid-of-first", 0},
+		"a later PVC with the helper's name":  {"prime-uid-of-target", "restored", 0},
+		"the helper of an earlier PVC":        {"prime-uid-of-earlier", "uid-of-first", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				pv := released().Obj()
+				pv.Name, pv.Spec.ClaimRef.UID = "pvc-uid-of-first", "uid-of-target"
+				lost := fixture.Claim(tc.claim).UID(tc.uid).Volume(pv.Name).Obj()
+				lost.Status.Phase = corev1.ClaimLost
+				w.put(lost)
+				w.pass(0)
+
+				w.put(pv)
+				w.pass(time.Minute)
+				if got := len(w.driver.deleteCalls()); got != tc.deletes {
+					t.Errorf("%d DeleteVolume calls, want %d", got, tc.deletes)
+				}
+			})
+		})
+	}
+}
