@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/intree"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -70,9 +71,11 @@ func (r *Reader) PVsByHandle(handle string) []*corev1.PersistentVolume {
 	return slices.DeleteFunc(r.Cache.PVsByHandle(handle), r.OnOtherNode)
 }
 
-// OnOtherNode is Settings.OnOtherNode for the node of this process.
+// OnOtherNode is Settings.OnOtherNode for the node of this process. It translates an in-tree volume.
 func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
-	return r.Settings.OnOtherNode(pv, r.Node, r.NodeTopology)
+	return intree.OnOtherNode(r.Translator, pv, func(form *corev1.PersistentVolume) bool {
+		return r.Settings.OnOtherNode(form, r.Node, r.NodeTopology)
+	})
 }
 
 // Unreachable reports whether it is certain that no node can reach a volume with these topologies. The instance of a

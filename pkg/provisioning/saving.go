@@ -7,6 +7,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/intree"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -26,9 +27,15 @@ func (i Instance) handleOf(pv *corev1.PersistentVolume) string {
 	return HandleOf(i.Settings.Driver, i.Translator)(pv)
 }
 
+func (i Instance) onOtherNode(pv *corev1.PersistentVolume) bool {
+	return intree.OnOtherNode(i.Translator, pv, func(form *corev1.PersistentVolume) bool {
+		return i.Settings.OnOtherNode(form, i.Node, i.Topology)
+	})
+}
+
 // Owns reports whether pv, which may be nil, has a volume of this driver that is not on another node.
 func (i Instance) Owns(pv *corev1.PersistentVolume) bool {
-	return pv != nil && i.handleOf(pv) != "" && !i.Settings.OnOtherNode(pv, i.Node, i.Topology)
+	return pv != nil && i.handleOf(pv) != "" && !i.onOtherNode(pv)
 }
 
 // EndsOperation reports whether pv, which has the name of an operation's volume, ends it. Its claimRef does not matter:
@@ -48,7 +55,7 @@ func (i Instance) CompareExisting(pv, live *corev1.PersistentVolume, orphaned bo
 	wait := fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted", pv.Name)
 	switch {
 	case liveHandle == "" && !sameClaim: // of another driver
-	case i.Settings.OnOtherNode(live, i.Node, i.Topology) && isAccessible(pv, i.Topology):
+	case i.onOtherNode(live) && isAccessible(pv, i.Topology):
 		return VolumeExtra{fmt.Errorf("%w: PersistentVolume %s is on another node", ErrExtraVolume, pv.Name)}
 	case sameVolume && sameClaim && !deleted:
 		return PVExists{Name: pv.Name}

@@ -62,7 +62,7 @@ func CheckUnused(doomed Volume, others []Volume) (wait error) {
 
 // OnOtherNode reports whether pv belongs to another node in node deployment, where drivers may use the same handle on
 // each node. local is the topology of node; nil if unknown. Topology alone does not tell: an update of the driver may
-// change its keys.
+// change its keys. It does not translate an in-tree PersistentVolume; lookup.Reader.OnOtherNode does.
 func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool {
 	if node == "" || s.MadeOn(pv, node) {
 		return false

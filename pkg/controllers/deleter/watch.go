@@ -43,8 +43,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 	s := c.states.get(now.UID)
 	hasNextAttempt := isResync && (s.backingOff || s.standing == delayed)
-	onOtherNode := now.Spec.CSI != nil && c.reader.OnOtherNode(now)
-	if !hasNextAttempt && !onOtherNode {
+	if !hasNextAttempt && !c.reader.OnOtherNode(now) {
 		c.queue.Add(now.Name)
 	}
 }

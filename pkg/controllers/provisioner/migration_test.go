@@ -7,7 +7,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -91,4 +93,68 @@ func TestTranslatedVolumeOfOtherDriver(t *testing.T) {
 			t.Errorf("events: %v", w.events.having())
 		}
 	})
+}
+
+const ebsDriver, ebsPlugin, ebsZone = "ebs.csi.aws.com", "kubernetes.io/aws-ebs", "topology.ebs.csi.aws.com/zone"
+
+// onEBSNode is onNode for a driver that replaces an in-tree plugin, and reports its zone under that key.
+func onEBSNode(key string) func(*setup) {
+	return func(cfg *setup) {
+		onNode(cfg)
+		cfg.Node.Topology.Segments = map[string]string{key: "here"}
+		cfg.Settings.Driver, cfg.Settings.InTree = ebsDriver, ebsPlugin
+		cfg.Translator = options.NewTranslator(klog.Logger{})
+	}
+}
+
+func inTreeEBS(pv *corev1.PersistentVolume, id, zone string) *corev1.PersistentVolume {
+	pv.Annotations = map[string]string{wellknown.AnnProvisionedBy: ebsPlugin, wellknown.AnnMigratedTo: ebsDriver}
+	pv.Spec.CSI, pv.Spec.AWSElasticBlockStore = nil, &corev1.AWSElasticBlockStoreVolumeSource{VolumeID: id}
+	pv.Spec.NodeAffinity = affinity(zone)
+	pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Key = corev1.LabelTopologyZone
+	return pv
+}
+
+func TestInTreeVolumeIsDeletedByItsNode(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		id, zone string
+		deletes  int
+		warns    bool
+	}{
+		"in this zone":    {"vol-1", "here", 1, false},
+		"in another zone": {"vol-1", "there", 0, false},
+		"untranslatable":  {"aws://here/no/volume", "here", 0, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, onEBSNode(ebsZone), func(t *testing.T, w *world) {
+				w.put(inTreeEBS(released().Obj(), tc.id, tc.zone))
+				w.pass(time.Minute)
+				w.deletes(tc.deletes, tc.deletes == 0)
+				if warnings := w.events.having("Warning"); (len(warnings) > 0) != tc.warns {
+					t.Errorf("Warnings: %v", warnings)
+				}
+			})
+		})
+	}
+}
+
+func TestInTreeVolumeProtectsItsHandleOnItsNode(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{ebsZone, corev1.LabelTopologyZone} {
+		t.Run(key, func(t *testing.T) {
+			inWorld(t, onEBSNode(key), func(t *testing.T, w *world) {
+				inUse := inTreeEBS(fixture.PV("other").UID("other").Phase(corev1.VolumeBound).Obj(), "vol-1", "here")
+				w.put(inUse)
+				w.put(released().ProvisionedBy(ebsDriver).Handle("vol-1").Obj())
+				w.pass(time.Minute)
+				if calls := w.driver.deleteCalls(); len(calls) > 0 {
+					t.Errorf("a volume that is in use was deleted: %v", calls)
+				}
+				if !w.c.instance.Owns(inUse) {
+					t.Error("the PersistentVolume would not end its operation")
+				}
+			})
+		})
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -250,5 +251,19 @@ func TestDescribedReadsARecordThatIsNotReplayed(t *testing.T) {
 	copied.Annotations = map[string]string{wellknown.AnnOperation: `{"version":99,"driver":"d","volumeName":"v"}`}
 	if op := Described(operations.Record{Lease: copied, Err: errors.New("a copy")}); !HasVolume(fixture.PV("v").Driver("d").Obj(), op, nil) {
 		t.Errorf("operation %+v", op)
+	}
+}
+
+func TestHasVolumeTranslatesAnInTreeVolume(t *testing.T) {
+	t.Parallel()
+	pv := fixture.PV("v").Obj()
+	pv.Spec.CSI, pv.Spec.AWSElasticBlockStore = nil, &corev1.AWSElasticBlockStoreVolumeSource{VolumeID: "vol-1"}
+	pv.Spec.NodeAffinity = topology.Affinity([]*csi.Topology{{Segments: map[string]string{corev1.LabelTopologyZone: "a"}}})
+	op := &operations.Operation{Driver: "ebs.csi.aws.com", Node: "n", VolumeName: "v"}
+	for zone, want := range map[string]bool{"a": true, "b": false} {
+		node := &csi.Topology{Segments: map[string]string{"topology.ebs.csi.aws.com/zone": zone}}
+		if got := HasVolume(pv, op, node); got != want {
+			t.Errorf("zone %s: %t", zone, got)
+		}
 	}
 }

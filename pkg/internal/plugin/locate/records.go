@@ -11,7 +11,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/intree"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -42,8 +45,12 @@ func HasVolume(pv *corev1.PersistentVolume, op *operations.Operation, current *c
 	if current != nil {
 		known = append(known, current)
 	}
+
+	translator := options.NewTranslator(klog.Logger{})
 	return len(known) == 0 || slices.ContainsFunc(known, func(local *csi.Topology) bool {
-		return !provisioning.Settings{Driver: op.Driver}.OnOtherNode(pv, op.Node, local)
+		return !intree.OnOtherNode(translator, pv, func(form *corev1.PersistentVolume) bool {
+			return provisioning.Settings{Driver: op.Driver}.OnOtherNode(form, op.Node, local)
+		})
 	})
 }
 
