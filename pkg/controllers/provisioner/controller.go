@@ -82,6 +82,7 @@ type Controller struct {
 	sources       *sources
 	causes        *causes.Waker
 	rebinds       rebinds
+	givenBack     givenBack
 	sourceLimiter *limiter // limits the calls for volumes from one source; nil for no limit
 
 	operations       operationStore

@@ -236,5 +236,8 @@ func (c *Controller) unsetNode(
 	} else {
 		klog.FromContext(ctx).V(2).Info("Requested another node from the scheduler", "node", node, "removed", removed)
 	}
+	if removed {
+		c.givenBack.add(claim.UID, node)
+	}
 	return provisioning.NodeUnset{Removed: removed}
 }

@@ -26,10 +26,11 @@
 //  1. It waits for a worker (loop/fairqueue.go).
 //  2. Work pauses while a cache is ahead of the API server, the leader lease is overdue, or the driver is away (gate in
 //     package app).
-//  3. A copy waits for its turn at the source (limiter.go).
-//  4. The call waits while the driver may still be deleting the same directory (directories.go).
-//  5. It waits up to five seconds for its record (operations/store.go), whose writes are paced (operations/pace.go).
-//  6. It waits for the leader lease if that has become overdue meanwhile (driver.Config.AwaitCall).
+//  3. It waits up to a second if its selected node is one that was just given back (givenback.go).
+//  4. A copy waits for its turn at the source (limiter.go).
+//  5. The call waits while the driver may still be deleting the same directory (directories.go).
+//  6. It waits up to five seconds for its record (operations/store.go), whose writes are paced (operations/pace.go).
+//  7. It waits for the leader lease if that has become overdue meanwhile (driver.Config.AwaitCall).
 //
 // Each API request is also subject to a rate limit (cluster/clients.go) and a limit on concurrent writes
 // (cluster/writelimit.go). Events yield to a burst, and all requests to a late renewal of the lease (cluster/priority.go).

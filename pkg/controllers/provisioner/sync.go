@@ -55,6 +55,10 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 	if p.claim != nil {
 		ctx = withClaim(ctx, klog.KObj(p.claim))
 	}
+	if pause := c.givenBack.pause(p.cached); pause > 0 {
+		return loop.RequeueAfter(pause)
+	}
+
 	switch s := p.state.(type) {
 	case provisioning.Unsaved:
 		return loop.Done() // syncUnsaved processes it
