@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -48,8 +49,9 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 	case result.State != operations.Recorded && result.State != operations.Unprotected,
 		!c.isStillWanted(before, p.cached, op.Plan.Class):
 		return provisioning.Withdrawn{}
-	// Some drivers ship without the rights. The log says so once, and their claims get no warning each.
-	case result.Err != nil && !errors.Is(result.Err, cluster.ErrNotGranted):
+	case errors.Is(result.Err, cluster.ErrNotGranted), errors.Is(result.Err, apierr.ErrNoPodNamespace):
+		// Some drivers ship like that. The log says so once, and their claims get no warning each.
+	case result.Err != nil:
 		c.events.Record(p.claim, provisioning.EventUnprotected(result.Err))
 	}
 	return provisioning.Recorded{Unprotected: result.State == operations.Unprotected}

@@ -8,6 +8,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
+// ErrNoPodNamespace marks a refusal that is normal in a hosted cluster, where the pod runs in another
+// cluster than the one that it serves.
+var ErrNoPodNamespace = errors.New("the cluster lacks the pod's namespace")
+
 // Answered reports whether err is a response, with any status. Otherwise a write may or may not have arrived.
 func Answered(err error) bool {
 	_, answered := code(err)

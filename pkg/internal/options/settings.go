@@ -177,7 +177,7 @@ func (o *Options) DriverConfig() driver.Config {
 // also without leader election.
 func (o *Options) OperationsConfig(clients *cluster.Clients, driverName string) *operations.Config {
 	return &operations.Config{
-		Leases:    clients.Operations.CoordinationV1().Leases(o.LeaseNamespace()),
+		Leases:    o.operationLeases(clients),
 		LeaseName: election.LeaseName(driverName),
 		Driver:    driverName,
 		Node:      o.NodeName(),

@@ -1,0 +1,40 @@
+package options
+
+import (
+	"context"
+	"fmt"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+)
+
+// operationLeases returns the client for the Leases of operations. If their namespace is missing, no
+// other one is tried, because a later process might then look for the records in the wrong place.
+func (o *Options) operationLeases(clients *cluster.Clients) coordinationclient.LeaseInterface {
+	leases := clients.Operations.CoordinationV1().Leases(o.LeaseNamespace())
+	if o.Election.Namespace != "" {
+		return leases
+	}
+	return podNamespaceLeases{leases}
+}
+
+// podNamespaceLeases is a client for Leases that are in the pod's namespace because no flag names one.
+type podNamespaceLeases struct {
+	coordinationclient.LeaseInterface
+}
+
+// Create returns apierr.ErrNoPodNamespace if the namespace does not exist. No other verb shows that.
+func (l podNamespaceLeases) Create(
+	ctx context.Context, lease *coordinationv1.Lease, opts metav1.CreateOptions,
+) (*coordinationv1.Lease, error) {
+	created, err := l.LeaseInterface.Create(ctx, lease, opts)
+	if apierrors.IsNotFound(err) {
+		err = fmt.Errorf("%w; create it, or set --leader-election-namespace: %w", apierr.ErrNoPodNamespace, err)
+	}
+	return created, err
+}
