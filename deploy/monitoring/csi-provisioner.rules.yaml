@@ -182,7 +182,7 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: A CreateVolume request was replaced after a call that got no response, so the driver may have made a second volume.
+      summary: A CreateVolume request was replaced after a call that got no response or whose PV was rejected, so the driver may have made a second volume.
       description: 'Requests were replaced in {{ $labels.namespace }}.'
       runbook: 'Run `kubectl csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name the volume. Most drivers keep one volume for a name, and then no action is needed. If there is a second one, wait until the PVC is bound or gone. Then delete that volume, unless a PersistentVolume has it or somebody needs its data.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrequestreplaced

@@ -42,7 +42,8 @@ type (
 
 // Inputs about calls.
 type (
-	// Observed: the claim of an open operation was read.
+	// Observed: the claim of an open operation was read. An Unsaved operation gets this input instead
+	// of PVRefused if its class was corrected, and is open again.
 	Observed struct {
 		Standing Standing
 		// Plan is what a living claim asks for now; nil if no plan can be made. Err is set if that is so although the

@@ -200,8 +200,16 @@ func (w world) answers(can option) {
 			return n.step(in)
 		}
 	}
-	can("the driver answers OK", op.Plan == modelPlan || w.trouble == replacedNode && w.backend == exists, func(n *world) Input {
+	serves := op.Plan == modelPlan || w.trouble == refusedClass || w.trouble == replacedNode && w.backend == exists
+	conflicts := w.trouble == refusedClass && w.begun != nil && w.begun != op.Plan
+	can("the volume exists with the earlier class", conflicts, func(n *world) Input {
+		return n.step(failedCall(status.Error(codes.AlreadyExists, "answer"), epoch, n.gone))
+	})
+	can("the driver answers OK", serves, func(n *world) Input {
 		n.backend = exists
+		if w.trouble == refusedClass {
+			n.begun, n.second = op.Plan, w.second || conflicts
+		}
 		return n.step(Created{PV: modelPV, Handle: "h"})
 	})
 	can("the call times out", true, func(n *world) Input { return n.step(failedCall(errTimeout, epoch, n.gone)) })
@@ -242,12 +250,20 @@ func (w world) saves(can option) {
 		return
 	}
 	claim := map[bool]*corev1.PersistentVolumeClaim{false: modelClaim}[w.gone]
+	if s.Plan == wrongClassPlan {
+		var in Input = PVRefused{Err: errSome, Unwanted: s.IsUnwanted(claim), Orphaned: w.gone}
+		if !w.gone && w.wanted != s.Plan {
+			in = Observed{Plan: w.wanted, Changed: true}
+		}
+		can("a policy rejects the PersistentVolume", true, input(in))
+		return
+	}
 	retains := s.ToSave(s.IsOrphaned(claim)).Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
 	can("the PersistentVolume is saved", true, func(n *world) Input {
 		n.pv, n.retained = true, retains
 		return n.step(PVExists{Name: "v", Claim: modelClaim, Retained: retains})
 	})
-	if w.pv || w.trouble == wrongClass || w.trouble == lostNode || w.trouble == replacedNode || w.trouble == takenName {
+	if w.pv || w.trouble == wrongClass || w.trouble == lostNode || w.trouble == replacedNode || w.trouble == takenName || w.trouble == refusedClass {
 		return
 	}
 	can("the PersistentVolume is saved, and the response is lost", true, func(n *world) Input {

@@ -103,11 +103,11 @@ func TestModelDeletesNoData(t *testing.T) {
 }
 
 // While the driver is at work on a volume, the loss of its node causes no request for another one. If that is given up,
-// there is a report.
+// or a corrected class replaces the request of a volume that exists, there is a report.
 func TestModelCollectsSlowVolume(t *testing.T) {
 	inAllStates(t, func(m *model, i int) string {
 		switch w := m.worlds[i]; {
-		case w.second && !w.mayGiveUp:
+		case w.second && !w.mayGiveUp && w.trouble == replacedNode:
 			return "a second volume is requested"
 		case w.second && !w.secondKnown && !w.reported:
 			return "a second volume is requested without a report"
@@ -139,6 +139,7 @@ var routine = []string{
 	"a process starts", "the next action", "the other PersistentVolume is removed", "the record is cleared", "minutes pass", "the claim is synced",
 	"the wait for the record ends", "the operation is withdrawn", "the call is prepared", "the node is unset", "the node is not unset",
 	"the driver answers OK", "the call times out", "the PersistentVolume is saved", "the name is taken", "DeleteVolume succeeds",
+	"a policy rejects the PersistentVolume",
 }
 
 // Once the cause is repaired, a living claim gets its PersistentVolume, without a restart and without a day's wait. Refused

@@ -41,6 +41,7 @@ const (
 	knownPath     trouble = "another claim, whose volume is known to have the same directory"
 	takenName     trouble = "a PersistentVolume with the name of the volume"
 	refusedPV     trouble = "a refused PersistentVolume"
+	refusedClass  trouble = "a class whose PersistentVolumes are refused"
 	refusedLeases trouble = "refused Leases"
 	rollback      trouble = "a rollback"
 	interference  trouble = "administrators, other processes and bugs"
@@ -49,7 +50,7 @@ const (
 const modelTimeout = 10 * time.Second
 
 var (
-	troubles   = []trouble{wrongClass, lostNode, replacedNode, sameName, knownPath, takenName, refusedPV, refusedLeases, rollback, interference}
+	troubles   = []trouble{wrongClass, lostNode, replacedNode, sameName, knownPath, takenName, refusedPV, refusedClass, refusedLeases, rollback, interference}
 	epoch      = time.Unix(1e6, 0)
 	machine    = Machine{Driver: "d", RetryMax: time.Minute, CreateTimeout: func(*csi.CreateVolumeRequest) time.Duration { return modelTimeout }}
 	modelClaim = &corev1.PersistentVolumeClaim{}
@@ -226,7 +227,7 @@ type world struct {
 	successor successor
 	erased    bool // the data of a living claim, or of the successor, is lost
 
-	// These are only for replacedNode.
+	// These are only for replacedNode and refusedClass.
 	begun       *Plan // the request that the storage system works on
 	second      bool  // another request has followed it
 	secondKnown bool  // the administrator was told of that
@@ -240,7 +241,7 @@ type world struct {
 }
 
 func newWorld(t trouble) world {
-	wanted := map[trouble]*Plan{wrongClass: wrongClassPlan, lostNode: lostNodePlan, replacedNode: lostNodePlan}[t]
+	wanted := map[trouble]*Plan{wrongClass: wrongClassPlan, refusedClass: wrongClassPlan, lostNode: lostNodePlan, replacedNode: lostNodePlan}[t]
 	return world{trouble: t, wanted: cmp.Or(wanted, modelPlan), queued: true}
 }
 
@@ -276,7 +277,7 @@ func (w *world) step(in Input) Input {
 		op.BusySince, op.ReportedAt, op.Blocked = time.Time{}, time.Time{}, Blocked{} // they only space calls and events
 		op.Progress.RequestedAt = epoch
 		op.Progress.ClassReplaced, op.Progress.TopologyReplaced = false, false // they only choose words
-		w.lease.cutOff = w.recorded() && op.Progress.CutOff && w.trouble == refusedPV
+		w.lease.cutOff = w.recorded() && op.Progress.CutOff && (w.trouble == refusedPV || w.trouble == refusedClass)
 	})
 	var todo []Action
 	for _, action := range actions {
@@ -287,7 +288,7 @@ func (w *world) step(in Input) Input {
 		case Report:
 			if action.Reason != ReportReplaced { // that one does not excuse the loss of the record
 				todo = append(todo, Report{})
-			} else if w.trouble == replacedNode {
+			} else if w.trouble == replacedNode || w.trouble == refusedClass {
 				w.secondKnown = true
 			}
 		case EndOperation:

@@ -27,7 +27,8 @@ const (
 type Progress struct {
 	// RequestedAt is when the current request was first sent.
 	RequestedAt time.Time `json:"requestedAt,omitzero"`
-	// Open reports that a call has ended without a final answer, CutOff that one was cut off.
+	// Open reports that a call has ended without a final answer, CutOff that one was cut off
+	// or that its PersistentVolume could not be saved.
 	Open   bool `json:"open,omitempty"`
 	CutOff bool `json:"cutOff,omitempty"`
 	// Replaced reports that an earlier request was a different one.
@@ -44,6 +45,14 @@ type Progress struct {
 	Unattended bool `json:"unattended,omitempty"`
 	// EndsAt is set once the operation has finished and its record only delays the deletion of the volume: until then.
 	EndsAt time.Time `json:"endsAt,omitzero"`
+}
+
+// withUnsavedVolume returns the progress after the API server has not accepted the PersistentVolume.
+// No Lease has the handle, so a restart or a new request loses the response as if the call had been
+// cut off. Each request that replaces this one may leave a volume behind, and needs its own report.
+func (p Progress) withUnsavedVolume() Progress {
+	p.CutOff, p.ReplacementReported = true, false
+	return p
 }
 
 // Takeover describes how an operation came to this process.

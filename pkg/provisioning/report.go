@@ -67,7 +67,8 @@ func (m Machine) reportReplaced(plan *Plan) Report {
 	return Report{Plan: plan, Reason: ReportReplaced, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
 		Message: fmt.Sprintf(
-			"The request for volume %q has changed after a call that got no response. The volume may have the earlier parameters, "+
+			"The request for volume %q has changed after a call that got no response or whose PersistentVolume was rejected. "+
+				"The volume may have the earlier parameters, "+
 				"or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
 			plan.VolumeName(), m.Driver),
 	}}

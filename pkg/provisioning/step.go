@@ -292,6 +292,10 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		return Saved{Claim: s.Plan.Claim, PV: in.Name}, m.saved(s, in)
 	case PVRefused:
 		return m.refused(s, in, now)
+	case Observed: // Only the driver can say what volume the corrected class gives, so it is asked again.
+		s.Progress = s.Progress.withUnsavedVolume()
+		s.Calls, s.Progress.Open = Calls{Unanswered: true}, true
+		return Uncertain{s.Operation}, []Action{Requeue{}}
 	case VolumeInUse:
 		return m.volumeInUse(s.Plan, in, now)
 	case VolumeExtra:
@@ -334,6 +338,7 @@ func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 // refused handles a PersistentVolume that the API server does not accept. It is retried while the claim lives. If the claim
 // is deleted and the reclaim policy is Delete, the volume is deleted.
 func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Action) {
+	s.Progress = s.Progress.withUnsavedVolume()
 	s.RefusedSince = since(s.RefusedSince, in.Unwanted, now)
 	s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, in.Orphaned, now)
 	switch {

@@ -29,6 +29,8 @@ func TestStep(t *testing.T) {
 	bound := &corev1.PersistentVolumeClaim{Spec: corev1.PersistentVolumeClaimSpec{VolumeName: "pv"}}
 	orphaned := op
 	orphaned.Progress.OrphanedSince = now
+	refused := op
+	refused.Progress.CutOff = true
 	unanswered := op
 	unanswered.Calls = Calls{Unanswered: true, since: now}
 	busy := status.Error(codes.Aborted, "busy")
@@ -55,14 +57,14 @@ func TestStep(t *testing.T) {
 		},
 		"the PersistentVolume of a deleted claim is refused for less than a minute": {
 			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(time.Second - refusedFor)}, PVRefused{Err: errSome, Unwanted: true},
-			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(time.Second - refusedFor)}, []string{"RecordEvent", "Requeue"},
+			Unsaved{Operation: refused, PV: modelPV, RefusedSince: now.Add(time.Second - refusedFor)}, []string{"RecordEvent", "Requeue"},
 		},
 		"the PersistentVolume of a deleted claim is refused for a minute": {
 			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(-refusedFor)}, PVRefused{Err: errSome, Unwanted: true},
-			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(-refusedFor)}, []string{"RecordEvent", "DeleteVolume"},
+			Unsaved{Operation: refused, PV: modelPV, RefusedSince: now.Add(-refusedFor)}, []string{"RecordEvent", "DeleteVolume"},
 		},
 		"the PersistentVolume of an existing claim is refused": {
-			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(-refusedFor)}, PVRefused{Err: errSome}, Unsaved{Operation: op, PV: modelPV}, []string{"RecordEvent", "Requeue"},
+			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(-refusedFor)}, PVRefused{Err: errSome}, Unsaved{Operation: refused, PV: modelPV}, []string{"RecordEvent", "Requeue"},
 		},
 		"the driver is busy": {
 			Creating{unanswered}, Failed{Claim: modelClaim, Err: busy, Call: &Call{Start: now, Outcome: outcome.Background, Code: codes.Aborted}},

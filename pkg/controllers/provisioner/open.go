@@ -104,10 +104,7 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 	if in.Standing == provisioning.Living && class != nil {
 		reading, cancel := loop.UntilStop(ctx, 0)
 		defer cancel()
-		where := provisioning.Placement{Node: volume.SelectedNode(claim), Outstanding: true}
-		facts := c.reader.Facts(reading, claim, class, where)
-		in = provisioning.Replan(recorded, facts, c.settings)
-		c.causes.Observe(facts, in.Err)
+		in = c.replan(reading, recorded, claim, class)
 		if reading.Err() != nil {
 			return loop.Requeue()
 		}
@@ -116,6 +113,17 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
 	}
 	return c.step(ctx, p, in)
+}
+
+// replan reads what the living claim of an operation asks for now.
+func (c *Controller) replan(
+	ctx context.Context, recorded *provisioning.Plan, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) provisioning.Observed {
+	where := provisioning.Placement{Node: volume.SelectedNode(claim), Outstanding: true}
+	facts := c.reader.Facts(ctx, claim, class, where)
+	in := provisioning.Replan(recorded, facts, c.settings)
+	c.causes.Observe(facts, in.Err)
+	return in
 }
 
 // withoutName returns a copy of the plan for which provisioning.Replan chooses the name.

@@ -1,6 +1,7 @@
 package provisioner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -193,7 +194,38 @@ func (c *Controller) saveAgain(ctx context.Context, p *pass) loop.Result {
 	if in := c.mustEnd(ctx, s.Plan); in != nil {
 		return c.step(ctx, p, in)
 	}
-	return c.step(ctx, p, c.savePV(ctx, p))
+
+	in := c.savePV(ctx, p)
+	if refused, ok := in.(provisioning.PVRefused); ok && apierr.Refused(refused.Err) {
+		in = cmp.Or(c.correctedClass(ctx, p, s), in)
+	}
+	return c.step(ctx, p, in)
+}
+
+// correctedClass returns the input that reopens the operation of a rejected PersistentVolume, or nil.
+// That gives up the volume's handle, so the claim must be able to send a request with a changed class.
+func (c *Controller) correctedClass(ctx context.Context, p *pass, s provisioning.Unsaved) provisioning.Input {
+	class := c.reader.ServedClass(s.Plan.Class.Name)
+	if !s.Plan.ClassChanged(class) {
+		return nil
+	}
+
+	ctx, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	claim, err := c.liveClaim(ctx, p)
+	if err != nil || provisioning.StandingOf(s.Plan, claim, class, c.node) != provisioning.Living {
+		return nil
+	}
+	// Admission rejects a create before it would show that the name is taken. That PersistentVolume
+	// would end an open operation, even if it has another volume.
+	if pv, err := c.reader.PV(ctx, s.PV.Name); err != nil || pv != nil {
+		return nil
+	}
+
+	if in := c.replan(ctx, s.Plan, claim, class); in.Plan != nil {
+		return in
+	}
+	return nil
 }
 
 // PVExists must be called before a PersistentVolume is deleted. It ends the operation of its volume, which would create
