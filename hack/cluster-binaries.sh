@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Usage: [KUBERNETES=MINOR|source] cluster-binaries.sh [--into NAME] [PROGRAM...]
-# Puts the control plane for tests, demo and benchmarks into bin/cluster: the named programs, or all five. Each comes from
-# KUBEBUILDER_ASSETS, else from conda-forge, else from source. Downloads and builds stay in bin/kubernetes, so that a
-# change of version is quick.
+# Puts the control plane for tests, demo and benchmarks into bin/cluster: the named programs, or all
+# five. Each comes from the first of KUBEBUILDER_ASSETS, conda-forge, the official releases and the
+# source. Downloads and builds stay in bin/kubernetes, so that a change of version is quick.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-prebuilt_minor=1.34
-source_minor=$(sed -n 's|^\tk8s.io/kubernetes v\([0-9]*\.[0-9]*\).*|\1|p' hack/cluster/go.mod)
+official_kubernetes=1.34.3
+official_etcd=3.6.4
+prebuilt_minor=${official_kubernetes%.*}
+source_minor=$(sed -n 's|^[[:space:]]k8s.io/kubernetes v\([0-9]*\.[0-9]*\).*|\1|p' hack/cluster/go.mod)
 programs=(etcd kube-apiserver kube-controller-manager kube-scheduler kubectl)
 store=bin/kubernetes
 
@@ -29,13 +31,13 @@ take() { # take DIR ORIGIN: the missing programs that DIR has
   local name taken=() left=()
   for name in "${missing[@]}"; do
     if [[ -x $1/$name ]]; then
-      ln -L "$1/$name" "$out.new/" 2>/dev/null || cp "$1/$name" "$out.new/"
+      ln -L "$1/$name" "$out.new/" 2>/dev/null || cp "$1/$name" "$out.new/" || exit
       taken+=("$name")
     else
       left+=("$name")
     fi
   done
-  missing=("${left[@]}")
+  missing=(${left[@]+"${left[@]}"}) # Before bash 4.4, an empty array counts as unset.
   ((${#taken[@]} == 0)) || echo "  from $2: ${taken[*]}" >>"$out.new/.origins"
 }
 
@@ -68,19 +70,46 @@ from_conda_forge() {
   local version=${minor:-$prebuilt_minor} client
   local dir=$store/conda-forge-$version
   if [[ ! -d $dir ]]; then
-    if ! client=$(type -P micromamba || type -P mamba || type -P conda); then
-      echo "With micromamba, mamba or conda on the PATH, the control plane would be downloaded instead of built."
-      return
-    fi
+    client=$(type -P micromamba || type -P mamba || type -P conda) || return 0
     echo "Downloading Kubernetes $version and etcd from conda-forge with ${client##*/}."
     if ! download "$client" "$version" "$dir" >"$dir.log" 2>&1; then
-      echo "WARNING: got no Kubernetes $version from conda-forge; falling back to source. The end of $dir.log:" >&2
+      echo "WARNING: got no Kubernetes $version from conda-forge. The end of $dir.log:" >&2
       tail -n 5 "$dir.log" | sed 's/^/  /' >&2
       return
     fi
   fi
   minor=$version
   take "$dir" conda-forge
+}
+
+take_official() { # take_official PROJECT VERSION MIRROR_VARIABLE PROGRAM...: all of them, or none
+  local dir=$store/official-$1-$2
+  if ! hack/cluster-download.sh "$dir" "$2" "${@:4}"; then
+    echo "WARNING: got no official release of $1 $2; falling back to source." >&2
+    echo "To download it instead, fix the cause or set $3, remove $out, and try again." >&2
+    return 1
+  fi
+  take "$dir" "the official releases"
+}
+
+from_official() {
+  if [[ $(go env GOHOSTOS) != linux ]]; then
+    echo "Kubernetes releases its servers only for Linux; falling back to source."
+    return
+  fi
+
+  local version=${minor:-$prebuilt_minor} name kubernetes=()
+  [[ $version != "$prebuilt_minor" ]] || version=$official_kubernetes
+  for name in "${missing[@]}"; do
+    [[ $name == etcd ]] || kubernetes+=("$name")
+  done
+  if ((${#kubernetes[@]})); then
+    take_official kubernetes "$version" KUBERNETES_MIRROR "${kubernetes[@]}" || return 0
+  fi
+  minor=${minor:-$prebuilt_minor}
+
+  # etcd comes from another host. If only that one fails, there is no need to compile Kubernetes.
+  ((${#missing[@]} == 0)) || take_official etcd "$official_etcd" ETCD_MIRROR etcd || true
 }
 
 from_source() {
@@ -103,7 +132,7 @@ if ! up_to_date; then
   trap 'rm -rf "$out.new"' EXIT
   rm -rf "$out.new"
   mkdir -p "$out.new" "$store"
-  origins=(from_assets from_conda_forge from_source)
+  origins=(from_assets from_conda_forge from_official from_source)
   [[ $minor != source ]] || minor='' origins=(from_source)
   for origin in "${origins[@]}"; do
     ((${#missing[@]} == 0)) || "$origin"

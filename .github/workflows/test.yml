@@ -56,3 +56,28 @@ jobs:
           /tmp/control-plane-*/*.log
         if-no-files-found: ignore
         retention-days: 14
+
+  official-releases:
+    name: make demo without conda (${{ matrix.kubernetes || 'default' }})
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    strategy:
+      matrix:
+        kubernetes: ['', '1.31'] # The default is pinned, and other patch releases are looked up.
+    env:
+      KUBERNETES: ${{ matrix.kubernetes }}
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - uses: actions/setup-go@v6
+      with:
+        go-version: 1.26.x
+        check-latest: true
+        cache: false
+    - name: Remove the runner's conda, which would take precedence
+      run: type -aP micromamba mamba conda | xargs -r sudo rm -f
+    - run: make cluster-binaries
+    - name: Fail if a program has another origin
+      run: test "$(grep -c -v 'from the official releases' bin/cluster/.origins)" = 0
+    - run: make demo

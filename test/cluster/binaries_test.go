@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,8 +11,9 @@ import (
 
 // mocks surround a copy of hack/cluster-binaries.sh. Each program that they create prints its origin and version.
 var mocks = map[string]string{
+	".curlrc":                "",
 	"path/program":           `mkdir -p "${1%/*}"; printf '#!/bin/sh\necho %s\n' "$2" >"$1"; chmod +x "$1"`,
-	"path/go":                `echo go1`,
+	"path/go":                `case $2 in GOHOSTOS) echo "${OS:-linux}" ;; GOHOSTARCH) echo arm64 ;; *) echo go1 ;; esac`,
 	"assets/etcd":            `echo assets`,
 	"assets/kube-apiserver":  `echo assets v1.31.4`,
 	"hack/cluster/go.mod":    "\tk8s.io/kubernetes v1.37.2",
@@ -38,10 +40,17 @@ func mockRepository(t *testing.T) string {
 		must(os.MkdirAll(filepath.Dir(file), 0o700))
 		must(os.WriteFile(file, []byte("#!/bin/sh\n"+text+"\n"), 0o700))
 	}
-	script, err := os.ReadFile("../../hack/cluster-binaries.sh")
-	must(err)
-	must(os.WriteFile(filepath.Join(dir, "hack/cluster-binaries.sh"), script, 0o700))
-	for tool := range strings.FieldsSeq("bash cat chmod cp dirname git grep ln mkdir mv rm sed tail") {
+	for _, name := range []string{"hack/cluster-binaries.sh", "hack/cluster-download.sh"} {
+		script, err := os.ReadFile("../../" + name)
+		must(err)
+		must(os.WriteFile(filepath.Join(dir, name), script, 0o700))
+	}
+
+	digest := "sha256sum"
+	if _, err := exec.LookPath(digest); err != nil {
+		digest = "shasum"
+	}
+	for tool := range strings.FieldsSeq("bash cat chmod cp curl dirname git grep gzip ln mkdir mv rm sed tail tar " + digest) {
 		path, err := exec.LookPath(tool)
 		must(err)
 		must(os.Symlink(path, filepath.Join(dir, "path", tool)))
@@ -49,20 +58,43 @@ func mockRepository(t *testing.T) string {
 	return dir
 }
 
-// Not parallel: a file cannot be run while a concurrent fork holds it open for writing.
+const fromSource = "source 1.37\nsource 1.37"
+
+type scriptCase struct {
+	commands string // "get" stands for the script.
+	says     string
+	programs string // what kube-apiserver and kube-scheduler print
+}
+
+// run checks the case in a new mock repository, which it returns. The test must not be parallel,
+// because a file cannot be run while a concurrent fork holds it open for writing.
+func (c scriptCase) run(t *testing.T, mirror string) string {
+	t.Helper()
+	dir := mockRepository(t)
+	script := strings.ReplaceAll(c.commands, "get", "hack/cluster-binaries.sh")
+	command := exec.CommandContext(t.Context(), "sh", "-ec", script+"; bin/cluster/kube-apiserver; bin/cluster/kube-scheduler")
+	command.Dir = dir
+	command.Env = []string{
+		"PATH=" + dir + "/path:" + dir + "/conda", "KUBERNETES_MIRROR=" + mirror + "/k8s", "ETCD_MIRROR=" + mirror + "/etcd/",
+		"CURL_HOME=" + dir, // The user's own settings could name a proxy.
+	}
+
+	out, err := command.CombinedOutput()
+	if err != nil || !strings.Contains(string(out), c.says) || !strings.HasSuffix(string(out), c.programs+"\n") {
+		t.Errorf("want %q and the programs %q, got %v and:\n%s", c.says, c.programs, err, out)
+	}
+	return dir
+}
+
 func TestOriginOfTheControlPlane(t *testing.T) {
-	for name, tc := range map[string]struct {
-		commands string
-		says     string
-		programs string // what kube-apiserver and kube-scheduler print
-	}{
+	for name, tc := range map[string]scriptCase{
 		"by default":      {"get", "from conda-forge: etcd", "conda 1.34\nconda 1.34"},
 		"another version": {"get; KUBERNETES=1.29 get", "is Kubernetes 1.29", "conda 1.29\nconda 1.29"},
 		"back, offline":   {"get; KUBERNETES=1.29 get; OFFLINE=1 get", "is Kubernetes 1.34", "conda 1.34\nconda 1.34"},
 		"more programs":   {"get etcd; get", "kube-scheduler", "conda 1.34\nconda 1.34"},
-		"source":          {"KUBERNETES=source KUBEBUILDER_ASSETS=assets get", "from source", "source 1.37\nsource 1.37"},
-		"no client":       {"PATH=$PWD/path get", "With micromamba", "source 1.37\nsource 1.37"},
-		"failed download": {"OFFLINE=1 get", "WARNING: got no Kubernetes 1.34", "source 1.37\nsource 1.37"},
+		"source":          {"KUBERNETES=source KUBEBUILDER_ASSETS=assets get", "from source", fromSource},
+		"no client":       {"PATH=$PWD/path get", "set KUBERNETES_MIRROR", fromSource},
+		"failed download": {"OFFLINE=1 get", "WARNING: got no Kubernetes 1.34", fromSource},
 		"failed, chosen":  {"OFFLINE=1 KUBERNETES=1.31 get", "WARNING", "source 1.31\nsource 1.31"},
 		"assets":          {"KUBEBUILDER_ASSETS=assets get", "(assets): etcd kube-apiserver", "assets v1.31.4\nconda 1.31"},
 		"other assets":    {"KUBEBUILDER_ASSETS=assets KUBERNETES=1.29 get", "not 1.29", "conda 1.29\nconda 1.29"},
@@ -73,16 +105,6 @@ func TestOriginOfTheControlPlane(t *testing.T) {
 			"code 7", "conda 1.34\nconda 1.34",
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			dir := mockRepository(t)
-			script := strings.ReplaceAll(tc.commands, "get", "hack/cluster-binaries.sh")
-			command := exec.CommandContext(t.Context(), "sh", "-ec",
-				script+"; bin/cluster/kube-apiserver; bin/cluster/kube-scheduler")
-			command.Dir, command.Env = dir, []string{"PATH=" + dir + "/path:" + dir + "/conda"}
-			out, err := command.CombinedOutput()
-			if err != nil || !strings.Contains(string(out), tc.says) || !strings.HasSuffix(string(out), tc.programs+"\n") {
-				t.Errorf("want %q and the programs %q, got %v and:\n%s", tc.says, tc.programs, err, out)
-			}
-		})
+		t.Run(name, func(t *testing.T) { tc.run(t, startMirror(t, http.NotFound)) })
 	}
 }
