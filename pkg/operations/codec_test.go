@@ -2,7 +2,6 @@ package operations
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,9 +16,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/test/golden"
 )
 
-var update = flag.Bool("update", false, "write the golden file of the current version")
+// newestGolden has every field. A new field needs a new file, such as testdata/v1-FIELD.json.
+const newestGolden = "testdata/v1.json"
 
 const leaseUID = "5b0c1d5e-0000-4000-8000-000000000001"
 
@@ -116,28 +117,33 @@ func TestGoldenSampleFillsEveryField(t *testing.T) {
 	wantOperation(t, again, op)
 }
 
-// The golden file of a version never changes. The next version can read it.
 func TestGolden(t *testing.T) {
-	file := func(version int) string { return filepath.Join("testdata", fmt.Sprintf("v%d.json", version)) }
-	text := mustEncode(t, full())
-	if *update {
-		if err := os.WriteFile(file(Version), []byte(text+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+	golden.Compare(t, newestGolden, mustEncode(t, full())+"\n")
+
+	files, err := filepath.Glob("testdata/v*.json")
+	if err != nil || !slices.Contains(files, newestGolden) {
+		t.Fatalf("want %s among testdata/v*.json, got %q, %v", newestGolden, files, err)
 	}
-	for version := max(1, Version-1); version <= Version; version++ {
-		golden, err := os.ReadFile(file(version))
+	for _, file := range files {
+		if strings.Contains(file, "-status") {
+			continue // TestStatusFormat reads it.
+		}
+		stored, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if version == Version && strings.TrimSpace(string(golden)) != text {
-			t.Errorf("%s is out of date (a change of the format needs a new version):\n%s", file(version), text)
-		}
-		op, err := Decode(string(golden), leaseUID)
+		op, err := Decode(string(stored), leaseUID)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("%s: %v", file, err)
 		}
-		wantOperation(t, op, full())
+
+		if file == newestGolden {
+			wantOperation(t, op, full())
+		}
+		// An operation that doesn't use a later field must stay readable after a downgrade.
+		if diff := cmp.Diff(string(stored), mustEncode(t, op)+"\n"); diff != "" {
+			t.Errorf("%s is written back differently; a new field needs omitempty (-want +got):\n%s", file, diff)
+		}
 	}
 }
 

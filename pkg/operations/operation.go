@@ -12,8 +12,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Version is the version of the JSON format that this program writes. Each new field needs a new version, because an older program must not
-// replay a request that it reads only in part.
+// Version is the version of the JSON format that this program writes. A new field is optional and
+// keeps the version. An older program refuses only the records that have the field, so it never
+// replays a request that it has read in part.
 const Version = 1
 
 // Object identifies an API object. Namespace is empty for cluster-scoped objects.
