@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/golden"
@@ -167,4 +169,15 @@ func TestOutput(t *testing.T) {
 		t.Errorf("the output suggests %s", command)
 	}
 	golden.Compare(t, "testdata/output.golden", transcript.String())
+}
+
+func TestEverySecretIsShown(t *testing.T) {
+	t.Parallel()
+	for field := range reflect.TypeFor[volume.SecretRefs]().Fields() {
+		var refs volume.SecretRefs
+		reflect.ValueOf(&refs).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(&corev1.SecretReference{}))
+		if got := pvSecrets(refs); len(got) != 1 {
+			t.Errorf("pvSecrets shows SecretRefs.%s %d times, want once", field.Name, len(got))
+		}
+	}
 }

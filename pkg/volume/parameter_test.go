@@ -2,6 +2,7 @@ package volume
 
 import (
 	"maps"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -135,6 +136,29 @@ func TestResolveSecrets(t *testing.T) {
 	}
 	if got, err := ResolveSecrets(nil, names); err != nil || got != (SecretRefs{}) {
 		t.Errorf("without parameters: %+v, %v", got, err)
+	}
+}
+
+func TestEverySecretHasReservedParameters(t *testing.T) {
+	t.Parallel()
+	parameters := map[string]string{}
+	for key := range reserved {
+		if strings.Contains(key, "-secret-") { // The default pair would hide a missing one.
+			parameters[key] = "x"
+		}
+	}
+	refs, err := ResolveSecrets(parameters, secret.Names{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for field, value := range reflect.ValueOf(refs).Fields() {
+		if value.IsNil() {
+			t.Errorf("SecretRefs.%s is missing from reserved or from ResolveSecrets", field.Name)
+		}
+	}
+	if fields := reflect.TypeFor[SecretRefs]().NumField(); len(parameters) != 2*fields {
+		t.Errorf("%d Secret parameters are reserved, want a pair for each of the %d SecretRefs", len(parameters), fields)
 	}
 }
 
