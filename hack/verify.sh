@@ -80,7 +80,7 @@ check "code is formatted" formatted
 check "go vet" vet
 check "lint" hack/lint.sh
 check "derived files are up to date" generated
-check "the Go API is compatible" hack/apidiff.sh
+check "the Go API and the stored formats are compatible" hack/apidiff.sh
 check "no unwanted module is linked" unwanted
 if ! compgen -G 'deploy/monitoring/*.rules.yaml' >/dev/null; then
   skip "alert rules" "there are none"
