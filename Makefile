@@ -1,7 +1,7 @@
 # `make help` lists the targets. Needed: Go, make, git, a C compiler for the race detector. All else is built or skipped loudly.
 
-SHELL := /usr/bin/env bash
-.SHELLFLAGS := -euo pipefail -c
+# make 3.81, which macOS has, ignores .SHELLFLAGS. Without pipefail, tee would hide a failed test.
+SHELL := /usr/bin/env bash -euo pipefail
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
@@ -59,7 +59,7 @@ CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
 UPGRADE := ^Test(Upgrade|Downgrade)
 # What `make test-long` leaves to `make test`: the tests of test/e2e that -short doesn't change.
 REPEATS :=
-UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fakeapi/... ./test/fixture/... ./test/memdriver/...
+UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fakeapi/... ./test/fixture/... ./test/golden/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/cluster/...
 # Not in `make test`: they play random stories, or build programs and start many control planes.
 LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
@@ -67,14 +67,32 @@ LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 SHORT_PARITY = $(if $(filter -short,$(MODE)),./test/parity)
 # Packages start in the order of their first mention, so the longest come first.
 BESIDE_E2E = $(LONG) $$($(RUN_GO) list ./test/... | \
-	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|e2e|fakeapi|fixture|integration|memdriver|node|parity)(/|$$)')
+	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|e2e|fakeapi|fixture|golden|integration|memdriver|node|parity)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days. Nor in `make test`: it copies each object in each process.
 test-cluster test-integration test-e2e long-e2e long-beside-e2e test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
 
-.PHONY: help
-help: ## list the targets (the default)
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+##@ Getting started
+
+.PHONY: demo
+# Without KEEP=1 the demo needs no more than these.
+demo: CONTROL_PLANE = $(if $(filter-out 0,$(KEEP)),,etcd kube-apiserver kube-controller-manager)
+demo: build cluster-binaries ## create and delete a PVC on a local control plane; KEEP=1 leaves it running
+	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/memdriver/cmd/memdriver ./test/demo
+	@exec bin/demo $(if $(filter-out 0,$(KEEP)),--keep)
+
+.PHONY: test
+test: build cluster-binaries $(GOTESTSUM) ## unit, integration and end-to-end tests, including their setup; unchanged tests are cached
+	@$(CLEAR_RESULTS)
+	@$(PHASE) '$@: compile' $(BUILD) $(COMMON)
+	@# Linker, tests and tools collect garbage less often. The tests start the sidecar without GOGC.
+	@{ status=0; \
+		GOGC=$${GOGC:-400} $(PHASE) '$@: run' $(TEST_SUITES) MODE=-short LONG= test-cluster test-unit || status=1; \
+		$(SLOWEST); exit $$status; \
+	} $(KEEP_LOG)
+
+$(GOTESTSUM): hack/tools/go.mod
+	GOWORK=off $(BUILD) -modfile=hack/tools/go.mod -o $@ gotest.tools/gotestsum
 
 .PHONY: build
 build: ## the static binary bin/csi-provisioner, with its version
@@ -84,18 +102,12 @@ build: ## the static binary bin/csi-provisioner, with its version
 	@printf '$(BINARY) %s: %.1f MB stripped, %d modules linked in\n' '$(VERSION)' \
 		"$$(wc -c < '$(BINARY)' | awk '{print $$1 / 1e6}')" "$$($(RUN_GO) version -m '$(BINARY)' | grep -c '^	dep	')"
 
-$(GOTESTSUM): hack/tools/go.mod
-	GOWORK=off $(BUILD) -modfile=hack/tools/go.mod -o $@ gotest.tools/gotestsum
+.PHONY: help
+help: ## list the targets (the default)
+	@awk -F ':.*## ' 'sub(/^##@ /, "") {print (groups++ ? "\n" : "") $$0} \
+		/^[a-z0-9-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: test
-test: build cluster-binaries $(GOTESTSUM) ## unit, integration and end-to-end tests, including their setup; unchanged tests are cached
-	@$(CLEAR_RESULTS)
-	$(PHASE) '$@: compile' $(BUILD) $(COMMON)
-	@# Linker, tests and tools collect garbage less often. The tests start the sidecar without GOGC.
-	@{ status=0; \
-		GOGC=$${GOGC:-400} $(PHASE) '$@: run' $(TEST_SUITES) MODE=-short LONG= test-cluster test-unit || status=1; \
-		$(SLOWEST); exit $$status; \
-	} $(KEEP_LOG)
+##@ Test suites
 
 .PHONY: test-long test-race
 test-long: ## the other tests that need no root, and most of `make test` again; shuffled, and all but test/e2e with the race detector
@@ -104,7 +116,7 @@ test-race: ## all tests that need no root, shuffled and with the race detector
 test-race: LONG_MODE = E2E_RACE=-race
 test-long test-race: build cluster-binaries $(GOTESTSUM)
 	@$(CLEAR_RESULTS)
-	$(PHASE) '$@: compile' $(BUILD) -race $(COMMON)
+	@$(PHASE) '$@: compile' $(BUILD) -race $(COMMON)
 	@# The chaos tests run alone: on a starved machine the sidecar rightly gives up its lease, or goes on without a record.
 	@{ status=0; long=($(TEST_SUITES) MODE=-shuffle=on RACE=-race PARALLEL=4 UNIT_FLAGS=-p=1 $(LONG_MODE)); \
 		$(PHASE) '$@: unit, integration, end-to-end' "$${long[@]}" --jobs=3 long-e2e long-beside-e2e test-unit test-release || status=1; \
@@ -120,46 +132,48 @@ long-e2e test-upgrade: override RACE = $(E2E_RACE)
 long-e2e: build cluster-binaries
 	@$(TEST) -parallel=$(if $(RACE),$(PARALLEL),6) -skip='$(UPGRADE)$(if $(REPEATS),|^($(REPEATS))$$)' $(TESTARGS) ./test/e2e
 long-beside-e2e: build cluster-binaries
-	$(TEST) -p=1 -parallel=$(PARALLEL) $(TESTARGS) $(INTEGRATION) $(BESIDE_E2E)
+	@$(TEST) -p=1 -parallel=$(PARALLEL) $(TESTARGS) $(INTEGRATION) $(BESIDE_E2E)
 
 .PHONY: test-unit
 test-unit: ## the tests that need no control plane
-	$(TEST) $(UNIT_FLAGS) $(TESTARGS) $(UNIT)
+	@$(TEST) $(UNIT_FLAGS) $(TESTARGS) $(UNIT)
 
 .PHONY: test-release
 test-release: ## the program behind `make release` and `make push`, with a small checkout and a registry on loopback
-	$(RUN_GO) -C hack/release test -vet=off -shuffle=on $(TESTARGS) ./...
+	@$(RUN_GO) -C hack/release test -vet=off -shuffle=on $(TESTARGS) ./...
 
 .PHONY: test-cluster
 test-cluster: build cluster-binaries ## both of the following, concurrently
-	$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(SHORT_PARITY) $(BESIDE_E2E)
+	@$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(SHORT_PARITY) $(BESIDE_E2E)
 
 .PHONY: test-integration
 test-integration: cluster-binaries ## controllers against a real API server and an in-memory driver
-	$(CLUSTER_TEST) $(INTEGRATION)
+	@$(CLUSTER_TEST) $(INTEGRATION)
 
 .PHONY: test-e2e
 test-e2e: build cluster-binaries ## the built binary with the shipped RBAC rules on a real control plane, and all other tests
-	$(CLUSTER_TEST) ./test/e2e $(BESIDE_E2E)
+	@$(CLUSTER_TEST) ./test/e2e $(BESIDE_E2E)
 
 .PHONY: test-upgrade
 test-upgrade: FORMAT = standard-verbose
 test-upgrade: cluster-binaries ## upgrade from earlier releases and downgrade to them; it builds them from the git history
-	$(TEST) -count=1 -v -parallel=$(PARALLEL) -run='$(UPGRADE)' $(TESTARGS) ./test/e2e | grep -v '^=== '
+	@$(TEST) -count=1 -v -parallel=$(PARALLEL) -run='$(UPGRADE)' $(TESTARGS) ./test/e2e | grep -v '^=== '
 
 .PHONY: test-parity
 test-parity: cluster-binaries ## scenarios against the recorded outcomes of external-provisioner; AGAINST=<binary> runs that instead, UPDATE=1 records from it
 	@# Without a package argument, go caches nothing and prints the closing line with the counts.
-	PARITY_AGAINST='$(AGAINST)' PARITY_UPDATE='$(UPDATE)' $(call GO_TEST,test/parity) -parallel=8 $(TESTARGS)
+	@PARITY_AGAINST='$(AGAINST)' PARITY_UPDATE='$(UPDATE)' $(call GO_TEST,test/parity) -parallel=8 $(TESTARGS)
 
 .PHONY: test-benchmarks
 test-benchmarks: ## each micro benchmark once, to show that it still works; `make bench` measures
-	$(RUN_GO) test -vet=off -short -run='^$$' -bench=. -benchtime=1x \
+	@$(RUN_GO) test -vet=off -short -run='^$$' -bench=. -benchtime=1x \
 		$$(grep -rl --include='*_test.go' '^func Benchmark' ./cmd ./pkg | xargs -n1 dirname | sort -u)
 
 .PHONY: test-chaos
 test-chaos: build cluster-binaries ## the built binary, killed and frozen at every step
-	$(TEST) -count=1 -parallel=4 $(TESTARGS) ./test/chaos
+	@$(TEST) -count=1 -parallel=4 $(TESTARGS) ./test/chaos
+
+##@ Other tests and benchmarks
 
 .PHONY: deflake
 deflake: build cluster-binaries ## the tests that changed since SINCE=<revision>, or all, 20 times (3 with a control plane) or COUNT times, shuffled and with the race detector
@@ -181,12 +195,13 @@ test-driver: test-driver-usage build cluster-binaries ## CSI_ADDRESS=<socket> CL
 test-driver-usage:
 	$(if $(and $(CSI_ADDRESS),$(CLASS)),,$(error Usage: make test-driver CSI_ADDRESS=/path/of/csi.sock CLASS=class.yaml))
 
-.PHONY: test-node
-test-node: build cluster-from-source ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root
-	@hack/node-binaries.sh suite
-	@$(BUILD) -ldflags '-s -w' -o bin/node/ ./test/memdriver/cmd/memdriver
-	@$(MAKE) release PLATFORMS=linux/$$($(RUN_GO) env GOARCH) DIST=bin/node/dist
-	$(RUN_GO) test -tags=$(TAGS),node -race -count=1 -vet=off -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
+.PHONY: bench
+# The figures in the docs are measured on this control plane.
+bench: export KUBERNETES ?= source
+bench: build cluster-binaries ## what a volume costs on a real control plane (LOAD=<arguments>, LOAD=no skips this; AGAINST=<binary> compares), then micro benchmarks; BASE=<git revision> compares these
+	@BASE='$(BASE)' LOAD='$(LOAD)' AGAINST='$(AGAINST)' hack/bench.sh
+
+##@ Development
 
 .PHONY: lint
 lint: ## style, layers of packages, contextual logging, shell scripts
@@ -213,6 +228,30 @@ tools: ## helm, promtool and shellcheck in bin/tools; without them, some checks 
 cluster-binaries: ## the control plane in bin/cluster, prebuilt if possible; KUBERNETES=1.31 or KUBERNETES=source selects the version
 	@hack/cluster-binaries.sh $(CONTROL_PLANE)
 
+.PHONY: clean
+clean: ## remove dist/ and bin/, but not the control plane or the tools
+	rm -rf dist
+	find bin -mindepth 1 -maxdepth 1 ! -name cluster ! -name kubernetes ! -name tools -exec rm -rf {} + 2>/dev/null || true
+
+##@ A real node
+
+.PHONY: node
+node: build cluster-from-source node-binaries ## the demo with a real node, where pods write to volumes; needs Linux and root; KEEP=1 leaves it running
+	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/memdriver/cmd/memdriver ./test/demo
+	@exec bin/demo --node $(if $(filter-out 0,$(KEEP)),--keep)
+
+.PHONY: node-down
+node-down: ## stop the test nodes on this machine, and clean up after killed ones
+	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/demo
+	@bin/demo --node-down
+
+.PHONY: test-node
+test-node: build cluster-from-source ## `make node`, also interrupted; pods that use volumes; Kubernetes' storage suite; needs root
+	@hack/node-binaries.sh suite
+	@$(BUILD) -ldflags '-s -w' -o bin/node/ ./test/memdriver/cmd/memdriver
+	@$(MAKE) release PLATFORMS=linux/$$($(RUN_GO) env GOARCH) DIST=bin/node/dist
+	@$(RUN_GO) test -tags=$(TAGS),node -race -count=1 -vet=off -timeout=2h -p=1 $(TESTARGS) ./test/node/... ./test/demo/...
+
 # A kubelet must not be newer than its control plane.
 .PHONY: cluster-from-source
 cluster-from-source:
@@ -221,6 +260,8 @@ cluster-from-source:
 .PHONY: node-binaries
 node-binaries: ## kubelet, containerd and other sidecars in bin/node, if outdated; the first build takes minutes
 	@hack/node-binaries.sh
+
+##@ Releases
 
 .PHONY: release
 release: ## image, archives, SBOMs, krew manifest and checksums in dist/; PLATFORMS=linux/amd64 narrows it
@@ -233,31 +274,3 @@ push: ## upload the image of `make release` as IMAGE=REGISTRY/NAME:TAG
 .PHONY: image
 image: ## the image of the Dockerfile, built with docker, podman or buildah
 	@hack/image.sh '$(IMAGE)' '$(VERSION)'
-
-.PHONY: demo
-# Without KEEP=1 the demo needs no more than these.
-demo: CONTROL_PLANE = $(if $(filter-out 0,$(KEEP)),,etcd kube-apiserver kube-controller-manager)
-demo: build cluster-binaries ## create and delete a PVC on a local control plane; KEEP=1 leaves it running
-	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/memdriver/cmd/memdriver ./test/demo
-	@exec bin/demo $(if $(filter-out 0,$(KEEP)),--keep)
-
-.PHONY: node
-node: build cluster-from-source node-binaries ## the demo with a real node, where pods write to volumes; needs Linux and root; KEEP=1 leaves it running
-	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/memdriver/cmd/memdriver ./test/demo
-	@exec bin/demo --node $(if $(filter-out 0,$(KEEP)),--keep)
-
-.PHONY: node-down
-node-down: ## stop the test nodes on this machine, and clean up after killed ones
-	@$(BUILD) -ldflags '-s -w' -o bin/ ./test/demo
-	@bin/demo --node-down
-
-.PHONY: bench
-# The figures in the docs are measured on this control plane.
-bench: export KUBERNETES ?= source
-bench: build cluster-binaries ## what a volume costs on a real control plane (LOAD=<arguments>, LOAD=no skips this; AGAINST=<binary> compares), then micro benchmarks; BASE=<git revision> compares these
-	@BASE='$(BASE)' LOAD='$(LOAD)' AGAINST='$(AGAINST)' hack/bench.sh
-
-.PHONY: clean
-clean: ## remove dist/ and bin/, but not the control plane or the tools
-	rm -rf dist
-	find bin -mindepth 1 -maxdepth 1 ! -name cluster ! -name kubernetes ! -name tools -exec rm -rf {} + 2>/dev/null || true
