@@ -92,7 +92,7 @@ func TestSuspend(t *testing.T) {
 		b := New()
 		read := func() {
 			startBurst(b)
-			_, _ = io.ReadAll(b.inBatches(strings.NewReader("event"), b.pause))
+			_, _ = io.ReadAll(b.inBatches(strings.NewReader("event"), largeWatchBatch, b.pause))
 		}
 		first, second := b.Suspend(), b.Suspend()
 		first()

@@ -23,7 +23,7 @@ func (b *Batcher) Dial(dial DialFunc) DialFunc {
 			defer setLowWater(c, 1)
 			b.pause()
 		}
-		return &conn{Conn: c, batches: b.inBatches(c, pause)}, nil
+		return &conn{Conn: c, batches: b.inBatches(c, largeConnectionBatch, pause)}, nil
 	}
 }
 

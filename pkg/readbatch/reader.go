@@ -3,29 +3,55 @@ package readbatch
 import (
 	"bufio"
 	"io"
+	"time"
 )
 
 // bufferBytes is the size of one read. A larger batch is read in several parts, without a pause.
 const bufferBytes = 32 << 10
 
-// inBatches returns a buffered reader. During a burst, it calls pause each time it has read all that source had.
-func (b *Batcher) inBatches(source io.Reader, pause func()) io.Reader {
-	return bufio.NewReaderSize(&pausingReader{source: source, batcher: b, pause: pause}, bufferBytes)
+// During a pause, the API server can send only as much as the source can buffer. A batch counts as
+// large well before it would fill that buffer, so that pauses never limit the throughput.
+const (
+	// A socket starts with a receive window of 64 KiB, and the kernel doesn't always enlarge it.
+	largeConnectionBatch = 48 << 10
+	// HTTP/2 buffers 4 MiB for each stream.
+	largeWatchBatch = 256 << 10
+)
+
+// transferGap is how long pauses stay off after a large batch. A list that is still arriving
+// completes the next large batch within that time.
+const transferGap = 2 * maxPause
+
+// inBatches returns a buffered reader. During a burst, it calls pause each time it has read all that
+// source had, unless largeBatch bytes have arrived since the last pause.
+func (b *Batcher) inBatches(source io.Reader, largeBatch int, pause func()) io.Reader {
+	return bufio.NewReaderSize(&pausingReader{source: source, batcher: b, largeBatch: largeBatch, pause: pause}, bufferBytes)
 }
 
 type pausingReader struct {
-	source  io.Reader
-	batcher *Batcher
-	pause   func()
-	drained bool // the last read did not fill its buffer
+	source     io.Reader
+	batcher    *Batcher
+	largeBatch int
+	pause      func()
+
+	drained   bool      // the last read did not fill its buffer
+	batch     int       // bytes since the last pause or large batch
+	lastLarge time.Time // when the last large batch was complete
 }
 
 // Read implements io.Reader.
 func (r *pausingReader) Read(p []byte) (int, error) {
-	if r.drained && r.batcher.batching() {
+	inLargeTransfer := time.Since(r.lastLarge) < transferGap
+	if r.drained && !inLargeTransfer && r.batcher.batching() {
 		r.pause()
+		r.batch = 0
 	}
+
 	n, err := r.source.Read(p)
 	r.drained = n < len(p)
+	r.batch += n
+	if r.batch >= r.largeBatch {
+		r.batch, r.lastLarge = 0, time.Now()
+	}
 	return n, err
 }

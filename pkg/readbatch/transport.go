@@ -29,7 +29,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		// Requests shorten the pauses of the connection, so a watch that shares it with them needs its own. With HTTP/1, a short read of the
 		// body does not mean that no more data has arrived.
 		if response.ProtoMajor == 2 {
-			wrapped.Reader = t.batcher.inBatches(response.Body, func() { <-time.After(maxPause) })
+			wrapped.Reader = t.batcher.inBatches(response.Body, largeWatchBatch, func() { <-time.After(maxPause) })
 		}
 	}
 	response.Body = wrapped
