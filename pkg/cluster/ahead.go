@@ -21,13 +21,20 @@ const (
 	gatePoll = 50 * time.Millisecond
 )
 
+// unusedName stands for an object and a namespace that don't need to exist.
+const unusedName = "csi-provisioner-version-check"
+
+// versionQuery asks for the current resource version. Because it has no version itself, it is a
+// consistent read. The name lets etcd look up one key, whereas a limit alone makes it count them all.
+var versionQuery = metav1.ListOptions{FieldSelector: "metadata.name=" + unusedName, Limit: 1}
+
 // currentVersion returns the current resource version of the API server. seen is one that the cache had before the call.
 // Versions only grow, so if that one is higher, it waits for the API server. After behindLimit it calls onAhead.
 func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error) {
 	var behindSince time.Time
 	for {
 		asked := time.Now()
-		list, err := c.list(ctx, metav1.ListOptions{Limit: 1}) // without a version, a consistent read
+		list, err := c.listByName(ctx, versionQuery)
 		if err != nil {
 			return "", err
 		}

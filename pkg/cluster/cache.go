@@ -54,6 +54,9 @@ type Cache struct {
 	list  func(context.Context, metav1.ListOptions) (runtime.Object, error)
 	watch func(context.Context, metav1.ListOptions) (watch.Interface, error)
 	trim  cache.TransformFunc
+	// listByName is list for a request that selects one name. For a namespaced resource it is limited
+	// to one namespace, because only then does the name stand for a single key in etcd.
+	listByName func(context.Context, metav1.ListOptions) (runtime.Object, error)
 	// optional means that the right to read the resource may be missing; see forbidden.
 	optional bool
 	// required means that no controller starts before the cache has synced. A cache that only one feature needs is
@@ -89,7 +92,7 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 	if cfg.Trim == nil {
 		cfg.Trim = dropManagedFields
 	}
-	c := &Cache{name: cfg.Name, list: cfg.List, watch: cfg.Watch, fromWatchCache: cfg.FromWatchCache}
+	c := &Cache{name: cfg.Name, list: cfg.List, listByName: cfg.List, watch: cfg.Watch, fromWatchCache: cfg.FromWatchCache}
 	c.running.Store(new(context.Background())) //nolint:forbidigo // The cache does not run yet.
 	c.trim = c.guardTrim(cfg.Trim)
 	lw := &cache.ListWatch{ListWithContextFunc: c.listAll, WatchFuncWithContext: c.startWatch}

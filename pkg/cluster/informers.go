@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
@@ -127,18 +128,31 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	if client, _ := core.RESTClient().(*rest.RESTClient); client != nil { // a fake clientset has none
-		i.claims.reader = &listReader{client, "persistentvolumeclaims", &corev1.PersistentVolumeClaim{}, ignoresManagedFields}
-		i.pvs.reader = &listReader{client, "persistentvolumes", &corev1.PersistentVolume{}, ignoresManagedFields}
-	}
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments
-		if client, _ := storage.RESTClient().(*rest.RESTClient); client != nil {
-			i.attachments.reader = &listReader{client, "volumeattachments", &storagev1.VolumeAttachment{}, ignoresManagedFields}
-		}
 	}
+	i.prepareForManyVolumes(cfg.Client)
 	i.superviseAll()
 	return i, nil
+}
+
+// prepareForManyVolumes lowers the cost of lists for the caches that grow with the number of volumes.
+func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
+	core := client.CoreV1()
+	i.claims.listByName = func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
+		return core.PersistentVolumeClaims(unusedName).List(ctx, options)
+	}
+
+	prepare := func(c *Cache, group rest.Interface, resource string, example protobufObject) {
+		if client, _ := group.(*rest.RESTClient); client != nil { // A fake clientset has none.
+			c.reader = &listReader{client, resource, example, ignoresManagedFields}
+		}
+	}
+	prepare(i.claims, core.RESTClient(), "persistentvolumeclaims", &corev1.PersistentVolumeClaim{})
+	prepare(i.pvs, core.RESTClient(), "persistentvolumes", &corev1.PersistentVolume{})
+	if i.attachments != nil {
+		prepare(i.attachments, client.StorageV1().RESTClient(), "volumeattachments", &storagev1.VolumeAttachment{})
+	}
 }
 
 // superviseAll makes Supervise and WaitForSync look at the caches.

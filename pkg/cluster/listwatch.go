@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -12,8 +11,6 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/pager"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/outage"
 )
 
 // anyVersion asks for whatever the watch cache of the API server has.
@@ -116,12 +113,21 @@ func (c *Cache) transform(obj any) (any, error) {
 	return c.trim(obj)
 }
 
-// startWatch starts a watch, unless its version is ahead of the API server, which would accept it and send nothing.
+// startWatch is the reflector's function to start or resume a watch, or to start a streaming list.
 func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
+	w, err := c.tryWatch(ctx, options)
+	if isStreamingList := options.SendInitialEvents != nil; !isStreamingList && utilnet.IsConnectionRefused(err) {
+		return c.resumeAfterOutage(ctx, options, err)
+	}
+	c.awaitServer(ctx, err)
+	return w, err
+}
+
+// tryWatch starts a watch, unless its version is ahead of the API server, which would accept it and send nothing.
+func (c *Cache) tryWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 	if !c.justListed.Swap(false) {
 		if err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil {
-			c.awaitServer(ctx, err)
-			return nil, relistAfterOutage(options, err)
+			return nil, err
 		}
 	}
 	w, err := c.watch(ctx, options)
@@ -129,8 +135,7 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 		c.watchFailed(ctx, nil, err) // the reflector retries a streaming list without telling
 	}
 	if err != nil {
-		c.awaitServer(ctx, err)
-		return nil, relistAfterOutage(options, err)
+		return nil, err
 	}
 	c.granted()
 	c.watcher.Store(&w) // first, so that distrust either stops this watch or is seen below
@@ -141,31 +146,4 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 		return nil, apierrors.NewResourceExpired("the cache was ahead of the API server") // the reflector lists again
 	}
 	return w, nil
-}
-
-// awaitServer waits for the end of an outage, if err shows one.
-func (c *Cache) awaitServer(ctx context.Context, err error) {
-	// A cache that each node has keeps the backoff of client-go, or all nodes would come back at the same moment.
-	if !c.fromWatchCache {
-		outage.Await(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
-	}
-}
-
-// awaitList is awaitServer for the error of a list. If no work can be done without the cache, missing permissions count
-// as an outage too.
-func (c *Cache) awaitList(ctx context.Context, err error) {
-	if c.required && !c.fromWatchCache {
-		outage.AwaitAccess(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
-		return
-	}
-	c.awaitServer(ctx, err)
-}
-
-// relistAfterOutage hides a refused connection from the reflector, so that it lists again and does not resume the
-// watch. etcd may be restored during the outage, and reach the version of the watch again with other changes.
-func relistAfterOutage(options metav1.ListOptions, err error) error {
-	if options.SendInitialEvents == nil && utilnet.IsConnectionRefused(err) {
-		return errors.New(err.Error())
-	}
-	return err
 }

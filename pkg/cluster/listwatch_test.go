@@ -198,7 +198,7 @@ func TestListsFromTheWatchCache(t *testing.T) {
 			if !i.CaughtUp(PVs) {
 				t.Error("it has not caught up with the version of the API server")
 			}
-			s.change(time.Second, func() {
+			s.change(time.Minute, func() {
 				s.err = syscall.ECONNREFUSED
 				s.watcher.Stop()
 			})
@@ -215,16 +215,44 @@ func TestListsFromTheWatchCache(t *testing.T) {
 // etcd is restored during an outage, and has passed the version of the cache when the watch connects again.
 func TestOutageCausesANewList(t *testing.T) {
 	t.Parallel()
+	for name, afterRefusal := range map[string]error{
+		"refused": syscall.ECONNREFUSED, "throttled": apierrors.NewTooManyRequests("starting", 0),
+	} {
+		for deployment, cached := range map[string]int{"central": 0, "node": 10} {
+			synctest.Test(t, func(t *testing.T) {
+				s := &oldServer{version: 10, cached: cached, volumes: 2}
+				i := s.informers(t, false)
+				s.change(time.Second, func() {
+					s.err = syscall.ECONNREFUSED
+					s.watcher.Stop()
+				})
+				s.change(shortOutage, func() { s.err = afterRefusal })
+
+				// This allows for the longest pause that can be running, and only the reflector's first backoff.
+				s.change((32+2)*firstRetry, func() { s.err, s.version, s.volumes = nil, 11, 1 })
+				if i.PV("pv-1") != nil {
+					t.Errorf("%s, %s: an object from before the restore is still cached", deployment, name)
+				}
+			})
+		}
+	}
+}
+
+func TestRestoreDuringAShortOutageIsNoticed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &oldServer{version: 10, volumes: 2}
+		s := &oldServer{version: 10}
 		i := s.informers(t, false)
-		s.change(time.Second, func() {
+		s.change(2*time.Second, func() {
 			s.err = syscall.ECONNREFUSED
 			s.watcher.Stop()
 		})
-		s.change(time.Minute, func() { s.err, s.version, s.volumes = nil, 11, 1 })
-		if i.PV("pv-1") != nil {
-			t.Error("an object from before the restore is still cached")
+		s.change(0, func() { s.err, s.version = nil, 9 })
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if i.Supervise(ctx) == nil {
+			t.Error("the watch has resumed from a version that the API server doesn't have")
 		}
 	})
 }

@@ -69,6 +69,8 @@ type server struct {
 	fail              failure
 	down              atomic.Bool
 	requests, watches atomic.Int32
+	// fullLists counts the lists of PVCs, PVs and StorageClasses, without those of a single item.
+	fullLists atomic.Int32
 	// crashed ends the open watches.
 	crashed chan struct{}
 }
@@ -81,6 +83,9 @@ func (s *server) RoundTrip(r *http.Request) (*http.Response, error) {
 	case query.Has("sendInitialEvents"):
 		return fromAPIServer(http.StatusUnprocessableEntity)()
 	case !query.Has("watch"):
+		if query.Get("limit") != "1" && !strings.HasSuffix(r.URL.Path, "nodes") {
+			s.fullLists.Add(1)
+		}
 		return respond(http.StatusOK, "application/json", `{"metadata":{"resourceVersion":"7"},`+lists[path.Base(r.URL.Path)]+"}")
 	}
 	response, err := respond(http.StatusOK, "application/json", "")
@@ -160,6 +165,33 @@ func TestInformersAreBackSoonAfterAnOutage(t *testing.T) {
 				synctest.Wait()
 				if int(s.watches.Load()) != len(lists) || !informers.Synced() {
 					t.Errorf("%s, started during the outage: %t; %d watches, missing %q", name, startsDuringIt, s.watches.Load(), informers.Missing())
+				}
+			})
+		}
+	}
+}
+
+func TestOnlyALongOutageCausesNewLists(t *testing.T) {
+	t.Parallel()
+	for outage, wantLists := range map[time.Duration]int32{2 * time.Second: 0, time.Minute: 3} {
+		for _, onNode := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				s := &server{fail: refused}
+				_, stop := s.start(t, onNode)
+				defer stop()
+				time.Sleep(time.Minute)
+				watches := s.watches.Load()
+
+				for range 2 { // The second outage must not count from the beginning of the first.
+					s.fullLists.Store(0)
+					s.crash()
+					time.Sleep(outage)
+					s.down.Store(false)
+					time.Sleep(3 * time.Minute)
+					if s.fullLists.Load() != wantLists || s.watches.Load() != watches {
+						t.Errorf("outage of %s, on a node: %t; %d lists and %d watches, want %d and %d",
+							outage, onNode, s.fullLists.Load(), s.watches.Load(), wantLists, watches)
+					}
 				}
 			})
 		}

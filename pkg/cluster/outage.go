@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	utilnet "k8s.io/apimachinery/pkg/util/net"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/apimachinery/pkg/watch"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/outage"
+)
+
+const (
+	// shortOutage is how long connections may be refused before a cache has to list again. During a
+	// longer outage, etcd might be restored and reach the version of the cache with other changes.
+	shortOutage = 15 * time.Second
+	// firstRetry is the first step of client-go's backoff.
+	firstRetry = 800 * time.Millisecond
+)
+
+// resumeAfterOutage resumes a watch whose connection was refused with err. If that takes longer than
+// shortOutage, it returns an error that makes the reflector list again.
+//
+// The reflector could retry by itself, but its backoff would grow meanwhile, and then delay the list.
+func (c *Cache) resumeAfterOutage(ctx context.Context, options metav1.ListOptions, err error) (watch.Interface, error) {
+	deadline := time.Now().Add(shortOutage)
+	// The cause isn't wrapped, because the reflector would recognize it and keep trying to resume.
+	errTooLong := fmt.Errorf("no watch for more than %s, listing again: %s", shortOutage, err.Error())
+
+	// An API server that is starting responds with 429 until it has filled its watch cache.
+	for failures := 0; utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err); failures++ {
+		c.awaitRetry(ctx, err, failures)
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+		if time.Now().After(deadline) {
+			return nil, errTooLong
+		}
+
+		var w watch.Interface
+		if w, err = c.tryWatch(ctx, options); err != nil {
+			continue
+		}
+		if time.Now().After(deadline) { // The request itself may have hung.
+			w.Stop()
+			return nil, errTooLong
+		}
+		return w, nil
+	}
+
+	c.awaitServer(ctx, err)
+	return nil, err
+}
+
+// awaitRetry waits until a watch that has failed with err should be tried again, or ctx ends.
+func (c *Cache) awaitRetry(ctx context.Context, err error, failures int) {
+	if !c.fromWatchCache && utilnet.IsConnectionRefused(err) {
+		c.awaitServer(ctx, err)
+		return
+	}
+
+	// Backing off as client-go does spares an overloaded API server, and spreads out the nodes.
+	c.watchFailed(ctx, nil, err)
+	select {
+	case <-ctx.Done():
+	case <-time.After(wait.Jitter(backoff.Delay(firstRetry, shortOutage, failures), 1)):
+	}
+}
+
+// awaitServer waits for the end of an outage, if err shows one.
+func (c *Cache) awaitServer(ctx context.Context, err error) {
+	// A cache that each node has keeps the backoff of client-go, or all nodes would come back at the same moment.
+	if !c.fromWatchCache {
+		outage.Await(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
+	}
+}
+
+// awaitList is awaitServer for the error of a list. If no work can be done without the cache, missing permissions count
+// as an outage too.
+func (c *Cache) awaitList(ctx context.Context, err error) {
+	if c.required && !c.fromWatchCache {
+		outage.AwaitAccess(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
+		return
+	}
+	c.awaitServer(ctx, err)
+}
