@@ -23,8 +23,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // InformersConfig configures Informers.
@@ -68,15 +66,6 @@ type Informers struct {
 	noStandby bool
 	ahead     chan error // for Supervise
 }
-
-const (
-	indexUID    = "uid"
-	indexSource = "source"
-	indexVolume = "volume"
-	indexHandle = "handle"
-	indexPath   = "path"
-	indexNS     = "namespace"
-)
 
 // NewInformers returns the caches; Run starts them.
 func NewInformers(cfg InformersConfig) (*Informers, error) {
@@ -177,45 +166,6 @@ func (i *Informers) builtIn() []*Cache {
 		caches = append(caches, i.attachments)
 	}
 	return caches
-}
-
-func claimUIDs(obj any) ([]string, error) {
-	if irrelevant(obj) {
-		return nil, nil
-	}
-	return []string{string(identity(obj))}, nil
-}
-
-func claimSources(obj any) ([]string, error) {
-	if short, ok := obj.(*shortClaim); ok && short.extra == nil {
-		return nil, nil
-	}
-	if key := source.Key(asClaim(obj)); key != "" {
-		return []string{key}, nil
-	}
-	return nil, nil
-}
-
-func claimVolumes(obj any) ([]string, error) {
-	if name := askedVolume(obj); name != "" {
-		return []string{name}, nil
-	}
-	return nil, nil
-}
-
-func attachmentVolumes(obj any) ([]string, error) {
-	if attachment, ok := obj.(*storagev1.VolumeAttachment); ok && attachment.Spec.Source.PersistentVolumeName != nil {
-		return []string{*attachment.Spec.Source.PersistentVolumeName}, nil
-	}
-	return nil, nil
-}
-
-func trimClass(obj any) (any, error) {
-	if class, ok := obj.(*storagev1.StorageClass); ok {
-		class.ManagedFields = nil
-		delete(class.Annotations, wellknown.AnnLastApplied)
-	}
-	return obj, nil
 }
 
 // Run watches until ctx ends, and returns soon after, also while the API server does not answer.

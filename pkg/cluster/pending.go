@@ -1,66 +1,18 @@
 package cluster
 
 import (
-	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // This file finds claims that are not Bound, and the PersistentVolumes of earlier claims of their names. Such a claim
 // names no provisioner yet if it waits for its first pod or for its class.
-
-// pendingClaim has the fields of a shortClaim that tell whether it may get an earlier volume.
-type pendingClaim struct {
-	created             metav1.Time
-	labels, annotations map[string]string // those of rebind.ClaimKeys
-	selector            *metav1.LabelSelector
-	controller          *metav1.OwnerReference
-}
-
-// pendingOf returns nil for a claim that is Bound.
-func pendingOf(claim *corev1.PersistentVolumeClaim) *pendingClaim {
-	if rebind.IsBound(claim) {
-		return nil
-	}
-	labels, annotations := rebind.ClaimKeys()
-	return &pendingClaim{
-		created: claim.CreationTimestamp, selector: claim.Spec.Selector, controller: metav1.GetControllerOf(claim),
-		labels: shortEntries(claim.Labels, labels), annotations: shortEntries(claim.Annotations, annotations),
-	}
-}
-
-// shortEntries returns the entries of m with these keys, with values no longer than a name; nil for none.
-func shortEntries(m map[string]string, keys []string) (kept map[string]string) {
-	for _, key := range keys {
-		if value, ok := m[key]; ok {
-			if kept == nil {
-				kept = map[string]string{}
-			}
-			kept[key] = text.Cut(value, maxNameBytes)
-		}
-	}
-	return kept
-}
-
-// addTo sets the fields in a claim whose annotations are shared with others.
-func (p *pendingClaim) addTo(claim *corev1.PersistentVolumeClaim) {
-	claim.CreationTimestamp, claim.Labels, claim.Spec.Selector = p.created, p.labels, p.selector
-	if p.controller != nil {
-		claim.OwnerReferences = []metav1.OwnerReference{*p.controller}
-	}
-	if p.annotations != nil {
-		claim.Annotations = maps.Clone(claim.Annotations)
-		maps.Copy(claim.Annotations, p.annotations)
-	}
-}
 
 // isBound reports whether an object of the claim cache is Bound.
 func isBound(obj any) bool {

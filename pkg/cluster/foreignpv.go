@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// foreignPV has the stored fields of a PersistentVolume of another driver, which show that its name is in use.
+type foreignPV struct {
+	name, uid, resourceVersion, phase, driver string
+
+	claimNamespace, claimName, claimUID string
+}
+
+func (t *trimmer) foreignPV(pv *corev1.PersistentVolume) *foreignPV {
+	f := &foreignPV{
+		name: pv.Name, uid: string(pv.UID), resourceVersion: pv.ResourceVersion,
+		phase: t.shared(string(pv.Status.Phase)),
+	}
+	if pv.Spec.CSI != nil {
+		f.driver = t.shared(pv.Spec.CSI.Driver)
+	}
+	if ref := pv.Spec.ClaimRef; ref != nil {
+		f.claimNamespace = t.shared(ref.Namespace)
+		f.claimName = ref.Name
+		f.claimUID = string(ref.UID)
+		if strings.HasSuffix(f.name, f.claimUID) {
+			f.claimUID = f.name[len(f.name)-len(f.claimUID):]
+		}
+	}
+	return f
+}
+
+// GetObjectMeta implements metav1.ObjectMetaAccessor, which the informer needs.
+func (f *foreignPV) GetObjectMeta() metav1.Object {
+	return &metav1.ObjectMeta{Name: f.name, UID: types.UID(f.uid), ResourceVersion: f.resourceVersion}
+}
+
+// pv returns f as a PersistentVolume.
+func (f *foreignPV) pv() *corev1.PersistentVolume {
+	pv := &corev1.PersistentVolume{
+		ObjectMeta: metav1.ObjectMeta{Name: f.name, UID: types.UID(f.uid), ResourceVersion: f.resourceVersion},
+		Status:     corev1.PersistentVolumeStatus{Phase: corev1.PersistentVolumePhase(f.phase)},
+	}
+	if f.driver != "" {
+		pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: f.driver}
+	}
+	if f.claimName != "" {
+		pv.Spec.ClaimRef = &corev1.ObjectReference{
+			Kind: wellknown.KindClaim, APIVersion: "v1",
+			Namespace: f.claimNamespace, Name: f.claimName, UID: types.UID(f.claimUID),
+		}
+	}
+	return pv
+}

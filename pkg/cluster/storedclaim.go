@@ -1,0 +1,120 @@
+package cluster
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// claim is the transform of the claim cache.
+func (t *trimmer) claim(obj any) (any, error) {
+	claim, ok := obj.(*corev1.PersistentVolumeClaim)
+	if !ok {
+		return obj, nil // already trimmed, or a cache.DeletedFinalStateUnknown
+	}
+	own := t.ownClaim(claim)
+	if own && !provisioned(claim) {
+		selected := selection(claim)
+		t.trimMeta(&claim.ObjectMeta)
+		if !t.lastApplied {
+			delete(claim.Annotations, wellknown.AnnLastApplied)
+		}
+		claim.ManagedFields = selected
+		claim.Status.Conditions = nil
+		return claim, nil
+	}
+	short := t.shortClaim(claim)
+	short.own = own
+	return short, nil
+}
+
+// ignoresManagedFields reports whether the trimmer drops the managed fields of obj without reading them. It needs them
+// only to learn when the node of a pending claim was selected.
+func ignoresManagedFields(obj any) bool {
+	claim, isClaim := obj.(*corev1.PersistentVolumeClaim)
+	return !isClaim || provisioned(claim) || claim.Annotations[wellknown.AnnSelectedNode] == ""
+}
+
+// provisioned reports whether a claim is bound and has no marker of a pre-release, which must be removed.
+func provisioned(claim *corev1.PersistentVolumeClaim) bool {
+	_, marked := claim.Annotations[wellknown.AnnProvisioningInProgress]
+	return claim.Spec.VolumeName != "" && claim.Status.Phase == corev1.ClaimBound && !marked &&
+		!slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
+}
+
+// ownClaim reports whether this driver may have to provision a claim: an annotation names it, or the claim has the
+// finalizer of a pre-release.
+func (t *trimmer) ownClaim(claim *corev1.PersistentVolumeClaim) bool {
+	return t.ours(claim.Annotations[wellknown.AnnStorageProvisioner]) ||
+		t.ours(claim.Annotations[wellknown.AnnBetaStorageProvisioner]) ||
+		t.ours(claim.Annotations[wellknown.AnnMigratedTo]) ||
+		slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
+}
+
+// asClaim converts an object of the claim cache; nil for any other object.
+func asClaim(obj any) *corev1.PersistentVolumeClaim {
+	switch obj := obj.(type) {
+	case *corev1.PersistentVolumeClaim:
+		return obj
+	case *shortClaim:
+		return obj.claim()
+	}
+	return nil
+}
+
+// irrelevant reports whether obj is a claim of another driver that has no claimExtra and asks for no volume by name. No
+// controller needs it.
+func irrelevant(obj any) bool {
+	f, ok := obj.(*shortClaim)
+	return ok && f.extra == nil && !f.own && askedVolume(obj) == ""
+}
+
+// askedVolume returns the volumeName of a claim of the cache that is not bound; empty for any other object.
+func askedVolume(obj any) string {
+	if short, ok := obj.(*shortClaim); ok && (short.volumeName == "" || short.phase == corev1.ClaimBound) {
+		return "" // This spares the conversion for nearly all claims.
+	}
+	if claim := asClaim(obj); claim != nil && guard.AsksByName(claim) {
+		return claim.Spec.VolumeName
+	}
+	return ""
+}
+
+var selectedNodeField = []byte(`"f:` + wellknown.AnnSelectedNode + `"`)
+
+// selection reduces the managed fields of a claim to one entry with the time at which its node was selected. No other
+// field has that time. The result is nil if no node is selected. Given its own result, selection returns the same.
+func selection(claim *corev1.PersistentVolumeClaim) []metav1.ManagedFieldsEntry {
+	if claim.Annotations[wellknown.AnnSelectedNode] == "" {
+		return nil
+	}
+	var first *metav1.Time
+	for _, entry := range claim.ManagedFields {
+		// An entry without fields is a result of selection.
+		if entry.FieldsV1 != nil && !bytes.Contains(entry.FieldsV1.GetRawBytes(), selectedNodeField) {
+			continue
+		}
+		if entry.Time != nil && (first == nil || entry.Time.Before(first)) {
+			first = entry.Time
+		}
+	}
+	if first == nil {
+		return nil
+	}
+	return []metav1.ManagedFieldsEntry{{Time: first}}
+}
+
+// NodeSelected returns when the node of a claim was selected, according to its managed fields; zero if no node is
+// selected or the time is not recorded.
+func NodeSelected(claim *corev1.PersistentVolumeClaim) time.Time {
+	if kept := selection(claim); len(kept) > 0 {
+		return kept[0].Time.Time
+	}
+	return time.Time{}
+}
