@@ -70,6 +70,9 @@ type Cache struct {
 	startsFromWatchCache bool
 	reader               *listReader // for the resources that grow with the volumes; may be nil
 
+	// reusesEntries enables reuse. It needs a transform that never writes to its own result.
+	reusesEntries bool
+
 	catchUp    catchUp
 	listedAny  atomic.Bool                     // a list with anyVersion has filled the cache
 	distrusted atomic.Bool                     // the cache was ahead of the API server, and has not listed since

@@ -90,11 +90,11 @@ func TestRecreatedObject(t *testing.T) {
 		},
 		"an attachment": {
 			func(c *Cache, seen *[]string) error {
-				_, err := register(c, as[*storagev1.VolumeAttachment], nil, tell(seen, nil, func(a, b *storagev1.VolumeAttachment) bool { return a == b }))
+				_, err := register(c, asAttachment, nil, tell(seen, nil, func(a, b *storagev1.VolumeAttachment) bool { return a == b }))
 				return err
 			},
-			mustTrim(t, trim.attachment, &storagev1.VolumeAttachment{ObjectMeta: meta("1"), Spec: storagev1.VolumeAttachmentSpec{Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pvName}}}),
-			mustTrim(t, trim.attachment, &storagev1.VolumeAttachment{ObjectMeta: meta("2"), Spec: storagev1.VolumeAttachmentSpec{Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pvName}}}),
+			mustTrim(t, trimAttachment, &storagev1.VolumeAttachment{ObjectMeta: meta("1"), Spec: storagev1.VolumeAttachmentSpec{Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pvName}}}),
+			mustTrim(t, trimAttachment, &storagev1.VolumeAttachment{ObjectMeta: meta("2"), Spec: storagev1.VolumeAttachmentSpec{Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pvName}}}),
 			[]string{"-1", "+2"},
 		},
 	} {

@@ -55,8 +55,7 @@ func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentV
 		if ref == nil || name == "" || ref.Namespace != namespace || ref.Name != name {
 			return false
 		}
-		handles, _ := i.pvs.GetIndexer().GetIndexers()[indexHandle](pv) // It never fails.
-		return len(handles) > 0 && strings.Contains(handles[0], name)
+		return strings.Contains(i.pvsByHandle.valueOf(pv), name)
 	}))
 }
 

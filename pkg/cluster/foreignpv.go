@@ -1,13 +1,9 @@
 package cluster
 
 import (
-	"strings"
-
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // foreignPV has the stored fields of a PersistentVolume of another driver, which show that its name is in use.
@@ -28,10 +24,7 @@ func (t *trimmer) foreignPV(pv *corev1.PersistentVolume) *foreignPV {
 	if ref := pv.Spec.ClaimRef; ref != nil {
 		f.claimNamespace = t.shared(ref.Namespace)
 		f.claimName = ref.Name
-		f.claimUID = string(ref.UID)
-		if strings.HasSuffix(f.name, f.claimUID) {
-			f.claimUID = f.name[len(f.name)-len(f.claimUID):]
-		}
+		f.claimUID = sharedSuffix(string(ref.UID), pv.Name)
 	}
 	return f
 }
@@ -51,10 +44,7 @@ func (f *foreignPV) pv() *corev1.PersistentVolume {
 		pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: f.driver}
 	}
 	if f.claimName != "" {
-		pv.Spec.ClaimRef = &corev1.ObjectReference{
-			Kind: wellknown.KindClaim, APIVersion: "v1",
-			Namespace: f.claimNamespace, Name: f.claimName, UID: types.UID(f.claimUID),
-		}
+		pv.Spec.ClaimRef = claimRef(f.claimNamespace, f.claimName, f.claimUID)
 	}
 	return pv
 }

@@ -1,79 +1,130 @@
 package cluster
 
 import (
+	"strconv"
+
+	"github.com/cespare/xxhash/v2"
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/client-go/tools/cache"
+	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-const (
-	indexUID    = "uid"
-	indexSource = "source"
-	indexVolume = "volume"
-	indexHandle = "handle"
-	indexPath   = "path"
-	indexNS     = "namespace"
-)
-
-func claimUIDs(obj any) ([]string, error) {
-	if irrelevant(obj) {
-		return nil, nil
-	}
-	return []string{string(identity(obj))}, nil
+// index finds the objects of a cache by a value, such as their UID.
+//
+// client-go spends about 300 bytes on a map for each key of an index, and most values belong to a
+// single object. So the key is only the hash bucket of the value, and find filters the bucket.
+type index struct {
+	name string
+	// valueOf returns the value of a stored object, or "" to leave the object out. It is called for a
+	// whole bucket at each lookup, so it should read a compact form without converting it.
+	valueOf func(obj any) string
 }
 
-func claimSources(obj any) ([]string, error) {
-	if short, ok := obj.(*shortClaim); ok && short.extra == nil {
-		return nil, nil
-	}
-	if key := source.Key(asClaim(obj)); key != "" {
-		return []string{key}, nil
-	}
-	return nil, nil
+// indexBuckets puts about a dozen objects into each bucket in a cluster with 50,000 volumes.
+const indexBuckets = 4096
+
+func bucketOf(value string) string {
+	return strconv.FormatUint(xxhash.Sum64String(value)%indexBuckets, 16)
 }
 
-func claimVolumes(obj any) ([]string, error) {
-	if name := askedVolume(obj); name != "" {
-		return []string{name}, nil
-	}
-	return nil, nil
-}
-
-func attachmentVolumes(obj any) ([]string, error) {
-	if attachment, ok := obj.(*storagev1.VolumeAttachment); ok && attachment.Spec.Source.PersistentVolumeName != nil {
-		return []string{*attachment.Spec.Source.PersistentVolumeName}, nil
-	}
-	return nil, nil
-}
-
-// pvHandles is the index function for InformersConfig.Handle.
-func (t *trimmer) pvHandles(obj any) ([]string, error) {
-	if pv, ok := obj.(*corev1.PersistentVolume); ok {
-		if handle := t.handle(pv); handle != "" {
-			return []string{handle}, nil
+// indexers returns the indexes in the form that client-go takes.
+func indexers(indexes ...index) cache.Indexers {
+	all := cache.Indexers{}
+	for _, x := range indexes {
+		all[x.name] = func(obj any) ([]string, error) {
+			if value := x.valueOf(obj); value != "" {
+				return []string{bucketOf(value)}, nil
+			}
+			return nil, nil
 		}
 	}
-	return nil, nil
+	return all
 }
 
-// releasedPrefix comes before the path in the key for Informers.ReleasedPVsByPath. No path begins with a slash.
-const releasedPrefix = "/released/"
-
-// pvPaths is the index function for Informers.PVsByPath and ReleasedPVsByPath. Most drivers have no entry in it.
-func pvPaths(obj any) ([]string, error) {
-	pv, ok := obj.(*corev1.PersistentVolume)
-	if !ok {
-		return nil, nil
+// find returns the objects of c that have the value, converted and in no order.
+func find[T any](c *Cache, x index, value string, convert func(any) T) []T {
+	bucket, err := c.GetIndexer().ByIndex(x.name, bucketOf(value))
+	if err != nil {
+		panic(err) // The cache was created without this index.
 	}
-	switch path := directory.OfPV(pv).Path; {
-	case path == "":
-		return nil, nil
-	case volume.ShouldDelete(pv):
-		return []string{path, releasedPrefix + path}, nil
-	default:
-		return []string{path}, nil
+	var found []T
+	for _, obj := range bucket {
+		if x.valueOf(obj) == value {
+			found = append(found, convert(obj))
+		}
 	}
+	return found
 }
+
+var claimsByUID = index{"uid", func(obj any) string {
+	if irrelevant(obj) {
+		return ""
+	}
+	return string(identity(obj))
+}}
+
+var claimsBySource = index{"source", func(obj any) string {
+	if short, ok := obj.(*shortClaim); ok {
+		return short.sourceKey()
+	}
+	return source.Key(asClaim(obj))
+}}
+
+var claimsByAskedVolume = index{"volume", askedVolume}
+
+// pvsByHandle returns the index for InformersConfig.Handle.
+func pvsByHandle(handleOf func(*corev1.PersistentVolume) string) index {
+	return pvIndex("handle", handleOf, func(b *boundPV) string { return b.handle })
+}
+
+// Most drivers have no entry in pvsByPath and releasedPVsByPath.
+var pvsByPath = pvIndex("path",
+	func(pv *corev1.PersistentVolume) string { return directory.OfPV(pv).Path },
+	func(b *boundPV) string { return b.path })
+
+var releasedPVsByPath = pvIndex("releasedPath",
+	func(pv *corev1.PersistentVolume) string {
+		if !volume.ShouldDelete(pv) {
+			return ""
+		}
+		return directory.OfPV(pv).Path
+	},
+	func(*boundPV) string { return "" })
+
+var pvsByClaimName = pvIndex("claimName",
+	func(pv *corev1.PersistentVolume) string {
+		if pv.Spec.ClaimRef == nil {
+			return ""
+		}
+		return pv.Spec.ClaimRef.Namespace + "/" + pv.Spec.ClaimRef.Name
+	},
+	func(b *boundPV) string { return b.claimNamespace + "/" + b.claimName })
+
+// pvIndex returns an index of this driver's PersistentVolumes. It takes a function for each of their
+// stored forms, so that none can be overlooked.
+func pvIndex(name string, ofWhole func(*corev1.PersistentVolume) string, ofBound func(*boundPV) string) index {
+	return index{name, func(obj any) string {
+		switch pv := obj.(type) {
+		case *corev1.PersistentVolume:
+			return ofWhole(pv)
+		case *boundPV:
+			return ofBound(pv)
+		}
+		return ""
+	}}
+}
+
+var attachmentsByVolume = index{"volume", func(obj any) string {
+	if attachment, ok := obj.(*shortAttachment); ok {
+		return attachment.volume
+	}
+	return ""
+}}
+
+var grantsByNamespace = index{"namespace", func(obj any) string {
+	return as[*gatewayv1beta1.ReferenceGrant](obj).Namespace
+}}

@@ -61,6 +61,8 @@ type Informers struct {
 	attachments          *Cache // nil if they are not watched
 	grants               *Cache // nil if they are not watched
 
+	pvsByHandle       index
+	pvsByClaimUID     *index    // nil until IndexPVsByClaim
 	claimNamesIndexed sync.Once // see PVsOfClaimName
 
 	noStandby bool
@@ -78,6 +80,8 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if cfg.Handle != nil {
 		trim.handle = cfg.Handle
 	}
+	byHandle := pvsByHandle(trim.handle)
+
 	core, storage := cfg.Client.CoreV1(), cfg.Client.StorageV1()
 	var errs []error
 	built := func(c *Cache, err error) *Cache {
@@ -87,16 +91,16 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		return c
 	}
 	i := &Informers{
-		noStandby: cfg.NoStandby,
-		ahead:     make(chan error, 1),
+		pvsByHandle: byHandle,
+		noStandby:   cfg.NoStandby,
+		ahead:       make(chan error, 1),
 		claims: built(newTypedCache(core.PersistentVolumeClaims(metav1.NamespaceAll), CacheConfig{
 			Name: "persistentvolumeclaims", Example: &corev1.PersistentVolumeClaim{}, Client: cfg.Client, Resync: cfg.Resync,
-			Trim: trim.claim, Indexers: cache.Indexers{indexUID: claimUIDs, indexSource: claimSources, indexVolume: claimVolumes},
+			Trim: trim.claim, Indexers: indexers(claimsByUID, claimsBySource, claimsByAskedVolume),
 		})),
 		pvs: built(newTypedCache(core.PersistentVolumes(), CacheConfig{
 			Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: cfg.Client, Resync: cfg.Resync,
-			Trim:     trim.pv,
-			Indexers: cache.Indexers{indexHandle: trim.pvHandles, indexPath: pvPaths},
+			Trim: trim.pv, Indexers: indexers(byHandle, pvsByPath, releasedPVsByPath),
 		})),
 		classes: built(newTypedCache(storage.StorageClasses(), CacheConfig{
 			Name: "storageclasses.storage.k8s.io", Example: &storagev1.StorageClass{}, Client: cfg.Client, Trim: trimClass,
@@ -105,13 +109,13 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if cfg.Attachments || cfg.OptionalAttachments {
 		i.attachments = built(newTypedCache(storage.VolumeAttachments(), CacheConfig{
 			Name: "volumeattachments.storage.k8s.io", Example: &storagev1.VolumeAttachment{}, Client: cfg.Client,
-			Trim: trim.attachment, Indexers: cache.Indexers{indexVolume: attachmentVolumes},
+			Trim: trimAttachment, Indexers: indexers(attachmentsByVolume),
 		}))
 	}
 	if cfg.Gateway != nil {
 		i.grants = built(newTypedCache(cfg.Gateway.ReferenceGrants(metav1.NamespaceAll), CacheConfig{
 			Name: "referencegrants.gateway.networking.k8s.io", Example: &gatewayv1beta1.ReferenceGrant{}, Client: cfg.Gateway,
-			Indexers: cache.Indexers{indexNS: cache.MetaNamespaceIndexFunc},
+			Indexers: indexers(grantsByNamespace),
 		}))
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -133,6 +137,7 @@ func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
 	}
 
 	prepare := func(c *Cache, group rest.Interface, resource string, example protobufObject) {
+		c.reusesEntries = true
 		if client, _ := group.(*rest.RESTClient); client != nil { // A fake clientset has none.
 			c.reader = &listReader{client, resource, example, ignoresManagedFields}
 		}

@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"context"
+	"reflect"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
@@ -10,7 +12,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/pager"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // anyVersion asks for whatever the watch cache of the API server has.
@@ -85,7 +90,7 @@ func (c *Cache) trimList(page runtime.Object) (runtime.Object, error) {
 }
 
 func (c *Cache) addTrimmed(list *internalversion.List, item runtime.Object) error {
-	stored, err := c.trim(item)
+	stored, err := c.transform(item)
 	list.Items = append(list.Items, &trimmedItem{stored: stored})
 	return err
 }
@@ -110,7 +115,26 @@ func (c *Cache) transform(obj any) (any, error) {
 	if item, ok := obj.(*trimmedItem); ok {
 		return item.stored, nil
 	}
-	return c.trim(obj)
+	trimmed, err := c.trim(obj)
+	if object, ok := obj.(metav1.Object); ok && err == nil && c.reusesEntries {
+		return c.reuse(cache.MetaObjectToName(object).String(), trimmed), nil
+	}
+	return trimmed, err
+}
+
+// reuse returns the cached entry if it is equal to trimmed, and otherwise trimmed. Without it, a new
+// list would hold a second copy of the whole cache until it is complete.
+func (c *Cache) reuse(key string, trimmed any) any {
+	// Handlers take a reused entry for a resync, but a new list should retry the deletions that have
+	// failed during an outage.
+	if pv, ok := trimmed.(*corev1.PersistentVolume); ok && volume.ShouldDelete(pv) {
+		return trimmed
+	}
+	// Comparing the resource versions isn't enough, because a restored etcd can use one again.
+	if cached := get(c, key); reflect.DeepEqual(cached, trimmed) {
+		return cached
+	}
+	return trimmed
 }
 
 // startWatch is the reflector's function to start or resume a watch, or to start a streaming list.

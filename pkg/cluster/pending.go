@@ -5,7 +5,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/tools/cache"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
@@ -43,25 +42,11 @@ func (i *Informers) WaitingClaimsOf(class string) []*corev1.PersistentVolumeClai
 // PVsOfClaimName returns the PersistentVolumes of this driver and a StorageClass whose claimRef has that name, with any
 // UID, in no order. The first call builds the index, so that it costs no memory where no class rebinds.
 func (i *Informers) PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume {
-	const index = "claimName"
 	i.claimNamesIndexed.Do(func() {
 		// Unlike the informer, its store takes an index after a stop too. It refuses only one that it has already.
-		_ = i.pvs.GetIndexer().AddIndexers(i.pvs.guardIndexers(cache.Indexers{index: pvClaimNames}))
+		_ = i.pvs.GetIndexer().AddIndexers(i.pvs.guardIndexers(indexers(pvsByClaimName)))
 	})
-	var pvs []*corev1.PersistentVolume
-	for _, obj := range byIndex(i.pvs, index, claim.String()) {
-		if pv := asPV(obj); storagehelpers.GetPersistentVolumeClass(pv) == class {
-			pvs = append(pvs, pv)
-		}
-	}
-	return pvs
-}
-
-// pvClaimNames is the index function for PVsOfClaimName.
-func pvClaimNames(obj any) ([]string, error) {
-	pv, own := obj.(*corev1.PersistentVolume)
-	if !own || pv.Spec.ClaimRef == nil {
-		return nil, nil
-	}
-	return []string{pv.Spec.ClaimRef.Namespace + "/" + pv.Spec.ClaimRef.Name}, nil
+	return slices.DeleteFunc(find(i.pvs, pvsByClaimName, claim.String(), asPV), func(pv *corev1.PersistentVolume) bool {
+		return storagehelpers.GetPersistentVolumeClass(pv) != class
+	})
 }

@@ -1,29 +1,32 @@
 package cluster
 
 import (
+	"cmp"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/tools/cache"
 )
-
-const indexClaimUID = "claimUID"
 
 // IndexPVsByClaim lets PVOfClaim find the selected PersistentVolumes of this driver. Select few: each costs memory. It
 // must be called at most once, before Run.
 func (i *Informers) IndexPVsByClaim(selected func(pv *corev1.PersistentVolume) bool) error {
-	return i.pvs.AddIndexers(i.pvs.guardIndexers(cache.Indexers{indexClaimUID: func(obj any) ([]string, error) {
-		if pv, own := obj.(*corev1.PersistentVolume); own && pv.Spec.ClaimRef != nil && selected(pv) {
-			return []string{string(pv.Spec.ClaimRef.UID)}, nil
+	x := index{"claimUID", func(obj any) string {
+		if pv := asOwnPV(obj); pv != nil && pv.Spec.ClaimRef != nil && selected(pv) {
+			return string(pv.Spec.ClaimRef.UID)
 		}
-		return nil, nil
-	}}))
+		return ""
+	}}
+	if err := i.pvs.AddIndexers(i.pvs.guardIndexers(indexers(x))); err != nil {
+		return err
+	}
+	i.pvsByClaimUID = &x
+	return nil
 }
 
 // PVOfClaim returns a PersistentVolume that IndexPVsByClaim has selected and that refers to the claim; nil for none.
 func (i *Informers) PVOfClaim(claim types.UID) *corev1.PersistentVolume {
-	objects, _ := i.pvs.GetIndexer().ByIndex(indexClaimUID, string(claim)) // fails only without the index
-	if len(objects) == 0 {
+	if i.pvsByClaimUID == nil {
 		return nil
 	}
-	return asPV(objects[0])
+	return cmp.Or(find(i.pvs, *i.pvsByClaimUID, string(claim), asPV)...)
 }

@@ -22,29 +22,22 @@ func (i *Informers) Claim(namespace, name string) *corev1.PersistentVolumeClaim 
 // ClaimByUID returns the claim with this UID, nil if there is none. It finds claims of other drivers only if they are being
 // deleted, have a source or a finalizer of this program, or wait for a volume that they name.
 func (i *Informers) ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim {
-	for _, obj := range byIndex(i.claims, indexUID, string(uid)) {
-		return asClaim(obj)
-	}
-	return nil
+	return cmp.Or(find(i.claims, claimsByUID, string(uid), asClaim)...)
 }
 
 // ClaimsBySource returns the claims of all namespaces and drivers whose effective source has this key (source.Key),
 // sorted by namespace and name.
 func (i *Informers) ClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
-	return i.indexedClaims(indexSource, key)
+	return i.indexedClaims(claimsBySource, key)
 }
 
 // ClaimsAskingFor is ClaimsBySource for the claims that name the PersistentVolume in volumeName, and are not bound.
 func (i *Informers) ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim {
-	return i.indexedClaims(indexVolume, pvName)
+	return i.indexedClaims(claimsByAskedVolume, pvName)
 }
 
-func (i *Informers) indexedClaims(index, key string) []*corev1.PersistentVolumeClaim {
-	objects := byIndex(i.claims, index, key)
-	claims := make([]*corev1.PersistentVolumeClaim, 0, len(objects))
-	for _, obj := range objects {
-		claims = append(claims, asClaim(obj))
-	}
+func (i *Informers) indexedClaims(x index, value string) []*corev1.PersistentVolumeClaim {
+	claims := find(i.claims, x, value, asClaim)
 	slices.SortFunc(claims, func(a, b *corev1.PersistentVolumeClaim) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 	})
@@ -73,11 +66,7 @@ func (i *Informers) PV(name string) *corev1.PersistentVolume { return asPV(get(i
 // PVsByHandle returns the PersistentVolumes with this volume handle (InformersConfig.Handle), sorted by name, with the
 // fields that PV returns.
 func (i *Informers) PVsByHandle(handle string) []*corev1.PersistentVolume {
-	var pvs []*corev1.PersistentVolume
-	for _, obj := range byIndex(i.pvs, indexHandle, handle) {
-		pvs = append(pvs, asPV(obj))
-	}
-	return sortedByName(pvs)
+	return sortedByName(find(i.pvs, i.pvsByHandle, handle, asPV))
 }
 
 func sortedByName(pvs []*corev1.PersistentVolume) []*corev1.PersistentVolume {
@@ -88,24 +77,19 @@ func sortedByName(pvs []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 // PVsByPath is PVsByHandle for the PersistentVolumes whose directory has this path, on any host. They are in no order:
 // all volumes of a class may have one directory.
 func (i *Informers) PVsByPath(path string) []*corev1.PersistentVolume {
-	objects := byIndex(i.pvs, indexPath, path)
-	pvs := make([]*corev1.PersistentVolume, len(objects))
-	for n, obj := range objects {
-		pvs[n] = asPV(obj)
-	}
-	return pvs
+	return find(i.pvs, pvsByPath, path, asPV)
 }
 
 // ReleasedPVsByPath is PVsByPath for the PersistentVolumes that ask for the deletion of their volume.
 func (i *Informers) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
-	return i.PVsByPath(releasedPrefix + path)
+	return find(i.pvs, releasedPVsByPath, path, asPV)
 }
 
 // FindPVs returns the PersistentVolumes of this driver that match, in no order. It iterates over all PersistentVolumes.
 func (i *Informers) FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume {
 	var pvs []*corev1.PersistentVolume
 	for _, obj := range i.pvs.GetIndexer().List() {
-		if pv, own := obj.(*corev1.PersistentVolume); own && match(pv) {
+		if pv := asOwnPV(obj); pv != nil && match(pv) {
 			pvs = append(pvs, pv)
 		}
 	}
@@ -137,13 +121,7 @@ func (i *Informers) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
 	if i.attachments == nil || i.attachments.forbidden() {
 		return nil
 	}
-	var attachments []*storagev1.VolumeAttachment
-	for _, obj := range byIndex(i.attachments, indexVolume, pvName) {
-		if attachment, ok := obj.(*storagev1.VolumeAttachment); ok {
-			attachments = append(attachments, attachment)
-		}
-	}
-	return attachments
+	return find(i.attachments, attachmentsByVolume, pvName, asAttachment)
 }
 
 // Grants returns the ReferenceGrants of a namespace, in no order, and an error if they are not watched or not in sync.
@@ -158,26 +136,12 @@ func (i *Informers) Grants(namespace string) ([]*gatewayv1beta1.ReferenceGrant, 
 		}
 		return nil, fmt.Errorf("ReferenceGrants of namespace %q cannot be read: %w", namespace, err)
 	}
-	var grants []*gatewayv1beta1.ReferenceGrant
-	for _, obj := range byIndex(i.grants, indexNS, namespace) {
-		if grant, ok := obj.(*gatewayv1beta1.ReferenceGrant); ok {
-			grants = append(grants, grant)
-		}
-	}
-	return grants, nil
+	return find(i.grants, grantsByNamespace, namespace, as[*gatewayv1beta1.ReferenceGrant]), nil
 }
 
 func get(c *Cache, key string) any {
 	obj, _, _ := c.GetIndexer().GetByKey(key) // the store of an informer never returns an error
 	return obj
-}
-
-func byIndex(c *Cache, index, key string) []any {
-	objects, err := c.GetIndexer().ByIndex(index, key)
-	if err != nil {
-		panic(err) // the index does not exist
-	}
-	return objects
 }
 
 // Handler handles additions (old is nil), deletions (new is nil), and updates and resyncs (neither is nil). It must not
@@ -198,7 +162,7 @@ func (i *Informers) OnClaimChange(handler Handler[*corev1.PersistentVolumeClaim]
 
 // OnPV is OnClaim for PersistentVolumes. The handler is not called for those of other drivers, unless an update changes that.
 func (i *Informers) OnPV(handler Handler[*corev1.PersistentVolume]) (synced func() bool, err error) {
-	return register(i.pvs, asPV, func(obj any) bool { _, foreign := obj.(*foreignPV); return foreign }, handler)
+	return register(i.pvs, asPV, isForeignPV, handler)
 }
 
 // OnClass is OnClaim for StorageClasses.
@@ -211,7 +175,7 @@ func (i *Informers) OnAttachment(handler Handler[*storagev1.VolumeAttachment]) (
 	if i.attachments == nil {
 		return func() bool { return true }, nil
 	}
-	return register(i.attachments, as[*storagev1.VolumeAttachment], nil, handler)
+	return register(i.attachments, asAttachment, nil, handler)
 }
 
 func as[T any](obj any) T {
@@ -256,7 +220,12 @@ func handlerFuncs[T comparable](convert func(any) T, ignore func(any) bool, hand
 			}
 		},
 		UpdateFunc: func(before, after any) {
-			if !ignore(before) || !ignore(after) {
+			switch {
+			case ignore(before) && ignore(after):
+			case before == after: // Handlers recognize a resync by getting the same pointer twice.
+				unchanged := convert(after)
+				handler(unchanged, unchanged)
+			default:
 				handler(convert(before), convert(after))
 			}
 		},

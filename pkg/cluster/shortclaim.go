@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"maps"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -10,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -53,6 +53,7 @@ type claimExtra struct {
 	finalizers    []string // only those of this program
 	dataSource    *corev1.TypedLocalObjectReference
 	dataSourceRef *corev1.TypedObjectReference
+	sourceKey     string // spares the index a conversion
 }
 
 // absent is the value of a missing field in a claimShapeKey, as opposed to "".
@@ -60,13 +61,9 @@ const absent = "\x00"
 
 func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
 	f := &shortClaim{
-		namespace: t.shared(claim.Namespace), name: claim.Name, uid: string(claim.UID),
+		namespace: t.shared(claim.Namespace), name: claim.Name, uid: sharedSuffix(string(claim.UID), claim.Spec.VolumeName),
 		resourceVersion: claim.ResourceVersion, volumeName: claim.Spec.VolumeName,
 		claimShape: t.shape(claim), pending: pendingOf(claim),
-	}
-	// Most volume names end with the UID of the claim. Then both strings share memory.
-	if strings.HasSuffix(f.volumeName, f.uid) {
-		f.uid = f.volumeName[len(f.volumeName)-len(f.uid):]
 	}
 	extra := claimExtra{
 		deletion: claim.DeletionTimestamp, dataSource: claim.Spec.DataSource, dataSourceRef: claim.Spec.DataSourceRef,
@@ -77,9 +74,17 @@ func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
 		}
 	}
 	if extra.deletion != nil || extra.dataSource != nil || extra.dataSourceRef != nil || extra.finalizers != nil {
-		f.extra = &extra
+		extra.sourceKey = source.Key(claim)
+		f.extra = new(extra)
 	}
 	return f
+}
+
+func (f *shortClaim) sourceKey() string {
+	if f.extra == nil {
+		return ""
+	}
+	return f.extra.sourceKey
 }
 
 func (t *trimmer) shape(claim *corev1.PersistentVolumeClaim) *claimShape {

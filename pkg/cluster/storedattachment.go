@@ -1,24 +1,54 @@
 package cluster
 
 import (
+	"unique"
+
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 )
 
-// attachment is the transform of the VolumeAttachment cache.
-func (t *trimmer) attachment(obj any) (any, error) {
-	attachment, ok := obj.(*storagev1.VolumeAttachment)
+// shortAttachment is the stored form of a VolumeAttachment.
+type shortAttachment struct {
+	name, uid, resourceVersion string
+	volume                     string // empty for an inline volume
+	attacher, node             unique.Handle[string]
+	deletion                   *metav1.Time
+}
+
+// trimAttachment is the transform of the VolumeAttachment cache.
+func trimAttachment(obj any) (any, error) {
+	a, ok := obj.(*storagev1.VolumeAttachment)
 	if !ok {
 		return obj, nil
 	}
-	return &storagev1.VolumeAttachment{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: attachment.Name, UID: attachment.UID, ResourceVersion: attachment.ResourceVersion,
-			DeletionTimestamp: attachment.DeletionTimestamp,
-		},
-		Spec: storagev1.VolumeAttachmentSpec{
-			Attacher: t.shared(attachment.Spec.Attacher), NodeName: t.shared(attachment.Spec.NodeName),
-			Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: attachment.Spec.Source.PersistentVolumeName},
-		},
+	return &shortAttachment{
+		name: a.Name, uid: string(a.UID), resourceVersion: a.ResourceVersion, deletion: a.DeletionTimestamp,
+		volume:   ptr.Deref(a.Spec.Source.PersistentVolumeName, ""),
+		attacher: unique.Make(a.Spec.Attacher), node: unique.Make(a.Spec.NodeName),
 	}, nil
+}
+
+// GetObjectMeta implements metav1.ObjectMetaAccessor, which the informer needs.
+func (s *shortAttachment) GetObjectMeta() metav1.Object {
+	return &metav1.ObjectMeta{Name: s.name, UID: types.UID(s.uid), ResourceVersion: s.resourceVersion}
+}
+
+// asAttachment converts an object of the VolumeAttachment cache; nil for any other object.
+func asAttachment(obj any) *storagev1.VolumeAttachment {
+	s, ok := obj.(*shortAttachment)
+	if !ok {
+		return nil
+	}
+	attachment := &storagev1.VolumeAttachment{
+		ObjectMeta: metav1.ObjectMeta{
+			Name: s.name, UID: types.UID(s.uid), ResourceVersion: s.resourceVersion, DeletionTimestamp: s.deletion,
+		},
+		Spec: storagev1.VolumeAttachmentSpec{Attacher: s.attacher.Value(), NodeName: s.node.Value()},
+	}
+	if s.volume != "" {
+		attachment.Spec.Source.PersistentVolumeName = new(s.volume)
+	}
+	return attachment
 }

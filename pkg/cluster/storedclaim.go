@@ -20,14 +20,14 @@ func (t *trimmer) claim(obj any) (any, error) {
 	}
 	own := t.ownClaim(claim)
 	if own && !provisioned(claim) {
-		selected := selection(claim)
-		t.trimMeta(&claim.ObjectMeta)
+		kept := *claim
+		kept.Namespace = t.shared(claim.Namespace)
+		kept.ManagedFields = selection(claim)
+		kept.Status.Conditions = nil
 		if !t.lastApplied {
-			delete(claim.Annotations, wellknown.AnnLastApplied)
+			dropLastApplied(kept.Annotations)
 		}
-		claim.ManagedFields = selected
-		claim.Status.Conditions = nil
-		return claim, nil
+		return &kept, nil
 	}
 	short := t.shortClaim(claim)
 	short.own = own

@@ -1,8 +1,8 @@
 package cluster
 
 import (
+	"maps"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -19,51 +19,73 @@ func (t *trimmer) pv(obj any) (any, error) {
 	if !ok {
 		return obj, nil
 	}
-	if t.ownPV(pv) {
-		t.trimMeta(&pv.ObjectMeta)
-		if pv.Spec.CSI != nil {
-			t.shrinkPV(pv)
-		} else {
-			delete(pv.Annotations, wellknown.AnnLastApplied)
-		}
-		return pv, nil
+	if !t.ownPV(pv) {
+		return t.foreignPV(pv), nil
 	}
-	return t.foreignPV(pv), nil
+
+	kept := trimmedPV(pv)
+	switch {
+	case kept.Spec.CSI == nil:
+	case t.isSimplyInUse(kept):
+		return newBoundPV(kept)
+	default:
+		t.shareValues(kept)
+	}
+	return kept, nil
 }
 
-// shrinkPV removes all fields of a CSI PersistentVolume of this driver that its deletion does not need. A clone reads its
-// source PersistentVolume from the API server. Volumes of in-tree plugins keep all fields, because their translation to CSI
-// may need any.
-func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
-	pv.Labels, pv.OwnerReferences = nil, nil
-	attributes := neededAttributes(pv)
-	pv.Annotations = t.sharedMap(pv.Annotations, neededAnnotations...)
-	for i, finalizer := range pv.Finalizers {
-		pv.Finalizers[i] = t.shared(finalizer)
+// trimmedPV returns a PersistentVolume of this driver with the fields that its deletion needs. A
+// clone reads its source from the API server. The result takes over the maps of pv.
+func trimmedPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
+	kept := *pv
+	kept.ManagedFields = nil
+	csi := pv.Spec.CSI
+	if csi == nil { // The translation of an in-tree volume to CSI may need any field.
+		dropLastApplied(kept.Annotations)
+		return &kept
 	}
-	spec := &pv.Spec
+
+	// The attributes that remain tell who has created the volume, and where its directory is.
+	hasDirectory := directory.OfPV(pv).Path != ""
+	maps.DeleteFunc(csi.VolumeAttributes, func(key, _ string) bool {
+		namesDirectory := hasDirectory && directory.ReadsAttribute(key)
+		return key != wellknown.AttributeIdentity && !namesDirectory
+	})
+	maps.DeleteFunc(kept.Annotations, func(key, _ string) bool { return !slices.Contains(neededAnnotations, key) })
+	kept.Labels, kept.OwnerReferences = nil, nil
+
+	spec := &kept.Spec
 	spec.Capacity = nil
 	spec.AccessModes = nil
 	spec.MountOptions = nil
 	spec.VolumeMode = nil
 	spec.VolumeAttributesClassName = nil
-	spec.StorageClassName = t.shared(spec.StorageClassName)
-	spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimPolicy(t.shared(string(spec.PersistentVolumeReclaimPolicy)))
-	spec.CSI = &corev1.CSIPersistentVolumeSource{
-		Driver: t.shared(spec.CSI.Driver), VolumeHandle: spec.CSI.VolumeHandle,
-		VolumeAttributes: t.sharedMap(spec.CSI.VolumeAttributes, attributes...),
-	}
+	spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: csi.Driver, VolumeHandle: csi.VolumeHandle, VolumeAttributes: csi.VolumeAttributes}
 	if ref := spec.ClaimRef; ref != nil {
-		spec.ClaimRef = &corev1.ObjectReference{
-			Kind: wellknown.KindClaim, APIVersion: "v1", Namespace: t.shared(ref.Namespace), Name: ref.Name, UID: ref.UID,
-		}
-		if strings.HasSuffix(pv.Name, string(ref.UID)) {
-			spec.ClaimRef.UID = types.UID(pv.Name[len(pv.Name)-len(ref.UID):])
-		}
+		spec.ClaimRef = claimRef(ref.Namespace, ref.Name, sharedSuffix(string(ref.UID), pv.Name))
 	}
-	pv.Status = corev1.PersistentVolumeStatus{
-		Phase:                   corev1.PersistentVolumePhase(t.shared(string(pv.Status.Phase))),
-		LastPhaseTransitionTime: pv.Status.LastPhaseTransitionTime,
+	kept.Status = corev1.PersistentVolumeStatus{Phase: pv.Status.Phase, LastPhaseTransitionTime: pv.Status.LastPhaseTransitionTime}
+	return &kept
+}
+
+func claimRef(namespace, name, uid string) *corev1.ObjectReference {
+	return &corev1.ObjectReference{Kind: wellknown.KindClaim, APIVersion: "v1", Namespace: namespace, Name: name, UID: types.UID(uid)}
+}
+
+// shareValues lets a CSI volume from trimmedPV share its strings and maps with others.
+func (t *trimmer) shareValues(pv *corev1.PersistentVolume) {
+	pv.Annotations = t.sharedMap(pv.Annotations)
+	pv.Finalizers = slices.Clone(pv.Finalizers)
+	for i, finalizer := range pv.Finalizers {
+		pv.Finalizers[i] = t.shared(finalizer)
+	}
+
+	spec := &pv.Spec
+	spec.StorageClassName = t.shared(spec.StorageClassName)
+	spec.CSI.Driver = t.shared(spec.CSI.Driver)
+	spec.CSI.VolumeAttributes = t.sharedMap(spec.CSI.VolumeAttributes)
+	if ref := spec.ClaimRef; ref != nil {
+		ref.Namespace = t.shared(ref.Namespace)
 	}
 }
 
@@ -71,21 +93,6 @@ func (t *trimmer) shrinkPV(pv *corev1.PersistentVolume) {
 // tells a volume which Kubernetes has chosen from one that was rebound.
 var neededAnnotations = append(guard.Annotations(),
 	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace, storagehelpers.AnnBoundByController)
-
-// neededAttributes returns the keys of the attributes that tell who has made a volume and where its directory is.
-func neededAttributes(pv *corev1.PersistentVolume) []string {
-	keys := []string{wellknown.AttributeIdentity}
-	if directory.OfPV(pv).Path == "" {
-		return keys
-	}
-	for key := range pv.Spec.CSI.VolumeAttributes {
-		if directory.ReadsAttribute(key) {
-			keys = append(keys, key)
-		}
-	}
-	slices.Sort(keys)
-	return keys
-}
 
 // ownPV reports whether this driver may have to delete a PersistentVolume or clone it. One that another provisioner created
 // for this driver is only cloned. One that an administrator created for a volume of the in-tree plugin may prevent a deletion.
@@ -100,8 +107,23 @@ func asPV(obj any) *corev1.PersistentVolume {
 	switch obj := obj.(type) {
 	case *corev1.PersistentVolume:
 		return obj
+	case *boundPV:
+		return obj.pv()
 	case *foreignPV:
 		return obj.pv()
 	}
 	return nil
+}
+
+// asOwnPV is asPV, but returns nil for a PersistentVolume of another driver.
+func asOwnPV(obj any) *corev1.PersistentVolume {
+	if isForeignPV(obj) {
+		return nil
+	}
+	return asPV(obj)
+}
+
+func isForeignPV(obj any) bool {
+	_, foreign := obj.(*foreignPV)
+	return foreign
 }

@@ -1,17 +1,25 @@
 package cluster
 
 import (
+	"maps"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// trimmer has the transform functions of the caches. Claims that wait for this driver keep nearly all fields. All
-// others are reduced to a shortClaim, because a cluster may have tens of thousands of them.
+// trimmer has the transform functions of the caches. Objects that a controller may have to work on
+// keep their API type. All others get a compact form, because a cluster may have tens of thousands:
+//
+//	PersistentVolumeClaim  shortClaim          read with asClaim
+//	PersistentVolume       boundPV, foreignPV  read with asPV
+//	VolumeAttachment       shortAttachment     read with asAttachment
+//
+// A streaming list passes each result to the transform a second time. That result may be an entry
+// which readers already have (see Cache.reuse), so a transform must never write to it.
 type trimmer struct {
 	driver, inTree string
 	lastApplied    bool                                  // see InformersConfig.LastApplied
@@ -45,32 +53,34 @@ func (t *trimmer) shared(s string) string {
 // ours reports whether name is that of the driver, or of the in-tree plugin that it replaces.
 func (t *trimmer) ours(name string) bool { return name != "" && (name == t.driver || name == t.inTree) }
 
-func (t *trimmer) trimMeta(meta *metav1.ObjectMeta) {
-	meta.ManagedFields = nil
-	meta.Namespace = t.shared(meta.Namespace)
+// dropLastApplied doesn't write to annotations that it has been called with before.
+func dropLastApplied(annotations map[string]string) {
+	if _, found := annotations[wellknown.AnnLastApplied]; found { //nolint:staticcheck // Even deleting a missing key is a write.
+		delete(annotations, wellknown.AnnLastApplied)
+	}
 }
 
-// sharedMap returns the entries of m with these keys, in a map that all objects with equal entries share; nil for none.
-func (t *trimmer) sharedMap(m map[string]string, keys ...string) map[string]string {
-	id := make([]byte, 0, 512)
-	for _, key := range keys {
-		if value, ok := m[key]; ok {
-			id = append(append(id, key...), 0)
-			id = append(append(id, value...), 0)
-		}
+// sharedSuffix returns a string equal to s, which shares memory with whole if that ends with s.
+// Most volume names end with the UID of their claim.
+func sharedSuffix(s, whole string) string {
+	if strings.HasSuffix(whole, s) {
+		return whole[len(whole)-len(s):]
 	}
-	if len(id) == 0 {
+	return s
+}
+
+// sharedMap returns a map equal to m that all objects share; nil if it is empty.
+func (t *trimmer) sharedMap(m map[string]string) map[string]string {
+	if len(m) == 0 {
 		return nil
 	}
-	return t.maps.get(string(id), func() map[string]string {
-		kept := map[string]string{}
-		for _, key := range keys {
-			if value, ok := m[key]; ok {
-				kept[key] = value
-			}
-		}
-		return kept
-	})
+	id := make([]byte, 0, 512)
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		id = append(append(id, key...), 0)
+		id = append(append(id, m[key]...), 0)
+	}
+	// A map keeps the room of its deleted entries, and so does a clone of it.
+	return t.maps.get(string(id), func() map[string]string { return maps.Collect(maps.All(m)) })
 }
 
 func trimClass(obj any) (any, error) {

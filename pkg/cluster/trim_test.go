@@ -2,8 +2,8 @@ package cluster
 
 import (
 	"fmt"
+	"reflect"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,7 +14,9 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -68,8 +70,8 @@ func trimmedClaim(t *testing.T, claim *corev1.PersistentVolumeClaim) any {
 	}
 	// The informer calls the transform twice for streamed lists.
 	twice, err := trim.claim(once)
-	if err != nil || twice != once {
-		t.Fatalf("trimming again gives %v, %v, want the same object", twice, err)
+	if err != nil || !reflect.DeepEqual(twice, once) {
+		t.Fatalf("trimming again gives %v, %v, want an equal object", twice, err)
 	}
 	return once
 }
@@ -230,8 +232,8 @@ func TestTrimOwnBoundClaim(t *testing.T) {
 	if irrelevant(got) {
 		t.Error("nobody would be told of its changes")
 	}
-	if uids, err := claimUIDs(got); err != nil || !slices.Equal(uids, []string{"a1b2"}) {
-		t.Errorf("UIDs %q, %v, want its own", uids, err)
+	if uid := claimsByUID.valueOf(got); uid != "a1b2" {
+		t.Errorf("it is indexed by the UID %q, want its own", uid)
 	}
 	kept := asClaim(got)
 	if kept.Spec.VolumeName != "pvc-a1b2" || kept.Annotations[wellknown.AnnStorageProvisioner] != testDriver || kept.Status.Phase != corev1.ClaimBound {
@@ -320,7 +322,7 @@ func TestPVs(t *testing.T) {
 			t.Parallel()
 			trim := newTrimmer(testDriver, testInTree)
 			once := mustTrim(t, trim.pv, tc.in)
-			if twice := mustTrim(t, trim.pv, once); twice != once {
+			if twice := mustTrim(t, trim.pv, once); !reflect.DeepEqual(twice, once) {
 				t.Error("trimming again gives another object")
 			}
 			if diff := cmp.Diff(tc.want, asPV(once)); diff != "" {
@@ -338,7 +340,7 @@ func withClaimUID(pv *corev1.PersistentVolume, uid types.UID) *corev1.Persistent
 func TestTrimAttachment(t *testing.T) {
 	t.Parallel()
 	volume := "pv"
-	got := mustTrim(t, newTrimmer(testDriver, "").attachment, &storagev1.VolumeAttachment{
+	got := mustTrim(t, trimAttachment, &storagev1.VolumeAttachment{
 		ObjectMeta: metav1.ObjectMeta{Name: "a", UID: "u", ResourceVersion: "7", Annotations: map[string]string{"x": "y"}},
 		Spec:       storagev1.VolumeAttachmentSpec{Attacher: testDriver, NodeName: "n", Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &volume}},
 		Status:     storagev1.VolumeAttachmentStatus{Attached: true, AttachmentMetadata: map[string]string{"x": "y"}},
@@ -347,7 +349,7 @@ func TestTrimAttachment(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Name: "a", UID: "u", ResourceVersion: "7"},
 		Spec:       storagev1.VolumeAttachmentSpec{Attacher: testDriver, NodeName: "n", Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &volume}},
 	}
-	if diff := cmp.Diff(want, got); diff != "" {
+	if diff := cmp.Diff(want, asAttachment(got)); diff != "" {
 		t.Errorf("attachment (-want +got):\n%s", diff)
 	}
 }
@@ -397,7 +399,7 @@ func TestForeignObjectsAreSmall(t *testing.T) { //nolint:paralleltest // it meas
 	const count, limit = 5_000, 350 // bytes an object
 	var before, after runtime.MemStats
 	trim := newTrimmer(testDriver, "")
-	claims := cache.NewIndexer(cache.MetaNamespaceKeyFunc, cache.Indexers{indexUID: claimUIDs, indexSource: claimSources})
+	claims := cache.NewIndexer(cache.MetaNamespaceKeyFunc, indexers(claimsByUID, claimsBySource))
 	pvs := cache.NewIndexer(cache.MetaNamespaceKeyFunc, cache.Indexers{})
 	runtime.GC()
 	runtime.ReadMemStats(&before)
@@ -423,30 +425,25 @@ func TestForeignObjectsAreSmall(t *testing.T) { //nolint:paralleltest // it meas
 	runtime.KeepAlive(trim)
 }
 
-// A relisting informer trims each object twice. The second time must not write to values that objects share, because handlers read
-// them concurrently. The race detector finds such writes.
+// A streaming list trims each object twice, and the second time it may be an entry that handlers are
+// reading. The race detector finds writes to it.
 func TestTrimIsIdempotent(t *testing.T) {
 	t.Parallel()
 	trim := newTrimmer(testDriver, "")
-	trimmed := func(object any) any {
-		again, err := trim.pv(object)
-		if err != nil {
-			t.Error(err)
+	released, inTree, waiting := fullPV(testDriver), fullPV(testDriver), fullClaim(testDriver)
+	released.Status.Phase, inTree.Spec.CSI, waiting.Spec.VolumeName = corev1.VolumeReleased, nil, ""
+
+	for object, transform := range map[apiruntime.Object]cache.TransformFunc{released: trim.pv, inTree: trim.pv, waiting: trim.claim} {
+		entry := mustTrim(t, transform, object).(apiruntime.Object)
+		var read apiruntime.Object
+		var reader sync.WaitGroup
+		reader.Go(func() { read = entry.DeepCopyObject() })
+		again := mustTrim(t, transform, entry)
+		reader.Wait()
+		if diff := cmp.Diff(read, again); diff != "" {
+			t.Errorf("(-once +twice):\n%s", diff)
 		}
-		return again
 	}
-	read, relisted := trimmed(fullPV(testDriver)).(*corev1.PersistentVolume), trimmed(fullPV(testDriver))
-	if len(read.Annotations) == 0 {
-		t.Fatal("there is no annotation to share")
-	}
-	var reader sync.WaitGroup
-	reader.Go(func() {
-		if read.Annotations[wellknown.AnnProvisionedBy] == "" {
-			t.Error("the annotation is gone")
-		}
-	})
-	trimmed(relisted)
-	reader.Wait()
 }
 
 func managed(seconds int64, raw string) metav1.ManagedFieldsEntry {
@@ -503,34 +500,49 @@ func TestNodeSelected(t *testing.T) {
 	}
 }
 
-// A bound claim of this driver and its PersistentVolume need at most 2,200 bytes in the caches.
+// The limits are for a Bound claim of this driver and its PersistentVolume, including the indexes.
 func TestServedVolumesAreSmall(t *testing.T) { //nolint:paralleltest // it measures the heap
-	const count, limit = 5_000, 2_200 // bytes a volume
-	var before, after runtime.MemStats
-	trim := newTrimmer(testDriver, "")
-	claims := cache.NewIndexer(cache.MetaNamespaceKeyFunc, cache.Indexers{indexUID: claimUIDs, indexSource: claimSources})
-	pvs := cache.NewIndexer(cache.MetaNamespaceKeyFunc, cache.Indexers{})
-	runtime.GC()
-	runtime.ReadMemStats(&before)
-	for n := range count {
-		uid := types.UID(fmt.Sprintf("01234567-89ab-cdef-0123-%012d", n))
-		claim, pv := fullClaim(testDriver), fullPV(testDriver)
-		claim.Name, claim.UID, claim.Spec.VolumeName = fmt.Sprintf("data-database-%d", n), uid, "pvc-"+string(uid)
-		claim.Spec.DataSource, claim.Spec.DataSourceRef, claim.DeletionTimestamp, claim.Finalizers = nil, nil, nil, nil
-		pv.Name, pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID = "pvc-"+string(uid), claim.Name, uid
-		pv.UID = types.UID(strings.Replace(string(uid), "0", "f", 1))
-		_ = claims.Add(mustTrim(t, trim.claim, overTheWire(t, claim, &corev1.PersistentVolumeClaim{})))
-		_ = pvs.Add(mustTrim(t, trim.pv, overTheWire(t, pv, &corev1.PersistentVolume{})))
+	const count, nodes = 30_000, 5_000
+	for name, tc := range map[string]struct {
+		vary  func(pv *corev1.PersistentVolume, n int)
+		limit int64
+	}{
+		"each node has its own segment and identity": {func(pv *corev1.PersistentVolume, n int) {
+			node := fmt.Sprint("node-", n%nodes)
+			pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0] = node
+			pv.Spec.CSI.VolumeAttributes = map[string]string{wellknown.AttributeIdentity: node}
+		}, 1_000},
+		"each volume has its own directory": {func(pv *corev1.PersistentVolume, _ int) {
+			pv.Spec.CSI.VolumeAttributes["subdir"] = pv.Name
+		}, 1_700},
+	} {
+		i, err := NewInformers(InformersConfig{Client: fake.NewClientset(), Driver: testDriver})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var before, after runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&before)
+
+		for n := range count {
+			uid := types.UID(fmt.Sprintf("01234567-89ab-cdef-0123-%012d", n))
+			claim, pv := fullClaim(testDriver), fullPV(testDriver)
+			claim.Name, claim.UID, claim.Spec.VolumeName = fmt.Sprintf("data-database-%d", n), uid, "pvc-"+string(uid)
+			claim.Spec.DataSource, claim.Spec.DataSourceRef, claim.DeletionTimestamp, claim.Finalizers = nil, nil, nil, nil
+			pv.Name, pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID = "pvc-"+string(uid), claim.Name, uid
+			pv.UID, pv.Spec.CSI.VolumeHandle = types.UID(strings.Replace(string(uid), "0", "f", 1)), pv.Name
+			tc.vary(pv, n)
+			_ = i.claims.GetStore().Add(mustTrim(t, i.claims.trim, overTheWire(t, claim, &corev1.PersistentVolumeClaim{})))
+			_ = i.pvs.GetStore().Add(mustTrim(t, i.pvs.trim, overTheWire(t, pv, &corev1.PersistentVolume{})))
+		}
+
+		runtime.GC()
+		runtime.ReadMemStats(&after)
+		if each := (int64(after.HeapAlloc) - int64(before.HeapAlloc)) / count; each > tc.limit {
+			t.Errorf("%s: %d bytes a volume, want at most %d", name, each, tc.limit)
+		}
+		defer runtime.KeepAlive(i) // Freeing it earlier would make the next case look smaller.
 	}
-	runtime.GC()
-	runtime.ReadMemStats(&after)
-	each := (int64(after.HeapAlloc) - int64(before.HeapAlloc)) / count
-	if each > limit {
-		t.Errorf("%d bytes a volume, want at most %d", each, limit)
-	}
-	runtime.KeepAlive(claims)
-	runtime.KeepAlive(pvs)
-	runtime.KeepAlive(trim)
 }
 
 // overTheWire returns a copy that shares no string with the original or with another copy.

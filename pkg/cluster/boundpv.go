@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"fmt"
+	"unique"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+)
+
+// boundPV is the stored form of a CSI volume of this driver that is simply in use. It has the fields
+// that differ from volume to volume, and a template with all others.
+type boundPV struct {
+	name, uid, resourceVersion, handle  string
+	claimNamespace, claimName, claimUID string
+	created, bound                      metav1.Time
+
+	// path is that of the volume's directory, if it has one. It spares the index a conversion.
+	path string
+
+	// template is the rest of the PersistentVolume, in protobuf. Equal templates are stored once,
+	// however many different ones there are. Even one that isn't shared is smaller than its structs.
+	template unique.Handle[string]
+}
+
+// isSimplyInUse reports whether a CSI volume can be stored as a boundPV.
+func (t *trimmer) isSimplyInUse(pv *corev1.PersistentVolume) bool {
+	isBound := pv.Status.Phase == corev1.VolumeBound && pv.Spec.ClaimRef != nil
+	hasOurHandle := t.handle(pv) == pv.Spec.CSI.VolumeHandle
+	return isBound && hasOurHandle && pv.DeletionTimestamp == nil
+}
+
+// newBoundPV takes apart a result of trimmedPV, which must not be used afterwards.
+func newBoundPV(pv *corev1.PersistentVolume) (*boundPV, error) {
+	path := directory.OfPV(pv).Path
+	claim := take(&pv.Spec.ClaimRef)
+	b := &boundPV{
+		name: take(&pv.Name), uid: string(take(&pv.UID)), resourceVersion: take(&pv.ResourceVersion),
+		handle: take(&pv.Spec.CSI.VolumeHandle), path: path,
+		claimNamespace: claim.Namespace, claimName: claim.Name, claimUID: string(claim.UID),
+		created: take(&pv.CreationTimestamp),
+	}
+	if !pv.Status.LastPhaseTransitionTime.IsZero() {
+		b.bound = *take(&pv.Status.LastPhaseTransitionTime)
+	}
+
+	rest, err := pv.Marshal()
+	if err != nil {
+		return nil, fmt.Errorf("encode PersistentVolume %q for the cache: %w", b.name, err)
+	}
+	b.template = unique.Make(string(rest))
+	return b, nil
+}
+
+// take returns the value of a field, and clears the field.
+func take[T any](field *T) (value T) {
+	value, *field = *field, value
+	return value
+}
+
+// GetObjectMeta implements metav1.ObjectMetaAccessor, which the informer needs.
+func (b *boundPV) GetObjectMeta() metav1.Object {
+	return &metav1.ObjectMeta{Name: b.name, UID: types.UID(b.uid), ResourceVersion: b.resourceVersion}
+}
+
+// pv returns b as a PersistentVolume. Its maps, slices and node affinity are shared.
+func (b *boundPV) pv() *corev1.PersistentVolume {
+	pv := *decodedTemplates.get(b.template, b.decodeTemplate)
+	pv.Name, pv.UID, pv.ResourceVersion = b.name, types.UID(b.uid), b.resourceVersion
+	pv.CreationTimestamp = b.created
+	pv.Spec.ClaimRef = claimRef(b.claimNamespace, b.claimName, b.claimUID)
+	pv.Spec.CSI = new(*pv.Spec.CSI)
+	pv.Spec.CSI.VolumeHandle = b.handle
+	if !b.bound.IsZero() {
+		pv.Status.LastPhaseTransitionTime = new(b.bound)
+	}
+	return &pv
+}
+
+func (b *boundPV) decodeTemplate() *corev1.PersistentVolume {
+	var pv corev1.PersistentVolume
+	if err := pv.Unmarshal([]byte(b.template.Value())); err != nil {
+		panic(err) // Only newBoundPV writes templates.
+	}
+	return &pv
+}
+
+// decodedTemplateBytes is about what the structs and maps of a decoded template take.
+const decodedTemplateBytes = 2 << 10
+
+// decodedTemplates keeps a few hundred recent templates, so that reading many similar volumes
+// decodes theirs only once. Like the templates themselves, it belongs to the whole process.
+var decodedTemplates = newInterner[unique.Handle[string], *corev1.PersistentVolume](
+	func(template unique.Handle[string]) int { return len(template.Value()) + decodedTemplateBytes })
