@@ -16,6 +16,8 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
+const protobufMagic = "k8s\x00"
+
 var protobufCodec = protobuf.NewSerializer(scheme.Scheme, scheme.Scheme)
 
 func encodeVolumes(tb testing.TB, list *corev1.PersistentVolumeList) []byte {

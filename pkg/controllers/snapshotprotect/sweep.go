@@ -22,7 +22,6 @@ import (
 type candidate struct {
 	name    types.NamespacedName
 	uid     types.UID
-	content string // the name of its VolumeSnapshotContent; empty: none
 	deleted *metav1.Time
 }
 
@@ -63,20 +62,20 @@ func (c *Controller) sweep(stop, work context.Context) error {
 // candidates lists the snapshots with the finalizer that are not known to be in use. With an error it returns those found before it.
 func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 	var found []candidate
-	for snapshot, err := range cluster.Items[snapv1.VolumeSnapshot](ctx, c.cfg.Snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List) {
-		if err != nil {
-			return found, fmt.Errorf("list snapshots: %w", err)
-		}
-		if !protected(snapshot) {
-			continue
+	err := eachSnapshot(ctx, c.cfg.Snapshots, func(snapshot *metav1.ObjectMeta) {
+		if !slices.Contains(snapshot.Finalizers, wellknown.FinalizerSnapshotSource) {
+			return
 		}
 		candidate := candidate{
 			name: types.NamespacedName{Namespace: snapshot.Namespace, Name: snapshot.Name},
-			uid:  snapshot.UID, content: protection.ContentName(snapshot), deleted: snapshot.DeletionTimestamp,
+			uid:  snapshot.UID, deleted: snapshot.DeletionTimestamp,
 		}
 		if inUse, err := c.knownInUse(ctx, candidate); err != nil || !inUse { // release reports the error
 			found = append(found, candidate)
 		}
+	})
+	if err != nil {
+		return found, fmt.Errorf("list snapshots: %w", err)
 	}
 	return found, nil
 }
@@ -137,23 +136,17 @@ func (c *Controller) release(ctx context.Context, candidate candidate, used usag
 	if inUse, err := c.knownInUse(ctx, candidate); err != nil || inUse {
 		return err
 	}
-	if own, err := protection.OwnsContent(ctx, c.cfg.Snapshots, c.cfg.Driver, candidate.content); !own {
-		return err
+	var contentErr error
+	isOwn := func(live *snapv1.VolumeSnapshot) (own bool, _ error) {
+		own, contentErr = protection.OwnsContent(ctx, c.cfg.Snapshots, c.cfg.Driver, protection.ContentName(live))
+		return own, contentErr
 	}
-	sameContent := func(live *snapv1.VolumeSnapshot) (bool, error) {
-		return protection.ContentName(live) == candidate.content, nil
-	}
-	_, err := c.users().ReleaseSnapshot(ctx, c.cfg.Snapshots, candidate.name, candidate.uid, sameContent)
+	_, err := c.users().ReleaseSnapshot(ctx, c.cfg.Snapshots, candidate.name, candidate.uid, isOwn)
 	switch {
 	case apierrors.IsConflict(err):
 		return nil
-	case apierrors.IsForbidden(err):
+	case apierrors.IsForbidden(err) && contentErr == nil:
 		return fmt.Errorf("%w; grant the verb update on volumesnapshots.snapshot.storage.k8s.io", err)
 	}
 	return err
-}
-
-// protected reports whether a snapshot has the finalizer.
-func protected(snapshot *snapv1.VolumeSnapshot) bool {
-	return slices.Contains(snapshot.Finalizers, wellknown.FinalizerSnapshotSource)
 }

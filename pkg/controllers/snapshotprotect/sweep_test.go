@@ -255,13 +255,13 @@ func TestReleaseErrors(t *testing.T) {
 func TestLiveSnapshotIsChecked(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(live *snapv1.VolumeSnapshot){
-		"another one has taken its name": func(live *snapv1.VolumeSnapshot) { live.UID = "other" },
-		"it was stripped meanwhile":      func(live *snapv1.VolumeSnapshot) { live.Finalizers = []string{"a"} },
-		"it got another content":         func(live *snapv1.VolumeSnapshot) { live.Status.BoundVolumeSnapshotContentName = new("new") },
+		"another one has taken its name":  func(live *snapv1.VolumeSnapshot) { live.UID = "other" },
+		"it was stripped meanwhile":       func(live *snapv1.VolumeSnapshot) { live.Finalizers = []string{"a"} },
+		"it got another driver's content": func(live *snapv1.VolumeSnapshot) { live.Status.BoundVolumeSnapshotContentName = new("new") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := &world{snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)}}
+			w := &world{snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver), fixture.Content("new").Driver("other.test").Obj()}}
 			c := w.controller(t)
 			w.snap.PrependReactor("get", "volumesnapshots", func(clienttesting.Action) (bool, runtime.Object, error) {
 				live := protectedSnapshot().Obj()
@@ -320,7 +320,7 @@ func TestRequestsOfASweep(t *testing.T) {
 		"claims may come from anywhere": {
 			world{grants: noGrants, snapshots: []runtime.Object{protectedSnapshot().Obj(), content("other.test")}},
 			map[string]int{"list persistentvolumeclaims": 1},
-			map[string]int{"list volumesnapshots": 1, "get volumesnapshotcontents": 1},
+			map[string]int{"list volumesnapshots": 1, "get volumesnapshots default": 1, "get volumesnapshotcontents": 1},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -460,7 +460,7 @@ func (w *world) protectedIn(t *testing.T) []string {
 	}
 	var namespaces []string
 	for i := range list.Items {
-		if protected(&list.Items[i]) {
+		if slices.Contains(list.Items[i].Finalizers, wellknown.FinalizerSnapshotSource) {
 			namespaces = append(namespaces, list.Items[i].Namespace)
 		}
 	}

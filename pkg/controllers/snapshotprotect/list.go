@@ -1,0 +1,68 @@
+package snapshotprotect
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/rest"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/protolist"
+)
+
+// acceptMetadata asks for a list with only the metadata of each object.
+const acceptMetadata = runtime.ContentTypeProtobuf + ";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1," +
+	runtime.ContentTypeJSON + ";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1," + runtime.ContentTypeJSON
+
+// eachSnapshot calls visit with the metadata of each snapshot, which may be slightly out of date.
+//
+// The list comes from the watch cache, because decoding custom resources from etcd is what costs the
+// API server most. Such a list has no pages, so it is decoded as it arrives.
+func eachSnapshot(ctx context.Context, snapshots snapclientset.Interface, visit func(*metav1.ObjectMeta)) error {
+	client, _ := snapshots.SnapshotV1().RESTClient().(*rest.RESTClient)
+	if client == nil { // A fake clientset has only the typed methods.
+		for snapshot, err := range cluster.Items[snapv1.VolumeSnapshot](ctx, snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List) {
+			if err != nil {
+				return err
+			}
+			visit(&snapshot.ObjectMeta)
+		}
+		return nil
+	}
+
+	stream, err := client.Get().Resource("volumesnapshots").Param("resourceVersion", "0").
+		SetHeader("Accept", acceptMetadata).Stream(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = stream.Close() }()
+	return readMetadata(bufio.NewReader(stream), visit)
+}
+
+func readMetadata(body *bufio.Reader, visit func(*metav1.ObjectMeta)) error {
+	if !protolist.IsProtobuf(body) {
+		var list metav1.PartialObjectMetadataList
+		if err := json.NewDecoder(body).Decode(&list); err != nil {
+			return err
+		}
+		for i := range list.Items {
+			visit(&list.Items[i].ObjectMeta)
+		}
+		return nil
+	}
+
+	_, err := protolist.Read(body, metav1.SchemeGroupVersion.WithKind("PartialObjectMetadata"), func(data []byte) error {
+		var item metav1.PartialObjectMetadata
+		if err := item.Unmarshal(data); err != nil {
+			return err
+		}
+		visit(&item.ObjectMeta)
+		return nil
+	})
+	return err
+}

@@ -1,0 +1,65 @@
+package snapshotprotect
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
+	"k8s.io/client-go/rest"
+
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+func TestSweepListsOnlyMetadataFromTheWatchCache(t *testing.T) {
+	t.Parallel()
+	list := &metav1.PartialObjectMetadataList{
+		TypeMeta: metav1.TypeMeta{APIVersion: "meta.k8s.io/v1", Kind: "PartialObjectMetadataList"},
+		ListMeta: metav1.ListMeta{ResourceVersion: "7"},
+		Items: []metav1.PartialObjectMetadata{
+			{ObjectMeta: fixture.Snapshot("plain").Obj().ObjectMeta}, {ObjectMeta: protectedSnapshot().Obj().ObjectMeta},
+		},
+	}
+	inProtobuf, protobufErr := runtime.Encode(protobuf.NewSerializer(nil, nil), list)
+	inJSON, jsonErr := json.Marshal(list)
+	if err := errors.Join(protobufErr, jsonErr); err != nil {
+		t.Fatal(err)
+	}
+
+	for name, tc := range map[string]struct {
+		response []byte
+		wantErr  bool
+	}{
+		"protobuf":           {inProtobuf, false},
+		"JSON from a proxy":  {inJSON, false},
+		"truncated protobuf": {inProtobuf[:len(inProtobuf)/2], true},
+		"an empty response":  {nil, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if accept := r.Header.Get("Accept"); r.URL.RawQuery != "resourceVersion=0" || !strings.Contains(accept, "as=PartialObjectMetadataList") {
+					t.Errorf("the request is for %s as %s", r.URL, accept)
+				}
+				_, _ = w.Write(tc.response)
+			}))
+			defer server.Close()
+			c := (&world{}).controller(t)
+			c.cfg.Snapshots = snapclientset.NewForConfigOrDie(&rest.Config{Host: server.URL})
+
+			found, err := c.candidates(t.Context())
+			if (err != nil) != tc.wantErr {
+				t.Fatalf("error %v, want one: %t", err, tc.wantErr)
+			}
+			if err == nil && (len(found) != 1 || found[0].uid != "s") {
+				t.Errorf("found %v, want the snapshot with the finalizer", found)
+			}
+		})
+	}
+}

@@ -1,0 +1,130 @@
+// Package protolist reads a list that the API server sends in protobuf, one item at a time.
+// client-go decodes a response in one step, and so holds all of it in memory more than once.
+package protolist
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+// magic begins each response in protobuf. A runtime.Unknown follows, which wraps the list.
+const magic = "k8s\x00"
+
+// Numbers of protobuf fields: of the type and the list in runtime.Unknown, and of the parts of every list.
+const (
+	fieldTypeMeta = 1
+	fieldWrapped  = 2
+	fieldListMeta = 1
+	fieldItem     = 2
+)
+
+// IsProtobuf reports whether Read applies to a response, without consuming it. A proxy may respond
+// in JSON.
+func IsProtobuf(body *bufio.Reader) bool {
+	start, _ := body.Peek(len(magic))
+	return string(start) == magic
+}
+
+// Read calls visit with each encoded item of a list of that kind of objects. visit must keep no
+// reference to its argument. If Read returns an error, the items must not be taken for the list.
+func Read(body *bufio.Reader, item schema.GroupVersionKind, visit func(data []byte) error) (metav1.ListMeta, error) {
+	var (
+		kind    runtime.TypeMeta
+		list    metav1.ListMeta
+		hasList bool
+	)
+	_, _ = body.Discard(len(magic)) // IsProtobuf has put it into the buffer.
+	err := eachField(body, func(number uint64, value io.Reader) (err error) {
+		switch {
+		case number == fieldTypeMeta:
+			data, err := io.ReadAll(value)
+			return errors.Join(err, kind.Unmarshal(data))
+		case number == fieldWrapped && hasList:
+			return errors.New("the response has more than one list")
+		case number == fieldWrapped:
+			hasList = true
+			list, err = readWrapped(value, visit)
+		}
+		return err
+	})
+
+	switch {
+	case err != nil:
+	case list.ResourceVersion == "":
+		err = io.ErrUnexpectedEOF // It must not be taken for an empty list.
+	case kind.APIVersion != item.GroupVersion().String(), kind.Kind != item.Kind+"List":
+		// Protobuf would decode most other lists as this one too.
+		err = fmt.Errorf("unexpected kind %q in version %q", kind.Kind, kind.APIVersion)
+	}
+	return list, err
+}
+
+// readWrapped reads the list itself.
+func readWrapped(wrapped io.Reader, visit func(data []byte) error) (list metav1.ListMeta, err error) {
+	var data bytes.Buffer
+	err = eachField(bufio.NewReader(wrapped), func(number uint64, value io.Reader) error {
+		data.Reset()
+		if _, err := data.ReadFrom(value); err != nil {
+			return err
+		}
+		switch number {
+		case fieldListMeta:
+			return list.Unmarshal(data.Bytes())
+		case fieldItem:
+			return visit(data.Bytes())
+		}
+		return nil
+	})
+	return list, err
+}
+
+// eachField calls read with each field of a protobuf message whose fields all have a length. A message that ends
+// within a field is an error.
+func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) error) error {
+	for {
+		number, value, err := nextField(message)
+		if value == nil {
+			return err
+		}
+		if err := read(number, value); err != nil {
+			return err
+		}
+		if _, err := io.Copy(io.Discard, value); err != nil {
+			return err
+		}
+		if value.N > 0 {
+			return io.ErrUnexpectedEOF
+		}
+	}
+}
+
+// nextField begins to read a field. value is nil at the end of the message, and with an error.
+func nextField(message *bufio.Reader) (number uint64, value *io.LimitedReader, err error) {
+	const typeBits, typeWithLength = 3, 2
+	tag, err := binary.ReadUvarint(message)
+	if errors.Is(err, io.EOF) {
+		return 0, nil, nil
+	}
+	if err != nil {
+		return 0, nil, err
+	}
+	length, err := binary.ReadUvarint(message)
+	switch {
+	case errors.Is(err, io.EOF):
+		return 0, nil, io.ErrUnexpectedEOF
+	case err != nil:
+		return 0, nil, err
+	case tag&(1<<typeBits-1) != typeWithLength, tag>>typeBits == 0, tag > math.MaxUint32, length > math.MaxInt64:
+		return 0, nil, fmt.Errorf("unexpected protobuf tag %d with length %d", tag, length)
+	}
+	return tag >> typeBits, &io.LimitedReader{R: message, N: int64(length)}, nil
+}
