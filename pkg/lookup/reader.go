@@ -17,7 +17,6 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
@@ -60,7 +59,7 @@ type Reader struct {
 	Node         string
 	NodeTopology *csi.Topology
 
-	listedPVs         sharedList[guard.Index]
+	listedPVs         sharedList[*volumeList]
 	listedAttachments sharedList[nameIndex] // by the name of the PersistentVolume
 	listedNamesakes   sharedList[nameIndex] // by namesakeKey
 	currentReads      readLimit

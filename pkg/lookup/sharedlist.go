@@ -3,11 +3,14 @@ package lookup
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sync/singleflight"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -19,7 +22,7 @@ type nameIndex map[string][]string
 // sharedList tells of objects that a cache may lack after a takeover. One list is enough for all workers: a later change
 // has a higher version than the takeover, so the cache has caught up when it shows that change. The zero value has not
 // listed yet. Safe for concurrent use.
-type sharedList[Index nameIndex | guard.Index] struct {
+type sharedList[Index nameIndex | *volumeList] struct {
 	listing singleflight.Group
 	index   atomic.Pointer[Index] // nil before the list, and after the cache has caught up
 }
@@ -45,34 +48,48 @@ func (s *sharedList[Index]) get(ctx context.Context, caughtUp bool, list func(co
 	return index, err
 }
 
-// listedVolumes returns the volumes of the driver as they were at the takeover; nil if the cache has caught up.
-func (r *Reader) listedVolumes(ctx context.Context) (guard.Index, error) {
+// volumeList has the PersistentVolumes of the driver as they were at the takeover.
+type volumeList struct {
+	// cached has the names of the Bound ones that the cache has in the same version. Those are nearly
+	// all, and copies of them would take more memory than the cache itself.
+	cached sets.Set[string]
+	// others has the rest.
+	others guard.Index
+}
+
+// listedVolumes returns nil if the cache has caught up.
+func (r *Reader) listedVolumes(ctx context.Context) (*volumeList, error) {
 	return r.listedPVs.get(ctx, r.Cache.CaughtUp(cluster.PVs), r.listPVs)
 }
 
-func (r *Reader) listPVs(ctx context.Context) (guard.Index, error) {
-	index := guard.Index{}
+func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
+	list := &volumeList{cached: sets.New[string](), others: guard.Index{}}
 	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.deletionClient().CoreV1().PersistentVolumes().List) {
 		if err != nil {
 			return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 		}
-		if r.HandleOf(pv) != "" {
-			index.Add(r.VolumeOf(r.smallCopy(pv)))
+		if r.HandleOf(pv) == "" {
+			continue
+		}
+
+		switch cached := r.CachedPV(pv); {
+		case cached == nil || !sameVersion(cached, pv):
+			pv.ManagedFields = nil
+			list.others.Add(r.VolumeOf(pv.DeepCopy())) // The copy lets the page be freed.
+		case cached.Status.Phase == corev1.VolumeBound:
+			list.cached.Insert(cached.Name)
+		default:
+			list.others.Add(r.VolumeOf(cached))
 		}
 	}
-	return index, nil
+	return list, nil
 }
 
-// smallCopy returns pv in a form that lets its page be freed. For nearly all, that is the object in the cache.
-func (r *Reader) smallCopy(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
-	if cached := r.CachedPV(pv); cached != nil && pv.ResourceVersion != "" && cached.ResourceVersion == pv.ResourceVersion {
-		return cached
-	}
-	pv.ManagedFields = nil
-	return pv.DeepCopy()
+func sameVersion(a, b metav1.Object) bool {
+	return a.GetUID() == b.GetUID() && a.GetResourceVersion() != "" && a.GetResourceVersion() == b.GetResourceVersion()
 }
 
-// listAttachments returns the VolumeAttachments by the name of their PersistentVolume.
+// listAttachments returns the VolumeAttachments that the cache lacks, by the name of their PersistentVolume.
 func (r *Reader) listAttachments(ctx context.Context) (nameIndex, error) {
 	index := nameIndex{}
 	client := r.deletionClient().StorageV1().VolumeAttachments()
@@ -80,7 +97,8 @@ func (r *Reader) listAttachments(ctx context.Context) (nameIndex, error) {
 		if err != nil {
 			return nil, err
 		}
-		if pv := attachment.Spec.Source.PersistentVolumeName; pv != nil {
+		isSame := func(cached *storagev1.VolumeAttachment) bool { return sameVersion(cached, attachment) }
+		if pv := attachment.Spec.Source.PersistentVolumeName; pv != nil && !slices.ContainsFunc(r.Cache.AttachmentsOf(*pv), isSame) {
 			index[*pv] = append(index[*pv], attachment.Name)
 		}
 	}

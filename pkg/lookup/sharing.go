@@ -46,11 +46,16 @@ func (r *Reader) VolumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
 // Sharing returns the volumes of the cached PersistentVolumes whose data DeleteVolume for v may erase, including v
 // itself. They are sorted by name.
 func (r *Reader) Sharing(v provisioning.Volume) []provisioning.Volume {
+	return r.volumesOf(r.cachedCandidates(v), v.SharesData)
+}
+
+// cachedCandidates is guard.Index.Candidates for the cache.
+func (r *Reader) cachedCandidates(v provisioning.Volume) []*corev1.PersistentVolume {
 	pvs := r.Cache.PVsByHandle(v.Handle)
 	if v.Directory.Known {
 		pvs = append(pvs, indexesOf(r.Cache).PVsByPath(v.Directory.Path)...)
 	}
-	return r.volumesOf(pvs, v.SharesData)
+	return pvs
 }
 
 // ReleasedSharing returns the volumes that ask for their deletion, and whose DeleteVolume may erase the data of v. It
@@ -89,7 +94,8 @@ func (r *Reader) CurrentSharing(ctx context.Context, v provisioning.Volume) ([]p
 	case listed == nil:
 		return r.Sharing(v), nil
 	}
-	return r.volumesOf(listed.Candidates(v), v.SharesData), nil
+	confirmed := slices.DeleteFunc(r.cachedCandidates(v), func(pv *corev1.PersistentVolume) bool { return !listed.cached.Has(pv.Name) })
+	return r.volumesOf(append(confirmed, listed.others.Candidates(v)...), v.SharesData), nil
 }
 
 // CurrentReleasedSharing is to ReleasedSharing what CurrentSharing is to Sharing.
@@ -101,7 +107,7 @@ func (r *Reader) CurrentReleasedSharing(ctx context.Context, v provisioning.Volu
 	case listed == nil:
 		return r.ReleasedSharing(v), nil
 	}
-	return r.releasedSharing(v, listed.Candidates(v)), nil
+	return r.releasedSharing(v, listed.others.Candidates(v)), nil
 }
 
 // LiveSharing is Sharing without the PersistentVolume of v, and with the current objects of the API server. It reads

@@ -133,5 +133,5 @@ func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVol
 			return &AttachedError{pv: pv.Name, attachment: &live.Items[0]}
 		}
 	}
-	return nil
+	return r.CheckDetached(pv) // The list leaves out what has reached the cache meanwhile.
 }

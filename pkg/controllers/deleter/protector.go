@@ -81,13 +81,25 @@ func (p *protector) onClass(class *storagev1.StorageClass) {
 	if !ok {
 		return
 	}
-	for _, pv := range pvs.FindPVs(func(pv *corev1.PersistentVolume) bool { return p.isOursOfClass(pv, class.Name) }) {
+	eachPV(pvs, func(pv *corev1.PersistentVolume) {
+		if !p.isOursOfClass(pv, class.Name) {
+			return
+		}
 		if isCorrection {
 			p.confirmDelay(pv)
 		}
 		p.review(pv, class)
 		p.forgetDeleted(pv)
-	}
+	})
+}
+
+// eachPV visits the PersistentVolumes one at a time. The cache stores them compactly, so a slice of
+// all those of a large class would take more memory than the cache itself.
+func eachPV(pvs pvFinder, visit func(*corev1.PersistentVolume)) {
+	pvs.FindPVs(func(pv *corev1.PersistentVolume) bool {
+		visit(pv)
+		return false
+	})
 }
 
 // onDelayed has the delay of a waiting volume recorded in its PersistentVolume, and then announced.

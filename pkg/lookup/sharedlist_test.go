@@ -1,0 +1,80 @@
+package lookup
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+// laggingCache has not caught up. All of its volumes have one handle.
+type laggingCache struct {
+	Cache
+	pvs         map[string]*corev1.PersistentVolume
+	attachments []*storagev1.VolumeAttachment
+}
+
+func (*laggingCache) CaughtUp(cluster.Resource) bool                       { return false }
+func (*laggingCache) Class(string) *storagev1.StorageClass                 { return nil }
+func (c *laggingCache) PV(name string) *corev1.PersistentVolume            { return c.pvs[name] }
+func (c *laggingCache) AttachmentsOf(string) []*storagev1.VolumeAttachment { return c.attachments }
+
+func (c *laggingCache) PVsByHandle(string) []*corev1.PersistentVolume {
+	return slices.Collect(maps.Values(c.pvs))
+}
+
+func TestListAfterATakeoverKeepsOnlyWhatTheCacheLacks(t *testing.T) {
+	t.Parallel()
+	bound := func(name, version string) *corev1.PersistentVolume {
+		pv := fixture.PV(name).Driver("d").Handle("h").Phase(corev1.VolumeBound).Obj()
+		pv.ResourceVersion = version
+		return pv
+	}
+	r := &Reader{
+		Settings: provisioning.Settings{Driver: "d"},
+		Client:   fake.NewClientset(bound("same", "1"), bound("changed", "2"), bound("new", "2")),
+		Cache: &laggingCache{pvs: map[string]*corev1.PersistentVolume{
+			"same": bound("same", "1"), "changed": bound("changed", "1"), "gone": bound("gone", "1"),
+		}},
+	}
+	sought := provisioning.Volume{Handle: "h"}
+
+	sharing, err := r.CurrentSharing(t.Context(), sought)
+	var got []string
+	for _, v := range sharing {
+		got = append(got, v.Name+" "+v.PV.ResourceVersion)
+	}
+	if want := []string{"changed 2", "new 2", "same 1"}; err != nil || !slices.Equal(got, want) {
+		t.Fatalf("the twins are %q, %v; want %q", got, err, want)
+	}
+	if kept := (*r.listedPVs.index.Load()).others.Candidates(sought); len(kept) != 2 {
+		t.Errorf("%d PersistentVolumes are kept beside the cache, want 2", len(kept))
+	}
+}
+
+func TestAttachmentThatReachesTheCacheDuringTheList(t *testing.T) {
+	t.Parallel()
+	attachment := &storagev1.VolumeAttachment{ObjectMeta: metav1.ObjectMeta{Name: "a", ResourceVersion: "1"}}
+	attachment.Spec.Source.PersistentVolumeName = new("pv")
+	client, lagging := fake.NewClientset(attachment), &laggingCache{}
+	client.PrependReactor("list", "volumeattachments", func(clienttesting.Action) (bool, runtime.Object, error) {
+		lagging.attachments = append(lagging.attachments, attachment)
+		return false, nil, nil
+	})
+
+	err := (&Reader{Client: client, Cache: lagging}).CheckDetachedLive(t.Context(), fixture.PV("pv").Obj())
+	if _, attached := errors.AsType[*AttachedError](err); !attached {
+		t.Errorf("error %v, want that the volume is attached", err)
+	}
+}
