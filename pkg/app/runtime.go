@@ -32,6 +32,10 @@ const (
 	// settleDelay is how long startup continues after the caches have synced. In that time the controllers go through
 	// all cached objects, and serve the PVCs that have been waiting.
 	settleDelay = time.Second
+	// busyBytes is how much the process allocates within settleDelay, at least, while the controllers
+	// are still going through a large cache. maxSettleDelays ends the wait for that to stop.
+	busyBytes       = 16 << 20
+	maxSettleDelays = 30
 )
 
 // silenceGRPC discards the log of gRPC, which has a format of its own; package driver logs failed connections. The
@@ -94,13 +98,28 @@ func setUpProcs(logger klog.Logger, env options.Environment, follow bool) {
 
 // settleRuntime gives back what only startup needs, unless ctx ends first. Call it when the caches have synced.
 func settleRuntime(ctx context.Context, reduceProcs bool) {
-	select {
-	case <-ctx.Done():
-		return
-	case <-time.After(settleDelay):
+	for range maxSettleDelays {
+		before := allocatedBytes()
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(settleDelay):
+		}
+		if reduceProcs {
+			runtime.GOMAXPROCS(procs)
+		}
+
+		// All that is allocated during a collection counts as live, and raises the goal of the next
+		// one. So forcing a collection on a busy process would increase its peak.
+		if allocatedBytes()-before < busyBytes {
+			debug.FreeOSMemory() // Decoding the initial lists takes twice as much memory as the caches do.
+			return
+		}
 	}
-	if reduceProcs {
-		runtime.GOMAXPROCS(procs)
-	}
-	debug.FreeOSMemory() // Decoding the initial lists takes twice as much memory as the caches do.
+}
+
+func allocatedBytes() uint64 {
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return stats.TotalAlloc
 }
