@@ -14,9 +14,10 @@ import (
 // boundPV is the stored form of a CSI volume of this driver that is simply in use. It has the fields
 // that differ from volume to volume, and a template with all others.
 type boundPV struct {
-	name, uid, resourceVersion, handle  string
-	claimNamespace, claimName, claimUID string
-	created, bound                      metav1.Time
+	name, uid, resourceVersion, handle string
+	claimName, claimUID                string
+	claimNamespace                     unique.Handle[string]
+	created, bound                     metav1.Time
 
 	// path is that of the volume's directory, if it has one. It spares the index a conversion.
 	path string
@@ -40,7 +41,7 @@ func newBoundPV(pv *corev1.PersistentVolume) (*boundPV, error) {
 	b := &boundPV{
 		name: take(&pv.Name), uid: string(take(&pv.UID)), resourceVersion: take(&pv.ResourceVersion),
 		handle: take(&pv.Spec.CSI.VolumeHandle), path: path,
-		claimNamespace: claim.Namespace, claimName: claim.Name, claimUID: string(claim.UID),
+		claimNamespace: unique.Make(claim.Namespace), claimName: claim.Name, claimUID: string(claim.UID),
 		created: take(&pv.CreationTimestamp),
 	}
 	if !pv.Status.LastPhaseTransitionTime.IsZero() {
@@ -71,7 +72,7 @@ func (b *boundPV) pv() *corev1.PersistentVolume {
 	pv := *decodedTemplates.get(b.template, b.decodeTemplate)
 	pv.Name, pv.UID, pv.ResourceVersion = b.name, types.UID(b.uid), b.resourceVersion
 	pv.CreationTimestamp = b.created
-	pv.Spec.ClaimRef = claimRef(b.claimNamespace, b.claimName, b.claimUID)
+	pv.Spec.ClaimRef = claimRef(b.claimNamespace.Value(), b.claimName, b.claimUID)
 	pv.Spec.CSI = new(*pv.Spec.CSI)
 	pv.Spec.CSI.VolumeHandle = b.handle
 	if !b.bound.IsZero() {

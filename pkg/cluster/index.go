@@ -102,7 +102,7 @@ var pvsByClaimName = pvIndex("claimName",
 		}
 		return pv.Spec.ClaimRef.Namespace + "/" + pv.Spec.ClaimRef.Name
 	},
-	func(b *boundPV) string { return b.claimNamespace + "/" + b.claimName })
+	func(b *boundPV) string { return b.claimNamespace.Value() + "/" + b.claimName })
 
 // pvIndex returns an index of this driver's PersistentVolumes. It takes a function for each of their
 // stored forms, so that none can be overlooked.

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
@@ -96,10 +97,10 @@ func (c *Cache) addTrimmed(list *internalversion.List, item runtime.Object) erro
 }
 
 // trimmedItem carries a trimmed object, which need not be a runtime.Object, through the reflector to transform.
-type trimmedItem struct {
-	metav1.TypeMeta
-	stored any
-}
+type trimmedItem struct{ stored any }
+
+// GetObjectKind implements runtime.Object.
+func (*trimmedItem) GetObjectKind() schema.ObjectKind { return schema.EmptyObjectKind }
 
 // DeepCopyObject implements runtime.Object. The copy shares the stored object, which is read-only.
 func (t *trimmedItem) DeepCopyObject() runtime.Object { return &trimmedItem{stored: t.stored} }

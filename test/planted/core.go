@@ -31,6 +31,8 @@ func only(pkg, test string) suite {
 
 func scenario(name string) suite { return only("test/parity", "TestParity/"+name) }
 
+var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
+
 var coreFaults = []coreFault{
 	// Leader election and the start.
 	{
@@ -124,6 +126,18 @@ var coreFaults = []coreFault{
 		`translated, err := t.lib.TranslateInTreeStorageClassToCSI(t.logger, inTree, class.DeepCopy())
 		if $ON && err == nil { translated.AllowedTopologies = class.AllowedTopologies }
 		return translated, err`,
+	},
+
+	// The caches.
+	{
+		"CompactTwinOverlooked", plainObjects,
+		"pkg/cluster/index.go", "return ofBound(pv)", `if $ON { return "" }; $ANCHOR`,
+	},
+	{"ResyncTakenForAChange", plainObjects, "pkg/cluster/read.go", "before == after", unmet},
+	{
+		"EntryReusedByVersion", plainObjects,
+		"pkg/cluster/listwatch.go", "reflect.DeepEqual(cached, trimmed)",
+		"$ANCHOR || $ON && asPV(cached) != nil && asPV(cached).ResourceVersion == asPV(trimmed).ResourceVersion",
 	},
 
 	// Other flags that never reach their controller.
