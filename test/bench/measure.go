@@ -113,7 +113,7 @@ func (r *result) start(ctx context.Context, s subject, w *world) error {
 	if w.own == 0 { // In a small cluster one volume would distort the CPU time and the memory of the start.
 		return nil
 	}
-	appeared, err := w.firstVolume(ctx)
+	appeared, err := w.firstVolume(ctx, s[0])
 	r.FirstVolume = appeared.Sub(started).Seconds()
 	return err
 }

@@ -2,123 +2,183 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
+	"maps"
 	"strconv"
 	"time"
 
+	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/uuid"
-	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
-// ownPrefix is the prefix of claims whose volumes exist before the program starts.
-const ownPrefix = "own-"
+// This file fills a cluster. The first object of each kind goes through the API server and the real
+// controllers. The others are copies of it in etcd, because 50,000 would otherwise take many minutes.
 
-// ownPoll is how often the API server is asked for an object that is awaited.
-const ownPoll = 20 * time.Millisecond
+const (
+	// ownPrefix is the prefix of claims whose volumes exist before the program starts.
+	ownPrefix = "own-data-"
+	// ownNamespaces is how many namespaces the copies are spread over.
+	ownNamespaces = 500
+	// ownPoll is how often the API server is asked for an object that is awaited.
+	ownPoll = 20 * time.Millisecond
+)
 
-// growOwn adds bound volumes of the driver. The control plane creates and binds the first. The others are copies of it
-// in etcd, because 50,000 would otherwise take many minutes.
-func (w *world) growOwn(ctx context.Context, size int) error {
+// ownVolume is a volume that is in use.
+type ownVolume struct {
+	claim      *corev1.PersistentVolumeClaim
+	pv         *corev1.PersistentVolume
+	attachment *storagev1.VolumeAttachment // nil in node deployment
+}
+
+// growOwn adds bound volumes of the driver, spread over the nodes.
+func (w *world) growOwn(ctx context.Context, size int) (err error) {
 	if size == w.own {
 		return nil
 	}
 	if w.own == 0 {
-		if err := w.createOwn(ctx, ownPrefix+"0"); err != nil {
-			return err
+		if w.firstOwn, err = w.provisionOwn(ctx); err != nil {
+			return fmt.Errorf("provision the volume that is copied: %w", err)
 		}
 		w.own = 1
 	}
-	claim, pv, err := w.awaitOwn(ctx, ownPrefix+"0")
-	if err != nil {
-		return err
-	}
-	var copies []cluster.Stored
-	for ; w.own < size; w.own++ {
-		copies = append(copies, copyOwn(claim, pv, ownPrefix+strconv.Itoa(w.own))...)
-	}
-	if err := w.cluster.Store(ctx, copies); err != nil {
-		return err
-	}
-	_, _, err = w.awaitOwn(ctx, ownPrefix+strconv.Itoa(size-1))
-	return err
+
+	first := w.own
+	w.own = size
+	return w.storeCopies(ctx, first, size, w.copyOwn)
 }
 
-// createOwn creates a claim and its PersistentVolume as they are long after provisioning.
-func (w *world) createOwn(ctx context.Context, name string) error {
-	pvName := "pvc-" + name
-	claim := claim(name, className)
-	claim.Spec.VolumeName = pvName
-	claim.Annotations[wellknown.AnnStorageProvisioner], claim.Annotations["pv.kubernetes.io/bind-completed"] = driverName, "yes"
-	client := w.cluster.Client().CoreV1()
-	claim, err := client.PersistentVolumeClaims(namespace).Create(ctx, claim, metav1.CreateOptions{})
-	if err != nil {
-		return err
+// provisionOwn lets the program provision a volume, and kube-controller-manager bind it.
+func (w *world) provisionOwn(ctx context.Context) (v ownVolume, err error) {
+	if err := w.growNodes(ctx, max(w.nodes, 1)); err != nil {
+		return v, err
 	}
-	pv := fixture.PV(pvName).Class(className).Driver(driverName).ProvisionedBy(driverName).Handle("volume-of-" + name).
-		BoundTo(claim).Obj()
-	_, err = client.PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{})
-	return err // kube-controller-manager binds them
-}
-
-// awaitOwn waits until the watch cache of the API server has a claim and its PersistentVolume, both bound.
-func (w *world) awaitOwn(ctx context.Context, name string) (claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) {
-	client, cached := w.cluster.Client().CoreV1(), metav1.GetOptions{ResourceVersion: "0"}
-	err = wait.PollUntilContextCancel(ctx, ownPoll, true, func(ctx context.Context) (_ bool, err error) {
-		if claim, err = client.PersistentVolumeClaims(namespace).Get(ctx, name, cached); err == nil {
-			pv, err = client.PersistentVolumes().Get(ctx, "pvc-"+name, cached)
-		}
-		if apierrors.IsNotFound(err) {
-			return false, nil
-		}
-		return err == nil && claim.Status.Phase == corev1.ClaimBound && pv.Status.Phase == corev1.VolumeBound, err
+	driver, err := w.startDriver(w.cluster.Dir(), nodeName(0), func(c *memdriver.Config) { //nolint:contextcheck // Each call has the context of its stream.
+		c.Topology = map[string]string{topologyKey: w.segment(0)}
 	})
-	return claim, pv, err
-}
-
-// copyOwn returns copies of a claim and its PersistentVolume for a claim of another name.
-func copyOwn(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, name string) []cluster.Stored {
-	claim, pv = claim.DeepCopy(), pv.DeepCopy()
-	claim.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: wellknown.KindClaim}
-	claim.Name, claim.UID, claim.ResourceVersion, claim.Spec.VolumeName = name, uuid.NewUUID(), "", "pvc-"+name
-	pv.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolume"}
-	pv.Name, pv.UID, pv.ResourceVersion, pv.Spec.CSI.VolumeHandle = claim.Spec.VolumeName, uuid.NewUUID(), "", "volume-of-"+name
-	pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID = name, claim.UID
-	return []cluster.Stored{
-		{Key: "persistentvolumeclaims/" + namespace + "/" + name, Object: claim},
-		{Key: "persistentvolumes/" + pv.Name, Object: pv},
-	}
-}
-
-// firstVolume creates a claim, and returns when its PersistentVolume appeared. It removes both again.
-func (w *world) firstVolume(ctx context.Context) (time.Time, error) {
-	client, first := w.cluster.Client().CoreV1(), claim("first", className)
-	first.Annotations[wellknown.AnnStorageProvisioner] = driverName // or the wait for kube-controller-manager counts too
-	first, err := client.PersistentVolumeClaims(namespace).Create(ctx, first, metav1.CreateOptions{})
 	if err != nil {
-		return time.Time{}, err
+		return v, err
 	}
-	await := func(exists bool) error {
-		return wait.PollUntilContextCancel(ctx, ownPoll, true, func(ctx context.Context) (bool, error) {
-			_, err := client.PersistentVolumes().Get(ctx, "pvc-"+string(first.UID), metav1.GetOptions{})
-			if apierrors.IsNotFound(err) {
-				return !exists, nil
-			}
-			return exists, err
-		})
+	defer driver.Stop()
+	program, err := w.startProgram(driver.Socket())
+	if err != nil {
+		return v, err
 	}
-	if err := await(true); err != nil {
-		return time.Time{}, fmt.Errorf("wait for the first PersistentVolume: %w", err)
+	defer program.process.Stop(time.Minute)
+
+	client := w.cluster.Client().CoreV1()
+	if v.claim, err = w.provision(ctx, ownPrefix+"0", program); err != nil {
+		return v, err
 	}
-	appeared := time.Now()
-	if err := client.PersistentVolumeClaims(namespace).Delete(ctx, first.Name, metav1.DeleteOptions{}); err != nil {
-		return time.Time{}, err
+	if err := poll(ctx, func(ctx context.Context) (_ bool, err error) {
+		v.claim, err = client.PersistentVolumeClaims(namespace).Get(ctx, v.claim.Name, metav1.GetOptions{})
+		return err == nil && v.claim.Status.Phase == corev1.ClaimBound, err
+	}); err != nil {
+		return v, err
 	}
-	return appeared, await(false)
+	if v.pv, err = client.PersistentVolumes().Get(ctx, v.claim.Spec.VolumeName, metav1.GetOptions{}); err != nil || w.fleet {
+		return v, err
+	}
+	v.attachment, err = w.attach(ctx, v.pv.Name)
+	return v, err
+}
+
+// attach creates a VolumeAttachment as external-attacher leaves it.
+func (w *world) attach(ctx context.Context, pvName string) (*storagev1.VolumeAttachment, error) {
+	attachments := w.cluster.Client().StorageV1().VolumeAttachments()
+	attachment, err := attachments.Create(ctx, &storagev1.VolumeAttachment{
+		ObjectMeta: metav1.ObjectMeta{
+			Name: attachmentName(pvName), Finalizers: []string{"external-attacher/bench-csi-example-com"},
+			Annotations: map[string]string{"csi.alpha.kubernetes.io/node-id": nodeName(0)},
+		},
+		Spec: storagev1.VolumeAttachmentSpec{
+			Attacher: driverName, NodeName: nodeName(0), Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pvName},
+		},
+	}, metav1.CreateOptions{})
+	if err != nil {
+		return nil, err
+	}
+	attachment.Status = storagev1.VolumeAttachmentStatus{Attached: true, AttachmentMetadata: map[string]string{"devicePath": "/dev/xvdaa"}}
+	return attachments.UpdateStatus(ctx, attachment, metav1.UpdateOptions{})
+}
+
+func attachmentName(pvName string) string {
+	return fmt.Sprintf("csi-%x", sha256.Sum256([]byte(pvName)))
+}
+
+// copyOwn returns the objects of the i-th volume.
+func (w *world) copyOwn(i int) []cluster.Stored {
+	node := i % w.nodes
+	claim, pv := w.firstOwn.claim.DeepCopy(), w.firstOwn.pv.DeepCopy()
+	claim.Namespace = "team-" + strconv.Itoa(i%ownNamespaces)
+	copies := []cluster.Stored{claimKind.copyAs(claim, ownPrefix+strconv.Itoa(i))}
+	claim.Spec.VolumeName = pvNameOf(claim)
+	claim.Annotations[wellknown.AnnSelectedNode] = nodeName(node)
+
+	copies = append(copies, pvKind.copyAs(pv, claim.Spec.VolumeName))
+	ref, csi := pv.Spec.ClaimRef, pv.Spec.CSI
+	ref.Namespace, ref.Name, ref.UID = claim.Namespace, claim.Name, claim.UID
+	pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0] = w.segment(node)
+	csi.VolumeHandle = string(uuid.NewUUID())
+	if w.fleet { // Each instance has an identity of its own.
+		csi.VolumeAttributes[wellknown.AttributeIdentity] += strconv.Itoa(node)
+	}
+	if w.directories {
+		csi.VolumeHandle = "nas.example.com#export#" + pv.Name + "##"
+		maps.Copy(csi.VolumeAttributes, map[string]string{"server": "nas.example.com", "share": "/export", "subdir": pv.Name})
+	}
+
+	if attachment := w.firstOwn.attachment.DeepCopy(); attachment != nil {
+		attachment.Spec.NodeName, attachment.Spec.Source.PersistentVolumeName = nodeName(node), &pv.Name
+		copies = append(copies, attachmentKind.copyAs(attachment, attachmentName(pv.Name)))
+	}
+	return copies
+}
+
+// addPending adds claims that wait for the driver, in secondClass.
+func (w *world) addPending(ctx context.Context, size int) error {
+	waiting := claim("pending", secondClass)
+	waiting.Annotations[wellknown.AnnStorageProvisioner] = driverName
+	first, err := w.cluster.Client().CoreV1().PersistentVolumeClaims(namespace).Create(ctx, waiting, metav1.CreateOptions{})
+	if err != nil {
+		return err
+	}
+	return w.storeCopies(ctx, 1, size, func(i int) []cluster.Stored {
+		return []cluster.Stored{claimKind.copyAs(first.DeepCopy(), "pending-"+strconv.Itoa(i))}
+	})
+}
+
+// addSnapshots installs the CRDs, and adds VolumeSnapshots that are ready.
+func (w *world) addSnapshots(ctx context.Context, size int) error {
+	if err := w.cluster.InstallCRDs(ctx); err != nil {
+		return err
+	}
+	client, err := snapclientset.NewForConfig(w.cluster.Config())
+	if err != nil {
+		return err
+	}
+
+	snapshots := client.SnapshotV1().VolumeSnapshots(namespace)
+	ready := fixture.Snapshot("snapshot").Of(ownPrefix+"0").Ready("snapcontent-"+string(uuid.NewUUID()), "1Gi").Finalizer(
+		"snapshot.storage.kubernetes.io/volumesnapshot-as-source-protection", "snapshot.storage.kubernetes.io/volumesnapshot-bound-protection").Obj()
+	first, err := snapshots.Create(ctx, ready, metav1.CreateOptions{})
+	if err != nil {
+		return err
+	}
+	first.Status = ready.Status
+	if first, err = snapshots.UpdateStatus(ctx, first, metav1.UpdateOptions{}); err != nil {
+		return err
+	}
+
+	return w.storeCopies(ctx, 1, size, func(i int) []cluster.Stored {
+		return []cluster.Stored{snapshotKind.copyAs(first.DeepCopy(), "snapshot-"+strconv.Itoa(i))}
+	})
 }

@@ -18,6 +18,8 @@ type scenario struct {
 	size  int // claims, volumes or seconds, before -scale
 	play  func(ctx context.Context, s *stage, size int) error
 	plane cluster.Options
+	// large, if set, replaces play and plane. All rounds then share one control plane.
+	large *largeCluster
 	// situation is its line in the help.
 	situation string
 }
@@ -42,6 +44,16 @@ var scenarios = selection{
 		situation: "The claims are created again in a class that rebinds. kube-controller-manager has its default rate limit.",
 	},
 	{name: "attached", size: 10_000, play: playAttached, situation: "The sidecar starts with attached volumes."},
+	{
+		name: "large", size: 50_000, large: &largeCluster{fill: fillCentral, phases: allPhases},
+		situation: "Beside attached volumes, nodes and snapshots, the sidecar starts, connections are refused for 2 s, " +
+			"the API server restarts, and the sidecar starts again with deletions due.",
+	},
+	{name: "large-node", size: 50_000, large: &largeCluster{fill: fillFleet, phases: allPhases}, situation: "The same in node deployment, with ten volumes on each node."},
+	{name: "large-nfs", size: 50_000, large: &largeCluster{fill: fillDirectories, phases: allPhases}, situation: "The same as large, with a directory for each volume."},
+	{name: "large-pending", size: 10_000, large: &largeCluster{fill: fillPending, phases: allPhases}, situation: "The same phases, beside claims whose calls fail."},
+	{name: "large-start", size: 30_000, large: &largeCluster{fill: fillFleet, phases: onlyStart}, situation: "Only the start of large-node."},
+	{name: "snapshots", size: 20_000, large: &largeCluster{fill: fillSnapshots, phases: onlyStart}, situation: "The sidecar starts, and sweeps the snapshots once."},
 	{
 		name: "slow-etcd", size: 300, play: playSlowEtcd, plane: smallPlane,
 		situation: "The claims come while etcd answers 1.2 s late. The API server has a quarter of its default seats, " +
@@ -148,9 +160,6 @@ func (s *stage) workOffBacklog(ctx context.Context, size int, args ...string) er
 // playAttached starts the program among volumes that are in use.
 func playAttached(ctx context.Context, s *stage, size int) error {
 	if err := s.growOwn(ctx, size); err != nil {
-		return err
-	}
-	if err := parallel(size, func(i int) error { return s.attach(ctx, i) }); err != nil {
 		return err
 	}
 	started := time.Now()

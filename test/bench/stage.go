@@ -10,7 +10,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -43,7 +42,7 @@ type figure struct {
 
 // play runs the scenario with the program, and returns its figures.
 func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure, error) {
-	w, err := startWorld(ctx, b.rtt, sc.plane)
+	w, err := b.startWorld(ctx, sc.plane)
 	if err != nil {
 		return nil, err
 	}
@@ -51,11 +50,6 @@ func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure,
 	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit, fmt.Errorf("not done after %s", caseLimit))
 	defer cancel()
 
-	class := fixture.Class(secondClass).Provisioner(driverName).Obj()
-	class.Parameters = map[string]string{"backend": secondClass}
-	if _, err := w.cluster.Client().StorageV1().StorageClasses().Create(ctx, class, metav1.CreateOptions{}); err != nil {
-		return nil, err
-	}
 	watcher, err := watchVolumes(ctx, w.cluster.Client())
 	if err != nil {
 		return nil, err
@@ -228,21 +222,6 @@ func (s *stage) createPV(ctx context.Context, b *fixture.PVBuilder) error {
 
 func ownPV(b *fixture.PVBuilder) *corev1.PersistentVolume {
 	return b.Class(className).Driver(driverName).ProvisionedBy(driverName).Finalizer(wellknown.FinalizerPV).Obj()
-}
-
-// attach creates a VolumeAttachment for a volume of growOwn.
-func (s *stage) attach(ctx context.Context, i int) error {
-	const volumesPerNode = 20
-	pvName := "pvc-" + ownPrefix + strconv.Itoa(i)
-	_, err := s.cluster.Client().StorageV1().VolumeAttachments().Create(ctx, &storagev1.VolumeAttachment{
-		ObjectMeta: metav1.ObjectMeta{Name: pvName},
-		Spec: storagev1.VolumeAttachmentSpec{
-			Attacher: driverName,
-			NodeName: nodeName(i / volumesPerNode),
-			Source:   storagev1.VolumeAttachmentSource{PersistentVolumeName: &pvName},
-		},
-	}, metav1.CreateOptions{})
-	return err
 }
 
 // heartbeat changes an unrelated object until ctx ends. In a silent cluster, caches would catch up unusually soon.

@@ -55,7 +55,7 @@ const caseLimit = 15 * time.Minute
 
 // sweep measures all sizes on a new control plane. With two programs, the results are those of the last round.
 func (b *bench) sweep(ctx context.Context, s sweep) ([]result, []comparison, error) {
-	w, err := startWorld(ctx, b.rtt, cluster.Options{})
+	w, err := b.startWorld(ctx, cluster.Options{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -134,7 +134,7 @@ func (b *bench) measure(ctx context.Context, binary string, w *world, n int) (re
 		limits = highLimits
 	}
 	for i := range s {
-		driver, err := startDriver(w, dir, nodeName(i)) //nolint:contextcheck // each call has the context of its stream
+		driver, err := w.startDriver(dir, nodeName(i)) //nolint:contextcheck // each call has the context of its stream
 		if err != nil {
 			return result{}, err
 		}
@@ -148,10 +148,13 @@ func (b *bench) measure(ctx context.Context, binary string, w *world, n int) (re
 }
 
 // startDriver starts the driver of a node, with its socket in dir.
-func startDriver(w *world, dir, node string) (*memdriver.Driver, error) {
+func (w *world) startDriver(dir, node string, changes ...func(*memdriver.Config)) (*memdriver.Driver, error) {
 	cfg := memdriver.Config{Name: driverName, NodeID: node, Socket: filepath.Join(dir, node+".sock"), Capabilities: []memdriver.Capability{memdriver.CreateDelete}}
 	if w.topology {
 		cfg.Topology = map[string]string{topologyKey: node}
+	}
+	for _, change := range changes {
+		change(&cfg)
 	}
 	driver, err := memdriver.New(cfg)
 	if err != nil {

@@ -62,7 +62,7 @@ type waitRow struct {
 func (b *bench) runWaits(ctx context.Context, r report) error {
 	for _, sc := range b.waits {
 		sc.size = max(1, int(float64(sc.size)*b.scale))
-		rows, err := b.playInTurn(sc, func(binary string) ([]figure, error) { return b.play(ctx, binary, sc) })
+		rows, err := b.playRounds(ctx, sc)
 		if err != nil {
 			return fmt.Errorf("scenario %s: %w", sc.name, err)
 		}
@@ -71,6 +71,13 @@ func (b *bench) runWaits(ctx context.Context, r report) error {
 	fmt.Printf("%d × %s, round-trip time %s\n\n", r.Machine.CPUs, r.Machine.CPU, b.rtt)
 	printWaits(os.Stdout, r.Waits)
 	return r.writeJSON(filepath.Join(b.out, "waits.json"))
+}
+
+func (b *bench) playRounds(ctx context.Context, sc scenario) ([]waitRow, error) {
+	if sc.large != nil {
+		return b.playLarge(ctx, sc)
+	}
+	return b.playInTurn(sc, func(binary string) ([]figure, error) { return b.play(ctx, binary, sc) })
 }
 
 // playInTurn plays the scenario once or, with two programs, alternately for all rounds.
@@ -87,6 +94,7 @@ func (b *bench) playInTurn(sc scenario, play func(binary string) ([]figure, erro
 			return nil, fmt.Errorf("%s: %w", binary, err)
 		}
 		for i, f := range figures {
+			fmt.Fprintf(b.log, "  %s: %.2f\n", f.name, f.value)
 			if turn == 0 {
 				rows = append(rows, waitRow{Scenario: sc.name, Size: sc.size, Figure: f.name})
 			}

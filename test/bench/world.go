@@ -2,12 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -37,20 +37,27 @@ type world struct {
 	immediate      bool // in a fleet, claims have no selected node
 	nodes, foreign int  // number of objects
 	own            int  // volumes of the driver, bound to their claims
+	firstOwn       ownVolume
+	zones          int  // number of topology segments; zero gives each node its own
+	directories    bool // each own volume has a directory, as with NFS
+
+	// startProgram starts the measured program beside the driver of the first node.
+	startProgram func(socket string) (*instance, error)
 }
 
-// startWorld starts a control plane with the StorageClasses, and a proxy with that round-trip time.
-func startWorld(ctx context.Context, rtt time.Duration, options cluster.Options) (*world, error) {
+// startWorld starts a control plane with the StorageClasses, and a proxy with the round-trip time.
+func (b *bench) startWorld(ctx context.Context, options cluster.Options) (*world, error) {
 	c, err := cluster.Start(ctx, options)
 	if err != nil {
 		return nil, err
 	}
-	counter, err := startProxy(ctx, c.Config(), filepath.Join(c.Dir(), "bench.kubeconfig"), rtt)
+	counter, err := startProxy(ctx, c.Config(), filepath.Join(c.Dir(), "bench.kubeconfig"), b.rtt)
 	if err != nil {
 		c.Stop()
 		return nil, err
 	}
 	w := &world{cluster: c, proxy: counter}
+	w.startProgram = func(socket string) (*instance, error) { return b.startInstance(b.binary, w, socket, nodeName(0)) }
 	if err := w.createClasses(ctx); err != nil {
 		w.stop()
 		return nil, err
@@ -64,8 +71,11 @@ func (w *world) stop() {
 }
 
 func (w *world) createClasses(ctx context.Context) error {
-	for name, provisioner := range map[string]string{className: driverName, otherClass: "other.csi.example.com"} {
+	for name, provisioner := range map[string]string{className: driverName, secondClass: driverName, otherClass: "other.csi.example.com"} {
 		class := fixture.Class(name).Provisioner(provisioner).Obj()
+		if name == secondClass {
+			class.Parameters = map[string]string{"backend": secondClass}
+		}
 		if _, err := w.cluster.Client().StorageV1().StorageClasses().Create(ctx, class, metav1.CreateOptions{}); err != nil {
 			return err
 		}
@@ -98,18 +108,51 @@ func (w *world) growForeign(ctx context.Context, size int) error {
 
 func nodeName(i int) string { return fmt.Sprintf("node-%d", i) }
 
-func (w *world) growNodes(ctx context.Context, size int) error {
-	first := w.nodes
-	w.nodes = size
-	return parallel(size-first, func(i int) error { return w.createNode(ctx, nodeName(first+i)) })
+// segment returns the value of the topology label of the i-th node.
+func (w *world) segment(i int) string {
+	if w.zones > 0 {
+		return fmt.Sprintf("zone-%d", i%w.zones)
+	}
+	return nodeName(i)
 }
 
-// createNode creates a node with the labels and images of a real one.
-func (w *world) createNode(ctx context.Context, name string) error {
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{topologyKey: name}}}
-	for i := range 25 {
-		node.Labels[fmt.Sprintf("example.com/label-%d", i)] = fmt.Sprintf("value-%d-of-%s", i, name)
+// growNodes creates the first node, and copies it in etcd.
+func (w *world) growNodes(ctx context.Context, size int) error {
+	if size == w.nodes {
+		return nil
 	}
+	if w.nodes == 0 {
+		if err := w.createFirstNode(ctx); err != nil {
+			return err
+		}
+	}
+	firstNode, nodeErr := w.cluster.Client().CoreV1().Nodes().Get(ctx, nodeName(0), metav1.GetOptions{})
+	firstCSINode, csiNodeErr := w.cluster.Client().StorageV1().CSINodes().Get(ctx, nodeName(0), metav1.GetOptions{})
+	if err := errors.Join(nodeErr, csiNodeErr); err != nil {
+		return err
+	}
+
+	first := max(w.nodes, 1)
+	w.nodes = size
+	return w.storeCopies(ctx, first, size, func(i int) []cluster.Stored {
+		node, csiNode := firstNode.DeepCopy(), firstCSINode.DeepCopy()
+		node.Labels, csiNode.Spec.Drivers[0].NodeID = w.nodeLabels(i), nodeName(i)
+		return []cluster.Stored{nodeKind.copyAs(node, nodeName(i)), csiNodeKind.copyAs(csiNode, nodeName(i))}
+	})
+}
+
+func (w *world) nodeLabels(node int) map[string]string {
+	labels := map[string]string{topologyKey: w.segment(node)}
+	for i := range 25 {
+		labels[fmt.Sprintf("example.com/label-%d", i)] = fmt.Sprintf("value-%d-of-%s", i, nodeName(node))
+	}
+	return labels
+}
+
+// createFirstNode creates a node with the labels and images of a real one.
+func (w *world) createFirstNode(ctx context.Context) error {
+	name := nodeName(0)
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: w.nodeLabels(0)}}
 	nodes := w.cluster.Client().CoreV1().Nodes()
 	made, err := nodes.Create(ctx, node, metav1.CreateOptions{})
 	if err != nil {

@@ -231,3 +231,6 @@ func (c *Cluster) process(name string) *Process {
 
 // ControllerManager returns the process of kube-controller-manager, for a test that suspends it.
 func (c *Cluster) ControllerManager() *Process { return c.process(controllerManagerBinary) }
+
+// APIServer returns the current process of kube-apiserver.
+func (c *Cluster) APIServer() *Process { return c.process(apiServerBinary) }

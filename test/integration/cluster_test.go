@@ -67,7 +67,12 @@ func waitForServiceAccount(t *testing.T, client kubernetes.Interface, ns string)
 // startInformers returns running, synced informers for the driver.
 func startInformers(t *testing.T, c *cluster.Clients, driver string) *cluster.Informers {
 	t.Helper()
-	i, err := cluster.NewInformers(cluster.InformersConfig{Client: c.Core, Driver: driver, Attachments: true, Gateway: c.Gateway})
+	return runInformers(t, cluster.InformersConfig{Client: c.Core, Driver: driver, Attachments: true, Gateway: c.Gateway})
+}
+
+func runInformers(t *testing.T, config cluster.InformersConfig) *cluster.Informers {
+	t.Helper()
+	i, err := cluster.NewInformers(config)
 	if err != nil {
 		t.Fatal(err)
 	}

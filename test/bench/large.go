@@ -1,0 +1,128 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net"
+	"path/filepath"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+)
+
+// largeCluster is a scenario in which the program goes through some phases beside many objects.
+type largeCluster struct {
+	fill   func(ctx context.Context, w *world, size int) error
+	phases []phase
+}
+
+// phase is something that happens to the program. run returns how long a user had to wait after it.
+type phase struct {
+	name string
+	run  func(*largeStage, context.Context) (time.Duration, error)
+}
+
+var (
+	allPhases = []phase{
+		{"start", (*largeStage).firstStart},
+		{"short outage", (*largeStage).refuseConnections},
+		{"API server restart", (*largeStage).restartAPIServer},
+		{"start and deletion", (*largeStage).startWithDeletions},
+	}
+	onlyStart = allPhases[:1]
+)
+
+// fillCentral gives 50,000 volumes 2,000 nodes and 20,000 snapshots.
+func fillCentral(ctx context.Context, w *world, size int) error {
+	w.zones = 3
+	if err := fillVolumes(ctx, w, size, size/25); err != nil {
+		return err
+	}
+	return w.addSnapshots(ctx, size*2/5)
+}
+
+func fillDirectories(ctx context.Context, w *world, size int) error {
+	w.directories = true
+	return fillCentral(ctx, w, size)
+}
+
+func fillFleet(ctx context.Context, w *world, size int) error {
+	w.fleet = true
+	return fillVolumes(ctx, w, size, size/10)
+}
+
+func fillPending(ctx context.Context, w *world, size int) error {
+	if err := fillVolumes(ctx, w, 1, 1); err != nil {
+		return err
+	}
+	return w.addPending(ctx, size)
+}
+
+func fillSnapshots(ctx context.Context, w *world, size int) error {
+	if err := fillVolumes(ctx, w, 1, 1); err != nil {
+		return err
+	}
+	return w.addSnapshots(ctx, size)
+}
+
+// fillVolumes stops kube-controller-manager once that has bound the first volume. Its own lists and
+// resyncs would hide what the program costs the API server.
+func fillVolumes(ctx context.Context, w *world, volumes, nodes int) error {
+	if err := w.growOwn(ctx, 1); err != nil {
+		return err
+	}
+	w.cluster.ControllerManager().Stop(0)
+	if err := w.growNodes(ctx, max(nodes, 1)); err != nil {
+		return err
+	}
+	return w.growOwn(ctx, volumes)
+}
+
+// playLarge fills a cluster, and lets the programs take turns in it.
+func (b *bench) playLarge(ctx context.Context, sc scenario) ([]waitRow, error) {
+	w, err := b.startWorld(ctx, cluster.Options{})
+	if err != nil {
+		return nil, err
+	}
+	defer w.stop()
+	if err := sc.large.fill(ctx, w, sc.size); err != nil {
+		return nil, err
+	}
+
+	// Unlike the proxy, a relay can refuse connections, and takes almost no CPU time.
+	relay, err := w.cluster.NewRelay()
+	if err != nil {
+		return nil, err
+	}
+	relay.Wrap = func(l net.Listener) net.Listener { return distantListener{l, b.rtt} }
+	defer relay.Close()
+	admin, kubeconfig := w.cluster.Config(), filepath.Join(w.cluster.Dir(), "relay.kubeconfig")
+	if err := errors.Join(relay.Open(), writeKubeconfig(kubeconfig, relay.URL(), admin.CAData, admin.BearerToken)); err != nil {
+		return nil, err
+	}
+
+	driver, err := w.startDriver(w.cluster.Dir(), nodeName(0), func(c *memdriver.Config) { //nolint:contextcheck // Each call has the context of its stream.
+		c.Topology, c.IDPrefix = map[string]string{topologyKey: w.segment(0)}, "new-"
+		if !w.fleet {
+			c.Capabilities = append(c.Capabilities, memdriver.Publish, memdriver.Snapshot)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer driver.Stop()
+	failPending := memdriver.Fail(createVolume, codes.Internal, 0)
+	failPending.When = func(c memdriver.Call) bool { return c.Create().GetParameters()["backend"] == secondClass }
+	driver.Add(failPending)
+
+	return b.playInTurn(sc, func(binary string) ([]figure, error) {
+		s := &largeStage{relay: relay, stage: stage{world: w, launch: func(args ...string) (*instance, error) {
+			return b.startInstance(binary, w, driver.Socket(), nodeName(0), append(args, "--kubeconfig="+kubeconfig)...)
+		}}}
+		err := s.playPhases(ctx, sc.large.phases)
+		return s.figures, err
+	})
+}

@@ -1,0 +1,174 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/uuid"
+	"k8s.io/apimachinery/pkg/util/wait"
+
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
+)
+
+// largeStage is the turn of one program in a large cluster.
+type largeStage struct {
+	stage
+	relay *cluster.Relay
+
+	claims  []*corev1.PersistentVolumeClaim // those that were provisioned in this turn
+	apiCPU  time.Duration                   // of the API server when the phase began
+	watches int                             // see countWatches; zero until the first phase has ended
+}
+
+func (s *largeStage) playPhases(ctx context.Context, phases []phase) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit, fmt.Errorf("not done after %s", caseLimit))
+	defer cancel()
+	defer s.stopProgram()
+	if err := s.settle(ctx); err != nil {
+		return err
+	}
+
+	for _, p := range phases {
+		if err := s.playPhase(ctx, p); err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+	}
+	return nil
+}
+
+// playPhase notes what a phase has cost by the time that all is calm again.
+func (s *largeStage) playPhase(ctx context.Context, p phase) (err error) {
+	if s.apiCPU, err = s.cpuOfAPIServer(); err != nil {
+		return err
+	}
+	waited, err := p.run(s, ctx)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(s.awaitWatches(ctx), s.settle(ctx)); err != nil {
+		return err
+	}
+
+	apiCPU, apiErr := s.cpuOfAPIServer()
+	cpu, cpuErr := s.program.cpu()
+	peak, memoryErr := s.program.memory("VmHWM")
+	s.note(p.name+": wait, s", waited.Seconds())
+	s.note(p.name+": CPU of the API server, s", (apiCPU - s.apiCPU).Seconds())
+	s.note(p.name+": CPU so far, s", cpu.Seconds())
+	s.note(p.name+": peak memory so far, MiB", mebibytes(peak))
+	return errors.Join(apiErr, cpuErr, memoryErr)
+}
+
+func (s *largeStage) cpuOfAPIServer() (time.Duration, error) {
+	return cpuOf([]int{s.cluster.APIServer().PID()})
+}
+
+// startWithLongLease starts the program so that it outlives a restart of the API server.
+func (s *largeStage) startWithLongLease(ctx context.Context) error {
+	// The program before may have left its leader Lease, or operations that this one would take over.
+	err := s.cluster.Client().CoordinationV1().Leases(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	return s.startUnready(fmt.Sprint("--leader-election=", !s.fleet), "--leader-election-lease-duration=5m", "--leader-election-renew-deadline=4m")
+}
+
+func (s *largeStage) firstStart(ctx context.Context) (time.Duration, error) {
+	if err := s.startWithLongLease(ctx); err != nil {
+		return 0, err
+	}
+	return s.nextVolume(ctx)
+}
+
+// refuseConnections is what a client sees when one of several API servers dies.
+func (s *largeStage) refuseConnections(ctx context.Context) (time.Duration, error) {
+	s.relay.Close()
+	if err := errors.Join(sleep(ctx, 2*time.Second), s.relay.Open()); err != nil {
+		return 0, err
+	}
+	return s.nextVolume(ctx)
+}
+
+// restartAPIServer refuses connections until the new server is ready, as a load balancer would.
+func (s *largeStage) restartAPIServer(ctx context.Context) (_ time.Duration, err error) {
+	s.relay.Close()
+	s.cluster.StopAPIServer()
+	if err := errors.Join(s.cluster.StartAPIServer(ctx), s.relay.Open()); err != nil {
+		return 0, err
+	}
+	if s.apiCPU, err = s.cpuOfAPIServer(); err != nil {
+		return 0, err
+	}
+	return s.nextVolume(ctx)
+}
+
+// startWithDeletions releases the volumes of this turn while the program is down. A new process has
+// to delete them before it can know that its caches are current.
+func (s *largeStage) startWithDeletions(ctx context.Context) (time.Duration, error) {
+	s.stopProgram()
+	if err := parallel(len(s.claims), func(i int) error { return s.release(ctx, s.claims[i]) }); err != nil {
+		return 0, err
+	}
+	if err := s.startWithLongLease(ctx); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	err := s.awaitPV(ctx, s.claims[0], s.program[0], isGone)
+	return time.Since(began), err
+}
+
+func (s *largeStage) nextVolume(ctx context.Context) (time.Duration, error) {
+	began := time.Now()
+	created, err := s.provision(ctx, "next-"+string(uuid.NewUUID()), s.program[0])
+	s.claims = append(s.claims, created)
+	return time.Since(began), err
+}
+
+// awaitWatches waits until the program watches as much as after its start. Each cache has its
+// own backoff, so one may list long after the next volume was provisioned.
+func (s *largeStage) awaitWatches(ctx context.Context) error {
+	return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (bool, error) {
+		watches, err := s.countWatches(ctx)
+		s.watches = cmp.Or(s.watches, watches)
+		return watches >= s.watches, err
+	})
+}
+
+var volumeWatches = regexp.MustCompile(
+	`apiserver_longrunning_requests{.*resource="(?:persistentvolumes|persistentvolumeclaims|volumeattachments)".*} (\d+)`)
+
+// countWatches asks the API server how many watches it serves for the resources that grow with the volumes.
+func (s *largeStage) countWatches(ctx context.Context) (watches int, _ error) {
+	metrics, err := s.cluster.Client().CoreV1().RESTClient().Get().AbsPath("/metrics").DoRaw(ctx)
+	for _, match := range volumeWatches.FindAllSubmatch(metrics, -1) {
+		n, _ := strconv.Atoi(string(match[1])) // The pattern admits only digits.
+		watches += n
+	}
+	return watches, err
+}
+
+// settle waits for a second in which the program and the control plane are nearly idle. It gives up
+// after half a minute, because the retries of failing claims never end.
+func (s *largeStage) settle(ctx context.Context) error {
+	const nearlyIdle, seconds = 100 * time.Millisecond, 30
+	var last time.Duration
+	for range seconds {
+		own, ownErr := s.program.cpu()
+		plane, planeErr := cpuOf(s.cluster.PIDs())
+		if err := errors.Join(ownErr, planeErr); err != nil || own+plane-last < nearlyIdle {
+			return err
+		}
+		last = own + plane
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+	return nil
+}
