@@ -39,7 +39,6 @@ func TestMemoryLimitOfTheHeap(t *testing.T) { //nolint:paralleltest // it change
 
 func TestHeapLimitLeavesRoomForTheExecutable(t *testing.T) {
 	t.Parallel()
-	// The manual advises 104 MiB for 10,000 volumes.
 	for containerMiB, wantMiB := range map[float64]int64{1000: 900, 240: 216, 104: 80, 48: 24, 32: 16, 20: 10} {
 		if got := heapLimit(containerMiB * (1 << 20)); got != wantMiB<<20 {
 			t.Errorf("a container of %v MiB gets %d bytes, want %d MiB", containerMiB, got, wantMiB)
@@ -49,11 +48,6 @@ func TestHeapLimitLeavesRoomForTheExecutable(t *testing.T) {
 
 func TestRuntimeSettlesASecondAfterTheCachesHaveSynced(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
-	forcedCollections := func() uint32 {
-		var stats runtime.MemStats
-		runtime.ReadMemStats(&stats)
-		return stats.NumForcedGC
-	}
 	for _, tc := range []struct {
 		reduce                      bool
 		available, atStart, settled int
@@ -74,4 +68,27 @@ func TestRuntimeSettlesASecondAfterTheCachesHaveSynced(t *testing.T) {
 			wantAfter(time.Millisecond, tc.settled, 1)
 		})
 	}
+}
+
+func forcedCollections() uint32 {
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return stats.NumForcedGC
+}
+
+func TestMemoryIsNotFreedWhileTheProcessIsBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		before := forcedCollections()
+		go settleRuntime(t.Context(), false)
+		synctest.Wait()
+		runtime.KeepAlive(make([]byte, busyBytes))
+
+		for want := range uint32(2) {
+			time.Sleep(settleDelay)
+			synctest.Wait()
+			if got := forcedCollections() - before; got != want {
+				t.Errorf("%d forced collections after %d calm intervals", got, want)
+			}
+		}
+	})
 }
