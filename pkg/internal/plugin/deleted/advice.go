@@ -40,7 +40,7 @@ func (a adviser) plansToFinish(s *snapshot) (plans []plan) {
 // goesWithItsPod reports whether the plan is for an ephemeral claim that a running pod still has. No restart can bring that back.
 func (s *snapshot) goesWithItsPod(p plan) bool {
 	app := s.apps[p.target.Namespace]
-	return p.situation == claimTerminating && app.isEphemeral(p.target.Name) && len(app.holders(p.target.Name)) > 0
+	return p.situation == claimTerminating && s.isEphemeral(p.target) && len(app.holders(p.target.Name)) > 0
 }
 
 // advise returns the paragraphs of plain undelete.

@@ -2,10 +2,8 @@ package deleted
 
 import (
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -60,13 +58,7 @@ func (s *snapshot) awaitsRescue(name types.NamespacedName) bool {
 
 // wentWithItsPod reports whether the deleted claim is probably an ephemeral one whose pod has stopped, which is no accident.
 func (r *rescue) wentWithItsPod(name types.NamespacedName) bool {
-	claim := r.claims[name]
-	if claim == nil {
-		return r.app.podsErr == nil && !slices.Contains(claimsOf(r.app.pods), name.Name)
-	}
-	owner := metav1.GetControllerOfNoCopy(claim)
-	isEphemeral := owner != nil && kindOf(*owner) == podKind && strings.HasPrefix(claim.Name, owner.Name+"-")
-	return isEphemeral && r.isDraining(name.Name)
+	return r.isEphemeral(name) && (r.claims[name] == nil || r.isDraining(name.Name))
 }
 
 // lackedClaims returns the names of the claims that the pods need, and that neither exist nor are created for them.

@@ -147,6 +147,13 @@ func TestEphemeralPVCOfAStoppedPodIsNoAccident(t *testing.T) {
 	}
 }
 
+// Its name and its owner are those of an ephemeral PVC, but the pod's spec shows that it is none.
+func TestOrdinaryPVCThatAPodOwnsIsNotEphemeral(t *testing.T) {
+	t.Parallel()
+	s := simulate(t, heldByWeb, heldClaim("agent-work"), ownedBy("agent-work", "v1", "Pod", "agent"), pod("agent", "agent-work"), lingering)
+	s.want("data", "exit 1 retained+Retain", "undelete -n team agent-work")
+}
+
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // The golden file is the stored format of the first creation time.

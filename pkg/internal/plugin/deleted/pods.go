@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
 
@@ -136,9 +137,18 @@ func isOwnReplica(owner metav1.OwnerReference, claim *corev1.PersistentVolumeCla
 	return kindOf(owner) == podKind && ordinal.MatchString(owner.Name) && strings.HasSuffix(claim.Name, "-"+owner.Name)
 }
 
-// isEphemeral reports whether the claim belongs to a generic ephemeral volume of one of the pods.
-func (w workloads) isEphemeral(claim string) bool {
-	return slices.ContainsFunc(w.pods, func(pod *corev1.Pod) bool { return isEphemeralOf(pod, claim) })
+// isEphemeral reports whether the claim belongs to a generic ephemeral volume. Only a pod's spec
+// shows that for certain. Without a pod it is a guess, which must not decide what gets deleted.
+func (s *snapshot) isEphemeral(name types.NamespacedName) bool {
+	app, claim := s.apps[name.Namespace], s.claims[name]
+	if users := app.users(name.Name); len(users) > 0 || app.podsErr != nil {
+		return slices.ContainsFunc(users, func(pod *corev1.Pod) bool { return isEphemeralOf(pod, name.Name) })
+	}
+	if claim == nil { // It has gone together with its pod, and nothing asks for it.
+		return true
+	}
+	owner := metav1.GetControllerOfNoCopy(claim)
+	return owner != nil && kindOf(*owner) == podKind && strings.HasPrefix(claim.Name, owner.Name+"-")
 }
 
 func isEphemeralOf(pod *corev1.Pod, claim string) bool {
