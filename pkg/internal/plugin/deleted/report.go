@@ -23,10 +23,7 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 	if u.dryRun == dryRunNone {
 		u.awaitBinder(ctx, requests, results)
 	}
-	report := u.newReport(results)
-	if a.request.all || slices.ContainsFunc(results, (*result).lacksVolume) {
-		report.Unclaimed = u.unclaimed()
-	}
+	report := u.newReport(a.request, results)
 	a.incomplete = a.incomplete || slices.ContainsFunc(results, (*result).isUnresolved)
 	byNamespace := map[string][]*result{}
 	for _, done := range results {
@@ -47,12 +44,19 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 
 const repeatForReal = "To make these changes, run the command without --dry-run."
 
-func (u *undeleter) newReport(results []*result) undeleteReport {
+// newReport returns the report without its advice. r has the flags of the command.
+func (u *undeleter) newReport(r request, results []*result) undeleteReport {
 	report := undeleteReport{Version: query.ReportVersion, DryRun: u.dryRun != dryRunNone, Results: results, now: u.now, namespace: u.namespace}
 	for _, done := range results {
 		report.Notes = appendNew(report.Notes, done.notes...)
 	}
 	report.Notes = appendNew(appendNew(nil, report.retainNote()), report.Notes...)
+
+	mayMissData := r.all || slices.ContainsFunc(results, (*result).lacksVolume)
+	isForOtherCluster := slices.ContainsFunc(results, func(done *result) bool { return errors.Is(done.err, errOtherUID) })
+	if mayMissData && !isForOtherCluster {
+		report.Unclaimed = u.unclaimed()
+	}
 	return report
 }
 
@@ -99,12 +103,9 @@ func (o *undeleteCommand) runRestart(ctx context.Context, u *undeleter) undelete
 		}
 		a.results = append(a.results, done)
 	}
-	report := u.newReport(a.results)
+	report := u.newReport(a.request, a.results)
 	if !end.rescue.isMisdirected() {
 		report.addAdvice(a, a.afterRestart(end, report.DryRun))
-		if slices.ContainsFunc(a.results, (*result).lacksVolume) {
-			report.Unclaimed = u.unclaimed()
-		}
 	}
 	return report
 }

@@ -186,16 +186,16 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 	}
 	u := o.newUndeleter(s, c)
 	if len(requests) == 0 {
-		return u.nothingForAll()
+		return u.nothingForAll(o.request)
 	}
 	report := u.run(ctx, requests, adviser{request: o.request, incomplete: wrongNames != nil})
 	return report, errors.Join(wrongNames, report.err())
 }
 
 // nothingForAll is the answer if --all finds no claim to rescue.
-func (u *undeleter) nothingForAll() (query.Answer, error) {
-	report := u.newReport([]*result{})
-	report.Unclaimed, report.Notes = u.unclaimed(), u.volumeNotes(u.namespace)
+func (u *undeleter) nothingForAll(r request) (query.Answer, error) {
+	report := u.newReport(r, []*result{})
+	report.Notes = u.volumeNotes(u.namespace)
 	err := fmt.Errorf("no volume of a deleted PVC is left in namespace %s", u.namespace)
 	switch skipped := u.volumes((*volume).lacksClaim); {
 	case len(skipped) > 0:
