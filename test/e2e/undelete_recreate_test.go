@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
@@ -14,6 +15,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -211,4 +213,58 @@ func TestUndeleteAfterTheClaimRefWasRemoved(t *testing.T) {
 	s.Claim(t, fixture.Claim("data").Class(s.Namespace))
 	_, bound := s.Bound(t, "data")
 	expect(t, bound.Name == pv.Name, "the old volume", bound.Name)
+}
+
+// withStaticAccident applies a local PersistentVolume server-side, and deletes it and its PVC under
+// a running pod. apply applies the manifest again, with that value of a label.
+func withStaticAccident(t *testing.T, policy corev1.PersistentVolumeReclaimPolicy) (a *doubleAccident, apply func(label string) error) {
+	t.Helper()
+	a = &doubleAccident{environment: &environment{t: t, World: newWorld(t)}, claim: "data"}
+	pvs := a.Client.CoreV1().PersistentVolumes()
+	apply = func(label string) error {
+		manifest := fmt.Appendf(nil, staticPV, a.Namespace, label, policy)
+		_, err := pvs.Patch(t.Context(), a.Namespace, types.ApplyPatchType, manifest, metav1.PatchOptions{FieldManager: "gitops"})
+		return err
+	}
+	if err := apply("first"); err != nil {
+		t.Fatal(err)
+	}
+	a.awaitPV(a.Namespace, "is Available", func(pv *corev1.PersistentVolume) bool { return pv.Status.Phase == corev1.VolumeAvailable })
+
+	a.data.pv, a.stopPod = a.deleteUnderPod(a.claim, a.Namespace)
+	if err := pvs.Delete(t.Context(), a.data.pv.Name, metav1.DeleteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	return a, apply
+}
+
+const staticPV = `
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: %[1]s, labels: {revision: %[2]s}}
+spec:
+  storageClassName: %[1]s
+  persistentVolumeReclaimPolicy: %[3]s
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  local: {path: /mnt/disks/%[1]s}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [node]}]}]}}
+`
+
+// local-static-provisioner does that, and wipes the disk if the PV is then released with Delete.
+func TestUndeleteProtectsAVolumeThatAnotherProgramRecreates(t *testing.T) {
+	t.Parallel()
+	a, apply := withStaticAccident(t, corev1.PersistentVolumeReclaimDelete)
+	output := a.undeleteWith(func(int32, *os.Process, http.ResponseWriter) bool {
+		if err := apply("second"); err != nil {
+			t.Error(err)
+		}
+		return false
+	})
+
+	pv := a.livePV()
+	expect(t, pv.Labels["revision"] == "second", "the other program's PV", pv.Labels)
+	expect(t, pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain, "Retain", pv.Spec)
+	expect(t, pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == a.data.pv.Spec.ClaimRef.UID, "the old claimRef", pv.Spec)
+	wantOutput(t, output, "the data is safe")
 }

@@ -112,6 +112,8 @@ var otherFaults = []fault{
 	inRestart("CloneIgnored", "staysCloneSource", `""`),
 	inRestart("CloneFinalizerNotAwaited", "awaitCloneRelease", "step{}"),
 	inRestart("VolumesNotReadAgain", "dependencies", "nil"),
+	inRestart("NewcomerNotProtected", "adoptionPatch", "nil"),
+	inRestart("OtherVolumeAdopted", "isSameVolume", "true"),
 	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/internal/plugin/deleted", "holdSignals", "func() {}"}}},
 }
 

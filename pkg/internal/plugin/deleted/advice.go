@@ -47,13 +47,14 @@ func (s *snapshot) goesWithItsPod(p plan) bool {
 func (a adviser) advise() []string {
 	r := a.rescue
 	refusals, restarting := r.refusals(), filter(r.plans, r.needsRestart)
-	isUnsaved := func(done *result) bool {
-		return errors.Is(done.err, errNotRecreated) || errors.Is(done.err, errLeftMissing)
-	}
 	isStillUsed := func(p plan) bool { return !r.isDraining(p.target.Name) }
 	var advice []string
 	switch {
-	case slices.ContainsFunc(a.results, isUnsaved):
+	case a.failedWith(errNameTaken):
+		advice = []string{"Don't stop any pod, and don't redeploy yet. Keep the printed manifest, which says where the data is, " +
+			"and copy the files out of a running pod. Run undelete only after you have freed the name and created the PersistentVolume from that manifest."}
+		return appendNew(advice, a.protectCompanions())
+	case a.failedWith(errNotRecreated), a.failedWith(errLeftMissing):
 		advice = []string{"Don't stop any pod, and don't redeploy yet. Resolve that cause, and run undelete again."}
 		return appendNew(advice, a.protectCompanions())
 	case len(refusals) > 0:
@@ -71,6 +72,10 @@ func (a adviser) advise() []string {
 		advice = a.afterSuccess()
 	}
 	return appendNew(advice, a.unfinishedWork(len(advice) > 0)...)
+}
+
+func (a adviser) failedWith(cause error) bool {
+	return slices.ContainsFunc(a.results, func(done *result) bool { return errors.Is(done.err, cause) })
 }
 
 // in returns the plans that are in the situation.

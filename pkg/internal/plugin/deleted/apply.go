@@ -75,6 +75,13 @@ func (u *undeleter) undelete(ctx context.Context, requests []request, explicit b
 		conflicts = u.conflicts(requests)
 	}
 	for _, r := range requests {
+		if errors.Is(unsaved[r], errNameTaken) { // What has the name now must not pass for the rescued volume.
+			done := u.newResult(plan{request: r})
+			done.conclude(unsaved[r])
+			results = append(results, done)
+			continue
+		}
+
 		var done *result
 		err := u.retry(ctx, func() (err error) {
 			done, err = u.attempt(ctx, r, unsaved[r], conflicts[r])

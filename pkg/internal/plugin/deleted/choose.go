@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
@@ -73,10 +74,22 @@ func (s *snapshot) choose(r request) (*volume, error) {
 		return nil, errors.New("only the volumes below are left. Choose one, and run the command again with pv/VOLUME")
 	case slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool { return pv.Name == r.Claim }):
 		return nil, fmt.Errorf("this is the name of a PersistentVolume: write pv/%s", r.Claim)
-	case s.lacksPV(s.claims[types.NamespacedName{Namespace: r.Namespace, Name: r.Claim}]):
-		return nil, errors.New("its PersistentVolume is missing. " + ifRecreatedEarlier)
 	}
-	return nil, fmt.Errorf("no volume of this PVC is left in namespace %s. If both names are correct, %s", r.Namespace, s.noVolumeLeft())
+	return nil, s.whyNoVolume(r)
+}
+
+// whyNoVolume returns the error for a claim name that no PersistentVolume refers to.
+func (s *snapshot) whyNoVolume(r request) error {
+	claim := s.claims[types.NamespacedName{Namespace: r.Namespace, Name: r.Claim}]
+	if s.lacksPV(claim) {
+		return errors.New("its PersistentVolume is missing. " + ifRecreatedEarlier)
+	}
+	for _, pv := range s.pvs {
+		if claim != nil && pv.Name == claim.Spec.VolumeName && pv.Spec.ClaimRef != nil {
+			return fmt.Errorf("its PersistentVolume %s now belongs to PVC %s. Ask an administrator whether it still has your data", pv.Name, guard.ClaimOf(pv))
+		}
+	}
+	return fmt.Errorf("no volume of this PVC is left in namespace %s. If both names are correct, %s", r.Namespace, s.noVolumeLeft())
 }
 
 // isPassedOver reports whether a claim's name does not stand for the volume, because a migration to CSI has probably left

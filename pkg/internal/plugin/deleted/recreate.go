@@ -30,6 +30,8 @@ var (
 	errNotRecreated = errors.New("the PersistentVolume is being deleted too, and was not recreated")
 	errLeftMissing  = errors.New("the PersistentVolume may be missing, because it could not be created again")
 	errOldOneStays  = errors.New("the old PersistentVolume keeps changing")
+	// errNameTaken means that the old PersistentVolume is gone, and that another one is in the way.
+	errNameTaken = errors.New("another PersistentVolume has taken the name of the deleted one")
 )
 
 // protect sets Retain on all endangered volumes of the requests, and then recreates their Terminating PersistentVolumes.
@@ -116,7 +118,7 @@ func (u *undeleter) swap(ctx context.Context, old *corev1.PersistentVolume) erro
 	s := swapping{undeleter: u, old: old}
 	for round := 0; ; round++ {
 		err := s.attempt(ctx)
-		if err == nil || errors.Is(err, errNotRecreated) {
+		if err == nil || errors.Is(err, errNotRecreated) || errors.Is(err, errNameTaken) {
 			return err
 		}
 		if pause(ctx, round); ctx.Err() != nil {
@@ -156,14 +158,37 @@ func (s *swapping) attempt(ctx context.Context) error {
 		return err
 	case live == nil:
 		return errOldOneStays
-	case live.UID != s.old.UID: // Another run has succeeded, or an attempt whose response was lost.
-		return nil
+	case live.UID != s.old.UID:
+		return s.adopt(ctx, live)
 	}
 	if err := checkRemovable(live); err != nil {
 		return fmt.Errorf("%w: %w", errNotRecreated, err)
 	}
 	s.old = live
 	return errOldOneStays
+}
+
+// adopt makes a successor of the PersistentVolume that has taken the name. That may come from
+// another run, or from an attempt whose response was lost. But it may also come from a GitOps tool,
+// or from local-static-provisioner, which would wipe the disk when the pod stops.
+func (s *swapping) adopt(ctx context.Context, newcomer *corev1.PersistentVolume) error {
+	if !isSameVolume(s.old, newcomer) {
+		return fmt.Errorf("%w, and refers to a different volume", errNameTaken)
+	}
+
+	if patch := adoptionPatch(s.old, newcomer); patch != nil {
+		pvs := s.undeleter.client.CoreV1().PersistentVolumes()
+		if _, err := pvs.Patch(ctx, newcomer.Name, types.MergePatchType, patch, metav1.PatchOptions{}); isLasting(err) {
+			return fmt.Errorf("%w, and could not be protected: %w", errNameTaken, err)
+		} else if err != nil {
+			return err
+		}
+	}
+
+	if claim := guard.ClaimOf(newcomer); newcomer.Spec.ClaimRef != nil && claim != guard.ClaimOf(s.old) {
+		return fmt.Errorf("%w. It has Retain, but belongs to PVC %s, whose pods can read and overwrite the data", errNameTaken, claim)
+	}
+	return nil
 }
 
 func (u *undeleter) createVolume(ctx context.Context, old *corev1.PersistentVolume, d dryRun) error {

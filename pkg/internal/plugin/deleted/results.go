@@ -94,6 +94,9 @@ func (r *result) isUnresolved() bool {
 
 // lacksVolume reports whether the command has found no volume to rescue for the name.
 func (r *result) lacksVolume() bool {
+	if errors.Is(r.err, errNameTaken) { // The printed manifest says where the data is.
+		return false
+	}
 	return r.Claim != "" && ((r.Volume == "" && len(r.Candidates) == 0) || errors.Is(r.err, errBound))
 }
 

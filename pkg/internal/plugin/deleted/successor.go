@@ -1,6 +1,8 @@
 package deleted
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
@@ -62,6 +65,31 @@ func successorOf(old *corev1.PersistentVolume) *corev1.PersistentVolume {
 	}
 	metav1.SetMetaDataAnnotation(&pv.ObjectMeta, wellknown.AnnFirstCreated, createdAt(old).Format(time.RFC3339))
 	return pv
+}
+
+// isSameVolume reports whether the two PersistentVolumes are certain to have the same data.
+func isSameVolume(a, b *corev1.PersistentVolume) bool {
+	isPathOnNode := a.Spec.Local != nil || a.Spec.HostPath != nil
+	if isPathOnNode && !equality.Semantic.DeepEqual(a.Spec.NodeAffinity, b.Spec.NodeAffinity) {
+		return false
+	}
+	return equality.Semantic.DeepEqual(a.Spec.PersistentVolumeSource, b.Spec.PersistentVolumeSource)
+}
+
+// adoptionPatch returns what a new PersistentVolume for the same volume needs, or nil. The patch
+// is for the version that was read, because the binder can give it to any PVC meanwhile. Even
+// then it needs Retain, or deleting that PVC would erase the data.
+func adoptionPatch(old, newcomer *corev1.PersistentVolume) []byte {
+	if guard.Retains(newcomer) && newcomer.Spec.ClaimRef != nil && createdAt(newcomer).Equal(createdAt(old)) {
+		return nil
+	}
+	var patch corev1.PersistentVolume
+	patch.ResourceVersion = newcomer.ResourceVersion
+	patch.Annotations = map[string]string{wellknown.AnnFirstCreated: createdAt(old).Format(time.RFC3339)}
+	patch.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	patch.Spec.ClaimRef = cmp.Or(newcomer.Spec.ClaimRef, old.Spec.ClaimRef)
+	body, _ := json.Marshal(patch) // It has only strings.
+	return body
 }
 
 // createdAt returns when the volume got its first PersistentVolume. Users take the newest volume for the empty one, so a
