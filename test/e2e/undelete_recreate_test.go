@@ -268,3 +268,12 @@ func TestUndeleteProtectsAVolumeThatAnotherProgramRecreates(t *testing.T) {
 	expect(t, pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == a.data.pv.Spec.ClaimRef.UID, "the old claimRef", pv.Spec)
 	wantOutput(t, output, "the data is safe")
 }
+
+func TestRecreatedStaticVolumeCanBeAppliedAgain(t *testing.T) {
+	t.Parallel()
+	a, apply := withStaticAccident(t, corev1.PersistentVolumeReclaimRetain)
+	a.wantAnswer(a.Cluster.Kubeconfig(), "undelete data", 1, "has been recreated")
+	if err := apply("second"); err != nil {
+		t.Error(err)
+	}
+}

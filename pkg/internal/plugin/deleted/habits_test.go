@@ -262,3 +262,14 @@ func TestAllVolumesGetRetainBeforeOneIsRecreated(t *testing.T) {
 	})
 	s.want("data wal", "exit 1 retained+Retain retained+Retain", "pv/old-wal recreated")
 }
+
+func TestRecreationSucceedsWithoutTheManagedFields(t *testing.T) {
+	t.Parallel()
+	s := simulate(t, bothDeleted)
+	s.before("create", "persistentvolumes", func() {
+		s.world.errs["list persistentvolumes"] = apierrors.NewInternalError(errors.New("etcd is away"))
+	})
+	if _, output := s.undelete("data"); !strings.Contains(output, "may conflict") || !strings.Contains(output, "pv/old-data recreated") {
+		t.Errorf("want a warning and a recreated PersistentVolume in:\n%s", output)
+	}
+}

@@ -1,18 +1,12 @@
 package deleted
 
 import (
-	"encoding/json"
-	"slices"
-
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// fieldManager creates the new claim. As long as the claim has this manager, the old ones have yet to be restored.
-const fieldManager = "csi-provisioner-undelete"
 
 // savedClaim is what a restart keeps of the claim that it replaces. It has no owner references, because an owner that is
 // gone would make the garbage collector delete the new claim.
@@ -45,19 +39,6 @@ func (c *savedClaim) claimFor(p plan) *corev1.PersistentVolumeClaim {
 	}
 	claim.Spec.VolumeName = p.pv.Name
 	return claim
-}
-
-// managersPatch returns the write that restores the field managers on that version of the claim. A create cannot set them.
-func (c *savedClaim) managersPatch(version string) ([]byte, error) {
-	return json.Marshal(metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{ResourceVersion: version, ManagedFields: c.ManagedFields}})
-}
-
-// lacksManagers reports whether the claim was created from saved, which may be nil, and still needs its field managers.
-func lacksManagers(claim *corev1.PersistentVolumeClaim, saved *savedClaim) bool {
-	isOurs := func(entry metav1.ManagedFieldsEntry) bool { return entry.Manager == fieldManager }
-	// If an earlier restart left this manager on the old claim, the patch could never be seen to have worked.
-	canRestore := saved != nil && len(saved.ManagedFields) > 0 && !slices.ContainsFunc(saved.ManagedFields, isOurs)
-	return canRestore && slices.ContainsFunc(claim.ManagedFields, isOurs)
 }
 
 // record returns what the receipt has once the restart of the plan has begun.

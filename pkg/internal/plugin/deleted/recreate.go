@@ -118,7 +118,11 @@ func (u *undeleter) swap(ctx context.Context, old *corev1.PersistentVolume) erro
 	s := swapping{undeleter: u, old: old}
 	for round := 0; ; round++ {
 		err := s.attempt(ctx)
-		if err == nil || errors.Is(err, errNotRecreated) || errors.Is(err, errNameTaken) {
+		if err == nil {
+			s.restoreManagers(ctx)
+			return nil
+		}
+		if errors.Is(err, errNotRecreated) || errors.Is(err, errNameTaken) {
 			return err
 		}
 		if pause(ctx, round); ctx.Err() != nil {
@@ -168,6 +172,28 @@ func (s *swapping) attempt(ctx context.Context) error {
 	return errOldOneStays
 }
 
+// restoreManagers gives the successor the managedFields of the old PersistentVolume. The data is
+// safe without them, so a failure is only reported.
+func (s *swapping) restoreManagers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, swapAttempt)
+	defer cancel()
+	u := s.undeleter
+	for round := 0; ; round++ { // The binder writes the new PersistentVolume at the same time.
+		live, err := readPV(ctx, u.client, s.old.Name)
+		if live != nil && lacksManagers(live, s.old.ManagedFields) {
+			patch := managersPatch(live, s.old.ManagedFields)
+			_, err = u.client.CoreV1().PersistentVolumes().Patch(ctx, live.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+		}
+		if err == nil {
+			return
+		}
+		if pause(ctx, round); isLasting(err) || ctx.Err() != nil {
+			u.progress(fmt.Sprintf("pv/%s did not get its managedFields back, so a server-side apply may conflict: %v", s.old.Name, err))
+			return
+		}
+	}
+}
+
 // adopt makes a successor of the PersistentVolume that has taken the name. That may come from
 // another run, or from an attempt whose response was lost. But it may also come from a GitOps tool,
 // or from local-static-provisioner, which would wipe the disk when the pod stops.
@@ -192,6 +218,7 @@ func (s *swapping) adopt(ctx context.Context, newcomer *corev1.PersistentVolume)
 }
 
 func (u *undeleter) createVolume(ctx context.Context, old *corev1.PersistentVolume, d dryRun) error {
-	_, err := u.client.CoreV1().PersistentVolumes().Create(ctx, successorOf(old), metav1.CreateOptions{DryRun: d.option()})
+	options := metav1.CreateOptions{FieldManager: fieldManager, DryRun: d.option()}
+	_, err := u.client.CoreV1().PersistentVolumes().Create(ctx, successorOf(old), options)
 	return err
 }

@@ -205,10 +205,7 @@ func (u *undeleter) createClaim(ctx context.Context, claim *corev1.PersistentVol
 }
 
 func (u *undeleter) restoreManagers(ctx context.Context, claim *corev1.PersistentVolumeClaim, saved *savedClaim) error {
-	patch, err := saved.managersPatch(claim.ResourceVersion)
-	if err == nil {
-		options := metav1.PatchOptions{DryRun: u.dryRun.option()}
-		_, err = u.client.CoreV1().PersistentVolumeClaims(claim.Namespace).Patch(ctx, claim.Name, types.MergePatchType, patch, options)
-	}
+	patch, options := managersPatch(claim, saved.ManagedFields), metav1.PatchOptions{DryRun: u.dryRun.option()}
+	_, err := u.client.CoreV1().PersistentVolumeClaims(claim.Namespace).Patch(ctx, claim.Name, types.MergePatchType, patch, options)
 	return err
 }

@@ -197,7 +197,7 @@ func (r *rescue) bringBack(p plan) step {
 	switch {
 	case p.situation == claimGone:
 		return stepIf(saved != nil && !r.namespaces[p.target.Namespace].missing, step{action: createClaim})
-	case p.binds() && lacksManagers(p.existing, saved):
+	case p.binds() && saved != nil && lacksManagers(p.existing, saved.ManagedFields):
 		return step{action: restoreManagers}
 	}
 	return stepIf(p.situation == claimBound, step{action: finishRestart})
