@@ -174,6 +174,9 @@ func TestUndeleteAfterTheFinalizerWasRemoved(t *testing.T) {
 			s.awaitPV(data.pv.Name, "is released", isReleased)
 			if isPVDeleted {
 				ws.Run("kubectl delete --wait=false pv/" + data.pv.Name)
+				// Retain would make the sidecar remove the last finalizer, and --restart keeps no copy.
+				s.wantAnswer(s.Cluster.Kubeconfig(), "undelete data --restart", 1, "without --restart")
+				s.passBy()
 			}
 
 			wantOutput(t, ws.Obey("kubectl csi-provisioner deleted -n "+s.Namespace), "the data is safe")

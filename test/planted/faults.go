@@ -114,6 +114,8 @@ var otherFaults = []fault{
 	inRestart("VolumesNotReadAgain", "dependencies", "nil"),
 	inRestart("NewcomerNotProtected", "adoptionPatch", "nil"),
 	inRestart("OtherVolumeAdopted", "isSameVolume", "true"),
+	inRestart("VolumeVanishes", "vanishesWithRetain", "false"),
+	inRestart("VanishingNamesakeIgnored", "namesakeIsVanishing", `""`),
 	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/internal/plugin/deleted", "holdSignals", "func() {}"}}},
 }
 

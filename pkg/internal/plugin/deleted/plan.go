@@ -46,7 +46,10 @@ var (
 	errNeedsOwnClaim = errors.New("to give the volume a PVC of its own, run")
 )
 
-const nothingLeftToDo = "Only the storage system or a backup can still have it"
+const (
+	nothingLeftToDo    = "Only the storage system or a backup can still have it"
+	saveWithoutRestart = "Keep the pods running, and run undelete without --restart to save it"
+)
 
 // decide returns what to do for the request, or why it is refused. The plan has its volume and target even then, unless
 // no volume could be chosen.
@@ -102,7 +105,7 @@ func (p plan) checkRestartable(now time.Time) error {
 	case p.situation == claimDoomed:
 		return fmt.Errorf("%w. Run undelete without --restart for the next steps", errDoomed)
 	case p.situation == volumeTerminating:
-		return errors.New("the PersistentVolume is being deleted too. Run undelete without --restart to save it")
+		return errors.New("the PersistentVolume is being deleted too. " + saveWithoutRestart)
 	case isAtRisk && !p.writes && p.begun() == nil && !p.safe.covers(now):
 		return errors.New("the volume is reserved, but its data may be gone: " + p.safe.doubt + ". Run undelete without --restart for the next steps")
 	}

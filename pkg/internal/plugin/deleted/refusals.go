@@ -55,6 +55,7 @@ type rule struct {
 // hazards endanger data no matter who stops the pods, so they are reported even if no restart is needed.
 var hazards = []rule{
 	{check: (*rescue).holdsOtherDeleted, wayOut: nameCompanions, isHazard: true},
+	{check: (*rescue).namesakeIsVanishing, wayOut: inCause, isHazard: true},
 	{check: (*rescue).podOwnsClaim, wayOut: removeOwner, isHazard: true},
 	{check: (*rescue).missesTemplate, wayOut: changeTemplate, isHazard: true},
 }
@@ -108,6 +109,16 @@ func (r *rescue) rulesFor(p plan) []rule {
 
 func (r *rescue) holdsOtherDeleted(p plan) string {
 	return naming("its pods also use the deleted PVC[|s] %s, which [is|are] not rescued, and can be erased or come back empty", r.deletedCompanions(p))
+}
+
+// namesakeIsVanishing looks for an unprotected volume that the pods may have from an earlier claim.
+func (r *rescue) namesakeIsVanishing(p plan) string {
+	for _, v := range r.byClaim[p.target] {
+		if v.vanishesWithRetain() {
+			return "PersistentVolume " + v.pv.Name + " of an earlier PVC is being deleted, and is still attached. " + saveWithoutRestart
+		}
+	}
+	return ""
 }
 
 func (r *rescue) holdsOtherRecreated(p plan) string {

@@ -157,8 +157,9 @@ func stepIf(needed bool, s step) step {
 	return step{}
 }
 
+// retainHeld leaves a PersistentVolume that would vanish to plain undelete, which recreates it.
 func (r *rescue) retainHeld(p plan) step {
-	v := cmp.Or(r.endangered(p.request)...)
+	v := cmp.Or(slices.DeleteFunc(r.endangered(p.request), (*volume).vanishesWithRetain)...)
 	return stepIf(v != nil, step{action: setRetain, volume: v})
 }
 

@@ -28,6 +28,14 @@ func (v *volume) isVanishing() bool {
 	return v.pv.DeletionTimestamp != nil && (v.heldBy != nil || v.awaitsDetach())
 }
 
+// vanishesWithRetain reports whether only the provisioner's finalizer keeps the Terminating
+// PersistentVolume. The sidecar removes that finalizer from a volume with Retain.
+func (v *volume) vanishesWithRetain() bool {
+	// Without a claim, Kubernetes is about to remove its own finalizers.
+	lasting := filter(v.pv.Finalizers, func(name string) bool { return name != finalizerPVInUse && name != metav1.FinalizerDeleteDependents })
+	return v.isVanishing() && v.heldBy == nil && slices.Equal(lasting, []string{wellknown.FinalizerPV})
+}
+
 // checkRecreatable returns why the vanishing PersistentVolume must not be recreated, or nil.
 func (s *snapshot) checkRecreatable(v *volume, r request) error {
 	// Rebinding compares the ages of volume and namespace, so it would take the new PersistentVolume for this tenant's.
