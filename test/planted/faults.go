@@ -116,6 +116,7 @@ var otherFaults = []fault{
 	inRestart("OtherVolumeAdopted", "isSameVolume", "true"),
 	inRestart("VolumeVanishes", "vanishesWithRetain", "false"),
 	inRestart("VanishingNamesakeIgnored", "namesakeIsVanishing", `""`),
+	inRestart("CollectorIgnored", "mayBeCollected", "false"),
 	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/internal/plugin/deleted", "holdSignals", "func() {}"}}},
 }
 

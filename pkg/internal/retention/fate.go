@@ -27,7 +27,7 @@ const ClassColumn = "WHEN A NEW PVC IS DELETED, ITS VOLUME IS"
 // Outcome is what happens to a volume when its claim is deleted.
 type Outcome string
 
-// The outcomes. Unknown means that it depends on --delete-delay, which is not known.
+// The outcomes. Unknown means that it depends on a flag that is not known, such as --delete-delay.
 const (
 	Deleted  Outcome = "Deleted"
 	Kept     Outcome = "Kept"
@@ -47,7 +47,8 @@ type Fate struct {
 	// Served reports that this program is seen to serve the driver; see NoPromise. The caller sets it.
 	Served bool `json:"served"`
 
-	delay provisioning.DeletionDelay
+	delay          provisioning.DeletionDelay
+	mayBeCollected bool
 }
 
 // OfClass returns the fate of a new volume of the class. flag is --delete-delay; nil if it is not known.
@@ -74,6 +75,8 @@ func ofData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *ti
 	overridden := err == nil && f.delay.Err == nil && own > f.delay.Duration
 	terminating := pv.DeletionTimestamp != nil
 	switch {
+	case MayBeCollected(pv, nil): // The driver's pods are unknown here, so the text names the exception.
+		f = Fate{Outcome: Unknown, Text: "at risk, because " + CollectorWarning, mayBeCollected: true}
 	case f.Outcome == Retained && terminating:
 		f.Text += ", but only in the storage system: its PersistentVolume is being deleted"
 	case f.Outcome == Retained:
@@ -94,6 +97,7 @@ func (f Fate) NeedsOurs() bool { return f.Outcome == Kept || f.Rebinds }
 // the settings.
 func (f Fate) UnderOriginal() Fate {
 	switch {
+	case f.mayBeCollected: // That is up to the driver, not its sidecar.
 	case f.Outcome == Kept:
 		f.Text = "deleted immediately, because external-provisioner ignores the delete delay"
 	case f.Outcome == Unknown:

@@ -64,6 +64,7 @@ func TestOfVolume(t *testing.T) {
 		{claim(), pv().Annotation(wellknown.AnnTemporary, "earlier"), class, "^kept for 72h; rebinds"},
 		{claim(), pv().Terminating(), class, "^deleted immediately.*being deleted.*; does not"},
 		{claim(), pv().Terminating().Policy(corev1.PersistentVolumeReclaimRetain), class, "^retained, but .*; does not"},
+		{claim(), pv().Driver("io.openebs.csi-mayastor").Terminating().Policy(corev1.PersistentVolumeReclaimRetain), nil, "^at risk.* Copy the files"},
 	} {
 		next := rebind.Decide(NextClaim(provisioning.Settings{Driver: "d"}, tc.claim.Obj(), tc.pv.Obj(), tc.class))
 		if got := OfVolume(tc.pv.Obj(), tc.class, nil, next.Action == rebind.Bind).Text; !regexp.MustCompile(tc.want).MatchString(got) {

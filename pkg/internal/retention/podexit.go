@@ -23,6 +23,8 @@ type Held struct {
 	Ours, Original bool
 	// NotCSI means that no sidecar is responsible for the volume.
 	NotCSI bool
+	// DriverPods are those that are seen to have the sidecar.
+	DriverPods []*corev1.Pod
 }
 
 // PodExit is what happens to the data of a Terminating PVC when its pods stop.
@@ -31,13 +33,17 @@ type PodExit struct {
 	ErasedIn, Text string
 	// Detail is a further sentence with the reason, or empty.
 	Detail string
+	// NeedsCopy means that undelete cannot save the data.
+	NeedsCopy bool
 }
 
 // AfterPodExit predicts the fate of the data. Unlike OfVolume, it counts only a delay that is certain to be enforced.
 func (h Held) AfterPodExit() PodExit {
-	erased := func(detail string) PodExit { return PodExit{"pod exit", "the data is erased immediately", detail} }
+	erased := func(detail string) PodExit {
+		return PodExit{ErasedIn: "pod exit", Text: "the data is erased immediately", Detail: detail}
+	}
 	uncertain := func(detail string) PodExit {
-		return PodExit{"unknown", "the data may be erased immediately, because no delete delay is certain", detail}
+		return PodExit{ErasedIn: "unknown", Text: "the data may be erased immediately, because no delete delay is certain", Detail: detail}
 	}
 	if h.PV == nil {
 		return uncertain("The reclaim policy is unknown.")
@@ -47,6 +53,8 @@ func (h Held) AfterPodExit() PodExit {
 	_, classDecides := delay.OfClass(h.Class)
 	flagMayDelay := !h.FlagKnown && !classDecides
 	switch length := delay.Format(configured.Duration); {
+	case MayBeCollected(h.PV, h.DriverPods):
+		return PodExit{ErasedIn: "pod exit", Text: "the data can be erased immediately", Detail: CollectorWarning + ".", NeedsCopy: true}
 	case retains && vanishes:
 		return PodExit{ErasedIn: "never", Text: "the PersistentVolume is removed too, and the data stays only in the storage system"}
 	case retains:

@@ -104,9 +104,10 @@ func (s *snapshot) isPassedOver(v *volume, r request) bool {
 	return (r.all && s.claims[v.claim] != nil) || slices.ContainsFunc(s.byClaim[v.claim], isSuccessor)
 }
 
-// endangered returns the volumes of the requested name that need Retain before their pods stop.
+// endangered returns the volumes of the requested name that need Retain before their pods stop, and
+// that it does not harm.
 func (s *snapshot) endangered(r request) []*volume {
-	return filter(s.related(r), s.isEndangered)
+	return slices.DeleteFunc(filter(s.related(r), s.isEndangered), (*volume).mayBeCollected)
 }
 
 // chosenEarlier returns the volume that an earlier run of the same request chose, or nil. A repeated run must not take

@@ -111,6 +111,8 @@ func (s *snapshot) describeVolume(v *volume) string {
 	needsOnlyAClaim := v.state == reserved && (claim == nil || isPending)
 	awaitsRebinding := isPending && rebind.Offers(v.class, v.pv) // The cause of that wait has its own advice.
 	switch {
+	case v.needsCopy(): // Its note has the advice.
+		return "The data of the deleted PVC is on " + pv + ": " + cause + "."
 	case v.state == terminating:
 		return "PVC " + v.claim.Name + " is being deleted: " + cause + ". If that was an accident, first run " + undelete
 	case v.heldBy != nil:

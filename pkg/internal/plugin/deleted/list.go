@@ -117,8 +117,7 @@ func (r listReport) WriteTable(p *query.Page, wide bool) {
 	switch {
 	case len(r.Volumes) > 0:
 		r.writeRows(p, wide)
-		p.Blank()
-		p.Textf("%s", r.advice())
+		writeParagraphs(p, appendNew(nil, r.advice()))
 	case r.Namespace != "" && r.complete:
 		p.Textf("No volumes of deleted PVCs found in namespace %s. If a deleted PVC did not get its volume back, %s. Use -A to list all namespaces.", r.Namespace, dataIsGone)
 	default:
@@ -158,10 +157,11 @@ func writeUnwrapped(p *query.Page, indent string, rows [][]string) {
 }
 
 // advice names the Terminating claims in its commands. Among several others the user must choose, because some were
-// discarded on purpose.
+// discarded on purpose. It returns "" if undelete can save none of the volumes.
 func (r listReport) advice() string {
 	terminating, others := map[string][]string{}, sets.New[string]()
-	for _, e := range r.Volumes {
+	rescuable := filter(r.Volumes, func(e entry) bool { return !e.needsCopy })
+	for _, e := range rescuable {
 		if e.isUrgent {
 			terminating[e.Namespace] = appendNew(terminating[e.Namespace], e.Claim)
 		} else {
@@ -170,9 +170,11 @@ func (r listReport) advice() string {
 	}
 	command := func(names, namespace string) string { return hint.Plugin("undelete " + names + " -n " + namespace) }
 	switch {
+	case len(rescuable) == 0:
+		return ""
 	case len(terminating) > 0:
 	case len(others) == 1:
-		return "To get the data back, run: " + command(r.Volumes[0].Claim, r.Volumes[0].Namespace)
+		return "To get the data back, run: " + command(rescuable[0].Claim, rescuable[0].Namespace)
 	default:
 		return "To get the data back, run: " + command("CLAIM", cmp.Or(r.Namespace, "NAMESPACE"))
 	}

@@ -34,6 +34,8 @@ func (s *snapshot) volumeNotes(namespace string, reported ...string) (notes []st
 		case isBroken && s.lacksPV(claim) && !slices.Contains(reported, key.Name):
 			notes = append(notes, fmt.Sprintf("PersistentVolume %s of PVC %s is missing. %s.", claim.Spec.VolumeName, key, ifRecreatedEarlier))
 		case v == nil, v.state != inUse, v.pv.DeletionTimestamp == nil:
+		case v.mayBeCollected():
+			notes = append(notes, v.collectorWarning()+".")
 		case guard.Retains(v.pv):
 			notes = append(notes, fmt.Sprintf("PVC %s is healthy, but its PersistentVolume %s is Terminating, and disappears with the PVC. "+
 				"Retain then keeps the data in the storage system.", key, v.pv.Name))

@@ -59,6 +59,9 @@ func (s *snapshot) decide(r request) (plan, error) {
 		return plan{request: r}, err
 	}
 	p := s.situate(v, r)
+	if v.needsCopy() {
+		return p, errors.New(v.collectorWarning())
+	}
 	// Kubernetes binds the claim that a restart has created, so there is nothing left to check or write.
 	isComingBack := r.restart && p.target == v.claim && (v.isRescued() || (p.begun() != nil && p.binds()))
 	if p.situation == volumeTerminating || isComingBack {

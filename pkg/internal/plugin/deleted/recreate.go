@@ -41,7 +41,9 @@ func (u *undeleter) protect(ctx context.Context, requests []request) map[request
 	vanishing, requestOf := map[string]*volume{}, map[string]request{}
 	remember := func(r request) {
 		for _, v := range filter(u.related(r), (*volume).isVanishing) {
-			vanishing[v.pv.Name], requestOf[v.pv.Name] = v, r
+			if !v.mayBeCollected() {
+				vanishing[v.pv.Name], requestOf[v.pv.Name] = v, r
+			}
 		}
 	}
 	for _, r := range requests {

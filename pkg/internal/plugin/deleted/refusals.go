@@ -114,7 +114,10 @@ func (r *rescue) holdsOtherDeleted(p plan) string {
 // namesakeIsVanishing looks for an unprotected volume that the pods may have from an earlier claim.
 func (r *rescue) namesakeIsVanishing(p plan) string {
 	for _, v := range r.byClaim[p.target] {
-		if v.vanishesWithRetain() {
+		switch {
+		case v.needsCopy():
+			return v.collectorWarning()
+		case v.vanishesWithRetain():
 			return "PersistentVolume " + v.pv.Name + " of an earlier PVC is being deleted, and is still attached. " + saveWithoutRestart
 		}
 	}

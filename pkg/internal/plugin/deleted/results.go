@@ -153,7 +153,7 @@ func (s *snapshot) otherChoiceNote(done *result, r request) string {
 // mayHaveBeenRetained reports whether the volume has Retain although its class does not ask for that.
 func (v *volume) mayHaveBeenRetained() bool {
 	classRetains := v.class != nil && ptr.Deref(v.class.ReclaimPolicy, "") == corev1.PersistentVolumeReclaimRetain
-	return guard.Retains(v.pv) && !classRetains
+	return guard.Retains(v.pv) && !classRetains && !v.mayBeCollected()
 }
 
 // hasRetainAdvice says when to restore Delete. That is never a command, because somebody could run it too early.

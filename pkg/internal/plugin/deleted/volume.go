@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -108,6 +109,7 @@ type driver struct {
 	volumes []*corev1.PersistentVolume
 	records []operations.Record
 	objects guard.Objects
+	pods    []*corev1.Pod
 	// original and ours say which program is seen to serve the driver. Both may be false.
 	original, ours bool
 	// isActive reports that a sidecar of either program is seen to work.
@@ -168,6 +170,7 @@ func (s *snapshot) findSidecar(name string, d *driver) {
 	sidecars, leadership := s.inventory.SidecarsOf(name), s.inventory.Leadership(name, d.records, s.now)
 	d.original, d.ours = leadership.RunsOriginal(sidecars...), leadership.RunsOurs(sidecars...)
 	d.isActive = d.ours || s.inventory.Health(name, leadership, "", s.now).State == locate.Active
+	d.pods = locate.PodsOf(sidecars)
 	opts := s.caller
 	if len(sidecars) > 0 && sidecars[0].Options != nil {
 		opts = sidecars[0].Options.Options
@@ -221,6 +224,18 @@ func (s *snapshot) isEndangered(v *volume) bool {
 	return v.heldBy != nil || v.isVanishing() || (v.awaitsDetach() && !v.safety(s.now).covers(s.now))
 }
 
+// mayBeCollected reports whether a write to the Terminating PersistentVolume can make its driver
+// erase the volume.
+func (v *volume) mayBeCollected() bool { return retention.MayBeCollected(v.pv, v.driver.pods) }
+
+// needsCopy reports whether the data of a deleted claim is intact, but only a copy can save it.
+func (v *volume) needsCopy() bool { return v.isVanishing() && v.mayBeCollected() }
+
+// collectorWarning is the text about a volume that mayBeCollected, without the final period.
+func (v *volume) collectorWarning() string {
+	return "PersistentVolume " + v.pv.Name + " of PVC " + v.claim.String() + " is being deleted. " + retention.CollectorWarning
+}
+
 // awaitsDetach reports whether the volume has lost its claim, but its deletion cannot have begun because it is still
 // attached. external-provisioner waits for that only if the driver can publish volumes, which the attacher's finalizer shows.
 func (v *volume) awaitsDetach() bool {
@@ -271,9 +286,11 @@ func (v *volume) mayHaveUnseenDelay() bool {
 	return v.driver.ignoresDelays() == "" && !v.driver.flagSeen && !classDecides && !delay.IsTemporary(v.pv)
 }
 
-// sidecarNote warns if the delays of the volume's driver may not be kept; "" if they are.
+// sidecarNote warns if the volume's driver may not honor its delay or Retain; "" if it does.
 func (v *volume) sidecarNote() string {
 	switch name := v.driver.name; {
+	case v.needsCopy():
+		return v.collectorWarning() + "."
 	case v.driver.ours, v.driver.notCSI, guard.Retains(v.pv):
 		return ""
 	case v.driver.original:

@@ -25,7 +25,7 @@ func (r refusal) sentence() string {
 func (a adviser) waysOut(refusals []refusal) (advice []string) {
 	var patches []string
 	for _, p := range a.rescue.plans {
-		if p.err == nil && p.interim != nil && !guard.Retains(p.interim.pv) {
+		if p.err == nil && p.interim != nil && !guard.Retains(p.interim.pv) && !p.interim.mayBeCollected() {
 			patches = append(patches, hint.Command(undo.Retain("kubectl", p.interim.pv.Name)))
 		}
 	}

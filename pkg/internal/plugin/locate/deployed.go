@@ -57,6 +57,14 @@ func sidecarsIn(w *workload.Workload) (all []*Deployed) {
 	return all
 }
 
+// PodsOf returns the pods of the sidecars that have not ended.
+func PodsOf(sidecars []*Deployed) (pods []*corev1.Pod) {
+	for _, d := range sidecars {
+		pods = append(pods, d.Pods...)
+	}
+	return slices.DeleteFunc(pods, workload.HasEnded)
+}
+
 // SharesPod reports whether the pod has several sidecars, so that only the container tells which one is meant.
 func (d *Deployed) SharesPod() bool { return len(workload.Sidecars(&d.Pod.Spec)) > 1 }
 

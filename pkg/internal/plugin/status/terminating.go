@@ -9,6 +9,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 )
@@ -35,8 +36,12 @@ func (d *driver) dataWarnings(terminating []waiter) (warnings []string) {
 		} else if d.namespace != "" {
 			rescue = "deleted -n " + d.namespace
 		}
-		warnings = append(warnings, fmt.Sprintf("once the pods of Terminating %s %s stop, %s If the deletion was an accident, first run %s",
-			noun, waits.Enumerate(names, ", "), strings.TrimSpace(outcome.Text+". "+outcome.Detail), hint.Plugin(rescue)))
+		warning := fmt.Sprintf("once the pods of Terminating %s %s stop, %s",
+			noun, waits.Enumerate(names, ", "), strings.TrimSpace(outcome.Text+". "+outcome.Detail))
+		if !outcome.NeedsCopy {
+			warning += " If the deletion was an accident, first run " + hint.Plugin(rescue)
+		}
+		warnings = append(warnings, warning)
 	}
 	slices.Sort(warnings)
 	return warnings
@@ -44,9 +49,10 @@ func (d *driver) dataWarnings(terminating []waiter) (warnings []string) {
 
 // afterPodExit says what happens to the data of a volume when its PVC is gone. pv is nil if it is missing or unreadable.
 func (d *driver) afterPodExit(pv *corev1.PersistentVolume) retention.PodExit {
+	sidecars := d.SidecarsOf(d.name)
 	held := retention.Held{
 		PV: pv, ClassUnknown: d.ClassesErr != nil, Settings: d.settings(), FlagKnown: d.delayFlag() != nil,
-		Ours: d.leadership().RunsOurs(d.SidecarsOf(d.name)...), Original: d.original,
+		Ours: d.leadership().RunsOurs(sidecars...), Original: d.original, DriverPods: locate.PodsOf(sidecars),
 	}
 	if pv != nil {
 		held.Class = d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]

@@ -95,3 +95,14 @@ func TestFluxRemovesWhatOnlyKubectlHasSet(t *testing.T) {
 		}
 	}
 }
+
+func TestAVolumeThatItsDriverCollectsMustBeCopied(t *testing.T) {
+	t.Parallel()
+	s := healthy()
+	s.deploy()
+	s.terminating("data")
+	s.pvs["data"].DeletionTimestamp, s.pvs["data"].Spec.CSI.Driver = &metav1.Time{Time: now}, "io.openebs.csi-mayastor"
+	if got := textOf(judge(s, view{now: now})); !strings.Contains(got, "Copy the files before any pod that uses them stops.") || strings.Contains(got, "undelete") {
+		t.Errorf("want only the advice to copy the files in: %s", got)
+	}
+}
