@@ -206,10 +206,13 @@ func TestUndeleteWithoutRightsOrWithWrongArguments(t *testing.T) {
 	s, _, data := withDeletedClaim(t)
 	admin, reader := s.Cluster.Kubeconfig(), createLimitedAccount(t, s.World, shippedRights(t, explainRights))
 	s.wantAnswer(reader, "deleted -o wide", 0, data.pv.Name)
-	s.wantAnswer(reader, "undelete data", 1, "Ask an administrator who has permission to patch persistentvolumes")
-	s.wantAnswer(reader, "undelete data --dry-run", 1, "patch persistentvolumes. The volume will be erased at")
+	const handOver = "keep the pods running, and ask an administrator to run undelete"
+	s.wantAnswer(reader, "undelete data", 1, handOver)
+	s.wantAnswer(reader, "undelete data --dry-run", 1, handOver+". The volume will be erased at")
 	s.wantAnswer(admin, "deleted --as=nobody", 1, "ask for the ClusterRole of explain-rights.yaml")
-	s.wantAnswer(admin, "undelete data --as=nobody", 1, "ask for the ClusterRole of explain-rights.yaml")
+	for _, command := range []string{"deleted", "undelete data", "undelete data --restart", "undelete pv/" + data.pv.Name} {
+		s.wantAnswer(admin, command+" --as=nobody", 1, handOver)
+	}
 	s.wantAnswer(admin, "undelete -n other pv/"+data.pv.Name, 1, "does not move volumes")
 	s.wantAnswer(admin, "undelete --all -n misspelt", 1, "no volume of a deleted PVC is left")
 	s.wantAnswer(admin, "undelete data --all", 2, "--all takes neither")

@@ -117,6 +117,7 @@ var otherFaults = []fault{
 	inRestart("VolumeVanishes", "vanishesWithRetain", "false"),
 	inRestart("VanishingNamesakeIgnored", "namesakeIsVanishing", `""`),
 	inRestart("CollectorIgnored", "mayBeCollected", "false"),
+	inRestart("UnreadableAttachmentsIgnored", "mayAwaitDetach", "false"),
 	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/internal/plugin/deleted", "holdSignals", "func() {}"}}},
 }
 

@@ -143,7 +143,7 @@ func (u *undeleter) attempt(ctx context.Context, r request, unsaved, conflict er
 	p = p.doubting(u.doubts)
 	done := u.newResult(p)
 	switch err = cmp.Or(failure, conflict, err); {
-	case failure != nil, errors.Is(err, errPodsUnknown):
+	case failure != nil, errors.Is(err, errPodsUnknown), errors.Is(err, errAttachmentsUnknown):
 		return done, err
 	case err != nil:
 		done.Outcome = outcomeRefused
@@ -195,7 +195,7 @@ func (u *undeleter) write(ctx context.Context, pv *corev1.PersistentVolume, patc
 	case apierrors.IsNotFound(err):
 		return nil, errors.New("the PersistentVolume has just been deleted. " + ifRecreatedEarlier)
 	case apierrors.IsForbidden(err):
-		return nil, fmt.Errorf("%w. Ask an administrator who has permission to patch persistentvolumes", err)
+		return nil, withAdministrator(err)
 	}
 	return nil, fmt.Errorf("%w. The volume may still be deleted: run the command again", err)
 }

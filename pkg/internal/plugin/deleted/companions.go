@@ -28,7 +28,7 @@ func (r *rescue) companions(p plan, matches func(types.NamespacedName) bool) []s
 func (r *rescue) deletedCompanions(p plan) []string {
 	return r.companions(p, func(name types.NamespacedName) bool {
 		switch claim := r.claims[name]; {
-		case slices.ContainsFunc(r.byClaim[name], r.isEndangered):
+		case slices.ContainsFunc(r.byClaim[name], r.isEndangered), slices.ContainsFunc(r.byClaim[name], r.mayBeEndangered):
 			return true
 		case claim == nil, claim.Spec.VolumeName == "": // Without its finalizer, a claim goes although its pods are running.
 			return r.awaitsRescue(name) && len(slices.DeleteFunc(r.app.users(name.Name), workload.HasEnded)) > 0

@@ -53,7 +53,7 @@ func (d *Describer) Describe(ctx context.Context, name types.NamespacedName, cla
 		}
 		listed := func(context.Context, *connection) ([]*corev1.PersistentVolume, error) { return d.PVs, nil }
 		if d.snapshot, err = readWith(ctx, d.connection, d.Options, d.Namespace, listed); err != nil {
-			return Description{}, err
+			return Description{}, withRole(err)
 		}
 	}
 	return d.snapshot.describe(name), nil

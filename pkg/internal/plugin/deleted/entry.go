@@ -66,7 +66,7 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 			Namespace: v.claim.Namespace, Claim: v.claim.Name, Volume: v.pv.Name, Driver: v.driver.name,
 			Class: storagehelpers.GetPersistentVolumeClass(v.pv), Size: v.pv.Spec.Capacity.Storage().String(),
 			Created: createdAt(v.pv), Released: v.releasedAt(s.now), Rebinds: s.rebinds(v),
-			isUrgent: v.state == terminating || v.isVanishing() || s.isEndangered(v), needsCopy: v.needsCopy(),
+			isUrgent: v.state == terminating || v.isVanishing() || s.isEndangered(v) || s.mayBeEndangered(v), needsCopy: v.needsCopy(),
 		}
 		e.Deletion, e.Cause, e.DeleteAt = v.deletion(s.now)
 		e.deleted, e.erasedIn, e.state = ago(cmp.Or(s.deletedAt(v.heldBy), e.Released), s.now), e.timeLeft(s.now), s.stateCell(v)
@@ -95,6 +95,8 @@ func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 		return deletionTerminating, "when the pods of the PVC stop, " + v.afterPodExit().Text, at
 	case v.isVanishing() && v.heldBy == nil:
 		return deletionHeld, "the PersistentVolume is being deleted, but the volume is still attached to a node", at
+	case v.mayBeVanishing():
+		return unknown, "the PersistentVolume is being deleted, and " + errAttachmentsUnknown.Error(), at
 	case v.pv.DeletionTimestamp != nil:
 		return deletionBegun, "the PersistentVolume is being deleted", at
 	case v.deletionBegun():

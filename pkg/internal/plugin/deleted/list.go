@@ -69,7 +69,7 @@ func (o *listCommand) Answer(ctx context.Context) (query.Answer, error) {
 	}
 	s, err := read(ctx, c, o.Options, o.namespace)
 	if err != nil {
-		return nil, err
+		return nil, withRole(err)
 	}
 	return s.list(o.only), nil
 }

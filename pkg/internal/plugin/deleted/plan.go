@@ -126,6 +126,8 @@ func (s *snapshot) checkVolume(p plan) error {
 	case p.state == inUse && !isRepeat:
 		return fmt.Errorf("%w to PVC %s, so there is nothing to undo", errBound, p.claim)
 	case p.state == inUse:
+	case p.mayBeVanishing():
+		return p.unknownFate()
 	case p.pv.DeletionTimestamp != nil:
 		return errors.New("the PersistentVolume is being deleted, which cannot be undone, so its data may be gone. " + nothingLeftToDo)
 	case p.deletionBegun():

@@ -3,7 +3,6 @@ package deleted
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -77,20 +76,12 @@ func readWith(
 		claimsErr = s.readClaims(ctx, c)
 	}
 	if err := cmp.Or(context.Cause(ctx), pvsErr, claimsErr, s.inventory.ClassesErr); err != nil {
-		return nil, withRole(err)
+		return nil, err
 	}
 	s.now = c.now()
 	s.readNamespaces(ctx, c)
 	s.index()
 	return s, nil
-}
-
-// withRole adds the way out to the error of a read that was refused.
-func withRole(err error) error {
-	if apierrors.IsForbidden(err) {
-		return fmt.Errorf("%w; ask for the ClusterRole of explain-rights.yaml", err)
-	}
-	return err
 }
 
 func listPVs(ctx context.Context, c *connection) ([]*corev1.PersistentVolume, error) {

@@ -83,7 +83,7 @@ func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
 		if err = u.createVolume(ctx, v.pv, dryRunServer); apierrors.IsAlreadyExists(err) {
 			err = nil
 		} else if err != nil {
-			err = fmt.Errorf("a dry run of its creation failed: %w", err)
+			err = fmt.Errorf("a dry run of its creation failed: %w", withAdministrator(err))
 		}
 	}
 	switch {
@@ -149,7 +149,7 @@ func (s *swapping) attempt(ctx context.Context) error {
 	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"finalizers":null}}`, s.old.ResourceVersion)
 	_, err := u.client.CoreV1().PersistentVolumes().Patch(ctx, s.old.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 	if isLasting(err) && !s.mayBeGone {
-		return fmt.Errorf("%w: its finalizers could not be removed: %w", errNotRecreated, err)
+		return fmt.Errorf("%w: its finalizers could not be removed: %w", errNotRecreated, withAdministrator(err))
 	}
 	// After any response but a conflict, the old one may be gone, and the create finds that out.
 	if !apierrors.IsConflict(err) {

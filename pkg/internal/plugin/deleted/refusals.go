@@ -34,6 +34,7 @@ const (
 	restartByHand
 	repeatOrByHand
 	repeatLater
+	handOver
 )
 
 // refusal is why the pods of one claim are not restarted.
@@ -117,6 +118,8 @@ func (r *rescue) namesakeIsVanishing(p plan) string {
 		switch {
 		case v.needsCopy():
 			return v.collectorWarning()
+		case v.mayBeVanishing():
+			return v.unknownFate().Error()
 		case v.vanishesWithRetain():
 			return "PersistentVolume " + v.pv.Name + " of an earlier PVC is being deleted, and is still attached. " + saveWithoutRestart
 		}

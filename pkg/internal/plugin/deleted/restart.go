@@ -97,7 +97,11 @@ func isLasting(err error) bool {
 }
 
 func rehearsalRefusal(p plan, err error) refusal {
-	return refusal{plan: p, cause: fmt.Sprintf("a dry run failed: %v. Fix that, and run the command again", err)}
+	refused := refusal{plan: p, cause: fmt.Sprintf("a dry run failed: %v. Fix that, and run the command again", err)}
+	if mayLackPermission(err) {
+		refused.wayOut = handOver
+	}
+	return refused
 }
 
 // pause waits longer with each round that has brought no progress, up to a second.

@@ -28,6 +28,22 @@ func (v *volume) isVanishing() bool {
 	return v.pv.DeletionTimestamp != nil && (v.heldBy != nil || v.awaitsDetach())
 }
 
+// mayBeVanishing reports whether isVanishing is unknown.
+func (v *volume) mayBeVanishing() bool {
+	return v.pv.DeletionTimestamp != nil && v.heldBy == nil && v.mayAwaitDetach()
+}
+
+var errAttachmentsUnknown = errors.New("whether the volume can be saved is unknown, because its VolumeAttachments cannot be listed")
+
+// unknownFate returns the error about a volume that mayBeVanishing.
+func (v *volume) unknownFate() error {
+	err := fmt.Errorf("PersistentVolume %s is being deleted, and %w: %w", v.pv.Name, errAttachmentsUnknown, v.attachmentsErr)
+	if mayLackPermission(v.attachmentsErr) {
+		return withAdministrator(err)
+	}
+	return fmt.Errorf("%w. Keep the pods running, and run the command again", err)
+}
+
 // vanishesWithRetain reports whether only the provisioner's finalizer keeps the Terminating
 // PersistentVolume. The sidecar removes that finalizer from a volume with Retain.
 func (v *volume) vanishesWithRetain() bool {

@@ -179,7 +179,7 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 	}
 	s, err := read(ctx, c, o.Options, scope)
 	if err != nil {
-		return nil, err
+		return nil, withAdministrator(err)
 	}
 	if o.request.all {
 		requests = s.requestsForAll(o.request)
@@ -223,7 +223,7 @@ func (o *undeleteCommand) answerRestart(ctx context.Context, c *connection, foun
 	}
 	s, err := read(ctx, c, o.Options, scope)
 	if err != nil {
-		return nil, err
+		return nil, withAdministrator(err)
 	}
 	// The wrong names stay among the requests, where they are refused, so that no pod restarts without one of its volumes.
 	for i := range o.requests {
@@ -262,7 +262,7 @@ func (o *undeleteCommand) findNamespace(ctx context.Context, c *connection, name
 	if apierrors.IsNotFound(err) {
 		return "", fmt.Errorf("%w. %s", err, ifRecreatedEarlier)
 	} else if err != nil {
-		return "", withRole(err)
+		return "", withAdministrator(err)
 	}
 	claim := guard.ClaimOf(pv)
 	switch {

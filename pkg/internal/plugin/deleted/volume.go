@@ -66,15 +66,17 @@ type volume struct {
 	class  *storagev1.StorageClass // nil if it is gone
 	driver *driver
 	// heldBy is the deleted claim that still has the volume, even if that is reserved by now; nil for none.
-	heldBy      *corev1.PersistentVolumeClaim
-	attachments []*storagev1.VolumeAttachment
+	heldBy *corev1.PersistentVolumeClaim
+	// With attachmentsErr, attachments may lack some.
+	attachments    []*storagev1.VolumeAttachment
+	attachmentsErr error
 	// lastReceipt is the result of receiptOf.
 	lastReceipt receipt
 }
 
 func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
 	v := &volume{pv: pv, claim: guard.ClaimOf(pv), driver: d, class: s.inventory.Classes[storagehelpers.GetPersistentVolumeClass(pv)]}
-	v.attachments, v.lastReceipt = s.attachments[pv.Name], receiptOf(pv)
+	v.attachments, v.attachmentsErr, v.lastReceipt = s.attachments[pv.Name], s.attachmentsErr, receiptOf(pv)
 	claim := s.claims[v.claim]
 	switch v.state = stateOf(pv, claim); {
 	case !s.isDeleted(claim), v.state == released:
@@ -244,6 +246,17 @@ func (v *volume) awaitsDetach() bool {
 	}
 	isOurs := v.driver.ours && !v.driver.original && v.driver.objects.Settings.OursPV(v.pv)
 	return isOurs || slices.ContainsFunc(v.pv.Finalizers, isAttacherFinalizer)
+}
+
+// mayAwaitDetach reports whether awaitsDetach is unknown, because the attachments cannot be read.
+// It doesn't ask which program serves the driver, because such a user can rarely see that either.
+func (v *volume) mayAwaitDetach() bool {
+	return v.attachmentsErr != nil && len(v.attachments) == 0 && v.lacksClaim() && !v.deletionBegun() && !v.driver.notCSI
+}
+
+// mayBeEndangered reports whether only unreadable attachments keep the volume from being urgent.
+func (s *snapshot) mayBeEndangered(v *volume) bool {
+	return v.mayBeVanishing() || (v.state == released && v.mayAwaitDetach() && !v.safety(s.now).covers(s.now))
 }
 
 // isOffered reports whether kube-controller-manager has seen the reservation, or has bound the volume already.

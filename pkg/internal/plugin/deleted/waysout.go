@@ -105,6 +105,8 @@ func (a adviser) wayOut(refused refusal) string {
 			return "Once the namespace is gone, recreate it and redeploy."
 		}
 		return "To reserve the volumes for the next deployment, run: " + a.undelete(append(arguments(a.rescue.plans), "--reserve-now")...)
+	case handOver:
+		return ifNotPermitted + "."
 	case repeatLater:
 		return "Once that has changed, run undelete again."
 	}
