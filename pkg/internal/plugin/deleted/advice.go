@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
@@ -101,7 +102,18 @@ func (a adviser) offerRestart(plans []plan) []string {
 		goal += "s"
 	}
 	goal += naming(" and restart pod[|s] %s", podNames(a.rescue.podsToStop(plans)))
-	return append([]string{goal + ", run: " + a.undelete(append(volumes, "--restart", "--if-uid="+strings.Join(uids, ","))...)}, fates...)
+	offer := goal + ", run: " + a.undelete(append(volumes, "--restart", "--if-uid="+strings.Join(uids, ","))...)
+	return appendNew(append([]string{offer}, fates...), detachNote(plans, a.rescue.podsToStop(plans)))
+}
+
+// detachNote announces a wait of the restarted pods that looks like a failure. It returns "" if
+// there are no pods, or if none of the rescued volumes can be attached.
+func detachNote(plans []plan, pods []*corev1.Pod) string {
+	mayBeAttached := func(p plan) bool { return len(p.attachments) > 0 || (p.attachmentsErr != nil && !p.driver.notCSI) }
+	if len(pods) == 0 || !slices.ContainsFunc(plans, mayBeAttached) {
+		return ""
+	}
+	return "A pod that moves to another node can wait up to a minute for each attached volume, with a Multi-Attach error that clears by itself."
 }
 
 // unfinishedWork returns what the advice so far leaves undone. hasAdvice reports whether there is any.
@@ -144,6 +156,7 @@ func (a adviser) afterSuccess() (advice []string) {
 		advice = appendNew(advice, a.lastStep(p))
 	}
 	if a.request.restart {
+		advice = appendNew(advice, detachNote(a.rescue.plans, a.rescue.starting()))
 		lacked := slices.DeleteFunc(a.rescue.lackedClaims(a.request.Namespace, a.rescue.starting()), a.rescue.isNamed)
 		advice = appendNew(advice, naming("The new pods also need the deleted PVC[|s] %s. Redeploy the application to recreate [it|them].", lacked))
 	}
@@ -183,10 +196,12 @@ func (a adviser) afterRestart(end ending, isDryRun bool) []string {
 		for _, p := range filter(a.rescue.plans, plan.replaces) {
 			objects = appendNew(objects, "pvc/"+p.target.Name)
 		}
-		for _, name := range podNames(a.rescue.podsToStop(a.rescue.plans)) {
+		pods := a.rescue.podsToStop(a.rescue.plans)
+		for _, name := range podNames(pods) {
 			objects = append(objects, "pod/"+name)
 		}
-		return []string{cmp.Or(naming("It would delete %s.", objects), "It would delete nothing."), repeatForReal}
+		deletions := cmp.Or(naming("It would delete %s.", objects), "It would delete nothing.")
+		return appendNew(nil, deletions, detachNote(a.rescue.plans, pods), repeatForReal)
 	case len(end.refusals) > 0:
 		return a.waysOut(end.refusals)
 	case end.err != nil:
