@@ -40,10 +40,8 @@ func (u *undeleter) protect(ctx context.Context, requests []request) map[request
 	// Such a PersistentVolume can disappear at any moment, so this copy outlives the snapshot in which it was seen.
 	vanishing, requestOf := map[string]*volume{}, map[string]request{}
 	remember := func(r request) {
-		for _, v := range filter(u.related(r), (*volume).isVanishing) {
-			if !v.mayBeCollected() {
-				vanishing[v.pv.Name], requestOf[v.pv.Name] = v, r
-			}
+		for _, v := range slices.DeleteFunc(filter(u.related(r), (*volume).isVanishing), (*volume).mayBeCollected) {
+			vanishing[v.pv.Name], requestOf[v.pv.Name] = v, r
 		}
 	}
 	for _, r := range requests {
