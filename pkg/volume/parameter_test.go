@@ -60,8 +60,8 @@ func TestParametersRemovesReservedKeys(t *testing.T) {
 		parameters["csi.storage.k8s.io/"+consumer+"secret-name"] = "s"
 		parameters["csi.storage.k8s.io/"+consumer+"secret-namespace"] = "ns"
 	}
-	if len(parameters) != 18 || len(reserved) != 17 {
-		t.Fatalf("%d parameters and %d reserved keys, want 18 and 17", len(parameters), len(reserved))
+	if listed := len(parameters) - 1; listed != len(reserved) { // "type" belongs to the driver.
+		t.Fatalf("this test lists %d reserved keys, but there are %d", listed, len(reserved))
 	}
 	got, err := Parameters(parameters)
 	if err != nil {
