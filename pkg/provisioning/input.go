@@ -116,7 +116,11 @@ type (
 	}
 	// VolumeInUse: the volume, or the directory of an orphaned operation, belongs to another PersistentVolume, or
 	// Plan.MayBeImported reports true for Err. If outcome.Slow reports true for Err, a living claim is Blocked.
-	VolumeInUse struct{ Err error }
+	VolumeInUse struct {
+		Err error
+		// SecretVersion is the resource version of the provisioner secret; empty for none.
+		SecretVersion string
+	}
 	// VolumeExtra: another process has created a volume for the claim, and its PersistentVolume exists.
 	VolumeExtra struct{ Err error }
 	// VolumeDeleted: DeleteVolume was called for the volume of the operation. A non-nil Err means that the volume still

@@ -126,7 +126,7 @@ func (w world) idleMoves(can option) {
 	hasNeighbour := w.trouble == knownPath && w.successor > successorUnsaved
 	can("the orphan is left to the PersistentVolume of its directory", open && hasNeighbour && !w.pv, func(n *world) Input {
 		n.backend = nothing
-		return n.step(VolumeInUse{errSome})
+		return n.step(VolumeInUse{Err: errSome})
 	})
 	can("the claim is synced", w.queued, (*world).sync)
 	if w.trouble != interference {
@@ -235,9 +235,9 @@ func (w world) answers(can option) {
 	can("the driver returns another claim's volume, which does not fit", nameIsCut, func(n *world) Input {
 		n.backend = nothing
 		if n.gone {
-			return n.step(VolumeInUse{errSome})
+			return n.step(VolumeInUse{Err: errSome})
 		}
-		return n.step(VolumeInUse{errCutName})
+		return n.step(VolumeInUse{Err: errCutName})
 	})
 	can("a volume that does not fit is kept, and the claim is gone", nameIsCut && w.gone, input(Abandoned{Reason: ReportShared}))
 }
@@ -270,10 +270,10 @@ func (w world) saves(can option) {
 		n.pv, n.retained = true, retains
 		return n.step(PVRefused{Err: errSome, Orphaned: n.gone})
 	})
-	can("the volume belongs to another claim", !w.data, func(n *world) Input { n.backend = nothing; return n.step(VolumeInUse{errSome}) })
+	can("the volume belongs to another claim", !w.data, func(n *world) Input { n.backend = nothing; return n.step(VolumeInUse{Err: errSome}) })
 	can("the driver has cut the name", w.trouble == interference && !w.gone, func(n *world) Input {
 		n.backend = nothing
-		return n.step(VolumeInUse{errCutName})
+		return n.step(VolumeInUse{Err: errCutName})
 	})
 	can("the API server fails", true, input(PVRefused{Err: errSome, Orphaned: w.gone}))
 	can("the PersistentVolume is refused", true, input(PVRefused{Err: errSome, Unwanted: s.IsUnwanted(claim), Orphaned: w.gone}))

@@ -157,7 +157,7 @@ func (w *world) deleteUnsaved() Input {
 	switch err := CheckUnused(w.volumes(nil)); {
 	case errors.Is(err, ErrVolumeInUse): // the directory is the successor's from now on
 		w.backend = nothing
-		return w.step(VolumeInUse{errSome})
+		return w.step(VolumeInUse{Err: errSome})
 	case err != nil:
 		return w.step(VolumeDeleted{errSome})
 	}

@@ -62,7 +62,7 @@ func (i Instance) CompareExisting(pv, live *corev1.PersistentVolume, orphaned bo
 	case sameVolume && sameClaim && !orphaned && isStranded(live):
 		wait = fmt.Errorf("PersistentVolume %s is being deleted and its volume is not", pv.Name)
 	case sameVolume:
-		return VolumeInUse{fmt.Errorf("%w: PersistentVolume %s is being deleted or for another PVC", ErrVolumeInUse, pv.Name)}
+		return VolumeInUse{Err: fmt.Errorf("%w: PersistentVolume %s is being deleted or for another PVC", ErrVolumeInUse, pv.Name)}
 	case orphaned:
 		const cause = "its handle is %q, and a PersistentVolume with its name has another volume"
 		return Abandoned{Reason: ReportFailed, Cause: fmt.Sprintf(cause, handle)}

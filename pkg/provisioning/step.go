@@ -242,7 +242,7 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 // The driver has just one volume under that name, so an earlier call that got no answer cannot have made a second.
 func (m Machine) volumeInUse(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
 	err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
-	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err}, plan, now)
+	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err, SecretVersion: in.SecretVersion}, plan, now)
 	if plan.MayBeImported(in.Err) { // The report comes first, so that a crash cannot lose both it and the record.
 		actions = append([]Action{m.reportTooSmall(plan, in.Err)}, actions...)
 	}

@@ -66,6 +66,11 @@ func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*
 // createVolume calls the driver for the operation of the claim.
 func (c *Controller) createVolume(ctx context.Context, p *pass) provisioning.Input {
 	claim, op := p.claim, p.operation()
+	var secretVersion string
+	if p.secret != nil {
+		secretVersion = p.secret.ResourceVersion
+	}
+
 	result := c.callCreate(c.withMigrated(ctx, op.Plan.Translated), p)
 	switch in := result.(type) {
 	case provisioning.Created:
@@ -75,13 +80,12 @@ func (c *Controller) createVolume(ctx context.Context, p *pass) provisioning.Inp
 		if in.Call == nil && op.Recorded && errors.Is(in.Err, outcome.ErrPostponed) {
 			return provisioning.Withdrawn{} // the leader lease is lost, and the next leader has the record
 		}
-		in.Claim, in.Deleted = claim, provisioning.IsOrphaned(p.cached)
-		if p.secret != nil {
-			in.SecretVersion = p.secret.ResourceVersion
-		}
+		in.Claim, in.Deleted, in.SecretVersion = claim, provisioning.IsOrphaned(p.cached), secretVersion
 		return c.reportFailure(ctx, in)
 	case provisioning.VolumeInUse:
 		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: provisioning.WithReason(provisioning.ReasonBadVolume, in.Err)})
+		in.SecretVersion = secretVersion
+		return in
 	}
 	return result
 }

@@ -422,6 +422,22 @@ func TestCloneIsRetriedAfterAnUnusableVolume(t *testing.T) {
 	}
 }
 
+func TestPauseAfterATooSmallVolumeEndsOnlyIfItsSecretChanges(t *testing.T) {
+	inWorld(t, nil, func(_ *testing.T, w *world) {
+		w.put(plainClass().UID("class-1").Policy(corev1.PersistentVolumeReclaimRetain).
+			Parameter("csi.storage.k8s.io/provisioner-secret-name", "s").
+			Parameter("csi.storage.k8s.io/provisioner-secret-namespace", "default").Obj())
+		w.put(fixture.Secret("default", "s", map[string]string{"k": "old"}))
+		w.driver.answers(answer{edit: func(v *csi.Volume) { v.CapacityBytes = 1 }})
+		w.claim("c")
+		w.pass(10 * time.Second)
+
+		w.put(fixture.Secret("default", "s", map[string]string{"k": "new"}))
+		w.pass(time.Minute)
+		w.calls(0, 15)
+	})
+}
+
 // If a volume that cannot be used could not be deleted, a following final error does not end the operation.
 func TestFailedCleanUpKeepsOperation(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {

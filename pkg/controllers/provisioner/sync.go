@@ -270,15 +270,16 @@ func (c *Controller) stillBlocked(
 		!isSameVersion(class, s.Plan.Class), !sameRequest(claim, s.Plan.Claim),
 		holder != "" && c.cache.PV(holder) == nil:
 		return false, loop.Done()
+	// If the driver has returned the volume of another claim, no attribute or secret would change that.
+	case holder == "" && c.attributesOrSecretChanged(ctx, s):
+		return false, loop.Done()
 	case !sameMetadata(claim, s.Plan.Claim):
 		pause := backoff.Pause(c.retryMax)
 		refused := s.Until.Add(-pause)
 		left := min(pause, metadataPause) - time.Since(refused)
 		return left > 0, loop.RequeueAfter(left)
-	case holder != "": // The driver has returned the volume of another claim, and no attribute or secret would change that.
-		return true, loop.Requeue()
 	}
-	return !c.attributesOrSecretChanged(ctx, s), loop.Requeue()
+	return true, loop.Requeue()
 }
 
 // attributesOrSecretChanged reads the VolumeAttributesClass and the secret of a refused request, which are not watched.

@@ -135,6 +135,10 @@ func TestSlowRetry(t *testing.T) {
 		"a change of the secret ends it at the next look": {window, func(w *world) {
 			w.put(fixture.Secret("default", "s", map[string]string{"k": "good"}))
 		}, []int{0, 7}},
+		"a label does not hide a change of the secret": {window, func(w *world) {
+			w.put(fixture.Secret("default", "s", map[string]string{"k": "good"}))
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Labels = map[string]string{"a": "b"} })
+		}, []int{0, 5}},
 		"a change of the VolumeAttributesClass ends it at the next look": {window, func(w *world) {
 			w.put(vac("gold", map[string]string{"iops": "2"}))
 		}, []int{0, 7}},
