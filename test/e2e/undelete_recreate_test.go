@@ -222,7 +222,9 @@ func TestUndeleteAfterTheClaimRefWasRemoved(t *testing.T) {
 // a running pod. apply applies the manifest again, with that value of a label.
 func withStaticAccident(t *testing.T, policy corev1.PersistentVolumeReclaimPolicy) (a *doubleAccident, apply func(label string) error) {
 	t.Helper()
-	a = &doubleAccident{environment: &environment{t: t, World: newWorld(t)}, claim: "data"}
+	// On the shared control plane, other tests would find the volume among those without a claimRef.
+	world := sidecar.NewWorld(t, cluster.StartForTest(t, cluster.Options{}), memdriver.Config{})
+	a = &doubleAccident{environment: &environment{t: t, World: world}, claim: "data"}
 	pvs := a.Client.CoreV1().PersistentVolumes()
 	apply = func(label string) error {
 		manifest := fmt.Appendf(nil, staticPV, a.Namespace, label, policy)
