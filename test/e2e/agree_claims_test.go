@@ -102,7 +102,10 @@ func TestCommandsLinkAClaimToTheDeletionOfItsDirectory(t *testing.T) {
 func TestCommandsNameTheWaitForTheNodeOfASource(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "the ten seconds after which a node reports the wait")
-	s := zonalEnvironment(t)
+	// This driver has no leader, so on the shared control plane the commands could take another
+	// test's Deployment for its sidecar.
+	plane := cluster.StartForTest(t, cluster.Options{})
+	s := &environment{t: t, World: sidecar.NewWorld(t, plane, memdriver.Config{Topology: map[string]string{zoneKey: "a"}})}
 	s.createZones("a", "b")
 	class := s.Class(t, fixture.Class("c"))
 	onA := s.startNode("a", s.Driver)
