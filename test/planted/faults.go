@@ -116,7 +116,10 @@ var otherFaults = []fault{
 	inRestart("OtherVolumeAdopted", "isSameVolume", "true"),
 	inRestart("VolumeVanishes", "vanishesWithRetain", "false"),
 	inRestart("VanishingNamesakeIgnored", "namesakeIsVanishing", `""`),
-	inRestart("CollectorIgnored", "mayBeCollected", "false"),
+	{
+		"CollectorIgnored", []suite{{"pkg/internal/plugin/deleted", "."}},
+		[]shortcut{{"pkg/internal/retention", "MayBeCollected", "false"}},
+	},
 	inRestart("UnreadableAttachmentsIgnored", "mayAwaitDetach", "false"),
 	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/internal/plugin/deleted", "holdSignals", "func() {}"}}},
 }
