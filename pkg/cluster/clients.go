@@ -182,7 +182,7 @@ func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, shared *http.C
 func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher) (*http.Client, error) {
 	c := rest.CopyConfig(cfg)
 	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s/%s)", cmp.Or(version, "unknown"), goruntime.GOOS, goruntime.GOARCH)
-	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return &interceptor{next: next, send: plainWatches} })
+	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return &interceptor{next: next, send: adaptWatches} })
 	if c.Dial == nil {
 		c.Dial = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}).DialContext // the default of client-go
 	}
@@ -219,17 +219,6 @@ func (i *interceptor) RoundTrip(r *http.Request) (*http.Response, error) { retur
 
 // WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.
 func (i *interceptor) WrappedRoundTripper() http.RoundTripper { return i.next }
-
-// plainWatches turns compression off for watches; lists keep it. Since Kubernetes 1.37 (WatchListCompression), the API
-// server compresses each event of a watch that began with the initial list, separately for each client. That takes more
-// CPU time on both sides than the event itself.
-func plainWatches(next http.RoundTripper, r *http.Request) (*http.Response, error) {
-	if r.Method == http.MethodGet && r.URL.Query().Get("watch") == "true" {
-		r = r.Clone(r.Context())
-		r.Header.Set("Accept-Encoding", "identity")
-	}
-	return next.RoundTrip(r)
-}
 
 func (c ClientConfig) validate() error {
 	return errors.Join(

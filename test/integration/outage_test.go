@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"context"
 	"errors"
+	"net"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -10,12 +12,13 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
-	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
+
+const pingPath = "/livez/ping"
 
 // cacheRequests counts the requests of the caches.
 type cacheRequests struct {
@@ -26,6 +29,7 @@ type cacheRequests struct {
 func (c *cacheRequests) RoundTrip(r *http.Request) (*http.Response, error) {
 	response, err := c.next.RoundTrip(r)
 	switch query := r.URL.Query(); {
+	case r.URL.Path == pingPath:
 	case utilnet.IsConnectionRefused(err):
 		c.refused.Add(1)
 	case query.Has("sendInitialEvents"), !query.Has("watch") && query.Get("limit") != "1":
@@ -36,9 +40,43 @@ func (c *cacheRequests) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
+// lateReader is the connection of a busy process, which writes to a closed socket before it has read
+// that the socket is closed.
+type lateReader struct {
+	net.Conn
+	closed     <-chan struct{}
+	markClosed func()
+}
+
+func dialLateReader(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	open, markClosed := context.WithCancel(context.WithoutCancel(ctx))
+	return &lateReader{Conn: conn, closed: open.Done(), markClosed: markClosed}, nil
+}
+
+func (c *lateReader) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err != nil {
+		<-c.closed
+	}
+	return n, err
+}
+
+func (c *lateReader) Close() error {
+	c.markClosed()
+	return c.Conn.Close()
+}
+
 func TestShortOutageNeedsNoListAndLosesNoChange(t *testing.T) {
 	t.Parallel()
-	for name, onNode := range map[string]bool{"central": false, "node deployment": true} {
+	for name, tc := range map[string]struct{ onNode, writeFailsFirst bool }{
+		"central":                    {},
+		"node deployment":            {onNode: true},
+		"a write notices the outage": {writeFailsFirst: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			plane := controlplane.Shared(t)
@@ -54,13 +92,32 @@ func TestShortOutageNeedsNoListAndLosesNoChange(t *testing.T) {
 				requests.next = next
 				return requests
 			})
+			if tc.writeFailsFirst {
+				config.Dial = dialLateReader
+			}
+			clients, err := cluster.NewClients(config, cluster.ClientConfig{})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			// This request opens the connection that all watches then share.
+			if err := ping(t.Context(), clients); err != nil {
+				t.Fatal(err)
+			}
 			i := runInformers(t, cluster.InformersConfig{
-				Client: kubernetes.NewForConfigOrDie(config), Driver: ns, Attachments: true, FromWatchCache: onNode,
+				Client: clients.Caches, Driver: ns, Attachments: true, FromWatchCache: tc.onNode,
 			})
 			eventually(t, "the watches deliver changes", createOneOfEach(t, i, ns, "before"))
 			lists := requests.lists.Load()
 
 			relay.Close()
+			if tc.writeFailsFirst {
+				eventually(t, "the client drops the connection", func() bool {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					defer cancel()
+					return utilnet.IsConnectionRefused(ping(ctx, clients))
+				})
+			}
 			outage := time.After(2 * time.Second)
 			areCached := createOneOfEach(t, i, ns, "during")
 			eventually(t, "connections are refused", func() bool { return requests.refused.Load() >= 4 })
@@ -78,6 +135,10 @@ func TestShortOutageNeedsNoListAndLosesNoChange(t *testing.T) {
 			}
 		})
 	}
+}
+
+func ping(ctx context.Context, clients *cluster.Clients) error {
+	return clients.Caches.CoreV1().RESTClient().Get().AbsPath(pingPath).Do(ctx).Error()
 }
 
 // createOneOfEach creates an object for each cache.

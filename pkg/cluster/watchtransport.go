@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"io"
+	"net/http"
+	"strings"
+)
+
+// adaptWatches sends a request. If it is a watch, it makes that cheaper to serve and to resume.
+func adaptWatches(next http.RoundTripper, r *http.Request) (*http.Response, error) {
+	if r.Method != http.MethodGet || r.URL.Query().Get("watch") != "true" {
+		return next.RoundTrip(r)
+	}
+
+	// Since Kubernetes 1.37 (WatchListCompression), the API server compresses each event of a watch
+	// that began with the initial list, separately for each client. That takes more CPU time on both
+	// sides than the event itself.
+	r = r.Clone(r.Context())
+	r.Header.Set("Accept-Encoding", "identity")
+
+	response, err := next.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	response.Body = resumableBody{response.Body}
+	return response, nil
+}
+
+// closedAfterFailedWrite is the error that all streams of an HTTP/2 connection get after a write to
+// that connection has failed. The http2 package doesn't export it.
+const closedAfterFailedWrite = "http2: client connection force closed"
+
+// resumableBody ends a watch in the same way whether a read or a write was the first to notice that
+// the API server has closed the connection. In a busy process it is often a write, and client-go
+// would then list again instead of resuming the watch.
+//
+// A connection that is dropped because it has been silent keeps its error, because detecting that
+// takes longer than shortOutage.
+type resumableBody struct{ io.ReadCloser }
+
+// Read implements io.Reader.
+func (b resumableBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err != nil && strings.Contains(err.Error(), closedAfterFailedWrite) {
+		return n, io.ErrUnexpectedEOF
+	}
+	return n, err
+}
