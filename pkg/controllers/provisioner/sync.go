@@ -262,18 +262,26 @@ func (c *Controller) stillBlocked(
 	if class == nil || !time.Now().Before(s.Until) {
 		return false, loop.Done()
 	}
+
+	// A restarted driver may accept the request. Only the claims that the queue has woken try that,
+	// or each restart would cost a call for every paused claim.
+	driverRestarted := c.claims.WokenAfterReconnect(claim.UID)
+	requestChanged := !isSameVersion(class, s.Plan.Class) || !sameRequest(claim, s.Plan.Claim)
 	holder := c.states.holderFor(claim.UID)
-	switch {
-	// A restarted driver may accept the request. Only the claims that the queue has woken try that, or each restart would
-	// cost a call for every paused claim.
-	case c.claims.WokenAfterReconnect(claim.UID),
-		!isSameVersion(class, s.Plan.Class), !sameRequest(claim, s.Plan.Claim),
-		holder != "" && c.cache.PV(holder) == nil:
+	holderIsGone := holder != "" && c.cache.PV(holder) == nil
+	if driverRestarted || requestChanged || holderIsGone {
 		return false, loop.Done()
-	// If the driver has returned the volume of another claim, no attribute or secret would change that.
-	case holder == "" && c.attributesOrSecretChanged(ctx, s):
-		return false, loop.Done()
-	case !sameMetadata(claim, s.Plan.Claim):
+	}
+
+	// If the driver has returned the volume of another claim, no attribute or secret would change
+	// that, so they aren't worth a request to the API server.
+	if holder == "" {
+		if changed := c.attributesOrSecretChanged(ctx, s); changed {
+			return false, loop.Done()
+		}
+	}
+
+	if !sameMetadata(claim, s.Plan.Claim) {
 		pause := backoff.Pause(c.retryMax)
 		refused := s.Until.Add(-pause)
 		left := min(pause, metadataPause) - time.Since(refused)
