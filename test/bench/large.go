@@ -83,7 +83,7 @@ func fillVolumes(ctx context.Context, w *world, volumes, nodes int) error {
 
 // playLarge fills a cluster, and lets the programs take turns in it.
 func (b *bench) playLarge(ctx context.Context, sc scenario) ([]waitRow, error) {
-	w, err := b.startWorld(ctx, cluster.Options{})
+	w, err := b.startWorld(ctx, cluster.Options{APIServerArgs: []string{"--profiling"}}) // for collectGarbage
 	if err != nil {
 		return nil, err
 	}

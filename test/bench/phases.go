@@ -31,7 +31,7 @@ func (s *largeStage) playPhases(ctx context.Context, phases []phase) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit, fmt.Errorf("not done after %s", caseLimit))
 	defer cancel()
 	defer s.stopProgram()
-	if err := s.settle(ctx); err != nil {
+	if err := errors.Join(s.settle(ctx), s.collectGarbage(ctx)); err != nil {
 		return err
 	}
 
@@ -39,6 +39,16 @@ func (s *largeStage) playPhases(ctx context.Context, phases []phase) error {
 		if err := s.playPhase(ctx, p); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
+	}
+	return nil
+}
+
+// collectGarbage makes the API server collect what earlier turns have left. That takes seconds in a
+// large cluster, and could otherwise slow down the start of the same program in every round.
+func (s *largeStage) collectGarbage(ctx context.Context) error {
+	request := s.cluster.Client().CoreV1().RESTClient().Get().AbsPath("/debug/pprof/heap").Param("gc", "1")
+	if _, err := request.DoRaw(ctx); err != nil {
+		return fmt.Errorf("collect the garbage of the API server: %w", err)
 	}
 	return nil
 }
