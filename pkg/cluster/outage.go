@@ -21,6 +21,9 @@ const (
 	shortOutage = 15 * time.Second
 	// firstRetry is the first step of client-go's backoff.
 	firstRetry = 800 * time.Millisecond
+	// lastTryMargin is the least time that the last try has to succeed before shortOutage ends. Jitter
+	// makes it up to a second, which spreads out the nodes.
+	lastTryMargin = 250 * time.Millisecond
 )
 
 // resumeAfterOutage resumes a watch whose connection was refused with err. If that takes longer than
@@ -28,20 +31,36 @@ const (
 //
 // The reflector could retry by itself, but its backoff would grow meanwhile, and then delay the list.
 func (c *Cache) resumeAfterOutage(ctx context.Context, options metav1.ListOptions, err error) (watch.Interface, error) {
-	deadline := time.Now().Add(shortOutage)
+	tried := time.Now()
+	deadline := tried.Add(shortOutage)
+	lastTry := deadline.Add(-wait.Jitter(lastTryMargin, 3))
 	// The cause isn't wrapped, because the reflector would recognize it and keep trying to resume.
 	errTooLong := fmt.Errorf("no watch for more than %s, listing again: %s", shortOutage, err.Error())
 
+	var pauseEnd time.Time
 	// An API server that is starting responds with 429 until it has filled its watch cache.
-	for failures := 0; utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err); failures++ {
-		c.awaitRetry(ctx, err, failures)
+	for pauses := 0; utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err); {
+		// Backing off as client-go does spares an overloaded API server, and spreads out the nodes. A
+		// pause that the last try has interrupted continues, so that this try doesn't delay the list.
+		if now := time.Now(); !now.Before(pauseEnd) {
+			pauseEnd = now.Add(wait.Jitter(backoff.Delay(firstRetry, shortOutage, pauses), 1))
+			pauses++
+		}
+		if tried.Before(lastTry) {
+			// A pause that went past the deadline would cause a list even if the outage ended in time.
+			untilLastTry, cancel := context.WithDeadline(ctx, lastTry)
+			c.awaitRetry(untilLastTry, err, pauseEnd)
+			cancel()
+		} else {
+			c.awaitRetry(ctx, err, pauseEnd)
+		}
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		if time.Now().After(deadline) {
+
+		if tried = time.Now(); tried.After(deadline) {
 			return nil, errTooLong
 		}
-
 		var w watch.Interface
 		if w, err = c.tryWatch(ctx, options); err != nil {
 			continue
@@ -57,18 +76,18 @@ func (c *Cache) resumeAfterOutage(ctx context.Context, options metav1.ListOption
 	return nil, err
 }
 
-// awaitRetry waits until a watch that has failed with err should be tried again, or ctx ends.
-func (c *Cache) awaitRetry(ctx context.Context, err error, failures int) {
+// awaitRetry waits until a watch that has failed with err should be tried again, or ctx ends. That is
+// at pauseEnd, unless the cache may probe the API server instead.
+func (c *Cache) awaitRetry(ctx context.Context, err error, pauseEnd time.Time) {
 	if !c.fromWatchCache && utilnet.IsConnectionRefused(err) {
 		c.awaitServer(ctx, err)
 		return
 	}
 
-	// Backing off as client-go does spares an overloaded API server, and spreads out the nodes.
 	c.watchFailed(ctx, nil, err)
 	select {
 	case <-ctx.Done():
-	case <-time.After(wait.Jitter(backoff.Delay(firstRetry, shortOutage, failures), 1)):
+	case <-time.After(time.Until(pauseEnd)):
 	}
 }
 
