@@ -3,12 +3,15 @@ package cluster
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/pager"
@@ -70,27 +73,37 @@ func (l *listReader) list(ctx context.Context, c *Cache, options metav1.ListOpti
 	return list, itemBytes, nil
 }
 
-// readAtOnce reads a list that is not in protobuf. A proxy may answer in JSON.
-func readAtOnce(c *Cache, body io.Reader) (runtime.Object, error) {
+// readAtOnce reads a list of that kind of objects that is not in protobuf. A proxy may answer in JSON,
+// and may leave out the kind, which client-go accepts too.
+func readAtOnce(c *Cache, body io.Reader, item schema.GroupVersionKind) (runtime.Object, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return nil, err
 	}
-	whole, err := runtime.Decode(scheme.Codecs.UniversalDeserializer(), data)
+	whole, err := scheme.Scheme.New(item.GroupVersion().WithKind(item.Kind + "List"))
 	if err != nil {
 		return nil, err
+	}
+	if err := runtime.DecodeInto(scheme.Codecs.UniversalDeserializer(), data, whole); err != nil {
+		return nil, err
+	}
+
+	// Any JSON object, such as a proxy's error message, would pass for an empty list without a kind.
+	hasKind := whole.GetObjectKind().GroupVersionKind().Kind != ""
+	if version, _ := meta.NewAccessor().ResourceVersion(whole); version == "" && !hasKind {
+		return nil, errors.New("the response has neither a kind nor a resource version")
 	}
 	return c.trimList(whole)
 }
 
 func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemBytes int, _ error) {
-	if !protolist.IsProtobuf(body) {
-		list, err := readAtOnce(c, body)
-		return list, 0, err
-	}
 	kinds, _, err := scheme.Scheme.ObjectKinds(l.example)
 	if err != nil {
 		return nil, 0, err
+	}
+	if !protolist.IsProtobuf(body) {
+		list, err := readAtOnce(c, body, kinds[0])
+		return list, 0, err
 	}
 
 	list, size := &internalversion.List{}, 0
