@@ -12,6 +12,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
+// subDirOfClaim are the parameters of a class that names directories after their claims.
+var subDirOfClaim = map[string]string{"server": "nas", "share": "/export", "subDir": "${pvc.metadata.name}"}
+
 // playDirectory starts the program with deletions due that all have one directory, as the NFS driver describes it.
 func playDirectory(ctx context.Context, s *stage, size int) error {
 	if err := parallel(size, func(i int) error {
@@ -31,8 +34,7 @@ func playDirectory(ctx context.Context, s *stage, size int) error {
 // many volumes. The classes take turns.
 func playReuse(ctx context.Context, s *stage, size int) error {
 	const reusing, turns, claims = "reusing", 2, 150
-	class := fixture.Class(reusing).Provisioner(driverName).
-		Parameters(map[string]string{"server": "nas", "share": "/export", "subDir": "${pvc.metadata.name}"})
+	class := fixture.Class(reusing).Provisioner(driverName).Parameters(subDirOfClaim)
 	if _, err := s.cluster.Client().StorageV1().StorageClasses().Create(ctx, class.Obj(), metav1.CreateOptions{}); err != nil {
 		return fmt.Errorf("create the class: %w", err)
 	}

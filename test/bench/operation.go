@@ -14,6 +14,8 @@ type operation struct {
 	Resource string `json:"resource"`
 }
 
+func (o operation) isWrite() bool { return o.Verb != "get" && o.Verb != "list" && o.Verb != "watch" }
+
 // amount is the number of requests and their size.
 type amount struct {
 	Requests int64 `json:"requests"`

@@ -47,7 +47,7 @@ func (w *world) provision(ctx context.Context, name string, program *instance) (
 func (w *world) awaitPV(ctx context.Context, of *corev1.PersistentVolumeClaim, program *instance, done func(found bool) bool) error {
 	return poll(ctx, func(ctx context.Context) (bool, error) {
 		if !program.process.Running() {
-			return false, fmt.Errorf("the program has ended:\n%s", program.process.Log())
+			return false, program.errEnded()
 		}
 		_, err := w.cluster.Client().CoreV1().PersistentVolumes().Get(ctx, pvNameOf(of), metav1.GetOptions{})
 		found, err := exists(err)

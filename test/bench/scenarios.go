@@ -29,8 +29,16 @@ var scenarios = selection{
 	{name: "burst", size: 300, play: playBurst, situation: "The claims come at once."},
 	{name: "hung", size: 300, play: playHung, situation: "A healthy class is served beside claims whose calls hang."},
 	{name: "neighbor", size: 600, play: playNeighbor, situation: "Another namespace is served beside the claims, and a volume takes 5 s."},
-	{name: "outage", size: 100, play: playOutage(codes.Internal), situation: "The claims fail for 70 s. The time counts from the repair."},
-	{name: "unavailable", size: 100, play: playOutage(codes.Unavailable), situation: "The same, with the code Unavailable."},
+	{
+		name: "outage", size: 1500, play: playOutage(codes.Internal, nil), plane: noBinder,
+		situation: "On 40 nodes, the claims fail with the code Internal for the time of -outage. New claims come meanwhile.",
+	},
+	{name: "unavailable", size: 1500, play: playOutage(codes.Unavailable, nil), plane: noBinder, situation: "The same, with the code Unavailable."},
+	{name: "outage-nfs", size: 1500, play: playOutage(codes.Internal, subDirOfClaim), plane: noBinder, situation: "The same as outage, in a class with subDir."},
+	{
+		name: "unavailable-nfs", size: 1500, play: playOutage(codes.Unavailable, subDirOfClaim), plane: noBinder,
+		situation: "The same as unavailable, in a class with subDir.",
+	},
 	{name: "api-down", size: 70, play: playAPIDown(true), situation: "The API server is down for that many seconds. The time counts from its return."},
 	{name: "api-down-alone", size: 70, play: playAPIDown(false), situation: "The same, without leader election."},
 	{name: "api-starting", size: 70, play: playAPIStarting(true), situation: "All requests get a 503 with a Status object for that many seconds."},
@@ -108,25 +116,6 @@ func playNeighbor(ctx context.Context, s *stage, size int) error {
 	}
 	s.note("longest wait of the crowd, s", slices.Max(waits).Seconds())
 	return nil
-}
-
-// playOutage lets all calls fail with the code for 70 s.
-func playOutage(code codes.Code) func(context.Context, *stage, int) error {
-	return func(ctx context.Context, s *stage, size int) error {
-		crowd := crowdOf(size)
-		if err := s.confront(ctx, memdriver.Fail(createVolume, code, 0), crowd); err != nil {
-			return err
-		}
-		if err := sleep(ctx, time.Until(crowd.sent[0].Add(70*time.Second))); err != nil {
-			return err
-		}
-		s.note("failed calls per claim", float64(len(s.driver.Calls(createVolume)))/float64(size))
-		s.driver.ClearRules()
-		repaired := time.Now()
-		_, err := s.waitsOf(ctx, crowd)
-		s.note("all served after, s", time.Since(repaired).Seconds())
-		return err
-	}
 }
 
 // playBacklog starts the program with deletions due, among 25 times as many other volumes.

@@ -110,9 +110,7 @@ func (s *stage) serveBeside(ctx context.Context, crowd *tenant, other *rest.Conf
 		slowest, err = renewUntil(ctx, other, served)
 		renewed <- err
 	}()
-	for i := range crowd.sent {
-		crowd.sent[i] = began
-	}
+	crowd.countFrom(began)
 	waits, err := s.waitsOf(ctx, crowd)
 	if err == nil {
 		err = sleep(ctx, 5*renewEvery) // Leases are cleared after the burst

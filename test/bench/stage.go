@@ -29,6 +29,7 @@ type stage struct {
 	driver  *memdriver.Driver
 	watcher *watcher
 	launch  func(args ...string) (*instance, error)
+	outage  time.Duration // of the storage system
 
 	program subject // empty before start
 	figures []figure
@@ -47,7 +48,7 @@ func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure,
 		return nil, err
 	}
 	defer w.stop()
-	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit, fmt.Errorf("not done after %s", caseLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit+b.outage, fmt.Errorf("not done after %s", caseLimit+b.outage))
 	defer cancel()
 
 	watcher, err := watchVolumes(ctx, w.cluster.Client())
@@ -67,7 +68,7 @@ func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure,
 	}
 	defer driver.Stop()
 
-	s := &stage{world: w, driver: driver, watcher: watcher, launch: func(args ...string) (*instance, error) {
+	s := &stage{world: w, driver: driver, watcher: watcher, outage: b.outage, launch: func(args ...string) (*instance, error) {
 		return b.startInstance(binary, w, driver.Socket(), nodeName(0), args...)
 	}}
 	defer s.stopProgram()
@@ -147,8 +148,12 @@ type tenant struct {
 	claims           int
 	interval         time.Duration // between two claims
 
-	sent []time.Time // set by submit
+	sent    []time.Time // set by submit
+	pvNames []string    // set by submit
 }
+
+// countFrom lets the waits of all claims begin at that time.
+func (t *tenant) countFrom(began time.Time) { t.sent = slices.Repeat([]time.Time{began}, t.claims) }
 
 func (t *tenant) claimName(i int) string { return t.namespace + "-" + strconv.Itoa(i) }
 
@@ -159,7 +164,7 @@ func (s *stage) submit(ctx context.Context, t *tenant) error {
 	if _, err := client.Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}
-	t.sent = make([]time.Time, t.claims)
+	t.sent, t.pvNames = make([]time.Time, t.claims), make([]string, t.claims)
 	began := time.Now()
 	return parallel(t.claims, func(i int) error {
 		if err := sleep(ctx, time.Until(began.Add(time.Duration(i)*t.interval))); err != nil {
@@ -169,7 +174,10 @@ func (s *stage) submit(ctx context.Context, t *tenant) error {
 		c.Namespace = t.namespace
 		c.Annotations[wellknown.AnnStorageProvisioner] = driverName // or the wait for kube-controller-manager counts too
 		t.sent[i] = time.Now()
-		_, err := client.PersistentVolumeClaims(t.namespace).Create(ctx, c, metav1.CreateOptions{})
+		created, err := client.PersistentVolumeClaims(t.namespace).Create(ctx, c, metav1.CreateOptions{})
+		if err == nil {
+			t.pvNames[i] = pvNameOf(created)
+		}
 		return err
 	})
 }

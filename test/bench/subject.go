@@ -53,6 +53,18 @@ func (i *instance) ready(ctx context.Context) error {
 	})
 }
 
+// cancelOnExit waits until the program has ended, and then cancels.
+func (i *instance) cancelOnExit(cancel context.CancelCauseFunc) {
+	<-i.process.Done()
+	cancel(i.errEnded())
+}
+
+// errEnded has only the end of the log, which an outage makes very long.
+func (i *instance) errEnded() error {
+	log := i.process.Log()
+	return fmt.Errorf("the program has ended:\n%s", log[max(0, len(log)-3000):])
+}
+
 // moment is the resource usage of the program at one point in time.
 type moment struct {
 	cpu, controlPlaneCPU time.Duration
@@ -104,7 +116,7 @@ func (s subject) cpu() (time.Duration, error) {
 	var pids []int
 	for _, i := range s {
 		if !i.process.Running() {
-			return 0, fmt.Errorf("the program has ended:\n%s", i.process.Log())
+			return 0, i.errEnded()
 		}
 		pids = append(pids, i.process.PID())
 	}
