@@ -16,6 +16,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
 
@@ -57,7 +58,7 @@ func TestLeaderThatHangsIsUnhealthy(t *testing.T) {
 	running.Go(func() {
 		_ = leader.Run(klog.NewContext(ctx, unread), func(stop, _ context.Context) error { <-stop.Done(); return nil })
 	})
-	eventually(t, "the leader finds itself unhealthy", func() bool { return leader.Healthy() != nil })
+	await.Until(t, "the leader finds itself unhealthy", func() bool { return leader.Healthy() != nil })
 	if got := health(); !strings.HasPrefix(got, "500 failed to renew the leader lease") {
 		t.Errorf("a leader that hangs answers %q", got)
 	}

@@ -68,8 +68,6 @@ func holderOf(t *testing.T) election.Holder {
 	return holder
 }
 
-var eventually = await.Until
-
 // open reports whether a gate lets work through now.
 func open(gate func(context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
@@ -123,9 +121,9 @@ func TestAStandbyContendsOnlyWithItsDriver(t *testing.T) {
 	asked := func(verb string) bool {
 		return slices.ContainsFunc(server.Actions(), func(a k8stesting.Action) bool { return a.Matches(verb, "leases") })
 	}
-	eventually(t, "the lease is read and watched", func() bool { return asked("get") && asked("watch") })
+	await.Until(t, "the lease is read and watched", func() bool { return asked("get") && asked("watch") })
 	mem.Stop()
-	eventually(t, "the loss is noticed", func() bool { return !open(r.driver.Gate) })
+	await.Until(t, "the loss is noticed", func() bool { return !open(r.driver.Gate) })
 	if _, err := server.CoordinationV1().Leases("ns").Update(t.Context(), heldBy(""), metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +201,7 @@ func TestGateOfTheControllers(t *testing.T) {
 		t.Error("shut while it leads")
 	}
 	mem.Stop()
-	eventually(t, "shut while the driver is away", func() bool { return !open(r.gate) })
+	await.Until(t, "shut while the driver is away", func() bool { return !open(r.gate) })
 }
 
 // get returns the answer to a request to the diagnostics server.
@@ -255,7 +253,7 @@ func TestReadinessOfTheLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.runAsLeader(ctx, leader, nil)
-	eventually(t, "not ready because of the lease", func() bool {
+	await.Until(t, "not ready because of the lease", func() bool {
 		got := get(t, s.http.Addr(), "/readyz")
 		return strings.HasPrefix(got, "503") && strings.Contains(got, "not ready: lease: leader lease ns/mem-csi-example-com") && strings.Contains(got, "no right")
 	})
@@ -279,12 +277,12 @@ func TestReadinessOfTheDriver(t *testing.T) {
 		if err := mem.Start(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the driver is ready", func() bool {
+		await.Until(t, "the driver is ready", func() bool {
 			got := get(t, address, "/readyz")
 			return strings.Contains(got, "not ready: caches") && !strings.Contains(got, "driver:")
 		})
 		mem.Stop()
-		eventually(t, "the driver is away", func() bool {
+		await.Until(t, "the driver is away", func() bool {
 			return strings.Contains(get(t, address, "/readyz"), "not ready: driver: the driver is not connected")
 		})
 	}

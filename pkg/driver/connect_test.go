@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/grpclog"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 func TestConnect(t *testing.T) {
@@ -55,7 +57,7 @@ func TestConnectWaitsForSocket(t *testing.T) {
 	path := socketFile(t)
 	ctx, log := withLogs(t)
 	c := connecting(ctx, Config{Address: path, Timeout: time.Minute})
-	eventually(t, "the wait is in the log", func() bool { return len(log.lines("Waiting for the CSI driver")) == 1 })
+	await.Until(t, "the wait is in the log", func() bool { return len(log.lines("Waiting for the CSI driver")) == 1 })
 	line := log.lines("Waiting for the CSI driver")[0]
 	for _, want := range []string{path, "no such file or directory", "the driver container must create this socket"} {
 		if !strings.Contains(line, want) {
@@ -81,7 +83,7 @@ func TestConnectHints(t *testing.T) {
 	ctx, log := withLogs(t)
 	ctx, cancel := context.WithCancel(ctx)
 	c := connecting(ctx, Config{Address: path, Timeout: time.Minute})
-	eventually(t, "the refusal is in the log", func() bool { return len(log.lines("connection refused")) == 1 })
+	await.Until(t, "the refusal is in the log", func() bool { return len(log.lines("connection refused")) == 1 })
 	if got := log.lines("no process listens"); len(got) != 1 {
 		t.Errorf("no hint about the socket file of a dead process in %q", log.text())
 	}
@@ -221,7 +223,7 @@ func TestConnectOtherProtocol(t *testing.T) {
 			})
 			ctx, log := withLogs(t)
 			c := connecting(ctx, Config{Address: path, Timeout: time.Minute})
-			eventually(t, "it was tried again", func() bool { return accepted.Load() >= 2 })
+			await.Until(t, "it was tried again", func() bool { return accepted.Load() >= 2 })
 			_ = l.Close()
 			done.Wait()
 			newFake("real").listen(t, path)

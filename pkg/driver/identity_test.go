@@ -10,6 +10,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 // onNode returns a driver with this response to NodeGetInfo. Nil segments mean no topology.
@@ -80,10 +82,10 @@ func TestSuperviseNodeTopology(t *testing.T) {
 			d := connect(t, quiet(t), Config{Address: path, Timeout: time.Minute, Node: !tc.central})
 			ended := supervising(t, quiet(t), d)
 			server.Stop()
-			eventually(t, "the loss is noticed", func() bool { return !d.Ready() })
+			await.Until(t, "the loss is noticed", func() bool { return !d.Ready() })
 			tc.after.listen(t, path)
 			if len(tc.want) == 0 {
-				eventually(t, "the driver is back", d.Ready)
+				await.Until(t, "the driver is back", d.Ready)
 				return
 			}
 			err := within(t, "Supervise", ended)
@@ -104,7 +106,7 @@ func TestSuperviseRetriesNodeGetInfo(t *testing.T) {
 	d := connect(t, quiet(t), Config{Address: path, Timeout: time.Minute, Node: true})
 	supervising(t, quiet(t), d)
 	server.Stop()
-	eventually(t, "the loss is noticed", func() bool { return !d.Ready() })
+	await.Until(t, "the loss is noticed", func() bool { return !d.Ready() })
 	back := onNode("n", map[string]string{"zone": "a"})
 	know := back.node
 	back.node = func(ctx context.Context) (*csi.NodeGetInfoResponse, error) {
@@ -114,5 +116,5 @@ func TestSuperviseRetriesNodeGetInfo(t *testing.T) {
 		return know(ctx)
 	}
 	back.listen(t, path)
-	eventually(t, "the driver is back", d.Ready)
+	await.Until(t, "the driver is back", d.Ready)
 }

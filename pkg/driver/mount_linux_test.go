@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 // mountedDirectory returns a directory of the host, and a path that sticks to it like a bind mount, which would need root.
@@ -58,7 +60,7 @@ func TestRecreatedSubdirectoryAndLateSocketAreAwaited(t *testing.T) {
 		t.Fatal(err)
 	}
 	server.Stop()
-	eventually(t, "the socket was missed", func() bool { _, why := d.Away(); return why != nil })
+	await.Until(t, "the socket was missed", func() bool { _, why := d.Away(); return why != nil })
 
 	// The subdirectory can also disappear in the middle of a check.
 	failed := make(chan error, 1)
@@ -76,5 +78,5 @@ func TestRecreatedSubdirectoryAndLateSocketAreAwaited(t *testing.T) {
 		t.Fatal(err)
 	}
 	newFake("d").listen(t, sub+"/csi.sock")
-	eventually(t, "the driver is back", d.Ready)
+	await.Until(t, "the driver is back", d.Ready)
 }

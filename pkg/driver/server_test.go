@@ -17,8 +17,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/ktesting"
-
-	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 // fakeDriver is a CSI driver with a function for each method. A nil function returns a minimal response.
@@ -289,8 +287,6 @@ func (l logs) lines(message string) []string {
 	}
 	return found
 }
-
-var eventually = await.Until
 
 // longEnough is the timeout of the tests.
 const longEnough = 30 * time.Second

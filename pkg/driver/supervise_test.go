@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 func TestSuperviseReconnects(t *testing.T) {
@@ -43,11 +44,11 @@ func TestSuperviseReconnects(t *testing.T) {
 
 	begin := time.Now()
 	server.Stop()
-	eventually(t, "the loss is in the log", func() bool { return len(log.lines("Lost the connection")) == 1 })
+	await.Until(t, "the loss is in the log", func() bool { return len(log.lines("Lost the connection")) == 1 })
 	if d.Ready() {
 		t.Error("ready while the driver is dead")
 	}
-	eventually(t, "the driver was looked for", func() bool { _, why := d.Away(); return why != nil })
+	await.Until(t, "the driver was looked for", func() bool { _, why := d.Away(); return why != nil })
 	if since, why := d.Away(); since.Before(begin) || !strings.Contains(why.Error(), "the driver container must") {
 		t.Errorf("away since %s, before its loss, because %v", since, why)
 	}
@@ -69,7 +70,7 @@ func TestSuperviseReconnects(t *testing.T) {
 	if got := notified.Load(); got != 1 {
 		t.Errorf("%d notifications before the gate opened, want 1", got)
 	}
-	eventually(t, "driver_connected tells of the return", func() bool { return connectedSeries(t, m) == "d 1" })
+	await.Until(t, "driver_connected tells of the return", func() bool { return connectedSeries(t, m) == "d 1" })
 	if _, err := d.CreateVolume(ctx, &csi.CreateVolumeRequest{Name: "v"}); err != nil {
 		t.Errorf("CreateVolume after the return: %v", err)
 	}
@@ -333,7 +334,7 @@ func TestSuperviseContext(t *testing.T) {
 			ended := supervising(t, ctx, d)
 			if away {
 				server.Stop()
-				eventually(t, "the loss is noticed", func() bool { return !d.Ready() })
+				await.Until(t, "the loss is noticed", func() bool { return !d.Ready() })
 			}
 			cancel()
 			if err := within(t, "Supervise", ended); err != nil {
@@ -369,10 +370,10 @@ func TestGracefulStopOfDriver(t *testing.T) {
 	within(t, "CreateVolume", begun)
 	stopped := make(chan struct{})
 	go func() { old.GracefulStop(); close(stopped) }()
-	eventually(t, "the stop is noticed", func() bool { return !d.Ready() })
+	await.Until(t, "the stop is noticed", func() bool { return !d.Ready() })
 	next := newFake("d")
 	next.listen(t, path)
-	eventually(t, "the next one serves", d.Ready)
+	await.Until(t, "the next one serves", d.Ready)
 	if _, err := d.CreateVolume(quiet(t), &csi.CreateVolumeRequest{Name: "b"}); err != nil || next.count("CreateVolume") != 1 {
 		t.Errorf("the next driver was not asked: %v", err)
 	}
@@ -391,7 +392,7 @@ func TestLossWithoutSupervise(t *testing.T) {
 	server := newFake("d").listen(t, path)
 	d := connect(t, quiet(t), Config{Address: path, Timeout: time.Minute})
 	server.Stop()
-	eventually(t, "not ready", func() bool { return !d.Ready() })
+	await.Until(t, "not ready", func() bool { return !d.Ready() })
 	newFake("e").listen(t, path)
 	err := d.DeleteVolume(quiet(t), &csi.DeleteVolumeRequest{VolumeId: "v"})
 	if status.Code(err) != codes.Unavailable || outcome.Of(err) != outcome.Unchanged {

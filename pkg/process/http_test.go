@@ -211,8 +211,6 @@ type gathererFunc func() ([]*dto.MetricFamily, error)
 
 func (f gathererFunc) Gather() ([]*dto.MetricFamily, error) { return f() }
 
-var eventually = await.Until
-
 // Scrapes beyond the limit get 503. The health pages are not limited.
 func TestScrapesAreLimited(t *testing.T) {
 	t.Parallel()
@@ -228,7 +226,7 @@ func TestScrapesAreLimited(t *testing.T) {
 	for range maxInFlight {
 		scrapes.Go(func() { wantAnswer(t, h, "/metrics", http.StatusOK, "promhttp_metric_handler") })
 	}
-	eventually(t, "all places are taken", func() bool { return gathering.Load() == maxInFlight })
+	await.Until(t, "all places are taken", func() bool { return gathering.Load() == maxInFlight })
 	for range 3 {
 		wantAnswer(t, h, "/metrics", http.StatusServiceUnavailable, "/metrics serves 5 requests at the same time")
 	}
@@ -276,7 +274,7 @@ func TestSlowReadersCountForTheLimit(t *testing.T) {
 			}
 		}()
 	}
-	eventually(t, "all but a few clients are refused", func() bool { return refused.Load() == clients-maxInFlight })
+	await.Until(t, "all but a few clients are refused", func() bool { return refused.Load() == clients-maxInFlight })
 	if got := gathered.Load(); got != maxInFlight {
 		t.Errorf("metrics were gathered %d times, want %d", got, maxInFlight)
 	}
@@ -305,7 +303,7 @@ func TestProfilesAreLimited(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "the next one is refused", func() bool {
+	await.Until(t, "the next one is refused", func() bool {
 		status, body := get(t, h, "/debug/pprof/mutex")
 		return status == http.StatusServiceUnavailable && strings.Contains(body, "/debug/pprof/ serves 5 requests at the same time")
 	})

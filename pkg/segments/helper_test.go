@@ -131,8 +131,8 @@ func start(t *testing.T, nodes []*metav1.PartialObjectMetadata, csiNodes []*stor
 	var running sync.WaitGroup
 	running.Go(func() { w.Run(ctx) })
 	t.Cleanup(func() { cancel(); running.Wait() })
-	eventually(t, "the index has synced", w.HasSynced)
-	eventually(t, "both watches are there", func() bool { return watches(&w.client.Fake) == 1 && watches(&w.meta.Fake) == 1 })
+	await.Until(t, "the index has synced", w.HasSynced)
+	await.Until(t, "both watches are there", func() bool { return watches(&w.client.Fake) == 1 && watches(&w.meta.Fake) == 1 })
 	return w
 }
 
@@ -186,8 +186,6 @@ func (w *world) removeCSINode(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 }
-
-var eventually = await.Until
 
 // listener is a handler that keeps the set it was told and objects to whatever does not fit it.
 type listener struct {

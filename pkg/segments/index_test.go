@@ -16,6 +16,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 // What a step of a story does to an index that is fed by hand.
@@ -225,7 +226,7 @@ func TestIndexFollowsTheCluster(t *testing.T) {
 	w.AddHandler(l.changed)
 	told := func(want string) {
 		t.Helper()
-		eventually(t, "the handler knows "+want, func() bool { return l.texts() == want })
+		await.Until(t, "the handler knows "+want, func() bool { return l.texts() == want })
 		if got := texts(w.Segments()); got != want {
 			t.Errorf("segments %s, want %s", got, want)
 		}
@@ -233,7 +234,7 @@ func TestIndexFollowsTheCluster(t *testing.T) {
 	told("")
 	w.addCSINode(t, csiNode("n1", "zone"))
 	told("{zone=a}")
-	eventually(t, "Nodes are watched again, for zones", func() bool { return watches(&w.meta.Fake) == 2 })
+	await.Until(t, "Nodes are watched again, for zones", func() bool { return watches(&w.meta.Fake) == 2 })
 	w.addCSINode(t, csiNode("n2", "zone"))
 	told("{zone=a} {zone=b}")
 	if n := watches(&w.meta.Fake); n != 2 {
@@ -241,7 +242,7 @@ func TestIndexFollowsTheCluster(t *testing.T) {
 	}
 	w.updateCSINode(t, csiNode("n2", "zone rack"))
 	told("{zone=a} {rack=r2,zone=b}")
-	eventually(t, "Nodes are watched again, for racks", func() bool { return watches(&w.meta.Fake) == 3 })
+	await.Until(t, "Nodes are watched again, for racks", func() bool { return watches(&w.meta.Fake) == 3 })
 	w.updateNode(t, node("n2", "zone=b"))
 	told("{zone=a}")
 	w.updateNode(t, node("n2", "zone=b,rack=r3"))

@@ -19,6 +19,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
@@ -196,9 +197,9 @@ func TestCanRequireFollowsTheCaches(t *testing.T) {
 		}
 	}
 	w.addCSINode(t, csiNode("n1", "zone"))
-	eventually(t, "the registration counts", func() bool { return canRequire("n1") && canRequire("") })
+	await.Until(t, "the registration counts", func() bool { return canRequire("n1") && canRequire("") })
 	w.updateNode(t, node("n2", "zone=b"))
-	eventually(t, "the label counts", func() bool { return canRequire("n2") })
+	await.Until(t, "the label counts", func() bool { return canRequire("n2") })
 	if requests := gets(&w.client.Fake) + gets(&w.meta.Fake); requests != 0 {
 		t.Errorf("%d requests, want none", requests)
 	}

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -53,7 +54,7 @@ func TestFrozenLeaderMakesNoMoreCalls(t *testing.T) {
 		load.Go(func() { claims = s.createLoad(loading, run, class) })
 		// Each run pauses the leader at another point between two renewals, with calls in flight.
 		calls := len(leader.recorder.since(time.Time{}))
-		sidecar.Eventually(t, "the leader calls the driver", func(context.Context) (bool, error) {
+		await.Eventually(t, "the leader calls the driver", func(context.Context) (bool, error) {
 			return len(leader.recorder.since(time.Time{})) >= calls+20+3*run, nil
 		})
 		if err := leader.Signal(syscall.SIGSTOP); err != nil {
@@ -61,7 +62,7 @@ func TestFrozenLeaderMakesNoMoreCalls(t *testing.T) {
 		}
 		holder = s.waitForOtherLeader(t, holder)
 		replaced := time.Now()
-		sidecar.Eventually(t, "the next leader calls the driver", func(context.Context) (bool, error) {
+		await.Eventually(t, "the next leader calls the driver", func(context.Context) (bool, error) {
 			return len(next.recorder.since(time.Time{})) >= 10, nil
 		})
 		resumed := time.Now()
@@ -145,7 +146,7 @@ func (r replica) leaseChecks(t *testing.T) []time.Time {
 func (s *environment) waitForOtherLeader(t *testing.T, holder string) string {
 	t.Helper()
 	now := ""
-	sidecar.Eventually(t, "there is another leader than "+holder, func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "there is another leader than "+holder, func(ctx context.Context) (bool, error) {
 		lease, err := s.Client.CoordinationV1().Leases(s.Namespace).Get(ctx, election.LeaseName(s.Driver.Name()), metav1.GetOptions{})
 		if err != nil || lease.Spec.HolderIdentity == nil {
 			return false, sidecar.IgnoreNotFound(err)

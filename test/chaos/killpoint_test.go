@@ -11,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -137,7 +138,7 @@ func (s *environment) runWithKill(t *testing.T, target *sidecar.Sidecar, class s
 func (s *environment) waitForClaim(t *testing.T, p *killPoint, name string, wanted func(*corev1.PersistentVolumeClaim) bool) bool {
 	t.Helper()
 	killed := false
-	sidecar.Eventually(t, "claim "+name+" meets the condition", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "claim "+name+" meets the condition", func(ctx context.Context) (bool, error) {
 		claim, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			claim, err = nil, nil

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -21,7 +22,7 @@ const (
 	// gracePeriod is the terminationGracePeriodSeconds of the pod.
 	gracePeriod = 30 * time.Second
 	// settleTimeout is the time for all claims and volumes to reach their final state after the last fault.
-	settleTimeout = sidecar.Patience
+	settleTimeout = await.Patience
 )
 
 func segments() []map[string]string { return []map[string]string{{zone: "a"}, {zone: "b"}} }

@@ -23,8 +23,6 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(Main(m, Options{Scheduler: true})) }
 
-var eventually = await.Eventually
-
 func namespace(t *testing.T, c *Cluster) string {
 	t.Helper()
 	ns, err := c.Client().CoreV1().Namespaces().Create(t.Context(),
@@ -32,7 +30,7 @@ func namespace(t *testing.T, c *Cluster) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the namespace has its service account", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the namespace has its service account", func(ctx context.Context) (bool, error) {
 		_, err := c.Client().CoreV1().ServiceAccounts(ns.Name).Get(ctx, "default", metav1.GetOptions{})
 		return err == nil, ignoreNotFound(err)
 	})
@@ -77,7 +75,7 @@ func TestAClaimIsBoundToAVolume(t *testing.T) {
 	if _, err := c.Client().CoreV1().PersistentVolumeClaims(ns).Create(t.Context(), claim, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the claim is bound", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the claim is bound", func(ctx context.Context) (bool, error) {
 		claim, err := c.Client().CoreV1().PersistentVolumeClaims(ns).Get(ctx, "claim", metav1.GetOptions{})
 		return err == nil && claim.Status.Phase == corev1.ClaimBound && claim.Spec.VolumeName == pv.Name, err
 	})
@@ -109,7 +107,7 @@ func TestAPodIsScheduledToANodeThatATestMakes(t *testing.T) {
 	if _, err := c.Client().CoreV1().Pods(ns).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the pod has its node", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the pod has its node", func(ctx context.Context) (bool, error) {
 		pod, err := c.Client().CoreV1().Pods(ns).Get(ctx, "pod", metav1.GetOptions{})
 		return err == nil && pod.Spec.NodeName == node.Name, err
 	})
@@ -146,7 +144,7 @@ func TestAServiceAccountHasOnlyTheRightsItWasGiven(t *testing.T) {
 	if _, err := c.Client().RbacV1().RoleBindings(ns).Create(t.Context(), binding, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the right is there", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the right is there", func(ctx context.Context) (bool, error) {
 		_, err := client.CoreV1().Secrets(ns).List(ctx, metav1.ListOptions{})
 		if apierrors.IsForbidden(err) {
 			return false, nil

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 func shell(t *testing.T, script string) *Process {
@@ -30,7 +32,7 @@ func shell(t *testing.T, script string) *Process {
 
 func waitForLog(t *testing.T, p *Process, want string) {
 	t.Helper()
-	eventually(t, "the log has "+want, func(context.Context) (bool, error) { return strings.Contains(p.Log(), want), nil })
+	await.Eventually(t, "the log has "+want, func(context.Context) (bool, error) { return strings.Contains(p.Log(), want), nil })
 }
 
 func TestProcess(t *testing.T) {
@@ -119,7 +121,7 @@ func TestChildDiesWithItsParent(t *testing.T) {
 	if scanErr != nil || err != nil {
 		t.Fatalf("the parent said %q %q: %v", word, pidText, errors.Join(scanErr, err))
 	}
-	eventually(t, "the child is gone", func(context.Context) (bool, error) {
+	await.Eventually(t, "the child is gone", func(context.Context) (bool, error) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		// Without an init process that reaps orphans, a dead child stays as a zombie.
 		return os.IsNotExist(err) || strings.Contains(string(stat), ") Z "), nil

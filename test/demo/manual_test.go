@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // terminal is a reader's second terminal, at the top of a repository in which `make demo KEEP=1` runs.
@@ -48,7 +48,7 @@ func startPlayground(t *testing.T) *terminal {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if code := demo.Stop(sidecar.Patience); code != 0 || t.Failed() {
+		if code := demo.Stop(await.Patience); code != 0 || t.Failed() {
 			t.Errorf("the demo has ended with %d:\n%s", code, demo.Log())
 		}
 	})
@@ -79,7 +79,7 @@ func (term *terminal) mustRun(command string) string {
 
 func (term *terminal) await(what string, done func() bool) {
 	term.t.Helper()
-	err := cluster.Poll(term.t.Context(), sidecar.Patience, func(context.Context) (bool, error) {
+	err := await.Poll(term.t.Context(), await.Patience, func(context.Context) (bool, error) {
 		if done() {
 			return true, nil
 		}

@@ -17,11 +17,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/rand"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/console"
 	"github.com/csi-sidecars/external-provisioner/test/csiproxy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 func TestMain(m *testing.M) { os.Exit(cluster.Main(m, cluster.Options{})) }
@@ -69,7 +69,7 @@ func newEnvironment(t *testing.T, class string, habits memdriver.Habits) *enviro
 	e := &environment{mock: memdriver.Serve(t, memdriver.Config{Name: name, Topology: map[string]string{"zone": "a"}})}
 	e.tester = &tester{Console: console.New(&e.output), options: options{
 		address: e.mock.Socket(), classFile: filepath.Join(t.TempDir(), "class.yaml"),
-		binary: root + "/bin/csi-provisioner", patience: sidecar.Patience, sidecarArgs: []string{quick},
+		binary: root + "/bin/csi-provisioner", patience: await.Patience, sidecarArgs: []string{quick},
 	}}
 	if _, err := os.Stat(e.binary); err != nil { // This also tells Go's test cache about the file.
 		t.Fatalf("%v: run `make build`", err)

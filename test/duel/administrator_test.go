@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -53,7 +54,7 @@ func (s *stage) rollOut() {
 		s.startSidecar()
 	}
 	old.Terminate()
-	if code := old.Exits(s.t, sidecar.Patience); code != 0 {
+	if code := old.Exits(s.t, await.Patience); code != 0 {
 		s.t.Fatalf("exit code %d after SIGTERM", code)
 	}
 	if !s.leaderElection {

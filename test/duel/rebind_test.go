@@ -179,7 +179,7 @@ func (s *rebindStory) replaceNamespace(pv string) {
 		live.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	})))
 	s.check(namespaces.Delete(ctx, s.tenant.Namespace, metav1.DeleteOptions{}))
-	sidecar.Eventually(s.t, "the namespace is gone", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "the namespace is gone", func(ctx context.Context) (bool, error) {
 		_, err := namespaces.Get(ctx, s.tenant.Namespace, metav1.GetOptions{})
 		return err != nil, sidecar.IgnoreNotFound(err)
 	})
@@ -190,7 +190,7 @@ func (s *rebindStory) replaceNamespace(pv string) {
 // awaitServed returns the PersistentVolume of the claim. It follows the advice of a claim that waits for a choice.
 func (s *rebindStory) awaitServed() string {
 	claims := s.Client.CoreV1().PersistentVolumeClaims(s.tenant.Namespace)
-	sidecar.Eventually(s.t, "NOT SERVED: the claim is bound", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "NOT SERVED: the claim is bound", func(ctx context.Context) (bool, error) {
 		claim, err := claims.Get(ctx, "data", metav1.GetOptions{})
 		if err != nil || claim.Status.Phase == corev1.ClaimBound {
 			return true, err

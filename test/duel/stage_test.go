@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -191,7 +192,7 @@ func (s *stage) pause(d time.Duration) {
 	}
 }
 
-// await lets life go on until nothing is pending. It fails the test with what is left after sidecar.Patience.
+// await lets life go on until nothing is pending. It fails the test with what is left after await.Patience.
 func (s *stage) await(pending func() []string) {
 	s.t.Helper()
 	for start, round := time.Now(), 1; ; round++ {
@@ -200,9 +201,9 @@ func (s *stage) await(pending func() []string) {
 		if len(left) == 0 {
 			return
 		}
-		if time.Since(start) > sidecar.Patience {
+		if time.Since(start) > await.Patience {
 			s.skipIfUnprotected()
-			s.t.Fatalf("after %s:\n%s", sidecar.Patience, strings.Join(left, "\n"))
+			s.t.Fatalf("after %s:\n%s", await.Patience, strings.Join(left, "\n"))
 		}
 		if round%100 == 0 { // Reading the logs is too costly for each round.
 			s.skipIfUnprotected()

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -51,7 +52,7 @@ func (s *stage) deleteClaim(name string) {
 
 func awaitClaimGone(t *testing.T, w *sidecar.World, name string) {
 	t.Helper()
-	sidecar.Eventually(t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
 		_, err := w.Client.CoreV1().PersistentVolumeClaims(w.Namespace).Get(ctx, name, metav1.GetOptions{})
 		return err != nil, sidecar.IgnoreNotFound(err)
 	})

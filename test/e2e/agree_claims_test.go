@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -54,7 +55,7 @@ func (s *environment) agreeOn(object, reason string, stuck bool) (diagnosedDrive
 	s.t.Helper()
 	var driver diagnosedDriver
 	var cause diagnosedCause
-	sidecar.Eventually(s.t, fmt.Sprintf("status says %s for %s, stuck: %t", reason, object, stuck), func(context.Context) (bool, error) {
+	await.Eventually(s.t, fmt.Sprintf("status says %s for %s, stuck: %t", reason, object, stuck), func(context.Context) (bool, error) {
 		status, _ := ask[diagnosedStatus](s.t, s.Cluster.Kubeconfig(), "status", "-n", s.Namespace)
 		driver = status.driver(s.Driver.Name())
 		cause = driver.causeOf(object)
@@ -80,7 +81,7 @@ func TestCommandsLinkAClaimToTheDeletionOfItsDirectory(t *testing.T) {
 	s.Driver.Add(hold)
 	s.Driver.Add(memdriver.Hang("CreateVolume", 1))
 	s.DeleteClaim(t, "data")
-	sidecar.Eventually(t, "the driver deletes", func(context.Context) (bool, error) { return len(s.Driver.Calls("DeleteVolume")) > 0, nil })
+	await.Eventually(t, "the driver deletes", func(context.Context) (bool, error) { return len(s.Driver.Calls("DeleteVolume")) > 0, nil })
 	s.Claim(t, fixture.Claim("data").Class(class))
 
 	_, cause := s.agreeOn(s.Namespace+"/data", "WaitForDeletion", false)
@@ -93,7 +94,7 @@ func TestCommandsLinkAClaimToTheDeletionOfItsDirectory(t *testing.T) {
 
 	// The event outlives the wait.
 	repaired.Store(true)
-	sidecar.Eventually(t, "the claim is in progress", func(context.Context) (bool, error) {
+	await.Eventually(t, "the claim is in progress", func(context.Context) (bool, error) {
 		status, code := ask[diagnosedStatus](t, s.Cluster.Kubeconfig(), "status", "-n", s.Namespace)
 		return code == 0 && status.driver(s.Driver.Name()).causeOf(s.Namespace+"/data").Reason == "InProgress", nil
 	})

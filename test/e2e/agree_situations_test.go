@@ -16,6 +16,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -254,7 +255,7 @@ var situations = []struct {
 		m.pendingClaim(fixture.Claim("populated").Class(m.defaultClass()).From("example.com", "Image", "image"))
 		m.Claim(m.t, fixture.Claim("unscheduled").Class(late))
 		m.userPod("web-0", "", claimSource("unscheduled"))
-		sidecar.Eventually(m.t, "the scheduler has tried", func(ctx context.Context) (bool, error) {
+		await.Eventually(m.t, "the scheduler has tried", func(ctx context.Context) (bool, error) {
 			pod, err := m.Client.CoreV1().Pods(m.Namespace).Get(ctx, "web-0", metav1.GetOptions{})
 			return err == nil && len(pod.Status.Conditions) > 0, err
 		})
@@ -293,7 +294,7 @@ var situations = []struct {
 	}},
 	{name: "an old claim gets its first pod", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
 		claim := m.Claim(m.t, fixture.Claim("old").Class(m.Class(m.t, fixture.Class("later").WaitForFirstConsumer())))
-		sidecar.Eventually(m.t, "the claim is clearly older than its pod", func(context.Context) (bool, error) {
+		await.Eventually(m.t, "the claim is clearly older than its pod", func(context.Context) (bool, error) {
 			return time.Since(claim.CreationTimestamp.Time) > 3*time.Second, nil
 		})
 		pod := cluster.Create(m.t, m.Client.CoreV1().Pods(m.Namespace).Create, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "first"}, Spec: corev1.PodSpec{
@@ -339,7 +340,7 @@ func (m *mixedCluster) rejectVolumesOf(class string) {
 		ObjectMeta: meta,
 		Spec:       admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: class, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
 	})
-	sidecar.Eventually(m.t, "the policy is effective", func(ctx context.Context) (bool, error) {
+	await.Eventually(m.t, "the policy is effective", func(ctx context.Context) (bool, error) {
 		dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
 		_, err := m.Client.CoreV1().PersistentVolumes().Create(ctx, fixture.PV("probe").Driver(m.Driver.Name()).Class(class).Obj(), dryRun)
 		return err != nil && strings.Contains(err.Error(), "ValidatingAdmissionPolicy"), nil

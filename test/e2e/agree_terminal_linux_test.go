@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -54,7 +55,7 @@ func TestCommandsFitTheTerminal(t *testing.T) {
 	s.Claim(t, fixture.Claim("data").Class(class))
 	_, pv := s.Bound(t, "data")
 	s.DeleteClaim(t, "data")
-	sidecar.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
 		live, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, pv.Name, metav1.GetOptions{})
 		return err == nil && live.Status.Phase == corev1.VolumeReleased, err
 	})

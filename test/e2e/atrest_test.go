@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 // diagnoseAtRest returns the first diagnosis during which the cluster didn't change. The commands run one after the
@@ -21,7 +21,7 @@ func (m *mixedCluster) diagnoseAtRest() *diagnosis {
 	t := m.t
 	t.Helper()
 	// These writes come late. Without the wait, the first diagnosis would rarely count.
-	sidecar.Eventually(t, "the records of bound claims are cleared", func(context.Context) (bool, error) {
+	await.Eventually(t, "the records of bound claims are cleared", func(context.Context) (bool, error) {
 		records := strings.Join(m.records(), "\n")
 		return !slices.ContainsFunc(m.volumes(), func(pv corev1.PersistentVolume) bool { return strings.Contains(records, `"`+pv.Name+`"`) }), nil
 	})

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -102,6 +103,6 @@ func TestCheckAndStatusAgreeWithoutLeaderElection(t *testing.T) {
 	}
 	wantServed(false)
 	k.logs.Store(pod.Name, sidecar.Start(t, s.containerOptions(pod, 0)).Log)
-	sidecar.Eventually(t, "the sidecar serves", func(context.Context) (bool, error) { return serves(), nil })
+	await.Eventually(t, "the sidecar serves", func(context.Context) (bool, error) { return serves(), nil })
 	wantServed(true)
 }

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -21,7 +22,7 @@ func (tc workloadCase) startLeader(t *testing.T) (s *environment, ws *manual.Wor
 	t.Helper()
 	s, ws, check, template := tc.install(t)
 	s.sidecar = sidecar.Start(t, s.containerOptions(s.createReadyPodOf(s.Namespace, template), 0))
-	sidecar.Eventually(t, "the sidecar serves", func(context.Context) (bool, error) {
+	await.Eventually(t, "the sidecar serves", func(context.Context) (bool, error) {
 		code, _ := ws.Try(check + " --serving")
 		return code == 0, nil
 	})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -135,7 +136,7 @@ func findsNoSocket(s *environment) {
 }
 
 func waitsForDriver(s *environment) {
-	sidecar.Eventually(s.t, "the sidecar waits for the driver", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "the sidecar waits for the driver", func(ctx context.Context) (bool, error) {
 		_, body, err := s.sidecar.Get(ctx, "/readyz")
 		return strings.Contains(body, "not ready: driver"), err
 	})
@@ -148,7 +149,7 @@ func findsNoStorage(s *environment) {
 		Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 		Volumes:     []corev1.Volume{{Name: "data", VolumeSource: claimSource("waiting")}},
 	}})
-	sidecar.Eventually(s.t, "the scheduler finds no storage", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "the scheduler finds no storage", func(ctx context.Context) (bool, error) {
 		pod, err := s.Client.CoreV1().Pods(s.Namespace).Get(ctx, "user", metav1.GetOptions{})
 		return err == nil && strings.Contains(pod.Status.String(), "enough free storage"), err
 	})

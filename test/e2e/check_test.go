@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -62,7 +63,7 @@ func TestCheckReportsFailures(t *testing.T) {
 		leading.Args = append(leading.Args, "--leader-election")
 		return leading
 	}())
-	first.Says(t, "Leading", sidecar.Patience)
+	first.Says(t, "Leading", await.Patience)
 	socket := "--csi-address=" + s.Driver.Socket()
 	code, report := runCheck(t, o, socket, "--enable-capacity")
 	if code != 1 || report.Ready {

@@ -20,6 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -349,7 +350,7 @@ func forbidLeasesByQuota(s *environment) {
 	quota := cluster.Create(s.t, quotas.Create, &corev1.ResourceQuota{ObjectMeta: meta, Spec: corev1.ResourceQuotaSpec{Hard: none}})
 	quota.Status = corev1.ResourceQuotaStatus{Hard: none, Used: none} // its controller does not run
 	must[*corev1.ResourceQuota](s.t)(quotas.UpdateStatus(s.t.Context(), quota, metav1.UpdateOptions{}))
-	sidecar.Eventually(s.t, "the quota is effective", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "the quota is effective", func(ctx context.Context) (bool, error) {
 		dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
 		_, err := s.Client.CoordinationV1().Leases(s.Namespace).Create(ctx, &coordinationv1.Lease{ObjectMeta: meta}, dryRun)
 		return apierrors.IsForbidden(err), nil

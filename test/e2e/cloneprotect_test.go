@@ -11,10 +11,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // createProtectedSource creates a claim with the finalizer of a clone's source, and its retained volume of the driver. It
@@ -41,7 +41,7 @@ func TestSourceOutlivesTheCallForADeletedClone(t *testing.T) {
 	s.DeleteClaim(t, "source")
 
 	// The sidecar looks again every second, so the second line shows that the first decision has lasted.
-	sidecar.Eventually(t, "the sidecar has kept the finalizer twice", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the sidecar has kept the finalizer twice", func(ctx context.Context) (bool, error) {
 		kept := strings.Count(s.sidecar.Log(), "Keeping the finalizer of the source: it is being cloned")
 		source, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, "source", metav1.GetOptions{})
 		if err != nil || !slices.Contains(source.Finalizers, wellknown.FinalizerCloneSource) {

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // sourceOf returns the ID of the content source of a CreateVolume call; "" for none.
@@ -64,8 +64,8 @@ func TestCreatesPerSourceAreLimited(t *testing.T) {
 		}
 		return calls
 	}
-	sidecar.Eventually(t, "two calls from each source have started", func(context.Context) (bool, error) { return len(copies()) == 4, nil })
-	sidecar.Eventually(t, "the other claims wait for their source", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "two calls from each source have started", func(context.Context) (bool, error) { return len(copies()) == 4, nil })
+	await.Eventually(t, "the other claims wait for their source", func(ctx context.Context) (bool, error) {
 		_, page, err := s.sidecar.Get(ctx, "/metrics")
 		return strings.Contains(page, "\ncontroller_creates_waiting_for_source 6\n"), err
 	})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -79,7 +80,7 @@ func TestNodeDoesNotDeleteByAnOldList(t *testing.T) {
 	_, pv := w.Bound(t, "data")
 	stopCleanly(t, first)
 	w.DeleteClaim(t, "data")
-	sidecar.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
 		live, err := pvs.Get(ctx, pv.Name, metav1.GetOptions{})
 		return err == nil && live.Status.Phase == corev1.VolumeReleased, err
 	})
@@ -107,7 +108,7 @@ func TestNodeDoesNotDeleteByAnOldList(t *testing.T) {
 		return true
 	})
 	start()
-	sidecar.Eventually(t, "the released PersistentVolume is gone", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the released PersistentVolume is gone", func(ctx context.Context) (bool, error) {
 		_, err := pvs.Get(ctx, pv.Name, metav1.GetOptions{})
 		return apierrors.IsNotFound(err), sidecar.IgnoreNotFound(err)
 	})
@@ -152,7 +153,7 @@ func TestRefusalsAtTheStartSwitchNothingOff(t *testing.T) {
 	s.waitForCapacityObjects(1)
 	s.createSnapshot("orphan", "data", wellknown.FinalizerSnapshotSource)
 	snapshots := s.snapshotClient().SnapshotV1().VolumeSnapshots(w.Namespace)
-	sidecar.Eventually(t, "the snapshot is swept", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the snapshot is swept", func(ctx context.Context) (bool, error) {
 		live, err := snapshots.Get(ctx, "orphan", metav1.GetOptions{})
 		return err == nil && !slices.Contains(live.Finalizers, wellknown.FinalizerSnapshotSource), err
 	})

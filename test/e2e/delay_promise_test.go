@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -181,7 +182,7 @@ func TestManyWaitingVolumesGetAWarning(t *testing.T) {
 		t.Errorf("warnings on %v while only %d volumes wait", warned, tolerated)
 	}
 	grow(waiting)
-	sidecar.Eventually(t, "the pod and each further volume have a warning", func(context.Context) (bool, error) {
+	await.Eventually(t, "the pod and each further volume have a warning", func(context.Context) (bool, error) {
 		return len(warnedIn(s.Namespace)) > 0 && len(warnedIn(metav1.NamespaceDefault)) >= waiting-tolerated, nil
 	})
 	s.setDeleteDelay(class, "0")

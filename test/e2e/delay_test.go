@@ -12,11 +12,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // withDeleteDelay starts a sidecar whose delay no test outlasts.
@@ -38,7 +38,7 @@ func isReleased(pv *corev1.PersistentVolume) bool { return pv.Status.Phase == co
 
 func (s *environment) awaitPV(name, what string, done func(*corev1.PersistentVolume) bool) (pv *corev1.PersistentVolume) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, name+" "+what, func(ctx context.Context) (_ bool, err error) {
+	await.Eventually(s.t, name+" "+what, func(ctx context.Context) (_ bool, err error) {
 		pv, err = s.Client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
 		return err == nil && done(pv), err
 	})
@@ -48,7 +48,7 @@ func (s *environment) awaitPV(name, what string, done func(*corev1.PersistentVol
 // awaitPVEvent returns all events of the PersistentVolume, once one has the type and the text.
 func (s *environment) awaitPVEvent(pv, kind, text string) (events []corev1.Event) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, pv+" has an event with "+text, func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, pv+" has an event with "+text, func(ctx context.Context) (bool, error) {
 		list, err := s.Client.CoreV1().Events("").List(ctx, metav1.ListOptions{FieldSelector: "involvedObject.name=" + pv})
 		if err != nil {
 			return false, err
@@ -61,7 +61,7 @@ func (s *environment) awaitPVEvent(pv, kind, text string) (events []corev1.Event
 
 func (s *environment) awaitSample(sample string) (page string) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, "the metrics have "+sample, func(ctx context.Context) (_ bool, err error) {
+	await.Eventually(s.t, "the metrics have "+sample, func(ctx context.Context) (_ bool, err error) {
 		_, page, err = s.sidecar.Get(ctx, "/metrics")
 		return strings.Contains(page, sample+"\n"), err
 	})

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -53,7 +54,7 @@ func (s *environment) startInPod(args ...string) {
 // killIdle kills the sidecar when it has no records, which would delay deletions by minutes.
 func (s *environment) killIdle() {
 	s.t.Helper()
-	sidecar.Eventually(s.t, "the records are cleared", func(context.Context) (bool, error) { return s.countRecords() == 0, nil })
+	await.Eventually(s.t, "the records are cleared", func(context.Context) (bool, error) { return s.countRecords() == 0, nil })
 	s.sidecar.Kill()
 }
 
@@ -110,7 +111,7 @@ func (s *environment) awaitOnlyPVs(kept ...userData) {
 		want = append(want, data.pv.Name)
 	}
 	slices.Sort(want)
-	sidecar.Eventually(s.t, fmt.Sprint("the operations have ended, and the PersistentVolumes are ", want), func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, fmt.Sprint("the operations have ended, and the PersistentVolumes are ", want), func(ctx context.Context) (bool, error) {
 		ended := s.countRecords() == 0 // first, because an operation may end with a PersistentVolume
 		names, err := s.PVs(ctx)
 		for _, data := range kept {
@@ -125,7 +126,7 @@ func (s *environment) awaitOnlyPVs(kept ...userData) {
 // awaitVerdict waits until the PersistentVolume is gone, or has an event of the sidecar that is wanted.
 func (s *environment) awaitVerdict(pv string, wanted func(corev1.Event) bool) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, pv+" is gone or has the event", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, pv+" is gone or has the event", func(ctx context.Context) (bool, error) {
 		if _, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, pv, metav1.GetOptions{}); err != nil {
 			return true, sidecar.IgnoreNotFound(err)
 		}
@@ -212,7 +213,7 @@ func TestReplayDoesNotOverwriteTheFilesOfANewClaim(t *testing.T) {
 	s.Claim(t, fixture.Claim("data").Class(class))
 	data := s.fill("data", files)
 	finishCopy()
-	sidecar.Eventually(t, "the operation has ended", func(context.Context) (bool, error) {
+	await.Eventually(t, "the operation has ended", func(context.Context) (bool, error) {
 		return s.countRecords() == 0 || slices.ContainsFunc(s.createsOf(orphan)[1:], func(call memdriver.Call) bool { return call.Worked }), nil
 	})
 	s.wantIntact(data)
@@ -300,7 +301,7 @@ func TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply(t *testing.T) {
 			deleting, finishDeleting := memdriver.Block("DeleteVolume")
 			s.Driver.Add(deleting)
 			s.removeClaims(names...)
-			sidecar.Eventually(t, "the driver deletes each volume", func(context.Context) (bool, error) {
+			await.Eventually(t, "the driver deletes each volume", func(context.Context) (bool, error) {
 				return !slices.ContainsFunc(old, func(pv *corev1.PersistentVolume) bool { return len(s.deletesOf(pv)) == 0 }), nil
 			})
 			if tc.killed {
@@ -313,7 +314,7 @@ func TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply(t *testing.T) {
 				s.startInPod()
 			}
 			for i, name := range names {
-				sidecar.Eventually(t, "claim "+name+" is bound, or is told what it waits for", func(ctx context.Context) (bool, error) {
+				await.Eventually(t, "claim "+name+" is bound, or is told what it waits for", func(ctx context.Context) (bool, error) {
 					claim, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
 					told := slices.ContainsFunc(eventObjects(t, s.World, s.Namespace, name), func(event corev1.Event) bool {
 						return event.InvolvedObject.UID == claim.UID && strings.Contains(event.Message, old[i].Name)
@@ -331,7 +332,7 @@ func TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply(t *testing.T) {
 			for _, name := range names {
 				written = append(written, s.fill(name, 1))
 			}
-			sidecar.Eventually(t, "the driver has finished each deletion", func(context.Context) (bool, error) {
+			await.Eventually(t, "the driver has finished each deletion", func(context.Context) (bool, error) {
 				return !s.Driver.AtWork(), nil
 			})
 			s.awaitOnlyPVs(written...)
@@ -420,7 +421,7 @@ func TestVolumesThatAreDueTogetherDeleteTheirDirectoryOnceAndLast(t *testing.T) 
 			for range kills {
 				before := len(s.usersOfDirectory(released))
 				s.startInPod("--kube-api-qps=50", "--kube-api-burst=5") // so that the kill finds it in the middle
-				sidecar.Eventually(t, "a PersistentVolume has gone", func(context.Context) (bool, error) {
+				await.Eventually(t, "a PersistentVolume has gone", func(context.Context) (bool, error) {
 					return len(s.usersOfDirectory(released)) < max(before, 1), nil
 				})
 				s.sidecar.Kill()

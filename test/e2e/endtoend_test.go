@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -51,7 +52,7 @@ func TestEndToEndMetrics(t *testing.T) {
 			}
 		}()
 		// A claim may be bound before it is counted.
-		sidecar.Eventually(t, "the metrics have the expected values", func(ctx context.Context) (done bool, err error) {
+		await.Eventually(t, "the metrics have the expected values", func(ctx context.Context) (done bool, err error) {
 			got, err = samplesOf(ctx, s, served, failed, ignored)
 			return slices.Equal(got, want), err
 		})

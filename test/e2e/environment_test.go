@@ -14,6 +14,7 @@ import (
 	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -52,7 +53,7 @@ func (s *environment) cleanUp(remove func(context.Context) error) {
 }
 
 // waitForLog waits until the sidecar's log contains the text.
-func (s *environment) waitForLog(text string) { s.sidecar.Says(s.t, text, sidecar.Patience) }
+func (s *environment) waitForLog(text string) { s.sidecar.Says(s.t, text, await.Patience) }
 
 // snapshotClient returns a client with admin rights.
 func (s *environment) snapshotClient() *snapclientset.Clientset {
@@ -91,7 +92,7 @@ func (s *environment) createNode(name string, segment map[string]string) {
 // waitForAnnotation waits until a claim has the annotation, or does not have it if want is false.
 func (s *environment) waitForAnnotation(claim, annotation string, want bool) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, claim+": "+annotation, func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, claim+": "+annotation, func(ctx context.Context) (bool, error) {
 		live, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, claim, metav1.GetOptions{})
 		if err != nil {
 			return false, err
@@ -174,7 +175,7 @@ func (s *environment) createNamespace() string {
 func (s *environment) waitForCapacityObjects(n int) []storagev1.CSIStorageCapacity {
 	s.t.Helper()
 	var items []storagev1.CSIStorageCapacity
-	sidecar.Eventually(s.t, "capacity is published", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "capacity is published", func(ctx context.Context) (bool, error) {
 		list, err := s.Client.StorageV1().CSIStorageCapacities(s.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err

@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -77,12 +78,12 @@ func TestExamplesGetVolumes(t *testing.T) {
 
 	// A pod needs the default service account. The test stands in for the scheduler.
 	claims := s.Client.CoreV1().PersistentVolumeClaims(w.Namespace)
-	sidecar.Eventually(t, "there is a default service account", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "there is a default service account", func(ctx context.Context) (bool, error) {
 		_, err := s.Client.CoreV1().ServiceAccounts(w.Namespace).Get(ctx, "default", metav1.GetOptions{})
 		return err == nil, sidecar.IgnoreNotFound(err)
 	})
 	s.applyExample("ephemeral.yaml", names)
-	sidecar.Eventually(t, "the claim of the pod has a node", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the claim of the pod has a node", func(ctx context.Context) (bool, error) {
 		err := cluster.Modify(ctx, "job-scratch", claims.Get, claims.Update, func(claim *corev1.PersistentVolumeClaim) {
 			metav1.SetMetaDataAnnotation(&claim.ObjectMeta, wellknown.AnnSelectedNode, "some-node")
 		})

@@ -21,6 +21,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -111,7 +112,7 @@ func (c *onCall) restartPod() {
 			t.Log(p.Log())
 		}
 	})
-	sidecar.Eventually(t, "the sidecar has started", func(context.Context) (bool, error) {
+	await.Eventually(t, "the sidecar has started", func(context.Context) (bool, error) {
 		return strings.Contains(p.Log(), "Connected to the CSI driver"), nil
 	})
 }
@@ -218,7 +219,7 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 		"a refused request, with the arguments of the sidecar": func(t *testing.T, c *onCall) {
 			claim := c.Claim(t, fixture.Claim("wrong").Class(c.Class(t, fixture.Class("wrong").Parameters(wrong))))
 			c.Event(t, "wrong", "ProvisioningFailed")
-			sidecar.Eventually(t, "the request is not the recorded one", func(context.Context) (bool, error) {
+			await.Eventually(t, "the request is not the recorded one", func(context.Context) (bool, error) {
 				return !strings.Contains(c.run(operationsInPodDoc, ""), string(claim.UID)), nil
 			})
 			for _, doc := range []docCommand{explainClaimDoc, explainInPodDoc} {
@@ -237,7 +238,7 @@ func TestDocumentedExplainFindsTheCause(t *testing.T) {
 		"a generic ephemeral volume": func(t *testing.T, c *onCall) {
 			template := &corev1.PersistentVolumeClaimTemplate{Spec: fixture.Claim("").Class(late).Obj().Spec}
 			c.userPod("job", "", corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{VolumeClaimTemplate: template}})
-			sidecar.Eventually(t, "the claim exists and the scheduler has tried", func(ctx context.Context) (bool, error) {
+			await.Eventually(t, "the claim exists and the scheduler has tried", func(ctx context.Context) (bool, error) {
 				if _, err := c.Client.CoreV1().PersistentVolumeClaims(c.Namespace).Get(ctx, "job-data", metav1.GetOptions{}); err != nil {
 					return false, sidecar.IgnoreNotFound(err)
 				}
@@ -302,7 +303,7 @@ func TestDocumentedExplainFindsTheSidecar(t *testing.T) {
 	c.Driver.Add(memdriver.Fail("CreateVolume", codes.Unavailable, 0)) // the operation stays open
 	c.Claim(t, fixture.Claim("second").Class(c.defaultClass()))
 	c.Event(t, "second", "ProvisioningFailed")
-	sidecar.Eventually(t, "14 calls have failed", func(context.Context) (bool, error) {
+	await.Eventually(t, "14 calls have failed", func(context.Context) (bool, error) {
 		return len(c.Driver.Calls("CreateVolume")) > 15, nil
 	})
 	c.explains("second", "/second is failing: ", "told to fail", "Last failure")
@@ -311,7 +312,7 @@ func TestDocumentedExplainFindsTheSidecar(t *testing.T) {
 	c.prints(explainInPodDoc, "second", "/second is blocked: the driver is not connected")
 	c.prints(explainInPodDoc, "first", "/first is not waiting for anything")
 
-	c.pod.Stop(sidecar.Patience)
+	c.pod.Stop(await.Patience)
 	c.prints(explainClaimDoc, "second", "/second is blocked: no sidecar is active")
 	c.prints(explainVolumeDoc, pv.Name, "is not waiting for anything: its phase is Bound")
 }
@@ -325,7 +326,7 @@ func TestDocumentedExplainShowsAFailedDetach(t *testing.T) {
 	attachment := cluster.Create(t, attachments.Create, fixture.Attachment(name, c.Driver.Name(), name, "some-node"))
 	attachment.Status.DetachError = &storagev1.VolumeError{Message: "the device is busy"}
 	must[*storagev1.VolumeAttachment](t)(attachments.UpdateStatus(t.Context(), attachment, metav1.UpdateOptions{}))
-	sidecar.Eventually(t, "the PersistentVolume is released", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the PersistentVolume is released", func(ctx context.Context) (bool, error) {
 		pv, err := volumes.Get(ctx, name, metav1.GetOptions{})
 		return err == nil && pv.Status.Phase == corev1.VolumeReleased, err
 	})

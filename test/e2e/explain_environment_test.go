@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -133,7 +134,7 @@ func (s *environment) nodeNames() ([]string, error) {
 func (s *environment) waitForCreate(name string) memdriver.Call {
 	s.t.Helper()
 	var call memdriver.Call
-	sidecar.Eventually(s.t, "CreateVolume is called for "+name, func(context.Context) (bool, error) {
+	await.Eventually(s.t, "CreateVolume is called for "+name, func(context.Context) (bool, error) {
 		calls := s.Driver.Calls("CreateVolume")
 		i := slices.IndexFunc(calls, func(c memdriver.Call) bool { return c.Key == name })
 		if i >= 0 {

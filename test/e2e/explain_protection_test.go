@@ -11,17 +11,17 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // settingWarnings waits for a Warning about the settings of an object, and returns all of them.
 func (s *environment) settingWarnings(namespace, name string) (found []corev1.Event) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, name+" has a Warning", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, name+" has a Warning", func(ctx context.Context) (bool, error) {
 		list, err := s.Client.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{
 			FieldSelector: "type=Warning,reason=InvalidSetting,involvedObject.name=" + name,
 		})
@@ -92,7 +92,7 @@ func TestProtectionIsPromisedOnlyWhileOurSidecarServes(t *testing.T) {
 	}
 	ws.Run("kubectl delete --wait=false pv " + pv.Name)
 	c.explains("data", "deleted immediately, because its PersistentVolume is being deleted")
-	c.pod.Stop(sidecar.Patience)
+	c.pod.Stop(await.Patience)
 	c.prints(explainClaimDoc, "data", "might not be enforced")
 }
 
@@ -153,7 +153,7 @@ func TestPodWhoseVolumesExcludeEachOther(t *testing.T) {
 		}})
 	}
 	awaitNodeA := func() {
-		sidecar.Eventually(t, "the pod is on "+nodeA, func(ctx context.Context) (bool, error) {
+		await.Eventually(t, "the pod is on "+nodeA, func(ctx context.Context) (bool, error) {
 			pod, err := c.Client.CoreV1().Pods(c.Namespace).Get(ctx, "app", metav1.GetOptions{})
 			return err == nil && pod.Spec.NodeName == nodeA, err
 		})
@@ -166,7 +166,7 @@ func TestPodWhoseVolumesExcludeEachOther(t *testing.T) {
 	ws.Run("kubectl delete pod/app pvc/data pvc/logs -n " + c.Namespace)
 	c.waitForRelease(earlier.Name)
 
-	c.pod.Stop(sidecar.Patience)
+	c.pod.Stop(await.Patience)
 	deploy(data, logs)
 	c.waitForAnnotation("logs", wellknown.AnnSelectedNode, true)
 	c.restartPod()
@@ -194,7 +194,7 @@ func TestExplainKnowsThatAClaimGetsTheVolumeThatItNames(t *testing.T) {
 	c.startDeployment()
 	class := c.Class(t, rebindingClass("true"))
 	fits, small := c.releaseNew("fits", class), c.releaseNew("large", class)
-	c.pod.Stop(sidecar.Patience)
+	c.pod.Stop(await.Patience)
 	c.Claim(t, fixture.Claim("fits").Class(class).Volume(fits.Name))
 	c.Claim(t, fixture.Claim("large").Class(class).Volume(small.Name).Size("5Gi"))
 	c.prints(explainClaimDoc, "fits", "is blocked", "sidecar", "It gets PersistentVolume "+fits.Name)

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -215,7 +216,7 @@ func (s *environment) checkOutcome(e explanation) {
 		}
 		return
 	case "refuse":
-		sidecar.Eventually(s.t, "the claim has an event with the cause", func(ctx context.Context) (bool, error) {
+		await.Eventually(s.t, "the claim has an event with the cause", func(ctx context.Context) (bool, error) {
 			list, err := s.Client.CoreV1().Events(s.Namespace).List(ctx, metav1.ListOptions{})
 			if err != nil {
 				return false, err
@@ -245,7 +246,7 @@ func TestExplainDeletion(t *testing.T) {
 		t.Errorf("answer %q because of %q for a bound volume", e.Answer, e.Cause)
 	}
 	s.DeleteClaim(t, sourceClaim)
-	sidecar.Eventually(t, "the PersistentVolume is released", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the PersistentVolume is released", func(ctx context.Context) (bool, error) {
 		live, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, pv.Name, metav1.GetOptions{})
 		return err == nil && live.Status.Phase == corev1.VolumeReleased, err
 	})

@@ -11,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -39,7 +40,7 @@ func TestPrintedCommandsBringTheDataOfADeletedNamespaceBack(t *testing.T) {
 	old, pv := app.Bound(t, "data")
 	ws := manual.NewWorkstation(t, c.World)
 	ws.Run("kubectl delete --wait=false namespace " + app.Namespace)
-	sidecar.Eventually(t, "the namespace is gone", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the namespace is gone", func(ctx context.Context) (bool, error) {
 		_, err := c.Client.CoreV1().Namespaces().Get(ctx, app.Namespace, metav1.GetOptions{})
 		return apierrors.IsNotFound(err), sidecar.IgnoreNotFound(err)
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -21,12 +22,12 @@ import (
 // eventually runs a command until its output is as wanted.
 func (c *onCall) eventually(doc docCommand, name string, wanted func(output string) bool) {
 	c.t.Helper()
-	sidecar.Eventually(c.t, "the output is as wanted", func(context.Context) (bool, error) { return wanted(c.run(doc, name)), nil })
+	await.Eventually(c.t, "the output is as wanted", func(context.Context) (bool, error) { return wanted(c.run(doc, name)), nil })
 }
 
 func (s *environment) waitForRelease(pv string) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, pv+" is released", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, pv+" is released", func(ctx context.Context) (bool, error) {
 		live, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, pv, metav1.GetOptions{})
 		return err == nil && live.Status.Phase == corev1.VolumeReleased, err
 	})

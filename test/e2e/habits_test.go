@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -32,7 +33,7 @@ func withDriver(t *testing.T, cfg memdriver.Config) *environment {
 // waitForCreates waits until n calls of CreateVolume have ended.
 func (s *environment) waitForCreates(n int) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), sidecar.Patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), await.Patience)
 	defer cancel()
 	must[[]memdriver.Call](s.t)(s.Driver.WaitEnded(ctx, "CreateVolume", n))
 }
@@ -68,7 +69,7 @@ func TestCorrectedClassFreesItsClaim(t *testing.T) {
 			if event := s.Event(t, "data", "ProvisioningFailed"); !strings.Contains(event, tc.wantError) {
 				t.Errorf("event %q, want %q", event, tc.wantError)
 			}
-			process.Says(t, tc.wantError, sidecar.Patience)
+			process.Says(t, tc.wantError, await.Patience)
 
 			if err := s.Client.StorageV1().StorageClasses().Delete(t.Context(), class, metav1.DeleteOptions{}); err != nil {
 				t.Fatal(err)
@@ -141,9 +142,9 @@ func TestRolloutWithDriverThatLooksUpAndThenCreates(t *testing.T) {
 	s := withDriver(t, memdriver.Config{Habits: memdriver.Habits{LookUpThenCreate: deadline}})
 	s.Driver.Add(memdriver.Rule{Method: "CreateVolume", Times: 1, Lag: time.Hour}) // however slow this test is
 	old := startLeader(t, s.World, "old", "--create-timeout="+deadline.String())
-	startCandidate(t, s.World, "new", "--create-timeout="+deadline.String()).Says(t, "Standing by", sidecar.Patience)
+	startCandidate(t, s.World, "new", "--create-timeout="+deadline.String()).Says(t, "Standing by", await.Patience)
 	s.Claim(t, fixture.Claim("data").Class(s.Class(t, fixture.Class("c"))))
-	sidecar.Eventually(t, "the backend works", func(context.Context) (bool, error) { return len(s.Driver.Volumes()) > 0, nil })
+	await.Eventually(t, "the backend works", func(context.Context) (bool, error) { return len(s.Driver.Volumes()) > 0, nil })
 
 	s.Driver.Stop()
 	stopCleanly(t, old)
@@ -193,7 +194,7 @@ func (s *environment) zeroLeaseQuota() sidecar.Options {
 	quota := cluster.Create(s.t, quotas.Create, &corev1.ResourceQuota{ObjectMeta: meta, Spec: corev1.ResourceQuotaSpec{Hard: none}})
 	quota.Status = corev1.ResourceQuotaStatus{Hard: none, Used: none} // the control plane has no quota controller
 	must[*corev1.ResourceQuota](s.t)(quotas.UpdateStatus(s.t.Context(), quota, metav1.UpdateOptions{}))
-	sidecar.Eventually(s.t, "the quota applies", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "the quota applies", func(ctx context.Context) (bool, error) {
 		dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
 		_, err := s.Client.CoordinationV1().Leases(s.Namespace).Create(ctx, &coordinationv1.Lease{ObjectMeta: meta}, dryRun)
 		return apierrors.IsForbidden(err), nil
@@ -216,7 +217,7 @@ func TestLeaderLeaseCannotBeCreated(t *testing.T) {
 			o := options(withDriver(t, memdriver.Config{}))
 			o.Args = append(o.Args, "--leader-election")
 			process := sidecar.Start(t, o)
-			process.Says(t, wantLog, sidecar.Patience)
+			process.Says(t, wantLog, await.Patience)
 			wantStatus(t, process, "/readyz", http.StatusServiceUnavailable)
 		})
 	}
@@ -236,7 +237,7 @@ func TestStopDoesNotWaitForDriverThatHasGone(t *testing.T) {
 			w.Driver.Add(memdriver.Hang("CreateVolume", 0), memdriver.Hang("DeleteVolume", 0))
 			w.DeleteClaim(t, "old")
 			w.Claim(t, fixture.Claim("new").Class(class))
-			sidecar.Eventually(t, "both calls have begun", func(context.Context) (bool, error) {
+			await.Eventually(t, "both calls have begun", func(context.Context) (bool, error) {
 				return len(w.Driver.Calls("CreateVolume", "DeleteVolume")) >= 3, nil
 			})
 			w.Driver.Stop()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -86,7 +87,7 @@ func (s *environment) mustServe(crashSafe bool) {
 	defer release()
 	s.Driver.Add(blocked)
 	claim := s.Claim(s.t, fixture.Claim("served").Class(s.defaultClass()))
-	sidecar.Eventually(s.t, "the driver is called", func(context.Context) (bool, error) {
+	await.Eventually(s.t, "the driver is called", func(context.Context) (bool, error) {
 		return len(s.Driver.Calls("CreateVolume")) > before, nil
 	})
 	leases := must[*coordinationv1.LeaseList](s.t)(s.Client.CoordinationV1().Leases("").List(s.t.Context(), metav1.ListOptions{}))
@@ -154,7 +155,7 @@ func TestLeaderStatusBeforeTheElection(t *testing.T) {
 	o.Kubeconfig = createLimitedAccount(t, w, rights{}) // its caches never sync
 	running := sidecar.Start(t, o)
 	wantOnly := func(name string) {
-		sidecar.Eventually(t, "the status of lease "+name+" is 0", func(ctx context.Context) (bool, error) {
+		await.Eventually(t, "the status of lease "+name+" is 0", func(ctx context.Context) (bool, error) {
 			const series = "leader_election_master_status{"
 			_, page, err := running.Get(ctx, "/metrics")
 			return strings.Count(page, series) == 1 && strings.Contains(page, series+`name="`+name+`"} 0`), err

@@ -8,6 +8,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
@@ -33,7 +34,7 @@ func TestNextLeaderProvisions(t *testing.T) {
 			w := newWorld(t)
 			class := w.Class(t, fixture.Class("c"))
 			first := startLeader(t, w, "first", tc.args...)
-			startCandidate(t, w, "second", tc.args...).Says(t, "Standing by", sidecar.Patience)
+			startCandidate(t, w, "second", tc.args...).Says(t, "Standing by", await.Patience)
 			w.Claim(t, fixture.Claim("before").Class(class))
 			w.Bound(t, "before")
 
@@ -73,7 +74,7 @@ func startCandidate(t *testing.T, w *sidecar.World, pod string, args ...string) 
 func startLeader(t *testing.T, w *sidecar.World, pod string, args ...string) *sidecar.Sidecar {
 	t.Helper()
 	leader := startCandidate(t, w, pod, args...)
-	leader.Says(t, "Leading", sidecar.Patience)
+	leader.Says(t, "Leading", await.Patience)
 	return leader
 }
 
@@ -82,7 +83,7 @@ func startLeader(t *testing.T, w *sidecar.World, pod string, args ...string) *si
 func waitForHolder(t *testing.T, w *sidecar.World, pod string) string {
 	t.Helper()
 	var holder string
-	sidecar.Eventually(t, pod+" leads", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, pod+" leads", func(ctx context.Context) (bool, error) {
 		lease, err := w.Client.CoordinationV1().Leases(w.Namespace).Get(ctx, leaseName(w), metav1.GetOptions{})
 		if err != nil || lease.Spec.HolderIdentity == nil {
 			return false, sidecar.IgnoreNotFound(err)

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -169,10 +170,10 @@ func TestStandbyTakesOverFromALeaderWithoutDriver(t *testing.T) {
 	defaults := []string{"--leader-election-lease-duration=15s", "--leader-election-renew-deadline=10s"}
 	leader := startLeader(t, w, "first", defaults...)
 	healthy := memdriver.Serve(t, memdriver.Config{Name: w.Driver.Name()})
-	startCandidate(t, w, "second", append(defaults, "--csi-address="+healthy.Socket())...).Says(t, "Standing by", sidecar.Patience)
+	startCandidate(t, w, "second", append(defaults, "--csi-address="+healthy.Socket())...).Says(t, "Standing by", await.Patience)
 	w.Driver.Stop()
 	leader.Says(t, "Lost the connection to the CSI driver", shortTimeout)
-	sidecar.Eventually(t, "the metrics show the lost connection", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the metrics show the lost connection", func(ctx context.Context) (bool, error) {
 		_, metrics, err := leader.Get(ctx, "/metrics")
 		return strings.Contains(metrics, fmt.Sprintf("driver_connected{driver_name=%q} 0", w.Driver.Name())), err
 	})
@@ -193,12 +194,12 @@ func TestStopLeavesOnlyTheLeaderLease(t *testing.T) {
 	w.Bound(t, "data")
 	leases := w.Client.CoordinationV1().Leases(w.Namespace)
 	// A stop that has to clear the record first may run out of time on a busy machine.
-	sidecar.Eventually(t, "the Lease of the operation is free", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the Lease of the operation is free", func(ctx context.Context) (bool, error) {
 		lease, err := leases.Get(ctx, leaseName(w)+"-op-0", metav1.GetOptions{})
 		return err == nil && lease.Annotations[wellknown.AnnOperation] == "", nil
 	})
 	stopCleanly(t, leader)
-	sidecar.Eventually(t, "one Lease is left", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "one Lease is left", func(ctx context.Context) (bool, error) {
 		list, err := leases.List(ctx, metav1.ListOptions{})
 		return err == nil && len(list.Items) == 1, err
 	})
@@ -257,7 +258,7 @@ func TestHTTPEndpointsOfLeaderAndStandby(t *testing.T) {
 	first.MustBeReady(t)
 	second := startCandidate(t, w, "second")
 	second.MustBeReady(t)
-	second.Says(t, "Standing by", sidecar.Patience)
+	second.Says(t, "Standing by", await.Patience)
 	for process, leads := range map[*sidecar.Sidecar]string{first: "1", second: "0"} {
 		for _, path := range []string{"/healthz", "/healthz/leader-election", "/readyz"} {
 			if status, body, err := process.Get(t.Context(), path); err != nil || status != http.StatusOK || body != "ok" {
@@ -293,7 +294,7 @@ func TestProcessesOfOnePod(t *testing.T) {
 	first := startLeader(t, w, "pod.one")
 	holder := waitForHolder(t, w, "pod-one")
 	second := startCandidate(t, w, "pod.one")
-	second.Says(t, "Standing by", sidecar.Patience)
+	second.Says(t, "Standing by", await.Patience)
 	stopCleanly(t, second)
 	if now := waitForHolder(t, w, "pod-one"); now != holder || !first.Running() {
 		t.Errorf("the lease is held by %q, want still by %q", now, holder)
@@ -304,7 +305,7 @@ func TestProcessesOfOnePod(t *testing.T) {
 
 	first.Kill()
 	again := startCandidate(t, w, "pod.one")
-	again.Says(t, "Leading", sidecar.Patience)
+	again.Says(t, "Leading", await.Patience)
 	// Another pod would have to wait until the lease expires, two minutes.
 	if strings.Contains(again.Log(), "Standing by") {
 		t.Error("the new container of the pod waited for the lease")
@@ -320,7 +321,7 @@ func TestForbiddenLeaseIsReportedBeforeTheCachesHaveSynced(t *testing.T) {
 	o := w.Options("--leader-election")
 	o.Kubeconfig = createLimitedAccount(t, w, rights{})
 	process := sidecar.Start(t, o)
-	process.Says(t, "Access to the leader Lease is forbidden", sidecar.Patience)
+	process.Says(t, "Access to the leader Lease is forbidden", await.Patience)
 	status, body, err := process.Get(t.Context(), "/readyz")
 	if status != http.StatusServiceUnavailable || !strings.Contains(body, "not ready: lease") || !strings.Contains(body, "not ready: caches") {
 		t.Errorf("/readyz answers %d %q, %v, want 503 with the lease and the caches", status, body, err)
@@ -333,7 +334,7 @@ func TestForbiddenLeaseIsReported(t *testing.T) {
 	w := newWorld(t)
 	o := w.Options("--leader-election", "--leader-election-namespace=default")
 	process := sidecar.Start(t, o)
-	process.Says(t, "Access to the leader Lease is forbidden", sidecar.Patience)
+	process.Says(t, "Access to the leader Lease is forbidden", await.Patience)
 	if !strings.Contains(process.Log(), "coordination.k8s.io") {
 		t.Error("the log does not name the rule")
 	}

@@ -10,10 +10,10 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // foreignMetrics are metrics in rules and dashboard that csi-provisioner does not serve. up is from Prometheus, the others
@@ -81,7 +81,7 @@ func scrapeAfterWork(t *testing.T) string {
 	defer release()
 	w.Driver.Add(memdriver.Fail("DeleteVolume", codes.Internal, 1), memdriver.Fail("CreateVolume", codes.Internal, 1), slow)
 	w.Claim(t, fixture.Claim("data").Class(w.defaultClass()))
-	sidecar.Eventually(t, "the operation is counted", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the operation is counted", func(ctx context.Context) (bool, error) {
 		_, page, err := w.sidecar.Get(ctx, "/metrics")
 		return strings.Contains(page, "controller_operations_in_flight 1"), err
 	})

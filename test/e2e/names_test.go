@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -81,7 +82,7 @@ func TestSavedPVIsFoundAfterTheTemplateChanged(t *testing.T) {
 	s.cleanUp(func(ctx context.Context) error { return pvs.Delete(ctx, saved.Name, metav1.DeleteOptions{}) })
 
 	o := s.Options(nameTemplate, "--v=4")
-	sidecar.Start(t, o).Says(t, "PersistentVolume "+saved.Name+" exists", sidecar.Patience)
+	sidecar.Start(t, o).Says(t, "PersistentVolume "+saved.Name+" exists", await.Patience)
 	if e := s.explain(o, "--csi-address="+o.Socket, s.Namespace+"/data"); !strings.Contains(e.text, saved.Name) {
 		t.Errorf("explain does not show %s: %s", saved.Name, e.text)
 	}
@@ -107,7 +108,7 @@ func TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames(t *testing.T) {
 	s.startInPod("--volume-name-template=${pvc.namespace}-${pvc.name}")
 
 	var bound, refused []string
-	sidecar.Eventually(t, "each claim is bound, or has a Warning that names the flag", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "each claim is bound, or has a Warning that names the flag", func(ctx context.Context) (bool, error) {
 		bound, refused = nil, nil
 		for _, name := range names {
 			claim, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})

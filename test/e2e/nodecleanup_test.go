@@ -7,6 +7,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -24,7 +25,7 @@ func startOnNode(t *testing.T, w *sidecar.World, node string) *sidecar.Sidecar {
 // waitForCleanupLeader waits until the instance of the node holds the lease of the node cleanup.
 func waitForCleanupLeader(t *testing.T, w *sidecar.World, node string) {
 	t.Helper()
-	sidecar.Eventually(t, "the instance of "+node+" runs the node cleanup", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the instance of "+node+" runs the node cleanup", func(ctx context.Context) (bool, error) {
 		lease, err := w.Client.CoordinationV1().Leases(w.Namespace).Get(ctx, leaseName(w)+"-cleanup", metav1.GetOptions{})
 		if err != nil {
 			return false, sidecar.IgnoreNotFound(err)

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -34,12 +35,12 @@ func BenchmarkStartOfNodes(b *testing.B) {
 			started = append(started, sidecar.Start(b, o))
 		}
 		for _, s := range started {
-			s.Says(b, `"Provisioning"`, sidecar.Patience)
+			s.Says(b, `"Provisioning"`, await.Patience)
 		}
 		for _, s := range started {
 			peak = max(peak, peakMemory(b, s.PID()))
 			s.Terminate()
-			s.Exits(b, sidecar.Patience)
+			s.Exits(b, await.Patience)
 		}
 	}
 	sent := float64(c.EtcdProxy().Sent()-before) / float64(b.N) / mib

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/collector"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -28,7 +29,7 @@ func TestOddTraceVariablesDoNotStopProvisioning(t *testing.T) {
 			w := newWorld(t)
 			o := w.Options("--otlp-endpoint=" + collector.Serve(t).Address())
 			o.Env = []string{variable}
-			sidecar.Start(t, o).Says(t, wantLog, sidecar.Patience)
+			sidecar.Start(t, o).Says(t, wantLog, await.Patience)
 			w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
 			w.Bound(t, "data")
 		})
@@ -44,7 +45,7 @@ func TestCapacityAPIIsNotServed(t *testing.T) {
 	o := w.Options("--enable-capacity", "--capacity-ownerref-level=-1")
 	o.Env = []string{"NAMESPACE=" + w.Namespace}
 	process := sidecar.Start(t, o)
-	process.Says(t, "does not serve csistoragecapacities", sidecar.Patience)
+	process.Says(t, "does not serve csistoragecapacities", await.Patience)
 	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
 	w.Bound(t, "data")
 	stopCleanly(t, process)
@@ -59,7 +60,7 @@ func TestRefusedGetCapacityIsToldOnTheClass(t *testing.T) {
 	o := s.Options("--enable-capacity", "--capacity-ownerref-level=-1")
 	o.Env = []string{"NAMESPACE=" + s.Namespace}
 	process := sidecar.Start(t, o)
-	sidecar.Eventually(t, "both zones are asked twice", func(context.Context) (bool, error) {
+	await.Eventually(t, "both zones are asked twice", func(context.Context) (bool, error) {
 		return len(s.Driver.Calls("GetCapacity")) >= 4, nil
 	})
 	stopCleanly(t, process) // it writes its pending events
@@ -81,7 +82,7 @@ func TestHTTPEndpointWithAnIPv6Address(t *testing.T) {
 	_ = listener.Close()
 	process := sidecar.Start(t, newWorld(t).Options("--http-endpoint=::1:0"))
 	process.MustBeReady(t)
-	process.Says(t, `address="[::1]:`, sidecar.Patience)
+	process.Says(t, `address="[::1]:`, await.Patience)
 }
 
 func TestGRPCLogsNothing(t *testing.T) {

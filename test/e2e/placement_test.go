@@ -19,6 +19,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -47,7 +48,7 @@ func (s *environment) requestedZones(claim *fixture.ClaimBuilder) (requisite, pr
 // waitForFailure waits for a failure of the claim whose event has all the texts.
 func (s *environment) waitForFailure(claim string, texts ...string) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, fmt.Sprintf("%s has an event with %q", claim, texts), func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, fmt.Sprintf("%s has an event with %q", claim, texts), func(ctx context.Context) (bool, error) {
 		list, err := s.Client.CoreV1().Events(s.Namespace).List(ctx, metav1.ListOptions{FieldSelector: "reason=ProvisioningFailed,involvedObject.name=" + claim})
 		return err == nil && slices.ContainsFunc(list.Items, func(event corev1.Event) bool {
 			return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(event.Message, text) })

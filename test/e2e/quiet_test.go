@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -77,7 +78,7 @@ func TestQuietEvents(t *testing.T) {
 			w.Driver.Add(memdriver.Fail("DeleteVolume", codes.Internal, 3))
 			w.DeleteClaim(t, "data")
 			w.Empty(t)
-			sidecar.Eventually(t, "the failed deletions have events", func(context.Context) (bool, error) {
+			await.Eventually(t, "the failed deletions have events", func(context.Context) (bool, error) {
 				return slices.Equal(eventCounts(t, w, metav1.NamespaceDefault, pv.Name), tc.pvs), nil
 			})
 		})

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -72,7 +73,7 @@ var features = map[string]feature{
 			s.Claim(s.t, fixture.Claim("restored").Class(class).FromSnapshot("snapshot"))
 			s.Bound(s.t, "restored")
 			for _, name := range []string{"snapshot", "left-behind"} {
-				sidecar.Eventually(s.t, name+" has no finalizer", func(ctx context.Context) (bool, error) {
+				await.Eventually(s.t, name+" has no finalizer", func(ctx context.Context) (bool, error) {
 					live, err := s.snapshotClient().SnapshotV1().VolumeSnapshots(s.Namespace).Get(ctx, name, metav1.GetOptions{})
 					return err == nil && len(live.Finalizers) == 0, err
 				})
@@ -127,7 +128,7 @@ var features = map[string]feature{
 		args:      []string{"--feature-gates=CrossNamespaceVolumeDataSource=true"},
 		use: func(s *environment) {
 			claim := s.restoreInOtherNamespace()
-			sidecar.Eventually(s.t, "the claim of the other namespace is bound", func(ctx context.Context) (bool, error) {
+			await.Eventually(s.t, "the claim of the other namespace is bound", func(ctx context.Context) (bool, error) {
 				live, err := s.Client.CoreV1().PersistentVolumeClaims(claim.Namespace).Get(ctx, claim.Name, metav1.GetOptions{})
 				return err == nil && live.Status.Phase == corev1.ClaimBound, err
 			})
@@ -161,7 +162,7 @@ var features = map[string]feature{
 				s.t.Errorf("owner %v, want the Deployment", owner)
 			}
 			s.Driver.Change(func(cfg *memdriver.Config) { cfg.CapacityBytes = 1 << 31 })
-			sidecar.Eventually(s.t, "the new capacity is published", func(context.Context) (bool, error) {
+			await.Eventually(s.t, "the new capacity is published", func(context.Context) (bool, error) {
 				return s.waitForCapacityObjects(1)[0].Capacity.Value() == 1<<31, nil
 			})
 			if err := s.Client.StorageV1().StorageClasses().Delete(s.t.Context(), class, metav1.DeleteOptions{}); err != nil {

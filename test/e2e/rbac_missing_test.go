@@ -11,10 +11,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // missingRights has a test for each shipped right, in which the sidecar lacks it. The keys describe the effect.
@@ -155,7 +155,7 @@ var missingRights = map[string]missingRight{
 		feature: "cross-namespace", resource: "referencegrants",
 		check: func(s *environment) {
 			claim := s.restoreInOtherNamespace()
-			sidecar.Eventually(s.t, "the claim has an event about the grants", func(ctx context.Context) (bool, error) {
+			await.Eventually(s.t, "the claim has an event about the grants", func(ctx context.Context) (bool, error) {
 				list, err := s.Client.CoreV1().Events(claim.Namespace).List(ctx, metav1.ListOptions{})
 				if err != nil {
 					return false, err
@@ -277,7 +277,7 @@ func (s *environment) handOver(claim string) {
 func (s *environment) mustFail(name string, claim *fixture.ClaimBuilder, cause string) {
 	s.t.Helper()
 	s.Claim(s.t, claim)
-	sidecar.Eventually(s.t, name+" has an event with "+cause, func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, name+" has an event with "+cause, func(ctx context.Context) (bool, error) {
 		list, err := s.Client.CoreV1().Events(s.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err

@@ -9,9 +9,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // patchRule is the rule that the sidecar asks for if it cannot change the finalizers of PersistentVolumes.
@@ -71,7 +71,7 @@ func (s *environment) checkReleasedPV(deleted bool) {
 		s.Empty(s.t)
 		return
 	}
-	sidecar.Eventually(s.t, "the PersistentVolume has an event with the rule", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "the PersistentVolume has an event with the rule", func(ctx context.Context) (bool, error) {
 		events, err := s.Client.CoreV1().Events(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err

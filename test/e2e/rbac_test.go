@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -142,7 +143,7 @@ func TestMissingRightIsReported(t *testing.T) {
 			}
 			s := newEnvironment(t, p, left, r.args...)
 			r.check(s)
-			deadline := time.Now().Add(sidecar.Patience)
+			deadline := time.Now().Add(await.Patience)
 			for !strings.Contains(plain(s.sidecar.Log()), r.wantLog) {
 				if time.Now().After(deadline) {
 					t.Fatalf("the log does not contain %q", r.wantLog)
@@ -205,9 +206,9 @@ func unreadyWithout(resource string) func(*environment) {
 			}
 			return status == http.StatusServiceUnavailable && onlyForbidden.MatchString(body), err
 		}
-		sidecar.Eventually(s.t, "/readyz names only the forbidden "+resource, lacksOnlyTheRight)
+		await.Eventually(s.t, "/readyz names only the forbidden "+resource, lacksOnlyTheRight)
 		s.handOver("unserved")
-		sidecar.Eventually(s.t, "/readyz still names only the forbidden "+resource, lacksOnlyTheRight)
+		await.Eventually(s.t, "/readyz still names only the forbidden "+resource, lacksOnlyTheRight)
 		if calls := s.Driver.Calls("CreateVolume"); len(calls) > 0 {
 			s.t.Errorf("calls %v", calls)
 		}

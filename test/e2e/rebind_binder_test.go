@@ -13,6 +13,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -70,7 +71,7 @@ func TestEarlierVolumeStaysReservedWhenTheBinderChoosesAnother(t *testing.T) {
 	})
 	s.sidecar = sidecar.Start(t, o)
 	s.Claim(t, fixture.Claim("data").Class(class))
-	sidecar.Eventually(t, "the sidecar writes claimRef", func(context.Context) (bool, error) { return writing.Load(), nil })
+	await.Eventually(t, "the sidecar writes claimRef", func(context.Context) (bool, error) { return writing.Load(), nil })
 	s.addSpareVolume(class)
 	s.hurryBinder()
 	s.Bound(t, "data")

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -24,7 +25,7 @@ import (
 // awaitSecondAfter waits until new objects get a later timestamp than this one. Timestamps have whole seconds.
 func awaitSecondAfter(t *testing.T, stamp time.Time) {
 	t.Helper()
-	sidecar.Eventually(t, "the next second has begun", func(context.Context) (bool, error) { return time.Since(stamp) > time.Second, nil })
+	await.Eventually(t, "the next second has begun", func(context.Context) (bool, error) { return time.Since(stamp) > time.Second, nil })
 }
 
 // endDelayAfterClaim sets a delay that has ended by the time it returns, but not before the claim was created.
@@ -113,7 +114,7 @@ func TestDelayEndsWhileAnotherProcessRebinds(t *testing.T) {
 		return false
 	})
 	first := sidecar.Start(t, o)
-	sidecar.Eventually(t, "the volume is about to be marked, or is deleted", func(context.Context) (bool, error) {
+	await.Eventually(t, "the volume is about to be marked, or is deleted", func(context.Context) (bool, error) {
 		select {
 		case <-marking:
 			return true, nil
@@ -178,7 +179,7 @@ func TestRebindDoesNotWaitForANode(t *testing.T) {
 
 func (s *environment) awaitPodOn(name, node string) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, "pod "+name+" is on "+node, func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "pod "+name+" is on "+node, func(ctx context.Context) (bool, error) {
 		pod, err := s.Client.CoreV1().Pods(s.Namespace).Get(ctx, name, metav1.GetOptions{})
 		return err == nil && pod.Spec.NodeName == node, err
 	})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -116,7 +117,7 @@ func TestRebindWaitsForTheRelease(t *testing.T) {
 	s.release(data.pv)
 	endLag := s.startSeeingBound(data.pv.Name)
 	claim := s.Claim(t, fixture.Claim("data").Class(class))
-	sidecar.Eventually(t, "the claim waits or is bound", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the claim waits or is bound", func(ctx context.Context) (bool, error) {
 		live, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, "data", metav1.GetOptions{})
 		isWait := func(e corev1.Event) bool {
 			return e.Reason == "WaitForEarlierVolume" && e.InvolvedObject.UID == claim.UID

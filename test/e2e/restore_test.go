@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -42,7 +43,7 @@ func restoreUnderStandby(t *testing.T, raised bool) {
 		return sidecar.Start(t, o)
 	}
 	waitForCapacity := func(bytes int64) {
-		sidecar.Eventually(t, fmt.Sprint("the capacity is ", bytes), func(context.Context) (bool, error) {
+		await.Eventually(t, fmt.Sprint("the capacity is ", bytes), func(context.Context) (bool, error) {
 			return s.waitForCapacityObjects(1)[0].Capacity.Value() == bytes, nil
 		})
 	}
@@ -68,12 +69,12 @@ func restoreUnderStandby(t *testing.T, raised bool) {
 	_, err := w.Client.StorageV1().CSIStorageCapacities(w.Namespace).Update(ctx, &capacity, metav1.UpdateOptions{})
 	check(err)
 	w.DeleteClaim(t, "data")
-	sidecar.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
 		live, err := w.Client.CoreV1().PersistentVolumes().Get(ctx, pv.Name, metav1.GetOptions{})
 		return err == nil && live.Status.Phase == corev1.VolumeReleased, err
 	})
 	standby := start("standby")
-	standby.Says(t, "Standing by", sidecar.Patience)
+	standby.Says(t, "Standing by", await.Patience)
 
 	check(c.Restore(ctx, raised))
 	leases := w.Client.CoordinationV1().Leases(w.Namespace)
@@ -81,10 +82,10 @@ func restoreUnderStandby(t *testing.T, raised bool) {
 		lease.Spec.HolderIdentity = new("")
 	}))
 	if !raised {
-		if code := standby.Exits(t, sidecar.Patience); code != 1 {
+		if code := standby.Exits(t, await.Patience); code != 1 {
 			t.Errorf("exit code %d, want 1", code)
 		}
-		standby.Says(t, "ahead of the API server", sidecar.Patience)
+		standby.Says(t, "ahead of the API server", await.Patience)
 		start("standby")
 	}
 

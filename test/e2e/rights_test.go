@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -93,7 +94,7 @@ func waitForRights(t *testing.T, w *sidecar.World, account string, r rights) {
 	}
 	client := kubernetes.NewForConfigOrDie(config)
 	for _, right := range r.all() {
-		sidecar.Eventually(t, "the account may "+right.String(), func(ctx context.Context) (bool, error) {
+		await.Eventually(t, "the account may "+right.String(), func(ctx context.Context) (bool, error) {
 			review := &authorizationv1.SelfSubjectAccessReview{Spec: authorizationv1.SelfSubjectAccessReviewSpec{
 				ResourceAttributes: &authorizationv1.ResourceAttributes{Namespace: w.Namespace, Group: right.Group, Resource: right.Resource, Verb: right.Verb},
 			}}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -101,7 +102,7 @@ func notReadyBeforeLog(t *testing.T, process *sidecar.Sidecar, text string) {
 			t.Errorf("ready too early: %s", body)
 			return
 		}
-		if time.Since(begin) > sidecar.Patience {
+		if time.Since(begin) > await.Patience {
 			t.Fatalf("the log does not contain %q", text)
 		}
 		time.Sleep(time.Millisecond)

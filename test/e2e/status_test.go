@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -73,7 +74,7 @@ func (in *installed) report(ofSidecar, ofDriver corev1.ContainerStatus) {
 // White space in the output counts as one blank.
 func statusShows(t *testing.T, ws *manual.Workstation, flags string, code int, patterns ...string) (output string) {
 	t.Helper()
-	sidecar.Eventually(t, fmt.Sprintf("status exits with %d and shows %q", code, patterns), func(context.Context) (bool, error) {
+	await.Eventually(t, fmt.Sprintf("status exits with %d and shows %q", code, patterns), func(context.Context) (bool, error) {
 		var got int
 		got, output = ws.Try(ws.Command("troubleshooting.md", "kubectl csi-provisioner status") + flags)
 		flat := strings.Join(strings.Fields(output), " ")

@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -181,7 +182,7 @@ func TestWrongRequestsEndWithTheirClaimsAndClass(t *testing.T) {
 	s.Bound(t, "healthy")
 
 	s.Driver.ForgetCalls()
-	sidecar.Eventually(t, "the operations have ended", func(context.Context) (bool, error) {
+	await.Eventually(t, "the operations have ended", func(context.Context) (bool, error) {
 		ended := s.countRecords() == 0
 		for _, volume := range volumes {
 			if calls := s.createsOf(volume); len(calls) > 1 { // one may have been on its way
@@ -210,7 +211,7 @@ func TestStopWithoutLeasesLeavesBusyClaimsToTheNextProcess(t *testing.T) {
 
 	s.Driver.ForgetCalls()
 	process.Terminate()
-	if code := process.Exits(t, sidecar.Patience); code != 0 {
+	if code := process.Exits(t, await.Patience); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}
 	for claim, volume := range volumes {
@@ -258,7 +259,7 @@ func (s *environment) finishVolumes() {
 
 func (s *environment) waitForVolumes(n int) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, fmt.Sprint("the driver has ", n, " volumes"), func(context.Context) (bool, error) {
+	await.Eventually(s.t, fmt.Sprint("the driver has ", n, " volumes"), func(context.Context) (bool, error) {
 		return len(s.Driver.Volumes()) >= n, nil
 	})
 }
@@ -286,7 +287,7 @@ func (s *environment) requestMany(n int, class string) map[string]string {
 		volumes[claim.Name] = volumeNameOf(claim)
 	}
 	for _, volume := range volumes {
-		sidecar.Eventually(s.t, "a call for "+volume+" has ended", func(context.Context) (bool, error) {
+		await.Eventually(s.t, "a call for "+volume+" has ended", func(context.Context) (bool, error) {
 			return slices.ContainsFunc(s.createsOf(volume), memdriver.Call.Ended), nil
 		})
 	}
@@ -316,7 +317,7 @@ func (s *environment) removeClaims(names ...string) {
 
 func (s *environment) awaitClaimGone(name string) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "claim "+name+" is gone", func(ctx context.Context) (bool, error) {
 		_, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
 		return err != nil, sidecar.IgnoreNotFound(err)
 	})
@@ -326,7 +327,7 @@ func (s *environment) awaitClaimGone(name string) {
 func (s *environment) scheduleUntil(name, node string, done func() bool) {
 	s.t.Helper()
 	claims := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace)
-	sidecar.Eventually(s.t, "the sidecar has tried again for claim "+name, func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, "the sidecar has tried again for claim "+name, func(ctx context.Context) (bool, error) {
 		err := cluster.Modify(ctx, name, claims.Get, claims.Update, func(claim *corev1.PersistentVolumeClaim) {
 			if claim.Annotations[wellknown.AnnSelectedNode] == "" {
 				claim.Annotations[wellknown.AnnSelectedNode] = node
@@ -339,7 +340,7 @@ func (s *environment) scheduleUntil(name, node string, done func() bool) {
 // waitWithoutDeletion waits for a condition, and fails the test as soon as DeleteVolume is called.
 func (s *environment) waitWithoutDeletion(what string, done func(context.Context) (bool, error)) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, what, func(ctx context.Context) (bool, error) {
+	await.Eventually(s.t, what, func(ctx context.Context) (bool, error) {
 		reached, err := done(ctx)
 		if calls := s.Driver.Calls("DeleteVolume"); len(calls) > 0 {
 			return false, fmt.Errorf("a volume is deleted: %v", calls)

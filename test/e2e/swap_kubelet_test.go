@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -60,7 +61,7 @@ func newKubelet(s *environment) *kubelet {
 // runUntil starts and stops pods until their sidecars have these images, and the Deployment has noticed.
 func (k *kubelet) runUntil(images ...string) {
 	k.t.Helper()
-	sidecar.Eventually(k.t, "the pods have the images "+strings.Join(images, ", "), func(ctx context.Context) (bool, error) {
+	await.Eventually(k.t, "the pods have the images "+strings.Join(images, ", "), func(ctx context.Context) (bool, error) {
 		pods, err := k.Client.CoreV1().Pods(k.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err

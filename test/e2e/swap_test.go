@@ -19,6 +19,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -367,7 +368,7 @@ func TestRollbackKeepsWaitingVolumes(t *testing.T) {
 		_, pv := s.Bound(t, claim)
 		if release {
 			s.DeleteClaim(t, claim)
-			sidecar.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
+			await.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
 				return read(ctx, pv.Name).Status.Phase == corev1.VolumeReleased, nil
 			})
 		}
@@ -390,7 +391,7 @@ func TestRollbackKeepsWaitingVolumes(t *testing.T) {
 	s.sidecar.Kill()
 	sidecar.Start(t, s.Options())
 	s.DeleteClaim(t, "bound")
-	sidecar.Eventually(t, "only the retained volumes are left", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "only the retained volumes are left", func(ctx context.Context) (bool, error) {
 		names, err := s.PVs(ctx)
 		return len(names) == 2, err
 	})

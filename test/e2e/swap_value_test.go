@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -112,7 +113,7 @@ func TestPrintedRoleFollowsTheLeases(t *testing.T) {
 	if want := (rbacv1.Subject{Kind: "ServiceAccount", Namespace: s.Namespace, Name: "limited"}); binding.Subjects[0] != want {
 		t.Errorf("the Role is bound to %v", binding.Subjects)
 	}
-	sidecar.Eventually(t, "check finds the sidecar crash-safe", func(context.Context) (bool, error) {
+	await.Eventually(t, "check finds the sidecar crash-safe", func(context.Context) (bool, error) {
 		var report preflight.Report
 		_, output := ws.Try(check + " -o json 2>/dev/null")
 		err := json.Unmarshal([]byte(output), &report)

@@ -13,11 +13,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // These tests show which volumes hold the deletion of another, and which only look as if they should.
@@ -96,7 +96,7 @@ func TestStaticVolumeIsTheLastOfADirectory(t *testing.T) {
 	s.DeleteClaim(t, "data")
 	s.awaitOnlyPVs(userData{pv: static})
 	s.wantIntact(data)
-	sidecar.Eventually(t, "the kept volume is reported", func(context.Context) (bool, error) {
+	await.Eventually(t, "the kept volume is reported", func(context.Context) (bool, error) {
 		return len(reportsOf(s.sidecar, data.pv.Name)) > 0, nil
 	})
 }
@@ -197,7 +197,7 @@ func TestClaimWaitsThreeTimeoutsAfterADeletionThatWasCutOff(t *testing.T) {
 			old := s.createAndFill("data", class).pv
 			s.Driver.Add(memdriver.Fail("DeleteVolume", codes.Aborted, 0))
 			s.release(old)
-			sidecar.Eventually(t, "DeleteVolume was called", func(context.Context) (bool, error) { return len(s.deletesOf(old)) > 0, nil })
+			await.Eventually(t, "DeleteVolume was called", func(context.Context) (bool, error) { return len(s.deletesOf(old)) > 0, nil })
 			claim := s.Claim(t, fixture.Claim("data").Class(class))
 			s.Event(t, "data", "WaitForDeletion")
 			interfere(s, old)
@@ -219,7 +219,7 @@ func TestClaimGetsItsDirectoryIfRetainIsSetWhileDeleteVolumeHangs(t *testing.T) 
 	old := s.createAndFill("data", class).pv
 	s.Driver.Add(memdriver.Hang("DeleteVolume", 0))
 	s.release(old)
-	sidecar.Eventually(t, "DeleteVolume was called", func(context.Context) (bool, error) { return len(s.deletesOf(old)) > 0, nil })
+	await.Eventually(t, "DeleteVolume was called", func(context.Context) (bool, error) { return len(s.deletesOf(old)) > 0, nil })
 	s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimRetain)
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.Event(t, "data", "WaitForDeletion")
@@ -302,7 +302,7 @@ func TestDoubtfulTwinWithRetainKeepsTheVolumeWithAReport(t *testing.T) {
 	s.passBy()
 	s.setDeleteDelay(class, "1s")
 	s.awaitOnlyPVs(data)
-	sidecar.Eventually(t, "the kept volume is reported", func(context.Context) (bool, error) {
+	await.Eventually(t, "the kept volume is reported", func(context.Context) (bool, error) {
 		return len(reportsOf(s.sidecar, old.Name)) > 0, nil
 	})
 }

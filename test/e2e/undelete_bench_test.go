@@ -16,6 +16,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -49,7 +50,7 @@ func BenchmarkRestart(b *testing.B) {
 				fixture.PV(old).Class("big").ProvisionedBy(driver).Policy(corev1.PersistentVolumeReclaimRetain).BoundTo(claim.UID("gone").Obj()).Obj())
 			args = append(args, live.Name)
 		}
-		if err := cluster.Poll(ctx, time.Hour, func(ctx context.Context) (bool, error) {
+		if err := await.Poll(ctx, time.Hour, func(ctx context.Context) (bool, error) {
 			list, err := core.PersistentVolumeClaims(namespace).List(ctx, metav1.ListOptions{})
 			isUnbound := func(claim corev1.PersistentVolumeClaim) bool { return claim.Status.Phase != corev1.ClaimBound }
 			return err == nil && !slices.ContainsFunc(list.Items, isUnbound), err

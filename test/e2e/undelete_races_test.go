@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -36,7 +37,7 @@ func withSidecarThatMarks(t *testing.T, marks bool, delay time.Duration) (s *env
 
 func (s *environment) awaitDeleteCallFor(pv *corev1.PersistentVolume) {
 	s.t.Helper()
-	sidecar.Eventually(s.t, "DeleteVolume is called", func(context.Context) (bool, error) { return len(s.deletesOf(pv)) > 0, nil })
+	await.Eventually(s.t, "DeleteVolume is called", func(context.Context) (bool, error) { return len(s.deletesOf(pv)) > 0, nil })
 }
 
 // delayRace is a run of undelete for a volume whose delete delay is about to end.
@@ -84,7 +85,7 @@ func TestUndeleteAgainstTheEndOfTheDelay(t *testing.T) {
 			succeeded := func(r *delayRace) bool { return r.result.Success }
 			lastClass := class
 			for lead := 2 * delay; !slices.ContainsFunc(races, succeeded); lead *= 2 {
-				if lead > sidecar.Patience/2 {
+				if lead > await.Patience/2 {
 					t.Fatalf("undelete has never succeeded, even with %s left; the last result is %+v", lead/2, races[len(races)-1].result)
 				}
 				lastClass = s.Class(t, fixture.Class(fmt.Sprint("lead-", lead)).Annotation(wellknown.AnnDeleteDelay, lead.String()))

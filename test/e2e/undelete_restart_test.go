@@ -24,6 +24,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -247,7 +248,7 @@ func restartsUnderPolicies(v *victim) {
 	}
 	// Admission sees a quota only after a delay.
 	awaitAdmission := func(what string, done func(response string) bool) {
-		sidecar.Eventually(v.t, what, func(ctx context.Context) (bool, error) {
+		await.Eventually(v.t, what, func(ctx context.Context) (bool, error) {
 			probe := fixture.Claim("probe").Namespace(v.Namespace).Class(v.class).Obj()
 			_, err := v.Client.CoreV1().PersistentVolumeClaims(v.Namespace).Create(ctx, probe, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 			return done(fmt.Sprint(err)), nil
@@ -320,7 +321,7 @@ func endsAtTheSecondSignal(v *victim) {
 	defer reader.Close()
 	defer full.Close()
 	state := v.interruptRestart(full, func(p *os.Process) {
-		_ = cluster.Poll(v.t.Context(), sidecar.Patience, func(context.Context) (bool, error) { return p.Signal(syscall.SIGTERM) != nil, nil })
+		_ = await.Poll(v.t.Context(), await.Patience, func(context.Context) (bool, error) { return p.Signal(syscall.SIGTERM) != nil, nil })
 		_ = p.Kill()
 	})
 	expect(v.t, state.String() == "signal: terminated", "an end by SIGTERM", state)

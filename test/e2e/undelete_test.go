@@ -17,6 +17,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -111,7 +112,7 @@ func TestUndeleteAStatefulSetAsDocumented(t *testing.T) {
 			claims := []string{"data-db-0", "data-db-1", "data-db-2"}
 			installApp := func() {
 				ws.Run(fmt.Sprintf("kubectl create namespace %[1]s; kubectl apply -n %[1]s -f db.yaml", app.Namespace))
-				sidecar.Eventually(t, "the claims exist", func(ctx context.Context) (bool, error) {
+				await.Eventually(t, "the claims exist", func(ctx context.Context) (bool, error) {
 					list, err := app.Client.CoreV1().PersistentVolumeClaims(app.Namespace).List(ctx, metav1.ListOptions{})
 					return err == nil && len(list.Items) >= len(claims), err
 				})

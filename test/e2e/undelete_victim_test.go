@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -132,7 +133,7 @@ func isServing(pod corev1.Pod) bool {
 }
 
 func (v *victim) awaitReady(app string, replicas int) {
-	sidecar.Eventually(v.t, fmt.Sprintf("%d pods of %s are Ready", replicas, app), func(ctx context.Context) (bool, error) {
+	await.Eventually(v.t, fmt.Sprintf("%d pods of %s are Ready", replicas, app), func(ctx context.Context) (bool, error) {
 		pods, err := v.Client.CoreV1().Pods(v.Namespace).List(ctx, metav1.ListOptions{LabelSelector: "app=" + app})
 		return err == nil && len(pods.Items) == replicas && len(slices.DeleteFunc(pods.Items, isServing)) == 0, err
 	})
@@ -151,7 +152,7 @@ func (v *victim) loseClaim(claim, pods string) {
 	old, _ := v.Bound(v.t, claim)
 	v.kubectl("delete --wait=false pvc " + claim) // kubectl could end up waiting for the recreated claim.
 	v.kubectl("delete --wait=false pod " + pods)
-	sidecar.Eventually(v.t, "the deleted claim is gone", func(ctx context.Context) (bool, error) {
+	await.Eventually(v.t, "the deleted claim is gone", func(ctx context.Context) (bool, error) {
 		live, err := v.Client.CoreV1().PersistentVolumeClaims(v.Namespace).Get(ctx, claim, metav1.GetOptions{})
 		return err != nil || live.UID != old.UID, sidecar.IgnoreNotFound(err)
 	})
@@ -204,7 +205,7 @@ func (v *victim) comeBack() {
 func (v *victim) stopSlowly(arguments string) {
 	v.kubectl(`patch pod db-0 db-1 -p '{"metadata":{"finalizers":["example.com/stopping"]}}'`)
 	v.kubectl(arguments)
-	sidecar.Eventually(v.t, "the pods are stopping", func(ctx context.Context) (bool, error) {
+	await.Eventually(v.t, "the pods are stopping", func(ctx context.Context) (bool, error) {
 		pods, err := v.Client.CoreV1().Pods(v.Namespace).List(ctx, metav1.ListOptions{})
 		return err == nil && !slices.ContainsFunc(pods.Items, func(pod corev1.Pod) bool { return pod.DeletionTimestamp == nil }), err
 	})

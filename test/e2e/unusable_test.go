@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -80,7 +81,7 @@ func TestTooSmallVolumeIsKeptIfItsClassSaysRetain(t *testing.T) {
 	s.waitForLog("Look for a volume in the storage system")
 	handle := s.Driver.Volumes()[0].ID
 	s.waitForFailure("data", "StorageClass specifies Retain", handle)
-	sidecar.Eventually(t, "the report is counted", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the report is counted", func(ctx context.Context) (bool, error) {
 		const kept = `controller_volumes_reported_total{reason="kept"} `
 		_, page, err := s.sidecar.Get(ctx, "/metrics")
 		return strings.Contains(page, kept) && !strings.Contains(page, kept+"0"), err

@@ -11,10 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
 
 // These tests change between this build and the real binary of an earlier release. Their names begin with TestUpgrade
@@ -66,7 +66,7 @@ func (s *environment) startEarlierRelease(binary string, args ...string) (stop f
 	}))
 	s.t.Cleanup(func() { process.Stop(0) })
 	return func() {
-		sidecar.Eventually(s.t, "the records are cleared", func(context.Context) (bool, error) { return s.countRecords() == 0, nil })
+		await.Eventually(s.t, "the records are cleared", func(context.Context) (bool, error) { return s.countRecords() == 0, nil })
 		process.Stop(time.Minute)
 	}
 }

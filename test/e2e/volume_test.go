@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -131,7 +132,7 @@ func TestVolumeIsCreatedInTheZoneOfThePod(t *testing.T) {
 	if diff := cmp.Diff(want, pv.Spec.NodeAffinity); diff != "" {
 		t.Errorf("node affinity (-want +got):\n%s", diff)
 	}
-	sidecar.Eventually(t, "the pod is scheduled to the node of zone b", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the pod is scheduled to the node of zone b", func(ctx context.Context) (bool, error) {
 		pod, err := w.Client.CoreV1().Pods(w.Namespace).Get(ctx, "user", metav1.GetOptions{})
 		return err == nil && pod.Spec.NodeName == w.Namespace+"-b", err
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -69,7 +70,7 @@ func TestCapacityOfManyNodes(t *testing.T) {
 	}
 	p := s.startPublisher() // while nodes are created
 	creating.Wait()
-	eventually(t, "an object for each node and class", func() bool { return len(s.published()) == 2*nodes })
+	await.Until(t, "an object for each node and class", func() bool { return len(s.published()) == 2*nodes })
 	p.waitPolls(s, 2)
 	if posts, puts, deletes := s.countWrites("POST"), s.countWrites("PUT"), s.countWrites("DELETE"); posts != 2*nodes || puts+deletes != 0 {
 		t.Errorf("%d creates, %d updates, %d deletes, want %d creates", posts, puts, deletes, 2*nodes)

@@ -21,6 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -76,7 +77,7 @@ func TestCapacityOwnerChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := s.startPublisher(func(cfg *capacity.Config) { cfg.Owner = &next })
-	eventually(t, "the new owner", func() bool { return len(s.published()) == 1 && s.published()[0].OwnerReferences[0].UID != old.UID })
+	await.Until(t, "the new owner", func() bool { return len(s.published()) == 1 && s.published()[0].OwnerReferences[0].UID != old.UID })
 	after := s.waitPublished(second, "zone=a 10Gi")[0]
 	if diff := cmp.Diff([]metav1.OwnerReference{other, next}, after.OwnerReferences); diff != "" {
 		t.Errorf("owners (-want +got):\n%s", diff)
@@ -160,14 +161,14 @@ func TestCapacityFollowsClasses(t *testing.T) {
 	replace(func(b *fixture.ClassBuilder) { b.WaitForFirstConsumer() })
 	s.waitPublished(p, "zone=a 2Gi", "zone=b 2Gi")
 	replace(func(*fixture.ClassBuilder) {}) // immediate binding
-	eventually(t, "no object", func() bool { return len(s.published()) == 0 })
+	await.Until(t, "no object", func() bool { return len(s.published()) == 0 })
 	replace(func(b *fixture.ClassBuilder) { b.WaitForFirstConsumer().Provisioner("other.example.com") })
 	replace(func(b *fixture.ClassBuilder) { b.WaitForFirstConsumer() })
 	s.waitPublished(p, "zone=a 2Gi", "zone=b 2Gi")
 	if err := classes.Delete(t.Context(), s.ns, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "no object", func() bool { return len(s.published()) == 0 })
+	await.Until(t, "no object", func() bool { return len(s.published()) == 0 })
 }
 
 // Objects follow a topology label that is removed, restored and changed.
@@ -224,7 +225,7 @@ func TestCapacityObjectsChangedByOthers(t *testing.T) {
 	if err := api.Delete(t.Context(), left.Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "another object", func() bool { now := s.published(); return len(now) == 1 && now[0].UID != left.UID })
+	await.Until(t, "another object", func() bool { now := s.published(); return len(now) == 1 && now[0].UID != left.UID })
 	now := s.waitPublished(p, "zone=a 10Gi")[0]
 
 	now.Capacity = resource.NewQuantity(7, resource.BinarySI)
@@ -272,7 +273,7 @@ func TestCapacityWithDriverErrors(t *testing.T) {
 		hanging.Store(rule.Hang)
 		remove := p.Add(rule)
 		p.editResponse(s, "a", more)
-		eventually(t, name+": the other zone is updated", func() bool { return s.describe(s.published()[0]) == "zone=a "+is })
+		await.Until(t, name+": the other zone is updated", func() bool { return s.describe(s.published()[0]) == "zone=a "+is })
 		if got := s.describe(s.published()[1]); got != "zone=b "+was {
 			t.Errorf("%s: %q is published, want %q still", name, got, "zone=b "+was)
 		}
@@ -331,14 +332,14 @@ func TestCapacityAfterAVolume(t *testing.T) {
 	s.createNode(s.nodeName("a"), s.zone("a"), s.ns)
 	s.createNode(s.nodeName("b"), s.zone("b"), s.ns)
 	p := s.startPublisher(func(cfg *capacity.Config) { cfg.PollInterval = time.Hour })
-	eventually(t, "both objects", func() bool { return len(s.published()) == 2 })
+	await.Until(t, "both objects", func() bool { return len(s.published()) == 2 })
 	p.Change(func(cfg *memdriver.Config) { cfg.CapacityBytes = 8 << 30 })
 	p.ForgetCalls()
 	p.VolumeCreated(s.ns, topology.Affinity([]*csi.Topology{{Segments: s.zone("b")}}))
-	eventually(t, "the zone of the volume is up to date", func() bool { return s.describe(s.published()[1]) == "zone=b 8Gi" })
+	await.Until(t, "the zone of the volume is up to date", func() bool { return s.describe(s.published()[1]) == "zone=b 8Gi" })
 	if got := s.describe(s.published()[0]); got != "zone=a 10Gi" || len(p.Calls("GetCapacity")) != 1 {
 		t.Errorf("%q is published for the other zone after %d calls, want 10Gi and one call", got, len(p.Calls("GetCapacity")))
 	}
 	p.CreateFailed(s.ns)
-	eventually(t, "both zones are up to date", func() bool { return s.describe(s.published()[0]) == "zone=a 8Gi" })
+	await.Until(t, "both zones are up to date", func() bool { return s.describe(s.published()[0]) == "zone=a 8Gi" })
 }

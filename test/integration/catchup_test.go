@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -37,6 +38,6 @@ func TestCachesCatchUp(t *testing.T) {
 		}
 	})
 	for _, resource := range resources {
-		eventually(t, "the cache has caught up", func() bool { return i.CaughtUp(resource) })
+		await.Until(t, "the cache has caught up", func() bool { return i.CaughtUp(resource) })
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/cloneprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -94,7 +95,7 @@ func (w *cloneSource) isGone() bool {
 // waitProtected waits until the source has only our finalizer left, and fails the test if the source is deleted.
 func (w *cloneSource) waitProtected() {
 	w.Helper()
-	eventually(w.T, "only our finalizer is left", func() bool {
+	await.Until(w.T, "only our finalizer is left", func() bool {
 		live, err := w.clients.Core.CoreV1().PersistentVolumeClaims(w.ns).Get(w.Context(), "src", metav1.GetOptions{})
 		if err != nil {
 			w.Fatalf("the source was deleted while a clone needs it: %v", err)
@@ -124,7 +125,7 @@ func TestSourceIsReleasedWhenItsCloneIsBound(t *testing.T) {
 	w.deleteClaim(w.source)
 	w.waitProtected()
 	w.bind(clone)
-	eventually(t, "the source is deleted", w.isGone)
+	await.Until(t, "the source is deleted", w.isGone)
 }
 
 // A source with two clones, one of another driver, stays until the first is bound and the second is deleted.
@@ -139,7 +140,7 @@ func TestSourceWaitsForItsLastClone(t *testing.T) {
 	w.bind(first)
 	w.waitProtected()
 	w.deleteClaim(second)
-	eventually(t, "the source is deleted", w.isGone)
+	await.Until(t, "the source is deleted", w.isGone)
 }
 
 // A clone in another namespace with a ReferenceGrant protects its source, too.
@@ -149,7 +150,7 @@ func TestSourceWaitsForACloneInAnotherNamespace(t *testing.T) {
 	otherNamespace := newNamespace(t, c.Core)
 	caches := protectClones(t, c, w.ns)
 	(&driverEnvironment{environment: &environment{T: t, clients: c, ns: w.ns}}).grantAccess(otherNamespace)
-	eventually(t, "grant cached", func() bool {
+	await.Until(t, "grant cached", func() bool {
 		grants, err := caches.Grants(w.ns)
 		return err == nil && len(grants) == 1
 	})
@@ -157,7 +158,7 @@ func TestSourceWaitsForACloneInAnotherNamespace(t *testing.T) {
 	w.deleteClaim(w.source)
 	w.waitProtected()
 	w.bind(clone)
-	eventually(t, "the source is deleted", w.isGone)
+	await.Until(t, "the source is deleted", w.isGone)
 }
 
 // A controller that starts after the deletion releases the source.
@@ -167,7 +168,7 @@ func TestSourceIsReleasedAfterARestart(t *testing.T) {
 	w.deleteClaim(w.source)
 	w.waitProtected()
 	protectClones(t, c, w.ns)
-	eventually(t, "the source is deleted", w.isGone)
+	await.Until(t, "the source is deleted", w.isGone)
 }
 
 // If the claim of a clone is deleted during CreateVolume, the source stays until the call has ended.
@@ -189,7 +190,7 @@ func TestSourceWaitsForACreateWithoutAClaim(t *testing.T) {
 	w.deleteClaim(w.source)
 	w.waitProtected()
 	creates.key.Store(nil)
-	eventually(t, "the source is deleted", w.isGone)
+	await.Until(t, "the source is deleted", w.isGone)
 }
 
 // Other finalizers stay, and so does our finalizer on a source that is not deleted.
@@ -201,7 +202,7 @@ func TestOnlyOurFinalizerIsRemoved(t *testing.T) {
 		Finalizer("example.com/other", wellknown.FinalizerCloneSource).Obj())
 	w.deleteClaim(held)
 	claims := c.Core.CoreV1().PersistentVolumeClaims(w.ns)
-	eventually(t, "our finalizer is removed", func() bool {
+	await.Until(t, "our finalizer is removed", func() bool {
 		live, err := claims.Get(t.Context(), "held", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)

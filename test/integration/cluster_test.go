@@ -31,8 +31,6 @@ import (
 // waitTimeout limits each wait in these tests.
 const waitTimeout = time.Minute
 
-var eventually = await.Until
-
 // newClients returns clients with admin rights and without rate limits.
 func newClients(t *testing.T) *cluster.Clients {
 	t.Helper()
@@ -55,7 +53,7 @@ func newNamespace(t *testing.T, client kubernetes.Interface) string {
 // waitForServiceAccount waits until the namespace has its default service account, which pods and tokens need.
 func waitForServiceAccount(t *testing.T, client kubernetes.Interface, ns string) {
 	t.Helper()
-	eventually(t, "the default service account is there", func() bool {
+	await.Until(t, "the default service account is there", func() bool {
 		_, err := client.CoreV1().ServiceAccounts(ns).Get(t.Context(), "default", metav1.GetOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {
 			t.Fatal(err)
@@ -111,18 +109,18 @@ func TestCachesFollowTheAPIServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "handler synced", synced)
+	await.Until(t, "handler synced", synced)
 	ours := createClaim(t, c, fixture.Claim("ours").Namespace(ns).For(driver).Label("kept", "whole").FromClaim("origin").Obj())
 	createClaim(t, c, fixture.Claim("plain").Namespace(ns).For("other").Obj())
-	eventually(t, "both clones indexed", func() bool { return len(i.ClaimsBySource(source.ClaimKey(ns, "origin"))) == 2 })
-	eventually(t, "plain claim cached", func() bool { return i.Claim(ns, "plain") != nil })
+	await.Until(t, "both clones indexed", func() bool { return len(i.ClaimsBySource(source.ClaimKey(ns, "origin"))) == 2 })
+	await.Until(t, "plain claim cached", func() bool { return i.Claim(ns, "plain") != nil })
 	if got := i.ClaimByUID(ours.UID); got == nil || got.Labels["kept"] != "whole" || len(got.ManagedFields) != 0 {
 		t.Errorf("our claim: %v", got)
 	}
 	if err := c.Core.CoreV1().PersistentVolumeClaims(ns).Delete(t.Context(), "ours", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "our claim is deleted", func() bool {
+	await.Until(t, "our claim is deleted", func() bool {
 		return i.ClaimByUID(ours.UID) == nil && len(i.ClaimsBySource(source.ClaimKey(ns, "origin"))) == 1
 	})
 	want := map[string]bool{"before false true": true, "ours false true": true, "ours true false": true}
@@ -155,7 +153,7 @@ func TestNodeSelected(t *testing.T) {
 		}
 		return live
 	}
-	eventually(t, "the claim is cached", func() bool { return i.ClaimByUID(claim.UID) != nil })
+	await.Until(t, "the claim is cached", func() bool { return i.ClaimByUID(claim.UID) != nil })
 	if got := cluster.NodeSelected(i.ClaimByUID(claim.UID)); !got.IsZero() {
 		t.Errorf("selected at %s before there was a node", got)
 	}
@@ -165,14 +163,14 @@ func TestNodeSelected(t *testing.T) {
 	if at < 0 || live.ManagedFields[at].Time == nil {
 		t.Fatalf("the API server recorded %v", live.ManagedFields)
 	}
-	eventually(t, "both writes are cached", func() bool { return i.ClaimByUID(claim.UID).Labels["l"] == "1" })
+	await.Until(t, "both writes are cached", func() bool { return i.ClaimByUID(claim.UID).Labels["l"] == "1" })
 	got := i.ClaimByUID(claim.UID)
 	if selected := cluster.NodeSelected(got); !selected.Equal(live.ManagedFields[at].Time.Time) || len(got.ManagedFields) != 1 {
 		t.Errorf("selected at %s, want %s; managed fields %v", selected, live.ManagedFields[at].Time, got.ManagedFields)
 	}
 	// Without the annotation there is no time.
 	patch("other-manager", `{"metadata":{"annotations":{"`+wellknown.AnnSelectedNode+`":null}}}`)
-	eventually(t, "the node is removed", func() bool { return cluster.NodeSelected(i.ClaimByUID(claim.UID)).IsZero() })
+	await.Until(t, "the node is removed", func() bool { return cluster.NodeSelected(i.ClaimByUID(claim.UID)).IsZero() })
 }
 
 // UpdateClaim keeps all fields of the live claim, although the cache trims them, and retries after conflicts.
@@ -270,7 +268,7 @@ func TestPatchPVFinalizer(t *testing.T) {
 		t.Errorf("error %v for an old version, want a conflict", err)
 	}
 	var live *corev1.PersistentVolume
-	eventually(t, "kube-controller-manager has written the phase", func() bool {
+	await.Until(t, "kube-controller-manager has written the phase", func() bool {
 		var err error
 		live, err = pvs.Get(t.Context(), name, metav1.GetOptions{})
 		return err == nil && live.Status.Phase == corev1.VolumeAvailable
@@ -300,7 +298,7 @@ func TestPatchPVFinalizer(t *testing.T) {
 	if err := pvs.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "PersistentVolume is deleted", func() bool {
+	await.Until(t, "PersistentVolume is deleted", func() bool {
 		_, err := pvs.Get(t.Context(), name, metav1.GetOptions{})
 		return apierrors.IsNotFound(err)
 	})
@@ -344,7 +342,7 @@ func TestOwnerWithShippedRights(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the rights are effective", func() bool {
+	await.Until(t, "the rights are effective", func() bool {
 		_, err := own.Core.CoreV1().Pods(ns).Get(t.Context(), "p", metav1.GetOptions{})
 		return err == nil
 	})
@@ -409,7 +407,7 @@ func TestGrants(t *testing.T) {
 			To:   []gatewayv1beta1.ReferenceGrantTo{{Group: "", Kind: "PersistentVolumeClaim"}},
 		},
 	})
-	eventually(t, "grant cached", func() bool {
+	await.Until(t, "grant cached", func() bool {
 		grants, err := i.Grants(ns)
 		return err == nil && len(grants) == 1 && grants[0].Spec.From[0].Namespace == "a"
 	})

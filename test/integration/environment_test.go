@@ -24,6 +24,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -227,7 +228,7 @@ func (s *environment) startIndex() *segments.Index {
 		s.Fatal(err)
 	}
 	runController(s.T, func(stop, _ context.Context) error { index.Run(stop); return nil })
-	eventually(s.T, "nodes read", index.HasSynced)
+	await.Until(s.T, "nodes read", index.HasSynced)
 	return index
 }
 
@@ -257,7 +258,7 @@ func (s *environment) getClaim(name string) *corev1.PersistentVolumeClaim {
 func (s *environment) waitBound(name string) *corev1.PersistentVolume {
 	s.Helper()
 	var claim *corev1.PersistentVolumeClaim
-	eventually(s.T, "claim "+name+" bound", func() bool {
+	await.Until(s.T, "claim "+name+" bound", func() bool {
 		claim = s.getClaim(name)
 		return claim != nil && claim.Status.Phase == corev1.ClaimBound
 	})
@@ -352,7 +353,7 @@ func (s *environment) writtenEventsOf(namespace string, uid types.UID) []string 
 // waitForEvent waits for an event with that reason and a message that contains all words.
 func (s *environment) waitForEvent(namespace string, uid types.UID, reason string, words ...string) {
 	s.Helper()
-	eventually(s.T, "event "+reason+" with "+strings.Join(words, ", "), func() bool {
+	await.Until(s.T, "event "+reason+" with "+strings.Join(words, ", "), func() bool {
 		return slices.ContainsFunc(s.writtenEventsOf(namespace, uid), func(line string) bool {
 			return strings.HasPrefix(line, reason+":") && !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) })
 		})

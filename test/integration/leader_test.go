@@ -18,6 +18,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
@@ -118,9 +119,9 @@ func TestLeaseIsHandedOver(t *testing.T) {
 	go func() { written <- writer.Run(writing) }()
 
 	a := startReplica(t, c.Lease, ns, "a", longRetryPeriod, writer)
-	eventually(t, "a leads", a.isLeading.Load)
+	await.Until(t, "a leads", a.isLeading.Load)
 	b := startReplica(t, c.Lease, ns, "b", longRetryPeriod, writer)
-	eventually(t, "b stands by", func() bool { return strings.Contains(b.log(), `Standing by`) })
+	await.Until(t, "b stands by", func() bool { return strings.Contains(b.log(), `Standing by`) })
 	lease := readLease(t, c.Core, ns)
 	if *lease.Spec.HolderIdentity != "a" || *lease.Spec.LeaseDurationSeconds != int32(leaseDuration.Seconds()) || lease.Labels["example.com/team"] != "storage" {
 		t.Errorf("lease %v with labels %v, want a for %s with our label", lease.Spec, lease.Labels, leaseDuration)
@@ -130,7 +131,7 @@ func TestLeaseIsHandedOver(t *testing.T) {
 	}
 
 	a.stopCleanly(t)
-	eventually(t, "b leads", b.isLeading.Load)
+	await.Until(t, "b leads", b.isLeading.Load)
 	if got := readLease(t, c.Core, ns); *got.Spec.HolderIdentity != "b" || got.Labels["example.com/team"] != "storage" {
 		t.Errorf("lease %v with labels %v, want b with our label", got.Spec, got.Labels)
 	}
@@ -175,7 +176,7 @@ func TestExpiredLeaseIsTakenOver(t *testing.T) {
 	writeLease(t, c.Core, ns, "old-holder", 4)
 	begin := time.Now()
 	a := startReplica(t, c.Lease, ns, "a", longRetryPeriod, nil)
-	eventually(t, "a leads", a.isLeading.Load)
+	await.Until(t, "a leads", a.isLeading.Load)
 	if took := time.Since(begin); took < 4*time.Second {
 		t.Errorf("a leads after %s, before the lease expired after 4s", took)
 	}
@@ -192,7 +193,7 @@ func TestLeaseOfTheSamePodIsTakenImmediately(t *testing.T) {
 	ns := newNamespace(t, c.Core)
 	writeLease(t, c.Core, ns, "a", 3600)
 	a := startReplica(t, c.Lease, ns, "a", longRetryPeriod, nil)
-	eventually(t, "a leads", a.isLeading.Load)
+	await.Until(t, "a leads", a.isLeading.Load)
 	a.stopCleanly(t)
 }
 
@@ -202,7 +203,7 @@ func TestLostLeaseEndsRun(t *testing.T) {
 	c := newClients(t)
 	ns := newNamespace(t, c.Core)
 	a := startReplica(t, c.Lease, ns, "a", shortRetryPeriod, nil)
-	eventually(t, "a leads", a.isLeading.Load)
+	await.Until(t, "a leads", a.isLeading.Load)
 	leases := c.Core.CoordinationV1().Leases(ns)
 	if err := controlplane.Modify(t.Context(), readLease(t, c.Core, ns).Name, leases.Get, leases.Update, func(lease *coordinationv1.Lease) {
 		lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds = new("other-holder"), new(int32(3600))
@@ -251,11 +252,11 @@ func TestLeaseWithoutTheRightToWatch(t *testing.T) {
 	ns := newNamespace(t, c.Core)
 	client := createLeaseAccount(t, c.Core, ns, "no-watch", "get", "create", "update")
 	a := startReplica(t, client, ns, "a", shortRetryPeriod, nil)
-	eventually(t, "a leads", a.isLeading.Load)
+	await.Until(t, "a leads", a.isLeading.Load)
 	b := startReplica(t, client, ns, "b", shortRetryPeriod, nil)
-	eventually(t, "b stands by", func() bool { return strings.Contains(b.log(), "Standing by") })
+	await.Until(t, "b stands by", func() bool { return strings.Contains(b.log(), "Standing by") })
 	a.stopCleanly(t)
-	eventually(t, "b leads", b.isLeading.Load)
+	await.Until(t, "b leads", b.isLeading.Load)
 	b.stopCleanly(t)
 	if log := b.log(); strings.Contains(log, "may not be used") {
 		t.Errorf("a missing right to watch is logged as an error:\n%s", log)
@@ -269,13 +270,13 @@ func TestLeaseThatIsForbidden(t *testing.T) {
 	ns := newNamespace(t, c.Core)
 	client := createLeaseAccount(t, c.Core, ns, "nothing")
 	a := startReplica(t, client, ns, "a", shortRetryPeriod, nil)
-	eventually(t, "the rule is named", func() bool {
+	await.Until(t, "the rule is named", func() bool {
 		return strings.Contains(a.log(), "Access to the leader Lease is forbidden") && strings.Contains(a.log(), "coordination.k8s.io")
 	})
 	if err := a.Healthy(); err != nil {
 		t.Errorf("the replica is unhealthy: %v", err)
 	}
 	grantRole(t, c.Core, ns, serviceAccount(ns, "nothing"), leaseRule("get", "list", "watch", "create", "update"))
-	eventually(t, "a leads", a.isLeading.Load)
+	await.Until(t, "a leads", a.isLeading.Load)
 	a.stopCleanly(t)
 }

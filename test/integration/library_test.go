@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -47,7 +48,7 @@ func createAndDelete(s *comparedController) {
 func deleteDuringCreate(s *comparedController) {
 	s.waitEnded("CreateVolume", 1)
 	s.deleteClaim("c")
-	eventually(s.T, "claim is deleted", func() bool { return s.getClaim("c") == nil })
+	await.Until(s.T, "claim is deleted", func() bool { return s.getClaim("c") == nil })
 	later := s.createClaim(s.assignedClaim("later").Selector("a", "b")) // fails without a call
 	s.waitForEvent(s.ns, later.UID, "ProvisioningFailed")
 	s.deleteClaim("later")
@@ -78,8 +79,8 @@ func scenarios() map[string]scenario {
 			run: func(s *comparedController) {
 				pv := s.waitBound("c")
 				s.deleteClaim("c")
-				eventually(s.T, "released", func() bool { return s.getPV(pv.Name).Status.Phase == corev1.VolumeReleased })
-				eventually(s.T, "our finalizer is removed", func() bool {
+				await.Until(s.T, "released", func() bool { return s.getPV(pv.Name).Status.Phase == corev1.VolumeReleased })
+				await.Until(s.T, "our finalizer is removed", func() bool {
 					return !slices.Contains(s.getPV(pv.Name).Finalizers, "external-provisioner.volume.kubernetes.io/finalizer")
 				})
 			},
@@ -88,7 +89,7 @@ func scenarios() map[string]scenario {
 			rules: []memdriver.Rule{memdriver.Fail("CreateVolume", codes.ResourceExhausted, 1)}, class: late, claim: onNode, topology: true,
 			run: func(s *comparedController) {
 				waitForFailure(s)
-				eventually(s.T, "the selected node is removed", func() bool { return s.getClaim("c").Annotations["volume.kubernetes.io/selected-node"] == "" })
+				await.Until(s.T, "the selected node is removed", func() bool { return s.getClaim("c").Annotations["volume.kubernetes.io/selected-node"] == "" })
 			},
 		},
 		"timeouts, and the claim is deleted": {
@@ -104,7 +105,7 @@ func scenarios() map[string]scenario {
 			s.waitBound("later")
 			s.deleteClaim("later")
 			s.waitEnded("DeleteVolume", 1)
-			eventually(s.T, "it is deleted", func() bool { return len(s.pvNames()) == 0 })
+			await.Until(s.T, "it is deleted", func() bool { return len(s.pvNames()) == 0 })
 		}},
 		"an attached volume": {run: func(s *comparedController) {
 			pv := s.waitBound("c")
@@ -136,7 +137,7 @@ func scenarios() map[string]scenario {
 				}
 				s.deleteClaim("later")
 				s.waitEnded("DeleteVolume", 1)
-				eventually(s.T, "it is deleted", func() bool { return s.getClaim("later") == nil })
+				await.Until(s.T, "it is deleted", func() bool { return s.getClaim("later") == nil })
 			},
 			differences: map[string]string{
 				"ClaimEvents": "a change of the claim ends the long backoff", "Creates": "a change of the claim ends the long backoff", "Claim": "a change of the claim ends the long backoff",
@@ -162,7 +163,7 @@ func scenarios() map[string]scenario {
 			run: func(s *comparedController) {
 				deleteDuringCreate(s)
 				s.driver.Add(memdriver.Fail("CreateVolume", codes.Internal, 1))
-				eventually(s.T, "a call has failed", func() bool {
+				await.Until(s.T, "a call has failed", func() bool {
 					return slices.ContainsFunc(s.driver.Calls("CreateVolume"), func(call memdriver.Call) bool { return call.Code == codes.Internal })
 				})
 				s.driver.ClearRules()
@@ -214,7 +215,7 @@ func TestSameBehaviourAsLibrary(t *testing.T) { //nolint:tparallel // the librar
 					t.Logf("(-library +ours):\n%s", cmp.Diff(want, got, protocmp.Transform()))
 				}
 			}()
-			eventually(t, "the results are equal", isEqual)
+			await.Until(t, "the results are equal", isEqual)
 			library, our := reflect.ValueOf(theirs.observe()), reflect.ValueOf(ours.observe())
 			for field, why := range b.differences {
 				if reflect.DeepEqual(library.FieldByName(field).Interface(), our.FieldByName(field).Interface()) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -91,7 +92,7 @@ func TestManyNodesContendForManyClaims(t *testing.T) {
 		s.deleteClaim(name)
 	}
 	for volume := range want {
-		eventually(t, volume+" is deleted", func() bool { return s.getPV(volume) == nil })
+		await.Until(t, volume+" is deleted", func() bool { return s.getPV(volume) == nil })
 	}
 	for _, i := range instances {
 		if left := i.Volumes(); len(left) > 0 {
@@ -134,7 +135,7 @@ func TestVolumeIsDeletedByItsNode(t *testing.T) {
 	s.createClaim(s.claim("later").SelectedNode(other.node))
 	s.waitBound("later")
 	release()
-	eventually(t, "PersistentVolume is deleted", func() bool { return s.getPV(pv.Name) == nil })
+	await.Until(t, "PersistentVolume is deleted", func() bool { return s.getPV(pv.Name) == nil })
 	if calls := other.Calls("DeleteVolume"); len(calls) != 0 {
 		t.Errorf("the other node called its driver: %v", calls)
 	}
@@ -142,7 +143,7 @@ func TestVolumeIsDeletedByItsNode(t *testing.T) {
 		t.Errorf("the other node counts %v deletions", got)
 	}
 	// The metric changes after the object is deleted.
-	eventually(t, "its own node counts one deletion", func() bool { return metricSum(t, ours, "controller_persistentvolume_delete_total") == 1 })
+	await.Until(t, "its own node counts one deletion", func() bool { return metricSum(t, ours, "controller_persistentvolume_delete_total") == 1 })
 	if events := s.eventsOf("default", pv.UID); len(events) != 0 {
 		t.Errorf("events about an ordinary deletion: %v", events)
 	}
@@ -198,7 +199,7 @@ func TestCapacityCheckHasNoSideEffects(t *testing.T) {
 	node := s.startOnNode(s.nodeName("a"), memdriver.Config{})
 	s.createClaim(s.claim("source"))
 	pv := s.waitBound("source")
-	eventually(t, "the caches know where the source is", func() bool {
+	await.Until(t, "the caches know where the source is", func() bool {
 		return node.caches.PV(pv.Name) != nil && node.caches.Claim(s.ns, "source").Spec.VolumeName == pv.Name
 	})
 	node.Change(func(cfg *memdriver.Config) { cfg.CapacityBytes = 1 })
@@ -271,7 +272,7 @@ func TestOperationIsFinishedByItsNode(t *testing.T) {
 	if _, err := second.WaitEnded(t.Context(), "DeleteVolume", 1); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "PersistentVolume is deleted", func() bool { return s.getPV("pvc-"+string(claim.UID)) == nil })
+	await.Until(t, "PersistentVolume is deleted", func() bool { return s.getPV("pvc-"+string(claim.UID)) == nil })
 	if calls := second.Calls("CreateVolume"); len(calls) != 1 || calls[0].Key != "pvc-"+string(claim.UID) {
 		t.Errorf("calls of the second process: %v", calls)
 	}

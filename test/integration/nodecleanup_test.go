@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/nodecleanup"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -40,7 +41,7 @@ func (s *environment) waitForCleanupRound(claim string) {
 	missing := s.nodeName("missing")
 	s.createClaim(s.claim(claim).For(s.ns).SelectedNode(missing))
 	// In node deployment another node may take the claim immediately.
-	eventually(s.T, "claim "+claim+" taken from its node", func() bool { return s.selectedNode(claim) != missing })
+	await.Until(s.T, "claim "+claim+" taken from its node", func() bool { return s.selectedNode(claim) != missing })
 }
 
 // selectedNode returns the selected node of a claim.
@@ -70,7 +71,7 @@ func TestClaimIsRescheduledFromAnUnusableNode(t *testing.T) {
 	s.runNodeCleanup()
 
 	for _, name := range []string{"on-lost", "on-bare", "on-other"} {
-		eventually(t, name+" unset", func() bool { return s.selectedNode(name) == "" })
+		await.Until(t, name+" unset", func() bool { return s.selectedNode(name) == "" })
 	}
 	s.waitForEvent(s.ns, onLost.UID, "NodeGone", lost)
 	s.waitForEvent(s.ns, onBare.UID, "NodeWithoutDriver", bare, s.ns)
@@ -97,7 +98,7 @@ func TestClaimStaysWhenTheDriverReturns(t *testing.T) {
 	reads := func(r request) bool { return r.verb == "GET" && r.path == "/apis/storage.k8s.io/v1/csinodes/"+node }
 	waitForReads := func() {
 		before := s.requests.count(reads)
-		eventually(t, "the cleanup reads the node", func() bool { return s.requests.count(reads) >= before+3 })
+		await.Until(t, "the cleanup reads the node", func() bool { return s.requests.count(reads) >= before+3 })
 	}
 	waitForReads()
 	csiNodes := s.clients.Core.StorageV1().CSINodes()
@@ -126,13 +127,13 @@ func TestPVOfADeletedNodeIsRemoved(t *testing.T) {
 	onUp := s.startOnNode(up, memdriver.Config{})
 	s.runNodeCleanup()
 	s.deleteClaim("c")
-	eventually(t, "released", func() bool { return s.getPV(pv.Name).Status.Phase == corev1.VolumeReleased })
+	await.Until(t, "released", func() bool { return s.getPV(pv.Name).Status.Phase == corev1.VolumeReleased })
 	s.waitForCleanupRound("pass")
 	if s.getPV(pv.Name) == nil {
 		t.Fatal("the PersistentVolume of an existing node was removed")
 	}
 	s.deleteNode(t.Context(), lost)
-	eventually(t, "PersistentVolume is deleted", func() bool { return s.getPV(pv.Name) == nil })
+	await.Until(t, "PersistentVolume is deleted", func() bool { return s.getPV(pv.Name) == nil })
 	s.waitForEvent("default", pv.UID, "NodeGone", pv.Spec.CSI.VolumeHandle, "not deleted")
 	if n := len(onUp.Calls("DeleteVolume")); n != 0 {
 		t.Errorf("a driver of another node was called %d times", n)
@@ -174,12 +175,12 @@ func TestNodeCleanupKeepsOtherPVs(t *testing.T) {
 	attachment := fixture.Attachment(s.nodeName("attached"), "attacher", s.nodeName("attached"), up)
 	controlplane.Create(t, s.clients.Core.StorageV1().VolumeAttachments().Create, attachment)
 	for _, name := range []string{"kept", "accessible", "partly-accessible", "anywhere", "labels-missing", "foreign", "attached"} {
-		eventually(t, name+" released", func() bool { return s.getPV(s.nodeName(name)).Status.Phase == corev1.VolumeReleased })
+		await.Until(t, name+" released", func() bool { return s.getPV(s.nodeName(name)).Status.Phase == corev1.VolumeReleased })
 	}
 	s.runNodeCleanup()
 	for _, name := range []string{"first", "second"} {
 		save(name, ours(), "1-2-"+s.ns+"-"+lost, lost)
-		eventually(t, name+" is deleted", func() bool { return s.getPV(s.nodeName(name)) == nil })
+		await.Until(t, name+" is deleted", func() bool { return s.getPV(s.nodeName(name)) == nil })
 	}
 	for _, name := range []string{"kept", "accessible", "partly-accessible", "anywhere", "labels-missing", "foreign", "attached"} {
 		if pv := s.getPV(s.nodeName(name)); pv == nil || pv.DeletionTimestamp != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
@@ -105,7 +106,7 @@ func TestOperationLeases(t *testing.T) {
 	grantRole(t, admin, ns, rbacv1.Subject{Kind: rbacv1.UserKind, Name: operationsUser + "-" + ns}, leaseRule("get", "create", "update"))
 	first := startRecorder(t, ns, "first")
 	for _, claim := range []types.UID{"a", "b"} {
-		eventually(t, "the operation is recorded", func() bool {
+		await.Until(t, "the operation is recorded", func() bool {
 			return first.Record(t.Context(), operationOf(claim), func(error) {}).State == operations.Recorded
 		})
 	}
@@ -125,11 +126,11 @@ func TestOperationLeases(t *testing.T) {
 	}
 
 	second := startRecorder(t, ns, "second")
-	eventually(t, "the operation is taken over", func() bool {
+	await.Until(t, "the operation is taken over", func() bool {
 		return second.Record(t.Context(), operationOf("a"), func(error) {}).State == operations.Recovered
 	})
 	// The search calls the listener, which may be after Record has returned.
-	eventually(t, "the listener is told", func() bool { return len(second.recoveredClaims()) > 0 })
+	await.Until(t, "the listener is told", func() bool { return len(second.recoveredClaims()) > 0 })
 	if got := second.recoveredClaims(); len(got) != 1 || got[0] != "a" {
 		t.Errorf("took over %v, want a", got)
 	}
@@ -149,11 +150,11 @@ func TestOperationLeases(t *testing.T) {
 	restored.UID, restored.ResourceVersion = "", ""
 	restored = controlplane.Create(t, leases.Create, restored)
 	third := startRecorder(t, ns, "third")
-	eventually(t, "the operation is recorded in another Lease", func() bool {
+	await.Until(t, "the operation is recorded in another Lease", func() bool {
 		return third.Record(t.Context(), operationOf("a"), func(error) {}).State == operations.Recorded
 	})
 	var reported error
-	eventually(t, "the restored Lease is reported", func() bool {
+	await.Until(t, "the restored Lease is reported", func() bool {
 		third.mu.Lock()
 		defer third.mu.Unlock()
 		reported = errors.Join(third.reported...)
@@ -170,7 +171,7 @@ func TestOperationLeases(t *testing.T) {
 		t.Fatal(err)
 	}
 	third.SetProgress("a", provisioning.Progress{Open: true})
-	eventually(t, "a write notices the deletion", func() bool { return errors.Is(third.Stopped("a"), operations.ErrForgotten) })
+	await.Until(t, "a write notices the deletion", func() bool { return errors.Is(third.Stopped("a"), operations.ErrForgotten) })
 }
 
 // Without rights operations are unprotected, and the error names the missing rule.
@@ -178,7 +179,7 @@ func TestOperationLeasesWithoutRights(t *testing.T) {
 	admin := newClients(t).Core
 	ns := newNamespace(t, admin)
 	r := startRecorder(t, ns, "me")
-	eventually(t, "the operation is unprotected", func() bool {
+	await.Until(t, "the operation is unprotected", func() bool {
 		return r.Record(t.Context(), operationOf("a"), func(error) {}).State == operations.Unprotected
 	})
 	want := `{apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [get, list, create, update]}`

@@ -14,6 +14,7 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -107,12 +108,12 @@ func TestShortOutageNeedsNoListAndLosesNoChange(t *testing.T) {
 			i := runInformers(t, cluster.InformersConfig{
 				Client: clients.Caches, Driver: ns, Attachments: true, FromWatchCache: tc.onNode,
 			})
-			eventually(t, "the watches deliver changes", createOneOfEach(t, i, ns, "before"))
+			await.Until(t, "the watches deliver changes", createOneOfEach(t, i, ns, "before"))
 			lists := requests.lists.Load()
 
 			relay.Close()
 			if tc.writeFailsFirst {
-				eventually(t, "the client drops the connection", func() bool {
+				await.Until(t, "the client drops the connection", func() bool {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 					defer cancel()
 					return utilnet.IsConnectionRefused(ping(ctx, clients))
@@ -120,13 +121,13 @@ func TestShortOutageNeedsNoListAndLosesNoChange(t *testing.T) {
 			}
 			outage := time.After(2 * time.Second)
 			areCached := createOneOfEach(t, i, ns, "during")
-			eventually(t, "connections are refused", func() bool { return requests.refused.Load() >= 4 })
+			await.Until(t, "connections are refused", func() bool { return requests.refused.Load() >= 4 })
 			<-outage
 			if err := relay.Open(); err != nil {
 				t.Fatal(err)
 			}
 
-			eventually(t, "the caches have the changes from the outage", areCached)
+			await.Until(t, "the caches have the changes from the outage", areCached)
 			if again := requests.lists.Load() - lists; again != 0 {
 				t.Errorf("%d new lists, want none", again)
 			}

@@ -30,6 +30,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -325,7 +326,7 @@ func (g *driverEnvironment) waitEmpty() {
 			g.Log("left: " + left)
 		}
 	}()
-	eventually(g.T, "everything is deleted", func() bool {
+	await.Until(g.T, "everything is deleted", func() bool {
 		claims, err := g.clients.Core.CoreV1().PersistentVolumeClaims(g.ns).List(g.Context(), metav1.ListOptions{})
 		if err != nil {
 			g.Fatal(err)

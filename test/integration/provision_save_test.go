@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -45,7 +46,7 @@ func (g *driverEnvironment) rejectPVs() (allow func()) {
 		Spec:       admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: g.ns, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
 	}
 	controlplane.Create(g.T, registration.ValidatingAdmissionPolicyBindings().Create, binding)
-	eventually(g.T, "the policy is effective", func() bool {
+	await.Until(g.T, "the policy is effective", func() bool {
 		probe := fixture.PV(g.ns + "-probe").Driver(g.ns).Obj()
 		_, err := g.clients.Core.CoreV1().PersistentVolumes().Create(g.Context(), probe, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		return err != nil
@@ -70,20 +71,20 @@ func TestRejectedPV(t *testing.T) {
 	kept := g.createClaim(g.assignedClaim("kept"))
 	for _, claim := range []*corev1.PersistentVolumeClaim{deleted, kept} {
 		g.waitForEvent(g.ns, claim.UID, "ProvisioningFailed", "cannot be saved", "rejected by the test")
-		eventually(t, "operation recorded", func() bool { return g.hasOperation(claim.Name) })
+		await.Until(t, "operation recorded", func() bool { return g.hasOperation(claim.Name) })
 	}
-	eventually(t, "both failures are counted", func() bool {
+	await.Until(t, "both failures are counted", func() bool {
 		return l.metric("controller_persistentvolume_save_failed_total") >= 2
 	})
 	g.deleteClaim("deleted")
-	eventually(t, "the claim is deleted", func() bool { return g.getClaim("deleted") == nil })
+	await.Until(t, "the claim is deleted", func() bool { return g.getClaim("deleted") == nil })
 	g.waitEnded("DeleteVolume", 1)
 	if volumes := g.driver.Volumes(); len(volumes) != 1 || volumes[0].Name != "pvc-"+string(kept.UID) {
 		t.Errorf("volumes %v, want that of the other claim", volumes)
 	}
 	allow()
 	g.waitBound("kept")
-	eventually(t, "operation ended", func() bool { return !g.hasOperation("kept") })
+	await.Until(t, "operation ended", func() bool { return !g.hasOperation("kept") })
 	if got := g.countCreates(); got != 2 {
 		t.Errorf("%d CreateVolume calls, want one a claim", got)
 	}
@@ -213,7 +214,7 @@ func TestCorrectedRequestIsRetriedSoon(t *testing.T) {
 			g.waitForEvent(g.ns, claim.UID, "ProvisioningFailed", "infeasible", "InvalidArgument")
 			// The next sync finds no change and makes no call.
 			gets := l.requests.count(func(r request) bool { return strings.HasSuffix(r.path, "/secrets/s") })
-			eventually(t, "another sync", func() bool {
+			await.Until(t, "another sync", func() bool {
 				return l.requests.count(func(r request) bool { return strings.HasSuffix(r.path, "/secrets/s") }) > gets
 			})
 			if got := g.countCreates(); got != 1 {
@@ -255,7 +256,7 @@ func TestNoCapacityWithTopology(t *testing.T) {
 	g.driver.Add(memdriver.Fail("CreateVolume", codes.ResourceExhausted, 1))
 	l := g.startProcess(func(cfg *kit.Setup) { cfg.Settings.Capabilities.Topology = true })
 	g.createClaim(g.assignedClaim("c").SelectedNode("node-1").Annotation("tenants", "own"))
-	eventually(t, "the selected node is removed", func() bool { return g.getClaim("c").Annotations[wellknown.AnnSelectedNode] == "" })
+	await.Until(t, "the selected node is removed", func() bool { return g.getClaim("c").Annotations[wellknown.AnnSelectedNode] == "" })
 	if live := g.getClaim("c"); live.Annotations["tenants"] != "own" {
 		t.Errorf("annotations %v", live.Annotations)
 	}

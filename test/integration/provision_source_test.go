@@ -18,6 +18,7 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -131,7 +132,7 @@ func TestSourceIsDeletedDuringClone(t *testing.T) {
 	}
 	release()
 	g.waitBound("clone")
-	eventually(t, "the source is deleted", func() bool { return g.getClaim("src") == nil })
+	await.Until(t, "the source is deleted", func() bool { return g.getClaim("src") == nil })
 	g.deleteClaim("clone")
 	g.waitEmpty()
 }
@@ -144,7 +145,7 @@ func TestCloneAndSourceAreDeletedDuringClone(t *testing.T) {
 	g.provisionSource("src")
 	remove := g.driver.Add(memdriver.FailLate("CreateVolume", codes.DeadlineExceeded, 0))
 	g.createClaim(g.assignedClaim("clone").FromClaim("src"))
-	eventually(t, "operation recorded", func() bool { return g.hasOperation("clone") })
+	await.Until(t, "operation recorded", func() bool { return g.hasOperation("clone") })
 	g.deleteClaim("src")
 	g.deleteClaim("clone")
 	calls := g.countCreates()
@@ -179,7 +180,7 @@ func TestSnapshotIsDeletedDuringRestore(t *testing.T) {
 	}
 	remove()
 	g.waitBound("restored")
-	eventually(t, "the snapshot is deleted", func() bool { return g.getSnapshot("snap") == nil })
+	await.Until(t, "the snapshot is deleted", func() bool { return g.getSnapshot("snap") == nil })
 	for _, call := range g.driver.Calls("CreateVolume")[2:] {
 		if diff := cmp.Diff(g.driver.Calls("CreateVolume")[1].Request, call.Request, protocmp.Transform()); diff != "" {
 			t.Fatalf("requests (-first +later):\n%s", diff)
@@ -202,7 +203,7 @@ func TestOrphanIsReplayedWithoutItsSnapshot(t *testing.T) {
 	g.waitEnded("CreateVolume", 2)
 	g.deleteSnapshot("snap")
 	g.deleteClaim("restored")
-	eventually(t, "the snapshot is deleted", func() bool { return g.getSnapshot("snap") == nil })
+	await.Until(t, "the snapshot is deleted", func() bool { return g.getSnapshot("snap") == nil })
 	if !g.hasOperation("restored") {
 		t.Fatal("the operation has ended without an answer of the driver")
 	}
@@ -253,7 +254,7 @@ func TestTwoClaimsFromOneSnapshot(t *testing.T) {
 	}
 	release()
 	g.waitBound("second")
-	eventually(t, "the snapshot is deleted", func() bool { return g.getSnapshot("snap") == nil })
+	await.Until(t, "the snapshot is deleted", func() bool { return g.getSnapshot("snap") == nil })
 	g.waitForEvent(g.ns, second.UID, "ProvisioningSucceeded", "pvc-"+string(second.UID))
 	g.waitForEvent(g.ns, failing.UID, "ProvisioningFailed", "other", "not found")
 	for _, name := range []string{"first", "second", "failing", "src"} {
@@ -298,7 +299,7 @@ func TestSourcesInAnotherNamespace(t *testing.T) {
 	}
 	remove := g.driver.Add(memdriver.FailLate("CreateVolume", codes.DeadlineExceeded, 0))
 	g.grantAccess(otherNamespace)
-	eventually(t, "both were called", func() bool {
+	await.Until(t, "both were called", func() bool {
 		names := map[string]bool{}
 		for _, call := range g.driver.Calls("CreateVolume")[1:] {
 			names[call.Key] = true
@@ -315,7 +316,7 @@ func TestSourcesInAnotherNamespace(t *testing.T) {
 	for _, name := range []string{"clone", "restore"} {
 		other.waitBound(name)
 	}
-	eventually(t, "the snapshot is released", func() bool { return !g.snapshotProtected("snap") })
+	await.Until(t, "the snapshot is released", func() bool { return !g.snapshotProtected("snap") })
 	for _, call := range g.driver.Calls("CreateVolume")[1:] {
 		source := call.Create().GetVolumeContentSource()
 		if source.GetVolume().GetVolumeId() != pv.Spec.CSI.VolumeHandle && source.GetSnapshot().GetSnapshotId() == "" {
@@ -326,7 +327,7 @@ func TestSourcesInAnotherNamespace(t *testing.T) {
 	other.deleteClaim("restore")
 	g.deleteClaim("src")
 	g.waitEmpty()
-	eventually(t, "the claims in the other namespace are deleted", func() bool { return other.getClaim("clone") == nil && other.getClaim("restore") == nil })
+	await.Until(t, "the claims in the other namespace are deleted", func() bool { return other.getClaim("clone") == nil && other.getClaim("restore") == nil })
 }
 
 // The process is killed between adding the finalizer to the source and the call. The next process continues. If the claim was deleted
@@ -347,21 +348,21 @@ func TestKillBetweenProtectionAndCall(t *testing.T) {
 				}
 			})
 			g.createClaim(g.assignedClaim("restored").FromSnapshot("snap"))
-			eventually(t, "the process is killed", first.killed.Load)
+			await.Until(t, "the process is killed", first.killed.Load)
 			first.kill()
 			if !g.snapshotProtected("snap") || g.countCreates() != 1 {
 				t.Fatalf("protected %v, %d calls: want protected and 1 call", g.snapshotProtected("snap"), g.countCreates())
 			}
 			if claimDeleted {
 				g.deleteClaim("restored")
-				eventually(t, "the claim is deleted", func() bool { return g.getClaim("restored") == nil })
+				await.Until(t, "the claim is deleted", func() bool { return g.getClaim("restored") == nil })
 			}
 			g.startProcess()
 			if !claimDeleted {
 				g.waitBound("restored")
 				g.deleteClaim("restored")
 			}
-			eventually(t, "the snapshot is released", func() bool { return !g.snapshotProtected("snap") })
+			await.Until(t, "the snapshot is released", func() bool { return !g.snapshotProtected("snap") })
 			g.deleteSnapshot("snap")
 			g.deleteClaim("src")
 			g.waitEmpty()

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -36,7 +37,7 @@ func TestProvisionAndDelete(t *testing.T) {
 		t.Errorf("%d CreateVolume and %d DeleteVolume calls, want one each", g.countCreates(), g.countDeletes())
 	}
 	for verb, want := range map[string]int{http.MethodPost: 1, http.MethodDelete: 1, http.MethodPatch: 1, http.MethodPut: 0} {
-		eventually(t, fmt.Sprintf("%d requests %s of PersistentVolumes", want, verb), func() bool {
+		await.Until(t, fmt.Sprintf("%d requests %s of PersistentVolumes", want, verb), func() bool {
 			return l.requests.count(func(r request) bool { return r.verb == verb && strings.Contains(r.path, "/persistentvolumes") }) == want
 		})
 	}
@@ -48,7 +49,7 @@ func TestProvisionAndDelete(t *testing.T) {
 		"controller_persistentvolume_delete_total": 1, "controller_persistentvolume_delete_failed_total": 0,
 	} {
 		// The deletion is counted after the object is deleted.
-		eventually(t, metric, func() bool { return l.metric(metric) == want })
+		await.Until(t, metric, func() bool { return l.metric(metric) == want })
 	}
 }
 
@@ -62,7 +63,7 @@ func TestClaimsAreDeletedImmediately(t *testing.T) {
 	for round := range rounds {
 		for i := range names {
 			name := fmt.Sprintf("c%d", i)
-			eventually(t, "name free", func() bool { return g.getClaim(name) == nil })
+			await.Until(t, "name free", func() bool { return g.getClaim(name) == nil })
 			g.createClaim(g.assignedClaim(name))
 			if round%2 == 0 {
 				g.waitBound(name)
@@ -132,11 +133,11 @@ func TestFinalizersFollowTheReclaimPolicy(t *testing.T) {
 	claim := g.createClaim(g.claim("static").Class("none").Annotation("x", "y"))
 	g.createPV(fixture.PV(static).Driver(g.ns).Class("none").BoundTo(claim).Obj())
 	g.waitBound("static")
-	eventually(t, "a bound volume gets our finalizer", has(static))
+	await.Until(t, "a bound volume gets our finalizer", has(static))
 	policy(static, corev1.PersistentVolumeReclaimRetain)
-	eventually(t, "and loses it with Retain", lacks(static))
+	await.Until(t, "and loses it with Retain", lacks(static))
 	policy(static, corev1.PersistentVolumeReclaimDelete)
-	eventually(t, "and gets it again", has(static))
+	await.Until(t, "and gets it again", has(static))
 	g.deleteClaim("static")
 	calls := g.waitEnded("DeleteVolume", 1)
 	if calls[0].Key != "handle-"+static {
@@ -190,7 +191,7 @@ func TestDetachTriggersDeletion(t *testing.T) {
 	g.createClaim(g.assignedClaim("c"))
 	pv := g.waitBound("c")
 	detach := g.attach(pv, "node-7")
-	eventually(t, "attachment cached", func() bool { return len(l.caches.AttachmentsOf(pv.Name)) == 1 })
+	await.Until(t, "attachment cached", func() bool { return len(l.caches.AttachmentsOf(pv.Name)) == 1 })
 	g.deleteClaim("c")
 	g.waitForEvent("default", pv.UID, "VolumeDelete", pv.Name, "is still attached to node node-7")
 	if got := g.countDeletes(); got != 0 {
@@ -265,7 +266,7 @@ func TestVolumeNameOptions(t *testing.T) {
 	})
 	claim := g.createClaim(g.assignedClaim("c"))
 	name := "foo-" + strings.ReplaceAll(string(claim.UID), "-", "")[:8]
-	eventually(t, "PersistentVolume saved", func() bool { return g.getPV(name) != nil })
+	await.Until(t, "PersistentVolume saved", func() bool { return g.getPV(name) != nil })
 	for i := range 5 {
 		g.updateClaim("c", func(claim *corev1.PersistentVolumeClaim) bool {
 			claim.Annotations["touched"] = fmt.Sprint(i)
@@ -295,7 +296,7 @@ func TestVolumeNameCollisions(t *testing.T) {
 		claims[name] = g.createClaim(g.assignedClaim(name))
 	}
 	var bound, failed int
-	eventually(t, "each claim is bound or has an event", func() bool {
+	await.Until(t, "each claim is bound or has an event", func() bool {
 		bound, failed = 0, 0
 		for name, claim := range claims {
 			switch {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -44,7 +45,7 @@ func TestCreateIsResumedAfterARestart(t *testing.T) {
 	first.kill()
 	g.deleteClaim("c")
 	g.driver.ClearRules()
-	eventually(t, "the claim is deleted", func() bool { return g.getClaim("c") == nil })
+	await.Until(t, "the claim is deleted", func() bool { return g.getClaim("c") == nil })
 	g.startProcess()
 	g.waitEmpty()
 	calls := g.driver.Calls("CreateVolume")
@@ -94,7 +95,7 @@ func TestWritesPerOperation(t *testing.T) {
 	if writes := l.requests.count(isClaimRequest("PUT", http.StatusOK)); writes != 0 {
 		t.Errorf("%d writes of claims", writes)
 	}
-	eventually(t, "all operations have ended", func() bool {
+	await.Until(t, "all operations have ended", func() bool {
 		records, err := operations.List(t.Context(), *operationsConfig(g.ns, "", g.clients))
 		return err == nil && len(records) == 0
 	})
@@ -171,7 +172,7 @@ func TestRejectedLeaseFailsOpen(t *testing.T) {
 	g.waitForEvent(g.ns, claim.UID, "OperationNotRecorded", "injected Forbidden")
 	g.waitBound("c")
 	l.setFault(0, "", nil)
-	eventually(t, "operations are recorded again", func() bool { return l.metric("controller_operation_leases_enabled") == 1 })
+	await.Until(t, "operations are recorded again", func() bool { return l.metric("controller_operation_leases_enabled") == 1 })
 }
 
 // The claim is bound to another PersistentVolume during CreateVolume. The operation is finished, its PersistentVolume is saved,
@@ -193,8 +194,8 @@ func TestClaimIsBoundToAnotherPVDuringTheCall(t *testing.T) {
 	}
 	release()
 	g.waitEnded("DeleteVolume", 1)
-	eventually(t, "our PersistentVolume and its volume are deleted", func() bool { return len(g.pvNames()) == 0 && len(g.driver.Volumes()) == 0 })
-	eventually(t, "operation ended", func() bool { return !g.hasOperation("c") })
+	await.Until(t, "our PersistentVolume and its volume are deleted", func() bool { return len(g.pvNames()) == 0 && len(g.driver.Volumes()) == 0 })
+	await.Until(t, "operation ended", func() bool { return !g.hasOperation("c") })
 	if pv := g.waitBound("c"); pv.Name != other.Name {
 		t.Errorf("now bound to %s", pv.Name)
 	}
@@ -212,7 +213,7 @@ func TestMarkersOfPreReleasesAreRemoved(t *testing.T) {
 	g.createClaim(g.assignedClaim("bare").Finalizer(wellknown.FinalizerProvisioningInProgress))
 	for _, name := range []string{"copied", "made-up", "bare"} {
 		g.waitBound(name)
-		eventually(t, "finalizer of "+name+" is removed", func() bool {
+		await.Until(t, "finalizer of "+name+" is removed", func() bool {
 			return !slices.Contains(g.getClaim(name).Finalizers, wellknown.FinalizerProvisioningInProgress)
 		})
 		g.deleteClaim(name)
@@ -243,7 +244,7 @@ func TestForgetAStuckOperation(t *testing.T) {
 	// As the event suggests, the volume is removed manually, then the operation is forgotten. The claim gets a new volume.
 	g.driver.Forget()
 	g.driver.ClearRules()
-	eventually(t, "the Lease is annotated", func() bool {
+	await.Until(t, "the Lease is annotated", func() bool {
 		lease := g.operationLease("c")
 		lease.Annotations[wellknown.AnnForgetOperation] = "true"
 		_, err := g.clients.Lease.CoordinationV1().Leases(g.ns).Update(t.Context(), lease, metav1.UpdateOptions{})
@@ -274,7 +275,7 @@ func TestMissingSecretBlocksNoDeletion(t *testing.T) {
 	}
 	uid := g.getClaim("c").UID
 	g.deleteClaim("c")
-	eventually(t, "the claim is gone", func() bool { return g.getClaim("c") == nil })
+	await.Until(t, "the claim is gone", func() bool { return g.getClaim("c") == nil })
 	g.startProcess()
 	g.waitForEvent(g.ns, uid, "ProvisioningFailed", "read provisioner secret s")
 	controlplane.Create(t, secrets.Create, fixture.Secret(g.ns, "s", map[string]string{"key": "value"}))
@@ -319,7 +320,7 @@ func TestStopFinishesTheVolumeOfADeletedClaim(t *testing.T) {
 	claim := g.createClaim(g.assignedClaim("c"))
 	g.waitEnded("CreateVolume", 1)
 	g.deleteClaim("c")
-	eventually(t, "claim is deleted", func() bool { return g.getClaim("c") == nil && l.caches.ClaimByUID(claim.UID) == nil })
+	await.Until(t, "claim is deleted", func() bool { return g.getClaim("c") == nil && l.caches.ClaimByUID(claim.UID) == nil })
 	remove()
 	l.terminate()
 	if g.getPV("pvc-"+string(claim.UID)) == nil {

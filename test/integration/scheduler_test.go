@@ -18,6 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/kit"
@@ -89,7 +90,7 @@ func (s *environment) createPod(claim string, selector map[string]string) {
 func (s *environment) waitScheduled(claim string) string {
 	s.Helper()
 	node := ""
-	eventually(s.T, "pod of "+claim+" is scheduled", func() bool {
+	await.Until(s.T, "pod of "+claim+" is scheduled", func() bool {
 		pod, err := s.clients.Core.CoreV1().Pods(s.ns).Get(s.Context(), "pod-"+claim, metav1.GetOptions{})
 		if err != nil {
 			s.Fatal(err)
@@ -307,7 +308,7 @@ func TestVolumeFollowsTheSelectedNode(t *testing.T) {
 			}
 			set := func(key, value string) {
 				annotate(key, value)
-				eventually(t, "the update is cached", func() bool { return mem.caches.Claim(s.ns, "c").Annotations[key] == value })
+				await.Until(t, "the update is cached", func() bool { return mem.caches.Claim(s.ns, "c").Annotations[key] == value })
 			}
 			tries := func() int {
 				return s.requests.count(func(r request) bool { return path.Base(r.path) == "late" && r.verb == "GET" })
@@ -316,7 +317,7 @@ func TestVolumeFollowsTheSelectedNode(t *testing.T) {
 			// After another attempt no earlier one is in progress.
 			before := tries()
 			set("example.com/again", "1")
-			eventually(t, "another attempt without the secret", func() bool { return tries() > before })
+			await.Until(t, "another attempt without the secret", func() bool { return tries() > before })
 			secret := fixture.Secret(s.ns, "late", map[string]string{"user": "u"})
 			controlplane.Create(t, s.clients.Core.CoreV1().Secrets(s.ns).Create, secret)
 			annotate("example.com/again", "2") // the cache drops it as soon as the claim is bound

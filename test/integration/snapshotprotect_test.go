@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
@@ -80,7 +81,7 @@ func (w *snapshotSources) startSweeping(driver string, creates snapshotprotect.O
 	w.Helper()
 	caches := startInformers(w.T, w.clients, driver)
 	if w.hasGrant {
-		eventually(w.T, "grant cached", func() bool {
+		await.Until(w.T, "grant cached", func() bool {
 			grants, err := caches.Grants(w.ns)
 			return err == nil && len(grants) == 1
 		})
@@ -121,19 +122,19 @@ func TestOrphanedProtectionIsRemoved(t *testing.T) {
 	creates.key.Store(&key)
 	w.startSweeping(w.ns, creates)
 
-	eventually(t, "leftover released", func() bool { return !w.isProtected("leftover") })
-	eventually(t, "contentless released", func() bool { return !w.isProtected("contentless") })
-	eventually(t, "snapshot that is named without a grant is released", func() bool { return !w.isProtected("named-remotely") })
+	await.Until(t, "leftover released", func() bool { return !w.isProtected("leftover") })
+	await.Until(t, "contentless released", func() bool { return !w.isProtected("contentless") })
+	await.Until(t, "snapshot that is named without a grant is released", func() bool { return !w.isProtected("named-remotely") })
 	// Two claims restore one snapshot. It stays protected until both are bound.
 	bind := (&cloneSource{T: t, clients: w.clients, ns: w.ns}).bind
 	bind(first)
-	eventually(t, "first claim bound", func() bool {
+	await.Until(t, "first claim bound", func() bool {
 		live, err := w.clients.Core.CoreV1().PersistentVolumeClaims(w.ns).Get(t.Context(), "first", metav1.GetOptions{})
 		return err == nil && live.Status.Phase == corev1.ClaimBound
 	})
 	// When this snapshot is released, a complete sweep has passed.
 	w.createSnapshot("later", w.ns)
-	eventually(t, "later released", func() bool { return !w.isProtected("later") })
+	await.Until(t, "later released", func() bool { return !w.isProtected("later") })
 	for _, name := range []string{"used", "used-remotely", "shared", "in-flight", "foreign"} {
 		if !w.isProtected(name) {
 			t.Errorf("snapshot %s was released", name)
@@ -144,7 +145,7 @@ func TestOrphanedProtectionIsRemoved(t *testing.T) {
 	w.deleteClaim(remote)
 	creates.key.Store(nil)
 	for _, name := range []string{"used", "used-remotely", "shared", "in-flight"} {
-		eventually(t, name+" released", func() bool { return !w.isProtected(name) })
+		await.Until(t, name+" released", func() bool { return !w.isProtected(name) })
 	}
 	if !w.isProtected("foreign") {
 		t.Error("the snapshot of another driver was released")
@@ -162,10 +163,10 @@ func TestSnapshotIsReleasedAfterTheRestore(t *testing.T) {
 	}
 	w.startSweeping(w.ns, nil)
 	w.createSnapshot("leftover", w.ns)
-	eventually(t, "a sweep has passed", func() bool { return !w.isProtected("leftover") })
+	await.Until(t, "a sweep has passed", func() bool { return !w.isProtected("leftover") })
 	if !w.isProtected("s") {
 		t.Fatal("the snapshot was released during the restore")
 	}
 	(&cloneSource{T: t, clients: w.clients, ns: w.ns}).bind(claim)
-	eventually(t, "released after the restore", func() bool { return !w.isProtected("s") })
+	await.Until(t, "released after the restore", func() bool { return !w.isProtected("s") })
 }

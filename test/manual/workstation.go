@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -79,7 +80,7 @@ func (ws *Workstation) Write(path, text string) {
 // Try runs a command, also in a clean-up, and logs its output.
 func (ws *Workstation) Try(command string) (code int, output string) {
 	ws.t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ws.t.Context()), sidecar.Patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ws.t.Context()), await.Patience)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "sh", "-c", command)
 	shell.WaitDelay = time.Second // a child of the killed shell may keep the output open

@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -110,7 +111,7 @@ func (n *Node) importRelease(t *testing.T, name string) {
 // waitAvailable waits until both replicas of csi-provisioner are ready.
 func (s *environment) waitAvailable(t *testing.T) {
 	t.Helper()
-	sidecar.Eventually(t, "csi-provisioner is available", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "csi-provisioner is available", func(ctx context.Context) (bool, error) {
 		deployment, err := s.Client.AppsV1().Deployments(s.Namespace).Get(ctx, sidecar.AccountName, metav1.GetOptions{})
 		return err == nil && deployment.Status.ReadyReplicas == *deployment.Spec.Replicas, nil
 	})
@@ -174,7 +175,7 @@ func (s *environment) waitForLog(t *testing.T, name string, done func(log string
 	t.Helper()
 	var log []byte
 	var refusal error
-	err := cluster.Poll(t.Context(), sidecar.Patience, func(ctx context.Context) (bool, error) {
+	err := await.Poll(t.Context(), await.Patience, func(ctx context.Context) (bool, error) {
 		log, refusal = s.Client.CoreV1().Pods(s.Namespace).GetLogs(name, &corev1.PodLogOptions{}).DoRaw(ctx)
 		return refusal == nil && done(string(log)), nil
 	})
@@ -186,7 +187,7 @@ func (s *environment) waitForLog(t *testing.T, name string, done func(log string
 
 func (s *environment) waitForPod(t *testing.T, name string) {
 	t.Helper()
-	sidecar.Eventually(t, "pod "+name+" has succeeded", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "pod "+name+" has succeeded", func(ctx context.Context) (bool, error) {
 		pod, err := s.Client.CoreV1().Pods(s.Namespace).Get(ctx, name, metav1.GetOptions{})
 		if err == nil && pod.Status.Phase == corev1.PodFailed {
 			err = fmt.Errorf("it has failed: %s %v", pod.Status.Message, pod.Status.ContainerStatuses)
@@ -202,7 +203,7 @@ func (s *environment) createSnapshot(t *testing.T, name, claim string) {
 	snapshot.Spec.VolumeSnapshotClassName = new(s.Driver.Name())
 	client := s.snapshots.SnapshotV1().VolumeSnapshots(s.Namespace)
 	cluster.Create(t, client.Create, snapshot)
-	sidecar.Eventually(t, "snapshot "+name+" is ready", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "snapshot "+name+" is ready", func(ctx context.Context) (bool, error) {
 		snapshot, err := client.Get(ctx, name, metav1.GetOptions{})
 		return err == nil && snapshot.Status != nil && snapshot.Status.ReadyToUse != nil && *snapshot.Status.ReadyToUse, err
 	})
@@ -211,7 +212,7 @@ func (s *environment) createSnapshot(t *testing.T, name, claim string) {
 // waitEmpty waits until no volumes, snapshots and objects of the driver remain.
 func (s *environment) waitEmpty(t *testing.T) {
 	t.Helper()
-	sidecar.Eventually(t, "the namespaces of the tests are deleted", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the namespaces of the tests are deleted", func(ctx context.Context) (bool, error) {
 		list, err := s.Client.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err

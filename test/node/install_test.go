@@ -13,6 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -93,7 +94,7 @@ func TestInstallAndDiagnose(t *testing.T) {
 	i.serve(t, func() {
 		shell.Values["POD"] = i.leader(t) // each pod's driver has its own volumes
 		// While the record of the claim is still there, the command operations prints a table without the driver's name.
-		sidecar.Eventually(t, "the record of the operation is cleared", func(ctx context.Context) (bool, error) {
+		await.Eventually(t, "the record of the operation is cleared", func(ctx context.Context) (bool, error) {
 			records, err := operations.ListByLabel(ctx, i.Client.CoordinationV1().Leases(installed), i.Driver.Name())
 			return len(records) == 0, err
 		})
@@ -136,7 +137,7 @@ func TestInstallWithASocketOfAGroup(t *testing.T) {
 func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 	i := install(t, "restricted", driverContainer, otherUser)
 	shell, pods := i.shell, i.Client.CoreV1().Pods(installed)
-	sidecar.Eventually(t, "both pods run, and their sidecars log the cause", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "both pods run, and their sidecars log the cause", func(ctx context.Context) (bool, error) {
 		list, err := pods.List(ctx, metav1.ListOptions{})
 		return err == nil && len(list.Items) == 2 && !slices.ContainsFunc(list.Items, func(pod corev1.Pod) bool {
 			log, err := pods.GetLogs(pod.Name, &corev1.PodLogOptions{Container: installed}).DoRaw(ctx)

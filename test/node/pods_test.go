@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/manual"
@@ -146,7 +147,7 @@ func (s *environment) scaleSet(t *testing.T, replicas int) {
 func statefulSet(t *testing.T, s *environment) {
 	s.createSet(t, s.late, 2, "touch /data/file")
 	sets := s.Client.AppsV1().StatefulSets(s.Namespace)
-	sidecar.Eventually(t, "both pods are ready", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "both pods are ready", func(ctx context.Context) (bool, error) {
 		set, err := sets.Get(ctx, "set", metav1.GetOptions{})
 		return err == nil && set.Status.ReadyReplicas == 2, err
 	})
@@ -223,7 +224,7 @@ func rescueDeployment(t *testing.T, s *environment, isPVDeleted bool) {
 	})
 	wantLog := func(want string) {
 		var pods *corev1.PodList
-		sidecar.Eventually(t, "the Deployment has one pod", func(ctx context.Context) (_ bool, err error) {
+		await.Eventually(t, "the Deployment has one pod", func(ctx context.Context) (_ bool, err error) {
 			pods, err = s.Client.CoreV1().Pods(s.Namespace).List(ctx, metav1.ListOptions{})
 			return err == nil && len(pods.Items) == 1, err
 		})
@@ -253,7 +254,7 @@ func rescueDeployment(t *testing.T, s *environment, isPVDeleted bool) {
 
 func (s *environment) waitPVDeleted(t *testing.T, name string) {
 	t.Helper()
-	sidecar.Eventually(t, "PersistentVolume "+name+" is deleted", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "PersistentVolume "+name+" is deleted", func(ctx context.Context) (bool, error) {
 		_, err := s.Client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
 		return apierrors.IsNotFound(err), sidecar.IgnoreNotFound(err)
 	})
@@ -261,7 +262,7 @@ func (s *environment) waitPVDeleted(t *testing.T, name string) {
 
 func (s *environment) waitClaimDeleted(t *testing.T, name string) {
 	t.Helper()
-	sidecar.Eventually(t, "claim "+name+" is deleted", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "claim "+name+" is deleted", func(ctx context.Context) (bool, error) {
 		_, err := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace).Get(ctx, name, metav1.GetOptions{})
 		return apierrors.IsNotFound(err), sidecar.IgnoreNotFound(err)
 	})
@@ -280,7 +281,7 @@ func expansion(t *testing.T, s *environment) {
 		t.Fatal(err)
 	}
 	want := resource.MustParse("8Mi")
-	sidecar.Eventually(t, "the claim has 8Mi", func(ctx context.Context) (bool, error) {
+	await.Eventually(t, "the claim has 8Mi", func(ctx context.Context) (bool, error) {
 		claim, err := claims.Get(ctx, "raw", metav1.GetOptions{})
 		return err == nil && claim.Status.Capacity.Storage().Cmp(want) == 0, err
 	})

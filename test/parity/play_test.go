@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -196,7 +197,7 @@ func (p *play) pause(d time.Duration) {
 
 // await reports whether done comes true in time.
 func (p *play) await(done func() bool) bool {
-	return cluster.Poll(p.t.Context(), patience, func(context.Context) (bool, error) { return done(), nil }) == nil
+	return await.Poll(p.t.Context(), patience, func(context.Context) (bool, error) { return done(), nil }) == nil
 }
 
 func (p *play) holds(c condition) bool {

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
@@ -128,7 +129,7 @@ var serving = regexp.MustCompile(`"Serving HTTP" address="([^"]+)"`)
 
 // waitForAddress waits until the log contains the address of the HTTP server and returns it.
 func (s *Sidecar) waitForAddress(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, Patience)
+	ctx, cancel := context.WithTimeout(ctx, await.Patience)
 	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,10 +210,10 @@ func (s *Sidecar) Ready(ctx context.Context) error {
 	}
 }
 
-// MustBeReady waits until the sidecar is ready. It fails the test after Patience.
+// MustBeReady waits until the sidecar is ready. It fails the test after await.Patience.
 func (s *Sidecar) MustBeReady(tb testing.TB) {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(tb.Context(), Patience)
+	ctx, cancel := context.WithTimeout(tb.Context(), await.Patience)
 	defer cancel()
 	if err := s.Ready(ctx); err != nil {
 		tb.Fatal(err)

@@ -98,7 +98,7 @@ func (w *World) Claim(tb testing.TB, b *fixture.ClaimBuilder) *corev1.Persistent
 // Pod waits for the default service account, which pods need, and creates the pod in the namespace of the world.
 func (w *World) Pod(tb testing.TB, pod *corev1.Pod) {
 	tb.Helper()
-	Eventually(tb, "there is a default service account", func(ctx context.Context) (bool, error) {
+	await.Eventually(tb, "there is a default service account", func(ctx context.Context) (bool, error) {
 		_, err := w.Client.CoreV1().ServiceAccounts(w.Namespace).Get(ctx, "default", metav1.GetOptions{})
 		return err == nil, IgnoreNotFound(err)
 	})
@@ -115,19 +115,10 @@ func (w *World) DeleteClaim(tb testing.TB, name string) {
 	}
 }
 
-// Patience is the timeout of the methods that wait.
-const Patience = await.Patience
-
-// Eventually waits until done returns true. It fails the test if done returns an error, or after Patience.
-func Eventually(tb testing.TB, what string, done func(ctx context.Context) (bool, error)) {
-	tb.Helper()
-	await.Eventually(tb, what, done)
-}
-
 // Bound waits until the claim is bound and returns it with its PersistentVolume.
 func (w *World) Bound(tb testing.TB, name string) (claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) {
 	tb.Helper()
-	Eventually(tb, "claim "+name+" is bound", func(ctx context.Context) (done bool, err error) {
+	await.Eventually(tb, "claim "+name+" is bound", func(ctx context.Context) (done bool, err error) {
 		claim, err = w.Client.CoreV1().PersistentVolumeClaims(w.Namespace).Get(ctx, name, metav1.GetOptions{})
 		return err == nil && claim.Status.Phase == corev1.ClaimBound, err
 	})
@@ -158,7 +149,7 @@ func (w *World) PVs(ctx context.Context) ([]string, error) {
 func (w *World) Empty(tb testing.TB) {
 	tb.Helper()
 	var left string
-	err := cluster.Poll(tb.Context(), Patience, func(ctx context.Context) (bool, error) {
+	err := await.Poll(tb.Context(), await.Patience, func(ctx context.Context) (bool, error) {
 		claims, err := w.Client.CoreV1().PersistentVolumeClaims(w.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err
@@ -179,7 +170,7 @@ func (w *World) Empty(tb testing.TB) {
 func (w *World) Event(tb testing.TB, name, reason string) string {
 	tb.Helper()
 	var message string
-	Eventually(tb, fmt.Sprintf("%s has an event %s", name, reason), func(ctx context.Context) (bool, error) {
+	await.Eventually(tb, fmt.Sprintf("%s has an event %s", name, reason), func(ctx context.Context) (bool, error) {
 		list, err := w.Client.CoreV1().Events(w.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err
