@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"net"
 	"path/filepath"
 	"time"
 
@@ -97,7 +96,7 @@ func (b *bench) playLarge(ctx context.Context, sc scenario) ([]waitRow, error) {
 	if err != nil {
 		return nil, err
 	}
-	relay.Wrap = func(l net.Listener) net.Listener { return distantListener{l, b.rtt} }
+	relay.SetDelay(b.rtt)
 	defer relay.Close()
 	admin, kubeconfig := w.cluster.Config(), filepath.Join(w.cluster.Dir(), "relay.kubeconfig")
 	if err := errors.Join(relay.Open(), writeKubeconfig(kubeconfig, relay.URL(), admin.CAData, admin.BearerToken)); err != nil {

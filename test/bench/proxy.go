@@ -24,6 +24,8 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 )
 
 // proxy is a proxy between the program and the API server that counts requests and the bytes of their bodies. Like an
@@ -84,7 +86,7 @@ func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string, r
 	if err != nil {
 		return nil, err
 	}
-	go func() { _ = p.server.ServeTLS(distantListener{listener, rtt}, "", "") }()
+	go func() { _ = p.server.ServeTLS(cluster.Delayed(listener, rtt), "", "") }()
 	if err := writeKubeconfig(kubeconfig, "https://"+listener.Addr().String(), ca, upstream.BearerToken); err != nil {
 		p.stop()
 		return nil, err

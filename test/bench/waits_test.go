@@ -2,11 +2,8 @@ package main
 
 import (
 	"io"
-	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 )
 
 func TestSelection(t *testing.T) {
@@ -40,23 +37,4 @@ func TestWaitsAreMediansOfEachProgram(t *testing.T) {
 	if got := strings.Join(strings.Fields(out.String()), " "); !strings.HasSuffix(got, "burst 5 wait 2.000 30.000") {
 		t.Errorf("printed %q, want the medians 2 and 30", got)
 	}
-}
-
-func TestDistanceKeepsOrderAndDoesNotAddUp(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		const want = "in this order"
-		server, client := net.Pipe()
-		began := time.Now()
-		distant := &distantConn{Conn: server, rtt: time.Second}
-		for _, b := range []byte(want) {
-			if _, err := distant.Write([]byte{b}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		got := make([]byte, len(want))
-		if _, err := io.ReadFull(client, got); err != nil || string(got) != want || time.Since(began) != time.Second {
-			t.Errorf("read %q after %s, %v; want %q after 1s", got, time.Since(began), err, want)
-		}
-	})
 }

@@ -31,7 +31,7 @@ type Options struct {
 	NoControllerManager bool
 	// APIServerArgs and ControllerManagerArgs are additional arguments. They override the default arguments.
 	APIServerArgs, ControllerManagerArgs []string
-	// EtcdProxy connects the API server to etcd through a proxy that counts and delays answers; see Cluster.EtcdProxy.
+	// EtcdProxy connects the API server to etcd through a Relay; see Cluster.EtcdProxy.
 	EtcdProxy bool
 	// Logf, if not nil, logs each step of Start. The format has no trailing newline.
 	Logf func(format string, args ...any)
@@ -48,7 +48,7 @@ type Cluster struct {
 	removeDir bool
 	pki       *pki
 	ports     ports
-	etcdProxy *EtcdProxy // nil without Options.EtcdProxy
+	etcdProxy *Relay // nil without Options.EtcdProxy
 	admin     *rest.Config
 	clientset *kubernetes.Clientset
 	version   *version.Version
@@ -128,7 +128,10 @@ func (c *Cluster) prepare() (err error) {
 		return err
 	}
 	if c.opts.EtcdProxy {
-		if c.etcdProxy, err = startEtcdProxy(c.ports.etcd); err != nil {
+		if c.etcdProxy, err = newRelay(c.ports.etcd); err != nil {
+			return err
+		}
+		if err := c.etcdProxy.Open(); err != nil {
 			return err
 		}
 	}
@@ -175,7 +178,7 @@ func (c *Cluster) Stop() {
 		}
 	}
 	if c.etcdProxy != nil {
-		c.etcdProxy.stop()
+		c.etcdProxy.Close()
 	}
 	if c.removeDir {
 		_ = os.RemoveAll(c.dir) // best effort: it is a temporary directory

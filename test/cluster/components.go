@@ -64,7 +64,7 @@ func (c *Cluster) etcdArgs() []string {
 func (c *Cluster) apiServerArgs() []string {
 	etcd := fmt.Sprintf("127.0.0.1:%d", c.ports.etcd)
 	if c.etcdProxy != nil {
-		etcd = c.etcdProxy.listener.Addr().String()
+		etcd = c.etcdProxy.address
 	}
 	args := []string{
 		"--etcd-servers=http://" + etcd,

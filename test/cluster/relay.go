@@ -1,67 +1,77 @@
 package cluster
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
-// Relay forwards TCP connections to the API server, and can refuse them while the server keeps
-// running. Its methods must not be called concurrently.
+// Relay forwards TCP connections to a server. It can delay the responses, and refuse connections
+// while the server keeps running. Open and Close must not be called concurrently.
 type Relay struct {
-	// Wrap, if set before Open, wraps the listener, for example to add a delay.
-	Wrap func(net.Listener) net.Listener
-
 	address, target string
 	stop            func()
+	delay, sent     atomic.Int64
 }
 
-// NewRelay returns a Relay that refuses connections until Open is called.
-func (c *Cluster) NewRelay() (*Relay, error) {
+// NewRelay returns a Relay to the API server that refuses connections until Open is called.
+func (c *Cluster) NewRelay() (*Relay, error) { return newRelay(c.ports.apiServer) }
+
+// EtcdProxy returns the Relay between the API server and etcd, or nil without Options.EtcdProxy.
+func (c *Cluster) EtcdProxy() *Relay { return c.etcdProxy }
+
+func newRelay(targetPort int) (*Relay, error) {
 	port, err := FreePort()
-	return &Relay{
-		address: fmt.Sprintf("127.0.0.1:%d", port), target: fmt.Sprintf("127.0.0.1:%d", c.ports.apiServer), stop: func() {},
-	}, err
+	return &Relay{address: fmt.Sprint("127.0.0.1:", port), target: fmt.Sprint("127.0.0.1:", targetPort), stop: func() {}}, err
 }
+
+// Forward relays the connections of a listener to the target until the program ends.
+func Forward(listener net.Listener, target string) { (&Relay{target: target}).serve(listener) }
 
 // URL is what clients use in place of the address of the API server.
 func (r *Relay) URL() string { return "https://" + r.address }
+
+// SetDelay delays all that the server sends from now on, without limiting the throughput.
+func (r *Relay) SetDelay(delay time.Duration) { r.delay.Store(int64(delay)) }
+
+// Sent returns the number of bytes that the server has sent so far.
+func (r *Relay) Sent() int64 { return r.sent.Load() }
 
 // Open accepts connections until Close is called.
 func (r *Relay) Open() error {
 	listener, err := net.Listen("tcp", r.address)
 	if err != nil {
-		return fmt.Errorf("open the relay to the API server: %w", err)
+		return fmt.Errorf("open the relay to %s: %w", r.target, err)
 	}
-	if r.Wrap != nil {
-		listener = r.Wrap(listener)
-	}
-
-	closed := make(chan struct{})
-	var running sync.WaitGroup
-	running.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			running.Go(func() { r.forward(client, closed) })
-		}
-	})
-	r.stop = sync.OnceFunc(func() {
-		_ = listener.Close()
-		close(closed)
-		running.Wait()
-	})
+	r.serve(listener)
 	return nil
 }
 
 // Close ends all connections, and refuses new ones.
 func (r *Relay) Close() { r.stop() }
 
-// forward serves one connection until either side or Close ends it.
-func (r *Relay) forward(client net.Conn, closed <-chan struct{}) {
+func (r *Relay) serve(listener net.Listener) {
+	open, cut := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			running.Go(func() { r.forward(open, &delayedConn{Conn: client, relay: r}) })
+		}
+	})
+	r.stop = func() {
+		_ = listener.Close()
+		cut()
+		running.Wait()
+	}
+}
+
+// forward serves one connection until either side or ctx ends it.
+func (r *Relay) forward(ctx context.Context, client *delayedConn) {
 	defer client.Close()
 	server, err := net.Dial("tcp", r.target)
 	if err != nil {
@@ -69,15 +79,73 @@ func (r *Relay) forward(client net.Conn, closed <-chan struct{}) {
 	}
 	defer server.Close()
 
-	ended := make(chan struct{}, 2)
-	pipe := func(to, from net.Conn) {
-		_, _ = io.Copy(to, from)
-		ended <- struct{}{}
+	ctx, end := context.WithCancel(ctx)
+	go func() {
+		defer end()
+		_, _ = io.Copy(server, client)
+	}()
+	go func() {
+		defer end()
+		_, _ = io.Copy(client, server)
+		client.flush()
+	}()
+	<-ctx.Done()
+}
+
+// Delayed adds the delay of a Relay to a server of the caller, without the cost of a second connection.
+func Delayed(listener net.Listener, delay time.Duration) net.Listener {
+	delayed := &delayedListener{Listener: listener}
+	delayed.relay.SetDelay(delay)
+	return delayed
+}
+
+type delayedListener struct {
+	net.Listener
+	relay Relay
+}
+
+// Accept implements net.Listener.
+func (l *delayedListener) Accept() (net.Conn, error) {
+	client, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
 	}
-	go pipe(server, client)
-	go pipe(client, server)
-	select {
-	case <-ended:
-	case <-closed:
+	return &delayedConn{Conn: client, relay: &l.relay}, nil
+}
+
+// delayedConn puts a whole round trip on the way to the client. The time from a watch event to the
+// request that it causes is the same as with half on each way.
+type delayedConn struct {
+	net.Conn
+	relay   *Relay
+	written chan struct{} // It is closed when the latest delayed write has left, and nil before the first.
+}
+
+// Write implements net.Conn, but must not be called concurrently. It doesn't wait for the delay, so
+// that delays don't add up.
+func (c *delayedConn) Write(p []byte) (int, error) {
+	c.relay.sent.Add(int64(len(p)))
+	delay := time.Duration(c.relay.delay.Load())
+	if delay <= 0 {
+		c.flush()
+		return c.Conn.Write(p)
+	}
+
+	data, previous, written := bytes.Clone(p), *c, make(chan struct{})
+	c.written = written
+	time.AfterFunc(delay, func() {
+		defer close(written)
+		previous.flush()
+		if _, err := c.Conn.Write(data); err != nil {
+			_ = c.Close()
+		}
+	})
+	return len(p), nil
+}
+
+// flush waits for the delayed writes.
+func (c *delayedConn) flush() {
+	if c.written != nil {
+		<-c.written
 	}
 }

@@ -2,20 +2,16 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
-	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/await"
@@ -24,81 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
 )
-
-// tcpProxy forwards TCP connections to the API server and can cut them, to make the server unavailable for one sidecar only.
-type tcpProxy struct {
-	target   string
-	listener net.Listener
-	running  sync.WaitGroup
-
-	mu          sync.Mutex
-	isCut       bool
-	connections []net.Conn
-}
-
-// newTCPProxy starts a proxy for the server of the kubeconfig and returns it with a kubeconfig that uses it.
-func newTCPProxy(t *testing.T, kubeconfig string) (*tcpProxy, string) {
-	t.Helper()
-	config, err := clientcmd.LoadFromFile(kubeconfig)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := config.Clusters[config.Contexts[config.CurrentContext].Cluster]
-	listener, err := net.Listen("tcp", "127.0.0.1:0") //nolint:noctx // it is closed with the test
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &tcpProxy{target: strings.TrimPrefix(server.Server, "https://"), listener: listener}
-	server.Server = "https://" + listener.Addr().String()
-	file := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := clientcmd.WriteToFile(*config, file); err != nil {
-		t.Fatal(err)
-	}
-	p.running.Go(p.accept)
-	t.Cleanup(func() {
-		_ = listener.Close()
-		p.setCut(true)
-		p.running.Wait()
-	})
-	return p, file
-}
-
-func (p *tcpProxy) accept() {
-	for {
-		client, err := p.listener.Accept()
-		if err != nil {
-			return
-		}
-		server, err := net.Dial("tcp", p.target) //nolint:noctx // it is closed with the proxy
-		if err != nil {
-			_ = client.Close()
-			continue
-		}
-		p.mu.Lock()
-		cut := p.isCut
-		p.connections = append(p.connections, client, server)
-		p.mu.Unlock()
-		if cut {
-			_, _ = client.Close(), server.Close()
-			continue
-		}
-		p.running.Go(func() { _, _ = io.Copy(server, client); _ = server.Close() })
-		p.running.Go(func() { _, _ = io.Copy(client, server); _ = client.Close() })
-	}
-}
-
-// setCut closes all connections and refuses new ones, or accepts them again.
-func (p *tcpProxy) setCut(cut bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.isCut = cut
-	if cut {
-		for _, connection := range p.connections {
-			_ = connection.Close()
-		}
-		p.connections = nil
-	}
-}
 
 // When another process takes the lease, the leader waits for the call in flight and saves its PersistentVolume. Then it exits with 1
 // and logs the new holder.
@@ -226,20 +147,25 @@ func TestLeaderWithoutAPIServer(t *testing.T) {
 	cluster.Long(t, "the renew deadline of ten seconds")
 	w := newWorld(t)
 	class := w.Class(t, fixture.Class("c"))
-	api, kubeconfig := newTCPProxy(t, w.Kubeconfig)
-	w.Kubeconfig = kubeconfig
-	leader := startLeader(t, w, "first", "--leader-election-lease-duration=14s", "--leader-election-renew-deadline=10s")
+	api, err := w.Cluster.NewRelay()
+	if err = errors.Join(err, api.Open()); err != nil {
+		t.Fatal(err)
+	}
+	defer api.Close()
+	leader := startLeader(t, w, "first", "--master="+api.URL(), "--leader-election-lease-duration=14s", "--leader-election-renew-deadline=10s")
 
-	api.setCut(true)
+	api.Close()
 	leader.Says(t, "Cannot renew the leader lease", shortTimeout)
-	api.setCut(false)
+	if err := api.Open(); err != nil {
+		t.Fatal(err)
+	}
 	w.Claim(t, fixture.Claim("data").Class(class))
 	w.Bound(t, "data")
 	if !leader.Running() {
 		t.Fatal("an outage shorter than the renew deadline ended the leader")
 	}
 
-	api.setCut(true)
+	api.Close()
 	// The limit includes three seconds for events that cannot be written, and a margin for a busy machine.
 	if code := leader.Exits(t, 30*time.Second); code != 1 {
 		t.Errorf("exit code %d, want 1", code)

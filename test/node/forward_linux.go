@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"io"
 	"net"
 	"net/url"
 	"runtime"
@@ -22,7 +21,7 @@ func ServeMachine(address string) error {
 	if err != nil {
 		return fmt.Errorf("serve %s outside of the node's network: %w", address, err)
 	}
-	go relayAll(listener, address)
+	cluster.Forward(listener, address)
 	return nil
 }
 
@@ -36,19 +35,8 @@ func (n *Node) serveService() error {
 	if err != nil {
 		return fmt.Errorf("serve the API server to pods: %w", err)
 	}
-	go relayAll(listener, server.Host)
+	cluster.Forward(listener, server.Host)
 	return nil
-}
-
-// relayAll forwards each connection to the address until the listener is closed.
-func relayAll(listener net.Listener, address string) {
-	for {
-		client, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		go relay(client, address)
-	}
 }
 
 // listenOnMachine opens a socket in the network namespace of the machine. A socket stays in the namespace of the thread that created it.
@@ -63,22 +51,4 @@ func listenOnMachine(address string) (listener net.Listener, err error) {
 	}()
 	<-done
 	return listener, err
-}
-
-// relay forwards data between the client and the address until one side closes the connection.
-func relay(client net.Conn, address string) {
-	defer func() { _ = client.Close() }()
-	server, err := net.Dial("tcp", address)
-	if err != nil {
-		return
-	}
-	defer func() { _ = server.Close() }()
-	ended := make(chan struct{}, 2)
-	for _, way := range [][2]net.Conn{{client, server}, {server, client}} {
-		go func() {
-			_, _ = io.Copy(way[0], way[1]) // Closing both connections informs the other side.
-			ended <- struct{}{}
-		}()
-	}
-	<-ended
 }
