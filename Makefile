@@ -165,7 +165,7 @@ test-parity: cluster-binaries ## scenarios against the recorded outcomes of exte
 	@PARITY_AGAINST='$(AGAINST)' PARITY_UPDATE='$(UPDATE)' $(call GO_TEST,test/parity) -parallel=8 $(TESTARGS)
 
 .PHONY: test-benchmarks
-test-benchmarks: ## each micro benchmark once, to show that it still works; `make bench` measures
+test-benchmarks: ## each micro benchmark once, to show that it still works, but not those of test/e2e; `make bench` measures
 	@$(RUN_GO) test -vet=off -short -run='^$$' -bench=. -benchtime=1x \
 		$$(grep -rl --include='*_test.go' '^func Benchmark' ./cmd ./pkg | xargs -n1 dirname | sort -u)
 
