@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
@@ -184,12 +185,14 @@ func TestSizesGrow(t *testing.T) {
 	}
 }
 
-func someResults() []result {
-	return []result{
-		{Over: overClaims, Size: 100, Volumes: 100, CreateCPU: 2, DeleteCPU: 1, PeakBytes: 40 << 20, SyncedBytes: 30 << 20, RequestsPerVolume: 5},
-		{Over: overClaims, Size: 1000, Volumes: 1000, CreateCPU: 2.5, DeleteCPU: 2, PeakBytes: 50 << 20, SyncedBytes: 30 << 20, RequestsPerVolume: 5},
-		{Over: overForeign, Size: 0, Volumes: 200},
+func someResults() (rows []row) {
+	for _, figure := range []string{createCPU, deleteCPU, peakMemory, syncedMemory, requestCount} {
+		rows = append(rows,
+			row{Scenario: "claims", Size: 100, Figure: figure, Ours: []float64{2}},
+			row{Scenario: "claims", Size: 1000, Figure: figure, Ours: []float64{2.5}},
+			row{Scenario: "foreign claims", Size: 0, Figure: figure, Ours: []float64{0}})
 	}
+	return rows
 }
 
 // The plot is valid XML, has a column for each sweep, and contains all points.
@@ -232,32 +235,57 @@ func TestCeiling(t *testing.T) {
 
 func TestTrafficIsCountedForAVolume(t *testing.T) {
 	t.Parallel()
-	r := result{Volumes: 10}
-	r.countTraffic(map[operation]amount{
+	var s stage
+	s.noteTraffic(map[operation]amount{
 		{"watch", "persistentvolumes"}:  {Received: 1000},
 		{"create", "persistentvolumes"}: {Requests: 10, Sent: 500, Received: 300},
 		{"create", "events"}:            {Requests: 20, Sent: 100},
-	})
-	var order []operation
-	for _, l := range r.Requests {
-		order = append(order, l.operation)
+	}, 10)
+	want := []figure{
+		{"create events, requests", 2}, {"create events, kB", 0.01},
+		{"create persistentvolumes, requests", 1}, {"create persistentvolumes, kB", 0.08},
+		{"watch persistentvolumes, kB", 0.1}, {requestCount, 3}, {"kB per volume", 0.19},
 	}
-	want := []operation{{"create", "events"}, {"create", "persistentvolumes"}, {"watch", "persistentvolumes"}}
-	if diff := cmp.Diff(want, order); diff != "" {
-		t.Errorf("order (-want +got):\n%s", diff)
-	}
-	if r.RequestsPerVolume != 3 || r.BytesPerVolume != 190 {
-		t.Errorf("%g requests and %g bytes a volume, want 3 and 190", r.RequestsPerVolume, r.BytesPerVolume)
+	if diff := cmp.Diff(want, s.figures, cmp.AllowUnexported(figure{}), cmpopts.EquateApprox(1e-9, 0)); diff != "" {
+		t.Errorf("figures (-want +got):\n%s", diff)
 	}
 }
 
 func TestReportNamesEachCase(t *testing.T) {
 	t.Parallel()
+	for _, want := range []string{"claims 100 1000 ", "foreign claims 0 ", "peak memory, MiB 2.000 2.500 "} {
+		if got := printed(someResults()); !strings.Contains(got, want) {
+			t.Errorf("no %q in %q", want, got)
+		}
+	}
+}
+
+// printed returns the tables of the rows, with one space between words.
+func printed(rows []row) string {
 	var out strings.Builder
-	report{Results: someResults()}.print(&out)
-	for _, want := range []string{"1000 claims", "0 foreign claims", "peak MiB"} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("no %q in:\n%s", want, out.String())
+	printTables(&out, rows)
+	return strings.Join(strings.Fields(out.String()), " ")
+}
+
+func TestTurnsGiveMediansAndTheRatiosOfTheRounds(t *testing.T) {
+	t.Parallel()
+	for want, turns := range map[string][]float64{
+		"1.000 2.000 0.50 (0.50-0.50)":  {1, 2},
+		"2.000 2.000 1.00 (0.50-1.50)":  {3, 2, 1, 2},
+		"2.000 30.000 0.20 (0.01-0.30)": {9, 30, 1, 70, 2, 10},
+		"2.000 1.000 0.50 (0.50-0.50)":  {3, 0, 1, 2},
+		"3.000 0.000 -":                 {3, 0},
+	} {
+		b, turn := bench{binary: "new", against: "old", rounds: len(turns) / 2, log: io.Discard}, -1
+		rows, err := b.inTurn("burst", 5, func(binary string) ([]figure, error) {
+			turn++
+			if binary != []string{"new", "old"}[turn%2] {
+				return nil, errors.New("out of turn")
+			}
+			return []figure{{"wait", turns[turn]}}, nil
+		})
+		if got := printed(rows); err != nil || got != "burst 5 other ratio (range) wait "+want {
+			t.Errorf("turns %v: printed %q, %v; want %q", turns, got, err, want)
 		}
 	}
 }

@@ -81,7 +81,7 @@ func fillVolumes(ctx context.Context, w *world, volumes, nodes int) error {
 }
 
 // playLarge fills a cluster, and lets the programs take turns in it.
-func (b *bench) playLarge(ctx context.Context, sc scenario) ([]waitRow, error) {
+func (b *bench) playLarge(ctx context.Context, sc scenario) ([]row, error) {
 	w, err := b.startWorld(ctx, cluster.Options{APIServerArgs: []string{"--profiling"}}) // for collectGarbage
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (b *bench) playLarge(ctx context.Context, sc scenario) ([]waitRow, error) {
 	failPending.When = func(c memdriver.Call) bool { return c.Create().GetParameters()["backend"] == secondClass }
 	driver.Add(failPending)
 
-	return b.playInTurn(sc, func(binary string) ([]figure, error) {
+	return b.inTurn(sc.name, sc.size, func(binary string) ([]figure, error) {
 		s := &largeStage{relay: relay, stage: stage{world: w, launch: func(args ...string) (*instance, error) {
 			return b.startInstance(binary, w, driver.Socket(), nodeName(0), append(args, "--kubeconfig="+kubeconfig)...)
 		}}}

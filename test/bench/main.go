@@ -20,7 +20,7 @@ func main() {
 	flag.StringVar(&b.binary, "binary", "bin/csi-provisioner", "the `program` to measure")
 	flag.StringVar(&b.against, "against", "", "another `program` to compare with")
 	flag.IntVar(&b.rounds, "rounds", 3, "number of measurements of each program, with -against")
-	flag.StringVar(&b.out, "out", "bin/bench", "`directory` for load.json, load.svg and waits.json")
+	flag.StringVar(&b.out, "out", "bin/bench", "`directory` for load.json and load.svg")
 	flag.StringVar(&b.args, "args", "", "additional arguments for the program, separated by spaces")
 	flag.Var(&b.claims, "claims", "numbers of claims in an otherwise empty cluster; empty to skip this sweep")
 	flag.Var(&b.nodes, "nodes", "numbers of nodes with one topology segment each; empty to skip this sweep")
@@ -85,7 +85,7 @@ func (s *sizes) Set(text string) error {
 	return nil
 }
 
-// run runs all sweeps and writes the results.
+// run takes all measurements and writes the results.
 func (b *bench) run(ctx context.Context) error {
 	if err := b.checkFlags(); err != nil {
 		return err
@@ -93,38 +93,40 @@ func (b *bench) run(ctx context.Context) error {
 	if err := os.MkdirAll(b.out, 0o750); err != nil {
 		return err
 	}
-	report := report{Machine: thisMachine(), Arguments: strings.Fields(b.args), RTT: milliseconds(b.rtt)}
-	if len(b.waits) > 0 {
-		return b.runWaits(ctx, report)
+	rows, err := b.measureAll(ctx)
+	if err != nil {
+		return err
 	}
-	for _, s := range []sweep{
-		{Over: overClaims, sizes: b.claims},
-		{Over: overNodes, sizes: b.nodes},
-		{Over: overForeign, sizes: b.foreign},
-		{Over: overOwn, sizes: b.own},
-		{Over: overFleet, sizes: b.fleet},
-	} {
-		if len(s.sizes) == 0 {
-			continue
-		}
-		results, comparisons, err := b.sweep(ctx, s)
-		if err != nil {
-			return fmt.Errorf("sweep over %s: %w", s.Over, err)
-		}
-		report.Results = append(report.Results, results...)
-		report.Against = append(report.Against, comparisons...)
-	}
-	report.print(os.Stdout)
-	printComparisons(os.Stdout, b.against, report.Against)
+
+	r := report{Machine: thisMachine(), Arguments: strings.Fields(b.args), RTT: milliseconds(b.rtt), Rows: rows}
 	file := filepath.Join(b.out, "load")
-	if err := report.writeJSON(file + ".json"); err != nil {
-		return err
+	fmt.Printf("%s, round-trip time %s. The results are also in %s.json and %[3]s.svg.\n", r.Machine, b.rtt, file)
+	printTables(os.Stdout, rows)
+	return r.write(file)
+}
+
+// measureAll plays the selected scenarios or, without any, the sweeps.
+func (b *bench) measureAll(ctx context.Context) (all []row, _ error) {
+	for _, sc := range b.waits {
+		sc.size = max(1, int(float64(sc.size)*b.scale))
+		rows, err := b.playScenario(ctx, sc)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, rows...)
 	}
-	if err := os.WriteFile(file+".svg", []byte(plot(report.Results)), 0o600); err != nil {
-		return err
+	if len(b.waits) > 0 {
+		return all, nil
 	}
-	fmt.Printf("\n%s.json and %s.svg have the same figures.\n", file, file)
-	return nil
+
+	for _, s := range b.sweeps() {
+		rows, err := b.sweep(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, rows...)
+	}
+	return all, nil
 }
 
 func (b *bench) checkFlags() error {
@@ -138,6 +140,9 @@ func (b *bench) checkFlags() error {
 		if b.rounds < 1 {
 			return fmt.Errorf("-rounds must be above zero, is %d", b.rounds)
 		}
+	}
+	if b.each < 1 || slices.Contains(b.claims, 0) {
+		return errors.New("-n and -claims need at least one claim")
 	}
 	if slices.Contains(b.fleet, 0) {
 		return errors.New("-fleet needs at least one instance")

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -10,188 +13,142 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// result contains the figures for one case. The cost of a volume includes its creation and deletion unless noted
-// otherwise.
-type result struct {
-	Over    dimension `json:"over"`
-	Size    int       `json:"size"`
-	Volumes int       `json:"volumes"`
-
-	VolumesPerSecond  float64 `json:"volumesPerSecond"`   // from the first claim until the last PersistentVolume
-	DeletionsPerSec   float64 `json:"deletionsPerSecond"` // from the first deletion until the last PersistentVolume is gone
-	SavedP50          float64 `json:"savedP50Milliseconds"`
-	SavedP99          float64 `json:"savedP99Milliseconds"` // from sending the claim until its PersistentVolume is seen
-	ReadySeconds      float64 `json:"readySeconds"`         // from the start until /readyz answers
-	FirstVolume       float64 `json:"firstVolumeSeconds"`   // from the start until a new PersistentVolume; only beside own volumes
-	StartCPU          float64 `json:"startCPUMilliseconds"`
-	IdleCPU           float64 `json:"idleCPUMillisecondsAnHour"`   // extrapolated from the measured time; 0 if not measured
-	CreateCPU         float64 `json:"createCPUMilliseconds"`       // per volume
-	DeleteCPU         float64 `json:"deleteCPUMilliseconds"`       // per volume
-	ControlPlaneCPU   float64 `json:"controlPlaneCPUMilliseconds"` // per volume: API server, etcd and kube-controller-manager
-	SyncedBytes       int64   `json:"syncedBytes"`                 // resident memory after the caches have synced
-	SyncedAnonymous   int64   `json:"syncedAnonymousBytes"`        // the part of SyncedBytes that is not mapped from the binary
-	PeakBytes         int64   `json:"peakBytes"`
-	EndBytes          int64   `json:"endBytes"`
-	RequestsPerVolume float64 `json:"requestsPerVolume"` // without watches
-	BytesPerVolume    float64 `json:"bytesPerVolume"`    // bodies in both directions, including watches
-	Requests          []line  `json:"requests"`
-}
-
-// line contains the requests of one kind per volume.
-type line struct {
-	operation
-
-	Requests float64 `json:"requests"`
-	Sent     float64 `json:"sentBytes"`
-	Received float64 `json:"receivedBytes"`
-}
+// The figures that the plot shows. The cost of a volume includes its creation and deletion.
+const (
+	createCPU    = "CPU per create, ms"
+	deleteCPU    = "CPU per delete, ms"
+	syncedMemory = "memory after sync, MiB"
+	peakMemory   = "peak memory, MiB"
+	requestCount = "requests per volume" // without watches
+)
 
 func claimName(i int) string { return fmt.Sprintf("claim-%d", i) }
 
-// measure measures the idle program, and then the creation and deletion of n volumes.
-func (s subject) measure(ctx context.Context, w *world, n int, idle time.Duration) (result, error) {
-	r := result{Volumes: n}
-	if err := r.start(ctx, s, w); err != nil {
-		return result{}, err
-	}
-	// The sidecar returns memory a second after it is ready. That belongs to the start, although it may be idle until then.
-	if err := sleep(ctx, time.Second); err != nil {
-		return result{}, err
-	}
-	begin, err := s.quiet(ctx, w)
+// measureVolumes measures the start of the program, and then the creation and deletion of n volumes.
+func (s *stage) measureVolumes(ctx context.Context, n int, idle time.Duration) error {
+	begin, err := s.measureStart(ctx, idle)
 	if err != nil {
-		return result{}, err
-	}
-	r.StartCPU = milliseconds(begin.cpu)
-	if idle > 0 {
-		if begin, err = r.rest(ctx, s, w, begin, idle); err != nil {
-			return result{}, err
-		}
-	}
-	if r.SyncedBytes, err = s.memory("VmRSS"); err != nil {
-		return result{}, err
-	}
-	if r.SyncedAnonymous, err = s.memory("RssAnon"); err != nil {
-		return result{}, err
-	}
-	watcher, err := watchVolumes(ctx, w.cluster.Client())
-	if err != nil {
-		return result{}, err
-	}
-	defer watcher.stop()
-	if err := r.create(ctx, w, watcher); err != nil {
-		return result{}, err
-	}
-	middle, err := s.quiet(ctx, w)
-	if err != nil {
-		return result{}, err
-	}
-	if err := r.remove(ctx, w, watcher); err != nil {
-		return result{}, err
-	}
-	end, err := s.quiet(ctx, w)
-	if err != nil {
-		return result{}, err
-	}
-	r.CreateCPU, r.DeleteCPU = milliseconds(middle.cpu-begin.cpu)/float64(n), milliseconds(end.cpu-middle.cpu)/float64(n)
-	r.ControlPlaneCPU = milliseconds(end.controlPlaneCPU-begin.controlPlaneCPU) / float64(n)
-	r.countTraffic(since(begin.traffic, end.traffic))
-	if r.PeakBytes, err = s.memory("VmHWM"); err != nil {
-		return result{}, err
-	}
-	r.EndBytes, err = s.memory("VmRSS")
-	return r, err
-}
-
-// start measures the program, which has just been started, until it works.
-func (r *result) start(ctx context.Context, s subject, w *world) error {
-	started := time.Now()
-	if err := parallel(len(s), func(i int) error { return s[i].ready(ctx) }); err != nil {
 		return err
 	}
-	r.ReadySeconds = time.Since(started).Seconds()
-	if w.own == 0 { // In a small cluster one volume would distort the CPU time and the memory of the start.
-		return nil
+	if s.watcher, err = watchVolumes(ctx, s.cluster.Client()); err != nil {
+		return err
 	}
-	appeared, err := w.firstVolume(ctx, s[0])
-	r.FirstVolume = appeared.Sub(started).Seconds()
+	defer s.watcher.stop()
+
+	middle, err := s.createVolumes(ctx, n)
+	if err != nil {
+		return err
+	}
+	end, err := s.deleteVolumes(ctx, n)
+	if err != nil {
+		return err
+	}
+
+	s.note(createCPU, milliseconds(middle.cpu-begin.cpu)/float64(n))
+	s.note(deleteCPU, milliseconds(end.cpu-middle.cpu)/float64(n))
+	s.note("CPU of the control plane per volume, ms", milliseconds(end.controlPlaneCPU-begin.controlPlaneCPU)/float64(n))
+	err = errors.Join(s.noteMemory(peakMemory, "VmHWM"), s.noteMemory("memory at the end, MiB", "VmRSS"))
+	s.noteTraffic(since(begin.traffic, end.traffic), float64(n))
 	return err
 }
 
+// measureStart measures the program, which has just been started, until it works and while it is idle.
+func (s *stage) measureStart(ctx context.Context, idle time.Duration) (moment, error) {
+	started := time.Now()
+	if err := parallel(len(s.program), func(i int) error { return s.program[i].ready(ctx) }); err != nil {
+		return moment{}, err
+	}
+	s.note("ready after, s", time.Since(started).Seconds())
+	if s.own > 0 { // In a small cluster one volume would distort the CPU time and the memory of the start.
+		appeared, err := s.firstVolume(ctx, s.program[0])
+		if err != nil {
+			return moment{}, err
+		}
+		s.note("first volume after, s", appeared.Sub(started).Seconds())
+	}
+
+	// The sidecar returns memory a second after it is ready. That belongs to the start, although it may be idle until then.
+	if err := sleep(ctx, time.Second); err != nil {
+		return moment{}, err
+	}
+	begin, err := s.program.quiet(ctx, s.world)
+	s.note("CPU of the start, s", begin.cpu.Seconds())
+	if err == nil && idle > 0 {
+		begin, err = s.rest(ctx, begin, idle)
+	}
+	return begin, errors.Join(err, s.noteMemory(syncedMemory, "VmRSS"), s.noteMemory("of that not mapped from the binary, MiB", "RssAnon"))
+}
+
 // rest measures the idle program and returns its resource usage at the end.
-func (r *result) rest(ctx context.Context, s subject, w *world, begin moment, idle time.Duration) (moment, error) {
+func (s *stage) rest(ctx context.Context, begin moment, idle time.Duration) (moment, error) {
 	if err := sleep(ctx, idle); err != nil {
 		return moment{}, err
 	}
-	cpu, err := s.cpu()
+	cpu, err := s.program.cpu()
 	if err != nil {
 		return moment{}, err
 	}
-	r.IdleCPU = milliseconds(cpu-begin.cpu) * float64(time.Hour) / float64(idle)
-	return s.quiet(ctx, w)
+	s.note("idle CPU per hour, s", (cpu-begin.cpu).Seconds()/idle.Hours())
+	return s.program.quiet(ctx, s.world)
 }
 
-// create creates the claims and waits until all are bound.
-func (r *result) create(ctx context.Context, w *world, watcher *watcher) error {
-	sent := make([]time.Time, r.Volumes)
-	claims := w.cluster.Client().CoreV1().PersistentVolumeClaims(namespace)
+// createVolumes creates n claims, and returns the resource usage when all are bound.
+func (s *stage) createVolumes(ctx context.Context, n int) (moment, error) {
+	sent := make([]time.Time, n)
+	claims := s.cluster.Client().CoreV1().PersistentVolumeClaims(namespace)
 	begin := time.Now()
-	err := parallel(r.Volumes, func(i int) error {
+	if err := parallel(n, func(i int) error {
 		sent[i] = time.Now()
-		_, err := claims.Create(ctx, w.measuredClaim(i), metav1.CreateOptions{})
+		_, err := claims.Create(ctx, s.measuredClaim(i), metav1.CreateOptions{})
 		return err
-	})
-	if err != nil {
-		return err
+	}); err != nil {
+		return moment{}, err
 	}
-	if err := watcher.wait(ctx, func(v volumes) bool { return len(v.saved) == r.Volumes }); err != nil {
-		return fmt.Errorf("wait for %d PersistentVolumes: %w", r.Volumes, err)
+	if err := s.watcher.wait(ctx, func(v volumes) bool { return v.bound == n }); err != nil {
+		return moment{}, fmt.Errorf("wait until %d PersistentVolumes are bound: %w", n, err)
 	}
-	saved := watcher.now().saved
-	took := make([]time.Duration, r.Volumes)
-	last := begin
+
+	saved, took := s.watcher.now().saved, make([]time.Duration, n)
 	for i := range took {
-		at := saved[claimName(i)]
-		took[i] = at.Sub(sent[i])
-		if at.After(last) {
-			last = at
-		}
+		took[i] = saved[claimName(i)].Sub(sent[i])
 	}
-	r.VolumesPerSecond = float64(r.Volumes) / last.Sub(begin).Seconds()
-	r.SavedP50, r.SavedP99 = milliseconds(quantile(took, 0.5)), milliseconds(quantile(took, 0.99))
-	if err := watcher.wait(ctx, func(v volumes) bool { return v.bound == r.Volumes }); err != nil {
-		return fmt.Errorf("wait until %d PersistentVolumes are bound: %w", r.Volumes, err)
-	}
-	return nil
+	last := slices.MaxFunc(slices.Collect(maps.Values(saved)), time.Time.Compare)
+	s.note("volumes created a second", float64(n)/last.Sub(begin).Seconds())
+	s.note("time to the PV, p50, ms", milliseconds(quantile(took, 0.5)))
+	s.note("time to the PV, p99, ms", milliseconds(quantile(took, 0.99)))
+	return s.program.quiet(ctx, s.world)
 }
 
-// remove deletes the claims and waits until all PersistentVolumes are gone.
-func (r *result) remove(ctx context.Context, w *world, watcher *watcher) error {
-	claims := w.cluster.Client().CoreV1().PersistentVolumeClaims(namespace)
+// deleteVolumes deletes the claims, and returns the resource usage when all PersistentVolumes are gone.
+func (s *stage) deleteVolumes(ctx context.Context, n int) (moment, error) {
+	claims := s.cluster.Client().CoreV1().PersistentVolumeClaims(namespace)
 	begin := time.Now()
-	err := parallel(r.Volumes, func(i int) error { return claims.Delete(ctx, claimName(i), metav1.DeleteOptions{}) })
-	if err != nil {
-		return err
+	if err := parallel(n, func(i int) error { return claims.Delete(ctx, claimName(i), metav1.DeleteOptions{}) }); err != nil {
+		return moment{}, err
 	}
-	if err := watcher.wait(ctx, func(v volumes) bool { return len(v.saved) == 0 }); err != nil {
-		return fmt.Errorf("wait until %d PersistentVolumes are gone: %w", r.Volumes, err)
+	if err := s.watcher.wait(ctx, func(v volumes) bool { return len(v.saved) == 0 }); err != nil {
+		return moment{}, fmt.Errorf("wait until %d PersistentVolumes are gone: %w", n, err)
 	}
-	r.DeletionsPerSec = float64(r.Volumes) / time.Since(begin).Seconds()
-	return nil
+	s.note("volumes deleted a second", float64(n)/time.Since(begin).Seconds())
+	return s.program.quiet(ctx, s.world)
 }
 
-func (r *result) countTraffic(traffic map[operation]amount) {
-	n := float64(r.Volumes)
-	for op, a := range traffic {
-		r.Requests = append(r.Requests, line{
-			operation: op, Requests: float64(a.Requests) / n, Sent: float64(a.Sent) / n, Received: float64(a.Received) / n,
-		})
+// noteTraffic notes the requests for each of n volumes, and the bytes of their bodies in both directions.
+func (s *stage) noteTraffic(traffic map[operation]amount, n float64) {
+	var requests, bytes int64
+	for _, op := range slices.SortedFunc(maps.Keys(traffic), func(a, b operation) int {
+		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Verb, b.Verb))
+	}) {
+		a := traffic[op]
+		bytes += a.Sent + a.Received
 		if op.Verb != "watch" {
-			r.RequestsPerVolume += float64(a.Requests) / n
+			requests += a.Requests
+			s.note(op.Verb+" "+op.Resource+", requests", float64(a.Requests)/n)
 		}
-		r.BytesPerVolume += float64(a.Sent+a.Received) / n
+		s.note(op.Verb+" "+op.Resource+", kB", float64(a.Sent+a.Received)/1000/n)
 	}
-	slices.SortFunc(r.Requests, func(a, b line) int { return compareOperations(a.operation, b.operation) })
+	s.note(requestCount, float64(requests)/n)
+	s.note("kB per volume", float64(bytes)/1000/n)
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

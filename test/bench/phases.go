@@ -68,12 +68,10 @@ func (s *largeStage) playPhase(ctx context.Context, p phase) (err error) {
 
 	apiCPU, apiErr := s.cpuOfAPIServer()
 	cpu, cpuErr := s.program.cpu()
-	peak, memoryErr := s.program.memory("VmHWM")
 	s.note(p.name+": wait, s", waited.Seconds())
 	s.note(p.name+": CPU of the API server, s", (apiCPU - s.apiCPU).Seconds())
 	s.note(p.name+": CPU so far, s", cpu.Seconds())
-	s.note(p.name+": peak memory so far, MiB", mebibytes(peak))
-	return errors.Join(apiErr, cpuErr, memoryErr)
+	return errors.Join(apiErr, cpuErr, s.noteMemory(p.name+": peak memory so far, MiB", "VmHWM"))
 }
 
 func (s *largeStage) cpuOfAPIServer() (time.Duration, error) {

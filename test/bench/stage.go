@@ -23,7 +23,7 @@ import (
 // secondClass is another class of the driver. Only its requests have parameters.
 const secondClass = "second"
 
-// stage is one run of a scenario with one program, on a new control plane.
+// stage is the turn of one program in a scenario or a sweep.
 type stage struct {
 	*world
 	driver  *memdriver.Driver
@@ -35,13 +35,7 @@ type stage struct {
 	figures []figure
 }
 
-// figure is one measured value. Its name includes the unit.
-type figure struct {
-	name  string
-	value float64
-}
-
-// play runs the scenario with the program, and returns its figures.
+// play runs the scenario with the program on a new control plane, and returns its figures.
 func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure, error) {
 	w, err := b.startWorld(ctx, sc.plane)
 	if err != nil {
@@ -81,18 +75,23 @@ func (b *bench) play(ctx context.Context, binary string, sc scenario) ([]figure,
 
 func (s *stage) note(name string, value float64) { s.figures = append(s.figures, figure{name, value}) }
 
+// noteMemory notes a line of the program's status in /proc.
+func (s *stage) noteMemory(name, line string) error {
+	bytes, err := s.program.memory(line)
+	s.note(name, mebibytes(bytes))
+	return err
+}
+
 // noteCost notes what the program has used since its start.
 func (s *stage) noteCost() error {
 	cpu, cpuErr := s.program.cpu()
-	peak, memoryErr := s.program.memory("VmHWM")
 	var received int64
 	for _, a := range s.proxy.snapshot() {
 		received += a.Received
 	}
 	s.note("CPU, s", cpu.Seconds())
-	s.note("peak memory, MiB", mebibytes(peak))
 	s.note("received, MB", float64(received)/1e6)
-	return errors.Join(cpuErr, memoryErr)
+	return errors.Join(cpuErr, s.noteMemory(peakMemory, "VmHWM"))
 }
 
 // start starts the program with leader election and its default rate limits.

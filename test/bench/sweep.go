@@ -31,21 +31,22 @@ type bench struct {
 	log                    io.Writer // progress messages
 }
 
-// dimension is the property of the cluster that a sweep changes.
-type dimension string
-
-const (
-	overClaims  dimension = "claims"
-	overNodes   dimension = "nodes"
-	overForeign dimension = "foreign claims"
-	overOwn     dimension = "own volumes"
-	overFleet   dimension = "instances"
-)
-
 // sweep is a series of measurements on one control plane.
 type sweep struct {
-	Over  dimension
-	sizes sizes
+	over            string // the property of the cluster that grows
+	sizes           sizes
+	grow            func(*world, context.Context, int) error // nil if the sizes are the numbers of claims to create
+	topology, fleet bool                                     // see world
+}
+
+func (b *bench) sweeps() []sweep {
+	return []sweep{
+		{over: "claims", sizes: b.claims},
+		{over: "nodes", sizes: b.nodes, grow: (*world).growNodes, topology: true},
+		{over: "foreign claims", sizes: b.foreign, grow: (*world).growForeign},
+		{over: "own volumes", sizes: b.own, grow: (*world).growOwn},
+		{over: "instances", sizes: b.fleet, grow: (*world).growNodes, topology: true, fleet: true},
+	}
 }
 
 // highLimits are rate limits that delay nothing.
@@ -54,76 +55,42 @@ var highLimits = []string{"--kube-api-qps=1000", "--kube-api-burst=2000"}
 // caseLimit is the timeout of one measurement, without its idle time.
 const caseLimit = 15 * time.Minute
 
-// sweep measures all sizes on a new control plane. With two programs, the results are those of the last round.
-func (b *bench) sweep(ctx context.Context, s sweep) ([]result, []comparison, error) {
+// sweep measures all sizes on a new control plane.
+func (b *bench) sweep(ctx context.Context, s sweep) (all []row, _ error) {
+	if len(s.sizes) == 0 {
+		return nil, nil
+	}
 	w, err := b.startWorld(ctx, cluster.Options{})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	defer w.stop()
-	w.fleet = s.Over == overFleet
-	w.topology = w.fleet || s.Over == overNodes
-	w.immediate = b.immediate
-	var results []result
-	var comparisons []comparison
-	for _, size := range s.sizes {
-		n := b.each
-		switch s.Over {
-		case overClaims:
-			n = size
-		case overNodes, overFleet:
-			err = w.growNodes(ctx, size)
-		case overForeign:
-			err = w.growForeign(ctx, size)
-		case overOwn:
-			err = w.growOwn(ctx, size)
-		}
-		if err != nil {
-			return nil, nil, err
-		}
-		fmt.Fprintf(b.log, "%s: %d, making and deleting %d volumes\n", s.Over, size, n)
-		rounds, err := b.inTurn(ctx, w, n)
-		if err != nil {
-			return nil, nil, fmt.Errorf("%d %s: %w", size, s.Over, err)
-		}
-		for i := range rounds {
-			rounds[i].ours.Over, rounds[i].ours.Size = s.Over, size
-		}
-		results = append(results, rounds[len(rounds)-1].ours)
-		if b.against != "" {
-			comparisons = append(comparisons, compare(rounds))
-		}
-	}
-	return results, comparisons, nil
-}
+	w.topology, w.fleet, w.immediate = s.topology, s.fleet, b.immediate
 
-// inTurn measures the program once. With two programs, it measures them alternately, so that other load on the machine
-// affects both.
-func (b *bench) inTurn(ctx context.Context, w *world, n int) ([]pair, error) {
-	if b.against == "" {
-		r, err := b.measure(ctx, b.binary, w, n)
-		return []pair{{ours: r}}, err
-	}
-	rounds := make([]pair, b.rounds)
-	for i := range rounds {
-		var err error
-		if rounds[i].ours, err = b.measure(ctx, b.binary, w, n); err != nil {
+	for _, size := range s.sizes {
+		n := size
+		if s.grow != nil {
+			n = b.each
+			if err := s.grow(w, ctx, size); err != nil {
+				return nil, fmt.Errorf("create %d %s: %w", size, s.over, err)
+			}
+		}
+		rows, err := b.inTurn(s.over, size, func(binary string) ([]figure, error) { return b.measure(ctx, binary, w, n) })
+		if err != nil {
 			return nil, err
 		}
-		if rounds[i].other, err = b.measure(ctx, b.against, w, n); err != nil {
-			return nil, fmt.Errorf("%s: %w", b.against, err)
-		}
+		all = append(all, rows...)
 	}
-	return rounds, nil
+	return all, nil
 }
 
 // measure runs a program for one case.
-func (b *bench) measure(ctx context.Context, binary string, w *world, n int) (result, error) {
+func (b *bench) measure(ctx context.Context, binary string, w *world, n int) ([]figure, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit+b.idle, fmt.Errorf("not done after %s", caseLimit+b.idle))
 	defer cancel()
 	dir, err := os.MkdirTemp("", "bench-")
 	if err != nil {
-		return result{}, err
+		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // best effort: it is a temporary directory
 	s := make(subject, 1)
@@ -137,15 +104,17 @@ func (b *bench) measure(ctx context.Context, binary string, w *world, n int) (re
 	for i := range s {
 		driver, err := w.startDriver(dir, nodeName(i)) //nolint:contextcheck // each call has the context of its stream
 		if err != nil {
-			return result{}, err
+			return nil, err
 		}
 		defer driver.Stop()
 		if s[i], err = b.startInstance(binary, w, driver.Socket(), nodeName(i), limits...); err != nil {
-			return result{}, err
+			return nil, err
 		}
 		defer s[i].process.Stop(30 * time.Second)
 	}
-	return s.measure(ctx, w, n, b.idle)
+	turn := &stage{world: w, program: s}
+	err = turn.measureVolumes(ctx, n, b.idle)
+	return turn.figures, err
 }
 
 // startDriver starts the driver of a node, with its socket in dir.
