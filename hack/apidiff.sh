@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
-baseline=73bb2d04c45f34fe84cb2557c1300dea29155ca1
+baseline=ee54e78bc82aeedabd295ceffbdc6e3ccdb0789c
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"

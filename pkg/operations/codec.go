@@ -3,10 +3,12 @@ package operations
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -20,8 +22,9 @@ import (
 const (
 	// maxTopologyBytes is the length of the JSON of a topology requirement above which it is reduced.
 	maxTopologyBytes = 8 << 10
-	// compressAbove is the length of the JSON of an operation above which the request in it is compressed.
-	compressAbove = 200 << 10
+	// compressAbove is the length of the JSON of a request above which it is compressed. etcd stores the
+	// whole record again at each renewal, and a topology requirement is most of it.
+	compressAbove = 2 << 10
 	// maxBytes bounds the JSON of an operation. All annotations of an object share 256 KiB; the rest is for other annotations.
 	maxBytes = 240 << 10
 	// maxRequestBytes bounds the JSON of a decompressed request. By default gRPC sends at most 4 MiB, and the JSON may be a few
@@ -75,19 +78,22 @@ func Encode(op Operation, lease types.UID) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("encode the CreateVolume request: %w", err)
 	}
+
 	w := wire{header: header{Version: Version, LeaseUID: lease}, Operation: op, Secrets: secretRefs(op.Secrets), Request: request}
+	if len(request) > compressAbove {
+		compressed, err := compress(request)
+		if err != nil {
+			return "", fmt.Errorf("compress the CreateVolume request: %w", err)
+		}
+		// Base64 makes random text, such as keys, longer than it was.
+		if base64.StdEncoding.EncodedLen(len(compressed)) < len(request) {
+			w.Request, w.Compressed = nil, compressed
+		}
+	}
+
 	text, err := json.Marshal(w)
 	if err != nil {
 		return "", fmt.Errorf("encode the operation: %w", err)
-	}
-	if len(text) > compressAbove {
-		if w.Compressed, err = compress(request); err != nil {
-			return "", fmt.Errorf("compress the CreateVolume request: %w", err)
-		}
-		w.Request = nil
-		if text, err = json.Marshal(w); err != nil {
-			return "", fmt.Errorf("encode the operation: %w", err)
-		}
 	}
 	if len(text) > maxBytes {
 		return "", fmt.Errorf("%w: %d bytes, at most %d", errTooLarge, len(text), maxBytes)
@@ -179,9 +185,18 @@ func (op Operation) validate() error {
 	return errors.Join(errs...)
 }
 
+// compressors has idle writers, each of which takes about a megabyte.
+var compressors sync.Pool
+
 func compress(text []byte) ([]byte, error) {
+	w, reused := compressors.Get().(*gzip.Writer)
+	if !reused {
+		w = gzip.NewWriter(nil)
+	}
+	defer compressors.Put(w)
+
 	var b bytes.Buffer
-	w := gzip.NewWriter(&b)
+	w.Reset(&b)
 	if _, err := w.Write(text); err != nil {
 		return nil, err
 	}

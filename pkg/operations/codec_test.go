@@ -3,6 +3,7 @@ package operations
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -212,7 +213,7 @@ func TestEncodeDoesNotGrowWithNodes(t *testing.T) {
 }
 
 func BenchmarkEncode(b *testing.B) {
-	for _, nodes := range []int{3, 500, 5000} {
+	for _, nodes := range []int{3, 40, 500, 5000} {
 		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
 			op := withNodes(nodes)
 			b.ReportAllocs()
@@ -227,9 +228,9 @@ func BenchmarkEncode(b *testing.B) {
 
 func TestLongRequestIsCompressed(t *testing.T) {
 	op := full()
-	op.Request.Parameters["long"] = strings.Repeat("0123456789", compressAbove/10)
+	op.Request.Parameters["long"] = strings.Repeat("0123456789", 2000)
 	text := mustEncode(t, op)
-	if len(text) > compressAbove || !strings.Contains(text, "requestGzip") {
+	if len(text) > 4000 || !strings.Contains(text, "requestGzip") {
 		t.Errorf("%d bytes, want the request compressed", len(text))
 	}
 	got, err := Decode(text, leaseUID)
@@ -237,6 +238,25 @@ func TestLongRequestIsCompressed(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantOperation(t, got, op)
+}
+
+func TestRecordWithManySegmentsIsSmall(t *testing.T) {
+	few, many := mustEncode(t, withNodes(1)), mustEncode(t, withNodes(40))
+	if strings.Contains(few, "requestGzip") || len(many) > len(few)+500 {
+		t.Errorf("%d bytes with 40 segments, and with one: %s", len(many), few)
+	}
+}
+
+func TestRandomRequestIsNotCompressed(t *testing.T) {
+	random, key := rand.New(rand.NewPCG(1, 2)), make([]byte, 20<<10)
+	for i := range key {
+		key[i] = '#' + byte(random.IntN(92))
+	}
+	op := full()
+	op.Request.Parameters["key"] = strings.NewReplacer(`\`, "", "<", "", ">", "", "&", "").Replace(string(key)) // JSON escapes these.
+	if text := mustEncode(t, op); strings.Contains(text, "requestGzip") {
+		t.Errorf("%d bytes with a key of %d", len(text), len(key))
+	}
 }
 
 func TestTooLarge(t *testing.T) {

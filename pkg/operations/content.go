@@ -72,7 +72,6 @@ func (c *Config) fill(lease *coordinationv1.Lease, with content, acquired, now t
 	lease.Spec.HolderIdentity = new("")
 	lease.Spec.AcquireTime = &metav1.MicroTime{Time: acquired}
 	lease.Spec.RenewTime = &metav1.MicroTime{Time: now}
-	lease.Spec.LeaseDurationSeconds = new(int32(leaseDuration / time.Second))
 	delete(lease.Annotations, wellknown.AnnForgetOperation)
 	delete(lease.Annotations, wellknown.AnnOperation)
 	delete(lease.Annotations, wellknown.AnnOperationStatus)

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/klog/v2"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -52,7 +53,14 @@ func (r Record) Finished() bool { return !r.EndsAt().IsZero() }
 // Held reports whether a process holds the Lease and still renews it.
 func (r Record) Held(now time.Time) bool {
 	renewed := r.Lease.Spec.RenewTime
-	return holderOf(r.Lease) != "" && renewed != nil && now.Sub(renewed.Time) <= leaseDuration+clockMargin
+	return holderOf(r.Lease) != "" && renewed != nil && now.Sub(renewed.Time) <= r.RenewedWithin()+renewalGrace+clockMargin
+}
+
+// RenewedWithin returns the longest time until the holder writes the Lease again. That is 30 seconds,
+// or up to 400 for a leader with many operations.
+func (r Record) RenewedWithin() time.Duration {
+	declared := time.Duration(ptr.Deref(r.Lease.Spec.LeaseDurationSeconds, 0)) * time.Second
+	return max(renewEvery, declared-renewalGrace)
 }
 
 // List returns the Leases that contain an operation, sorted by number. It only reads. Of cfg it needs Leases, LeaseName, Driver and Node.

@@ -3,6 +3,7 @@ package operations
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -27,6 +28,10 @@ type request struct {
 	entry   *entry
 	subject subject
 	content content
+	// renewAfter is how long the write lasts until its renewal.
+	renewAfter time.Duration
+	// confirms is the operation for which the Lease is read although no write has conflicted; nil for none.
+	confirms *entry
 	// before has the subjects of the slot before the request.
 	before           []subject
 	acquired, sentAt time.Time
@@ -43,8 +48,13 @@ func (s *Store) start(slot *slot, v verb) {
 		s.pace.started(now)
 	}
 	r := request{verb: v, slot: slot, lease: slot.lease, before: slot.subjects, acquired: now, sentAt: now}
+	r.renewAfter = renewEvery
+	if v == getLease && !slot.stale {
+		r.confirms = slot.entry
+	}
 	if e := slot.wanted(now); e != nil && (v == createLease || v == updateLease) {
 		r.entry = e
+		r.renewAfter = s.takeTurn(e, now)
 		r.subject = e.subject
 		r.content = e.content
 		r.acquired = e.since
@@ -73,6 +83,7 @@ func (s *Store) do(ctx context.Context, r request) (*coordinationv1.Lease, error
 	if err := s.cfg.fill(lease, r.content, r.acquired, r.sentAt); err != nil {
 		return nil, err
 	}
+	lease.Spec.LeaseDurationSeconds = new(int32(math.Ceil((r.renewAfter + renewalGrace).Seconds())))
 	if r.verb == createLease {
 		return s.cfg.Leases.Create(ctx, lease, metav1.CreateOptions{})
 	}
@@ -97,6 +108,8 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 	switch {
 	case r.verb == deleteLease && err == nil, r.verb != createLease && apierrors.IsNotFound(err):
 		s.handleGone(slot)
+	case r.confirms != nil:
+		s.handleConfirmation(logger, r, lease, err)
 	case err == nil && r.verb == getLease:
 		s.handleRead(logger, slot, lease)
 	case err == nil:
@@ -136,7 +149,24 @@ func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	// If the clocks differ, a later process would take the first record for a copy. The next write adds the UID.
 	if r.verb != createLease || isAsCreated(lease) {
 		r.entry.stored, r.entry.storedAt = r.content, r.sentAt
+		r.entry.renewAfter, r.entry.confirmedAt = r.renewAfter, r.sentAt
 	}
+}
+
+// handleConfirmation handles the result of a read that stands in for a slowed renewal.
+func (s *Store) handleConfirmation(logger klog.Logger, r request, lease *coordinationv1.Lease, err error) {
+	e := r.confirms
+	if err != nil {
+		// A renewal tells the same, and only its failure shows that operations can't be recorded.
+		e.storedAt = time.Time{}
+		return
+	}
+
+	e.confirmedAt = r.sentAt
+	if r.slot.entry == e && e.stored == e.content {
+		r.slot.awaited = false
+	}
+	s.handleRead(logger, r.slot, lease)
 }
 
 // handleFailure sets the backoff after a failed request. The subjects keep what the request may have written, unless it
@@ -195,7 +225,7 @@ func (s *Store) handleGone(slot *slot) {
 	}
 }
 
-// handleRead handles the Lease that was read after a conflict.
+// handleRead handles the Lease that was read after a conflict, or for a confirmation.
 func (s *Store) handleRead(logger klog.Logger, slot *slot, lease *coordinationv1.Lease) {
 	slot.stale = false
 	if s.cfg.isUntaken(slot.lease, lease) {

@@ -13,8 +13,6 @@ import (
 const (
 	// maxLeases limits the Leases of a driver, or of one node in node deployment.
 	maxLeases = 2000
-	// leaseDuration is leaseDurationSeconds of the Leases. They are renewed every renewEvery.
-	leaseDuration, renewEvery = time.Minute, 30 * time.Second
 	// clearAfter is how long an ended operation stays in its Lease. An operation that begins in this time replaces it
 	// with one write instead of two.
 	clearAfter = time.Second
@@ -71,7 +69,7 @@ type slot struct {
 	endedAt time.Time
 	// finished is that operation if its record stays to delay a deletion.
 	finished *entry
-	// awaited is set if somebody waits for the next write.
+	// awaited is set if somebody waits for the next write, or for a read that confirms the record.
 	awaited bool
 
 	queued     bool // in pace.waiting
@@ -109,8 +107,10 @@ func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
 		return createLease, retryAt
 	case e != nil && e.stored != e.content:
 		return updateLease, retryAt
+	case e != nil && s.awaited && e.isStored(now) && e.needsConfirmation(now):
+		return getLease, retryAt
 	case e != nil:
-		at := e.storedAt.Add(renewEvery)
+		at := e.storedAt.Add(e.renewAfter)
 		if e == s.finished && s.holdUntil().Before(at) {
 			at = s.holdUntil()
 		}

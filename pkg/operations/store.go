@@ -130,6 +130,10 @@ type entry struct {
 	// content should be in the Lease. stored was written last, at storedAt.
 	content, stored content
 	storedAt        time.Time
+	// renewAfter is the time from storedAt to the next renewal.
+	renewAfter time.Duration
+	// confirmedAt is when the Lease was last known to have the operation, from a write or a read.
+	confirmedAt time.Time
 	// tooLarge is why the latest request cannot be recorded.
 	tooLarge error
 	since    time.Time
@@ -161,6 +165,7 @@ type store struct {
 	creates, writes outage
 	failureLogged   bool
 	pace            pace
+	lastTurn        time.Time // of the latest renewal that takeTurn has planned
 	// released is set by Release. stopping is set once free Leases are of no more use.
 	released, stopping bool
 	// quotaExceededAt and deleteFailedAt decide when free Leases are deleted.
@@ -202,8 +207,8 @@ func (s *Store) Record(ctx context.Context, op Operation, delayed func(error)) S
 	return s.await(ctx, e, true, delayed)
 }
 
-// Rewrite is Record before each further call, also of a recovered operation. It sends no request if the Lease has this
-// operation already.
+// Rewrite is Record before each further call, also of a recovered operation. It writes nothing if the Lease has this
+// operation already, but may read the Lease as Confirm does.
 func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
 	e, _ := s.put(op, false)
 	return s.await(ctx, e, false, func(error) {})
@@ -274,8 +279,7 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 		return Status{State: e.state}, now
 	case e.tooLarge != nil:
 		return s.proceed(e, e.tooLarge), now
-	// After a missed renewal another process may have finished the operation.
-	case s.cfg.ReadOnly, e.stored == e.content && now.Sub(e.storedAt) < leaseDuration:
+	case s.cfg.ReadOnly, e.isStored(now) && !e.needsConfirmation(now):
 		return s.proceed(e, nil), now
 	}
 	obstacle := s.assignSlot(e, now)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -38,23 +39,35 @@ func forget(ctx context.Context, search locate.Search, records []operations.Reco
 		if err != nil {
 			return ended, err
 		}
-		if err := markForgotten(ctx, search.Client.CoordinationV1().Leases(record.Lease.Namespace), record.Lease); err != nil {
+		record.Lease, err = markForgotten(ctx, search.Client.CoordinationV1().Leases(record.Lease.Namespace), record.Lease)
+		if err != nil {
 			return ended, fmt.Errorf("annotate Lease %s: %w", name, err)
 		}
 		saved, err := locate.IsSaved(ctx, search.Client, locate.Described(record))
-		ended = append(ended,
-			fmt.Sprintf("Lease %s: the sidecar ends the operation within 30 seconds. %s", name, advice(record, saved, err)))
+		ended = append(ended, fmt.Sprintf("Lease %s: %s. %s", name, whenNoticed(record), advice(record, saved, err)))
 	}
 	return ended, nil
 }
 
+// whenNoticed says how long the sidecar can take to notice that an operation is forgotten.
+func whenNoticed(record operations.Record) string {
+	renewal := record.RenewedWithin()
+	if renewal <= 30*time.Second {
+		return "the sidecar ends the operation within 30 seconds"
+	}
+	return fmt.Sprintf("the sidecar starts no call for the operation after 30 seconds. It has many operations, so it ends this one within %.0f seconds",
+		renewal.Seconds())
+}
+
 var errOperationChanged = errors.New("its operation has just ended or changed, so it was not touched: list the operations again")
 
-// markForgotten annotates the Lease. The sidecar renews it meanwhile, so a conflict is retried. But the sidecar also reuses
+// markForgotten annotates the Lease, and returns it. The sidecar renews it meanwhile, so a conflict is retried. But the sidecar also reuses
 // it, and the next operation must not be forgotten in place of the listed one.
-func markForgotten(ctx context.Context, leases coordinationv1client.LeaseInterface, listed *coordinationv1.Lease) error {
+func markForgotten(
+	ctx context.Context, leases coordinationv1client.LeaseInterface, listed *coordinationv1.Lease,
+) (*coordinationv1.Lease, error) {
 	lease := listed.DeepCopy()
-	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
+	err := retry.RetryOnConflict(retry.DefaultRetry, func() error {
 		metav1.SetMetaDataAnnotation(&lease.ObjectMeta, wellknown.AnnForgetOperation, "true")
 		_, conflict := leases.Update(ctx, lease, metav1.UpdateOptions{})
 		if !apierrors.IsConflict(conflict) {
@@ -70,6 +83,7 @@ func markForgotten(ctx context.Context, leases coordinationv1client.LeaseInterfa
 		lease = live
 		return conflict
 	})
+	return lease, err
 }
 
 // advice says what to do about the volume of a forgotten operation. saved and unseen are the results of locate.IsSaved.

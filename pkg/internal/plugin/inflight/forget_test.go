@@ -21,3 +21,12 @@ func TestNoDeletionIsAdvisedForDataOfOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestForgetSaysHowLongTheSidecarCanTake(t *testing.T) {
+	for declared, want := range map[int32]string{60: "ends the operation within 30 seconds", 330: "ends this one within 300 seconds"} {
+		record := operations.Record{Lease: &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{LeaseDurationSeconds: &declared}}}
+		if got := whenNoticed(record); !strings.Contains(got, want) {
+			t.Errorf("a Lease of %d seconds: %q, want %q", declared, got, want)
+		}
+	}
+}
