@@ -44,13 +44,15 @@ type objectEvents struct {
 // pending is an event with the state of its attempts. Only the worker that has its object may change it.
 type pending struct {
 	event      *corev1.Event
+	replaced   int32                        // the number of held repeats that this one stands for, besides itself
 	correlated *record.EventCorrelateResult // nil before the first attempt
 	tries      int
 	responses  int64 // Writer.responses at the last attempt
 }
 
 // add returns the position of the event among those of its object, from 1; 0 if there is no room for it.
-func (b *backlog) add(event *corev1.Event) (position int) {
+func (b *backlog) add(p *pending) (position int) {
+	event := p.event
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	size := len(event.Message)
@@ -68,7 +70,7 @@ func (b *backlog) add(event *corev1.Event) (position int) {
 	if b.events == 0 {
 		b.emptied = make(chan struct{})
 	}
-	o.events = append(o.events, &pending{event: event})
+	o.events = append(o.events, p)
 	o.bytes += size
 	b.objects[key] = o
 	b.events++

@@ -92,7 +92,7 @@ func (r *componentRecorder) AnnotatedEventf(
 		logger.Info("Event occurred", "object", klog.KRef(ref.Namespace, ref.Name), "fieldPath", ref.FieldPath,
 			"kind", ref.Kind, "apiVersion", ref.APIVersion, "type", eventType, "reason", reason, "message", message)
 	}
-	r.writer.add(event)
+	r.writer.repeats.add(event)
 }
 
 // eventName returns a name that is equal for equal events, also after a restart, so that repetitions increase the count

@@ -52,7 +52,7 @@ func hashed(key string) string {
 // write sends the event, unless the correlator drops it because there are too many of its kind.
 func (s sender) write(ctx context.Context, p *pending) error {
 	if p.event.Reason == reasonSucceeded {
-		_, err := s.send(ctx, &record.EventCorrelateResult{Event: p.event})
+		_, err := s.send(ctx, &record.EventCorrelateResult{Event: p.event}, 0)
 		return err
 	}
 	if p.correlated == nil {
@@ -65,42 +65,47 @@ func (s sender) write(ctx context.Context, p *pending) error {
 	if p.correlated.Skip || p.correlated.Event == nil {
 		return nil
 	}
-	written, err := s.send(ctx, p.correlated)
+	written, err := s.send(ctx, p.correlated, p.replaced)
 	if err == nil {
 		s.correlator.UpdateState(written)
 	}
 	return err
 }
 
-// send creates the event, or updates the existing one if it repeats.
-func (s sender) send(ctx context.Context, result *record.EventCorrelateResult) (*corev1.Event, error) {
-	events := s.client.CoreV1().Events(result.Event.Namespace)
-	if result.Event.Count > 1 {
-		written, err := events.PatchWithEventNamespaceWithContext(ctx, result.Event, result.Patch)
+// send creates the event, or updates the existing one if it repeats. replaced is added to its count.
+func (s sender) send(ctx context.Context, result *record.EventCorrelateResult, replaced int32) (*corev1.Event, error) {
+	event := new(*result.Event)
+	event.Count += replaced
+	if isKnown := result.Event.Count > 1; isKnown {
+		written, err := s.patch(ctx, event, eventChange{LastTimestamp: &event.LastTimestamp, Count: event.Count, Message: event.Message})
 		if !apierrors.IsNotFound(err) {
 			return written, err
 		}
 	}
+
 	// It is the first one, or the existing one has expired.
-	event := new(*result.Event)
 	event.ResourceVersion = ""
-	written, err := events.CreateWithEventNamespaceWithContext(ctx, event)
+	written, err := s.client.CoreV1().Events(event.Namespace).CreateWithEventNamespaceWithContext(ctx, event)
 	if apierrors.IsAlreadyExists(err) {
-		return s.incrementCount(ctx, event)
+		return s.incrementCount(ctx, event, 1+replaced)
 	}
 	return written, err
+}
+
+func (s sender) patch(ctx context.Context, event *corev1.Event, change eventChange) (*corev1.Event, error) {
+	body, err := json.Marshal(change)
+	if err != nil {
+		return nil, fmt.Errorf("encode event patch: %w", err)
+	}
+	return s.client.CoreV1().Events(event.Namespace).PatchWithEventNamespaceWithContext(ctx, event, body)
 }
 
 // incrementCount updates an existing event that the correlator does not know, for example from before a restart. The
 // right to read events is not granted, so it takes the old count from the response to a first patch. If the event
 // expires meanwhile, the error is retriable.
-func (s sender) incrementCount(ctx context.Context, event *corev1.Event) (*corev1.Event, error) {
+func (s sender) incrementCount(ctx context.Context, event *corev1.Event, by int32) (*corev1.Event, error) {
 	patch := func(change eventChange) (*corev1.Event, error) {
-		body, err := json.Marshal(change)
-		if err != nil {
-			return nil, fmt.Errorf("encode event patch: %w", err)
-		}
-		written, err := s.client.CoreV1().Events(event.Namespace).PatchWithEventNamespaceWithContext(ctx, event, body)
+		written, err := s.patch(ctx, event, change)
 		if apierrors.IsNotFound(err) {
 			return nil, fmt.Errorf("event %s has expired: %s", event.Name, err.Error())
 		}
@@ -110,11 +115,12 @@ func (s sender) incrementCount(ctx context.Context, event *corev1.Event) (*corev
 	if err != nil {
 		return nil, err
 	}
-	return patch(eventChange{Count: existing.Count + 1})
+	return patch(eventChange{Count: existing.Count + by})
 }
 
 // eventChange is a strategic merge patch of an event. It does not change fields with the zero value.
 type eventChange struct {
 	LastTimestamp *metav1.Time `json:"lastTimestamp,omitempty"`
 	Count         int32        `json:"count,omitempty"`
+	Message       string       `json:"message,omitempty"`
 }

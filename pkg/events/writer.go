@@ -32,12 +32,14 @@ const (
 
 // Writer writes events in the background, those of one object in order. Events are queued while the API server is
 // unavailable, and dropped after twelve failed attempts or if the queue is full. Repetitions, similar events and too
-// many events of one object are handled as in client-go. It may be used concurrently.
+// many events of one object are handled as in client-go. In addition, the repeated events of all claims and
+// PersistentVolumes share five writes a second. It may be used concurrently.
 //
 // The broadcaster of client-go is not used, because one event that cannot be written blocks all others there.
 type Writer struct {
 	logger  klog.Logger
 	sender  sender
+	repeats *repeats
 	backlog backlog
 	// queue has the objects of the backlog. It gives each to one worker at a time, which keeps its events in order.
 	queue workqueue.TypedInterface[objectKey]
@@ -47,12 +49,14 @@ type Writer struct {
 
 // NewWriter returns a Writer; Run starts it. No other component should use the client. ctx has the logger.
 func NewWriter(ctx context.Context, client kubernetes.Interface) *Writer {
-	return &Writer{
+	w := &Writer{
 		logger:  klog.FromContext(ctx),
 		sender:  sender{client: client, correlator: newCorrelator()},
 		backlog: backlog{objects: map[objectKey]*objectEvents{}},
 		queue:   workqueue.NewTyped[objectKey](),
 	}
+	w.repeats = newRepeats(w.add)
+	return w
 }
 
 // Run writes events until ctx ends. It must be called once. If events are left, the error has their number; call
@@ -66,6 +70,7 @@ func (w *Writer) Run(ctx context.Context) error {
 		workqueue.TypedRateLimitingQueueConfig[objectKey]{DelayingQueue: delaying},
 	)
 	var running sync.WaitGroup
+	running.Go(func() { w.repeats.run(ctx) })
 	for range workers {
 		running.Go(func() { w.work(ctx, queue) })
 	}
@@ -78,8 +83,10 @@ func (w *Writer) Run(ctx context.Context) error {
 	return nil
 }
 
-// Flush waits until no event is queued. If ctx ends first, the error wraps its cause.
+// Flush drops the repeated events that wait for their turn, and waits until no other event is queued. If ctx ends
+// first, the error wraps its cause.
 func (w *Writer) Flush(ctx context.Context) error {
+	w.repeats.drop()
 	emptied := w.backlog.whenEmptied()
 	if emptied == nil {
 		return nil
@@ -92,14 +99,17 @@ func (w *Writer) Flush(ctx context.Context) error {
 	}
 }
 
-func (w *Writer) add(event *corev1.Event) {
-	switch w.backlog.add(event) {
+// add queues the event, and reports whether there was room for it.
+func (w *Writer) add(p *pending) bool {
+	switch w.backlog.add(p) {
 	case 0:
-		w.loggerOf(event).Error(nil, "Event dropped because the queue is full")
+		w.loggerOf(p.event).Error(nil, "Event dropped because the queue is full")
+		return false
 	case 1:
 		// Only for the first event: adding the object again would cut its backoff short.
-		w.queue.Add(keyOf(event))
+		w.queue.Add(keyOf(p.event))
 	}
+	return true
 }
 
 // work writes events until ctx ends. It pauses while the API server does not respond, so that the number of requests

@@ -341,7 +341,7 @@ func TestTheQueueIsBounded(t *testing.T) {
 	ctx, log := logged(t)
 	events := NewWriter(ctx, fake.NewClientset())
 	for n := range maxObjectEvents + 1 {
-		events.QuietRecorder("us").Event(eventClaim("c"), corev1.EventTypeNormal, "r", fmt.Sprint(n))
+		events.QuietRecorder("us").Event(eventClaim("c"), corev1.EventTypeNormal, fmt.Sprint("r", n), "m")
 	}
 	if events.backlog.len() != maxObjectEvents || strings.Count(log(), "dropped") != 1 {
 		t.Errorf("%d events wait, want %d; log: %s", events.backlog.len(), maxObjectEvents, log())
@@ -363,7 +363,7 @@ func TestLimitsOfTheBacklog(t *testing.T) {
 		b := backlog{objects: map[objectKey]*objectEvents{}}
 		message := strings.Repeat("x", tc.size)
 		for n := range tc.want + 1 {
-			b.add(&corev1.Event{InvolvedObject: corev1.ObjectReference{Name: fmt.Sprint(n % tc.objects)}, Message: message})
+			b.add(&pending{event: &corev1.Event{InvolvedObject: corev1.ObjectReference{Name: fmt.Sprint(n % tc.objects)}, Message: message}})
 		}
 		if b.len() != tc.want {
 			t.Errorf("%s: %d events wait, want %d", name, b.len(), tc.want)
