@@ -83,6 +83,7 @@ type Controller struct {
 	causes        *causes.Waker
 	rebinds       rebinds
 	givenBack     givenBack
+	versions      *versions
 	sourceLimiter *limiter // limits the calls for volumes from one source; nil for no limit
 
 	operations       operationStore
@@ -133,9 +134,10 @@ func newController(cfg Config) (c *Controller, err error) {
 		settings:     settings,
 		machine:      provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},
 		instance:     cfg.Reader.Instance(),
+		versions:     newVersions(),
 		busyWorkers:  semaphore.NewWeighted(int64(max(1, cfg.Workers))),
-		states:       newStates(),
 	}
+	c.states = newStates(func(claim types.UID) bool { return provisioning.IsOrphaned(c.informers.ClaimByUID(claim)) })
 	c.contender, _ = cfg.Ownership.(optional.Contender)
 	if c.metrics, err = newMetrics(cfg, c.states); err != nil {
 		return nil, err
@@ -153,7 +155,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		Reader:    cfg.Reader,
 		Snapshots: cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
 		Client:    cfg.Background,
-		Waits:     func(claim types.UID) bool { return !provisioning.IsOrphaned(cfg.Informers.ClaimByUID(claim)) },
+		Waits:     func(claim types.UID) bool { return !c.states.isOrphaned(claim) },
 		Wake:      c.claims.Add,
 	})
 	c.sourceLimiter = newLimiter(cfg.MaxPerSource, c.claims.Add)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -25,7 +26,8 @@ func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
 	if !v.Directory.Known {
 		return true
 	}
-	c.wakeOrphans(func(orphan provisioning.Volume) bool { return orphan.Name != v.Name && orphan.SharesData(v) })
+	c.wakeOrphans(slices.DeleteFunc(c.states.orphansSharing(v), func(claim types.UID) bool { return claim == p.uid }))
+
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 	inherited, err := c.inheritedDeletions(reading, v)
@@ -80,12 +82,12 @@ func (c *Controller) endOfOrphan(p *pass) provisioning.Input {
 	}.End()
 }
 
-// wakeOrphans queues the orphaned operations that reuse a directory and whose volume matches. They must end at once: by
-// their next attempt, the other user of the directory may have written its data and be gone again.
-func (c *Controller) wakeOrphans(matches func(orphan provisioning.Volume) bool) {
-	for _, v := range c.states.reusingVolumes() {
-		if matches(v.Volume) && provisioning.IsOrphaned(c.informers.ClaimByUID(v.claim)) {
-			c.claims.Add(v.claim)
+// wakeOrphans queues orphaned operations whose directory another claim may use. They must end at once: by their next
+// attempt, the other user of the directory may have written its data and be gone again.
+func (c *Controller) wakeOrphans(claims []types.UID) {
+	for _, claim := range claims {
+		if c.states.isOrphaned(claim) {
+			c.claims.Add(claim)
 		}
 	}
 }

@@ -56,7 +56,7 @@ func (c *Controller) mustEnd(ctx context.Context, plan *provisioning.Plan) provi
 		logger.Info("Another process has taken over the operation", "volume", plan.VolumeName())
 		return provisioning.OperationEnded{}
 	case c.states.isSurplus(plan.Claim.UID):
-		cause := fmt.Sprintf("it is the oldest of more than %d operations without a PVC", maxOrphans)
+		cause := fmt.Sprintf("it is the oldest of more than %d operations without a PVC", manyOrphans)
 		return provisioning.Abandoned{Reason: provisioning.ReportExpired, Cause: cause}
 	}
 	return nil

@@ -277,7 +277,7 @@ func TestOldestOfTooManyOrphansEnds(t *testing.T) {
 		w.pass(0)
 		w.remove(w.live("c"))
 		w.pass(time.Hour)
-		for i := range maxOrphans {
+		for i := range manyOrphans {
 			if !w.recorded("c") {
 				t.Fatalf("ended beside %d others", i)
 			}

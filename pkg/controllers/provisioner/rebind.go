@@ -139,21 +139,6 @@ func (c *Controller) uncachedNamesakes(claim *corev1.PersistentVolumeClaim) (nam
 	return append(names, c.states.savedFor(claimName(claim))...)
 }
 
-// savedFor returns the names of the PersistentVolumes that were just saved for claims of that name, or may have been:
-// the response to the request can be on its way, or lost.
-func (s *states) savedFor(claim types.NamespacedName) (names []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, v := range s.volumes {
-		_, saved := v.state.(provisioning.Saved)
-		_, saving := v.state.(provisioning.Unsaved)
-		if (saved || saving) && v.Claim == claim {
-			names = append(names, v.Name)
-		}
-	}
-	return names
-}
-
 // bindEarlier reserves pv for the claim, unless it has changed since it was read. kube-controller-manager does the rest.
 func (c *Controller) bindEarlier(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) loop.Result {
 	if c.reader.OnOtherNode(pv) {

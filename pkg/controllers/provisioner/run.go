@@ -84,6 +84,9 @@ func (c *Controller) listen(ctx context.Context) error {
 // onClaim queues claims that may need a volume or that have a state.
 func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	c.sources.onClaim(old, now)
+	if old != nil {
+		c.states.claimChanged(old.UID)
+	}
 	if now == nil {
 		c.noteVolumeOf(old)
 		c.claims.Forget(old.UID)
@@ -103,7 +106,7 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		return
 	}
 	if old == nil || old.UID != now.UID {
-		c.wakeOrphans(func(orphan provisioning.Volume) bool { return orphan.Claim == claimName(now) })
+		c.wakeOrphans(c.states.orphansNamed(claimName(now)))
 	}
 	state := c.states.get(now.UID)
 	if now.Spec.VolumeName != "" {
@@ -142,8 +145,8 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
 	if now == nil {
 		c.onPVRemoved(pv)
-	} else {
-		c.wakeOrphans(func(orphan provisioning.Volume) bool { return orphan.SharesData(c.reader.VolumeOf(pv)) })
+	} else if c.states.hasOrphanedDirectories() { // Otherwise a start would parse the directory of each volume.
+		c.wakeOrphans(c.states.orphansSharing(c.reader.VolumeOf(pv)))
 	}
 	if pv.Spec.ClaimRef == nil {
 		return

@@ -191,6 +191,7 @@ func (c *Controller) saveAgain(ctx context.Context, p *pass) loop.Result {
 	}
 	ctx, span := c.claimSpan(ctx, spanSave, p)
 	defer span.End()
+	c.operations.Confirm(ctx, p.uid)
 	if in := c.mustEnd(ctx, s.Plan); in != nil {
 		return c.step(ctx, p, in)
 	}

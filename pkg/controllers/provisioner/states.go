@@ -3,7 +3,6 @@ package provisioner
 import (
 	"slices"
 	"sync"
-	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -11,35 +10,30 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// maxOrphans limits the orphaned operations. Beyond it the oldest ends.
-const maxOrphans = 1000
-
 // states has the state of each claim. Only a worker that holds the lock of the claim's volume changes it. Safe for
 // concurrent use.
 type states struct {
+	// isOrphaned reports whether the cache shows that the claim has no use for a new volume.
+	isOrphaned func(claim types.UID) bool
+
 	mu       sync.Mutex
 	byUID    map[types.UID]provisioning.State
-	bySource map[string]map[types.UID]bool // source.Key → claims with an outstanding volume from that source
-	// orphans has the orphaned operations with the time when they became so, except those in surplus, which must end.
-	orphans map[types.UID]time.Time
-	surplus map[types.UID]bool
+	bySource index[string] // the outstanding volumes, by source.Key
 
-	// volumes.go maintains these.
-	volumes  map[types.UID]claimVolume
-	reusing  map[types.UID]bool   // the claims whose request reuses its directory
-	holders  map[types.UID]string // see setHolder
-	lastRank uint64
+	// orphans.go maintains these.
+	orphans []orphan           // the oldest first, without those in surplus
+	surplus map[types.UID]bool // the orphaned operations that must end
+
+	volumes claimVolumes
 }
 
-func newStates() *states {
+func newStates(isOrphaned func(claim types.UID) bool) *states {
 	return &states{
-		byUID:    map[types.UID]provisioning.State{},
-		bySource: map[string]map[types.UID]bool{},
-		orphans:  map[types.UID]time.Time{},
-		surplus:  map[types.UID]bool{},
-		volumes:  map[types.UID]claimVolume{},
-		reusing:  map[types.UID]bool{},
-		holders:  map[types.UID]string{},
+		isOrphaned: isOrphaned,
+		byUID:      map[types.UID]provisioning.State{},
+		bySource:   index[string]{},
+		surplus:    map[types.UID]bool{},
+		volumes:    newClaimVolumes(),
 	}
 }
 
@@ -52,52 +46,19 @@ func (s *states) get(claim types.UID) provisioning.State {
 func (s *states) put(claim types.UID, state provisioning.State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if key := outstandingFrom(s.byUID[claim]); key != "" {
-		if delete(s.bySource[key], claim); len(s.bySource[key]) == 0 {
-			delete(s.bySource, key)
-		}
-	}
-	if op, _ := provisioning.OperationOf(state); op.Progress.OrphanedSince.IsZero() {
-		delete(s.orphans, claim)
-		delete(s.surplus, claim)
-	} else if !s.surplus[claim] {
-		s.orphans[claim] = op.Progress.OrphanedSince
-	}
+	before := s.byUID[claim]
+	s.bySource.remove(outstandingFrom(before), claim)
+	s.putOrphan(orphanOf(claim, before), orphanOf(claim, state))
 	s.putVolume(claim, state)
 	if state == nil {
 		delete(s.byUID, claim)
 		return
 	}
+
 	s.byUID[claim] = state
 	if key := outstandingFrom(state); key != "" {
-		if s.bySource[key] == nil {
-			s.bySource[key] = map[types.UID]bool{}
-		}
-		s.bySource[key][claim] = true
+		s.bySource.add(key, claim)
 	}
-}
-
-// evictOrphan marks the oldest orphaned operation as surplus if there are too many, and returns its claim.
-func (s *states) evictOrphan() (oldest types.UID, evicted bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.orphans) <= maxOrphans {
-		return "", false
-	}
-	for claim, since := range s.orphans {
-		if oldest == "" || since.Before(s.orphans[oldest]) {
-			oldest = claim
-		}
-	}
-	delete(s.orphans, oldest)
-	s.surplus[oldest] = true
-	return oldest, true
-}
-
-func (s *states) isSurplus(claim types.UID) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.surplus[claim]
 }
 
 // outstandingFrom returns the source.Key of an outstanding volume, "" for none.

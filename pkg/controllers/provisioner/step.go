@@ -26,8 +26,8 @@ func (c *Controller) step(ctx context.Context, p *pass, in provisioning.Input) l
 	if op, found := provisioning.OperationOf(p.state); found {
 		c.operations.SetProgress(p.uid, op.Progress)
 	}
-	if oldest, evicted := c.states.evictOrphan(); evicted {
-		c.claims.Add(oldest)
+	for _, surplus := range c.states.evictOrphans(time.Now()) {
+		c.claims.Add(surplus)
 	}
 	return p.next
 }

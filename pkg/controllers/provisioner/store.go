@@ -26,6 +26,7 @@ type operationStore interface {
 	Rewrite(ctx context.Context, op operations.Operation) operations.Status
 	SetProgress(claim types.UID, progress provisioning.Progress)
 	Stopped(claim types.UID) error
+	Confirm(ctx context.Context, claim types.UID)
 	LeaseOf(claim types.UID) *coordinationv1.Lease
 
 	EndAt(claim types.UID, holdUntil time.Time)
@@ -46,6 +47,7 @@ func (noOperationStore) Release()                                     {}
 func (noOperationStore) Flush(context.Context)                        {}
 func (noOperationStore) SetProgress(types.UID, provisioning.Progress) {}
 func (noOperationStore) Stopped(types.UID) error                      { return nil }
+func (noOperationStore) Confirm(context.Context, types.UID)           {}
 func (noOperationStore) LeaseOf(types.UID) *coordinationv1.Lease      { return nil }
 func (noOperationStore) EndAt(types.UID, time.Time)                   {}
 func (noOperationStore) Withdraw(types.UID)                           {}

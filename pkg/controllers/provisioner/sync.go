@@ -8,11 +8,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -288,20 +286,4 @@ func (c *Controller) stillBlocked(
 		return left > 0, loop.RequeueAfter(left)
 	}
 	return true, loop.Requeue()
-}
-
-// attributesOrSecretChanged reads the VolumeAttributesClass and the secret of a refused request, which are not watched.
-// An error counts as unchanged.
-func (c *Controller) attributesOrSecretChanged(ctx context.Context, s provisioning.Blocked) bool {
-	if vac := s.Plan.VAC; vac != nil {
-		now, err := c.client.StorageV1().VolumeAttributesClasses().Get(ctx, vac.Name, metav1.GetOptions{})
-		if err == nil && now.ResourceVersion != vac.ResourceVersion {
-			return true
-		}
-	}
-	if ref := s.Plan.Secrets.Provisioner; ref != nil {
-		now, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
-		return err == nil && now.ResourceVersion != s.SecretVersion
-	}
-	return false
 }

@@ -1,0 +1,23 @@
+package provisioner
+
+import (
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// index finds claims by a key. During an outage of the storage system thousands of claims have a
+// state, so nothing that runs for each attempt or event may look at all of them.
+type index[K comparable] map[K]sets.Set[types.UID]
+
+func (x index[K]) add(key K, claim types.UID) {
+	if x[key] == nil {
+		x[key] = sets.Set[types.UID]{}
+	}
+	x[key].Insert(claim)
+}
+
+func (x index[K]) remove(key K, claim types.UID) {
+	if delete(x[key], claim); len(x[key]) == 0 {
+		delete(x, key)
+	}
+}

@@ -1,0 +1,230 @@
+package provisioner
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/fixture"
+)
+
+// This file has the tests for many claims that fail at once.
+
+// manyClaims creates the claims c0, c1 and so on. The instance restarts first, without its log.
+func (w *world) manyClaims(n int) (claims []*corev1.PersistentVolumeClaim) {
+	w.silent = true
+	w.restart()
+	for i := range n {
+		claims = append(claims, w.claim(fmt.Sprint("c", i)))
+	}
+	return claims
+}
+
+func TestYoungOrphansDoNotEndForTheirNumber(t *testing.T) {
+	withoutLeases := func(cfg *setup) { cfg.Operations = nil }
+	inWorld(t, withoutLeases, func(t *testing.T, w *world) {
+		w.driver.answers(always(answer{code: codes.Aborted, made: true})...)
+		claims := w.manyClaims(manyOrphans + 100)
+		w.pass(0)
+		for _, claim := range claims {
+			w.remove(claim)
+		}
+		w.pass(2 * time.Second)
+
+		w.driver.answers()
+		w.pass(time.Minute)
+		for _, claim := range claims {
+			if name := "pvc-" + string(claim.UID); w.pv(name) == nil {
+				t.Fatalf("volume %s has no PersistentVolume", name)
+			}
+		}
+	})
+}
+
+func TestOldestOrphansAreEvicted(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for name, tc := range map[string]struct{ old, young, evicted int }{
+		"few old ones":                    {old: manyOrphans},
+		"many young ones":                 {young: maxOrphans},
+		"old ones beyond the first limit": {old: manyOrphans + 3, evicted: 3},
+		"only the old ones":               {old: 2, young: manyOrphans + 5, evicted: 2},
+		"young ones beyond the second":    {young: maxOrphans + 2, evicted: 2},
+	} {
+		s := newStates(func(types.UID) bool { return true })
+		// The oldest comes last, as can happen after a takeover.
+		for n := range tc.old + tc.young {
+			i := (n + 1) % (tc.old + tc.young)
+			claim := fixture.Claim("c").UID(fmt.Sprint(i)).Obj()
+			op, _ := provisioning.OperationOf(uncertain(claim))
+			op.Progress.OrphanedSince = now.Add(-orphanGrace + time.Duration(i-tc.old+1)*time.Millisecond)
+			s.put(claim.UID, provisioning.Uncertain{Operation: op})
+		}
+
+		evicted := s.evictOrphans(now)
+		if len(evicted) != tc.evicted {
+			t.Errorf("%s: %d are evicted, want %d", name, len(evicted), tc.evicted)
+		}
+		for i, claim := range evicted {
+			if string(claim) != fmt.Sprint(i) || !s.isSurplus(claim) {
+				t.Errorf("%s: evicted claim %s at position %d, surplus: %t", name, claim, i, s.isSurplus(claim))
+			}
+		}
+	}
+}
+
+// countedLookups counts how often a claim is looked up in the cache.
+type countedLookups struct {
+	Informers
+	n atomic.Int64
+}
+
+func (c *countedLookups) ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim {
+	c.n.Add(1)
+	return c.Informers.ClaimByUID(uid)
+}
+
+func TestAttemptDoesNotLookAtOtherClaimsOfItsDirectory(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.driver.answers(always(aborted)...)
+		w.claim("first")
+		w.pass(0)
+		lookups := &countedLookups{Informers: w.c.informers}
+		w.c.informers = lookups
+		costOf := func(name string) int64 {
+			lookups.n.Store(0)
+			w.claim(name)
+			w.pass(0)
+			return lookups.n.Load()
+		}
+
+		besideOne := costOf("second")
+		for i := range 100 {
+			costOf(fmt.Sprint("c", i))
+		}
+		if besideMany := costOf("last"); besideMany > 2*besideOne {
+			t.Errorf("a claim costs %d lookups beside one open operation, and %d beside 100", besideOne, besideMany)
+		}
+	})
+}
+
+func TestIndexesOfVolumesAreEmptiedWithTheStates(t *testing.T) {
+	t.Parallel()
+	s := newStates(func(types.UID) bool { return true })
+	claim := fixture.Claim("c").UID("uid").Obj()
+	open, _ := provisioning.OperationOf(uncertain(claim))
+	open.Plan.Request.Parameters, open.Progress.OrphanedSince = teamDirectory, time.Now()
+	returned := provisioning.Unsaved{Operation: open, PV: inTeam("pv", corev1.VolumePending), Handle: "h"}
+
+	for _, state := range []provisioning.State{
+		provisioning.Beginning{Operation: open}, provisioning.Creating{Operation: open}, returned,
+		provisioning.Uncertain{Operation: open}, provisioning.Creating{Operation: open}, returned,
+		provisioning.Saved{Claim: claim, PV: "pv"}, nil,
+	} {
+		s.setHolder(claim.UID, "other")
+		s.put(claim.UID, state)
+	}
+
+	if got, want := fmt.Sprint(s.volumes), fmt.Sprint(claimVolumes{lastRank: s.volumes.lastRank}); got != want || len(s.orphans) > 0 {
+		t.Errorf("the indexes have %s, and the orphans are %v", got, s.orphans)
+	}
+}
+
+func TestPausedClaimsShareTheirReads(t *testing.T) {
+	const paused = 50
+	withAttributes := func(cfg *setup) { cfg.VACEnabled = func() bool { return true } }
+	for resource, object := range map[string]func(value string) metav1.Object{
+		"secrets":                 func(value string) metav1.Object { return fixture.Secret("default", "s", map[string]string{"k": value}) },
+		"volumeattributesclasses": func(value string) metav1.Object { return vac("gold", map[string]string{"k": value}) },
+	} {
+		t.Run(resource, func(t *testing.T) {
+			inWorld(t, withAttributes, func(t *testing.T, w *world) {
+				if resource == "secrets" {
+					w.put(plainClass().UID("class-1").
+						Parameter("csi.storage.k8s.io/provisioner-secret-name", "s").
+						Parameter("csi.storage.k8s.io/provisioner-secret-namespace", "default").Obj())
+				}
+				w.put(object("old"))
+				w.driver.answers(always(answer{code: codes.InvalidArgument})...)
+				for i := range paused {
+					claim := fixture.Claim(fmt.Sprint("c", i)).UID(fmt.Sprint(i)).Class("fast").For(driverName).Obj()
+					if resource != "secrets" {
+						claim.Spec.VolumeAttributesClassName = new("gold")
+					}
+					w.put(claim)
+				}
+				w.pass(0)
+
+				var reads atomic.Int64
+				w.api.failing(func(_, read, _ string) error {
+					if read == resource {
+						reads.Add(1)
+					}
+					return nil
+				})
+				w.pass(10 * time.Second) // Each claim checks after 1, 3 and 7 seconds.
+				if n := reads.Load(); n < 3 || n > paused/2 {
+					t.Errorf("%d reads for three checks of %d claims", n, paused)
+				}
+
+				w.put(object("new"))
+				w.pass(time.Minute)
+				if calls := len(w.driver.createCalls()); calls != 2*paused {
+					t.Errorf("%d calls, want two for each of %d claims", calls, paused)
+				}
+			})
+		})
+	}
+}
+
+func TestSharedVersions(t *testing.T) {
+	t.Parallel()
+	v, live := newVersions(), "1"
+	read := func() (metav1.Object, error) { return &metav1.ObjectMeta{ResourceVersion: live}, nil }
+	v.changed("a", "key", "1", read)
+
+	live = "2"
+	if v.changed("b", "key", "2", read) {
+		t.Error("a remembered version that is older than the claim's counts as a change")
+	}
+	live = "3"
+	if !v.changed("b", "key", "2", read) {
+		t.Error("a single claim doesn't read at each check")
+	}
+}
+
+// With 400 records, each is renewed only every 80 seconds.
+func TestForgottenOperationWithSlowedRenewalSavesNoPV(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.driver.answers(always(answer{code: codes.Unavailable})...)
+		w.manyClaims(400)
+		w.pass(500 * time.Millisecond)
+		w.api.failing(refuseWrites("persistentvolumes"))
+		w.driver.answers(append([]answer{{}}, always(answer{code: codes.Unavailable})...)...)
+		w.claim("c")
+		w.pass(10 * time.Second)
+
+		lease := w.leaseOf("c")
+		if declared := *lease.Spec.LeaseDurationSeconds; declared < 100 {
+			t.Fatalf("the Lease declares %d seconds, so its renewal isn't slowed", declared)
+		}
+		lease.Annotations[wellknown.AnnForgetOperation] = "true"
+		w.put(lease)
+		w.pass(30 * time.Second)
+		w.api.failing(nil)
+		w.pass(35 * time.Second)
+
+		if pv, told := w.pv(pvOfC), w.events.having("OperationForgotten"); pv != nil || len(told) != 1 {
+			t.Errorf("PersistentVolume %v after the events %v", pv, told)
+		}
+	})
+}

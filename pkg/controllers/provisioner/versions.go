@@ -1,0 +1,75 @@
+package provisioner
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/cache"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// versionSharedFor is how long one read of a Secret or VolumeAttributesClass serves other paused
+// claims. It is shorter than the default backoff, so their next check sees what this one has missed.
+const versionSharedFor = 900 * time.Millisecond
+
+// attributesOrSecretChanged reads the VolumeAttributesClass and the secret of a refused request, which are not watched.
+// An error counts as unchanged.
+func (c *Controller) attributesOrSecretChanged(ctx context.Context, s provisioning.Blocked) bool {
+	claim := s.Plan.Claim.UID
+	if vac := s.Plan.VAC; vac != nil {
+		read := func() (metav1.Object, error) {
+			return c.client.StorageV1().VolumeAttributesClasses().Get(ctx, vac.Name, metav1.GetOptions{})
+		}
+		if changed := c.versions.changed(claim, vac.Name, vac.ResourceVersion, read); changed {
+			return true
+		}
+	}
+
+	ref := s.Plan.Secrets.Provisioner
+	if ref == nil {
+		return false
+	}
+	read := func() (metav1.Object, error) { return cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name) }
+	return c.versions.changed(claim, ref.Namespace+"/"+ref.Name, s.SecretVersion, read)
+}
+
+// versions lets paused claims share the reads of an object. Hundreds of claims with one Secret would
+// otherwise use up the rate limit that healthy claims need. Safe for concurrent use.
+type versions struct {
+	reading singleflight.Group
+	recent  *cache.Expiring // the last versionRead for each key
+}
+
+type versionRead struct {
+	version string // empty after an error
+	by      types.UID
+}
+
+func (r versionRead) differsFrom(known string) bool { return r.version != "" && r.version != known }
+
+func newVersions() *versions { return &versions{recent: cache.NewExpiring()} }
+
+// changed reports whether the object with that key has another resource version than the claim knows.
+func (v *versions) changed(claim types.UID, key, known string, read func() (metav1.Object, error)) bool {
+	// A remembered version that differs may be older than the claim's, so only a new read shows a change.
+	remembered, _ := v.recent.Get(key)
+	if last, found := remembered.(versionRead); found && last.by != claim && !last.differsFrom(known) {
+		return false
+	}
+
+	shared, _, _ := v.reading.Do(key, func() (any, error) {
+		now := versionRead{by: claim}
+		if object, err := read(); err == nil {
+			now.version = object.GetResourceVersion()
+		}
+		v.recent.Set(key, now, versionSharedFor)
+		return now, nil
+	})
+	now, _ := shared.(versionRead)
+	return now.differsFrom(known)
+}
