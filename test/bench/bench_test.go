@@ -198,7 +198,7 @@ func someResults() (rows []row) {
 // The plot is valid XML, has a column for each sweep, and contains all points.
 func TestPlot(t *testing.T) {
 	t.Parallel()
-	svg := plot(someResults())
+	svg := plot(someResults(), "")
 	decoder, count := xml.NewDecoder(strings.NewReader(svg)), map[string]int{}
 	for {
 		token, err := decoder.Token()
@@ -216,11 +216,26 @@ func TestPlot(t *testing.T) {
 	if want := map[string]int{"g": 6, "polyline": 10, "circle": 15}; count["g"] != want["g"] || count["polyline"] != want["polyline"] || count["circle"] != want["circle"] {
 		t.Errorf("elements %v, want %v", count, want)
 	}
-	if plot(someResults()) != svg {
+	if plot(someResults(), "") != svg {
 		t.Error("another plot of the same results")
 	}
 	if strings.Contains(svg, "NaN") || strings.Contains(svg, "Inf") || strings.Contains(svg, `"-`) {
 		t.Errorf("a point is outside:\n%s", svg)
+	}
+}
+
+func TestPlotOfMemoryShowsBothPrograms(t *testing.T) {
+	t.Parallel()
+	svg := plot([]row{
+		{Scenario: "large-node", Size: 5000, Figure: peakMemory, Ours: []float64{50}, Other: []float64{100}},
+		{Scenario: "large-node", Size: 50_000, Figure: peakMemory, Ours: []float64{50}, Other: []float64{200}},
+	}, "previous")
+	for _, want := range []string{
+		`width="300" height="190"`, "dashed: previous", "a sidecar on each node", `points="77.5,118.8 280.0,118.8"`, `points="77.5,92.5 280.0,40.0"`,
+	} {
+		if !strings.Contains(svg, want) {
+			t.Errorf("no %s in:\n%s", want, svg)
+		}
 	}
 }
 

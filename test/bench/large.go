@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	storagev1 "k8s.io/api/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
@@ -31,7 +33,7 @@ var (
 		{"API server restart", (*largeStage).restartAPIServer},
 		{"start and deletion", (*largeStage).startWithDeletions},
 	}
-	onlyStart = allPhases[:1]
+	onlyStart, withoutDeletion = allPhases[:1], allPhases[:3]
 )
 
 // fillCentral gives 50,000 volumes 2,000 nodes and 20,000 snapshots.
@@ -48,9 +50,36 @@ func fillDirectories(ctx context.Context, w *world, size int) error {
 	return fillCentral(ctx, w, size)
 }
 
+// fleetNodes is the size of a node deployment. It doesn't follow the number of volumes, so that a
+// difference between two sizes is that of the volumes alone.
+const fleetNodes = 5000
+
 func fillFleet(ctx context.Context, w *world, size int) error {
 	w.fleet = true
-	return fillVolumes(ctx, w, size, size/10)
+	return fillVolumes(ctx, w, size, min(size, fleetNodes))
+}
+
+func fillFleetReleased(ctx context.Context, w *world, size int) error {
+	w.released = true
+	return fillFleet(ctx, w, size)
+}
+
+func fillFleetPending(ctx context.Context, w *world, size int) error {
+	w.fleet = true
+	if err := fillVolumes(ctx, w, 1, min(size, fleetNodes)); err != nil {
+		return err
+	}
+	return w.addPending(ctx, size)
+}
+
+func fillFleetRebinding(ctx context.Context, w *world, size int) error {
+	classes := w.cluster.Client().StorageV1().StorageClasses()
+	if err := cluster.Modify(ctx, className, classes.Get, classes.Update, func(c *storagev1.StorageClass) {
+		c.Annotations = map[string]string{wellknown.AnnRebind: "true", wellknown.AnnDeleteDelay: "24h"}
+	}); err != nil {
+		return err
+	}
+	return fillFleet(ctx, w, size)
 }
 
 func fillPending(ctx context.Context, w *world, size int) error {

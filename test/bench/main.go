@@ -32,10 +32,11 @@ func main() {
 	flag.DurationVar(&b.idle, "idle", 0, "how long to measure the idle program in each case")
 	flag.IntVar(&b.each, "n", 200, "number of claims to create in the other sweeps")
 	flag.Var(&b.waits, "waits", "`scenarios` to play instead of the sweeps: all, or some of these, with their numbers of claims or volumes:"+scenarios.help())
-	flag.Float64Var(&b.scale, "scale", 1, "with -waits, a factor for the numbers of claims and volumes")
+	flag.Func("scale", "with -waits, `factors` for the numbers of claims and volumes; each scenario is played with each (default 1)", b.setScales)
 	flag.DurationVar(&b.outage, "outage", 110*time.Second, "with -waits, how long an outage of the storage system lasts")
 	flag.DurationVar(&b.rtt, "rtt", 0, "round-trip time to add between the program and the API server")
 	b.claims, b.nodes, b.foreign = sizes{100, 300, 1000}, sizes{1, 500, 1000, 2000}, sizes{0, 5000, 10_000, 20_000}
+	b.scales = []float64{1}
 	flag.Parse()
 	b.log = os.Stderr
 
@@ -99,6 +100,7 @@ func (b *bench) run(ctx context.Context) error {
 	}
 
 	r := report{Machine: thisMachine(), Arguments: strings.Fields(b.args), RTT: milliseconds(b.rtt), Rows: rows}
+	_, r.Other = filepath.Split(b.against)
 	file := filepath.Join(b.out, "load")
 	fmt.Printf("%s, round-trip time %s. The results are also in %s.json and %[3]s.svg.\n", r.Machine, b.rtt, file)
 	printTables(os.Stdout, rows)
@@ -108,8 +110,7 @@ func (b *bench) run(ctx context.Context) error {
 // measureAll plays the selected scenarios or, without any, the sweeps.
 func (b *bench) measureAll(ctx context.Context) (all []row, _ error) {
 	for _, sc := range b.waits {
-		sc.size = max(1, int(float64(sc.size)*b.scale))
-		rows, err := b.playScenario(ctx, sc)
+		rows, err := b.playScales(ctx, sc)
 		if err != nil {
 			return nil, err
 		}

@@ -136,6 +136,10 @@ func (w *world) copyOwn(i int) []cluster.Stored {
 		maps.Copy(csi.VolumeAttributes, map[string]string{"server": "nas.example.com", "share": "/export", "subdir": pv.Name})
 	}
 
+	if w.released {
+		pv.Status.Phase = corev1.VolumeReleased
+		return copies[1:] // without the claim
+	}
 	if attachment := w.firstOwn.attachment.DeepCopy(); attachment != nil {
 		attachment.Spec.NodeName, attachment.Spec.Source.PersistentVolumeName = nodeName(node), &pv.Name
 		copies = append(copies, attachmentKind.copyAs(attachment, attachmentName(pv.Name)))
@@ -143,16 +147,19 @@ func (w *world) copyOwn(i int) []cluster.Stored {
 	return copies
 }
 
-// addPending adds claims that wait for the driver, in secondClass.
+// addPending adds claims that wait for the driver, in secondClass. In node deployment, they are spread over the nodes.
 func (w *world) addPending(ctx context.Context, size int) error {
 	waiting := claim("pending", secondClass)
 	waiting.Annotations[wellknown.AnnStorageProvisioner] = driverName
+	w.selectNode(waiting, 0)
 	first, err := w.cluster.Client().CoreV1().PersistentVolumeClaims(namespace).Create(ctx, waiting, metav1.CreateOptions{})
 	if err != nil {
 		return err
 	}
 	return w.storeCopies(ctx, 1, size, func(i int) []cluster.Stored {
-		return []cluster.Stored{claimKind.copyAs(first.DeepCopy(), "pending-"+strconv.Itoa(i))}
+		next := first.DeepCopy()
+		w.selectNode(next, i)
+		return []cluster.Stored{claimKind.copyAs(next, "pending-"+strconv.Itoa(i))}
 	})
 }
 

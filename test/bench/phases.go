@@ -24,6 +24,7 @@ type largeStage struct {
 
 	claims  []*corev1.PersistentVolumeClaim // those that were provisioned in this turn
 	apiCPU  time.Duration                   // of the API server when the phase began
+	peak    int64                           // the most memory of any process of this turn
 	watches int                             // see countWatches; zero until the first phase has ended
 }
 
@@ -40,6 +41,7 @@ func (s *largeStage) playPhases(ctx context.Context, phases []phase) error {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}
+	s.note(peakMemory, mebibytes(s.peak))
 	return nil
 }
 
@@ -68,10 +70,13 @@ func (s *largeStage) playPhase(ctx context.Context, p phase) (err error) {
 
 	apiCPU, apiErr := s.cpuOfAPIServer()
 	cpu, cpuErr := s.program.cpu()
+	peak, memoryErr := s.program.memory("VmHWM")
+	s.peak = max(s.peak, peak)
 	s.note(p.name+": wait, s", waited.Seconds())
 	s.note(p.name+": CPU of the API server, s", (apiCPU - s.apiCPU).Seconds())
 	s.note(p.name+": CPU so far, s", cpu.Seconds())
-	return errors.Join(apiErr, cpuErr, s.noteMemory(p.name+": peak memory so far, MiB", "VmHWM"))
+	s.note(p.name+": peak memory so far, MiB", mebibytes(peak))
+	return errors.Join(apiErr, cpuErr, memoryErr)
 }
 
 func (s *largeStage) cpuOfAPIServer() (time.Duration, error) {

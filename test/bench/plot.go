@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"math"
@@ -11,7 +12,7 @@ import (
 // Dimensions in pixels.
 const (
 	panelWidth, panelHeight = 300, 190
-	left, right             = 55, 15
+	left, right             = 55, 20
 	top, bottom             = 40, 45
 )
 
@@ -39,8 +40,8 @@ func pointsOf(rows []row, lines ...series) []row {
 }
 
 // plot returns an SVG document that plots cost against size. It has a column for each sweep or
-// scenario, and a panel for each kind of cost that was measured.
-func plot(rows []row) string {
+// scenario, and a panel for each kind of cost that was measured. other names the second program.
+func plot(rows []row, other string) string {
 	columns := groupBy(rows, byScenario)
 	shown := slices.DeleteFunc(slices.Clone(panels), func(p panel) bool { return len(pointsOf(rows, p.lines...)) == 0 })
 	var b strings.Builder
@@ -50,7 +51,7 @@ func plot(rows []row) string {
 	for x, column := range columns {
 		for y, p := range shown {
 			fmt.Fprintf(&b, `<g transform="translate(%d,%d)">`+"\n", x*panelWidth, y*panelHeight)
-			p.draw(&b, column)
+			p.draw(&b, column, other)
 			b.WriteString("</g>\n")
 		}
 	}
@@ -58,11 +59,19 @@ func plot(rows []row) string {
 	return b.String()
 }
 
+// axisOf returns the label of the sizes of a sweep or a scenario.
+func axisOf(name string) string {
+	if i := slices.IndexFunc(scenarios, func(sc scenario) bool { return sc.name == name }); i >= 0 {
+		return cmp.Or(scenarios[i].axis, name)
+	}
+	return name
+}
+
 // draw draws the panel for the rows of one column. Both axes start at zero.
-func (p panel) draw(b *strings.Builder, rows []row) {
+func (p panel) draw(b *strings.Builder, rows []row, other string) {
 	maxX, maxY := 0.0, 0.0
 	for _, r := range pointsOf(rows, p.lines...) {
-		maxX, maxY = max(maxX, float64(r.Size)), max(maxY, median(r.Ours))
+		maxX, maxY = max(maxX, float64(r.Size)), max(maxY, slices.Max(slices.Concat(r.Ours, r.Other)))
 	}
 	maxX, maxY = max(maxX, 1), ceiling(maxY)
 	x := func(v float64) float64 { return left + v/maxX*(panelWidth-left-right) }
@@ -71,21 +80,35 @@ func (p panel) draw(b *strings.Builder, rows []row) {
 		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s">%s</text>`+"\n", px, py, anchor, color, html.EscapeString(words))
 	}
 	text(left, 16, "start", "black", p.unit)
-	text(panelWidth/2+left/2, panelHeight-10, "middle", "black", rows[0].Scenario)
+	text(panelWidth/2+left/2, panelHeight-10, "middle", "black", axisOf(rows[0].Scenario))
 	for _, share := range []float64{0, 0.5, 1} {
 		fmt.Fprintf(b, `<path d="M%.1f %.1fH%d" stroke="#ddd"/>`+"\n", x(0), y(share*maxY), panelWidth-right)
-		text(x(0)-5, y(share*maxY)+4, "end", "#444", fmt.Sprintf("%.3g", share*maxY))
+		text(x(0)-5, y(share*maxY)+4, "end", "#444", fmt.Sprintf("%.4g", share*maxY))
 		text(x(share*maxX), panelHeight-bottom+15, "middle", "#444", fmt.Sprintf("%.0f", share*maxX))
 	}
-	for i, l := range p.lines {
+
+	line := func(points []row, color, dashes string, values func(row) []float64) {
 		var path []string
-		for _, r := range pointsOf(rows, l) {
-			px, py := x(float64(r.Size)), y(median(r.Ours))
+		for _, r := range points {
+			px, py := x(float64(r.Size)), y(median(values(r)))
 			path = append(path, fmt.Sprintf("%.1f,%.1f", px, py))
-			fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"/>`+"\n", px, py, l.color)
+			fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"/>`+"\n", px, py, color)
 		}
-		fmt.Fprintf(b, `<polyline points="%s" fill="none" stroke="%s" stroke-width="1.5"/>`+"\n", strings.Join(path, " "), l.color)
+		fmt.Fprintf(b, `<polyline points="%s" fill="none" stroke="%s" stroke-width="1.5" stroke-dasharray="%s"/>`+"\n", strings.Join(path, " "), color, dashes)
+	}
+	for i, l := range p.lines {
+		points := pointsOf(rows, l)
+		if len(points) == 0 {
+			continue
+		}
 		text(float64(left+i*80), 30, "start", l.color, l.name)
+		line(points, l.color, "none", func(r row) []float64 { return r.Ours })
+		if other != "" {
+			line(points, l.color, "4 3", func(r row) []float64 { return r.Other })
+		}
+	}
+	if other != "" {
+		text(panelWidth-right, 16, "end", "#444", "dashed: "+other)
 	}
 }
 

@@ -17,6 +17,7 @@ type report struct {
 	Machine   string   `json:"machine"` // Figures are comparable only on the same machine.
 	Arguments []string `json:"arguments"`
 	RTT       float64  `json:"rttMilliseconds,omitempty"`
+	Other     string   `json:"other,omitempty"` // the name of the file of -against
 	Rows      []row    `json:"rows"`
 }
 
@@ -35,7 +36,7 @@ func (r report) write(name string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(name+".json", append(text, '\n'), 0o600), os.WriteFile(name+".svg", []byte(plot(r.Rows)), 0o600))
+	return errors.Join(os.WriteFile(name+".json", append(text, '\n'), 0o600), os.WriteFile(name+".svg", []byte(plot(r.Rows, r.Other)), 0o600))
 }
 
 // groupBy splits rows by a key, in the order in which the keys first appear.

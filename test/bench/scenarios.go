@@ -20,6 +20,8 @@ type scenario struct {
 	plane cluster.Options
 	// large, if set, replaces play and plane. All rounds then share one control plane.
 	large *largeCluster
+	// axis, if set, replaces the name below its plot.
+	axis string
 	// situation is its line in the help.
 	situation string
 }
@@ -53,13 +55,28 @@ var scenarios = selection{
 	},
 	{name: "attached", size: 10_000, play: playAttached, situation: "The sidecar starts with attached volumes."},
 	{
-		name: "large", size: 50_000, large: &largeCluster{fill: fillCentral, phases: allPhases},
+		name: "large", size: 50_000, large: &largeCluster{fill: fillCentral, phases: allPhases}, axis: "volumes, with a central sidecar",
 		situation: "Beside attached volumes, nodes and snapshots, the sidecar starts, connections are refused for 2 s, " +
 			"the API server restarts, and the sidecar starts again with deletions due.",
 	},
-	{name: "large-node", size: 50_000, large: &largeCluster{fill: fillFleet, phases: allPhases}, situation: "The same in node deployment, with ten volumes on each node."},
+	{
+		name: "large-node", size: 50_000, large: &largeCluster{fill: fillFleet, phases: allPhases}, axis: "volumes, with a sidecar on each node",
+		situation: "The same for one instance of a node deployment. The volumes are spread over up to 5,000 nodes.",
+	},
 	{name: "large-nfs", size: 50_000, large: &largeCluster{fill: fillDirectories, phases: allPhases}, situation: "The same as large, with a directory for each volume."},
 	{name: "large-pending", size: 10_000, large: &largeCluster{fill: fillPending, phases: allPhases}, situation: "The same phases, beside claims whose calls fail."},
+	{
+		name: "large-node-released", size: 20_000, large: &largeCluster{fill: fillFleetReleased, phases: allPhases},
+		situation: "The same as large-node, with Released volumes that their nodes haven't deleted.",
+	},
+	{
+		name: "large-node-pending", size: 10_000, large: &largeCluster{fill: fillFleetPending, phases: allPhases},
+		situation: "The same as large-node, beside Pending claims that are spread over the nodes.",
+	},
+	{
+		name: "large-node-rebind", size: 50_000, large: &largeCluster{fill: fillFleetRebinding, phases: withoutDeletion},
+		situation: "The same as large-node, in a class that rebinds, and so without the deletions.",
+	},
 	{name: "large-start", size: 30_000, large: &largeCluster{fill: fillFleet, phases: onlyStart}, situation: "Only the start of large-node."},
 	{name: "snapshots", size: 20_000, large: &largeCluster{fill: fillSnapshots, phases: onlyStart}, situation: "The sidecar starts, and sweeps the snapshots once."},
 	{

@@ -27,7 +27,7 @@ type bench struct {
 	rtt                    time.Duration // added between the program and the API server
 	outage                 time.Duration // of the storage system, in the scenarios that have one
 	waits                  selection
-	scale                  float64   // for the sizes of waits
+	scales                 []float64 // for the sizes of waits
 	log                    io.Writer // progress messages
 }
 

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -43,6 +45,34 @@ func (s *selection) Set(text string) error {
 		*s = append(*s, scenarios[i])
 	}
 	return nil
+}
+
+// setScales parses the value of -scale.
+func (b *bench) setScales(text string) error {
+	b.scales = nil
+	for word := range strings.SplitSeq(text, ",") {
+		scale, err := strconv.ParseFloat(word, 64)
+		if valid := err == nil && scale > 0; !valid {
+			return fmt.Errorf("%q is not a factor above zero", word)
+		}
+		b.scales = append(b.scales, scale)
+	}
+	slices.Sort(b.scales)
+	return nil
+}
+
+// playScales plays a scenario at each of its sizes.
+func (b *bench) playScales(ctx context.Context, sc scenario) (all []row, _ error) {
+	unscaled := float64(sc.size)
+	for _, scale := range b.scales {
+		sc.size = max(1, int(math.Round(unscaled*scale)))
+		rows, err := b.playScenario(ctx, sc)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, rows...)
+	}
+	return all, nil
 }
 
 // playScenario plays a scenario with each program.

@@ -1,9 +1,23 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
+
+func TestScales(t *testing.T) {
+	t.Parallel()
+	var b bench
+	if err := b.setScales("1,0.1"); err != nil || !slices.Equal(b.scales, []float64{0.1, 1}) {
+		t.Errorf("scales %v, %v, want 0.1 and 1", b.scales, err)
+	}
+	for _, wrong := range []string{"", "0", "-1", "x", "NaN"} {
+		if err := b.setScales(wrong); err == nil {
+			t.Errorf("%q is taken", wrong)
+		}
+	}
+}
 
 func TestSelection(t *testing.T) {
 	t.Parallel()

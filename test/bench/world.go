@@ -40,6 +40,7 @@ type world struct {
 	firstOwn       ownVolume
 	zones          int  // number of topology segments; zero gives each node its own
 	directories    bool // each own volume has a directory, as with NFS
+	released       bool // the claims of the own volumes have been deleted
 
 	// startProgram starts the measured program beside the driver of the first node.
 	startProgram func(socket string) (*instance, error)
@@ -91,10 +92,15 @@ func claim(name, class string) *corev1.PersistentVolumeClaim {
 // measuredClaim returns the i-th claim of a measurement.
 func (w *world) measuredClaim(i int) *corev1.PersistentVolumeClaim {
 	c := claim(claimName(i), className)
+	w.selectNode(c, i)
+	return c
+}
+
+// selectNode does the part of the scheduler for the i-th claim in node deployment.
+func (w *world) selectNode(c *corev1.PersistentVolumeClaim, i int) {
 	if w.fleet && !w.immediate {
 		c.Annotations[wellknown.AnnSelectedNode] = nodeName(i % w.nodes)
 	}
-	return c
 }
 
 func (w *world) growForeign(ctx context.Context, size int) error {
