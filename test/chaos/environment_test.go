@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -20,7 +21,7 @@ import (
 // environment is a sidecar.World whose sidecars reach the API server through a proxy.
 type environment struct {
 	*sidecar.World
-	proxy      *proxy
+	proxy      proxy
 	kubeconfig string
 	log        string // file with the logs of all sidecars
 	args       []string
@@ -29,12 +30,8 @@ type environment struct {
 func newEnvironment(t *testing.T, c *cluster.Cluster, cfg memdriver.Config, args ...string) *environment {
 	t.Helper()
 	w := sidecar.NewWorld(t, c, cfg)
-	config, err := c.ServiceAccountConfig(t.Context(), w.Namespace, sidecar.AccountName)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := newProxy(t, c.Config())
-	s := &environment{World: w, proxy: p, kubeconfig: p.kubeconfig(t, config), args: args}
+	s := &environment{World: w, args: args}
+	s.kubeconfig = apiproxy.Start(t, w.Kubeconfig, apiproxy.Hooks{Serve: s.proxy.serve})
 	s.log = filepath.Join(t.TempDir(), "sidecar.log")
 	t.Cleanup(func() {
 		if !t.Failed() {

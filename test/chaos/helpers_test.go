@@ -11,10 +11,13 @@ import (
 	"google.golang.org/grpc/codes"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
@@ -119,27 +122,22 @@ func TestProxyInjectsFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			forwarded := false
-			backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				forwarded = r.Header.Get("Authorization") == "Bearer client"
+			backend := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				forwarded = true
 				w.WriteHeader(http.StatusTeapot)
 				_, _ = io.WriteString(w, "body")
-			}))
-			defer backend.Close()
-			// The proxy must send the client's credentials, not those of its configuration.
-			p := newProxy(t, &rest.Config{Host: backend.URL, BearerToken: "admin"})
+			})
+			p := &proxy{}
 			p.setFaults(func(*http.Request) fault { return tc.fate })
-			request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, p.server.URL+"/api/v1/x", nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			request.Header.Set("Authorization", "Bearer client")
-			response, err := p.server.Client().Do(request)
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.serve(w, r, backend) }))
+			response, err := server.Client().Post(server.URL+"/api/v1/x", "", nil)
 			status, body := 0, ""
 			if err == nil {
 				text, _ := io.ReadAll(response.Body)
 				_ = response.Body.Close()
 				status, body = response.StatusCode, string(text)
 			}
+			server.Close() // It waits for the handler.
 			if status != tc.wantStatus || forwarded != tc.wantForwarded {
 				t.Errorf("status %d, API server forwarded %v, want %d, %v (%v)", status, forwarded, tc.wantStatus, tc.wantForwarded, err)
 			}
@@ -150,18 +148,15 @@ func TestProxyInjectsFaults(t *testing.T) {
 	}
 }
 
-// A sidecar must see a refusal as it is: it then goes on without records.
+// A sidecar must have only its own rights, and see a refusal as it is: it then goes on without records.
 func TestProxyForwardsARefusalOfLeases(t *testing.T) {
 	t.Parallel()
-	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
-	defer backend.Close()
-	p := newProxy(t, &rest.Config{Host: backend.URL})
-	response, err := p.server.Client().Get(p.server.URL + "/apis/coordination.k8s.io/v1/namespaces/n/leases/l")
+	config, err := clientcmd.BuildConfigFromFlags("", newEnvironment(t, cluster.Shared(t), memdriver.Config{}).kubeconfig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusForbidden {
-		t.Errorf("status %s, want that of the API server", response.Status)
+	_, err = kubernetes.NewForConfigOrDie(config).CoordinationV1().Leases("default").Get(t.Context(), "l", metav1.GetOptions{})
+	if !apierrors.IsForbidden(err) {
+		t.Errorf("error %v, want the refusal of the API server", err)
 	}
 }

@@ -1,13 +1,11 @@
 package integration
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
+	"net/http/httptest"
 	"path"
 	"strings"
 	"sync"
@@ -30,6 +28,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
 	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
@@ -186,23 +185,16 @@ func (l *provisionerProcess) intercept(next http.RoundTripper) http.RoundTripper
 }
 
 // setFault makes requests that match fail with this status; a nil match removes the fault.
-func (l *provisionerProcess) setFault(code int32, reason metav1.StatusReason, match func(*http.Request) bool) {
+func (l *provisionerProcess) setFault(code int, reason metav1.StatusReason, match func(*http.Request) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.fault = func(r *http.Request) *http.Response {
 		if match == nil || !match(r) {
 			return nil
 		}
-		body, err := json.Marshal(metav1.Status{
-			TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusFailure, Code: code, Reason: reason, Message: "injected " + string(reason),
-		})
-		if err != nil {
-			panic(err)
-		}
-		return &http.Response{
-			StatusCode: int(code), Status: http.StatusText(int(code)), Request: r,
-			Header: http.Header{"Content-Type": {"application/json"}}, Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
-		}
+		response := httptest.NewRecorder()
+		apiproxy.Fail(response, code, reason)
+		return response.Result()
 	}
 }
 
