@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 // captured returns a cache whose events come from the test.
@@ -182,9 +183,7 @@ func TestTrimAndIndexPanics(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan struct{})
 			go func() { c.RunWithContext(ctx); close(ended) }()
-			if err := waitFor(ctx, c.HasSynced); err != nil {
-				t.Fatal(err)
-			}
+			await.Until(t, "the cache has synced", c.HasSynced)
 			if got := c.GetIndexer().ListKeys(); len(got) != 2 {
 				t.Errorf("the cache has %q, want both", got)
 			}

@@ -28,6 +28,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
@@ -224,9 +225,7 @@ func TestHandlersSkipIrrelevantClaims(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := waitFor(t.Context(), synced); err != nil {
-		t.Fatal(err)
-	}
+	await.Until(t, "the handler has synced", synced)
 	claims := client.CoreV1().PersistentVolumeClaims("a")
 	plain := claimFrom("a", "plain", nil, "other.test")
 	plain.Labels = map[string]string{"x": "y"}
@@ -249,18 +248,6 @@ func TestHandlersSkipIrrelevantClaims(t *testing.T) {
 	}
 }
 
-func waitFor(ctx context.Context, done func() bool) error {
-	for !done() {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(time.Millisecond):
-		}
-	}
-	return nil
-}
-
-// Deletions that the watch has missed are reported as cache.DeletedFinalStateUnknown.
 func TestHandlersGetDeletedFinalStateUnknown(t *testing.T) {
 	t.Parallel()
 	c, err := NewCache(CacheConfig{

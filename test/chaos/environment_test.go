@@ -5,14 +5,15 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/sidecar"
@@ -84,30 +85,23 @@ func (s *environment) readState(ctx context.Context) (state, error) {
 // leaked volume. The message says after what it waited.
 func (s *environment) waitSettled(t *testing.T, after string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), settleTimeout)
-	defer cancel()
+	var now state
 	var left []string
-	for {
-		now, err := s.readState(ctx)
+	err := await.Poll(t.Context(), settleTimeout, func(ctx context.Context) (bool, error) {
+		read, err := s.readState(ctx)
 		if err == nil {
-			if left = now.unsettled(); len(left) == 0 {
-				return
-			}
+			now, left = read, read.unsettled()
 		}
-		select {
-		case <-ctx.Done():
-			for _, problem := range left {
-				t.Error(problem)
-			}
-			for _, volume := range now.volumes {
-				if slices.ContainsFunc(left, func(problem string) bool {
-					return problem == "volume "+volume.ID+" ("+volume.Name+") has no PV"
-				}) {
-					t.Errorf("calls about %s:\n%s", volume.Name, history(s.Driver.Calls(), volume))
-				}
-			}
-			t.Fatalf("after %s: %d problems remain after %s", after, len(left), settleTimeout)
-		case <-time.After(100 * time.Millisecond):
+		return err == nil && len(left) == 0, nil
+	})
+	if err == nil {
+		return
+	}
+
+	for _, volume := range now.volumes {
+		if slices.Contains(left, "volume "+volume.ID+" ("+volume.Name+") has no PV") {
+			t.Errorf("calls about %s:\n%s", volume.Name, history(s.Driver.Calls(), volume))
 		}
 	}
+	t.Fatalf("after %s: %d problems remain after %s:\n%s", after, len(left), settleTimeout, strings.Join(left, "\n"))
 }

@@ -177,14 +177,12 @@ func (p *chaosRun) restartSidecar() {
 
 // waitServing waits until the sidecar serves HTTP, also when the run is over: before that it does not handle signals.
 func (p *chaosRun) waitServing(process *sidecar.Sidecar) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.until), gracePeriod)
-	defer cancel()
-	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		if status, _, err := process.Get(ctx, "/healthz"); err == nil && status == http.StatusOK {
-			return
-		}
+	if await.Poll(context.WithoutCancel(p.until), gracePeriod, func(ctx context.Context) (bool, error) {
+		status, _, err := process.Get(ctx, "/healthz")
+		return err == nil && status == http.StatusOK, nil
+	}) != nil {
+		p.t.Error("the sidecar does not serve HTTP")
 	}
-	p.t.Error("the sidecar does not serve HTTP")
 }
 
 // checkResult removes all faults, waits until claims and volumes settle, and reports leaks and repeated deletions.

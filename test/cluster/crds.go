@@ -16,6 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
 	"sigs.k8s.io/yaml"
+
+	"github.com/csi-sidecars/external-provisioner/test/await"
 )
 
 // crdFiles are the CRDs that data sources need, by module.
@@ -82,19 +84,15 @@ func createCRD(ctx context.Context, client dynamic.Interface, file string) (name
 
 // waitEstablished waits until the API server serves the CRD.
 func waitEstablished(ctx context.Context, client dynamic.Interface, name string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, 30*time.Second, errors.New("30 seconds have passed"))
-	defer cancel()
-	for {
+	var lastErr error
+	if err := await.Poll(ctx, 30*time.Second, func(ctx context.Context) (bool, error) {
 		crd, err := client.Resource(crdResource).Get(ctx, name, metav1.GetOptions{})
-		if err == nil && hasTrueCondition(crd, "Established") {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%s is not established: %w", name, errors.Join(context.Cause(ctx), err))
-		case <-time.After(50 * time.Millisecond):
-		}
+		lastErr = err
+		return err == nil && hasTrueCondition(crd, "Established"), nil
+	}); err != nil {
+		return fmt.Errorf("%s is not established: %w", name, errors.Join(err, lastErr))
 	}
+	return nil
 }
 
 func hasTrueCondition(object *unstructured.Unstructured, kind string) bool {

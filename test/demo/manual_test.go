@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -79,16 +78,13 @@ func (term *terminal) mustRun(command string) string {
 
 func (term *terminal) await(what string, done func() bool) {
 	term.t.Helper()
-	err := await.Poll(term.t.Context(), await.Patience, func(context.Context) (bool, error) {
+	await.Until(term.t, what, func() bool {
 		if done() {
-			return true, nil
+			return true
 		}
 		time.Sleep(time.Second) // Each attempt may start several programs.
-		return false, nil
+		return false
 	})
-	if err != nil {
-		term.t.Fatalf("wait until %s: %v", what, err)
-	}
 }
 
 // onlyLooks matches the commands that a reader would repeat until they show what the page does.

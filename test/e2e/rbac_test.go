@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/csi-sidecars/external-provisioner/test/await"
 	"github.com/csi-sidecars/external-provisioner/test/cluster"
@@ -143,13 +142,7 @@ func TestMissingRightIsReported(t *testing.T) {
 			}
 			s := newEnvironment(t, p, left, r.args...)
 			r.check(s)
-			deadline := time.Now().Add(await.Patience)
-			for !strings.Contains(plain(s.sidecar.Log()), r.wantLog) {
-				if time.Now().After(deadline) {
-					t.Fatalf("the log does not contain %q", r.wantLog)
-				}
-				time.Sleep(20 * time.Millisecond)
-			}
+			await.Until(t, "the log contains "+r.wantLog, func() bool { return strings.Contains(plain(s.sidecar.Log()), r.wantLog) })
 		})
 	}
 }

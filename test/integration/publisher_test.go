@@ -22,6 +22,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 )
@@ -183,13 +184,11 @@ func (s *environment) waitPublished(p *publisher, want ...string) []storagev1.CS
 		return lines
 	}
 	var got []string
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
-		if got = read(); slices.Equal(got, want) {
-			break
-		}
-		if time.Now().After(deadline) {
-			s.Fatalf("objects (-want +got):\n%s", cmp.Diff(want, got))
-		}
+	if await.Poll(s.Context(), waitTimeout, func(context.Context) (bool, error) {
+		got = read()
+		return slices.Equal(got, want), nil
+	}) != nil {
+		s.Fatalf("objects (-want +got):\n%s", cmp.Diff(want, got))
 	}
 	before := objects
 	p.waitPolls(s, 3)
