@@ -16,7 +16,7 @@ import (
 type Relay struct {
 	address, target string
 	stop            func()
-	delay, sent     atomic.Int64
+	delay           atomic.Int64 // It holds a time.Duration.
 }
 
 // NewRelay returns a Relay to the API server that refuses connections until Open is called.
@@ -39,9 +39,6 @@ func (r *Relay) URL() string { return "https://" + r.address }
 // SetDelay delays all that the server sends from now on, without limiting the throughput.
 func (r *Relay) SetDelay(delay time.Duration) { r.delay.Store(int64(delay)) }
 
-// Sent returns the number of bytes that the server has sent so far.
-func (r *Relay) Sent() int64 { return r.sent.Load() }
-
 // Open accepts connections until Close is called.
 func (r *Relay) Open() error {
 	listener, err := net.Listen("tcp", r.address)
@@ -60,7 +57,7 @@ func (r *Relay) serve(listener net.Listener) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			running.Go(func() { r.forward(open, &delayedConn{Conn: client, relay: r}) })
+			running.Go(func() { r.forward(open, &delayedConn{Conn: client, delay: &r.delay}) })
 		}
 	})
 	r.stop = func() {
@@ -95,13 +92,13 @@ func (r *Relay) forward(ctx context.Context, client *delayedConn) {
 // Delayed adds the delay of a Relay to a server of the caller, without the cost of a second connection.
 func Delayed(listener net.Listener, delay time.Duration) net.Listener {
 	delayed := &delayedListener{Listener: listener}
-	delayed.relay.SetDelay(delay)
+	delayed.delay.Store(int64(delay))
 	return delayed
 }
 
 type delayedListener struct {
 	net.Listener
-	relay Relay
+	delay atomic.Int64
 }
 
 // Accept implements net.Listener.
@@ -110,22 +107,21 @@ func (l *delayedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &delayedConn{Conn: client, relay: &l.relay}, nil
+	return &delayedConn{Conn: client, delay: &l.delay}, nil
 }
 
 // delayedConn puts a whole round trip on the way to the client. The time from a watch event to the
 // request that it causes is the same as with half on each way.
 type delayedConn struct {
 	net.Conn
-	relay   *Relay
+	delay   *atomic.Int64
 	written chan struct{} // It is closed when the latest delayed write has left, and nil before the first.
 }
 
 // Write implements net.Conn, but must not be called concurrently. It doesn't wait for the delay, so
 // that delays don't add up.
 func (c *delayedConn) Write(p []byte) (int, error) {
-	c.relay.sent.Add(int64(len(p)))
-	delay := time.Duration(c.relay.delay.Load())
+	delay := time.Duration(c.delay.Load())
 	if delay <= 0 {
 		c.flush()
 		return c.Conn.Write(p)

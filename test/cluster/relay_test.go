@@ -4,12 +4,13 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-func TestRelayDelaysAndCountsAnswers(t *testing.T) {
+func TestRelayDelaysAnswers(t *testing.T) {
 	t.Parallel()
 	echo, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -43,8 +44,8 @@ func TestRelayDelaysAndCountsAnswers(t *testing.T) {
 	if _, err := io.ReadFull(client, answer); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(begin); string(answer) != "first" || took < delay || p.Sent() != 5 {
-		t.Errorf("got %q after %s, counted %d bytes; want the echo after %s, and 5", answer, took, p.Sent(), delay)
+	if took := time.Since(begin); string(answer) != "first" || took < delay {
+		t.Errorf("got %q after %s, want the echo after %s", answer, took, delay)
 	}
 }
 
@@ -54,8 +55,8 @@ func TestDelayKeepsOrderAndDoesNotAddUp(t *testing.T) {
 		const want = "in this order"
 		server, client := net.Pipe()
 		began := time.Now()
-		distant := &delayedConn{Conn: server, relay: &Relay{}}
-		distant.relay.SetDelay(time.Second)
+		distant := &delayedConn{Conn: server, delay: new(atomic.Int64)}
+		distant.delay.Store(int64(time.Second))
 		for _, b := range []byte(want) {
 			if _, err := distant.Write([]byte{b}); err != nil {
 				t.Fatal(err)
