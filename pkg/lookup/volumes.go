@@ -73,9 +73,7 @@ func (r *Reader) PVsByHandle(handle string) []*corev1.PersistentVolume {
 
 // OnOtherNode is Settings.OnOtherNode for the node of this process. It translates an in-tree volume.
 func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
-	return intree.OnOtherNode(r.Translator, pv, func(form *corev1.PersistentVolume) bool {
-		return r.Settings.OnOtherNode(form, r.Node, r.NodeTopology)
-	})
+	return intree.OnOtherNode(&r.Settings, r.Translator, pv, r.Node, r.NodeTopology)
 }
 
 // Unreachable reports whether it is certain that no node can reach a volume with these topologies. The instance of a

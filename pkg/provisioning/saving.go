@@ -28,9 +28,7 @@ func (i Instance) handleOf(pv *corev1.PersistentVolume) string {
 }
 
 func (i Instance) onOtherNode(pv *corev1.PersistentVolume) bool {
-	return intree.OnOtherNode(i.Translator, pv, func(form *corev1.PersistentVolume) bool {
-		return i.Settings.OnOtherNode(form, i.Node, i.Topology)
-	})
+	return intree.OnOtherNode(i.Settings, i.Translator, pv, i.Node, i.Topology)
 }
 
 // Owns reports whether pv, which may be nil, has a volume of this driver that is not on another node.

@@ -1,6 +1,9 @@
 package intree
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+)
 
 // Translator is the part of provisioning.Translator that this package needs.
 type Translator interface {
@@ -8,13 +11,18 @@ type Translator interface {
 	TranslateToCSI(pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error)
 }
 
-// OnOtherNode reports whether isElsewhere holds for pv and, if pv is in-tree, for its CSI form too.
+// Settings is the part of provisioning.Settings that this package needs.
+type Settings interface {
+	OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool
+}
+
+// OnOtherNode reports whether s.OnOtherNode holds for pv and, if pv is in-tree, for its CSI form too.
 // Only that form has the driver's own topology keys, but a driver may also report those of Kubernetes.
 //
 // A volume on another node is ignored, and protects no other with its handle. So one that cannot be
 // translated counts as local, and its deletion fails with an event. t may be nil.
-func OnOtherNode(t Translator, pv *corev1.PersistentVolume, isElsewhere func(*corev1.PersistentVolume) bool) bool {
-	if !isElsewhere(pv) {
+func OnOtherNode(s Settings, t Translator, pv *corev1.PersistentVolume, node string, local *csi.Topology) bool {
+	if !s.OnOtherNode(pv, node, local) {
 		return false
 	}
 	if pv.Spec.CSI != nil || t == nil || !t.IsMigratable(pv) {
@@ -22,5 +30,5 @@ func OnOtherNode(t Translator, pv *corev1.PersistentVolume, isElsewhere func(*co
 	}
 
 	asCSI, err := t.TranslateToCSI(pv)
-	return err == nil && isElsewhere(asCSI)
+	return err == nil && s.OnOtherNode(asCSI, node, local)
 }

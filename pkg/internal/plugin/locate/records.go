@@ -48,9 +48,7 @@ func HasVolume(pv *corev1.PersistentVolume, op *operations.Operation, current *c
 
 	translator := options.NewTranslator(klog.Logger{})
 	return len(known) == 0 || slices.ContainsFunc(known, func(local *csi.Topology) bool {
-		return !intree.OnOtherNode(translator, pv, func(form *corev1.PersistentVolume) bool {
-			return provisioning.Settings{Driver: op.Driver}.OnOtherNode(form, op.Node, local)
-		})
+		return !intree.OnOtherNode(provisioning.Settings{Driver: op.Driver}, translator, pv, op.Node, local)
 	})
 }
 
