@@ -49,7 +49,7 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	if err != nil {
 		return err
 	}
-	informers, err := caches.New(ctx, o, s.clients, csiDriver.Identity())
+	informers, err := caches.ForSidecar(ctx, o, s.clients, csiDriver.Identity())
 	if err != nil {
 		return err
 	}

@@ -70,6 +70,8 @@ type Cache struct {
 	startsFromWatchCache bool
 	reader               *listReader // for the resources that grow with the volumes; may be nil
 
+	filter *filter // nil unless the cache has only what one node needs
+
 	// reusesEntries enables reuse. It needs a transform that never writes to its own result.
 	reusesEntries bool
 
@@ -260,8 +262,11 @@ func (h *eventHandler) OnUpdate(before, after any) {
 	h.OnAdd(after, false)
 }
 
-// OnDelete calls the handler.
+// OnDelete calls the handler, unless the object has only left the cache.
 func (h *eventHandler) OnDelete(obj any) {
+	if identity(obj) == evictedUID {
+		return
+	}
 	h.cache.guard(func() { h.next.OnDelete(obj) })
 }
 

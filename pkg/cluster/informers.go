@@ -22,6 +22,7 @@ import (
 	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
@@ -124,6 +125,9 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments
 	}
+	if scope := nodecache.Of(cfg.Client); scope != nil {
+		i.limitTo(scope, trim)
+	}
 	i.prepareForManyVolumes(cfg.Client)
 	i.superviseAll()
 	return i, nil
@@ -177,7 +181,10 @@ func (i *Informers) builtIn() []*Cache {
 func (i *Informers) Run(ctx context.Context) {
 	var watches sync.WaitGroup
 	for _, c := range i.builtIn() {
-		watches.Go(func() { c.RunWithContext(ctx) })
+		watches.Go(func() {
+			i.awaitClasses(ctx, c)
+			c.RunWithContext(ctx)
+		})
 	}
 	if i.grants != nil {
 		watches.Go(func() { i.grants.RunWithContext(ctx) })

@@ -106,14 +106,14 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemB
 		return list, 0, err
 	}
 
-	list, size := &internalversion.List{}, 0
+	list, size, count := &internalversion.List{}, 0, 0
 	list.ListMeta, err = protolist.Read(body, kinds[0], func(data []byte) error {
-		size += len(data)
+		size, count = size+len(data), count+1
 		item, err := l.decodeItem(data)
 		if err != nil {
 			return err
 		}
 		return c.addTrimmed(list, item)
 	})
-	return list, size / max(len(list.Items), 1), err
+	return list, size / max(count, 1), err
 }

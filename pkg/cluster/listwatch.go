@@ -31,6 +31,7 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list r
 	}
 	// The reflector asks for anyVersion first, then for nothing older than it has, and for no version if that fails.
 	fromWatchCache := (c.fromWatchCache && version != "") || (c.startsFromWatchCache && version == anyVersion)
+	c.filter.beginList()
 	if fromWatchCache {
 		list, err = c.listFromWatchCache(ctx, version)
 	} else {
@@ -39,6 +40,7 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list r
 	if err != nil {
 		return nil, err
 	}
+	c.filter.endList()
 	if fromWatchCache && version == anyVersion {
 		c.listedAny.Store(true)
 	}
@@ -91,6 +93,9 @@ func (c *Cache) trimList(page runtime.Object) (runtime.Object, error) {
 }
 
 func (c *Cache) addTrimmed(list *internalversion.List, item runtime.Object) error {
+	if !c.filter.admits(item) {
+		return nil
+	}
 	stored, err := c.transform(item)
 	list.Items = append(list.Items, &trimmedItem{stored: stored})
 	return err
@@ -142,10 +147,14 @@ func (c *Cache) reuse(key string, trimmed any) any {
 func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 	w, err := c.tryWatch(ctx, options)
 	if isStreamingList := options.SendInitialEvents != nil; !isStreamingList && utilnet.IsConnectionRefused(err) {
-		return c.resumeAfterOutage(ctx, options, err)
+		w, err = c.resumeAfterOutage(ctx, options, err)
+	} else {
+		c.awaitServer(ctx, err)
 	}
-	c.awaitServer(ctx, err)
-	return w, err
+	if err != nil {
+		return nil, err
+	}
+	return c.filter.watch(ctx, w, options), nil
 }
 
 // tryWatch starts a watch, unless its version is ahead of the API server, which would accept it and send nothing.

@@ -42,11 +42,16 @@ func (i *Informers) WaitingClaimsOf(class string) []*corev1.PersistentVolumeClai
 // PVsOfClaimName returns the PersistentVolumes of this driver and a StorageClass whose claimRef has that name, with any
 // UID, in no order. The first call builds the index, so that it costs no memory where no class rebinds.
 func (i *Informers) PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume {
+	return slices.DeleteFunc(i.pvsNaming(claim), func(pv *corev1.PersistentVolume) bool {
+		return storagehelpers.GetPersistentVolumeClass(pv) != class
+	})
+}
+
+// pvsNaming is PVsOfClaimName for all classes.
+func (i *Informers) pvsNaming(claim types.NamespacedName) []*corev1.PersistentVolume {
 	i.claimNamesIndexed.Do(func() {
 		// Unlike the informer, its store takes an index after a stop too. It refuses only one that it has already.
 		_ = i.pvs.GetIndexer().AddIndexers(i.pvs.guardIndexers(indexers(pvsByClaimName)))
 	})
-	return slices.DeleteFunc(find(i.pvs, pvsByClaimName, claim.String(), asPV), func(pv *corev1.PersistentVolume) bool {
-		return storagehelpers.GetPersistentVolumeClass(pv) != class
-	})
+	return find(i.pvs, pvsByClaimName, claim.String(), asPV)
 }

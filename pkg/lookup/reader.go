@@ -22,6 +22,7 @@ import (
 )
 
 // Cache has the watched objects. They are read-only. Its methods return nil for an object that does not exist.
+// The sidecar of a node also lacks the PVs and PVCs that it doesn't need; see docs/design/node-caches.md.
 type Cache interface {
 	Claim(namespace, name string) *corev1.PersistentVolumeClaim
 	PV(name string) *corev1.PersistentVolume

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -50,12 +51,15 @@ func (r *Reader) NamesakeNames(ctx context.Context, claim *corev1.PersistentVolu
 
 func namesakeKey(namespace, name string) string { return namespace + "/" + name }
 
-// listNamesakes returns the PersistentVolumes of the driver by namesakeKey.
+// listNamesakes returns the PersistentVolumes of the driver by namesakeKey, except those that the cache would drop.
 func (r *Reader) listNamesakes(ctx context.Context) (nameIndex, error) {
-	index := nameIndex{}
+	index, scope := nameIndex{}, nodecache.Of(r.Cache)
 	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.Client.CoreV1().PersistentVolumes().List) {
 		if err != nil {
 			return nil, err
+		}
+		if scope != nil && !scope.NeedsPV(pv) {
+			continue
 		}
 		if ref := pv.Spec.ClaimRef; ref != nil && r.Settings.OursPV(pv) {
 			key := namesakeKey(ref.Namespace, ref.Name)

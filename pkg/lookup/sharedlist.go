@@ -68,7 +68,8 @@ func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 		}
-		if r.HandleOf(pv) == "" {
+		// No guard looks at the volumes of other nodes, and a node's cache lacks them, so all would be copied.
+		if r.HandleOf(pv) == "" || r.OnOtherNode(pv) {
 			continue
 		}
 

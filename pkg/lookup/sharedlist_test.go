@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -14,7 +15,10 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/fixture"
 )
 
@@ -76,5 +80,41 @@ func TestAttachmentThatReachesTheCacheDuringTheList(t *testing.T) {
 	err := (&Reader{Client: client, Cache: lagging}).CheckDetachedLive(t.Context(), fixture.PV("pv").Obj())
 	if _, attached := errors.AsType[*AttachedError](err); !attached {
 		t.Errorf("error %v, want that the volume is attached", err)
+	}
+}
+
+// nodeCache is an empty cache of the node "here".
+type nodeCache struct {
+	laggingCache
+	scope *nodecache.Scope
+}
+
+func (c *nodeCache) NodeScope() *nodecache.Scope { return c.scope }
+
+func TestListsAfterATakeoverSkipOtherNodes(t *testing.T) {
+	t.Parallel()
+	on := func(node string) *csi.Topology { return &csi.Topology{Segments: map[string]string{"node": node}} }
+	bound := func(node string) *corev1.PersistentVolume {
+		pv := fixture.PV(node).ProvisionedBy("d").Handle("h").Class("").BoundTo(fixture.Claim("data").Obj()).Phase(corev1.VolumeBound).Obj()
+		pv.Finalizers, pv.Spec.NodeAffinity = []string{wellknown.FinalizerPV}, topology.Affinity([]*csi.Topology{on(node)})
+		return pv
+	}
+	r := &Reader{
+		Settings: provisioning.Settings{Driver: "d", VolumeNameUUIDLength: -1}, Node: "here", NodeTopology: on("here"),
+		Client: fake.NewClientset(bound("here"), bound("there")),
+	}
+	scope := nodecache.NewScope(r.Instance())
+	scope.Attach(nodecache.Caches{IsOwn: r.Settings.OursPV})
+	r.Cache = &nodeCache{scope: scope}
+
+	list, err := r.listPVs(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if kept := list.others.Candidates(provisioning.Volume{Handle: "h"}); len(kept) != 1 || kept[0].Name != "here" {
+		t.Errorf("%d PVs are copied, want only the local one", len(kept))
+	}
+	if names, err := r.NamesakeNames(t.Context(), fixture.Claim("data").Obj()); err != nil || !slices.Equal(names, []string{"here"}) {
+		t.Errorf("the namesakes are %q, %v; want only the local one", names, err)
 	}
 }

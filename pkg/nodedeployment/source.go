@@ -1,6 +1,7 @@
 package nodedeployment
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -37,6 +38,11 @@ type search struct {
 	sourceGaveBack bool
 	// waitReported reports that the wait for the node of the source has lasted for reportWaitAfter.
 	waitReported bool
+	// wasTaken reports that some node has had the claim before.
+	wasTaken bool
+	// missed is when this node first put off reading a source that its caches lack, and nextRead is when it
+	// may read. Both are zero before.
+	missed, nextRead time.Time
 }
 
 // turn returns how long this node leaves the claim to others or, if that is over, its rank among them. usual is its
@@ -63,7 +69,9 @@ func (s search) isTakenBySource(now time.Time) bool {
 	if s.sourceGaveBack {
 		return false
 	}
-	return s.located.IsZero() || now.Sub(s.located) < SourcePriority-priorityMargin
+	// A node that has put off its read assumes that the first ones located the source at that time.
+	since := cmp.Or(s.missed, s.located)
+	return since.IsZero() || now.Sub(since) < SourcePriority-priorityMargin
 }
 
 func hasSource(claim *corev1.PersistentVolumeClaim) bool {
@@ -84,15 +92,12 @@ func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
 func (o *Ownership) sourceTurn(ctx context.Context, claim *corev1.PersistentVolumeClaim, usual Order) (time.Duration, Order) {
 	s := o.Contention.searchOf(claim.UID, time.Now())
 	if s.located.IsZero() {
-		var err error
-		if s.place, err = o.Reader.LocateSource(ctx, claim); err == nil {
-			s.located = time.Now()
-			klog.FromContext(ctx).V(4).Info("Located the data source", "where", s.place.Where, "outOfReach", s.place.OutOfReach)
-		} else if err.Error() != s.failure && ctx.Err() == nil {
-			s.failure = err.Error()
-			if usual.Place < reportingNodes {
-				o.Events.Record(claim, provisioning.EventFailed(err))
-			}
+		locates := true
+		if o.needsRead(claim) {
+			s, locates = s.takeRead(time.Now(), usual, spreadOf(claim.UID, o.Reader.Node))
+		}
+		if locates {
+			s = o.locate(ctx, claim, s, usual)
 		}
 		o.Contention.updateSearch(claim.UID, s)
 	}
@@ -109,6 +114,21 @@ func (o *Ownership) sourceTurn(ctx context.Context, claim *corev1.PersistentVolu
 		o.Events.Record(claim, provisioning.EventWaitsForSourceNode(s.place, SourcePriority))
 	}
 	return wait, order
+}
+
+// locate returns s with the result of an attempt to locate the source.
+func (o *Ownership) locate(ctx context.Context, claim *corev1.PersistentVolumeClaim, s search, usual Order) search {
+	var err error
+	if s.place, err = o.Reader.LocateSource(ctx, claim); err == nil {
+		s.located = time.Now()
+		klog.FromContext(ctx).V(4).Info("Located the data source", "where", s.place.Where, "outOfReach", s.place.OutOfReach)
+	} else if err.Error() != s.failure && ctx.Err() == nil {
+		s.failure = err.Error()
+		if usual.Place < reportingNodes {
+			o.Events.Record(claim, provisioning.EventFailed(err))
+		}
+	}
+	return s
 }
 
 // noteTaken remembers whether the node that has just got the claim is that of the source.
@@ -128,8 +148,8 @@ func (c *Contention) searchOf(uid types.UID, now time.Time) search {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.searches[uid]; !ok {
-		bySource, _ := c.takenBySource.Get(uid)
-		c.searches[uid] = search{began: now, sourceGaveBack: bySource == true}
+		bySource, wasTaken := c.takenBySource.Get(uid)
+		c.searches[uid] = search{began: now, sourceGaveBack: bySource == true, wasTaken: wasTaken}
 	}
 	return c.searches[uid]
 }

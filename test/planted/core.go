@@ -33,6 +33,8 @@ func scenario(name string) suite { return only("test/parity", "TestParity/"+name
 
 var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 
+var wholeCaches = only("pkg/internal/caches", "TestFilteredCachesDecideLikeWholeOnes")
+
 var coreFaults = []coreFault{
 	// Leader election and the start.
 	{
@@ -139,6 +141,11 @@ var coreFaults = []coreFault{
 		"pkg/cluster/listwatch.go", "reflect.DeepEqual(cached, trimmed)",
 		"$ANCHOR || $ON && asPV(cached) != nil && asPV(cached).ResourceVersion == asPV(trimmed).ResourceVersion",
 	},
+	{
+		"LocalPVDropped", wholeCaches,
+		"pkg/internal/nodecache/scope.go", "return s.mayRebind(pv) || s.isLocal(pv)", "$ANCHOR && !$ON",
+	},
+	{"EvictionTakenForDeletion", wholeCaches, "pkg/cluster/cache.go", "identity(obj) == evictedUID", unmet},
 
 	// Other flags that never reach their controller.
 	{

@@ -15,6 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -49,7 +50,7 @@ type Config struct {
 	// Client writes claims. Required.
 	Client kubernetes.Interface
 	// Driver is the name of the driver, and PV returns a cached PersistentVolume, nil for none. They identify the sources
-	// of other drivers, which are left alone. Without PV all sources count as those of this driver.
+	// of other drivers, which are left alone. A PV that isn't cached is read with Client. Without PV all sources count as those of this driver.
 	Driver string
 	PV     func(name string) *corev1.PersistentVolume
 	// Outstanding protects the sources of operations whose claim is gone, for at most RetryMax from the deletion of the
@@ -129,13 +130,21 @@ func (c *Controller) enqueue(name types.NamespacedName) {
 func (c *Controller) process(ctx context.Context, name types.NamespacedName) loop.Result {
 	logger := klog.FromContext(ctx)
 	claim := c.cfg.Claims.Claim(name.Namespace, name.Name)
-	if claim == nil || !protected(claim) || c.ofOtherDriver(claim) {
+	if claim == nil || !protected(claim) || c.ofOtherDriver(c.cachedPV(claim)) {
 		return loop.Done()
 	}
 	held, next := c.isHeld(logger, claim)
 	if held {
 		return next
 	}
+	switch pv, err := c.currentPV(ctx, claim); {
+	case err != nil:
+		logger.Error(err, "Cannot determine the driver of the source, keeping its finalizer", "PVC", klog.KObj(claim))
+		return loop.Requeue()
+	case c.ofOtherDriver(pv):
+		return loop.Done()
+	}
+
 	_, err := cluster.UpdateClaim(ctx, c.cfg.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
 		// A clone may have begun during the read.
 		if held, next = c.isHeld(logger, claim); held || !protected(live) {
@@ -170,13 +179,26 @@ func (c *Controller) isHeld(logger klog.Logger, claim *corev1.PersistentVolumeCl
 	return false, loop.Done()
 }
 
-// ofOtherDriver reports whether the volume of the claim belongs to another CSI driver. All drivers use the same
-// finalizer, but only that one knows its operations. Any driver may release a claim without a CSI volume.
-func (c *Controller) ofOtherDriver(claim *corev1.PersistentVolumeClaim) bool {
+// cachedPV returns the PV of the claim, or nil if the cache doesn't have it.
+func (c *Controller) cachedPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
 	if c.cfg.PV == nil {
-		return false
+		return nil
 	}
-	pv := c.cfg.PV(claim.Spec.VolumeName)
+	return c.cfg.PV(claim.Spec.VolumeName)
+}
+
+// currentPV is cachedPV, but asks the API server for a PV that the cache lacks. The cache of a
+// node has no PVs of other drivers.
+func (c *Controller) currentPV(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
+	if pv := c.cachedPV(claim); pv != nil || c.cfg.PV == nil || claim.Spec.VolumeName == "" {
+		return pv, nil
+	}
+	return (&lookup.Reader{Client: c.cfg.Client}).PV(ctx, claim.Spec.VolumeName)
+}
+
+// ofOtherDriver reports whether pv, which may be nil, belongs to another CSI driver. All drivers use the same
+// finalizer, but only that one knows its operations. Any driver may release a claim without a CSI volume.
+func (c *Controller) ofOtherDriver(pv *corev1.PersistentVolume) bool {
 	return pv != nil && pv.Spec.CSI != nil && pv.Spec.CSI.Driver != c.cfg.Driver
 }
 

@@ -357,3 +357,31 @@ func TestNewChecksItsConfig(t *testing.T) {
 		}
 	}
 }
+
+// The cache of a node has no PVs of other drivers.
+func TestUncachedPVIsReadBeforeTheRelease(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		driver string
+		err    error
+		writes int
+		result string
+	}{
+		"of this driver":    {"own", nil, 1, "done"},
+		"of another driver": {"other", nil, 0, "done"},
+		"unreadable":        {"own", context.DeadlineExceeded, 0, "requeue"},
+	} {
+		going := origin().Bound("pv").Terminating().Obj()
+		client := fake.NewClientset(going, fixture.PV("pv").Driver(tc.driver).Obj())
+		client.PrependReactor("get", "persistentvolumes", func(clienttesting.Action) (bool, runtime.Object, error) {
+			return tc.err != nil, nil, tc.err
+		})
+		c := newController(t, Config{
+			Claims: newCache(going), Client: client, Driver: "own", PV: func(string) *corev1.PersistentVolume { return nil },
+		})
+		result := c.process(t.Context(), types.NamespacedName{Namespace: "default", Name: "src"})
+		if count, _ := writes(client); count != tc.writes || result.String() != tc.result {
+			t.Errorf("%s: %d writes and result %s, want %d and %s", name, count, result, tc.writes, tc.result)
+		}
+	}
+}

@@ -81,10 +81,28 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 		}
 	}
 	if len(live.twins) >= guard.Crowd { // If each of them read all others, their deletions would never end.
-		return nil
+		return c.readUncachedClaims(ctx, live)
 	}
 	for name := range live.twins {
 		if err := c.readTwin(ctx, live, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readUncachedClaims reads the PVCs of released twins that the cache of a node lacks. It may have
+// dropped a Bound one, which holds its twin and so the data.
+func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) (err error) {
+	if c.reader.Node == "" {
+		return nil
+	}
+	for _, twin := range live.twins {
+		name := guard.ClaimOf(twin)
+		if !volume.ShouldDelete(twin) || c.cache.Claim(name.Namespace, name.Name) != nil {
+			continue
+		}
+		if live.claims[name], err = c.reader.Claimant(ctx, twin); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -125,16 +126,25 @@ func (c *Controller) cachedClaim(name types.NamespacedName, uid types.UID) *core
 // noteVolumeOf remembers the PersistentVolume of a deleted claim if the cache lacks their binding. It may just have been
 // saved or bound, and the next claim of that name would otherwise get an empty volume.
 func (c *Controller) noteVolumeOf(deleted *corev1.PersistentVolumeClaim) {
-	// The class is not asked: a chart may have removed it with the claim.
-	if pv := deleted.Spec.VolumeName; c.rebinds.inUse.Load() && pv != "" && !c.cacheShowsBinding(deleted) {
-		c.rebinds.setUncached(claimName(deleted), pv)
+	if deleted.Spec.VolumeName == "" {
+		return
 	}
-}
+	pv := c.cache.PV(deleted.Spec.VolumeName)
+	showsBinding := pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == deleted.UID
 
-// cacheShowsBinding reports whether the cached PersistentVolume that the claim names refers to the claim.
-func (c *Controller) cacheShowsBinding(claim *corev1.PersistentVolumeClaim) bool {
-	pv := c.cache.PV(claim.Spec.VolumeName)
-	return pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim.UID
+	// Whether the class rebinds is not asked: a chart may have removed it with the claim.
+	mayBeMissed := c.rebinds.inUse.Load() && !showsBinding
+	if c.node != "" {
+		// The cache of a node drops the Bound PVs of other nodes, and doesn't list again when their
+		// class begins to rebind. It is sure to have this one only from its release on.
+		class := c.cache.Class(volume.ClassName(deleted))
+		ofOtherDriver := class != nil && !c.settings.Serves(class.Provisioner)
+		showsRelease := showsBinding && pv.Status.Phase == corev1.VolumeReleased
+		mayBeMissed = !ofOtherDriver && !showsRelease
+	}
+	if mayBeMissed {
+		c.rebinds.setUncached(deleted)
+	}
 }
 
 // rebinds is what the controller remembers about the claims of classes that rebind. The zero value is empty. Safe for
@@ -168,6 +178,7 @@ type watchedClaim struct {
 
 type uncachedPV struct {
 	name  string
+	claim types.UID
 	noted time.Time
 }
 
@@ -246,7 +257,7 @@ func (r *rebinds) firstTime(claim types.UID, news string) bool {
 	return isNew
 }
 
-func (r *rebinds) setUncached(claim types.NamespacedName, pv string) {
+func (r *rebinds) setUncached(deleted *corev1.PersistentVolumeClaim) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.uncached == nil {
@@ -256,7 +267,20 @@ func (r *rebinds) setUncached(claim types.NamespacedName, pv string) {
 		maps.DeleteFunc(r.uncached, func(_ types.NamespacedName, pv uncachedPV) bool { return time.Since(pv.noted) > uncachedFor })
 		r.uncachedPruned = time.Now()
 	}
-	r.uncached[claim] = uncachedPV{name: pv, noted: time.Now()}
+	r.uncached[claimName(deleted)] = uncachedPV{name: deleted.Spec.VolumeName, claim: deleted.UID, noted: time.Now()}
+}
+
+// forgetReleased drops what setUncached was told about a PV, which may be nil, once the cache shows its release.
+func (r *rebinds) forgetReleased(pv *corev1.PersistentVolume) {
+	if pv == nil || pv.Status.Phase != corev1.VolumeReleased || pv.Spec.ClaimRef == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	name := guard.ClaimOf(pv)
+	if known := r.uncached[name]; known.name == pv.Name && known.claim == pv.Spec.ClaimRef.UID {
+		delete(r.uncached, name)
+	}
 }
 
 // uncachedOf returns what setUncached was last told about a claim of that name; empty for nothing.

@@ -137,6 +137,7 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 // onPV ends the operations of a new PersistentVolume's volume, which another process may have saved. It queues the
 // claim of a deleted one: if that was not bound yet, there may be no other event for it.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
+	c.rebinds.forgetReleased(now)
 	c.wakeNamesakes(old, now)
 	if old != nil && now != nil {
 		return

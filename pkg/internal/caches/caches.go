@@ -4,10 +4,12 @@ import (
 	"context"
 	"sync"
 
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -25,10 +27,36 @@ type Caches struct {
 	Reader *lookup.Reader
 }
 
-// New returns the caches for a driver. It sends no request; Run does.
-//
-//nolint:contextcheck // the index of a cache has no context
+// New returns the caches for a driver, with the PVs and PVCs of all nodes. It sends no request; Run does.
 func New(ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity) (*Caches, error) {
+	return newCaches(ctx, o, clients, identity, false)
+}
+
+// ForSidecar is New, but in node deployment the caches have only what this node needs.
+func ForSidecar(ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity) (*Caches, error) {
+	return newCaches(ctx, o, clients, identity, o.Node.Enabled)
+}
+
+// scopedClient makes the informers store only the objects of one node.
+type scopedClient struct {
+	kubernetes.Interface
+	scope *nodecache.Scope
+}
+
+// NodeScope implements nodecache.Scoped.
+func (c scopedClient) NodeScope() *nodecache.Scope { return c.scope }
+
+// scopedCache tells its readers that an object which it lacks may exist.
+type scopedCache struct {
+	*cluster.Informers
+	scope *nodecache.Scope
+}
+
+// NodeScope implements nodecache.Scoped.
+func (c scopedCache) NodeScope() *nodecache.Scope { return c.scope }
+
+//nolint:contextcheck // the index of a cache has no context
+func newCaches(ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity, forOneNode bool) (*Caches, error) {
 	settings, err := o.Settings(identity)
 	if err != nil {
 		return nil, err
@@ -37,11 +65,16 @@ func New(ctx context.Context, o *options.Options, clients *cluster.Clients, iden
 	if settings.InTree != "" {
 		translator = options.NewTranslator(klog.FromContext(ctx))
 	}
-	informers, err := cluster.NewInformers(informersConfig(o, clients, settings, translator))
+	var scope *nodecache.Scope
+	if forOneNode {
+		scope = nodecache.NewScope(provisioning.Instance{
+			Settings: settings, Translator: translator, Node: o.NodeName(), Topology: identity.Node.GetAccessibleTopology(),
+		})
+	}
+	informers, cache, err := newInformers(informersConfig(o, clients, settings, translator), scope)
 	if err != nil {
 		return nil, err
 	}
-
 	if err := informers.IndexPVsByClaim(settings.HasEarlierName); err != nil {
 		return nil, err
 	}
@@ -63,7 +96,7 @@ func New(ctx context.Context, o *options.Options, clients *cluster.Clients, iden
 		Client:         clients.Core,
 		DeletionClient: clients.Deletion,
 		Snapshots:      clients.Snapshot,
-		Cache:          informers,
+		Cache:          cache,
 		Settings:       settings,
 		Translator:     translator,
 		VACEnabled:     func() bool { return gates.VolumeAttributesClass },
@@ -76,6 +109,17 @@ func New(ctx context.Context, o *options.Options, clients *cluster.Clients, iden
 		reader.Topologies = index
 	}
 	return &Caches{Informers: informers, Topology: index, Reader: reader}, nil
+}
+
+// newInformers returns informers, and the view that a lookup.Reader has of them. A nil scope means the whole cluster.
+func newInformers(cfg cluster.InformersConfig, scope *nodecache.Scope) (*cluster.Informers, lookup.Cache, error) {
+	if scope == nil {
+		informers, err := cluster.NewInformers(cfg)
+		return informers, informers, err
+	}
+	cfg.Client = scopedClient{cfg.Client, scope}
+	informers, err := cluster.NewInformers(cfg)
+	return informers, scopedCache{informers, scope}, err
 }
 
 func informersConfig(

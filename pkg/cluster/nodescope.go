@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
+)
+
+// limitTo makes the caches of PVs and PVCs store only what one node needs.
+func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) {
+	scope.Attach(nodecache.Caches{
+		Class: i.Class, Claim: i.Claim, PV: i.PV, PVsNaming: i.pvsNaming, ClaimsBySource: i.ClaimsBySource, IsOwn: trim.ownPV,
+	})
+	i.pvs.filterBy(&corev1.PersistentVolume{}, func(obj runtime.Object) bool {
+		return scope.NeedsPV(as[*corev1.PersistentVolume](obj))
+	})
+	i.claims.filterBy(&corev1.PersistentVolumeClaim{}, func(obj runtime.Object) bool {
+		return scope.NeedsClaim(as[*corev1.PersistentVolumeClaim](obj))
+	})
+
+	// A handler would learn of a class only after the controllers can read it.
+	i.classes.trim = i.classes.guardTrim(func(obj any) (any, error) {
+		if class, ok := obj.(*storagev1.StorageClass); ok {
+			scope.NoteClass(class)
+		}
+		return trimClass(obj)
+	})
+}
+
+// awaitClasses delays the filtered cache of PVs until the classes have synced, or ctx ends. Until
+// then all classes would seem to be missing, and the cache would keep the PVs of all nodes.
+func (i *Informers) awaitClasses(ctx context.Context, c *Cache) {
+	if c != i.pvs || c.filter == nil {
+		return
+	}
+	select {
+	case <-i.classes.HasSyncedChecker().Done():
+	case <-ctx.Done():
+	}
+}

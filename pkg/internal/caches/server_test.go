@@ -1,0 +1,159 @@
+package caches
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
+	"k8s.io/client-go/tools/cache"
+)
+
+type apiObject interface {
+	runtime.Object
+	metav1.Object
+}
+
+// served is one resource of a fake API server. It has resource versions, and watches that resume from them.
+type served[T apiObject] struct {
+	mu       sync.Mutex
+	objects  map[string]T
+	history  []watch.Event // Event i has the version i+2.
+	watchers []*watch.RaceFreeFakeWatcher
+	reads    int
+}
+
+func serve[T apiObject](client *fake.Clientset, resource string, empty T, emptyList runtime.Object, streams bool) *served[T] {
+	s := &served[T]{objects: map[string]T{}}
+	client.PrependReactor("get", resource, func(action clienttesting.Action) (bool, runtime.Object, error) {
+		name := cache.NewObjectName(action.GetNamespace(), action.(clienttesting.GetAction).GetName())
+		s.reads++
+		if object, exists := s.get(name.String()); exists {
+			return true, object, nil
+		}
+		return true, nil, apierrors.NewNotFound(schema.GroupResource{Resource: resource}, name.Name)
+	})
+	client.PrependReactor("list", resource, func(action clienttesting.Action) (bool, runtime.Object, error) {
+		list := emptyList.DeepCopyObject()
+		list.(metav1.ListInterface).SetResourceVersion(s.version())
+		var items []runtime.Object
+		if action.(clienttesting.ListActionImpl).ListOptions.FieldSelector == "" { // Otherwise it asks only for the version.
+			for _, object := range s.all() {
+				items = append(items, object)
+			}
+		}
+		return true, list, meta.SetList(list, items)
+	})
+	client.PrependWatchReactor(resource, func(action clienttesting.Action) (bool, watch.Interface, error) {
+		options, watcher := action.(clienttesting.WatchActionImpl).ListOptions, watch.NewRaceFreeFake()
+		switch {
+		case options.SendInitialEvents == nil:
+			from, _ := strconv.Atoi(options.ResourceVersion)
+			for _, event := range s.since(from) {
+				watcher.Action(event.Type, event.Object.DeepCopyObject())
+			}
+		case !streams:
+			return true, nil, apierrors.NewBadRequest("no streaming lists")
+		default:
+			for _, object := range s.all() {
+				watcher.Add(object)
+			}
+			end := empty.DeepCopyObject().(T)
+			end.SetResourceVersion(s.version())
+			end.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
+			watcher.Action(watch.Bookmark, end)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.watchers = append(s.watchers, watcher)
+		return true, watcher, nil
+	})
+	return s
+}
+
+func (s *served[T]) version() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return strconv.Itoa(len(s.history) + 1)
+}
+
+func (s *served[T]) since(version int) []watch.Event {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.history[version-1:])
+}
+
+func (s *served[T]) get(key string) (object T, exists bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if object, exists = s.objects[key]; exists {
+		object = object.DeepCopyObject().(T)
+	}
+	return object, exists
+}
+
+// all returns copies of the objects, sorted by name.
+func (s *served[T]) all() (copies []T) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(s.objects)) {
+		copies = append(copies, s.objects[key].DeepCopyObject().(T))
+	}
+	return copies
+}
+
+// put creates or replaces an object. One with another UID is deleted first.
+func (s *served[T]) put(object T) {
+	switch old, exists := s.get(keyOf(object)); {
+	case exists && old.GetUID() == object.GetUID():
+		s.write(watch.Modified, object)
+	case exists:
+		s.write(watch.Deleted, old)
+		fallthrough
+	default:
+		s.write(watch.Added, object)
+	}
+}
+
+func (s *served[T]) delete(key string) {
+	if old, exists := s.get(key); exists {
+		s.write(watch.Deleted, old)
+	}
+}
+
+func (s *served[T]) write(change watch.EventType, object T) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	object = object.DeepCopyObject().(T)
+	object.SetResourceVersion(strconv.Itoa(len(s.history) + 2))
+	if s.objects[keyOf(object)] = object; change == watch.Deleted {
+		delete(s.objects, keyOf(object))
+	}
+	s.history = append(s.history, watch.Event{Type: change, Object: object})
+	for _, watcher := range s.watchers {
+		watcher.Action(change, object.DeepCopyObject())
+	}
+}
+
+// interrupt ends all watches. If they have expired, the caches learn of further changes only from a new list.
+func (s *served[T]) interrupt(expired bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, watcher := range s.watchers {
+		if expired {
+			watcher.Error(&apierrors.NewResourceExpired("too old").ErrStatus)
+		}
+		watcher.Stop()
+	}
+	s.watchers = nil
+}
+
+func keyOf(object metav1.Object) string { return cache.MetaObjectToName(object).String() }

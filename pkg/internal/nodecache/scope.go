@@ -1,0 +1,156 @@
+package nodecache
+
+import (
+	"slices"
+	"sync/atomic"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/intree"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// uniqueDigits is the number of digits of a UID from which two volume names are never equal in practice.
+const uniqueDigits = 16
+
+// Scope tells the objects that one node needs from the rest. It is safe for concurrent use.
+type Scope struct {
+	instance provisioning.Instance
+	caches   Caches
+
+	// sharesDirectories is set for good once a class has let two PVCs get the same directory,
+	// because an operation can outlast its class.
+	sharesDirectories atomic.Bool
+}
+
+// Caches are the lookups that the rules need. They return nothing for an object that isn't stored.
+type Caches struct {
+	Class func(name string) *storagev1.StorageClass
+	Claim func(namespace, name string) *corev1.PersistentVolumeClaim
+	PV    func(name string) *corev1.PersistentVolume
+	// PVsNaming returns the PVs whose claimRef has that name, with any UID.
+	PVsNaming      func(claim types.NamespacedName) []*corev1.PersistentVolume
+	ClaimsBySource func(key string) []*corev1.PersistentVolumeClaim
+	// IsOwn reports whether a PV belongs to this driver.
+	IsOwn func(pv *corev1.PersistentVolume) bool
+}
+
+// NewScope returns the scope of an instance in node deployment.
+func NewScope(instance provisioning.Instance) *Scope { return &Scope{instance: instance} }
+
+// Scoped is implemented by the client of filtered informers, and by the cache that reads from them.
+// That is how a Scope gets through the released APIs of the packages cluster and lookup.
+type Scoped interface{ NodeScope() *Scope }
+
+// Of returns the scope of a client or cache, or nil if it stands for the whole cluster.
+func Of(clientOrCache any) *Scope {
+	if scoped, ok := clientOrCache.(Scoped); ok {
+		return scoped.NodeScope()
+	}
+	return nil
+}
+
+// Attach connects the scope to the caches that it filters. It must be called before they run.
+func (s *Scope) Attach(caches Caches) { s.caches = caches }
+
+// NoteClass must see each version of a StorageClass before the cache stores it.
+func (s *Scope) NoteClass(class *storagev1.StorageClass) {
+	if s.instance.Settings.Serves(class.Provisioner) && directory.ReusedBy(class.Parameters) != "" {
+		s.sharesDirectories.Store(true)
+	}
+}
+
+// NeedsPV reports whether the node stores a PV. The cache of classes must have synced.
+func (s *Scope) NeedsPV(pv *corev1.PersistentVolume) bool {
+	switch {
+	case s.mayTakeName(pv):
+		return true
+	case !s.caches.IsOwn(pv):
+		return false
+	case pv.Spec.CSI == nil: // An in-tree PV doesn't say which node has created it.
+		return true
+	}
+
+	// Any node may change a finalizer, or clean up a released PV whose own node is gone.
+	isInUse := pv.Status.Phase == corev1.VolumeBound && pv.DeletionTimestamp == nil
+	if !isInUse || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
+		return true
+	}
+	return s.mayRebind(pv) || s.isLocal(pv)
+}
+
+// mayTakeName reports whether a new volume could get the name of pv, because
+// --volume-name-uuid-length cuts names short. Its PVC must then be refused before the driver is called.
+func (s *Scope) mayTakeName(pv *corev1.PersistentVolume) bool {
+	settings := &s.instance.Settings
+	digits := settings.VolumeNameUUIDLength
+	hasShortNames := settings.VolumeNameTemplate.Text == "" && digits >= 0 && digits < uniqueDigits
+	return hasShortNames && volume.UIDIn(pv.Name) == ""
+}
+
+// mayRebind reports whether the next PVC of the same name may have to wait for pv. That PVC can
+// come to any node, and while pv still shows as Bound. A missing class may be about to come back.
+func (s *Scope) mayRebind(pv *corev1.PersistentVolume) bool {
+	name := storagehelpers.GetPersistentVolumeClass(pv)
+	if name == "" {
+		return false
+	}
+	class := s.caches.Class(name)
+	return class == nil || rebind.Enabled(class)
+}
+
+// isLocal reports whether pv, which may be nil, is of this driver and isn't on another node.
+func (s *Scope) isLocal(pv *corev1.PersistentVolume) bool {
+	i := &s.instance
+	return pv != nil && s.caches.IsOwn(pv) && !intree.OnOtherNode(&i.Settings, i.Translator, pv, i.Node, i.Topology)
+}
+
+// NeedsClaim reports whether the node stores a PVC.
+func (s *Scope) NeedsClaim(claim *corev1.PersistentVolumeClaim) bool {
+	isInUse := rebind.IsBound(claim) && claim.DeletionTimestamp == nil
+	if !isInUse || hasFormerMarker(claim) || s.selectsNode(claim) {
+		return true
+	}
+	// An orphaned operation must not repeat its request once any other PVC has the name of its own.
+	if s.sharesDirectories.Load() {
+		return true
+	}
+
+	// The remaining conditions depend on which object has arrived first, so no guard may rely on
+	// them. They save requests and waiting time.
+	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
+	hasLocalPV := s.isLocal(s.caches.PV(claim.Spec.VolumeName)) || slices.ContainsFunc(s.caches.PVsNaming(name), s.isLocal)
+	return hasLocalPV || slices.ContainsFunc(s.caches.ClaimsBySource(source.ClaimKey(name.Namespace, name.Name)), s.selectsNode)
+}
+
+func (s *Scope) selectsNode(claim *corev1.PersistentVolumeClaim) bool {
+	return volume.SelectedNode(claim) == s.instance.Node
+}
+
+func hasFormerMarker(claim *corev1.PersistentVolumeClaim) bool {
+	_, annotated := claim.Annotations[wellknown.AnnProvisioningInProgress]
+	return annotated || slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
+}
+
+// PVOfClaim returns the stored PV of the PVC with that name, or nil if that PVC has no volume yet.
+// If known is false, only the API server can tell, and the PV isn't on this node.
+func (s *Scope) PVOfClaim(name types.NamespacedName) (pv *corev1.PersistentVolume, known bool) {
+	if claim := s.caches.Claim(name.Namespace, name.Name); claim != nil {
+		pv = s.caches.PV(claim.Spec.VolumeName)
+		return pv, pv != nil || claim.Spec.VolumeName == ""
+	}
+	for _, pv := range s.caches.PVsNaming(name) {
+		if pv.Status.Phase == corev1.VolumeBound {
+			return pv, true
+		}
+	}
+	return nil, false
+}

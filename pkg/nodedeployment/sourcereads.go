@@ -1,0 +1,70 @@
+package nodedeployment
+
+import (
+	"math"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+)
+
+// The caches of a node lack the volumes of other nodes. This file keeps all of them from asking the
+// API server for the source of each clone, which nearly always goes to the source's own node.
+
+const (
+	// readStep is how much longer a node waits between reads than the one before it in the order.
+	readStep = 30 * time.Second
+	// maxUnrankedStep ends the growth of the pauses of a node that has no rank.
+	maxUnrankedStep = 10 * time.Minute
+)
+
+// needsRead reports whether only the API server can tell where the source of a clone is.
+func (o *Ownership) needsRead(claim *corev1.PersistentVolumeClaim) bool {
+	r := o.Reader
+	scope := nodecache.Of(r.Cache)
+	ref, err := source.Of(claim, r.Settings.CrossNamespace)
+	if hasPlace := err == nil && ref.Kind == source.Claim && r.Topologies != nil; !hasPlace || scope == nil {
+		return false
+	}
+	_, known := scope.PVOfClaim(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
+	return !known
+}
+
+// takeRead reports whether this node may read the source now, and returns s with the time of its
+// next read. spread is a number from 0 to 1 that differs from node to node.
+func (s search) takeRead(now time.Time, usual Order, spread float64) (_ search, mayRead bool) {
+	switch isRanked := usual.Of > 0; {
+	case isRanked && usual.Place < reportingNodes:
+		return s, true
+	case s.wasTaken:
+		// The source exists, since a node has taken the claim. Waiting for a read would let the first
+		// nodes take the claim and give it back for ever, because each time the search begins anew.
+		s.located, s.place = now, provisioning.SourcePlace{Where: "on another node", OutOfReach: true}
+		return s, false
+	case s.missed.IsZero():
+		s.missed = now
+	case now.Before(s.nextRead):
+		return s, false
+	default:
+		mayRead = true
+	}
+
+	pause := time.Duration(usual.Place) * readStep
+	if usual.Of == 0 {
+		// Without ranks no node is first. All leave the source's node time to take the claim, and slow
+		// down while the source is missing.
+		step := min(max(now.Sub(s.missed), readStep), maxUnrankedStep)
+		pause = step + time.Duration(2*spread*float64(step))
+	}
+	s.nextRead = now.Add(pause)
+	return s, mayRead
+}
+
+// spreadOf returns the argument of takeRead for a claim and a node.
+func spreadOf(claim types.UID, node string) float64 {
+	return float64(weight(claim, node)) / math.MaxUint64
+}
