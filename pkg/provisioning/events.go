@@ -68,6 +68,12 @@ func eventNotSaved(pvName string, err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf("The volume is created, and PersistentVolume %s cannot be saved yet: %v", pvName, err)}
 }
 
+func eventBackToRejected(err error) Event {
+	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
+		"The driver rejects the changed StorageClass for this volume, so the earlier PersistentVolume is retried. "+
+			"Allow that PersistentVolume, or recreate the PVC: %v", err)}
+}
+
 // EventStuck is for an operation of an earlier process that cannot be continued.
 func EventStuck(driver, volumeName, cause string) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(

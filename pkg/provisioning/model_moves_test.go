@@ -60,6 +60,7 @@ func (w world) userMoves(can option) {
 	repair := func(n *world) Input { n.wanted, n.nodeGone, n.queued = modelPlan, false, !n.dead; return nil }
 	can("the claim is deleted", !w.gone, func(n *world) Input { n.gone = true; return repair(n) })
 	can("the class is corrected", w.wanted == wrongClassPlan, repair)
+	can("the policy is lifted", w.trouble == refusedClass, func(n *world) Input { n.lifted = true; return nil })
 	can("the node is deleted", w.wanted == lostNodePlan, func(n *world) Input { n.nodeGone = true; return nil })
 	can("the scheduler selects a node", w.wanted == nil, repair)
 	second := func(name string, from, to successor) {
@@ -201,14 +202,14 @@ func (w world) answers(can option) {
 		}
 	}
 	serves := op.Plan == modelPlan || w.trouble == refusedClass || w.trouble == replacedNode && w.backend == exists
-	conflicts := w.trouble == refusedClass && w.begun != nil && w.begun != op.Plan
+	conflicts := w.trouble == refusedClass && w.begun != nil && w.begun.Request != op.Plan.Request
 	can("the volume exists with the earlier class", conflicts, func(n *world) Input {
 		return n.step(failedCall(status.Error(codes.AlreadyExists, "answer"), epoch, n.gone))
 	})
 	can("the driver answers OK", serves, func(n *world) Input {
 		n.backend = exists
 		if w.trouble == refusedClass {
-			n.begun, n.second = op.Plan, w.second || conflicts
+			n.begun, n.second, n.hadHandle = op.Plan, w.second || conflicts, true
 		}
 		return n.step(Created{PV: modelPV, Handle: "h"})
 	})
@@ -250,9 +251,9 @@ func (w world) saves(can option) {
 		return
 	}
 	claim := map[bool]*corev1.PersistentVolumeClaim{false: modelClaim}[w.gone]
-	if s.Plan == wrongClassPlan {
+	if s.Plan.Request == wrongClassPlan.Request && !w.lifted {
 		var in Input = PVRefused{Err: errSome, Unwanted: s.IsUnwanted(claim), Orphaned: w.gone}
-		if !w.gone && w.wanted != s.Plan {
+		if !w.gone && w.wanted.ClassDigest != s.Plan.ClassDigest {
 			in = Observed{Plan: w.wanted, Changed: true}
 		}
 		can("a policy rejects the PersistentVolume", true, input(in))

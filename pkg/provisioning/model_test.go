@@ -151,10 +151,33 @@ func TestModelBindsLivingClaims(t *testing.T) {
 		switch m.worlds[i].trouble { //nolint:exhaustive // the others need nothing more
 		case replacedNode:
 			repaired = slices.Concat([]string{"the storage system creates the volume"}, repaired)
+		case refusedClass: // The correction doesn't help if the driver has rejected it.
+			if op, _ := OperationOf(m.worlds[i].state); op.Plan == returnedPlan {
+				repaired = slices.Concat([]string{"the policy is lifted"}, repaired)
+			}
 		case lostNode: // a driver that hangs is given an hour
 			repaired = slices.Concat(repairs, []string{"the backend is unavailable for the lost node"}, routine)
 		}
 		return m.follow(i, repaired, func(w world) bool { return w.pv || w.gone })
+	})
+}
+
+// A process that has had the handle of a rejected PersistentVolume doesn't depend on the driver to
+// return it again, also if the class is corrected.
+func TestModelReturnsToRejectedPV(t *testing.T) {
+	strictDriver := slices.Concat([]string{"the volume exists with the earlier class"}, routine)
+	inAllStates(t, func(m *model, i int) string {
+		start := m.worlds[i]
+		op, _ := OperationOf(start.state)
+		expires := hasLasted(op.Progress.OrphanedSince, maxRequestAge, epoch)
+		if !start.hadHandle || !Outstanding(start.state) || expires {
+			return ""
+		}
+
+		wrong := m.follow(i, slices.Concat([]string{"the policy is lifted"}, strictDriver),
+			func(w world) bool { return w.pv || w.backend == nothing })
+		return wrong + m.follow(i, slices.Concat([]string{"the claim is deleted"}, strictDriver),
+			func(w world) bool { return w.pv || w.backend == nothing })
 	})
 }
 

@@ -61,6 +61,9 @@ var (
 	modelPlan, wrongClassPlan, lostNodePlan = planFor("right", "n"), planFor("wrong", "n"), planFor("right", "lost")
 )
 
+// returnedPlan is wrongClassPlan after the driver has rejected the corrected class.
+var returnedPlan = &Plan{Claim: modelClaim, ClassDigest: "right", SelectedNode: "n", Request: wrongClassPlan.Request}
+
 func planFor(class, node string) *Plan {
 	request := &csi.CreateVolumeRequest{Name: "v", Parameters: map[string]string{"class": class, "node": node}}
 	request.AccessibilityRequirements = &csi.TopologyRequirement{
@@ -232,6 +235,8 @@ type world struct {
 	second      bool  // another request has followed it
 	secondKnown bool  // the administrator was told of that
 	mayGiveUp   bool  // a restart, an hour or an answer has ended the wait for the first volume
+	lifted      bool  // no policy rejects the PersistentVolumes of the wrong class any more
+	hadHandle   bool  // the driver has returned a volume to this process
 
 	dead    bool
 	state   State
@@ -276,6 +281,9 @@ func (w *world) step(in Input) Input {
 	w.state = changeOperation(next, func(op *Operation) {
 		op.BusySince, op.ReportedAt, op.Blocked = time.Time{}, time.Time{}, Blocked{} // they only space calls and events
 		op.Progress.RequestedAt = epoch
+		if op.Plan.Request == returnedPlan.Request && op.Plan.ClassDigest == returnedPlan.ClassDigest {
+			op.Plan = returnedPlan // A copy would make each return a new state.
+		}
 		op.Progress.ClassReplaced, op.Progress.TopologyReplaced = false, false // they only choose words
 		w.lease.cutOff = w.recorded() && op.Progress.CutOff && (w.trouble == refusedPV || w.trouble == refusedClass)
 	})
@@ -351,7 +359,7 @@ func (w *world) pass(day bool) {
 }
 
 func (w *world) kill() {
-	w.dead, w.ended, w.queued = true, false, false
+	w.dead, w.ended, w.queued, w.hadHandle = true, false, false, false
 	w.mayGiveUp = w.trouble == replacedNode
 	w.state, w.todo, w.running = nil, [5]Action{}, nil
 }

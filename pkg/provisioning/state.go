@@ -103,6 +103,8 @@ type Operation struct {
 	nodeGoneSince   time.Time
 	repeatUntil     time.Time // the end of the calls with an outdated topology
 
+	rejected rejectedPV
+
 	// topologySeen reports that this process has compared the topology of the request with that of the cluster.
 	topologySeen bool
 }

@@ -154,7 +154,7 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 	case Withdrawn:
 		return Uncertain(s), []Action{Requeue{}}
 	case Created:
-		op.Calls, op.BusySince = Calls{}, time.Time{}
+		op.Calls, op.BusySince, op.rejected = Calls{}, time.Time{}, rejectedPV{}
 		return Unsaved{Operation: op, PV: in.PV, Handle: in.Handle}, []Action{SavePV{}}
 	case Failed:
 		return m.callFailed(op, in, now)
@@ -186,6 +186,8 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	event, next := EventFailed(in.Err), Action(Requeue{})
 	switch {
 	case in.Call == nil:
+	case op.returnsToRejected(in, m.Spacing(op.Plan)):
+		return op.returnToRejected(in.Err)
 	case in.Deleted && op.Calls.settledBy(*in.Call, m.Spacing(op.Plan)):
 		return m.abandon(op, ReportFailed, fmt.Sprintf("the PVC no longer needs it, and the last call failed: %v", in.Err))
 	case in.Deleted:
@@ -292,10 +294,11 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		return Saved{Claim: s.Plan.Claim, PV: in.Name}, m.saved(s, in)
 	case PVRefused:
 		return m.refused(s, in, now)
-	case Observed: // Only the driver can say what volume the corrected class gives, so it is asked again.
-		s.Progress = s.Progress.withUnsavedVolume()
-		s.Calls, s.Progress.Open = Calls{Unanswered: true}, true
-		return Uncertain{s.Operation}, []Action{Requeue{}}
+	case Observed:
+		return s.reopen()
+	case Recorded: // The operation has returned to its rejected PersistentVolume.
+		s.Recorded = !in.Unprotected
+		return s, []Action{SavePV{}}
 	case VolumeInUse:
 		return m.volumeInUse(s.Plan, in, now)
 	case VolumeExtra:
@@ -312,7 +315,7 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		return m.abandon(s.Operation, in.Reason, in.Cause)
 	case OperationEnded:
 		return nil, m.operationEnded(in, s.Operation, s.Handle)
-	case Interrupted:
+	case Withdrawn, Interrupted:
 		return s, []Action{Requeue{}}
 	}
 	return s, nil

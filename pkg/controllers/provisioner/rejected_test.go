@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -45,12 +47,125 @@ func TestRejectedPVFollowsCorrectedClass(t *testing.T) {
 	})
 }
 
+// conflict leaves claim c with a rejected PersistentVolume, whose corrected class the driver has refused.
+func (w *world) conflict(refusal answer) {
+	w.rejectPV()
+	w.driver.answers(always(refusal)...)
+	w.recreateClass(corrected)
+	w.pass(10 * time.Minute)
+	w.calls(0, 61)
+}
+
+func TestRejectedPVIsSavedIfTheDriverRefusesTheCorrectedClass(t *testing.T) {
+	t.Parallel()
+	for _, code := range []codes.Code{codes.AlreadyExists, codes.InvalidArgument} {
+		t.Run(code.String(), func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.conflict(answer{code: code})
+				if len(w.events.having("Allow that PersistentVolume, or recreate the PVC", code.String())) != 1 {
+					t.Errorf("no event has the way out: %v", w.events.having())
+				}
+
+				w.api.failing(nil)
+				w.pass(time.Minute)
+				if pv := w.pv(pvOfC); pv == nil || pv.Spec.CSI.VolumeHandle != "id-of-"+pvOfC {
+					t.Errorf("the PersistentVolume is %v", pv)
+				}
+			})
+		})
+	}
+}
+
+func TestVolumeOfRejectedPVIsDeletedWithItsClaim(t *testing.T) {
+	t.Parallel()
+	for name, before := range map[string]func(*world){
+		"after AlreadyExists": func(w *world) { w.conflict(exists) },
+		"during a final error": func(w *world) {
+			w.rejectPV()
+			w.driver.answers(always(final)...)
+			w.recreateClass(corrected)
+			w.pass(time.Minute)
+		},
+		"after a restart, which finds the earlier request": func(w *world) {
+			w.conflict(exists)
+			w.die()
+			w.remove(w.live("c"))
+			w.driver.answers()
+			w.start()
+			w.pass(time.Minute)
+			if parameters := w.lastRequest().GetParameters(); len(parameters) > 0 {
+				w.Errorf("the replay has the parameters %v", parameters)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				before(w)
+				if claim := w.live("c"); claim != nil {
+					w.remove(claim)
+				}
+				w.pass(time.Hour)
+				if w.driver.volumeCount() != 0 || w.leaseOf("c") != nil {
+					t.Errorf("%d volumes, Lease %v, events %v", w.driver.volumeCount(), w.leaseOf("c"), w.events.having())
+				}
+			})
+		})
+	}
+}
+
+func TestRejectedPVWaitsForACallThatMayBeRunning(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.rejectPV()
+		w.driver.answers(append([]answer{timedOut}, always(exists)...)...)
+		w.correctClass(corrected)
+		if w.pass(20 * time.Second); w.pv(pvOfC) != nil {
+			t.Error("saved before the call has settled")
+		}
+		if w.pass(2 * time.Minute); w.pv(pvOfC) == nil {
+			t.Error("not saved after the call has settled")
+		}
+	})
+}
+
+func TestRejectedPVFollowsASecondCorrection(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.conflict(exists)
+		w.driver.answers()
+		w.recreateClass(func(class *storagev1.StorageClass) { class.Parameters, class.MountOptions = nil, nil })
+		w.pass(time.Minute)
+		w.api.failing(nil)
+		w.pass(time.Minute)
+		if pv := w.pv(pvOfC); pv == nil || len(pv.Spec.MountOptions) > 0 {
+			t.Errorf("want a PersistentVolume without mount options, got %v", pv)
+		}
+	})
+}
+
+func TestDirectoryOfRejectedPVIsKeptWhileItsOperationIsOpen(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.driver.answers(append([]answer{inTeamDirectory("c", 0)}, always(final)...)...)
+		w.rejectPV()
+		w.recreateClass(corrected)
+		w.pass(time.Minute)
+
+		w.api.failing(nil)
+		w.neighbour(corev1.VolumeReleased)
+		w.pass(10 * time.Minute)
+		if calls := w.driver.deleteCalls(); len(calls) > 0 {
+			t.Errorf("the directory was deleted: %v", calls)
+		}
+	})
+}
+
+// No Lease has the handle, so a restart loses it.
 func TestRejectedPVConflictsWithCorrectedClass(t *testing.T) {
-	inBothProcesses(t, nil, func(t *testing.T, w *world, meanwhile func()) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.rejectPV()
 		w.driver.answers(always(exists)...)
+		w.die()
 		w.correctClass(corrected)
-		meanwhile()
+		w.start()
 		w.pass(time.Hour)
 		if !w.recorded("c") || len(w.events.having("change of its class.", "AlreadyExists")) == 0 {
 			t.Fatalf("recorded: %t, events: %v", w.recorded("c"), w.events.having())

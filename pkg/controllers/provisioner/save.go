@@ -204,7 +204,7 @@ func (c *Controller) saveAgain(ctx context.Context, p *pass) loop.Result {
 }
 
 // correctedClass returns the input that reopens the operation of a rejected PersistentVolume, or nil.
-// That gives up the volume's handle, so the claim must be able to send a request with a changed class.
+// The PersistentVolume isn't retried meanwhile, so the claim must be able to send a request with a changed class.
 func (c *Controller) correctedClass(ctx context.Context, p *pass, s provisioning.Unsaved) provisioning.Input {
 	class := c.reader.ServedClass(s.Plan.Class.Name)
 	if !s.Plan.ClassChanged(class) {

@@ -23,6 +23,17 @@ type claimVolume struct {
 	rank uint64
 	// removed has the handles whose PersistentVolumes have vanished during the running call; see noteRemoved.
 	removed []string
+	// rejected is the volume whose PersistentVolume was rejected before the operation was reopened; nil
+	// for none. The operation may return to it, so its data must not be deleted meanwhile.
+	rejected *claimVolume
+}
+
+// withRejected returns v, and its rejected volume if it has one.
+func (v claimVolume) withRejected() []claimVolume {
+	if v.rejected == nil {
+		return []claimVolume{v}
+	}
+	return []claimVolume{v, *v.rejected}
 }
 
 // isRequestedDirectory reports whether the request reuses its directory, and the driver has not
@@ -67,11 +78,13 @@ func newClaimVolumes() claimVolumes {
 
 func (vs *claimVolumes) add(v claimVolume) {
 	vs.byUID[v.claim] = v
-	if v.Handle != "" {
-		vs.byHandle.add(v.Handle, v.claim)
-	}
-	if v.Directory != (directory.Directory{}) {
-		vs.byPath.add(v.Directory.Path, v.claim)
+	for _, data := range v.withRejected() {
+		if data.Handle != "" {
+			vs.byHandle.add(data.Handle, v.claim)
+		}
+		if data.Directory != (directory.Directory{}) {
+			vs.byPath.add(data.Directory.Path, v.claim)
+		}
 	}
 
 	switch v.state.(type) {
@@ -89,8 +102,10 @@ func (vs *claimVolumes) add(v claimVolume) {
 func (vs *claimVolumes) remove(claim types.UID) {
 	v := vs.byUID[claim]
 	delete(vs.byUID, claim)
-	vs.byHandle.remove(v.Handle, claim)
-	vs.byPath.remove(v.Directory.Path, claim)
+	for _, data := range v.withRejected() {
+		vs.byHandle.remove(data.Handle, claim)
+		vs.byPath.remove(data.Directory.Path, claim)
+	}
 	vs.savedByName.remove(v.Name, claim)
 	vs.returnedByClaim.remove(v.Claim, claim)
 	vs.calling.Delete(claim)
@@ -122,7 +137,10 @@ func (s *states) putVolume(claim types.UID, state provisioning.State) {
 		now.rank = cmp.Or(before.rank, vs.lastRank)
 	case provisioning.Beginning, provisioning.Creating, provisioning.Uncertain:
 		op, _ := provisioning.OperationOf(state)
-		now.Volume = requestedVolume(op.Plan)
+		now.Volume, now.rejected = requestedVolume(op.Plan), before.rejected
+		if _, reopened := before.state.(provisioning.Unsaved); reopened {
+			now.rejected = new(before)
+		}
 	}
 
 	vs.add(now)
@@ -154,8 +172,10 @@ func (s *states) sharing(v provisioning.Volume, claim types.UID) (found []claimV
 	}
 
 	for uid := range candidates {
-		if other := s.volumes.byUID[uid]; uid != claim && v.SharesData(other.Volume) {
-			found = append(found, other)
+		for _, other := range s.volumes.byUID[uid].withRejected() {
+			if uid != claim && v.SharesData(other.Volume) {
+				found = append(found, other)
+			}
 		}
 	}
 	slices.SortFunc(found, func(a, b claimVolume) int { return cmp.Compare(a.Name, b.Name) })
