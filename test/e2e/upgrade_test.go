@@ -31,6 +31,8 @@ const (
 	beforeRestart = "a52138f"
 	// beforeRecreation cannot recreate a Terminating PersistentVolume.
 	beforeRecreation = "6c37d11e"
+	// beforeSlowedRenewals renews each record every 30 seconds, and compresses only huge ones.
+	beforeSlowedRenewals = "ee54e78b"
 )
 
 // buildingRelease keeps parallel tests from building the same release.
