@@ -3,6 +3,9 @@ package explain
 import (
 	"context"
 
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 )
 
@@ -20,4 +23,14 @@ func (x *Explainer) WithoutDriver(ctx context.Context, namespace, name string, c
 	e.LastFailure = (*Failure)(waits.ClaimFacts{Claim: claim, Events: events}.LastFailure())
 	x.conclude(&e.Explanation)
 	return e, nil
+}
+
+// LastFailure returns the newest warning about the provisioning or deletion of the object with that UID, nil if there is
+// none. Failed attempts come first. The API server keeps events for a limited time. Failures of kube-controller-manager
+// to hand a claim over are left out.
+//
+// Deprecated: Each call makes the API server read all events of the namespace. Explainer.Claim returns the failure too.
+func LastFailure(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) (*Failure, error) {
+	events, err := readEvents(ctx, client, namespace, uid)
+	return (*Failure)(waits.LastFailure(events)), err
 }

@@ -144,14 +144,6 @@ func (x *Explainer) observeEvents(ctx context.Context, e *Explanation, object me
 	return events, err
 }
 
-// LastFailure returns the newest warning about the provisioning or deletion of the object with that UID, nil if there is
-// none. Failed attempts come first. The API server keeps events for a limited time. Failures of kube-controller-manager
-// to hand a claim over are left out.
-func LastFailure(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) (*Failure, error) {
-	events, err := readEvents(ctx, client, namespace, uid)
-	return (*Failure)(waits.LastFailure(events)), err
-}
-
 func readEvents(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) ([]*corev1.Event, error) {
 	// The events of objects without a namespace are in the default one.
 	list := client.CoreV1().Events(cmp.Or(namespace, metav1.NamespaceDefault)).List

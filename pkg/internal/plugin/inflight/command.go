@@ -9,11 +9,9 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/explain"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -112,6 +110,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 
 // addOperations looks up the PersistentVolumes and the last answers of the records.
 func addOperations(ctx context.Context, report *operationsReport, clients *cluster.Clients, records []operations.Record) {
+	failed := failures{client: clients.Core, byNamespace: map[string]warnings{}}
 	for _, record := range records {
 		saved, unseen := locate.IsSaved(ctx, clients.Caches, locate.Described(record))
 		r := operationReportOf(record, saved, serverclock.Of(clients.Caches).Now())
@@ -120,9 +119,9 @@ func addOperations(ctx context.Context, report *operationsReport, clients *clust
 				fmt.Sprintf("The PersistentVolumes cannot be read, so some of these operations may have finished: %v.", unseen))
 		}
 		if op := record.Operation; op != nil && r.State != operationFinished {
-			failure, err := explain.LastFailure(ctx, clients.Core, op.Claim.Namespace, op.Claim.UID)
+			failure, err := failed.last(ctx, op.Claim)
 			r.LastAnswerUnknown = err != nil
-			if answer := (*waits.Failure)(failure).Of(record); answer != nil {
+			if answer := failure.Of(record); answer != nil {
 				r.LastAnswer = answer.Message
 			}
 		}

@@ -1,0 +1,40 @@
+package inflight
+
+import (
+	"fmt"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+)
+
+func TestFailuresOfANamespaceAreListedOnce(t *testing.T) {
+	t.Parallel()
+	var events []runtime.Object
+	var claims []operations.Object
+	for i := range 6 {
+		claim := operations.Object{Namespace: fmt.Sprint("team-", i%2), UID: types.UID(fmt.Sprint(i))}
+		claims = append(claims, claim)
+		events = append(events, &corev1.Event{
+			ObjectMeta:     metav1.ObjectMeta{Namespace: claim.Namespace, Name: string(claim.UID)},
+			InvolvedObject: corev1.ObjectReference{UID: claim.UID},
+			Type:           corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: string(claim.UID),
+		})
+	}
+
+	client := fake.NewClientset(events...)
+	f := failures{client: client, byNamespace: map[string]warnings{}}
+	for _, claim := range claims {
+		if got, err := f.last(t.Context(), claim); err != nil || got == nil || got.Message != string(claim.UID) {
+			t.Errorf("claim %s: %+v, %v", claim.UID, got, err)
+		}
+	}
+	if lists := len(client.Actions()); lists != 2 {
+		t.Errorf("%d requests for two namespaces", lists)
+	}
+}
