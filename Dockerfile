@@ -1,13 +1,12 @@
-# The binary is static; it needs nothing but the certificates that HTTPS to the API server may want.
-# `make image` gives VERSION and SOURCE_DATE_EPOCH, the time of the commit; two builds of a commit are alike.
-# The default of GO_IMAGE is a stage, because Dependabot sees only an image that a FROM line spells out.
-ARG GO_IMAGE=toolchain
-FROM --platform=$BUILDPLATFORM golang:1.26 AS toolchain
+# This builds an image with the same files and labels as that of `make release`. Run it with
+# `make image`, which sets the arguments.
 
-FROM --platform=$BUILDPLATFORM ${GO_IMAGE} AS build
+# The name is spelled out in full, because podman and buildah have no default registry, and
+# Dependabot doesn't expand arguments.
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26 AS build
 ARG TARGETOS TARGETARCH TARGETVARIANT
 WORKDIR /src
-COPY go.mod go.sum ./
+COPY go.mod go.sum LICENSE ./
 RUN go mod download
 COPY cmd cmd
 COPY pkg pkg
@@ -17,12 +16,23 @@ ARG VERSION=unknown
 ARG SOURCE_DATE_EPOCH=0
 RUN GOOS=${TARGETOS} GOARCH=${TARGETARCH} GOARM=${TARGETVARIANT#v} \
     hack/go.sh build -ldflags "-s -w -X main.version=${VERSION}" -o /out/csi-provisioner ./cmd/csi-provisioner \
- && mkdir -p /out/etc/ssl/certs && cp /etc/ssl/certs/ca-certificates.crt /out/etc/ssl/certs/ \
+ && hack/go.sh -C hack/release run ./rootfs /src /out/csi-provisioner \
  && find /out -exec touch --date="@${SOURCE_DATE_EPOCH}" {} +
 
 FROM scratch
 ARG VERSION=unknown
-LABEL description="CSI sidecar that creates and deletes volumes for PersistentVolumeClaims" revision="${VERSION}"
+ARG REVISION=unknown
+ARG CREATED=1970-01-01T00:00:00Z
+ARG REPOSITORY
+# `make release` reads its labels from these lines too.
+LABEL org.opencontainers.image.title="csi-provisioner" \
+      org.opencontainers.image.description="CSI sidecar that creates and deletes volumes for PersistentVolumeClaims" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.source="${REPOSITORY}" \
+      org.opencontainers.image.version="${VERSION}" \
+      org.opencontainers.image.revision="${REVISION}" \
+      org.opencontainers.image.created="${CREATED}"
 COPY --from=build /out/ /
-# No USER: drivers often make their socket as root; the manifests show how to run as somebody else.
+# There is no USER, because many drivers let only root use their socket. The manifests show how to
+# run as another user.
 ENTRYPOINT ["/csi-provisioner"]

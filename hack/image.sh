@@ -3,15 +3,26 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 image=$1 version=$2
-epoch=$(git log -1 --format=%ct 2>/dev/null) || epoch=0 # A source archive has no commit.
+repository=${REPOSITORY:-https://$(sed -n 's/^module //p' go.mod)}
+args=(--tag "$image" --build-arg "VERSION=$version" --build-arg "REPOSITORY=$repository")
 
-args=(--build-arg "VERSION=$version" --build-arg "SOURCE_DATE_EPOCH=$epoch")
+# A source archive has no commit, even if it was unpacked inside another repository.
+epoch=0
+if [[ -e .git ]]; then
+  commit=$(TZ=UTC git log -1 --no-show-signature --date=format-local:%Y-%m-%dT%H:%M:%SZ --format='%H %ct %cd')
+  read -r revision epoch created <<<"$commit"
+  args+=(--build-arg "REVISION=$revision" --build-arg "CREATED=$created")
+fi
+args+=(--build-arg "SOURCE_DATE_EPOCH=$epoch")
+
+# With cached layers, podman's result would depend on which commits it has built before.
+reproducible=(--timestamp "$epoch" --layers=false)
 if command -v docker >/dev/null && docker info >/dev/null 2>&1; then
-  docker build "${args[@]}" --tag "$image" .
+  docker build "${args[@]}" .
 elif command -v podman >/dev/null; then
-  podman build --timestamp "$epoch" "${args[@]}" --tag "$image" .
+  podman build "${reproducible[@]}" "${args[@]}" .
 elif command -v buildah >/dev/null; then
-  buildah build --timestamp "$epoch" "${args[@]}" --tag "$image" .
+  buildah build "${reproducible[@]}" "${args[@]}" .
 else
   echo "make image: no container builder at hand: neither a docker with a running daemon, nor podman, nor buildah." >&2
   echo "bin/csi-provisioner of 'make build' is the very binary that the image holds." >&2

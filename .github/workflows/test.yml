@@ -57,6 +57,18 @@ jobs:
         if-no-files-found: ignore
         retention-days: 14
 
+  image:
+    name: make image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - run: make image VERSION=v0.0.0-test IMAGE=csi-provisioner:test
+    - name: Start the image
+      run: test "$(docker run --rm --pull=never csi-provisioner:test --version)" = '/csi-provisioner v0.0.0-test'
+
   official-releases:
     name: make demo without conda (${{ matrix.kubernetes || 'default' }})
     runs-on: ubuntu-24.04

@@ -9,7 +9,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
+
+	"github.com/csi-sidecars/external-provisioner/hack/release/contents"
 )
 
 // file is an entry of an archive or of an image layer.
@@ -25,6 +28,21 @@ func document(name string, content []byte) file {
 
 func directory(name string) file { return file{name: name + "/", mode: fs.ModeDir | 0o755} }
 
+// tree returns the entries for the documents, each preceded by the directories that are new.
+func tree(documents []contents.Document) (files []file) {
+	listed := map[string]bool{}
+	for _, d := range documents {
+		parts := strings.Split(d.Name, "/")
+		for depth := 1; depth < len(parts); depth++ {
+			if dir := strings.Join(parts[:depth], "/"); !listed[dir] {
+				files, listed[dir] = append(files, directory(dir)), true
+			}
+		}
+		files = append(files, document(d.Name, d.Content))
+	}
+	return files
+}
+
 func (r *release) archiveName(p platform) string {
 	if p.os == "windows" {
 		return r.assetName(p.slug() + ".zip")
@@ -34,7 +52,7 @@ func (r *release) archiveName(p platform) string {
 
 // archive returns the download for the platform of b.
 func (r *release) archive(b *binary) ([]byte, error) {
-	files := append([]file{b.executable}, b.licenses...)
+	files := append([]file{b.executable}, tree(b.licenses)...)
 	if b.platform.os == "windows" {
 		return zipped(files, r.committed)
 	}

@@ -3,23 +3,23 @@ package main
 import (
 	"bytes"
 	"context"
-	"debug/buildinfo"
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	cyclonedx "github.com/CycloneDX/cyclonedx-go"
 	"github.com/CycloneDX/cyclonedx-gomod/pkg/generate/bin"
 	"github.com/rs/zerolog"
+
+	"github.com/csi-sidecars/external-provisioner/hack/release/contents"
 )
 
 // binary is csi-provisioner for one platform, with the documents that accompany it.
 type binary struct {
 	platform   platform
 	executable file
-	licenses   []file
+	licenses   []contents.Document
 	sbom       []byte
 }
 
@@ -39,68 +39,13 @@ func (r *release) compile(ctx context.Context, p platform) (*binary, error) {
 		return nil, err
 	}
 	b := &binary{platform: p, executable: file{name: p.executable(), mode: 0o755, content: content}}
-	if b.licenses, err = r.licenses(ctx, p, path); err != nil {
+	if b.licenses, err = contents.Licenses(ctx, r.checkout, path); err != nil {
 		return nil, fmt.Errorf("collect the licenses: %w", err)
 	}
 	if b.sbom, err = r.sbom(path); err != nil {
 		return nil, fmt.Errorf("create the SBOM: %w", err)
 	}
 	return b, nil
-}
-
-// licenses returns the license of the project, and those of the modules in the binary at path.
-func (r *release) licenses(ctx context.Context, p platform, path string) ([]file, error) {
-	own, err := os.ReadFile(filepath.Join(r.checkout, "LICENSE"))
-	if err != nil {
-		return nil, err
-	}
-	info, err := buildinfo.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	args := []string{"list", "-m", "-f={{.Path}} {{.Dir}}"}
-	for _, module := range info.Deps {
-		args = append(args, module.Path)
-	}
-	modules, err := r.command(ctx, p.env(), "go", args...)
-	if err != nil {
-		return nil, err
-	}
-	var others []byte
-	for line := range strings.Lines(modules) {
-		module, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
-		text, err := moduleLicense(module, dir)
-		if err != nil {
-			return nil, err
-		}
-		others = append(others, text...)
-	}
-	return []file{document("LICENSE", own), document("THIRD_PARTY_LICENSES", others)}, nil
-}
-
-var licenseName = regexp.MustCompile(`(?i)^(LICEN[CS]E|COPYING|NOTICE)`)
-
-// moduleLicense returns the licenses and notices in the root directory of a module, each under a heading.
-func moduleLicense(module, dir string) ([]byte, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	var all []byte
-	for _, entry := range entries {
-		if entry.IsDir() || !licenseName.MatchString(entry.Name()) {
-			continue
-		}
-		text, err := os.ReadFile(filepath.Join(dir, entry.Name()))
-		if err != nil {
-			return nil, err
-		}
-		all = fmt.Appendf(all, "=== %s/%s\n\n%s\n", module, entry.Name(), text)
-	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("module %s has no license file in %s", module, dir)
-	}
-	return all, nil
 }
 
 // sbom returns a CycloneDX document of the binary at path.

@@ -2,11 +2,9 @@ package main
 
 import (
 	"bytes"
-	"encoding/pem"
 	"io"
 	"os"
 	"regexp"
-	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
@@ -15,14 +13,15 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
-	"golang.org/x/crypto/x509roots/fallback/bundle"
+
+	"github.com/csi-sidecars/external-provisioner/hack/release/contents"
 )
 
 var validTag = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
 
 // imageArchive returns an OCI archive with one entry: the index of the images of all binaries.
 func (r *release) imageArchive(binaries []*binary) ([]byte, error) {
-	index := mutate.Annotations(empty.Index, r.labels()).(v1.ImageIndex)
+	index := mutate.Annotations(empty.Index, r.labels).(v1.ImageIndex)
 	for _, b := range binaries {
 		image, err := r.image(b)
 		if err != nil {
@@ -70,7 +69,7 @@ func (r *release) image(b *binary) (v1.Image, error) {
 		RootFS:       v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Entrypoint: []string{"/" + program},
-			Labels:     r.labels(),
+			Labels:     r.labels,
 		},
 	})
 	if err != nil {
@@ -79,46 +78,12 @@ func (r *release) image(b *binary) (v1.Image, error) {
 	return mutate.Append(image, mutate.Addendum{Layer: layer, History: v1.History{Created: created}})
 }
 
-func (r *release) labels() map[string]string {
-	return map[string]string{
-		oci.AnnotationTitle:       program,
-		oci.AnnotationDescription: "CSI sidecar that creates and deletes volumes for PersistentVolumeClaims",
-		oci.AnnotationLicenses:    "Apache-2.0",
-		oci.AnnotationSource:      r.repository,
-		oci.AnnotationVersion:     r.version,
-		oci.AnnotationRevision:    r.revision,
-		oci.AnnotationCreated:     r.committed.Format(time.RFC3339),
-	}
-}
-
 func (r *release) layer(b *binary) (v1.Layer, error) {
-	files := []file{
-		b.executable,
-		directory("etc"),
-		directory("etc/ssl"),
-		directory("etc/ssl/certs"),
-		document("etc/ssl/certs/ca-certificates.crt", rootCertificates()),
-		directory("licenses"),
-	}
-	for _, license := range b.licenses {
-		files = append(files, document("licenses/"+license.name, license.content))
-	}
+	files := append([]file{b.executable}, tree(contents.OfImage(b.licenses))...)
 	content, err := gzippedTar(files, r.committed)
 	if err != nil {
 		return nil, err
 	}
 	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }
 	return tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer))
-}
-
-// rootCertificates returns Mozilla's roots, for an API server or a trace collector with a public certificate.
-// They come from a pinned module, because those of the machine differ between builds and may include private ones.
-func rootCertificates() []byte {
-	var all []byte
-	for root := range bundle.Roots() {
-		if root.Constraint == nil { // PEM cannot express that a root is distrusted after some date.
-			all = append(all, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
-		}
-	}
-	return all
 }

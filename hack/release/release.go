@@ -33,6 +33,7 @@ type release struct {
 
 	revision  string
 	committed time.Time // the time of everything in archives and images
+	labels    map[string]string
 }
 
 // assets are the contents of a release's files, by name.
@@ -45,6 +46,9 @@ func (r *release) assetName(suffix string) string { return program + "_" + r.ver
 // build writes the release to r.dist. A compilation that fails leaves the previous release there.
 func (r *release) build(ctx context.Context, platforms []platform) error {
 	if err := r.readCommit(ctx); err != nil {
+		return err
+	}
+	if err := r.readLabels(); err != nil {
 		return err
 	}
 	all := assets{}

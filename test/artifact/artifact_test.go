@@ -140,7 +140,22 @@ func TestBuildIsReproducible(t *testing.T) {
 
 var buildCommand = regexp.MustCompile(`(\S+ build.*) -ldflags ['"]-s -w -X main\.version=\S+['"]`)
 
-// The image is built with the flags of the Makefile, and has only the binary.
+// baseImage matches the image or stage that a stage begins with.
+var baseImage = regexp.MustCompile(`(?m)^FROM (?:--\S+ )*(\S+)`)
+
+// Debian's podman and buildah resolve neither a short name nor a stage that an argument names.
+func TestDockerfileNamesImagesInFull(t *testing.T) {
+	t.Parallel()
+	var got []string
+	for _, match := range baseImage.FindAllStringSubmatch(read(t, filepath.Join(root(t), "Dockerfile")), -1) {
+		got = append(got, match[1])
+	}
+	if len(got) != 2 || !strings.HasPrefix(got[0], "docker.io/library/golang:") || got[1] != "scratch" {
+		t.Errorf("want the Go image with its registry, and scratch, got %q", got)
+	}
+}
+
+// The image is built with the flags of the Makefile, and has no base image.
 func TestDockerfile(t *testing.T) {
 	t.Parallel()
 	dockerfile := read(t, filepath.Join(root(t), "Dockerfile"))
