@@ -193,8 +193,12 @@ func (p *program) runQuery(q query.Command) int {
 		ctx, cancel := context.WithTimeoutCause(klog.NewContext(context.Background(), logger), o.Wait,
 			fmt.Errorf("timed out after %s (--wait)", o.Wait))
 		defer cancel()
+
+		ctx, stopProgress := o.ShowProgress(ctx)
 		var a query.Answer
-		if a, err = q.Answer(ctx); a != nil {
+		a, err = q.Answer(ctx)
+		stopProgress()
+		if a != nil {
 			err = errors.Join(o.Print(p.stdout, a), err)
 		}
 	}

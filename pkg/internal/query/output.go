@@ -92,6 +92,11 @@ func escapeControls(data []byte) []byte {
 	return escaped.Bytes()
 }
 
+func isTerminal(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
 // terminalWidth returns 0 if w is no terminal.
 func terminalWidth(w io.Writer) int {
 	if file, ok := w.(*os.File); ok {

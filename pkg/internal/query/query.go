@@ -166,9 +166,11 @@ func (r readOnly) RoundTrip(request *http.Request) (*http.Response, error) {
 // WrappedRoundTripper implements k8s.io/apimachinery/pkg/util/net.RoundTripperWrapper.
 func (r readOnly) WrappedRoundTripper() http.RoundTripper { return r.next }
 
+func (o *Base) logs() bool { return o.Logging.Verbosity > 0 || len(o.Logging.VModule) > 0 }
+
 // StartLog logs to stderr if -v or --vmodule is set, else nowhere.
 func (o *Base) StartLog() (klog.Logger, error) {
-	if o.Logging.Verbosity == 0 && len(o.Logging.VModule) == 0 {
+	if !o.logs() {
 		klog.LogToStderr(false)
 		klog.SetOutput(io.Discard)
 		return klog.Background(), nil
