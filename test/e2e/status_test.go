@@ -145,7 +145,10 @@ func TestDocumentedStatus(t *testing.T) {
 		t.Error("the next command does not explain the oldest claim")
 	}
 	block.prints(explainClaimDoc, "scratch", "/scratch is blocked: no driver blokc.csi.example.com is installed", installedDrivers)
-	files.prints(explainClaimDoc, "share", "/share is blocked: "+driverDown, "-c driver --previous")
+	// The second driver's workload holds no Lease, and doesn't name its driver.
+	shareIsBlocked := "/share is blocked: the driver's sidecar might be in Deployment " + files.Namespace +
+		"/controller, because every other driver already has a sidecar; if so, "
+	files.prints(explainClaimDoc, "share", shareIsBlocked+driverDown, "-c driver --previous")
 
 	admin.Try(admin.Command("troubleshooting.md", "kubectl csi-provisioner status -o yaml"))
 	attachment := admin.Run("cat status.yaml")
@@ -172,7 +175,7 @@ func TestDocumentedStatus(t *testing.T) {
 
 	// The driver runs again, and the rights of its sidecar are reviewed.
 	files.report(unready, runs)
-	files.prints(explainClaimDoc, "share", "/share is blocked: the sidecar lacks RBAC permissions")
+	files.prints(explainClaimDoc, "share", shareIsBlocked+"the sidecar lacks RBAC permissions")
 	only := " --driver=" + files.Driver.Name()
 	statusShows(t, admin, only, 1, "service account "+files.Namespace+"/no-rights is not allowed to list persistentvolumeclaims",
 		"Next kubectl csi-provisioner check -n "+files.Namespace+" deployment/controller")
@@ -183,7 +186,7 @@ func TestDocumentedStatus(t *testing.T) {
 
 	admin.Run("kubectl scale -n " + files.Namespace + " deployment/controller --replicas=0")
 	admin.Run("kubectl delete pod -n " + files.Namespace + " " + controllerPod + " --force")
-	files.prints(explainClaimDoc, "share", "/share is blocked: Deployment "+files.Namespace+"/controller has zero replicas")
+	files.prints(explainClaimDoc, "share", shareIsBlocked+"Deployment "+files.Namespace+"/controller has zero replicas")
 	admin.Run(nextCommand.FindStringSubmatch(statusShows(t, support, only, 1, `^Stuck: 1 claim\.`, "zero replicas"))[1])
 	statusShows(t, support, only, 1, "/controller has no pod")
 

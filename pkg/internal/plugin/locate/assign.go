@@ -22,7 +22,7 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 	known := classed.Union(inv.Registered).Delete(NoDriver)
 	drivers := known.Clone().Insert(others...).Delete(NoDriver)
 	for _, d := range inv.Sidecars {
-		d.Candidates, d.Lease = nil, nil
+		d.Candidates, d.Lease, d.Guessed = nil, nil, false
 		if d.Driver, d.Evidence = inv.evidentDriver(d, drivers); d.Driver != "" {
 			d.Lease = nil
 			drivers.Insert(d.Driver)
@@ -48,7 +48,7 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 	if len(known) == 1 && inv.ClassesErr == nil && inv.RegisteredErr == nil {
 		for _, d := range inv.SidecarsOf("") {
 			if len(d.Candidates) == 1 && known.Has(d.Candidates[0]) { // Several want it, and no other is known to serve it.
-				d.Driver, d.Evidence, d.Candidates = d.Candidates[0], "the cluster has no other driver", nil
+				d.guess("the cluster has no other driver")
 			}
 		}
 	}
@@ -132,9 +132,14 @@ func (inv *Inventory) eliminate(sidecars []*Deployed, drivers sets.Set[string], 
 	}
 	for _, d := range strangers {
 		if len(d.Candidates) == 1 && wanted[d.Candidates[0]] == 1 && inv.Err() == nil { // An unseen sidecar may want it too.
-			d.Driver, d.Evidence, d.Candidates = d.Candidates[0], evidence, nil
+			d.guess(evidence)
 		}
 	}
+}
+
+// guess makes the only candidate the workload's driver.
+func (d *Deployed) guess(evidence string) {
+	d.Driver, d.Evidence, d.Candidates, d.Guessed = d.Candidates[0], evidence, nil, true
 }
 
 // Identify sets the driver or the candidates of a workload that the caller has read itself, as Assign finds them.

@@ -30,6 +30,8 @@ type Deployed struct {
 	// and Candidates has the drivers that it may serve.
 	Driver, Evidence string
 	Candidates       []string
+	// Guessed means that nothing ties the workload to Driver, except that no other driver is left.
+	Guessed bool
 	// Lease is the leader lease of its pods if nothing tells the name of their driver, which is none of the known ones.
 	Lease *coordinationv1.Lease
 	// Options are those of the sidecar, nil if none can be read. OptionsErr says why some or all are missing.

@@ -60,7 +60,7 @@ func (inv *Inventory) Health(driver string, l Leadership, node string, now time.
 	var all []Health
 	for _, d := range inv.SidecarsOf(driver) {
 		if l.Err != nil || len(d.Leaders(l)) > 0 { // While there is a leader, no other pod matters.
-			all = append(all, d.Health(l, node, now))
+			all = append(all, d.asDriverHealth(d.Health(l, node, now), l))
 		}
 	}
 	switch {
@@ -70,6 +70,17 @@ func (inv *Inventory) Health(driver string, l Leadership, node string, now time.
 		return l.Health()
 	}
 	return inv.absent(driver, l, now)
+}
+
+// asDriverHealth returns the workload's health as that of its driver. If the driver was guessed, the
+// cause says so, because the workload may belong to a driver that no object names.
+func (d *Deployed) asDriverHealth(h Health, l Leadership) Health {
+	blamesWorkload := h.State != Active && h.Cause != l.Health().Cause
+	if d.Guessed && blamesWorkload {
+		h.Cause = fmt.Sprintf("the driver's sidecar might be in %s, because %s; if so, %s", d, d.Evidence, h.Cause)
+		h.Detail = ""
+	}
+	return h
 }
 
 // Rivalry returns the fault of a driver that has live leader leases in several namespaces, false for none. Health leaves
@@ -225,7 +236,7 @@ func (d *Deployed) podHealth(pod *corev1.Pod, l Leadership, now time.Time) Healt
 		if hasProof := d.Rights != nil || d.Container.ReadinessProbe != nil || d.loggedBy != ""; runs && hasProof {
 			return Health{State: Active}
 		}
-		h := unproven("pod %s has no leader election, and nothing shows that its sidecar works: run explain in its container", pod.Name)
+		h := unproven("pod %s has no leader election, and nothing shows that its sidecar works: run check in its container", pod.Name)
 		h.Unproven = runs
 		return h
 	case d.Rights != nil && len(d.Rights.DeniedLeases) > 0:

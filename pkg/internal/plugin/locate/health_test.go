@@ -47,6 +47,8 @@ func crash(d *Deployed, container int) {
 func TestHealth(t *testing.T) {
 	t.Parallel()
 	const holder = "a-5d8f7c6b9d-x2x7q_0123456789abcdef"
+	// Unless a pod holds a Lease, nothing ties the workload to the driver.
+	const guess = "the driver's sidecar might be in Deployment ns/a, because every other driver already has a sidecar; if so, "
 	lead := func(inv *Inventory, age time.Duration) {
 		inv.Leases = []*coordinationv1.Lease{lease("ns", holder, age)}
 	}
@@ -61,10 +63,10 @@ func TestHealth(t *testing.T) {
 		"the driver comes first":  {change: func(_ *Inventory, d *Deployed) { crash(d, 0); crash(d, 1) }, want: "down DriverDown"},
 		"a crashed sidecar": {
 			change: func(_ *Inventory, d *Deployed) { crash(d, 0) },
-			want:   "down SidecarDown the sidecar is down: container csi-provisioner of pod a-5d8f7c6b9d-x2x7q is not running (exit code 1): last",
+			want:   "down SidecarDown " + guess + "the sidecar is down: container csi-provisioner of pod a-5d8f7c6b9d-x2x7q is not running (exit code 1): last",
 		},
-		"a pod that does not lead":    {change: func(*Inventory, *Deployed) {}, want: "down NoLeader pod a-"},
-		"a pod that has just started": {change: func(_ *Inventory, d *Deployed) { d.Pods[0].CreationTimestamp.Time = now }, want: "unknown  pod a-"},
+		"a pod that does not lead":    {change: func(*Inventory, *Deployed) {}, want: "down NoLeader " + guess + "pod a-"},
+		"a pod that has just started": {change: func(_ *Inventory, d *Deployed) { d.Pods[0].CreationTimestamp.Time = now }, want: "unknown  " + guess + "pod a-"},
 		"a new pod that has let the lease expire": {want: "down NoLeader", change: func(inv *Inventory, d *Deployed) {
 			lead(inv, 55*time.Second)
 			d.Pods[0].CreationTimestamp.Time = now
@@ -87,7 +89,7 @@ func TestHealth(t *testing.T) {
 			d.Options.Election.Enabled, d.Rights = false, &Rights{}
 		}, want: "active"},
 		"no election, probe or review": {change: func(_ *Inventory, d *Deployed) { d.Options.Election.Enabled = false }, want: "unknown"},
-		"a node without a pod": {node: "m", want: "down PodDown Deployment ns/a has no pod on node m", change: func(_ *Inventory, d *Deployed) {
+		"a node without a pod": {node: "m", want: "down PodDown " + guess + "Deployment ns/a has no pod on node m", change: func(_ *Inventory, d *Deployed) {
 			d.Options.Election.Enabled, d.Options.Node.Enabled, d.Rights = false, true, &Rights{}
 		}},
 		"two workloads without pods, told apart by the last holder": {change: func(inv *Inventory, d *Deployed) {

@@ -88,7 +88,8 @@ type (
 		// Container is that of the sidecar if the pod has several.
 		Container string `json:"container,omitempty"`
 
-		health locate.Health
+		health  locate.Health
+		guessed bool // See locate.Deployed.
 	}
 	// waiting are the objects of one kind that wait.
 	waiting struct {

@@ -117,7 +117,7 @@ func versionOf(image string) string {
 func workloadReportOf(d *locate.Deployed, h locate.Health) workloadReport {
 	const maxProblems = 5
 	r, ready := workloadReport{Kind: string(d.Kind), Namespace: d.Pod.Namespace, Name: d.Name, Images: d.Images()}, 0
-	r.State, r.Cause, r.health = h.State, h.Cause, h
+	r.State, r.Cause, r.health, r.guessed = h.State, h.Cause, h, d.Guessed
 	if d.SharesPod() {
 		r.Container = d.Container.Name
 	}

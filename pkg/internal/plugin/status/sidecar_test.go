@@ -82,3 +82,27 @@ func TestOneOfSeveralSidecarsIsIdentified(t *testing.T) {
 		t.Errorf("container y serves %q, want b", chosen.Driver)
 	}
 }
+
+// A Deployment that names no driver may belong to one that has no StorageClass yet.
+func TestAWorkloadFoundByEliminationIsAPossibility(t *testing.T) {
+	t.Parallel()
+	for socket, want := range map[string]string{
+		"/csi.sock": "Sidecar down: the driver's sidecar might be in Deployment ns/csi, because every other driver already has a sidecar; " +
+			"if so, Deployment ns/csi has no pod: see its events Workload possibly Deployment ns/csi, pods ready: 0 of 1 Version",
+		"/d/csi.sock": "Sidecar down: Deployment ns/csi has no pod: see its events Workload Deployment ns/csi, pods ready: 0 of 1 Version",
+	} {
+		deployment := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "csi"}, Spec: appsv1.DeploymentSpec{
+			Replicas: new(int32(1)), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "csi"}},
+			Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{
+				Name: "csi-provisioner", Image: "example.com/csi-provisioner:v1", Args: []string{"--leader-election", "--csi-address=" + socket},
+			}}}},
+		}}
+		client := fake.NewClientset(deployment, &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: name}}, healthy().Classes["fast"])
+		s := newSnapshot()
+		s.Inventory = locate.Survey{Client: client, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
+
+		if got := textOf(judge(s, view{now: now})); !strings.Contains(got, want) {
+			t.Errorf("with socket %s, want %q in: %s", socket, want, got)
+		}
+	}
+}

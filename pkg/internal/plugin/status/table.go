@@ -105,8 +105,11 @@ func (s *sidecarReport) writeWorkload(p *query.Page, workload workloadReport, wi
 	if workload.Container != "" {
 		name += " (container " + workload.Container + ")"
 	}
+	if workload.guessed {
+		name = "possibly " + name
+	}
 	row(p, "Workload", name+", pods ready: "+ready)
-	if s.isFault(workload) && workload.Cause != s.Cause {
+	if s.isFault(workload) && !strings.HasSuffix(s.Cause, workload.Cause) {
 		row(p, "", workload.Cause)
 	}
 	for _, problem := range workload.Problems {
