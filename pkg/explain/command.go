@@ -22,9 +22,10 @@ with --node-deployment, for its node and capacity. It cannot see the memory of
 a running sidecar, such as its backoff, and reports as unknown whatever it
 cannot read.
 
-In the sidecar's container, it takes the arguments of the running process.
-Elsewhere, it finds them through the driver's Leases and pods. You can override
-them with any flag of the sidecar, except --delete-delay.
+It finds the sidecar's arguments through the driver's Leases and pods. You can
+override them with any flag of the sidecar, except --delete-delay. In the
+sidecar's container, it takes those of the running process, but with thousands
+of volumes, it needs so much memory there that it can stall the sidecar.
 
 As in kubectl, --kubeconfig takes precedence over KUBECONFIG. Without these or
 --master, it uses the service account in a cluster and ~/.kube/config elsewhere.

@@ -58,7 +58,8 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 		e.tellf("The sidecar that holds the operation is %s.", *record.Lease.Spec.HolderIdentity)
 	}
 	if len(s.Assumed) > 0 {
-		e.doubt("DriverCapable", "the driver was not asked for its capabilities: run explain in the sidecar's container")
+		e.doubt("DriverCapable", "the driver was not asked for its capabilities: to list them, run check -o wide in the "+
+			"sidecar's container, and then pass --driver, --capabilities and the sidecar's arguments to explain")
 	}
 }
 
