@@ -14,6 +14,13 @@ var identifier = regexp.MustCompile(`\w+`)
 // setByUsers names the constants of the annotations that the page lists first.
 var setByUsers = []string{"AnnDeleteDelay", "AnnTemporaryOwners", "AnnRebind", "AnnForgetOperation", "AnnAllowVolumeModeChange"}
 
+// backupLabel is the only key that isn't in pkg/wellknown, where it would become part of the Go API.
+var backupLabel = constant{
+	name:  "LabelExcludeFromBackup",
+	value: "velero.io/exclude-from-backup",
+	doc:   `LabelExcludeFromBackup set to "true" keeps the Lease of an operation out of Velero's backups.`,
+}
+
 // annotationsPage returns the page of annotations, finalizers, labels and class parameters, from the constants of
 // pkg/wellknown. A constant without a comment shares that of the one before.
 func annotationsPage(root string) (string, error) {
@@ -29,9 +36,11 @@ func annotationsPage(root string) (string, error) {
 	var b strings.Builder
 	b.WriteString("# Annotations, finalizers, labels and parameters\n\n" + generated)
 	constants := constantsWith(files, keys)
-	var settings, ours, others []constant
+	var settings, ours, obsolete, others []constant
 	for _, c := range constants {
 		switch {
+		case strings.Contains(c.doc, " is obsolete "):
+			obsolete = append(obsolete, c)
 		case slices.Contains(setByUsers, c.name):
 			settings = append(settings, c)
 		case strings.HasPrefix(c.value, "provisioner.storage.kubernetes.io/"):
@@ -45,7 +54,8 @@ func annotationsPage(root string) (string, error) {
 		constants     []constant
 	}{
 		{"Annotations that you set", "Ann", settings}, {"Annotations that csi-provisioner writes", "Ann", ours},
-		{"Standard Kubernetes annotations", "Ann", others}, {"Finalizers", "Finalizer", constants}, {"Labels", "Label", constants},
+		{"Annotations that csi-provisioner only removes", "Ann", obsolete}, {"Standard Kubernetes annotations", "Ann", others},
+		{"Finalizers", "Finalizer", constants}, {"Labels", "Label", append(slices.Clip(constants), backupLabel)},
 		{"StorageClass parameters", "Param", constants}, {"Deprecated StorageClass parameters", "DeprecatedParam", constants},
 	} {
 		fmt.Fprintf(&b, "## %s\n\n| Key | Meaning |\n|---|---|\n", section.title)
