@@ -16,6 +16,7 @@ const (
 	appElection    = "pkg/app/election.go"
 	appSidecar     = "pkg/app/sidecar.go"
 	caches         = "pkg/internal/caches/caches.go"
+	outage         = "pkg/cluster/outage.go"
 	settings       = "pkg/internal/options/settings.go"
 	ownership      = "pkg/nodedeployment/ownership.go"
 
@@ -146,6 +147,40 @@ var coreFaults = []coreFault{
 		"pkg/internal/nodecache/scope.go", "return s.mayRebind(pv) || s.isLocal(pv)", "$ANCHOR && !$ON",
 	},
 	{"EvictionTakenForDeletion", wholeCaches, "pkg/cluster/cache.go", "identity(obj) == evictedUID", unmet},
+	{
+		"HandleOfAnotherVolume", only("pkg/cluster", "TestVolumesThatShareATemplateKeepTheirHandles"),
+		"pkg/cluster/boundpv.go", "pv.Spec.CSI = new(*pv.Spec.CSI)", skipped,
+	},
+	{
+		"ClaimNamespaceIgnored", only("pkg/cluster", "TestPVsOfAClaimNameAreInItsNamespace"),
+		"pkg/cluster/pending.go", "find(i.pvs, pvsByClaimName, claim.String(), asPV)",
+		`map[bool][]*corev1.PersistentVolume{false: $ANCHOR, true: i.FindPVs(func(pv *corev1.PersistentVolume) bool {
+			return pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Name == claim.Name
+		})}[$ON]`,
+	},
+	{
+		"EmptyAnnotationDropped", only("pkg/cluster", "TestShortClaimKeepsAnEmptyAnnotation"),
+		"pkg/cluster/shortclaim.go", "value, ok := m[key]; ok", `$ANCHOR && !($ON && value == "")`,
+	},
+
+	// Watches.
+	{
+		"StreamingListDistrusted", only("pkg/cluster", "TestStreamingListEndsTheDistrust"),
+		"pkg/cluster/listwatch.go", "c.distrusted.Store(false)\n\t} else", "if !$ON { c.distrusted.Store(false) } } else",
+	},
+	{
+		"SilentConnectionResumed", only("pkg/cluster", "TestOnlyAClosedConnectionResumesAWatch"),
+		"pkg/cluster/watchtransport.go", "strings.Contains(err.Error(), closedAfterFailedWrite)",
+		`($ANCHOR || $ON && strings.Contains(err.Error(), "http2"))`,
+	},
+	{"HungRequestNotCounted", only("pkg/cluster", "TestHungRequestCountsTowardsTheOutage"), outage, "time.Now().After(deadline)", unmet},
+	{"NoLastTry", only("pkg/cluster", "TestWatchResumesOnlyAfterAShortOutage"), outage, "tried.Before(lastTry)", unmet},
+	{"NodesWithoutBackoff", only("pkg/cluster", "TestNodesBackOffAndSpreadTheirLastTry"), outage, "\tpauses++\n", "if !$ON { pauses++ }\n"},
+	{
+		"ResumedAfterOfflineProxy", only(e2e, "TestPVThatAnOfflineProxyDropsIsSavedLater"),
+		"pkg/cluster/ahead.go", "_, err := c.currentVersion(ctx, version)",
+		"$ANCHOR; for $ON && err != nil && ctx.Err() == nil { time.Sleep(time.Second); _, err = c.currentVersion(ctx, version) }",
+	},
 
 	// Other flags that never reach their controller.
 	{
