@@ -145,7 +145,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 
 // check makes all checks once. It returns an error only if there is no answer.
 func (o *command) check(ctx context.Context) (*checkAnswer, error) {
-	a := &checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}}
+	a := &checkAnswer{Version: query.ReportVersion, Report: Report{Ready: true}, besideSidecar: o.BesideSidecar}
 	check := o.checkWorkload
 	if o.workload.Name == "" {
 		check = o.checkCommandLine

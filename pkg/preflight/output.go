@@ -19,6 +19,8 @@ type checkAnswer struct {
 	printRights string
 	// fates has a row for each StorageClass: its name, and what deleting a new PVC does.
 	fates [][]string
+	// besideSidecar is set if the command runs in the container of the sidecar.
+	besideSidecar bool
 }
 
 // WriteTable implements query.Answer. Only the wide table lists the checks that passed.
@@ -48,6 +50,10 @@ func (a checkAnswer) WriteTable(p *query.Page, wide bool) {
 	p.Columns("", answers)
 	if a.printRights != "" {
 		p.Textf("To print the missing RBAC permissions as manifests, run %s", hint.Command(a.printRights))
+	}
+	if a.besideSidecar { // In a large cluster, status needs more memory than the sidecar's container has.
+		p.Textf("If PVCs are stuck, run the kubectl plugin's status command on your workstation.")
+		return
 	}
 	p.Textf("If PVCs are stuck, run %s", hint.Plugin("status"))
 }

@@ -53,3 +53,12 @@ func TestOutput(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusIsNotSuggestedInTheSidecarsContainer(t *testing.T) {
+	t.Parallel()
+	var page query.Page
+	checkAnswer{besideSidecar: true}.WriteTable(&page, false)
+	if got := page.String(); strings.Contains(got, hint.PluginName+" status") || !strings.Contains(got, "workstation") {
+		t.Errorf("the output is:\n%s", got)
+	}
+}
