@@ -146,7 +146,11 @@ var coreFaults = []coreFault{
 		"LocalPVDropped", wholeCaches,
 		"pkg/internal/nodecache/scope.go", "return s.mayRebind(pv) || s.isLocal(pv)", "$ANCHOR && !$ON",
 	},
-	{"EvictionTakenForDeletion", wholeCaches, "pkg/cluster/cache.go", "identity(obj) == evictedUID", unmet},
+	{
+		"EvictionTakenForDeletion", wholeCaches,
+		"pkg/cluster/filter.go", "onceSent = func() { w.hold(name, needed) }", "$ANCHOR; if $ON && !needed { event.Type = watch.Deleted }",
+	},
+	{"EvictionReachesHandlers", wholeCaches, "pkg/cluster/cache.go", "identity(obj) == evictedUID", unmet},
 	{
 		"HandleOfAnotherVolume", only("pkg/cluster", "TestVolumesThatShareATemplateKeepTheirHandles"),
 		"pkg/cluster/boundpv.go", "pv.Spec.CSI = new(*pv.Spec.CSI)", skipped,

@@ -3,6 +3,7 @@ package caches
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -187,8 +189,12 @@ func realDeletions[T interface {
 		if now != none {
 			return
 		}
-		if current, exists := s.get(keyOf(old)); exists && current.GetUID() == old.GetUID() {
-			t.Errorf("a handler was told that %T %s is deleted, but it exists", old, keyOf(old))
+		deletes := func(event watch.Event) bool {
+			deleted := event.Object.(T)
+			return event.Type == watch.Deleted && keyOf(deleted) == keyOf(old) && deleted.GetUID() == old.GetUID()
+		}
+		if !slices.ContainsFunc(s.since(1), deletes) {
+			t.Errorf("a handler was told of the deletion of %T %s with UID %s, which hasn't happened", old, keyOf(old), old.GetUID())
 		}
 	}
 }

@@ -24,6 +24,9 @@ type apiObject interface {
 
 // served is one resource of a fake API server. It has resource versions, and watches that resume from them.
 type served[T apiObject] struct {
+	// paused keeps out writes while a list is made or a watch starts, so that neither misses one.
+	paused sync.Mutex
+
 	mu       sync.Mutex
 	objects  map[string]T
 	history  []watch.Event // Event i has the version i+2.
@@ -42,6 +45,8 @@ func serve[T apiObject](client *fake.Clientset, resource string, empty T, emptyL
 		return true, nil, apierrors.NewNotFound(schema.GroupResource{Resource: resource}, name.Name)
 	})
 	client.PrependReactor("list", resource, func(action clienttesting.Action) (bool, runtime.Object, error) {
+		s.paused.Lock()
+		defer s.paused.Unlock()
 		list := emptyList.DeepCopyObject()
 		list.(metav1.ListInterface).SetResourceVersion(s.version())
 		var items []runtime.Object
@@ -53,6 +58,8 @@ func serve[T apiObject](client *fake.Clientset, resource string, empty T, emptyL
 		return true, list, meta.SetList(list, items)
 	})
 	client.PrependWatchReactor(resource, func(action clienttesting.Action) (bool, watch.Interface, error) {
+		s.paused.Lock()
+		defer s.paused.Unlock()
 		options, watcher := action.(clienttesting.WatchActionImpl).ListOptions, watch.NewRaceFreeFake()
 		switch {
 		case options.SendInitialEvents == nil:
@@ -130,6 +137,8 @@ func (s *served[T]) delete(key string) {
 }
 
 func (s *served[T]) write(change watch.EventType, object T) {
+	s.paused.Lock()
+	defer s.paused.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	object = object.DeepCopyObject().(T)
