@@ -176,6 +176,7 @@ func TestSuccessAndFlushDropHeldRepeats(t *testing.T) {
 
 // The rate is lowered until a round takes three hours, as it does with tens of thousands of claims.
 func TestEachFailingClaimKeepsAWarningInALongOutage(t *testing.T) {
+	t.Parallel()
 	const claims = 50
 	slowRounds := func(w *Writer) {
 		w.repeats.limiter = flowcontrol.NewTokenBucketRateLimiter(claims/float32(3*time.Hour/time.Second), 1)

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -53,22 +52,22 @@ func (r *Relay) Open() error {
 func (r *Relay) Close() { r.stop() }
 
 func (r *Relay) serve(listener net.Listener) {
-	open, cut := context.WithCancel(context.Background())
+	closed := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			running.Go(func() { r.forward(open, &delayedConn{Conn: client, delay: &r.delay}) })
+			running.Go(func() { r.forward(closed, &delayedConn{Conn: client, delay: &r.delay}) })
 		}
 	})
-	r.stop = func() {
+	r.stop = sync.OnceFunc(func() {
 		_ = listener.Close()
-		cut()
+		close(closed)
 		running.Wait()
-	}
+	})
 }
 
-// forward serves one connection until either side or ctx ends it.
-func (r *Relay) forward(ctx context.Context, client *delayedConn) {
+// forward serves one connection until either side ends it, or the relay is closed.
+func (r *Relay) forward(closed <-chan struct{}, client *delayedConn) {
 	defer client.Close()
 	server, err := net.Dial("tcp", r.target)
 	if err != nil {
@@ -76,17 +75,20 @@ func (r *Relay) forward(ctx context.Context, client *delayedConn) {
 	}
 	defer server.Close()
 
-	ctx, end := context.WithCancel(ctx)
+	ended := make(chan struct{}, 2)
 	go func() {
-		defer end()
 		_, _ = io.Copy(server, client)
+		ended <- struct{}{}
 	}()
 	go func() {
-		defer end()
 		_, _ = io.Copy(client, server)
 		client.flush()
+		ended <- struct{}{}
 	}()
-	<-ctx.Done()
+	select {
+	case <-ended:
+	case <-closed:
+	}
 }
 
 // Delayed adds the delay of a Relay to a server of the caller, without the cost of a second connection.

@@ -140,6 +140,7 @@ func TestIndexesOfVolumesAreEmptiedWithTheStates(t *testing.T) {
 }
 
 func TestPausedClaimsShareTheirReads(t *testing.T) {
+	t.Parallel()
 	const paused = 50
 	withAttributes := func(cfg *setup) { cfg.VACEnabled = func() bool { return true } }
 	for resource, object := range map[string]func(value string) metav1.Object{

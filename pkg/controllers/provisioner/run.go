@@ -88,23 +88,10 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		c.states.claimChanged(old.UID)
 	}
 	if now == nil {
-		c.noteVolumeOf(old)
-		c.claims.Forget(old.UID)
-		if !provisioning.Outstanding(c.states.get(old.UID)) { // else the end of its operation does that
-			c.deletions.Forget(old.UID)
-		}
-		c.metrics.labels.Forget(old.UID)
-		if c.ownership != nil {
-			c.ownership.Forget(old.UID)
-		}
-		// An open operation learns of the deletion at its next attempt, unless it waits for a node.
-		state := c.states.get(old.UID)
-		if op, found := provisioning.OperationOf(state); state != nil && !found || !op.Progress.WaitingSince.IsZero() {
-			c.claims.Add(old.UID)
-		}
-		c.forgetEvents(old.UID, state, nil)
+		c.onClaimDeleted(old)
 		return
 	}
+
 	if old == nil || old.UID != now.UID {
 		c.wakeOrphans(c.states.orphansNamed(claimName(now)))
 	}
@@ -117,6 +104,26 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		(now.Spec.VolumeName == "" && c.settings.Ours(now) && !c.isOfOtherNode(now)) {
 		c.claims.Add(now.UID)
 	}
+}
+
+// onClaimDeleted drops what is known about a claim, and queues it if its state has to end.
+func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
+	c.noteVolumeOf(old)
+	c.claims.Forget(old.UID)
+	if !provisioning.Outstanding(c.states.get(old.UID)) { // else the end of its operation does that
+		c.deletions.Forget(old.UID)
+	}
+	c.metrics.labels.Forget(old.UID)
+	if c.ownership != nil {
+		c.ownership.Forget(old.UID)
+	}
+
+	// An open operation learns of the deletion at its next attempt, unless it waits for a node.
+	state := c.states.get(old.UID)
+	if op, found := provisioning.OperationOf(state); state != nil && !found || !op.Progress.WaitingSince.IsZero() {
+		c.claims.Add(old.UID)
+	}
+	c.forgetEvents(old.UID, state, nil)
 }
 
 // isOfOtherNode reports in node deployment whether another node is selected for the claim, and counts the claim as

@@ -127,6 +127,7 @@ func settle() {
 func withBothLists(t *testing.T, test func(t *testing.T, w *world)) {
 	for name, streams := range map[string]bool{"paged": false, "streaming": true} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { test(t, newWorld(t, streams)) })
 		})
 	}
