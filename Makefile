@@ -51,7 +51,7 @@ CLEAR_RESULTS = rm -rf $(OWN_RESULTS) && mkdir -p $(OWN_RESULTS)
 SLOWEST = echo 'The slowest tests:'; cat $(OWN_RESULTS)/*.json | $(GOTESTSUM) tool slowest --num=15 | sed 's,^[^ ]*/external-provisioner/,  ,'
 PHASE = hack/phase.sh
 # What the suites have in common is compiled first, or each would compile it.
-COMMON := ./pkg/... ./test/kit ./test/manual
+COMMON := ./pkg/... ./test/util/kit ./test/util/manual
 # Two packages at a time, each with a control plane of its own.
 PARALLEL := 12
 CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
@@ -59,15 +59,15 @@ CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
 UPGRADE := ^Test(Upgrade|Downgrade)
 # What `make test-long` leaves to `make test`: the tests of test/e2e that -short doesn't change.
 REPEATS :=
-UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/fakeapi/... ./test/fixture/... ./test/golden/... ./test/memdriver/...
-INTEGRATION := ./test/integration/... ./test/cluster/...
+UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/util/fakeapi/... ./test/util/fixture/... ./test/util/golden/... ./test/memdriver/...
+INTEGRATION := ./test/integration/... ./test/util/cluster/...
 # Not in `make test`: they play random stories, or build programs and start many control planes.
 LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 # With -short, it plays only a few of its scenarios.
 SHORT_PARITY = $(if $(filter -short,$(MODE)),./test/parity)
 # Packages start in the order of their first mention, so the longest come first.
 BESIDE_E2E = $(LONG) $$($(RUN_GO) list ./test/... | \
-	grep -v -E '/test/(artifact|bench|chaos|cluster|demo|drivertest|duel|e2e|fakeapi|fixture|golden|integration|memdriver|node|parity)(/|$$)')
+	grep -v -E '/test/(util/)?(artifact|bench|chaos|cluster|demo|drivertest|duel|e2e|fakeapi|fixture|golden|integration|memdriver|node|parity)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days. Nor in `make test`: it copies each object in each process.
 test-cluster test-integration test-e2e long-e2e long-beside-e2e test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)

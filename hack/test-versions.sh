@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Usage: test-versions.sh [FLAG of go test...]
-# Runs the packages SUITES of test/ on each of the Kubernetes VERSIONS, JOBS at a time, and prints what failed or was
-# skipped. Everything is compiled once, like `make build` and so without the race detector. The logs stay in bin/versions.
+# Runs the packages SUITES of test/ or test/util/ on each of the Kubernetes VERSIONS, JOBS at a time, and prints what
+# failed or was skipped. Everything is compiled once, like `make build` and so without the race detector. The logs stay
+# in bin/versions.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,18 +11,22 @@ read -r -a suites <<<"${SUITES:-e2e integration cluster}" # the longest first
 export out=$PWD/bin/versions
 export KUBE_CACHE_MUTATION_DETECTOR=true
 
+directory() { # directory SUITE
+  if [[ -d test/util/$1 ]]; then echo "./test/util/$1"; else echo "./test/$1"; fi
+}
+
 # shellcheck disable=SC2317,SC2329 # xargs calls it
 run() { # run FLAG... SUITE VERSION
   local suite=${*: -2:1} version=${*: -1} result=ok
   local log=$out/$version/$suite.log
-  cd "test/$suite" || return
+  cd "$(directory "$suite")" || return
   CLUSTER_BIN=$out/$version/cluster "$out/$suite.test" -test.v -test.shuffle=on -test.timeout=40m -test.parallel=8 \
     "${@:1:$#-2}" >"$log" 2>&1 || result=FAIL
   printf '%-4s  %s  %-12s %4d passed %3d failed %3d skipped %5d s\n' "$result" "$version" "$suite" \
     "$(grep -c -e '--- PASS' "$log")" "$(grep -c -e '--- FAIL' "$log")" "$(grep -c -e '--- SKIP' "$log")" "$SECONDS"
   [[ $result == ok ]]
 }
-export -f run
+export -f directory run
 
 details() { # details LOG: the tests that failed, and those that were skipped with their last message
   awk '
@@ -38,7 +43,11 @@ for version in "${versions[@]}"; do
 done
 
 echo "Compiling the tests."
-hack/go.sh test -c -vet=off -ldflags '-s -w' -o "$out/" "${suites[@]/#/./test/}"
+packages=()
+for suite in "${suites[@]}"; do
+  packages+=("$(directory "$suite")")
+done
+hack/go.sh test -c -vet=off -ldflags '-s -w' -o "$out/" "${packages[@]}"
 if [[ -z ${CSI_PROVISIONER:-} ]]; then
   export CSI_PROVISIONER=$out/csi-provisioner
   hack/go.sh build -ldflags '-s -w -X main.version=v0.0.0-test' -o "$CSI_PROVISIONER" ./cmd/csi-provisioner

@@ -117,7 +117,7 @@ func TestSuitesOfACheckout(t *testing.T) {
 func TestSuitesWithAControlPlaneAreRepeatedLessOften(t *testing.T) {
 	t.Parallel()
 	r := runner{count: 20, slowCount: 3}
-	for dir, want := range map[string]int{"pkg/cluster": 20, "test/memdriver": 20, "test/cluster": 3, "test/e2e": 3} {
+	for dir, want := range map[string]int{"pkg/cluster": 20, "test/memdriver": 20, "test/util/cluster": 3, "test/e2e": 3} {
 		if got := r.countOf(suite{dir: dir}); got != want {
 			t.Errorf("%s is repeated %d times, want %d", dir, got, want)
 		}

@@ -21,7 +21,7 @@ var (
 	// withSidecar get one sidecar for all repetitions, and panic if a cached object is changed in place.
 	withSidecar = []string{"test/chaos", "test/duel", "test/e2e", "test/integration", "test/parity"}
 	// slow start a control plane or build the sidecar, and so are repeated less often.
-	slow = append([]string{"test/artifact", "test/cluster", "test/demo", "test/drivertest"}, withSidecar...)
+	slow = append([]string{"test/artifact", "test/util/cluster", "test/demo", "test/drivertest"}, withSidecar...)
 	// alone run one repetition at a time: on a starved machine the sidecar rightly gives up its lease.
 	alone = []string{"test/chaos"}
 )

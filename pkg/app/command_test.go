@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
-	"github.com/csi-sidecars/external-provisioner/test/golden"
+	"github.com/csi-sidecars/external-provisioner/test/util/golden"
 )
 
 // line reads a command line as the program does, and runs nothing. words are those beside flags and command.

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/csi-sidecars/external-provisioner/test/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
 )
 
 // captured returns a cache whose events come from the test.

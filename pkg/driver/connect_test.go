@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/csi-sidecars/external-provisioner/test/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
 )
 
 func TestConnect(t *testing.T) {

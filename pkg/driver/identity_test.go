@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/csi-sidecars/external-provisioner/test/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
 )
 
 // onNode returns a driver with this response to NodeGetInfo. Nil segments mean no topology.

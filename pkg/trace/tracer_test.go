@@ -34,7 +34,7 @@ import (
 	"k8s.io/klog/v2/ktesting"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
-	"github.com/csi-sidecars/external-provisioner/test/collector"
+	"github.com/csi-sidecars/external-provisioner/test/util/collector"
 )
 
 const (

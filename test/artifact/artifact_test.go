@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 const (

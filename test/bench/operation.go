@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // operation is a kind of request: the verb and resource as in an RBAC rule.

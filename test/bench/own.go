@@ -15,9 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // This file fills a cluster. The first object of each kind goes through the API server and the real

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // subject is the running program that is measured: one instance, or one for each node in node deployment.

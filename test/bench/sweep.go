@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // bench is the configuration of a run.

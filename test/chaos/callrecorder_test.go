@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/csiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/util/csiproxy"
 )
 
 // callRecorder is a proxy between one sidecar and the driver. It records the calls that change volumes, because the driver

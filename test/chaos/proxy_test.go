@@ -8,7 +8,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/test/apiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/util/apiproxy"
 )
 
 // fault says what happens to one request. The zero value forwards it.

@@ -3,7 +3,7 @@ package chaos
 import (
 	"net/http"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // isWrite reports whether the request changes an object that provisioning depends on. Events and access reviews do not count.

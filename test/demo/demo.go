@@ -7,9 +7,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/console"
 	"github.com/csi-sidecars/external-provisioner/test/node"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/console"
 )
 
 // demo is one run. The first group of fields is the configuration, the second is set during the run.

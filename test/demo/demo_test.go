@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
 // programsDir has the programs of all tests.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/csi-sidecars/external-provisioner/test/console"
 	"github.com/csi-sidecars/external-provisioner/test/node"
+	"github.com/csi-sidecars/external-provisioner/test/util/console"
 )
 
 func main() {

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/await"
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
-	"github.com/csi-sidecars/external-provisioner/test/manual"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/manual"
 )
 
 // terminal is a reader's second terminal, at the top of a repository in which `make demo KEEP=1` runs.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/csiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/util/csiproxy"
 )
 
 // The files by which docs/quickstart.md steers the demo. The first is in the folder of the programs, the others in the demo's own.

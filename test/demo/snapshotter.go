@@ -14,8 +14,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/csi-sidecars/external-provisioner/test/csiproxy"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/csiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // snapshotter imitates the snapshot controller and csi-snapshotter as far as a restore needs them: it takes the snapshots of

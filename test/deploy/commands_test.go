@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 var (

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/csiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/csiproxy"
 )
 
 // point is a moment in a call at which csi-provisioner can be killed.

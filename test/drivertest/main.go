@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/console"
+	"github.com/csi-sidecars/external-provisioner/test/util/console"
 )
 
 // options are the command line.

@@ -13,9 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/wait"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/console"
-	"github.com/csi-sidecars/external-provisioner/test/csiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/console"
+	"github.com/csi-sidecars/external-provisioner/test/util/csiproxy"
 )
 
 // tester is one run.

@@ -13,8 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
 // diagnosis is what all commands say about one cluster, and the events in it.

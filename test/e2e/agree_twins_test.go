@@ -7,8 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // These tests stand beside TestCommandsAgree. A volume waits for another one of its directory, which must page nobody.

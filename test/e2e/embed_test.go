@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/app"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // A program can embed the sidecar, here for two drivers in one process.

@@ -10,10 +10,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
 
-	"github.com/csi-sidecars/external-provisioner/test/await"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/sidecar"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
 // samplesOf returns the lines of the metrics page that begin with one of the names, sorted.

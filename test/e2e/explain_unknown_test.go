@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
-	"github.com/csi-sidecars/external-provisioner/test/manual"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/manual"
 )
 
 // The manual resolves an unknown status with check in the container and explain on the workstation.

@@ -11,10 +11,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/await"
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // missingRights has a test for each shipped right, in which the sidecar lacks it. The keys describe the effect.

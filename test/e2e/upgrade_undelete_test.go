@@ -6,7 +6,7 @@ import (
 	"path"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 func TestUpgradeKeepsReservationsAndReceipts(t *testing.T) {

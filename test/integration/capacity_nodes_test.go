@@ -12,10 +12,10 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
-	"github.com/csi-sidecars/external-provisioner/test/await"
-	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
+	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // In node deployment the sweeper removes the CSIStorageCapacity objects of deleted nodes, and no others.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/test/await"
-	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
+	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // Durations of leader election. All but shortRetryPeriod exceed waitTimeout: a replica that acts within that time with

@@ -24,7 +24,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	controlplane "github.com/csi-sidecars/external-provisioner/test/cluster"
+	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // libraryProvisioner implements the Provisioner of sig-storage-lib-external-provisioner with our plans and PersistentVolumes.

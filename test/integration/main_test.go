@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // All tests share one control plane, so each test has its own namespace and names for cluster-scoped objects.

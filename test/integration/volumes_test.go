@@ -7,7 +7,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
-	"github.com/csi-sidecars/external-provisioner/test/kit"
+	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 
 // volumeControllers are the controllers that create and delete volumes.

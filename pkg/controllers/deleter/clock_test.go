@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
-	"github.com/csi-sidecars/external-provisioner/test/kit"
+	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 
 // delayOfThreeDays configures a sidecar whose clock is ahead of the Date header by skew.

@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
-	"github.com/csi-sidecars/external-provisioner/test/kit"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 
 // Without permission to patch, the volume is deleted once, and only the patch is retried. The event names the permission.

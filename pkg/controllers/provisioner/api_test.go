@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 )
 
 // apiServer puts injected errors and a log of writes before a fakeapi.Server, and feeds the caches with its changes.

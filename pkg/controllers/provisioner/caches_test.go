@@ -20,7 +20,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 )
 
 // caches are the informers of production, so that tests see trimmed objects, filtered events and resyncs. The apiServer

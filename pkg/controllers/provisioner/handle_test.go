@@ -16,7 +16,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // disks translates PersistentVolumes with a GCE disk to volumes of the driver. The handle is the name of the disk. It fails for the name

@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
-	"github.com/csi-sidecars/external-provisioner/test/collector"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/collector"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // Each attempt has a span with its result in the trace of the claim.

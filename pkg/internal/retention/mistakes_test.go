@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 const delayKey, rebindKey, ownersKey = wellknown.AnnDeleteDelay, wellknown.AnnRebind, wellknown.AnnTemporaryOwners

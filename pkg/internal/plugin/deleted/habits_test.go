@@ -15,8 +15,8 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
-	"github.com/csi-sidecars/external-provisioner/test/golden"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
+	"github.com/csi-sidecars/external-provisioner/test/util/golden"
 )
 
 const attacher = "external-attacher/csi-example-com"

@@ -15,8 +15,8 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/fakeapi"
-	"github.com/csi-sidecars/external-provisioner/test/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // simulation serves a world through a fake API server, and imitates the binder, the workload controllers, the scheduler

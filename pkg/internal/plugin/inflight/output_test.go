@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/test/golden"
+	"github.com/csi-sidecars/external-provisioner/test/util/golden"
 )
 
 func TestOutput(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // BinaryVariable is the environment variable with the path of a binary to test instead of building one. A

@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"sigs.k8s.io/yaml"
 
-	"github.com/csi-sidecars/external-provisioner/test/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
 )
 
 // crdFiles are the CRDs that data sources need, by module.

@@ -41,7 +41,7 @@ func mockRepository(t *testing.T) string {
 		must(os.WriteFile(file, []byte("#!/bin/sh\n"+text+"\n"), 0o700))
 	}
 	for _, name := range []string{"hack/cluster-binaries.sh", "hack/cluster-download.sh"} {
-		script, err := os.ReadFile("../../" + name)
+		script, err := os.ReadFile("../../../" + name)
 		must(err)
 		must(os.WriteFile(filepath.Join(dir, name), script, 0o700))
 	}

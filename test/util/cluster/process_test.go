@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
 )
 
 func shell(t *testing.T, script string) *Process {

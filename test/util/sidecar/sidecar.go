@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/test/await"
-	"github.com/csi-sidecars/external-provisioner/test/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 
 // Options configures a sidecar.
@@ -79,7 +79,7 @@ func Start(tb testing.TB, o Options) *Sidecar {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	race := os.Getenv("GORACE") + " suppressions=" + filepath.Join(root, "test/sidecar/race.supp")
+	race := os.Getenv("GORACE") + " suppressions=" + filepath.Join(root, "test/util/sidecar/race.supp")
 	env := []string{"KUBECONFIG=", "GOGC=", "GORACE=" + race}
 	if o.Binary == "" {
 		o.Binary = Binary(tb)

@@ -3,5 +3,5 @@
 // It adds to the fake clientset of client-go what the safety of a controller rests on: resource versions, UIDs,
 // preconditions and finalizers, also in JSON, merge and strategic merge patches. It has no defaults, admission or
 // server-side apply, does not keep the status apart, and lets a new object bring its UID and timestamps.
-// For those, and for the controllers of Kubernetes, use test/cluster.
+// For those, and for the controllers of Kubernetes, use test/util/cluster.
 package fakeapi
