@@ -33,7 +33,7 @@ func main() {
 	flag.IntVar(&b.each, "n", 200, "number of claims to create in the other sweeps")
 	flag.Var(&b.waits, "waits", "`scenarios` to play instead of the sweeps: all, or some of these, with their numbers of claims or volumes:"+scenarios.help())
 	flag.Func("scale", "with -waits, `factors` for the numbers of claims and volumes; each scenario is played with each (default 1)", b.setScales)
-	flag.DurationVar(&b.outage, "outage", 110*time.Second, "with -waits, how long an outage of the storage system lasts")
+	flag.DurationVar(&b.outage, "outage", 3*time.Minute, "with -waits, how long an outage of the storage system lasts")
 	flag.DurationVar(&b.rtt, "rtt", 0, "round-trip time to add between the program and the API server")
 	b.claims, b.nodes, b.foreign = sizes{100, 300, 1000}, sizes{1, 500, 1000, 2000}, sizes{0, 5000, 10_000, 20_000}
 	b.scales = []float64{1}
