@@ -2,14 +2,11 @@ package query
 
 import (
 	"context"
-	"flag"
 	"io"
 	"net/http/httptrace"
 	"strings"
 	"sync"
 	"time"
-
-	"k8s.io/klog/v2"
 )
 
 const (
@@ -36,15 +33,6 @@ func (o *Base) ShowProgress(ctx context.Context) (_ context.Context, stop func()
 	// The delay begins with the first request, because a credential plugin may prompt until then.
 	start := sync.OnceFunc(func() { time.AfterFunc(progressDelay, p.show) })
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GetConn: func(string) { start() }}), p.stop
-}
-
-// redirectLoggedErrors sends the errors that client-go logs to w. klog would otherwise write them
-// directly to standard error, even if the log is discarded.
-func redirectLoggedErrors(w io.Writer) {
-	var flags flag.FlagSet
-	klog.InitFlags(&flags)
-	_ = flags.Set("stderrthreshold", "FATAL") // The name and the value are valid.
-	klog.SetOutputBySeverity("ERROR", w)
 }
 
 // progress is a terminal that may show the progress line.

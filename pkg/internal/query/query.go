@@ -2,6 +2,7 @@ package query
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -179,6 +180,15 @@ func (o *Base) StartLog() (klog.Logger, error) {
 		return klog.Background(), fmt.Errorf("logging configuration: %w", err)
 	}
 	return klog.Background(), nil
+}
+
+// redirectLoggedErrors sends the errors that client-go logs to w. klog would otherwise write them
+// directly to standard error, even if the log is discarded.
+func redirectLoggedErrors(w io.Writer) {
+	var flags flag.FlagSet
+	klog.InitFlags(&flags)
+	_ = flags.Set("stderrthreshold", "FATAL") // The name and the value are valid.
+	klog.SetOutputBySeverity("ERROR", w)
 }
 
 // Command is a command that prints an answer and ends.
