@@ -35,7 +35,9 @@ func TestDowngradeInAStorageOutageLeaksNothing(t *testing.T) {
 func killInStorageOutage(t *testing.T, successor string) {
 	const claims, cause = 200, "the array is offline"
 	s := &environment{t: t, World: newWorld(t)}
-	o := s.inOnePod("--leader-election", "--timeout=3s", "--retry-interval-start=2s", "--retry-interval-max=10s")
+	// A starved leader would lose a shorter lease. Its successor in the same pod doesn't wait for the expiry.
+	o := s.inOnePod("--leader-election", "--leader-election-lease-duration=3m", "--leader-election-renew-deadline=2m",
+		"--timeout=3s", "--retry-interval-start=5s", "--retry-interval-max=15s")
 	driver := "--driver=" + s.Driver.Name()
 	admin := sidecar.Options{Kubeconfig: s.Cluster.Kubeconfig(), Args: []string{"--namespace=" + s.Namespace}}
 
