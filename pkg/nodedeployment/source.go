@@ -29,7 +29,7 @@ const (
 
 // search is what this node knows about the data source of a claim without a selected node.
 type search struct {
-	// began is the first attempt to locate the source, and located the one that succeeded; zero before.
+	// began is the first attempt to locate the source. located is zero until one succeeds, and then the start of SourcePriority.
 	began, located time.Time
 	place          provisioning.SourcePlace
 	// failure is the message of the last attempt that failed.
@@ -120,7 +120,7 @@ func (o *Ownership) sourceTurn(ctx context.Context, claim *corev1.PersistentVolu
 func (o *Ownership) locate(ctx context.Context, claim *corev1.PersistentVolumeClaim, s search, usual Order) search {
 	var err error
 	if s.place, err = o.Reader.LocateSource(ctx, claim); err == nil {
-		s.located = time.Now()
+		s.located = s.priorityStart(time.Now())
 		klog.FromContext(ctx).V(4).Info("Located the data source", "where", s.place.Where, "outOfReach", s.place.OutOfReach)
 	} else if err.Error() != s.failure && ctx.Err() == nil {
 		s.failure = err.Error()

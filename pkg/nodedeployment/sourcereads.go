@@ -57,11 +57,22 @@ func (s search) takeRead(now time.Time, usual Order, spread float64) (_ search, 
 	if usual.Of == 0 {
 		// Without ranks no node is first. All leave the source's node time to take the claim, and slow
 		// down while the source is missing.
-		step := min(max(now.Sub(s.missed), readStep), maxUnrankedStep)
+		step := min(max(now.Sub(s.missed), reportWaitAfter), maxUnrankedStep)
 		pause = step + time.Duration(2*spread*float64(step))
 	}
 	s.nextRead = now.Add(pause)
 	return s, mayRead
+}
+
+// priorityStart returns when the priority of the source's node began, if this node has located the source just now.
+func (s search) priorityStart(now time.Time) time.Time {
+	wasPutOff := !s.missed.IsZero()
+	// After a failed attempt or a long pause, the source may be so new that its node hasn't noticed it yet.
+	sourceMayBeNew := s.failure != "" || now.Sub(s.missed) >= SourcePriority
+	if wasPutOff && !sourceMayBeNew {
+		return s.missed
+	}
+	return now
 }
 
 // spreadOf returns the argument of takeRead for a claim and a node.

@@ -67,6 +67,13 @@ func immediateClass() *storagev1.StorageClass {
 	return c
 }
 
+// limitedClass has allowedTopologies, so the nodes have no ranks.
+func limitedClass() *storagev1.StorageClass {
+	c := immediateClass()
+	c.AllowedTopologies = class("").Allow("node", "any").Obj().AllowedTopologies
+	return c
+}
+
 func newClone() *corev1.PersistentVolumeClaim {
 	return fixture.Claim("clone").Namespace(namespace).UID("uid").For(ownDriver).FromClaim("source").Obj()
 }
@@ -88,12 +95,11 @@ func TestNodesReadAMissingSourceByRank(t *testing.T) {
 func TestNodesWithoutRanksSpreadTheirReads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w, clone, limited := newWorld(t, false), newClone(), immediateClass()
-		limited.AllowedTopologies = class("").Allow("node", "any").Obj().AllowedTopologies
+		w, clone, limited := newWorld(t, false), newClone(), limitedClass()
 		firstReads := map[time.Duration]bool{}
 		for _, o := range w.contenders(clone) {
 			reads := w.readsWithin(10*time.Minute, o, clone, limited)
-			if len(reads) < 2 || len(reads) > 5 || reads[0] < 30*time.Second || reads[0] > 90*time.Second {
+			if len(reads) < 2 || len(reads) > 7 || reads[0] < 10*time.Second || reads[0] > 30*time.Second {
 				t.Fatalf("%s reads after %v", o.Reader.Node, reads)
 			}
 			firstReads[reads[0]] = true
@@ -102,6 +108,34 @@ func TestNodesWithoutRanksSpreadTheirReads(t *testing.T) {
 			t.Errorf("the first reads come after %v", firstReads)
 		}
 	})
+}
+
+// Putting off the read must not prolong the wait for a node that is down, nor shorten it for a source that comes late.
+func TestNodesWithoutRanksWaitOneMinuteForTheSourceNode(t *testing.T) {
+	t.Parallel()
+	for name, missingFor := range map[string]time.Duration{"the source exists": 0, "the source comes late": 31 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for i := range 8 {
+				synctest.Test(t, func(t *testing.T) {
+					w, clone, limited := newWorld(t, false), newClone(), limitedClass()
+					o := w.contenders(clone)[i]
+					w.readsWithin(missingFor, o, clone, limited)
+					w.pvs.put(boundPV("source", "down"))
+					w.claims.put(boundClaim("source", "down").Obj())
+
+					w.readsWithin(nodedeployment.SourcePriority, o, clone, limited)
+					if o.Contention.Has(clone.UID) {
+						t.Errorf("%s contends within a minute", o.Reader.Node)
+					}
+					w.readsWithin(time.Second+3*missingFor, o, clone, limited)
+					if !o.Contention.Has(clone.UID) {
+						t.Errorf("%s still waits", o.Reader.Node)
+					}
+				})
+			}
+		})
+	}
 }
 
 // If the last node had to wait for its read, the first ones would keep taking the clone and giving it back.
