@@ -22,6 +22,8 @@ const (
 	failingClass = "failing"
 	// outageNodes is the number of nodes. Each is a segment, so each request names all of them.
 	outageNodes = 40
+	// newcomers is the number of claims that are cured. With fewer, the jitter of their backoff decides the median.
+	newcomers = 50
 	// cureAfter is how long the claims of a newcomer fail until their own cause is cured.
 	cureAfter = 10 * time.Second
 )
@@ -95,7 +97,7 @@ func (s *stage) beginOutage(ctx context.Context, code codes.Code, parameters map
 // serveNewcomers measures claims that come during the outage. Some have a healthy class. Others fail
 // like the crowd, but are cured soon, as when the quota of one namespace is raised.
 func (s *stage) serveNewcomers(ctx context.Context, calls *callLog) error {
-	failing, healthy := &tenant{namespace: "newcomer", class: failingClass, claims: 10}, bystander(secondClass)
+	failing, healthy := &tenant{namespace: "newcomer", class: failingClass, claims: newcomers}, bystander(secondClass)
 	if err := errors.Join(s.submit(ctx, failing), s.submit(ctx, healthy)); err != nil {
 		return err
 	}
