@@ -33,8 +33,12 @@ func (p *protector) promise(pv *corev1.PersistentVolume, class *storagev1.Storag
 
 // confirmDelay notes that no earlier release has kept pv because of the delay that applies now.
 func (p *protector) confirmDelay(pv *corev1.PersistentVolume) {
-	if pv.Status.Phase == corev1.VolumeReleased {
-		p.states.update(pv.UID, pv.Name, func(s *state) { s.confirmedDelay = pv.Annotations[wellknown.AnnDeleteDelay] })
+	// A value in hours needs no confirmation. It must not replace that of the days from which it was
+	// converted, because a worker may still be judging that version of the PV.
+	value := pv.Annotations[wellknown.AnnDeleteDelay]
+	needsConfirmation := delay.InDays(value) || !delay.IsValid(value)
+	if pv.Status.Phase == corev1.VolumeReleased && needsConfirmation {
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.confirmedDelay = value })
 	}
 }
 

@@ -169,6 +169,23 @@ func TestOwnDelayInDaysCountsFromARelease(t *testing.T) {
 	})
 }
 
+func TestDelayInDaysStillCountsForAWorkerThatMissedItsConversion(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.add(withOwnDelay("1d").Phase(corev1.VolumeBound).Obj())
+		w.start()
+		var released *corev1.PersistentVolume
+		w.editPV(func(pv *corev1.PersistentVolume) {
+			releaseNow(pv)
+			released = pv.DeepCopy()
+		})
+		w.wantCopy("24h")
+
+		if got := w.controller.delayOf(released, nil); got.Err != nil || got.Duration != day {
+			w.Errorf("the version before the conversion has the delay %s and the error %v, want %s", got.Duration, got.Err, day)
+		}
+	})
+}
+
 func TestTemporaryVolumeHasNoDelay(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
