@@ -36,8 +36,7 @@ func (p *protector) confirmDelay(pv *corev1.PersistentVolume) {
 	// A value in hours needs no confirmation. It must not replace that of the days from which it was
 	// converted, because a worker may still be judging that version of the PV.
 	value := pv.Annotations[wellknown.AnnDeleteDelay]
-	needsConfirmation := delay.InDays(value) || !delay.IsValid(value)
-	if pv.Status.Phase == corev1.VolumeReleased && needsConfirmation {
+	if pv.Status.Phase == corev1.VolumeReleased && delay.InvalidBeforeDays(value) {
 		p.states.update(pv.UID, pv.Name, func(s *state) { s.confirmedDelay = value })
 	}
 }

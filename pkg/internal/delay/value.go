@@ -49,6 +49,9 @@ func IsValid(value string) bool {
 // InDays reports whether the value is valid and is written with days.
 func InDays(value string) bool { return strings.Contains(value, "d") && IsValid(value) }
 
+// InvalidBeforeDays reports whether a release without support for days would reject the value.
+func InvalidBeforeDays(value string) bool { return InDays(value) || !IsValid(value) }
+
 // InHours returns the value as it is copied to a PersistentVolume: without days, which earlier releases cannot read.
 func InHours(value string) string {
 	if !InDays(value) {
@@ -75,7 +78,7 @@ func PredatesDays(pv *corev1.PersistentVolume, class *storagev1.StorageClass) bo
 	}
 	if ofClass, annotated := OfClass(class); annotated {
 		// The two may differ, because such a release did not replace one invalid copy by another.
-		return InDays(ofClass) && (InDays(own) || !IsValid(own))
+		return InDays(ofClass) && InvalidBeforeDays(own)
 	}
 	return InDays(own)
 }
