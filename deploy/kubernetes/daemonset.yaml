@@ -1,7 +1,7 @@
 # One instance per node, for drivers with node-local volumes. Each instance serves its own node, without leader election.
 #
 # Also apply rbac-base.yaml, and rbac-node-immediate.yaml if StorageClasses use immediate binding. Other features need their
-# rbac-*.yaml, except rbac-topology.yaml, which is not used here.
+# rbac-*.yaml. Here, rbac-topology.yaml is needed only with --keep-node-topology.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -92,7 +92,7 @@ spec:
             memory: 20Mi
           # Do not set a CPU limit: throttling can delay the renewal of the lease. docs/tuning.md explains the memory limit.
           # limits:
-          #   memory: 256Mi
+          #   memory: 64Mi
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true

@@ -129,7 +129,7 @@ func TestDeleteDelayOfAClass(t *testing.T) {
 
 	ws := manual.NewWorkstation(t, s.World)
 	ws.Values["CLASS"] = class
-	ws.Run(ws.Command("deletion.md", "kubectl annotate"))
+	ws.Run(ws.Command("delete-delay.md", "kubectl annotate"))
 	s.awaitPVEvent(pv.Name, "Normal", "72h after its release")
 	s.wantVolumeCount(1)
 
@@ -200,7 +200,7 @@ func TestDeletionIsUndoneAsDocumented(t *testing.T) {
 	pv := s.releaseNew("data", class)
 	ws := manual.NewWorkstation(t, s.World)
 	ws.Values["VOLUME"] = pv.Name
-	ws.Run(ws.Command("reference/commands.md", "kubectl patch pv"))
+	ws.Run(ws.Command("reference/undelete.md", "kubectl patch pv"))
 	s.Claim(t, fixture.Claim("data").Class(class).Volume(pv.Name))
 	s.Bound(t, "data")
 

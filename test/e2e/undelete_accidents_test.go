@@ -241,7 +241,7 @@ var accidents = map[string]struct {
 			v.ws.Write("class.yaml", "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: "+v.class+"}, provisioner: "+v.Driver.Name()+"}")
 			v.kubectl("apply --server-side --field-manager=kustomize-controller -f class.yaml")
 			v.ws.Values["CLASS"] = v.class
-			v.ws.Run(v.ws.Command("deletion.md", "kubectl annotate"))
+			v.ws.Run(v.ws.Command("delete-delay.md", "kubectl annotate"))
 		},
 		rescue: func(v *victim) string {
 			_, output := v.ws.Try("kubectl csi-provisioner status --driver=" + v.Driver.Name())

@@ -117,7 +117,7 @@ func TestUndeleteAStatefulSetAsDocumented(t *testing.T) {
 					return err == nil && len(list.Items) >= len(claims), err
 				})
 			}
-			documented("kubectl annotate")
+			ws.Run(ws.Command("delete-delay.md", "kubectl annotate"))
 			installApp()
 			data := map[string]userData{}
 			for _, claim := range claims {
