@@ -87,7 +87,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	root.SetErr(p.stderr)
 	root.SetHelpFunc(func(command *cobra.Command, _ []string) {
 		var help strings.Builder
-		writeHelp(&help, command, o)
+		writeHelp(&help, command, o, isPlugin(p.args[0]))
 		fmt.Fprint(p.stdout, hint.AsCalled(help.String(), root.DisplayName()))
 	})
 	root.SetFlagErrorFunc(options.WithHint)
@@ -126,9 +126,7 @@ func (p *program) pluginHelp(root *cobra.Command, o *options.Options) {
 		p.printVersion()
 		return
 	}
-	fmt.Fprintf(p.stdout, "Diagnose CSI provisioning, and rescue deleted PVCs. Start with status.\n\nUsage: %s COMMAND [flags]\n", root.DisplayName())
-	writeCommands(p.stdout, root, options.RunCommand)
-	fmt.Fprintf(p.stdout, "\nFor the flags of a command, run: %s COMMAND --help\n", root.DisplayName())
+	root.HelpFunc()(root, nil)
 }
 
 func (p *program) printVersion() { fmt.Fprintf(p.stdout, "%s %s\n", p.args[0], p.version) }
@@ -141,25 +139,46 @@ for PersistentVolumeClaims (PVCs).
 
 Usage: csi-provisioner [command] [flags]`
 
-// writeHelp prints the help of a command. Only that of the root and run has the flags of the sidecar.
-func writeHelp(w io.Writer, command *cobra.Command, o *options.Options) {
-	if !command.HasParent() || command.Name() == options.RunCommand {
+const pluginIntroduction = `Diagnose CSI provisioning, and rescue deleted PVCs. Start with status.
+
+Usage: kubectl csi-provisioner COMMAND [flags]`
+
+// writeHelp prints the help of a command. The flags of the sidecar appear only for the commands that
+// start it, which the plugin's root command doesn't.
+func writeHelp(w io.Writer, command *cobra.Command, o *options.Options, asPlugin bool) {
+	switch {
+	case asPlugin && !command.HasParent():
+		fmt.Fprintln(w, pluginIntroduction)
+		writeCommands(w, command, options.RunCommand)
+		fmt.Fprintln(w, "\nFor the flags of a command, run: kubectl csi-provisioner COMMAND --help")
+	case !command.HasParent() || command.Name() == options.RunCommand:
 		fmt.Fprintln(w, rootHelp)
 		writeCommands(w, command.Root())
 		sections := o.Sections()
 		sections.FlagSet("Other").BoolP("help", "h", false, "Print help for the command and exit.")
 		writeSections(w, sections)
-		return
+	default:
+		writeCommandHelp(w, command, asPlugin)
 	}
+}
+
+// writeCommandHelp prints the help of a subcommand with only its own flags.
+func writeCommandHelp(w io.Writer, command *cobra.Command, asPlugin bool) {
 	fmt.Fprintln(w, strings.TrimSpace(cmp.Or(command.Long, command.Short)))
 	if !strings.Contains(command.Long, "Usage:") {
 		fmt.Fprintf(w, "\nUsage: %s\n", command.UseLine())
 	}
 	writeCommands(w, command)
+
 	var sections cliflag.NamedFlagSets
 	sections.FlagSet(command.Name()).AddFlagSet(command.NonInheritedFlags())
 	writeSections(w, sections)
-	fmt.Fprintln(w, "\nFor the flags of the sidecar, run: kubectl csi-provisioner --help")
+
+	sidecarHelp := "--help"
+	if asPlugin {
+		sidecarHelp = options.RunCommand + " --help"
+	}
+	fmt.Fprintln(w, "\nFor the flags of the sidecar, run: kubectl csi-provisioner", sidecarHelp)
 }
 
 func writeCommands(w io.Writer, command *cobra.Command, except ...string) {
