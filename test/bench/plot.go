@@ -21,15 +21,15 @@ type series struct{ name, color, figure string }
 
 // panel is a diagram with the lines that have one unit.
 type panel struct {
-	unit  string
+	title string
 	lines []series
 }
 
 // panels are those of each column, from top to bottom.
 var panels = []panel{
-	{"CPU ms a volume", []series{{"create", "#1f77b4", createCPU}, {"delete", "#ff7f0e", deleteCPU}}},
-	{"MiB", []series{{"peak", "#d62728", peakMemory}, {"after sync", "#2ca02c", syncedMemory}}},
-	{"requests a volume", []series{{"requests", "#9467bd", requestCount}}},
+	{"CPU time per volume (ms)", []series{{"create", "#1f77b4", createCPU}, {"delete", "#ff7f0e", deleteCPU}}},
+	{"Sidecar memory (MiB)", []series{{"peak", "#d62728", peakMemory}, {"after sync", "#2ca02c", syncedMemory}}},
+	{"API requests per volume", []series{{"requests", "#9467bd", requestCount}}},
 }
 
 // pointsOf returns the rows with the figures of these lines.
@@ -40,23 +40,39 @@ func pointsOf(rows []row, lines ...series) []row {
 }
 
 // plot returns an SVG document that plots cost against size. It has a column for each sweep or
-// scenario, and a panel for each kind of cost that was measured. other names the second program.
+// scenario, and a row of panels for each kind of cost that was measured. The panels of a row share
+// their vertical axis. other names the second program.
 func plot(rows []row, other string) string {
 	columns := groupBy(rows, byScenario)
 	shown := slices.DeleteFunc(slices.Clone(panels), func(p panel) bool { return len(pointsOf(rows, p.lines...)) == 0 })
+	width := len(columns) * panelWidth
+
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="11">`+"\n",
-		len(columns)*panelWidth, len(shown)*panelHeight)
+		width, len(shown)*panelHeight)
 	b.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
-	for x, column := range columns {
-		for y, p := range shown {
-			fmt.Fprintf(&b, `<g transform="translate(%d,%d)">`+"\n", x*panelWidth, y*panelHeight)
-			p.draw(&b, column, other)
-			b.WriteString("</g>\n")
+
+	for y, p := range shown {
+		c := canvas{Builder: &b, maxY: ceiling(highest(pointsOf(rows, p.lines...)))}
+		for x, column := range columns {
+			fmt.Fprintf(c, `<g transform="translate(%d,%d)">`+"\n", x*panelWidth, y*panelHeight)
+			if x == 0 {
+				c.drawFrame(p.title, other, width)
+			}
+			c.drawPanel(p, column, other != "")
+			c.WriteString("</g>\n")
 		}
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
+}
+
+// highest returns the largest value of either program.
+func highest(points []row) (value float64) {
+	for _, r := range points {
+		value = max(value, slices.Max(slices.Concat(r.Ours, r.Other)))
+	}
+	return value
 }
 
 // axisOf returns the label of the sizes of a sweep or a scenario.
@@ -67,49 +83,88 @@ func axisOf(name string) string {
 	return name
 }
 
-// draw draws the panel for the rows of one column. Both axes start at zero.
-func (p panel) draw(b *strings.Builder, rows []row, other string) {
-	maxX, maxY := 0.0, 0.0
-	for _, r := range pointsOf(rows, p.lines...) {
-		maxX, maxY = max(maxX, float64(r.Size)), max(maxY, slices.Max(slices.Concat(r.Ours, r.Other)))
-	}
-	maxX, maxY = max(maxX, 1), ceiling(maxY)
-	x := func(v float64) float64 { return left + v/maxX*(panelWidth-left-right) }
-	y := func(v float64) float64 { return panelHeight - bottom - v/maxY*(panelHeight-top-bottom) }
-	text := func(px, py float64, anchor, color, words string) {
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s">%s</text>`+"\n", px, py, anchor, color, html.EscapeString(words))
-	}
-	text(left, 16, "start", "black", p.unit)
-	text(panelWidth/2+left/2, panelHeight-10, "middle", "black", axisOf(rows[0].Scenario))
-	for _, share := range []float64{0, 0.5, 1} {
-		fmt.Fprintf(b, `<path d="M%.1f %.1fH%d" stroke="#ddd"/>`+"\n", x(0), y(share*maxY), panelWidth-right)
-		text(x(0)-5, y(share*maxY)+4, "end", "#444", fmt.Sprintf("%.4g", share*maxY))
-		text(x(share*maxX), panelHeight-bottom+15, "middle", "#444", fmt.Sprintf("%.0f", share*maxX))
+// canvas draws in a panel whose axes go from zero to maxX and maxY.
+type canvas struct {
+	*strings.Builder
+	maxX, maxY float64
+}
+
+// ticks are the labeled positions on an axis, as shares of its length.
+var ticks = []float64{0, 0.5, 1}
+
+func (c canvas) x(size float64) float64 { return left + size/c.maxX*(panelWidth-left-right) }
+
+func (c canvas) y(value float64) float64 {
+	return panelHeight - bottom - value/c.maxY*(panelHeight-top-bottom)
+}
+
+func (c canvas) text(x, y float64, anchor, color, words string) {
+	fmt.Fprintf(c, `<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s">%s</text>`+"\n", x, y, anchor, color, html.EscapeString(words))
+}
+
+// drawFrame draws the title and the vertical axis of a row of panels.
+func (c canvas) drawFrame(title, other string, width int) {
+	fmt.Fprintf(c, `<text x="10" y="16" font-weight="bold">%s</text>`+"\n", title)
+	if other != "" {
+		c.text(float64(width-right), 16, "end", "#444", "dashed: "+other)
 	}
 
-	line := func(points []row, color, dashes string, values func(row) []float64) {
-		var path []string
-		for _, r := range points {
-			px, py := x(float64(r.Size)), y(median(values(r)))
-			path = append(path, fmt.Sprintf("%.1f,%.1f", px, py))
-			fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"/>`+"\n", px, py, color)
-		}
-		fmt.Fprintf(b, `<polyline points="%s" fill="none" stroke="%s" stroke-width="1.5" stroke-dasharray="%s"/>`+"\n", strings.Join(path, " "), color, dashes)
+	for _, share := range ticks {
+		value := share * c.maxY
+		fmt.Fprintf(c, `<path d="M%d %.1fH%d" stroke="#ddd"/>`+"\n", left, c.y(value), width-right)
+		c.text(left-5, c.y(value)+4, "end", "#444", fmt.Sprintf("%.4g", value))
 	}
+}
+
+// drawPanel draws the horizontal axis and the lines for the rows of one column.
+func (c canvas) drawPanel(p panel, rows []row, withOther bool) {
+	c.maxX = 1
+	for _, r := range pointsOf(rows, p.lines...) {
+		c.maxX = max(c.maxX, float64(r.Size))
+	}
+
+	fmt.Fprintf(c, `<path d="M%d %.1fH%d" stroke="#444"/>`+"\n", left, c.y(0), panelWidth-right)
+	c.text(c.x(c.maxX/2), panelHeight-10, "middle", "black", axisOf(rows[0].Scenario))
+	for _, share := range ticks {
+		c.text(c.x(share*c.maxX), c.y(0)+15, "middle", "#444", fmt.Sprintf("%.0f", share*c.maxX))
+	}
+
 	for i, l := range p.lines {
 		points := pointsOf(rows, l)
 		if len(points) == 0 {
 			continue
 		}
-		text(float64(left+i*80), 30, "start", l.color, l.name)
-		line(points, l.color, "none", func(r row) []float64 { return r.Ours })
-		if other != "" {
-			line(points, l.color, "4 3", func(r row) []float64 { return r.Other })
+		c.text(float64(left+i*80), 30, "start", l.color, l.name)
+		c.drawLine(points, l.color, "none", func(r row) []float64 { return r.Ours })
+		if withOther {
+			c.drawLine(points, l.color, "4 3", func(r row) []float64 { return r.Other })
+		}
+
+		// The labels are above the first line and below the second, in case the lines are close.
+		offset := float64(i*20 - 6)
+		for _, r := range points {
+			value := median(r.Ours)
+			c.text(c.x(float64(r.Size)), c.y(value)+offset, "middle", l.color, pointLabel(value))
 		}
 	}
-	if other != "" {
-		text(panelWidth-right, 16, "end", "#444", "dashed: "+other)
+}
+
+func (c canvas) drawLine(points []row, color, dashes string, values func(row) []float64) {
+	var path []string
+	for _, r := range points {
+		x := c.x(float64(r.Size))
+		y := c.y(median(values(r)))
+		path = append(path, fmt.Sprintf("%.1f,%.1f", x, y))
+		fmt.Fprintf(c, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"/>`+"\n", x, y, color)
 	}
+	fmt.Fprintf(c, `<polyline points="%s" fill="none" stroke="%s" stroke-width="1.5" stroke-dasharray="%s"/>`+"\n", strings.Join(path, " "), color, dashes)
+}
+
+func pointLabel(value float64) string {
+	if value < 10 {
+		return fmt.Sprintf("%.1f", value)
+	}
+	return fmt.Sprintf("%.0f", value)
 }
 
 // ceiling rounds up to 1, 2, 3, 5 or 8 times a power of ten. It returns 1 for zero.
