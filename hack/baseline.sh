@@ -15,7 +15,11 @@ if [[ -x $binary ]]; then
   exit
 fi
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
-  echo "the history lacks the commit $commit; run 'git fetch --unshallow'" >&2
+  if [[ $(git rev-parse --is-shallow-repository 2>/dev/null) == true ]]; then
+    echo "this shallow clone lacks the commit $commit: run \`git fetch --unshallow && make test-upgrade\`" >&2
+  else
+    echo "the commit $commit is missing: run \`make test-upgrade\` in a clone with the full history (see RELEASING.md)" >&2
+  fi
   exit 77
 fi
 

@@ -18,7 +18,12 @@ args+=(--build-arg "SOURCE_DATE_EPOCH=$epoch")
 # With cached layers, podman's result would depend on which commits it has built before.
 reproducible=(--timestamp "$epoch" --layers=false)
 if command -v docker >/dev/null && docker info >/dev/null 2>&1; then
-  docker build "${args[@]}" .
+  # The legacy builder doesn't set BUILDPLATFORM. Before version 23, docker has BuildKit even without buildx.
+  if ! DOCKER_BUILDKIT=1 docker build "${args[@]}" .; then
+    docker buildx version >/dev/null 2>&1 ||
+      echo "make image: the Dockerfile needs BuildKit. If docker lacks it, install the package docker-buildx or docker-buildx-plugin." >&2
+    exit 1
+  fi
 elif command -v podman >/dev/null; then
   podman build "${reproducible[@]}" "${args[@]}" .
 elif command -v buildah >/dev/null; then
