@@ -42,9 +42,11 @@ GO_TEST = $(if $(RESULTS),$(RECORD)) $(RUN_GO) $(1:%=-C %) test $(if $(RESULTS),
 TEST = TEST_PROGRAMS="$$(cksum $$(type -P helm promtool "$${CSI_PROVISIONER:-}") $${CLUSTER_BIN:+"$$CLUSTER_BIN"/*} </dev/null)" \
 	$(call GO_TEST)
 TEST_LOG = bin/$@.log
-# The logs of controllers bury a failure, so its first lines are repeated at the end.
-KEEP_LOG = 2>&1 | tee $(TEST_LOG) || { echo 'What failed, from $(TEST_LOG):'; \
-	grep -E -A3 '^=== FAIL|^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300; exit 1; }
+# The logs of controllers bury a failure, so its first lines are repeated before the summary.
+LOG_AND_SUMMARIZE = 2>&1 | tee $(TEST_LOG) && status=0 || { status=1; echo 'What failed, from $(TEST_LOG):'; \
+	grep -E -A3 '^=== FAIL|^ *--- FAIL|^panic:|^WARNING: DATA RACE|\[build failed\]$$' $(TEST_LOG) | cut -c-300 || true; }; \
+	echo 'For the tests that this target leaves out, run $(OTHER_TESTS:%=`make %` and )`make test-node` (as root).'; \
+	cat $(OWN_RESULTS)/*.json | $(RUN_GO) run ./hack/testsummary -status=$$status | tee -a $(TEST_LOG); exit $$status
 TEST_SUITES = $(MAKE) --jobs=2 --keep-going --old-file=build --old-file=cluster-binaries RESULTS=$(OWN_RESULTS)
 OWN_RESULTS = bin/$@.results
 CLEAR_RESULTS = rm -rf $(OWN_RESULTS) && mkdir -p $(OWN_RESULTS)
@@ -82,6 +84,7 @@ demo: build cluster-binaries ## create and delete a PVC on a local control plane
 	@exec bin/demo $(if $(filter-out 0,$(KEEP)),--keep)
 
 .PHONY: test
+test: OTHER_TESTS = test-long
 test: build cluster-binaries $(GOTESTSUM) ## unit, integration and end-to-end tests, including their setup; unchanged tests are cached
 	@$(CLEAR_RESULTS)
 	@$(PHASE) '$@: compile' $(BUILD) $(COMMON)
@@ -89,7 +92,7 @@ test: build cluster-binaries $(GOTESTSUM) ## unit, integration and end-to-end te
 	@{ status=0; \
 		GOGC=$${GOGC:-400} $(PHASE) '$@: run' $(TEST_SUITES) MODE=-short LONG= test-cluster test-unit || status=1; \
 		$(SLOWEST); exit $$status; \
-	} $(KEEP_LOG)
+	} $(LOG_AND_SUMMARIZE)
 
 $(GOTESTSUM): hack/tools/go.mod
 	GOWORK=off $(BUILD) -modfile=hack/tools/go.mod -o $@ gotest.tools/gotestsum
@@ -111,6 +114,7 @@ help: ## list the targets (the default)
 
 .PHONY: test-long test-race
 test-long: ## the other tests that need no root, and most of `make test` again; shuffled, and all but test/e2e with the race detector
+test-long: OTHER_TESTS = test
 test-long: LONG_MODE = REPEATS="$$($(RUN_GO) run ./hack/shorttests test/e2e)"
 test-race: ## all tests that need no root, shuffled and with the race detector
 test-race: LONG_MODE = E2E_RACE=-race
@@ -124,7 +128,7 @@ test-long test-race: build cluster-binaries $(GOTESTSUM)
 		$(PHASE) '$@: parity' "$${long[@]}" AGAINST= UPDATE= test-parity || status=1; \
 		$(PHASE) '$@: chaos' "$${long[@]}" test-chaos || status=1; \
 		$(SLOWEST); exit $$status; \
-	} $(KEEP_LOG)
+	} $(LOG_AND_SUMMARIZE)
 
 # These two are test-cluster in halves, because only one of them may need the race detector.
 .PHONY: long-e2e long-beside-e2e

@@ -59,7 +59,7 @@ type sidecarPod struct {
 func newOnCall(t *testing.T, driver memdriver.Config) *onCall {
 	t.Helper()
 	if runtime.GOOS != "linux" {
-		t.Skip("containers have the procfs of Linux")
+		t.Skip("containers have the procfs of Linux: run `make test-e2e` there")
 	}
 	s, _ := newExplainEnvironment(t, explainCase{driver: driver})
 	kubeconfig := createLimitedAccount(t, s.World, shippedRights(t, explainRights))

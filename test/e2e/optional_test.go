@@ -77,7 +77,7 @@ func TestHTTPEndpointWithAnIPv6Address(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "[::1]:0")
 	if err != nil {
-		t.Skip("this machine has no IPv6:", err)
+		t.Skipf("this machine has no IPv6 (%v): run `make test-e2e` on one that has", err)
 	}
 	_ = listener.Close()
 	process := sidecar.Start(t, newWorld(t).Options("--http-endpoint=::1:0"))

@@ -254,7 +254,7 @@ data: {image: "`+swappedImage+`", `+tc.settings+"}")
 func requireHelm(t *testing.T) {
 	t.Helper()
 	if version, _ := exec.Command("helm", "version", "--short").Output(); !strings.HasPrefix(string(version), "v4.") {
-		t.Skip("SKIPPED: Helm 4 is not installed (conda-forge package kubernetes-helm)")
+		t.Skip("Helm 4 is not installed: run `make tools test test-long`")
 	}
 }
 

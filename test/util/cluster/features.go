@@ -32,7 +32,7 @@ func (c *Cluster) Has(f Feature) bool { return c.version.AtLeast(version.MustPar
 func (c *Cluster) Require(tb testing.TB, f Feature) {
 	tb.Helper()
 	if !c.Has(f) {
-		tb.Skipf("%s needs Kubernetes %s", f.Name, f.Since)
+		tb.Skipf("%s needs Kubernetes %s: run `make test-versions`", f.Name, f.Since)
 	}
 }
 

@@ -6,6 +6,7 @@ import "testing"
 func Long(tb testing.TB, why string) {
 	tb.Helper()
 	if testing.Short() {
-		tb.Skipf("left to `make test-long`: %s", why)
+		tb.Log(why)
+		tb.Skip("too slow for -short: run `make test-long`")
 	}
 }

@@ -93,7 +93,7 @@ const parentVariable = "CLUSTER_TEST_PARENT_LOG"
 
 func TestChildDiesWithItsParent(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("only Linux can tie a child's life to that of its parent")
+		t.Skip("only Linux can tie a child's life to that of its parent: run `make test-integration` there")
 	}
 	if log := os.Getenv(parentVariable); log != "" {
 		p, err := StartProcess(Command{Name: "child", Path: "/bin/sleep", Args: []string{"600"}, LogFile: log})
