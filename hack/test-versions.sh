@@ -10,6 +10,7 @@ read -r -a versions <<<"${VERSIONS:-1.29 1.31 1.34 1.37}"
 read -r -a suites <<<"${SUITES:-e2e integration cluster}" # the longest first
 export out=$PWD/bin/versions
 export KUBE_CACHE_MUTATION_DETECTOR=true
+export TEST_INTEGRATION=1 # The test binaries run without go.sh, which would set this.
 
 directory() { # directory SUITE
   if [[ -d test/util/$1 ]]; then echo "./test/util/$1"; else echo "./test/$1"; fi

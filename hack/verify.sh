@@ -49,7 +49,7 @@ formatted() {
   return 1
 }
 
-vet() { go vet ./... && go -C hack/release vet ./...; }
+vet() { go vet -tags=grpcnotrace,node ./... && go -C hack/release vet ./...; }
 
 generated() { go run ./hack/refdoc -check; }
 

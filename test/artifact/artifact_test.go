@@ -32,6 +32,7 @@ func root(t *testing.T) string {
 // binary returns the path of the program that `make build` creates.
 func binary(t *testing.T) string {
 	t.Helper()
+	cluster.Integration(t)
 	file := filepath.Join(root(t), "bin", "csi-provisioner")
 	if _, err := os.Stat(file); err != nil {
 		t.Fatalf("%v: run `make build`", err)
@@ -99,8 +100,12 @@ func TestVersion(t *testing.T) {
 		t.Fatalf("%v: %s", err, stderr.String())
 	}
 	fields := strings.Fields(string(out))
-	if len(fields) != 2 || fields[1] == "unknown" || strings.Count(string(out), "\n") != 1 {
-		t.Errorf("want one line with the program and a version, got %q", out)
+	if len(fields) != 2 || strings.Count(string(out), "\n") != 1 {
+		t.Fatalf("want one line with the program and a version, got %q", out)
+	}
+	// A source archive has no commit from which to take the version.
+	if _, err := os.Stat(filepath.Join(root(t), ".git")); err == nil && fields[1] == "unknown" {
+		t.Errorf("want the version of this checkout, got %q", out)
 	}
 	if stderr.Len() > 0 {
 		t.Errorf("stderr: want nothing, got %q", stderr.String())
@@ -113,6 +118,7 @@ var copiedFolder = regexp.MustCompile(`(?m)^COPY ([a-z]+) [a-z]+$`)
 // Builds in two directories create identical binaries.
 func TestBuildIsReproducible(t *testing.T) {
 	t.Parallel()
+	cluster.Integration(t)
 	folders := copiedFolder.FindAllStringSubmatch(read(t, filepath.Join(root(t), "Dockerfile")), -1)
 	builds := make([][]byte, 2)
 	for i := range builds {

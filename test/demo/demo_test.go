@@ -51,6 +51,7 @@ var buildOnce = sync.OnceValue(func() error {
 // buildPrograms returns the directory with the demo and all that it runs.
 func buildPrograms(t *testing.T) (dir string) {
 	t.Helper()
+	cluster.Integration(t)
 	if err := buildOnce(); err != nil {
 		t.Fatal(err)
 	}

@@ -60,6 +60,7 @@ func (p feature) reportForbidden(t *testing.T, line string) {
 // shipped right.
 func TestShippedRightsAreSufficientAndNecessary(t *testing.T) { //nolint:tparallel // the used rights are checked after all subtests
 	t.Parallel()
+	cluster.Integration(t) // If only the subtests were skipped, every right would seem unused.
 	cluster.Long(t, "a sidecar for each feature, and "+nodeCleanupTimer)
 	var mu sync.Mutex
 	used := map[string]bool{}

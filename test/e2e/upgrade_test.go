@@ -41,6 +41,7 @@ var buildingRelease sync.Mutex
 // earlierRelease returns the path of the sidecar of that commit. It skips the test only if the history lacks the commit.
 func earlierRelease(t *testing.T, commit string) string {
 	t.Helper()
+	cluster.Integration(t)
 	cluster.Long(t, "it builds an earlier release")
 	root := must[string](t)(cluster.RepoRoot())
 	buildingRelease.Lock()

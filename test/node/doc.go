@@ -2,5 +2,5 @@
 // volumes of csi-provisioner.
 // It needs a control plane of test/util/cluster, the programs that `make node-binaries` builds, Linux, and root.
 // The node runs in Linux namespaces of its own, so that no process, mount or network interface remains when the program ends.
-// The tests of this package run only with `make test-node`.
+// The tests that need a node have the build tag "node", which only `make test-node` sets.
 package node

@@ -214,6 +214,7 @@ func TestRestartAndStop(t *testing.T) {
 
 func TestStartTellsWhyAComponentEnded(t *testing.T) {
 	t.Parallel()
+	Integration(t)
 	dir := filepath.Join(t.TempDir(), "cluster")
 	_, err := Start(t.Context(), Options{Dir: dir, APIServerArgs: []string{"--no-such-flag"}})
 	if err == nil || !strings.Contains(err.Error(), "unknown flag: --no-such-flag") {
@@ -223,6 +224,7 @@ func TestStartTellsWhyAComponentEnded(t *testing.T) {
 
 func TestStartEndsWithItsContext(t *testing.T) {
 	t.Parallel()
+	Integration(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var steps []string
 	_, err := Start(ctx, Options{Logf: func(format string, args ...any) {

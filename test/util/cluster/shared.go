@@ -46,6 +46,7 @@ func Main(m *testing.M, opts Options) (exitCode int) {
 // be started, or if TestMain doesn't call Main.
 func Shared(tb testing.TB) *Cluster {
 	tb.Helper()
+	Integration(tb)
 	shared.mu.Lock()
 	defer shared.mu.Unlock()
 	if !shared.allowed {
@@ -79,6 +80,7 @@ func startShared(opts Options) (*Cluster, error) {
 // when the test ends.
 func StartForTest(tb testing.TB, opts Options) *Cluster {
 	tb.Helper()
+	Integration(tb)
 	c, err := Start(tb.Context(), opts)
 	if err != nil {
 		tb.Fatal(err)

@@ -92,6 +92,7 @@ func Version(tb testing.TB) string {
 // does the program.
 func Binary(tb testing.TB) string {
 	tb.Helper()
+	cluster.Integration(tb)
 	binary, err := build()
 	if err != nil {
 		tb.Fatal(err)
