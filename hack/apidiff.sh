@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
-baseline=ee54e78bc82aeedabd295ceffbdc6e3ccdb0789c
+baseline=bef20b45418f04e6fb6a1517f9ee378bab2d7a4c
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"
