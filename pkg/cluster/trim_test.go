@@ -515,6 +515,9 @@ func TestServedVolumesAreSmall(t *testing.T) { //nolint:paralleltest // it measu
 		"each volume has its own directory": {func(pv *corev1.PersistentVolume, _ int) {
 			pv.Spec.CSI.VolumeAttributes["subdir"] = pv.Name
 		}, 1_700},
+		"each volume has a path that is not its handle": {func(pv *corev1.PersistentVolume, _ int) {
+			pv.Spec.CSI.VolumeAttributes = map[string]string{"path": "/volumes/" + pv.Name}
+		}, 1_000},
 	} {
 		i, err := NewInformers(InformersConfig{Client: fake.NewClientset(), Driver: testDriver})
 		if err != nil {

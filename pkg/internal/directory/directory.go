@@ -14,6 +14,10 @@ const (
 	// AccessPoint is EFS. DeleteVolume removes the access point, and erases the directory only by an option of the
 	// driver, which the sidecar cannot see.
 	AccessPoint
+	// Filer is SeaweedFS. DeleteVolume erases the path that is the handle.
+	Filer
+	// NamedVolume is CubeFS. DeleteVolume erases the volume that the PersistentVolume's attributes name.
+	NamedVolume
 )
 
 // Directory is where a volume has its data. The zero value is none.
@@ -21,7 +25,7 @@ type Directory struct {
 	Family Family
 	// Host is the server, the storage account or the file system. It is empty if the driver chooses it.
 	Host string
-	// Secret stands for the Host of an Azure share whose handle has no account: DeleteVolume takes that from this Secret.
+	// Secret stands for a Host that the PersistentVolume does not name: DeleteVolume may take it from this Secret.
 	Secret string
 	// Path has no slash at either end.
 	Path string
@@ -54,7 +58,8 @@ func matches(a, b string) bool { return a == b || a == "" || b == "" }
 // MayErase reports whether DeleteVolume for a volume in d may erase the other directory. Beside the same directory, that
 // is the same path on another file server or under another Secret: either may be a second name for the same host.
 func (d Directory) MayErase(other Directory) bool {
-	mayBeSameHost := d.Family == FileServer || matches(d.Host, other.Host)
+	hostIsAddress := d.Family == FileServer || d.Family == NamedVolume
+	mayBeSameHost := hostIsAddress || matches(d.Host, other.Host)
 	return d.Known && mayBeSameHost && d.samePath(other)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -18,6 +19,10 @@ const (
 	keyShareName, keyContainerName, keyAccount = "shareName", "containerName", "storageAccount"
 
 	keyPattern, keyUnique, keyFileSystem, keyBasePath = "subPathPattern", "ensureUniqueDirectory", "fileSystemId", "basePath"
+
+	keyPath    = "path"
+	keyVolName = "volName"
+	keyMasters = "masterAddr"
 )
 
 const claimNamePlaceholder = "${pvc.metadata.name}"
@@ -27,6 +32,7 @@ type family struct {
 	// namedBy are the parameters with which a request names a directory.
 	namedBy []string
 	// placeholders are those for the name of the claim, its namespace, and the name of the volume.
+	// They are empty if the driver has none.
 	claimName, claimNamespace, volumeName string
 	// applies, optional, reports whether a request with that parameter and value is for a driver of this family.
 	applies func(parameters values, value string) bool
@@ -57,6 +63,15 @@ var families = [...]family{
 		claimName: "${.PVC.name}", claimNamespace: "${.PVC.namespace}", volumeName: "${.PV.name}",
 		ofRequest: accessPointOfRequest,
 		ofPV:      accessPointOfPV,
+	},
+	{
+		namedBy:   []string{keyVolName},
+		ofRequest: namedVolume,
+		ofPV:      namedVolumeOfPV,
+	},
+	{
+		// A request doesn't identify this family, because for other drivers path is only a parent.
+		ofPV: filerOfPV,
 	},
 }
 
@@ -108,7 +123,8 @@ func named(parameters values) (Directory, string) {
 
 // isReusable reports whether the value of a parameter in namedBy can give two volumes one directory.
 func (f *family) isReusable(parameters values, value string) bool {
-	if value == "" || strings.Contains(value, f.volumeName) { // With its own name, each volume has its own directory.
+	hasOwnName := f.volumeName != "" && strings.Contains(value, f.volumeName)
+	if value == "" || hasOwnName { // With its own name, each volume has its own directory.
 		return false
 	}
 	return f.applies == nil || f.applies(parameters, value)
@@ -116,6 +132,10 @@ func (f *family) isReusable(parameters values, value string) bool {
 
 // fillIn replaces the placeholders in the value of a parameter.
 func (f *family) fillIn(value string, parameters values) string {
+	if f.claimName == "" {
+		return value
+	}
+
 	// A driver fills in only what the request carries, and takes any other placeholder for a part of the name.
 	if name, carried := parameters[wellknown.ParamClaimName]; carried {
 		value = strings.ReplaceAll(value, f.claimName, name)
@@ -144,7 +164,7 @@ func ReusesAccessPoint(parameters map[string]string) bool {
 
 // ReadsAttribute reports whether OfPV reads the volume attribute with this key.
 func ReadsAttribute(key string) bool {
-	read := [...]string{keyServer, keySource, keyShare, keySubDir, keyOnDelete, keyShareName, keyContainerName, keyAccount}
+	read := [...]string{keyServer, keySource, keyShare, keySubDir, keyOnDelete, keyShareName, keyContainerName, keyAccount, keyPath, keyVolName, keyMasters}
 	return slices.ContainsFunc(read[:], func(known string) bool { return strings.EqualFold(key, known) })
 }
 
@@ -196,10 +216,19 @@ func azureOfPV(pv *corev1.PersistentVolume) Directory {
 // azureShare returns the share that DeleteVolume for pv erases. account is empty if pv does not name it.
 func azureShare(pv *corev1.PersistentVolume, account, share string) Directory {
 	d := at(Azure, account, share, true)
-	if secret := pv.Annotations[wellknown.AnnDeletionSecretName]; account == "" && secret != "" {
-		d.Secret = pv.Annotations[wellknown.AnnDeletionSecretNamespace] + "/" + secret
+	if account == "" {
+		d.Secret = deletionSecret(pv)
 	}
 	return d
+}
+
+// deletionSecret returns the namespace and name of the Secret for DeleteVolume, or "" if there is none.
+func deletionSecret(pv *corev1.PersistentVolume) string {
+	name := pv.Annotations[wellknown.AnnDeletionSecretName]
+	if name == "" {
+		return ""
+	}
+	return pv.Annotations[wellknown.AnnDeletionSecretNamespace] + "/" + name
 }
 
 // accountOfSecret returns the account of an in-tree volume, which only the usual name of its Secret shows; else "".
@@ -223,6 +252,39 @@ func accessPointOfRequest(parameters values, pattern string) Directory {
 func accessPointOfPV(pv *corev1.PersistentVolume) Directory {
 	fileSystem, directory, _ := strings.Cut(pv.Annotations[wellknown.AnnDirectory], ":")
 	return at(AccessPoint, fileSystem, directory, true)
+}
+
+func namedVolumeOfPV(pv *corev1.PersistentVolume) Directory {
+	attributes := values(pv.Spec.CSI.VolumeAttributes)
+	return namedVolume(attributes, attributes.get(keyVolName))
+}
+
+func namedVolume(v values, name string) Directory {
+	masters := v.get(keyMasters)
+	if masters == "" {
+		return Directory{}
+	}
+	return at(NamedVolume, masters, name, true)
+}
+
+func filerOfPV(pv *corev1.PersistentVolume) Directory {
+	attribute := values(pv.Spec.CSI.VolumeAttributes).get(keyPath)
+	if attribute == "" {
+		return Directory{}
+	}
+	if path.Clean("/"+attribute) == path.Clean("/"+pv.Spec.CSI.VolumeHandle) {
+		d := at(Filer, "", attribute, true)
+		d.Secret = deletionSecret(pv)
+		return d
+	}
+
+	// A provisioned volume with another handle belongs to another kind of driver, whose volumes
+	// must not cost memory here. The name shows that it was provisioned, whereas annotations and
+	// attributes are often copied into a hand-written PersistentVolume.
+	if claim := pv.Spec.ClaimRef; claim != nil && volume.NamedAfter(pv.Name, claim.UID) {
+		return Directory{}
+	}
+	return at(Filer, "", attribute, false)
 }
 
 // at returns the directory in the one spelling that is compared; none if the path is empty.

@@ -1,0 +1,23 @@
+package directory
+
+import (
+	"strings"
+	"unicode"
+
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// FixesHandle reports whether the parameters of a request spell out every element of the handle, so
+// that the class means to give this volume to all its claims. A mistake would let two claims share
+// a volume, so unlike provisioning.MayBeOlder, it accepts no partial match and no claim's name.
+func FixesHandle(parameters map[string]string, handle string) bool {
+	elements := sets.New("") // A slash at either end of the handle needs no parameter.
+	for key, value := range parameters {
+		if !strings.HasPrefix(key, wellknown.ReservedPrefix) {
+			elements.Insert(strings.Split(value, "/")...)
+		}
+	}
+	return strings.ContainsFunc(handle, unicode.IsLetter) && elements.HasAll(strings.Split(handle, "/")...)
+}
