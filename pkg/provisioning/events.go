@@ -71,7 +71,8 @@ func eventNotSaved(pvName string, err error) Event {
 func eventBackToRejected(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
 		"The driver rejects the changed StorageClass for this volume, so the earlier PersistentVolume is retried. "+
-			"Allow that PersistentVolume, or recreate the PVC: %v", err)}
+			"Allow that PersistentVolume, or recreate the PVC. The driver is not asked again until the StorageClass changes, "+
+			"so recreate the PVC, which is still empty, if you have removed the volume or corrected the Secret: %v", err)}
 }
 
 // EventStuck is for an operation of an earlier process that cannot be continued.

@@ -27,7 +27,8 @@ const (
 	ReportUnrecorded ReportReason = "unrecorded"
 	// ReportRetained: the PersistentVolume of an orphaned operation stays, because its class says Retain.
 	ReportRetained ReportReason = "retained"
-	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory or the data of another claim.
+	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory or the data of another claim,
+	// or may be older than its request.
 	ReportShared ReportReason = "shared"
 	// ReportKept: a PersistentVolume without a claim is deleted and its volume is kept, or a volume that is too small
 	// is kept because its class says Retain.
@@ -39,17 +40,32 @@ var ErrUnattended = errors.New("another provisioner may have served the PVC mean
 
 // LookFor returns the report for an operation that ends although its volume may exist.
 func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
-	advice := adviceFor(plan, "Look for it in the storage system and delete it there unless a PersistentVolume has it or somebody needs its data. "+
-		"If the operation's Lease was restored from a backup, the volume may belong to another cluster")
+	advice := "Look for it in the storage system and delete it there unless a PersistentVolume has it or somebody needs its data. " +
+		"If the operation's Lease was restored from a backup, the volume may belong to another cluster"
+	if reason == ReportShared {
+		advice = adviceToKeep
+	}
+
 	return Report{Plan: plan, Reason: reason, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"Driver %s may have a volume %q without a PersistentVolume. %s. Its operation has ended: %s",
-			m.Driver, plan.VolumeName(), advice, cause),
+			m.Driver, plan.VolumeName(), adviceFor(plan, advice), cause),
 	}}
 }
 
-const adviceToDelete = "To delete the volume with its data, set spec.persistentVolumeReclaimPolicy to Delete"
+const (
+	adviceToDelete = "To delete the volume with its data, set spec.persistentVolumeReclaimPolicy to Delete"
+	adviceToKeep   = "Look for it in the storage system, but note that it may hold data that never belonged to this PVC"
+)
+
+// adviceForRetained returns the advice for an orphaned volume that is saved with Retain.
+func adviceForRetained(plan *Plan, handle string) string {
+	if MayBeOlder(plan.Request, handle) {
+		return adviceFor(plan, adviceToKeep)
+	}
+	return adviceFor(plan, adviceToDelete)
+}
 
 // adviceFor returns the advice on how to get rid of the volume of the plan, unless following it could erase the data of
 // other claims, such as their whole container.
@@ -74,22 +90,22 @@ func (m Machine) reportReplaced(plan *Plan) Report {
 	}}
 }
 
-func (m Machine) reportUnattended(plan *Plan) Report {
+func (m Machine) reportUnattended(plan *Plan, handle string) Report {
 	return Report{Plan: plan, Reason: ReportUnattended, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its PVC meanwhile, "+
 				"so the volume may hold data. %s",
-			plan.VolumeName(), m.Driver, adviceFor(plan, adviceToDelete)),
+			plan.VolumeName(), m.Driver, adviceForRetained(plan, handle)),
 	}}
 }
 
-func (m Machine) reportRetained(plan *Plan) Report {
+func (m Machine) reportRetained(plan *Plan, handle string) Report {
 	return Report{Plan: plan, Reason: ReportRetained, Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"PersistentVolume %s of driver %s was finished after its PVC no longer needed it. It stays, because its StorageClass specifies Retain. %s",
-			plan.VolumeName(), m.Driver, adviceFor(plan, adviceToDelete)),
+			plan.VolumeName(), m.Driver, adviceForRetained(plan, handle)),
 	}}
 }
 

@@ -324,9 +324,9 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 	switch {
 	case in.Retained:
-		actions = append(actions, m.reportUnattended(s.Plan))
+		actions = append(actions, m.reportUnattended(s.Plan, s.Handle))
 	case in.Orphaned && s.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
-		actions = append(actions, m.reportRetained(s.Plan))
+		actions = append(actions, m.reportRetained(s.Plan, s.Handle))
 	}
 	actions = append(actions, EndOperation{m.holdUntil(s.Operation)})
 	if in.Claim != nil {

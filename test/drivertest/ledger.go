@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 // volume is a volume that the driver has created for this run.
@@ -48,6 +49,9 @@ func (l *ledger) created(request *csi.CreateVolumeRequest, id string, err error)
 		l.uncertain = append(l.uncertain, name)
 	case l.before.Has(id):
 		l.fatal = fmt.Errorf("CreateVolume for %s returned %s, which existed before this run and is not deleted", name, id)
+	case provisioning.MayBeOlder(request, id):
+		l.fatal = fmt.Errorf("CreateVolume for %s returned %s, which is named after a parameter or the PVC, "+
+			"so it may have existed before this run and is not deleted; use a class that gives each volume a new name", name, id)
 	case known < 0:
 		if twin >= 0 {
 			l.findings = append(l.findings, fmt.Sprintf("DOUBLED: %s became both %s and %s", name, l.volumes[twin].id, id))

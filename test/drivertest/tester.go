@@ -47,7 +47,8 @@ func (t *tester) run(ctx context.Context) (err error) {
 		len(scenarios), t.manifest.claim.Spec.Resources.Requests.Storage(), t.address)
 	t.Printf("It deletes them whatever the reclaim policy and the annotations of the class, also after Ctrl-C.\n")
 	t.Printf("WARNING: some drivers return an existing directory, share or bucket, by parameters that this test does not know.\n" +
-		"It then ERASES that data. If this class may do so, press Ctrl-C now, before the first volume is created.\n")
+		"Unless the volume's ID reveals it, the test then ERASES that data.\n" +
+		"If this class may do so, press Ctrl-C now, before the first volume is created.\n")
 	if t.driver, err = csiproxy.Dial(t.address); err != nil {
 		return err
 	}

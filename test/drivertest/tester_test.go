@@ -280,6 +280,20 @@ func TestVolumeThatExistedBeforeIsNeverDeleted(t *testing.T) {
 	e.check(t, "existed before this run")
 }
 
+func TestRunStopsAtAVolumeThatMayBeOlder(t *testing.T) {
+	t.Parallel()
+	e := newEnvironment(t, plainClass+"parameters: {path: /existing}", memdriver.Habits{DirectoryParameter: "path", HandleIsDirectory: true})
+	e.cluster = cluster.Shared(t)
+	e.mustFail(t.Context(), t)
+
+	if !strings.Contains(e.output.String(), "may have existed before this run") {
+		t.Error("the output does not say why the run has stopped")
+	}
+	if calls := e.mock.Calls("DeleteVolume"); len(calls) > 0 {
+		t.Errorf("calls %v, want none", calls)
+	}
+}
+
 func TestVolumesThatAnswersHideAreReported(t *testing.T) {
 	t.Parallel()
 	e := newEnvironment(t, plainClass, memdriver.Habits{ListExtra: []string{"undead"}})

@@ -52,6 +52,8 @@ func (h Habits) directoryID(request *csi.CreateVolumeRequest) (string, bool) {
 	switch {
 	case directory == "":
 		return "", false
+	case h.HandleIsDirectory:
+		return directory, true
 	case h.HandleNamesAccount:
 		account := cmp.Or(parameters["storageAccount"], "chosen")
 		return accountMark + strings.Join([]string{account, directory, "", name, parameters[claimNamespace]}, "#"), true

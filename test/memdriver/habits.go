@@ -81,6 +81,8 @@ type Habits struct {
 	// DirectoryAttributes returns the parameters, such as server and share, as attributes of the volume. That of
 	// DirectoryParameter has its placeholders filled in.
 	DirectoryAttributes bool
+	// HandleIsDirectory makes the directory itself the ID, so all requests for it get the same one.
+	HandleIsDirectory bool
 	// HandleNamesAccount makes the directory a share of the account in the parameter storageAccount, or of one that the
 	// driver chooses. The ID is group#<account>#<share>##<name>#<namespace>.
 	HandleNamesAccount bool

@@ -74,7 +74,8 @@ type Controller struct {
 	locks      *loop.Locks
 	deletions  *deletions.Tracker
 	claims     *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
-	unsaved    *loop.Loop[types.UID] // claims whose PersistentVolume is not saved; this queue has no Gate
+	unsaved    *loop.Loop[types.UID] // claims whose PersistentVolume is not saved
+	saveLimit  saveLimit             // the only Gate of unsaved, which needs neither the driver nor the leader lease
 	// busyWorkers limits the workers and the tasks of a stop together to Workers.
 	busyWorkers *semaphore.Weighted
 
@@ -177,8 +178,15 @@ func (c *Controller) newQueues(cfg Config) error {
 	if driver, ok := cfg.Driver.(optional.Reconnector); ok {
 		driver.OnReconnect(c.claims.DriverReconnected)
 	}
+
+	c.saveLimit = newSaveLimit()
 	c.unsaved, err = loop.New(loop.Config[types.UID]{
-		Name: "unsavedpvs", Workers: saveWorkers, RetryStart: saveRetryStart, RetryMax: saveRetryMax,
+		Name:       "unsavedpvs",
+		Workers:    saveWorkers,
+		Gate:       c.saveLimit.wait,
+		RetryStart: saveRetryStart,
+		RetryMax:   saveRetryMax,
+		Flow:       c.flowOf,
 	})
 	return err
 }

@@ -143,11 +143,8 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return provisioning.Created{PV: pv, Handle: resp.GetVolume().GetVolumeId()}
 	}
 	if unusable != "" {
-		switch {
-		case c.mayBeAnothers(plan, unusable):
-			return c.keepUnusable(ctx, p, unusable, err)
-		case plan.MayBeImported(err):
-			return c.keepImported(ctx, p, unusable, err)
+		if kept := c.keepIfInDoubt(ctx, p, unusable, err); kept != nil {
+			return kept
 		}
 		err = provisioning.AfterCleanup(plan.VolumeName(), err, c.cleanUp(ctx, op, unusable, secrets))
 	}
@@ -155,6 +152,24 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 	failed.Call.Outcome = outcome.Of(err)
 	failed.Call.MayBeRunning = failed.Call.Outcome == outcome.Background // the volume exists
 	return failed
+}
+
+// keepIfInDoubt returns the input for an unusable volume that may hold somebody's data, or nil if
+// the volume can be deleted. cause says why it is unusable.
+func (c *Controller) keepIfInDoubt(ctx context.Context, p *pass, handle string, cause error) provisioning.Input {
+	op := p.operation()
+	// A new leader learns of a deletion from the API server, before its cache does.
+	orphaned := provisioning.IsOrphaned(p.cached) || !op.Progress.OrphanedSince.IsZero()
+
+	switch {
+	case orphaned && !op.Plan.MayBeImported(cause) && cleanupMustKeep(op, handle):
+		return keepOlder(handle)
+	case c.mayBeAnothers(op.Plan, handle):
+		return c.keepUnusable(ctx, p, handle, cause)
+	case op.Plan.MayBeImported(cause):
+		return c.keepImported(ctx, p, handle, cause)
+	}
+	return nil
 }
 
 // keepImported ends the operation without deleting a volume that is too small and may be imported. cause has the sizes.

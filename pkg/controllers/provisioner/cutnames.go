@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -32,7 +33,7 @@ func (c *Controller) nameMayCollide(plan *provisioning.Plan) bool {
 // refuseTakenVolume returns the input for a new volume that is another claim's, or of which that is unknown. It
 // returns nil if the volume may be saved.
 func (c *Controller) refuseTakenVolume(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
-	if !c.nameMayCollide(s.Plan) {
+	if !c.nameMayCollide(s.Plan) || directory.FixesHandle(s.Plan.Request.GetParameters(), s.Handle) {
 		return nil
 	}
 	holder, err := c.holderOf(ctx, p, s.Handle)

@@ -62,7 +62,7 @@ func TestRejectedPVIsSavedIfTheDriverRefusesTheCorrectedClass(t *testing.T) {
 		t.Run(code.String(), func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
 				w.conflict(answer{code: code})
-				if len(w.events.having("Allow that PersistentVolume, or recreate the PVC", code.String())) != 1 {
+				if len(w.events.having("Allow that PersistentVolume, or recreate the PVC", "removed the volume or corrected the Secret", code.String())) != 1 {
 					t.Errorf("no event has the way out: %v", w.events.having())
 				}
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
@@ -45,9 +46,13 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 // isOrphaned is Unsaved.IsOrphaned. It asks the API server if that decides about data, or if the cache of a new leader
 // may not have the claim yet.
 func (c *Controller) isOrphaned(ctx context.Context, p *pass, s provisioning.Unsaved) (bool, error) {
-	if !s.Progress.Unattended && (p.cached != nil || p.caughtUp) {
+	// An outdated claim would give an older volume a PersistentVolume, which is released at once.
+	outdatedWillDo := p.cached != nil && !cleanupMustKeep(s.Operation, s.Handle)
+	cacheWillDo := p.caughtUp || outdatedWillDo
+	if cacheWillDo && !s.Progress.Unattended {
 		return s.IsOrphaned(p.cached), nil
 	}
+
 	claim, err := c.liveClaim(ctx, p)
 	return err == nil && s.IsOrphaned(claim), err
 }
@@ -67,7 +72,13 @@ func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsav
 			return refused
 		}
 	}
+
 	pv := s.ToSave(orphaned)
+	wouldBeDeleted := orphaned && !guard.Retains(pv)
+	if wouldBeDeleted && cleanupMustKeep(s.Operation, s.Handle) {
+		return c.keepOlderUnlessSaved(ctx, s)
+	}
+
 	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
 	switch refused.Err = err; {
 	case err == nil:
@@ -121,7 +132,7 @@ func (c *Controller) isUnwanted(ctx context.Context, p *pass, s provisioning.Uns
 	if !apierr.Refused(err) || apierrors.IsNotFound(err) {
 		return false
 	}
-	if !s.IsUnwanted(nil) { // not even if the claim is gone
+	if !s.IsUnwanted(p.cached) { // If the cache is behind, a later retry sees the deletion.
 		return false
 	}
 	if claim, err := c.liveClaim(ctx, p); err != nil || !s.IsUnwanted(claim) {
@@ -150,6 +161,10 @@ func (c *Controller) deleteUnsaved(ctx context.Context, p *pass, extra bool) pro
 	if !ok {
 		return nil
 	}
+	if cleanupMustKeep(s.Operation, s.Handle) {
+		return keepOlder(s.Handle)
+	}
+
 	secret, err := c.readSecret(ctx, s.Plan)
 	if err == nil {
 		_, err = c.deleteUnused(c.withMigrated(ctx, s.Plan.Translated), s.Plan, s.Handle, cluster.SecretValues(secret))
@@ -174,6 +189,7 @@ func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result
 	return c.withPass(ctx, uid, c.unsaved.Add, func(p *pass) loop.Result {
 		next := c.saveAgain(ctx, p)
 		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
+			c.saveLimit.countFailure()
 			return next
 		}
 		if next != loop.Done() { // the queue of claims continues
