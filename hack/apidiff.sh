@@ -10,7 +10,7 @@ source hack/build-flags.sh
 baseline=bef20b45418f04e6fb6a1517f9ee378bab2d7a4c
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
-  echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; run 'git fetch --unshallow'"
+  echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; in a shallow clone, run 'git fetch --unshallow', or else see RELEASING.md"
   exit 77
 fi
 

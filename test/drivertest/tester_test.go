@@ -65,6 +65,7 @@ type environment struct {
 
 func newEnvironment(t *testing.T, class string, habits memdriver.Habits) *environment {
 	t.Helper()
+	cluster.Integration(t)
 	name := "driver-" + rand.String(8)
 	e := &environment{mock: memdriver.Serve(t, memdriver.Config{Name: name, Topology: map[string]string{"zone": "a"}})}
 	e.tester = &tester{Console: console.New(&e.output), options: options{
