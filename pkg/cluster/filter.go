@@ -176,7 +176,7 @@ func (w *filteredWatch) forward(ctx context.Context, event watch.Event, object m
 	var onceSent func()
 	switch event.Type {
 	case watch.Added, watch.Modified:
-		if needed := w.needs(event.Object); needed || w.held.Has(name) {
+		if needed := w.needs(event.Object); needed || w.held.Has(name) || w.listed.Has(name) {
 			onceSent = func() { w.hold(name, needed) }
 		} else {
 			// The version must advance all the same, for Informers.CaughtUp and to resume the watch.
