@@ -116,6 +116,9 @@ type Controller struct {
 	startedAt       time.Time
 	caughtUpAtStart bool
 
+	// claimReads are the reads of the PVCs of twins, by namespace and name.
+	claimReads sharedRead[*corev1.PersistentVolumeClaim]
+
 	holders guard.Holders
 	queue   *loop.Loop[string] // names of PersistentVolumes to delete
 }

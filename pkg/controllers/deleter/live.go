@@ -91,24 +91,6 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 	return nil
 }
 
-// readUncachedClaims reads the PVCs of released twins that the cache of a node lacks. It may have
-// dropped a Bound one, which holds its twin and so the data.
-func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) (err error) {
-	if c.reader.Node == "" {
-		return nil
-	}
-	for _, twin := range live.twins {
-		name := guard.ClaimOf(twin)
-		if !volume.ShouldDelete(twin) || c.cache.Claim(name.Namespace, name.Name) != nil {
-			continue
-		}
-		if live.claims[name], err = c.reader.Claimant(ctx, twin); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (c *Controller) readTwin(ctx context.Context, live *liveObjects, name string) error {
 	twin, err := c.reader.LivePVNamed(ctx, name)
 	if live.twins[name] = twin; err != nil || twin == nil || !volume.ShouldDelete(twin) {

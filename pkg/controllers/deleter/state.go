@@ -23,6 +23,9 @@ type state struct {
 	wakeUps    wakeUps
 	release
 
+	// unclaimedVersion is the resource version that the cached PV had when a node found its PVC gone.
+	unclaimedVersion string
+
 	// promised are the copies that the PersistentVolume still has to get.
 	promised copies
 	// confirmedDelay is a value of its delay that counts although delay.PredatesDays, because this process has seen the

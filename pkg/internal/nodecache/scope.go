@@ -125,7 +125,8 @@ func (s *Scope) NeedsClaim(claim *corev1.PersistentVolumeClaim) bool {
 	}
 
 	// The remaining conditions depend on which object has arrived first, so no guard may rely on
-	// them. They save requests and waiting time.
+	// them alone. They save requests and waiting time. The deleter does rely on getting a PVC that is
+	// created while a cached local PV names it.
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	hasLocalPV := s.isLocal(s.caches.PV(claim.Spec.VolumeName)) || slices.ContainsFunc(s.caches.PVsNaming(name), s.isLocal)
 	return hasLocalPV || slices.ContainsFunc(s.caches.ClaimsBySource(source.ClaimKey(name.Namespace, name.Name)), s.selectsNode)
