@@ -69,6 +69,7 @@ func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error)
 // distrust makes the cache list again. That is needed even if the API server reaches its version, because a restored
 // etcd does so with other changes.
 func (c *Cache) distrust() {
+	c.catchUp.noteAhead()
 	c.distrusted.Store(true)
 	if running := c.watcher.Load(); running != nil {
 		(*running).Stop()

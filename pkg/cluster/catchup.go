@@ -25,7 +25,8 @@ const catchUpRetry = time.Second
 
 // CatchUp reads from the API server the resource version that each cache must reach for CaughtUp. It retries until it has
 // all of them or ctx ends. Call it after WaitForSync, and after this process has become the leader: then the changes of
-// earlier processes are older than these versions.
+// earlier processes are older than these versions. For a few more seconds, or until ctx ends, it looks
+// in the background for a bookmark that lets a cache catch up sooner.
 func (i *Informers) CatchUp(ctx context.Context) {
 	var reading sync.WaitGroup
 	for _, c := range []*Cache{i.claims, i.pvs, i.attachments} {
@@ -59,6 +60,7 @@ func (c *Cache) readVersion(ctx context.Context) {
 			return false, nil
 		}
 		c.catchUp.setTarget(version)
+		go c.guard(func() { c.catchUpByBookmark(ctx, version) })
 		return true, nil
 	})
 }
@@ -84,6 +86,9 @@ type catchUp struct {
 	mu      sync.Mutex
 	version string // the target; "" until it is read
 	done    bool
+	// wasAhead means that the cache may hold objects from before a restore of etcd. The changes since
+	// its version then don't tell what it lacks.
+	wasAhead bool
 }
 
 // setTarget sets the resource version to reach.
@@ -91,6 +96,22 @@ func (u *catchUp) setTarget(version string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.version, u.done = version, false
+}
+
+// lowerTarget replaces the target with a version after which the resource didn't change until then.
+func (u *catchUp) lowerTarget(target, lastChange string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.version == target && !u.wasAhead {
+		u.version = lastChange
+	}
+}
+
+// noteAhead records that the cache was ahead of the API server.
+func (u *catchUp) noteAhead() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.wasAhead = true
 }
 
 // skip says that there is nothing to catch up with.
@@ -106,8 +127,13 @@ func (u *catchUp) reached(stored func() string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.done {
-		order, err := resourceversion.CompareResourceVersion(stored(), u.version)
-		u.done = err == nil && order >= 0
+		u.done = isAtLeast(stored(), u.version)
 	}
 	return u.done
+}
+
+// isAtLeast compares two resource versions. It returns false if they can't be compared.
+func isAtLeast(version, target string) bool {
+	order, err := resourceversion.CompareResourceVersion(version, target)
+	return err == nil && order >= 0
 }

@@ -72,6 +72,9 @@ func (s *script) watch(ctx context.Context, o metav1.ListOptions) (watch.Interfa
 	if o.SendInitialEvents != nil {
 		return nil, errors.New("no streamed lists")
 	}
+	if isBookmarkWatch(o) {
+		return watch.NewEmptyWatch(), nil
+	}
 	w := watch.NewFake()
 	go func() {
 		for {

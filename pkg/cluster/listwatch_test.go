@@ -68,7 +68,10 @@ func (s *oldServer) List(_ context.Context, o metav1.ListOptions) (runtime.Objec
 	return list, s.err
 }
 
-func (s *oldServer) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
+func (s *oldServer) Watch(_ context.Context, o metav1.ListOptions) (watch.Interface, error) {
+	if isBookmarkWatch(o) {
+		return watch.NewEmptyWatch(), nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.watcher = watch.NewRaceFreeFake()

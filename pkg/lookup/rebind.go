@@ -36,14 +36,12 @@ func (r *Reader) CachedNamesakes(claim *corev1.PersistentVolumeClaim) []*corev1.
 // NamesakeNames returns the names of the PersistentVolumes that may refer to a claim of this one's name. Until the cache
 // has caught up, it also looks at a list that all callers share.
 func (r *Reader) NamesakeNames(ctx context.Context, claim *corev1.PersistentVolumeClaim) ([]string, error) {
-	caughtUp := r.Cache.CaughtUp(cluster.PVs) // first: the cache may catch up after it was read
-	cached := r.CachedNamesakes(claim)
-	listed, err := r.listedNamesakes.get(ctx, caughtUp, r.listNamesakes)
+	listed, err := r.listedNamesakes.get(ctx, r.Cache, cluster.PVs, r.listNamesakes)
 	if err != nil {
 		return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 	}
 	names := slices.Clone(listed[namesakeKey(claim.Namespace, claim.Name)])
-	for _, pv := range cached {
+	for _, pv := range r.CachedNamesakes(claim) {
 		names = append(names, pv.Name)
 	}
 	return names, nil

@@ -5,16 +5,21 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/singleflight"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
+
+// caughtUpPoll is how often a running list checks whether it is still needed.
+const caughtUpPoll = 50 * time.Millisecond
 
 // nameIndex has the names of objects by a key.
 type nameIndex map[string][]string
@@ -29,23 +34,44 @@ type sharedList[Index nameIndex | *volumeList] struct {
 
 // get returns the read-only index of the listed objects, which may have changed by now; nil if the cache has caught up.
 // Concurrent callers also share the error of a list, and the next caller tries again.
-func (s *sharedList[Index]) get(ctx context.Context, caughtUp bool, list func(context.Context) (Index, error)) (Index, error) {
-	if caughtUp {
+//
+// The list is canceled once the cache has caught up, so the caller must read the cache afterwards.
+func (s *sharedList[Index]) get(
+	ctx context.Context, cache Cache, resource cluster.Resource, list func(context.Context) (Index, error),
+) (Index, error) {
+	if cache.CaughtUp(resource) {
 		s.index.Store(nil)
 		return nil, nil
 	}
+
 	result, err, _ := s.listing.Do("", func() (any, error) {
 		if index := s.index.Load(); index != nil {
 			return *index, nil
 		}
+		ctx, cancel := untilCaughtUp(ctx, cache, resource)
+		defer cancel()
 		index, err := list(ctx)
 		if err == nil {
 			s.index.Store(&index)
 		}
 		return index, err
 	})
+	if err != nil && cache.CaughtUp(resource) {
+		return nil, nil //nolint:nilerr // The list is no longer needed.
+	}
 	index, _ := result.(Index)
 	return index, err
+}
+
+// untilCaughtUp returns a context that also ends when the cache has caught up.
+func untilCaughtUp(ctx context.Context, cache Cache, resource cluster.Resource) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		caughtUp := func(context.Context) (bool, error) { return cache.CaughtUp(resource), nil }
+		_ = wait.PollUntilContextCancel(ctx, caughtUpPoll, false, caughtUp) // It fails only if ctx ends.
+	}()
+	return ctx, cancel
 }
 
 // volumeList has the PersistentVolumes of the driver as they were at the takeover.
@@ -59,7 +85,7 @@ type volumeList struct {
 
 // listedVolumes returns nil if the cache has caught up.
 func (r *Reader) listedVolumes(ctx context.Context) (*volumeList, error) {
-	return r.listedPVs.get(ctx, r.Cache.CaughtUp(cluster.PVs), r.listPVs)
+	return r.listedPVs.get(ctx, r.Cache, cluster.PVs, r.listPVs)
 }
 
 func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {

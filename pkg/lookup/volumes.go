@@ -114,11 +114,10 @@ func (r *Reader) CheckDetached(pv *corev1.PersistentVolume) error {
 
 // CheckDetachedLive is CheckDetached, and until the cache has caught up it also looks at a list that all callers share.
 func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVolume) error {
-	caughtUp := r.Cache.CaughtUp(cluster.Attachments) // first: the cache may catch up after it was read
 	if err := r.CheckDetached(pv); err != nil {
 		return err
 	}
-	listed, err := r.listedAttachments.get(ctx, caughtUp, r.listAttachments)
+	listed, err := r.listedAttachments.get(ctx, r.Cache, cluster.Attachments, r.listAttachments)
 	if err != nil {
 		return fmt.Errorf("list VolumeAttachments of PersistentVolume %s: %w", pv.Name, err)
 	}

@@ -147,6 +147,12 @@ func (s *largeStage) nextVolume(ctx context.Context) (time.Duration, error) {
 // awaitWatches waits until the program watches as much as after its start. Each cache has its
 // own backoff, so one may list long after the next volume was provisioned.
 func (s *largeStage) awaitWatches(ctx context.Context) error {
+	// A new leader opens additional watches for three seconds, which the first count must not include.
+	if s.watches == 0 {
+		if err := sleep(ctx, 5*time.Second); err != nil {
+			return err
+		}
+	}
 	return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (bool, error) {
 		watches, err := s.countWatches(ctx)
 		s.watches = cmp.Or(s.watches, watches)

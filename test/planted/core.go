@@ -43,6 +43,10 @@ var coreFaults = []coreFault{
 		caches, "!o.Election.Enabled", "$ANCHOR || $ON",
 	},
 	{
+		"CaughtUpWithoutAChange", only("pkg/cluster", "TestBookmarkEndsTheCatchingUpOnlyIfNoChangeIsMissing"),
+		"pkg/cluster/bookmark.go", "lastChange = version", skipped,
+	},
+	{
 		"NodesNotAwaited", only(e2e, "TestMissingRightIsReported/without_nodes_nothing_works_with_topology"),
 		caches, `informers.Require("nodes and csinodes.storage.k8s.io", index.HasSynced, index.LastError)`, skipped,
 	},

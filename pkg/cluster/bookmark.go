@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/klog/v2"
+)
+
+const (
+	// bookmarkWatchSeconds is the timeout of a watch whose purpose is to get a bookmark. The API
+	// server sends one about two seconds before a watch times out, and otherwise once a minute.
+	bookmarkWatchSeconds int64 = 3
+	// bookmarkWatchLimit ends that watch if the API server doesn't.
+	bookmarkWatchLimit = 10 * time.Second
+)
+
+// catchUpByBookmark lowers the target to the last change of the cache's own resource, if a second
+// watch shows which one that is. The target counts the writes to all resources, so a cache can have
+// every change and still not reach it until its own watch gets a bookmark.
+func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
+	// A watch without a specific version would start from the present, and so hide deletions.
+	stored := c.GetIndexer().LastStoreSyncResourceVersion()
+	if stored == "" || stored == anyVersion || isAtLeast(stored, target) {
+		return
+	}
+
+	logger := klog.FromContext(ctx).V(4)
+	lastChange, err := c.lastChangeBetween(ctx, stored, target)
+	if err != nil {
+		logger.Info("Cannot tell which changes the cache lacks", "resource", c.name, "err", err)
+		return
+	}
+	c.catchUp.lowerTarget(target, lastChange)
+	logger.Info("Found the last change that the cache needs", "resource", c.name, "version", lastChange)
+}
+
+// lastChangeBetween returns the version from which a cache that is at the version from has all
+// changes up to target. The watch bypasses the filter, which turns changes into bookmarks.
+func (c *Cache) lastChangeBetween(ctx context.Context, from, target string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, bookmarkWatchLimit)
+	defer cancel()
+	w, err := c.watch(ctx, metav1.ListOptions{
+		ResourceVersion:     from,
+		AllowWatchBookmarks: true,
+		TimeoutSeconds:      new(bookmarkWatchSeconds),
+	})
+	if err != nil {
+		return "", err
+	}
+	defer w.Stop()
+
+	lastChange := from
+	for !isAtLeast(lastChange, target) {
+		eventType, version, err := nextEvent(ctx, w)
+		switch {
+		case err != nil:
+			return "", err
+		case eventType != watch.Bookmark:
+			lastChange = version
+		case isAtLeast(version, target):
+			return lastChange, nil
+		}
+	}
+	return target, nil // The same change takes the cache to the target.
+}
+
+// nextEvent returns the type and the resource version of the next change or bookmark.
+func nextEvent(ctx context.Context, w watch.Interface) (watch.EventType, string, error) {
+	select {
+	case <-ctx.Done():
+		return "", "", context.Cause(ctx)
+	case event, open := <-w.ResultChan():
+		if !open {
+			return "", "", errors.New("the watch has ended")
+		}
+		object, isObject := event.Object.(metav1.Object)
+		if !isObject {
+			return "", "", apierrors.FromObject(event.Object)
+		}
+		return event.Type, object.GetResourceVersion(), nil
+	}
+}
