@@ -17,9 +17,11 @@ const (
 	bookmarkWatchSeconds int64 = 3
 	// bookmarkWatchLimit ends that watch if the API server doesn't.
 	bookmarkWatchLimit = 10 * time.Second
+	// ownBookmarkLimit is the time within which a cache gets a bookmark, unless its watch is stuck.
+	ownBookmarkLimit = 2 * time.Minute
 )
 
-// catchUpByBookmark lowers the target to the last change of the cache's own resource, if a second
+// catchUpByBookmark makes it enough for the cache to have the last change of its resource, if a second
 // watch shows which one that is. The target counts the writes to all resources, so a cache can have
 // every change and still not reach it until its own watch gets a bookmark.
 func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
@@ -29,14 +31,28 @@ func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
 		return
 	}
 
-	logger := klog.FromContext(ctx).V(4)
 	lastChange, err := c.lastChangeBetween(ctx, stored, target)
-	if err != nil {
-		logger.Info("Cannot tell which changes the cache lacks", "resource", c.name, "err", err)
-		return
+	if err == nil && lastChange != target {
+		err = c.trustUntilNextChange(ctx, target, lastChange)
 	}
-	c.catchUp.lowerTarget(target, lastChange)
-	logger.Info("Found the last change that the cache needs", "resource", c.name, "version", lastChange)
+	klog.FromContext(ctx).V(4).Info("Stopped the additional watch of a cache", "resource", c.name, "lastChange", lastChange, "err", err)
+}
+
+// trustUntilNextChange lets lastChange stand in for the target for as long as it is the last one. The
+// next change takes a working cache past the target, but a cache whose watch is stuck would miss it.
+func (c *Cache) trustUntilNextChange(ctx context.Context, target, lastChange string) error {
+	ctx, cancel := context.WithTimeout(ctx, ownBookmarkLimit)
+	defer cancel()
+	w, err := c.watch(ctx, metav1.ListOptions{ResourceVersion: target})
+	if err != nil {
+		return err
+	}
+	defer w.Stop()
+
+	c.catchUp.setLastChange(target, lastChange)
+	defer c.catchUp.setLastChange(target, "")
+	_, _, err = nextEvent(ctx, w)
+	return err
 }
 
 // lastChangeBetween returns the version from which a cache that is at the version from has all

@@ -24,11 +24,17 @@ type newLeader struct {
 	*Informers
 	ownWatch    *watch.RaceFreeFakeWatcher
 	secondWatch *watch.RaceFreeFakeWatcher
+	// laterChanges is the watch that starts from the target.
+	laterChanges *watch.RaceFreeFakeWatcher
 }
 
 func startNewLeader(t *testing.T) *newLeader {
 	t.Helper()
-	l := &newLeader{ownWatch: watch.NewRaceFreeFake(), secondWatch: watch.NewRaceFreeFake()}
+	l := &newLeader{
+		ownWatch:     watch.NewRaceFreeFake(),
+		secondWatch:  watch.NewRaceFreeFake(),
+		laterChanges: watch.NewRaceFreeFake(),
+	}
 	l.ownWatch.Action(watch.Bookmark, endOfList(5))
 	server := &script{}
 	server.version.Store(20)
@@ -44,6 +50,8 @@ func startNewLeader(t *testing.T) *newLeader {
 					t.Errorf("the options of the second watch (-want +got):\n%s", diff)
 				}
 				return l.secondWatch, nil
+			case options.ResourceVersion == "20":
+				return l.laterChanges, nil
 			case l.ownWatch.IsStopped():
 				return watch.NewRaceFreeFake(), nil // A further streaming list never ends.
 			}
@@ -114,6 +122,39 @@ func TestBookmarkEndsTheCatchingUpOnlyIfNoChangeIsMissing(t *testing.T) {
 				if !l.secondWatch.IsStopped() {
 					t.Error("the second watch is still open")
 				}
+			})
+		})
+	}
+}
+
+func TestStuckCacheIsTrustedOnlyWhileNothingChanges(t *testing.T) {
+	t.Parallel()
+	for name, happen := range map[string]func(*newLeader){
+		"a change":               func(l *newLeader) { l.laterChanges.Add(atVersion(21)) },
+		"changes can't be seen":  func(l *newLeader) { l.laterChanges.Stop() },
+		"no bookmark of its own": func(*newLeader) { time.Sleep(ownBookmarkLimit) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				l := startNewLeader(t)
+				expectCaughtUp := func(want bool) {
+					t.Helper()
+					synctest.Wait()
+					if got := l.CaughtUp(PVs); got != want {
+						t.Fatalf("CaughtUp = %t, want %t", got, want)
+					}
+				}
+
+				l.CatchUp(t.Context())
+				l.secondWatch.Action(watch.Bookmark, atVersion(20))
+				expectCaughtUp(true)
+
+				happen(l)
+				expectCaughtUp(false)
+
+				l.ownWatch.Add(atVersion(21))
+				expectCaughtUp(true)
 			})
 		})
 	}

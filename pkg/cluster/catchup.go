@@ -25,8 +25,8 @@ const catchUpRetry = time.Second
 
 // CatchUp reads from the API server the resource version that each cache must reach for CaughtUp. It retries until it has
 // all of them or ctx ends. Call it after WaitForSync, and after this process has become the leader: then the changes of
-// earlier processes are older than these versions. For a few more seconds, or until ctx ends, it looks
-// in the background for a bookmark that lets a cache catch up sooner.
+// earlier processes are older than these versions. Watches that let a cache catch up sooner continue
+// in the background for about two minutes at most, or until ctx ends.
 func (i *Informers) CatchUp(ctx context.Context) {
 	var reading sync.WaitGroup
 	for _, c := range []*Cache{i.claims, i.pvs, i.attachments} {
@@ -86,6 +86,9 @@ type catchUp struct {
 	mu      sync.Mutex
 	version string // the target; "" until it is read
 	done    bool
+	// lastChange is a version below the target, after which the resource is known not to have changed.
+	// It is empty while there is none.
+	lastChange string
 	// wasAhead means that the cache may hold objects from before a restore of etcd. The changes since
 	// its version then don't tell what it lacks.
 	wasAhead bool
@@ -95,15 +98,17 @@ type catchUp struct {
 func (u *catchUp) setTarget(version string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.version, u.done = version, false
+	u.version = version
+	u.lastChange = ""
+	u.done = false
 }
 
-// lowerTarget replaces the target with a version after which the resource didn't change until then.
-func (u *catchUp) lowerTarget(target, lastChange string) {
+// setLastChange sets lastChange, unless there is a newer target by now.
+func (u *catchUp) setLastChange(target, version string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.version == target && !u.wasAhead {
-		u.version = lastChange
+	if u.version == target {
+		u.lastChange = version
 	}
 }
 
@@ -121,15 +126,19 @@ func (u *catchUp) skip() {
 	u.done = true
 }
 
-// reached reports whether the cache has reached the target. stored returns its resource version, "" if that is unknown.
-// Versions that cannot be compared are not reached.
+// reached reports whether the cache has reached the target or lastChange. stored returns its resource
+// version, "" if that is unknown. Versions that cannot be compared are not reached.
 func (u *catchUp) reached(stored func() string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !u.done {
-		u.done = isAtLeast(stored(), u.version)
+	if u.done {
+		return true
 	}
-	return u.done
+
+	version := stored()
+	u.done = isAtLeast(version, u.version)
+	hasLastChange := !u.wasAhead && isAtLeast(version, u.lastChange)
+	return u.done || hasLastChange
 }
 
 // isAtLeast compares two resource versions. It returns false if they can't be compared.

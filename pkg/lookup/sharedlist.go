@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -20,6 +21,9 @@ import (
 
 // caughtUpPoll is how often a running list checks whether it is still needed.
 const caughtUpPoll = 50 * time.Millisecond
+
+// errCaughtUp is the cause with which such a list is canceled.
+var errCaughtUp = errors.New("the cache has caught up")
 
 // nameIndex has the names of objects by a key.
 type nameIndex map[string][]string
@@ -48,30 +52,31 @@ func (s *sharedList[Index]) get(
 		if index := s.index.Load(); index != nil {
 			return *index, nil
 		}
-		ctx, cancel := untilCaughtUp(ctx, cache, resource)
+		listing, cancel := untilCaughtUp(ctx, cache, resource)
 		defer cancel()
-		index, err := list(ctx)
+		index, err := list(listing)
+		if errors.Is(context.Cause(listing), errCaughtUp) {
+			return Index(nil), nil
+		}
 		if err == nil {
 			s.index.Store(&index)
 		}
 		return index, err
 	})
-	if err != nil && cache.CaughtUp(resource) {
-		return nil, nil //nolint:nilerr // The list is no longer needed.
-	}
 	index, _ := result.(Index)
 	return index, err
 }
 
 // untilCaughtUp returns a context that also ends when the cache has caught up.
 func untilCaughtUp(ctx context.Context, cache Cache, resource cluster.Resource) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		defer cancel()
 		caughtUp := func(context.Context) (bool, error) { return cache.CaughtUp(resource), nil }
-		_ = wait.PollUntilContextCancel(ctx, caughtUpPoll, false, caughtUp) // It fails only if ctx ends.
+		if wait.PollUntilContextCancel(ctx, caughtUpPoll, false, caughtUp) == nil {
+			cancel(errCaughtUp)
+		}
 	}()
-	return ctx, cancel
+	return ctx, func() { cancel(nil) }
 }
 
 // volumeList has the PersistentVolumes of the driver as they were at the takeover.

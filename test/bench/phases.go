@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,17 +21,23 @@ type largeStage struct {
 	stage
 	relay *cluster.Relay
 
-	claims  []*corev1.PersistentVolumeClaim // those that were provisioned in this turn
-	apiCPU  time.Duration                   // of the API server when the phase began
-	peak    int64                           // the most memory of any process of this turn
-	watches int                             // see countWatches; zero until the first phase has ended
+	claims []*corev1.PersistentVolumeClaim // those that were provisioned in this turn
+	apiCPU time.Duration                   // of the API server when the phase began
+	peak   int64                           // the most memory of any process of this turn
+
+	// otherWatches are the watches from before the program started. neededWatches also has one for each
+	// cache of the program, and is nil until the first phase has ended. Both are by resource.
+	otherWatches, neededWatches map[string]int
 }
 
-func (s *largeStage) playPhases(ctx context.Context, phases []phase) error {
+func (s *largeStage) playPhases(ctx context.Context, phases []phase) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, caseLimit, fmt.Errorf("not done after %s", caseLimit))
 	defer cancel()
 	defer s.stopProgram()
 	if err := errors.Join(s.settle(ctx), s.collectGarbage(ctx)); err != nil {
+		return err
+	}
+	if s.otherWatches, err = s.countWatches(ctx); err != nil {
 		return err
 	}
 
@@ -144,31 +149,39 @@ func (s *largeStage) nextVolume(ctx context.Context) (time.Duration, error) {
 	return time.Since(began), err
 }
 
-// awaitWatches waits until the program watches as much as after its start. Each cache has its
-// own backoff, so one may list long after the next volume was provisioned.
+// awaitWatches waits until the program watches the same resources as after its start. Each cache has
+// its own backoff, so one may list long after the next volume was provisioned.
 func (s *largeStage) awaitWatches(ctx context.Context) error {
-	// A new leader opens additional watches for three seconds, which the first count must not include.
-	if s.watches == 0 {
-		if err := sleep(ctx, 5*time.Second); err != nil {
-			return err
+	if s.neededWatches == nil {
+		watches, err := s.countWatches(ctx)
+		for resource, n := range watches { // The additional watches of a new leader don't come back.
+			watches[resource] = min(n, s.otherWatches[resource]+1)
 		}
+		s.neededWatches = watches
+		return err
 	}
+
 	return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (bool, error) {
 		watches, err := s.countWatches(ctx)
-		s.watches = cmp.Or(s.watches, watches)
-		return watches >= s.watches, err
+		for resource, needed := range s.neededWatches {
+			if watches[resource] < needed {
+				return false, err
+			}
+		}
+		return true, err
 	})
 }
 
 var volumeWatches = regexp.MustCompile(
-	`apiserver_longrunning_requests{.*resource="(?:persistentvolumes|persistentvolumeclaims|volumeattachments)".*} (\d+)`)
+	`apiserver_longrunning_requests{.*resource="(persistentvolumes|persistentvolumeclaims|volumeattachments)".*} (\d+)`)
 
 // countWatches asks the API server how many watches it serves for the resources that grow with the volumes.
-func (s *largeStage) countWatches(ctx context.Context) (watches int, _ error) {
+func (s *largeStage) countWatches(ctx context.Context) (map[string]int, error) {
+	watches := map[string]int{}
 	metrics, err := s.cluster.Client().CoreV1().RESTClient().Get().AbsPath("/metrics").DoRaw(ctx)
 	for _, match := range volumeWatches.FindAllSubmatch(metrics, -1) {
-		n, _ := strconv.Atoi(string(match[1])) // The pattern admits only digits.
-		watches += n
+		n, _ := strconv.Atoi(string(match[2])) // The pattern admits only digits.
+		watches[string(match[1])] += n
 	}
 	return watches, err
 }

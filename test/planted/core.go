@@ -47,6 +47,10 @@ var coreFaults = []coreFault{
 		"pkg/cluster/bookmark.go", "lastChange = version", skipped,
 	},
 	{
+		"StuckCacheStaysTrusted", only("pkg/cluster", "TestStuckCacheIsTrustedOnlyWhileNothingChanges"),
+		"pkg/cluster/bookmark.go", `defer c.catchUp.setLastChange(target, "")`, skipped,
+	},
+	{
 		"NodesNotAwaited", only(e2e, "TestMissingRightIsReported/without_nodes_nothing_works_with_topology"),
 		caches, `informers.Require("nodes and csinodes.storage.k8s.io", index.HasSynced, index.LastError)`, skipped,
 	},
