@@ -45,6 +45,7 @@ type objectEvents struct {
 type pending struct {
 	event      *corev1.Event
 	replaced   int32                        // the number of held repeats that this one stands for, besides itself
+	isFirst    bool                         // it is the first of its kind, which the spam filter must not drop
 	correlated *record.EventCorrelateResult // nil before the first attempt
 	tries      int
 	responses  int64 // Writer.responses at the last attempt

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"hash/fnv"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -87,24 +86,10 @@ func (r *componentRecorder) AnnotatedEventf(
 		Source:              corev1.EventSource{Component: r.component},
 		ReportingController: r.component,
 	}
-	event.Name = eventName(event)
+	event.Name = eventName(event, message)
 	if r.log {
 		logger.Info("Event occurred", "object", klog.KRef(ref.Namespace, ref.Name), "fieldPath", ref.FieldPath,
 			"kind", ref.Kind, "apiVersion", ref.APIVersion, "type", eventType, "reason", reason, "message", message)
 	}
 	r.writer.repeats.add(event)
-}
-
-// eventName returns a name that is equal for equal events, also after a restart, so that repetitions increase the count
-// of the existing event. The names of client-go differ because they contain the time.
-func eventName(event *corev1.Event) string {
-	hash := fnv.New64a()
-	for _, part := range []string{
-		event.Source.Component, event.InvolvedObject.Kind, string(event.InvolvedObject.UID), event.InvolvedObject.FieldPath,
-		event.Type, event.Reason, event.Message,
-	} {
-		_, _ = hash.Write([]byte(part))
-		_, _ = hash.Write([]byte{0})
-	}
-	return util.GenerateEventName(event.InvolvedObject.Name, int64(hash.Sum64()>>1))
 }

@@ -24,7 +24,8 @@ const (
 	minRefresh, maxRefresh = 20 * time.Minute, 40*time.Minute - refreshEvery
 	// refreshEvery is the time between two searches for such events.
 	refreshEvery = time.Minute
-	// maxKinds bounds the memory for an object whose messages keep changing. Further kinds aren't limited.
+	// maxKinds bounds the memory for an object whose messages keep changing. Only the spam filter
+	// limits further kinds.
 	maxKinds = 16
 )
 
@@ -52,6 +53,12 @@ type kind struct {
 
 func isHeld(k *kind) bool { return k.held != nil }
 
+// isOutdatedBy reports whether the held event must not be written after a newer one. client-go combines
+// the events of one source and reason, so the old cause would overwrite the new one.
+func (k *kind) isOutdatedBy(newer *corev1.Event) bool {
+	return isHeld(k) && k.held.event.Reason == newer.Reason && k.held.event.Source == newer.Source
+}
+
 func newRepeats(enqueue func(*pending) bool) *repeats {
 	return &repeats{
 		enqueue: enqueue,
@@ -62,8 +69,12 @@ func newRepeats(enqueue func(*pending) bool) *repeats {
 	}
 }
 
-// hashOf returns what the repeats of an event have in common. It ignores words with digits, because
-// many drivers put a request ID or a time into each error.
+// errorReasons are the reasons of the events that quote an error at each attempt.
+var errorReasons = []string{"ProvisioningFailed", "VolumeFailedDelete", "OperationNotRecorded"}
+
+// hashOf returns what the repeats of an event have in common. In an error it ignores words with digits,
+// because many drivers add a request ID or a time. In other events such words matter: they name a
+// PersistentVolume or a deadline.
 func (r *repeats) hashOf(event *corev1.Event) uint64 {
 	var hash maphash.Hash
 	hash.SetSeed(r.seed)
@@ -72,8 +83,9 @@ func (r *repeats) hashOf(event *corev1.Event) uint64 {
 	write(event.Source.Component)
 	write(event.Type)
 	write(event.Reason)
+	quotesError := slices.Contains(errorReasons, event.Reason)
 	for word := range strings.FieldsSeq(event.Message) {
-		if !strings.ContainsAny(word, "0123456789") {
+		if !quotesError || !strings.ContainsAny(word, "0123456789") {
 			write(word)
 		}
 	}
@@ -95,14 +107,21 @@ func (r *repeats) add(event *corev1.Event) {
 	defer r.mu.Unlock()
 	kinds := r.objects[key]
 	i := slices.IndexFunc(kinds, func(k *kind) bool { return k.hash == hash })
+	for _, k := range kinds {
+		if k.hash != hash && k.isOutdatedBy(event) {
+			k.held = nil
+		}
+	}
 
 	switch {
-	case event.Reason == reasonSucceeded: // A failure that was written after this event would mislead.
+	case isSuccess(event.Reason): // A failure that was written after this event would mislead.
 		delete(r.objects, key)
+		p.isFirst = true
 		r.enqueue(p)
 	case i >= 0:
 		r.addRepeat(key, kinds[i], p)
 	default:
+		p.isFirst = len(kinds) < maxKinds
 		r.enqueueAs(key, &kind{hash: hash}, p)
 	}
 }

@@ -220,3 +220,94 @@ func TestEventAfterADroppedOneIsNoRepeat(t *testing.T) {
 		t.Errorf("%d events reached the backlog, want the dropped one and the next", enqueued)
 	}
 }
+
+func TestOneTimeWarningsInABurstAreAllWritten(t *testing.T) {
+	withEventStore(t, nil, func(t *testing.T, s *eventStore) {
+		const claims = 30
+		const warningsEach = 3
+		for i := range claims {
+			claim := eventClaim(fmt.Sprint("c", i))
+			for pv := range warningsEach {
+				s.recorder.Eventf(claim, corev1.EventTypeWarning, "VolumeNotRebound", "pv-%d is too small", pv)
+			}
+			s.recorder.Event(claim, corev1.EventTypeNormal, reasonSucceeded, "done")
+		}
+
+		if warnings := s.writesDuring(time.Minute) - claims; warnings != claims*warningsEach {
+			t.Errorf("%d Warnings were written, want %d", warnings, claims*warningsEach)
+		}
+	})
+}
+
+// expectCause fails the test unless the newest event of each of the claims c0, c1 and so on has the cause.
+func (s *eventStore) expectCause(claims int, cause string) {
+	s.t.Helper()
+	events := s.unexpired()
+	byTime := func(a, b *corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) }
+	for i := range claims {
+		if newest := slices.MaxFunc(events[fmt.Sprint("c", i)], byTime); !strings.Contains(newest.Message, cause) {
+			s.t.Fatalf("the newest event of claim %d is %q, want %q", i, newest.Message, cause)
+		}
+	}
+}
+
+func TestOldCauseDoesNotOverwriteTheNewOne(t *testing.T) {
+	withEventStore(t, nil, func(t *testing.T, s *eventStore) {
+		const claims = 2 * repeatBurst
+		for attempt := range 12 { // client-go combines the last ones.
+			s.writesDuring(time.Minute)
+			s.fail(claims, fmt.Sprint("backend is down, request ", attempt))
+		}
+		if writes := s.writesDuring(time.Second); writes >= claims {
+			t.Fatalf("%d writes, so no repeat is held", writes)
+		}
+
+		s.fail(claims, "wrong password")
+		s.writesDuring(time.Minute)
+		s.expectCause(claims, "wrong password")
+	})
+}
+
+func TestEventsOfAnotherReasonOrSourceKeepAHeldRepeat(t *testing.T) {
+	withEventStore(t, withoutRepeats, func(t *testing.T, s *eventStore) {
+		s.fail(1, "backend is down")
+		s.fail(1, "backend is down")
+		s.recorder.Event(eventClaim("c0"), corev1.EventTypeNormal, "Provisioning", "begun")
+		s.writer.QuietRecorder("other").Event(eventClaim("c0"), corev1.EventTypeWarning, "ProvisioningFailed", "a report")
+		s.writesDuring(time.Second)
+
+		if writes := s.writesDuring(time.Hour); writes != 1 {
+			t.Errorf("%d writes, want that of the held repeat", writes)
+		}
+	})
+}
+
+func TestNewCausePassesTheSpamFilter(t *testing.T) {
+	withEventStore(t, nil, func(t *testing.T, s *eventStore) {
+		writes := 0
+		for range 40 {
+			s.fail(1, "backend is down")
+			writes += s.writesDuring(time.Second)
+		}
+		if writes != 25 {
+			t.Fatalf("%d writes of one error, want the 25 that the spam filter allows", writes)
+		}
+
+		s.fail(1, "wrong password")
+		s.writesDuring(time.Second)
+		s.expectCause(1, "wrong password")
+
+		s.fail(1, "backend is down")
+		s.fail(1, "wrong password")
+		if writes := s.writesDuring(time.Second); writes != 0 {
+			t.Errorf("%d writes of alternating errors, want none", writes)
+		}
+
+		for n := range 2 * maxKinds {
+			s.fail(1, "request x"+strings.Repeat("x", n))
+		}
+		if writes := s.writesDuring(time.Second); writes != maxKinds-2 {
+			t.Errorf("%d writes of errors that always differ, want %d", writes, maxKinds-2)
+		}
+	})
+}

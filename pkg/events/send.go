@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"math"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -12,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
+	"k8s.io/utils/clock"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
@@ -19,6 +22,9 @@ import (
 const (
 	// correlatorCacheSize is the size of the caches of the correlator, as in client-go.
 	correlatorCacheSize = 4096
+	// spamBurst and spamQPS limit the events of one object, source and type, as in client-go.
+	spamBurst = 25
+	spamQPS   = 1.0 / 300
 	// reasonSucceeded is that of the last event of a claim. The correlator would keep a kilobyte for each, and push out
 	// the events that do repeat.
 	reasonSucceeded = "ProvisioningSucceeded"
@@ -28,6 +34,7 @@ const (
 type sender struct {
 	client     kubernetes.Interface
 	correlator *record.EventCorrelator
+	spam       *record.EventSourceObjectSpamFilter
 }
 
 // newCorrelator returns the correlator of client-go. To save memory, its keys for similar events are hashes.
@@ -41,7 +48,20 @@ func newCorrelator() *record.EventCorrelator {
 		MessageFunc: func(event *corev1.Event) string {
 			return text.Cut(record.EventAggregatorByReasonMessageFunc(event), text.MaxEventBytes)
 		},
+		// The correlator's own spam filter allows no exceptions, so these settings turn it off.
+		SpamKeyFunc: func(*corev1.Event) string { return "" },
+		BurstSize:   math.MaxInt32,
+		QPS:         math.MaxInt32,
 	})
+}
+
+func newSpamFilter() *record.EventSourceObjectSpamFilter {
+	key := func(event *corev1.Event) string {
+		object := &event.InvolvedObject
+		parts := []string{event.Source.Component, event.Type, object.Kind, object.Namespace, object.Name, string(object.UID)}
+		return hashed(strings.Join(parts, "\x00"))
+	}
+	return record.NewEventSourceObjectSpamFilter(correlatorCacheSize, spamBurst, spamQPS, clock.RealClock{}, key)
 }
 
 func hashed(key string) string {
@@ -49,20 +69,16 @@ func hashed(key string) string {
 	return string(sum[:16])
 }
 
-// write sends the event, unless the correlator drops it because there are too many of its kind.
+// write sends the event, unless the spam filter drops it because its object has too many.
 func (s sender) write(ctx context.Context, p *pending) error {
 	if p.event.Reason == reasonSucceeded {
 		_, err := s.send(ctx, &record.EventCorrelateResult{Event: p.event}, 0)
 		return err
 	}
 	if p.correlated == nil {
-		result, err := s.correlator.EventCorrelate(p.event)
-		if err != nil {
-			klog.FromContext(ctx).Error(err, "Cannot correlate event with earlier ones", "reason", p.event.Reason)
-		}
-		p.correlated = result
+		p.correlated = s.correlate(ctx, p)
 	}
-	if p.correlated.Skip || p.correlated.Event == nil {
+	if p.correlated.Skip {
 		return nil
 	}
 	written, err := s.send(ctx, p.correlated, p.replaced)
@@ -70,6 +86,23 @@ func (s sender) write(ctx context.Context, p *pending) error {
 		s.correlator.UpdateState(written)
 	}
 	return err
+}
+
+// correlate counts the event, combines it with similar ones, and decides whether it is skipped as spam.
+func (s sender) correlate(ctx context.Context, p *pending) *record.EventCorrelateResult {
+	result, err := s.correlator.EventCorrelate(p.event)
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot correlate event with earlier ones", "reason", p.event.Reason)
+	}
+
+	// client-go gives a combined event a name of its own, which lacks the rank.
+	if isCombined := result.Event.Message != p.event.Message; isCombined {
+		result.Event.Name = eventName(result.Event, result.Event.Name)
+	}
+
+	isOverLimit := s.spam.Filter(p.event)
+	result.Skip = isOverLimit && !p.isFirst
+	return result
 }
 
 // send creates the event, or updates the existing one if it repeats. replaced is added to its count.

@@ -32,8 +32,9 @@ const (
 
 // Writer writes events in the background, those of one object in order. Events are queued while the API server is
 // unavailable, and dropped after twelve failed attempts or if the queue is full. Repetitions, similar events and too
-// many events of one object are handled as in client-go. In addition, the repeated events of all claims and
-// PersistentVolumes share five writes a second. It may be used concurrently.
+// many events of one object are handled as in client-go, except on claims and PersistentVolumes: there
+// the first event of a kind is never taken for spam, and all repeats share five writes a second. It may
+// be used concurrently.
 //
 // The broadcaster of client-go is not used, because one event that cannot be written blocks all others there.
 type Writer struct {
@@ -51,7 +52,7 @@ type Writer struct {
 func NewWriter(ctx context.Context, client kubernetes.Interface) *Writer {
 	w := &Writer{
 		logger:  klog.FromContext(ctx),
-		sender:  sender{client: client, correlator: newCorrelator()},
+		sender:  sender{client: client, correlator: newCorrelator(), spam: newSpamFilter()},
 		backlog: backlog{objects: map[objectKey]*objectEvents{}},
 		queue:   workqueue.NewTyped[objectKey](),
 	}

@@ -130,6 +130,7 @@ func TestDemoOutput(t *testing.T) {
 		`csi-provisioner is ready`,
 		`Bound to pvc-[0-9a-f-]{36} after \d+ ms`,
 		`status +Bound`,
+		`Provisioning +External provisioner is provisioning`,
 		`ProvisioningSucceeded +Successfully provisioned volume pvc-`,
 		`CreateVolume +pvc-`,
 		`DeleteVolume +`,

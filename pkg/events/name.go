@@ -1,0 +1,44 @@
+package events
+
+import (
+	"fmt"
+	"hash/fnv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+// eventName returns a name that is equal for equal events, also after a restart, so that repetitions
+// increase the count of the existing event. The names of client-go differ because they contain the
+// time. detail tells the event apart from the others of its object and reason.
+func eventName(event *corev1.Event, detail string) string {
+	object := &event.InvolvedObject
+	hash := fnv.New64a()
+	for _, part := range []string{
+		event.Source.Component, object.Kind, string(object.UID), object.FieldPath, event.Type, event.Reason, detail,
+	} {
+		_, _ = hash.Write([]byte(part))
+		_, _ = hash.Write([]byte{0})
+	}
+	suffix := fmt.Sprintf(".%s%014x", rankOf(event.Reason), hash.Sum64()>>8)
+
+	length := min(len(object.Name), validation.DNS1123SubdomainMaxLength-len(suffix))
+	return strings.TrimRight(object.Name[:length], ".-") + suffix
+}
+
+// rankOf returns the digits that precede the hash in a name. kubectl lists events by name, at least
+// within a second, so these digits put the start of an attempt first and its success last. They are
+// high so that the events of external-provisioner and of earlier releases sort before ours.
+func rankOf(reason string) string {
+	switch {
+	case reason == "Provisioning":
+		return "dd"
+	case isSuccess(reason):
+		return "ff"
+	}
+	return "ee"
+}
+
+// isSuccess reports whether an event with this reason says that a claim has got its volume.
+func isSuccess(reason string) bool { return reason == reasonSucceeded || reason == "VolumeRebound" }
