@@ -2,10 +2,14 @@
 # of a PrometheusRule.
 #
 # Some metrics are not specific to csi-provisioner:
-# - CSIProvisionerDown, CSIProvisionerAbsent, CSIProvisionerNotMonitored and CSIProvisionerRestarts select scrape jobs whose name
-#   contains "csi-provisioner", like that of podmonitor.yaml. Name your job accordingly, or change the matchers.
+# - CSIProvisionerDown, CSIProvisionerTargetDown, CSIProvisionerAbsent, CSIProvisionerNotMonitored and CSIProvisionerRestarts
+#   select scrape jobs whose name contains "csi-provisioner", like that of podmonitor.yaml. Name your job accordingly, or change
+#   the matchers.
 # - CSIProvisionerNoLeader and CSIProvisionerTwoLeaders cover every program with the metric leader_election_master_status. Add a
 #   matcher for job if others export it.
+#
+# If you tune an alert on a ratio or a quantile, keep `for` longer than the window of rate(). On a quiet cluster, a brief outage
+# dominates the whole window, so the alert would otherwise fire long after the outage has ended.
 groups:
 - name: csi-provisioner
   rules:
@@ -34,7 +38,7 @@ groups:
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerclaimsfail
   - alert: CSIProvisionerVolumesAreLate
     expr: histogram_quantile(0.9, sum by (namespace, job, class, le) (rate(controller_persistentvolumeclaim_end_to_end_seconds_bucket[30m]))) > 600
-    for: 15m
+    for: 45m
     labels:
       severity: info
     annotations:
@@ -94,9 +98,9 @@ groups:
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdriverfails
   - alert: CSIProvisionerDriverTimesOut
     expr: |
-      sum by (namespace, job, driver_name, method_name) (rate(csi_sidecar_operations_seconds_count{method_name=~"/csi.v1.Controller/(CreateVolume|DeleteVolume|GetCapacity)", grpc_status_code="DeadlineExceeded"}[30m]))
+      sum by (namespace, job, driver_name, method_name) (rate(csi_sidecar_operations_seconds_count{method_name=~"/csi.v1.Controller/(CreateVolume|DeleteVolume|GetCapacity)", grpc_status_code="DeadlineExceeded"}[15m]))
       /
-      sum by (namespace, job, driver_name, method_name) (rate(csi_sidecar_operations_seconds_count{method_name=~"/csi.v1.Controller/(CreateVolume|DeleteVolume|GetCapacity)"}[30m]))
+      sum by (namespace, job, driver_name, method_name) (rate(csi_sidecar_operations_seconds_count{method_name=~"/csi.v1.Controller/(CreateVolume|DeleteVolume|GetCapacity)"}[15m]))
       > 0.2
     for: 30m
     labels:
@@ -272,6 +276,20 @@ groups:
       description: 'All targets of {{ or $labels.workload $labels.job }} in {{ $labels.namespace }} are down.'
       runbook: 'Run `kubectl csi-provisioner status`. If the containers exit, `kubectl describe pod` shows why. If they run, check `--http-endpoint` and NetworkPolicies.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdown
+  - alert: CSIProvisionerTargetDown
+    # The second term leaves a workload without any live target to CSIProvisionerDown.
+    expr: |
+      label_replace(up{job=~".*csi-provisioner.*"}, "workload", "$1", "pod", "(.+?)(-[bcdfghjklmnpqrstvwxz2456789]{6,10})?-([a-z0-9]{5}|[0-9]+)") == 0
+      and on (namespace, job, workload)
+      label_replace(up{job=~".*csi-provisioner.*"}, "workload", "$1", "pod", "(.+?)(-[bcdfghjklmnpqrstvwxz2456789]{6,10})?-([a-z0-9]{5}|[0-9]+)") == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: One csi-provisioner does not respond to Prometheus, although others of its workload do.
+      description: '{{ $labels.namespace }}/{{ or $labels.pod $labels.instance }} is down.'
+      runbook: 'Run `kubectl csi-provisioner status`. `kubectl describe pod` shows the node of the pod, and why its container exits. If the container runs, check that the node is Ready and that Prometheus can reach it. With `--node-deployment`, no volumes are created or deleted on that node while its sidecar is down. With leader election, another replica does the work, but it might have no standby left.'
+      runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionertargetdown
   - alert: CSIProvisionerAbsent
     # The first term is for a namespace without targets. The second is for one driver among several, unless
     # CSIProvisionerDown fires; the metric of calls finds a driver that runs external-provisioner again.

@@ -114,6 +114,7 @@ tests:
     eval_time: 20m
     exp_samples:
     - {labels: '{alertname="CSIProvisionerDown", namespace="crashing"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerTargetDown", namespace="well"}', value: 1}
     - {labels: '{alertname="CSIProvisionerAbsent", namespace="no-pods"}', value: 1}
     - {labels: '{alertname="CSIProvisionerNoLeader", namespace="no-driver"}', value: 1}
     - {labels: '{alertname="CSIProvisionerNoLeader", namespace="no-rights"}', value: 1}
@@ -166,6 +167,7 @@ tests:
     exp_samples:
     - {labels: '{alertname="CSIProvisionerDown", workload="smb"}', value: 1}
     - {labels: '{alertname="CSIProvisionerDown", workload="never-started"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerTargetDown", workload="nfs"}', value: 1}
 
 - name: two drivers in one namespace and job, and the pods of one are gone
   interval: 1m
@@ -273,3 +275,55 @@ tests:
   - expr: count by (alertname) (ALERTS)
     eval_time: 45m
     exp_samples: []
+
+- name: the sidecar of one node is dead for half an hour, and another node reboots
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="lvm-x2x4z", pod="lvm-x2x4z"}', values: '1+0x40'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="lvm-k8m2p", pod="lvm-k8m2p"}', values: '1 0+0x29 1+0x9'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="lvm-q7w8r", pod="lvm-q7w8r"}', values: '1+0x5 0+0x12 1+0x21'}
+  promql_expr_test:
+  - expr: group by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 15m
+    exp_samples: []
+  - expr: group by (alertname, pod, severity) (ALERTS{alertstate="firing"})
+    eval_time: 17m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerTargetDown", pod="lvm-k8m2p", severity="warning"}', value: 1}
+  - expr: group by (alertname) (ALERTS)
+    eval_time: 32m
+    exp_samples: []
+
+- name: calls time out for three minutes on a quiet cluster
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n"}', values: '1+0x70'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0+0x5 4 7 9+0x62'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="OK"}', values: '0+0x8 1+0x61'}
+  promql_expr_test:
+  - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[70m]))
+    eval_time: 70m
+    exp_samples: []
+
+- name: the PVCs that waited through an outage get their volumes together on a quiet cluster
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n"}', values: '1+0x70'}
+  - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", namespace="n", class="c", le="600"}', values: '0+0x70'}
+  - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", namespace="n", class="c", le="1200"}', values: '0+0x14 3 5+0x54'}
+  - {series: 'controller_persistentvolumeclaim_end_to_end_seconds_bucket{job="csi-provisioner", namespace="n", class="c", le="+Inf"}', values: '0+0x14 3 5+0x54'}
+  promql_expr_test:
+  - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[70m]))
+    eval_time: 70m
+    exp_samples: []
+
+- name: the calls for one PVC keep timing out at the longest retry interval
+  interval: 5m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n"}', values: '1+0x70'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0+1x12'}
+  promql_expr_test:
+  - expr: group by (alertname) (ALERTS{alertname="CSIProvisionerDriverTimesOut", alertstate="firing"})
+    eval_time: 40m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerDriverTimesOut"}', value: 1}
