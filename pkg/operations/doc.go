@@ -3,7 +3,7 @@
 //
 // A Store has an entry for the operation of each claim, and a slot for each Lease. Its callers say what the Leases should
 // contain (store.go). Each slot knows which request gets its Lease there (slot.go), and the Store sends it (request.go,
-// run.go) when its turn has come (pace.go). A leader with many records renews them less often (renewal.go). The records of
+// run.go) when its turn has come (pace.go). A process with many records renews them less often (renewal.go). The records of
 // other processes are found and adopted in discover.go.
 //
 // Sweeper deletes the Leases of nodes that no longer exist.

@@ -57,7 +57,7 @@ func (r Record) Held(now time.Time) bool {
 }
 
 // RenewedWithin returns the longest time until the holder writes the Lease again. That is 30 seconds,
-// or up to 400 for a leader with many operations.
+// or up to 400 for a holder with many operations.
 func (r Record) RenewedWithin() time.Duration {
 	declared := time.Duration(ptr.Deref(r.Lease.Spec.LeaseDurationSeconds, 0)) * time.Second
 	return max(renewEvery, declared-renewalGrace)

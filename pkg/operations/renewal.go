@@ -16,17 +16,16 @@ const (
 	renewalGrace = 30 * time.Second
 	// leaseDuration is leaseDurationSeconds of a Lease whose renewal isn't slowed.
 	leaseDuration = renewEvery + renewalGrace
-	// renewalSpacing is the time between the renewals of a leader's records. An outage of the storage
+	// renewalSpacing is the time between the renewals of a process's records. An outage of the storage
 	// system can open thousands of operations, and must not overload etcd as well.
 	renewalSpacing = 200 * time.Millisecond
 )
 
-// takeTurn returns how long after a write at this time the record is renewed. mu is held.
+// takeTurn returns how long after a write at this time the record is renewed. The Lease declares that
+// time, so other processes don't take a waiting record for an expired one. mu is held.
 func (s *Store) takeTurn(e *entry, now time.Time) time.Duration {
-	// Without leader election, other processes wait for the record to expire. A finished record delays
-	// a deletion, and an administrator must be able to end that quickly.
-	isFinished := !e.content.status.EndsAt.IsZero()
-	if !s.cfg.Exclusive || isFinished {
+	// A finished record delays a deletion, and an administrator must be able to end that quickly.
+	if isFinished := !e.content.status.EndsAt.IsZero(); isFinished {
 		return renewEvery
 	}
 
@@ -45,7 +44,8 @@ func (e *entry) isStored(now time.Time) bool {
 }
 
 // needsConfirmation reports whether the Lease must be read before the operation continues. A renewal
-// notices that an administrator has ended the operation, but a slowed one can be minutes away.
+// notices that an administrator has ended the operation or that another process has taken it over, but
+// a slowed one can be minutes away.
 func (e *entry) needsConfirmation(now time.Time) bool {
 	return e.renewAfter > renewEvery && now.Sub(e.confirmedAt) >= renewEvery
 }

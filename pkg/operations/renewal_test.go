@@ -3,6 +3,7 @@ package operations
 import (
 	"errors"
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -30,7 +31,11 @@ func withManyRecords(t *testing.T, a *api, change func(*Config)) *process {
 // rewriteFirst waits until the record of operation 0 was renewed 40 seconds ago, calls meanwhile, and
 // returns the result of Rewrite.
 func (p *process) rewriteFirst(a *api, meanwhile func()) Status {
+	deadline := time.Now().Add(3 * time.Minute)
 	for time.Since(a.lease(slot0).Spec.RenewTime.Time).Round(time.Second) != 40*time.Second {
+		if time.Now().After(deadline) {
+			p.t.Fatal("the renewal of the record isn't slowed")
+		}
 		pass(time.Second)
 	}
 	meanwhile()
@@ -52,14 +57,6 @@ func TestManyRecordsAreRenewedInTurn(t *testing.T) {
 					t.Fatalf("record %d is %s old, and promises a renewal within %s", number, age, record.RenewedWithin())
 				}
 			}
-		}
-	})
-
-	inBubble(t, "not without leader election", func(t *testing.T, a *api) {
-		withManyRecords(t, a, withoutElection)
-		pass(time.Minute)
-		if updates, declared := a.counts()["update"], *a.lease(slot0).Spec.LeaseDurationSeconds; updates != 2*manyRecords || declared != 60 {
-			t.Errorf("%d renewals in a minute, and a duration of %d seconds", updates, declared)
 		}
 	})
 
@@ -129,6 +126,55 @@ func TestSlowedRecordIsReadBeforeACall(t *testing.T) {
 		}
 		if p.metric("operation_leases_enabled") != 1 {
 			t.Error("a refused read has turned crash safety off")
+		}
+	})
+}
+
+func TestRenewalsWithoutLeaderElection(t *testing.T) {
+	inBubble(t, "are five a second with the most records", func(t *testing.T, a *api) {
+		p := start(t, a, "me", withoutElection)
+		for i := range maxLeases {
+			p.begin(fmt.Sprint(i))
+		}
+		pass(time.Minute)
+		a.counts()
+
+		const seconds = 400 // a whole round
+		pass(seconds * time.Second)
+		if rate := float64(a.counts()["update"]) / seconds; math.Round(rate) != 5 {
+			t.Errorf("%.1f renewals a second, want 5", rate)
+		}
+	})
+
+	inBubble(t, "keep another process waiting until they stop", func(t *testing.T, a *api) {
+		const records = 2 * manyRecords // A round outlasts an ordinary Lease and the next search.
+		p := start(t, a, "me", withoutElection)
+		for i := range records {
+			p.begin(fmt.Sprint(i))
+		}
+
+		other := start(t, a, "other", withoutElection)
+		pass(4 * time.Minute)
+		if taken := len(other.took()); taken != 0 {
+			t.Fatalf("%d operations were taken from a live process", taken)
+		}
+
+		p.stop()
+		pass(records*renewalSpacing + renewalGrace + clockMargin + leaseDuration)
+		if taken := len(other.took()); taken != records {
+			t.Errorf("%d operations were taken from the dead process, want %d", taken, records)
+		}
+	})
+
+	inBubble(t, "don't hide a takeover from the next call", func(t *testing.T, a *api) {
+		p := withManyRecords(t, a, withoutElection)
+		other := start(t, a, "other", withoutElection)
+		takeOver := func() {
+			other.record("0")
+			pass(time.Second)
+		}
+		if got := p.rewriteFirst(a, takeOver); got.State != Lost {
+			t.Errorf("%+v, want Lost", got)
 		}
 	})
 }
