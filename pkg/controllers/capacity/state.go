@@ -330,8 +330,10 @@ func (s *state) refreshClass(class string) {
 	}
 }
 
+// refresh makes a desired pair due, unless it is still queued. In an outage, every failed CreateVolume
+// call would otherwise sort and queue all the pairs of its class again.
 func (s *state) refresh(key Key) {
-	if p := s.pairs[key]; p != nil && p.desired {
+	if p := s.pairs[key]; p != nil && p.desired && !p.refresh {
 		s.changed(p, true)
 	}
 }
