@@ -174,7 +174,7 @@ groups:
     annotations:
       summary: A volume may exist in the storage system without a PersistentVolume, or was kept because it may hold data.
       description: 'Volumes were reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `kubectl csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name driver, volume, class and node. Delete such a volume, unless a PersistentVolume has it or somebody needs its data. If Leases were restored from a backup, it may be another cluster''s volume. docs/crash-safety.md explains each reason.'
+      runbook: 'Run `kubectl csi-provisioner status` to find the leader. Its log lines `Look for a volume in the storage system` name driver, volume, class and node. With the reason `shared`, keep the volume: it can be storage that others use, or that existed before its PVC. Otherwise delete the volume, unless a PersistentVolume has it or somebody needs its data. If Leases were restored from a backup, it may be another cluster''s volume. docs/crash-safety.md explains each reason.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesreported
   - alert: CSIProvisionerRequestReplaced
     expr: |
