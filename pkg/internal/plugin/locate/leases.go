@@ -77,6 +77,10 @@ type Leadership struct {
 // UnknownDriver is the Leadership for a sidecar whose driver is unknown.
 var UnknownDriver = Leadership{Err: errors.New("no Lease or argument identifies its driver")}
 
+// liveRecordAge is how long the renewal of a record shows that its holder is running. A sidecar with
+// many operations declares longer Leases, which stay held for minutes after it has died.
+const liveRecordAge = 90 * time.Second
+
 // LeadershipOf returns the leader, else the holder of a live record. lease is the driver's leader lease. If it is nil,
 // readErr is the error of reading it, or nil if it does not exist.
 func LeadershipOf(driver string, lease *coordinationv1.Lease, readErr error, records []operations.Record, now time.Time) Leadership {
@@ -93,7 +97,8 @@ func LeadershipOf(driver string, lease *coordinationv1.Lease, readErr error, rec
 		return Leadership{Holder: holderOf(lease), Namespace: lease.Namespace, lease: lease}
 	}
 	for _, r := range records {
-		if r.Held(now) && r.Operation != nil && r.Operation.Node == "" && !leftByLeader(r.Lease, lease) {
+		isLive := r.Held(now) && now.Sub(Renewed(r.Lease)) <= liveRecordAge
+		if isLive && r.Operation != nil && r.Operation.Node == "" && !leftByLeader(r.Lease, lease) {
 			return Leadership{Holder: holderOf(r.Lease), Namespace: r.Lease.Namespace, lease: lease}
 		}
 	}

@@ -36,6 +36,8 @@ func TestLeadership(t *testing.T) {
 	record := func(node string, age time.Duration) []operations.Record {
 		return []operations.Record{{Lease: lease("ns", "pod_1", age), Operation: &operations.Operation{Node: node}}}
 	}
+	slowed := record("", 3*time.Minute)
+	slowed[0].Lease.Spec.LeaseDurationSeconds = new(int32(430))
 	for name, tc := range map[string]struct {
 		leases  []runtime.Object
 		records []operations.Record
@@ -51,6 +53,8 @@ func TestLeadership(t *testing.T) {
 		"a killed leader":            {leases: leader("pod_1", time.Minute), records: record("", time.Minute), want: "inactive"},
 		"an operation":               {records: record("", 0), want: "ns/pod"},
 		"an election that is over":   {leases: leader("old", time.Hour), records: record("", 0), want: "ns/pod"},
+		"no recent renewal":          {records: slowed, want: "unknown"},
+		"renewals in turn":           {records: append(slowed, record("", 0)...), want: "ns/pod"},
 		"an expired operation":       {records: record("", time.Hour), want: "unknown"},
 		"the operation of some node": {records: record("n", 0), want: "unknown"},
 	} {
