@@ -3,7 +3,7 @@ version: "2"
 
 run:
   relative-path-mode: cfg # The paths are the same in the module hack/release, and without .git.
-  build-tags: [grpcnotrace] # Editors do not read hack/build-flags.sh.
+  build-tags: [grpcnotrace, node] # Editors do not read hack/build-flags.sh.
   timeout: 15m
 
 issues:
@@ -193,6 +193,7 @@ linters:
             - github.com/prometheus/client_golang/prometheus$
             - golang.org/x/sync/semaphore$
             - golang.org/x/sync/singleflight$
+            - golang.org/x/time/rate$
             - google.golang.org/grpc/codes$
             - google.golang.org/grpc/status$
             - google.golang.org/protobuf/
