@@ -1,20 +1,29 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// maxExplained limits how many claims, and how many PersistentVolumes, are explained: each takes several requests.
+// maxExplained limits how many objects of each kind are explained: PVCs that wait, bound PVCs that
+// are stuck, and PersistentVolumes. So a lost zone doesn't hide the Pending PVCs.
 const maxExplained = 100
 
 // reportsJSON are the explanations of several objects. Its names are API, like those of reportJSON.
@@ -28,6 +37,9 @@ type reportsJSON struct {
 	RemainingVolumes int `json:"remainingVolumes"`
 	// Delayed is how many PersistentVolumes wait for their delete delay. They are not among the items.
 	Delayed int `json:"delayed"`
+	// Warnings are about the PVCs whose problem doesn't count as stuck. Unknown says what could not be read.
+	Warnings []string `json:"warnings,omitempty"`
+	Unknown  []string `json:"unknown,omitempty"`
 
 	volumes int // among the items
 }
@@ -38,52 +50,117 @@ type waiter struct {
 	created                 time.Time
 }
 
-// listWaiters returns the objects that wait, the oldest first. Unlike the caches of a sidecar, it knows the driver of a
-// claim that waits for a node.
-func (q *inquiry) listWaiters(ctx context.Context) ([]waiter, error) {
-	if err := q.list(ctx); err != nil {
-		return nil, err
-	}
-	all, err := q.strandedWaiters(ctx)
-	if err != nil {
-		return nil, err
-	}
-	claims := q.api.Caches.CoreV1().PersistentVolumeClaims
-	err = locate.EachIn(ctx, locate.Query{Resource: "persistentvolumeclaims"}, claims, func(claim *corev1.PersistentVolumeClaim) {
-		if waits.ClaimWaits(claim) {
-			all = append(all, waiter{claim.Namespace, claim.Name, q.classes.DriverOf(claim), claim.CreationTimestamp.Time})
+// sortKey orders objects of the same age: PVCs as the API server lists them, and then PersistentVolumes.
+func (w waiter) sortKey() string { return cmp.Or(w.namespace, "~") + "/" + w.name }
+
+// listClaims reads all PVCs, and keeps those that may have a problem.
+func (q *inquiry) listClaims(ctx context.Context) error {
+	core := q.api.Caches.CoreV1()
+	q.claims = waits.Claims{}
+	err := locate.EachIn(ctx, follow.Query("persistentvolumeclaims", ""), core.PersistentVolumeClaims, func(claim *corev1.PersistentVolumeClaim) {
+		if !waits.ClaimWaits(claim) {
+			claim.ManagedFields = nil // They tell only when a node was selected.
+		}
+		if q.followed.Concerns(claim) {
+			q.claims[waits.KeyOf(claim)] = new(*claim) // Without a copy, its whole page stays in memory.
 		}
 	})
-	for _, name := range slices.Sorted(maps.Keys(q.pvs)) {
-		if pv := q.pvs[name]; waits.VolumeWaits(pv) && locate.VolumeDriver(pv) != locate.NoDriver {
-			all = append(all, waiter{"", pv.Name, locate.VolumeDriver(pv), pv.CreationTimestamp.Time})
+	q.followed.Claims = waits.Known(q.claims, err)
+
+	q.events = sync.OnceValues(func() (waits.Events, error) {
+		events := waits.Events{}
+		return events, locate.EachIn(ctx, follow.Query("events", "involvedObject.kind="+wellknown.KindClaim), core.Events, func(e *corev1.Event) {
+			if object := e.InvolvedObject; q.claims[types.NamespacedName{Namespace: object.Namespace, Name: object.Name}] != nil {
+				events[object.UID] = append(events[object.UID], new(*e))
+			}
+		})
+	})
+	return err
+}
+
+// boundWaiters returns the bound PVCs that are stuck, and warnings about the other findings.
+func (q *inquiry) boundWaiters() (all []waiter, warnings []string) {
+	c := &q.followed.Cluster
+	c.Now = q.clock.Now()
+	stuck := sets.New[types.NamespacedName]()
+	conflicts, _ := c.Conflicts() // q.followed has the error.
+	for _, conflict := range conflicts {
+		if m, found := conflict.MountOf(q.Driver); found {
+			stuck.Insert(waits.KeyOf(m.Claim))
 		}
 	}
-	slices.SortStableFunc(all, func(a, b waiter) int { return a.created.Compare(b.created) })
-	return slices.DeleteFunc(all, func(w waiter) bool { return q.Driver != "" && w.driver != q.Driver }), err
+
+	var others []waits.Finding
+	for _, f := range c.Survey(metav1.NamespaceAll, q.Driver, conflicts) {
+		switch claim := q.claims[f.Claim]; {
+		case f.Reason != "" && f.Stuck(c.Now):
+			stuck.Insert(f.Claim)
+		case claim == nil, !waits.ClaimWaits(claim): // A PVC that waits has a row of its own.
+			others = append(others, f)
+		}
+	}
+
+	for key := range stuck {
+		all = append(all, waiter{key.Namespace, key.Name, c.DriverOf(key), q.claims[key].CreationTimestamp.Time})
+	}
+	return all, c.Warnings(others)
+}
+
+// waiters returns the PVCs and PersistentVolumes that wait. Unlike the caches of a sidecar, it knows
+// the driver of a claim that waits for a node.
+func (q *inquiry) waiters() (claims, volumes []waiter) {
+	for _, claim := range q.claims {
+		if waits.ClaimWaits(claim) {
+			claims = append(claims, waiter{claim.Namespace, claim.Name, q.classes.DriverOf(claim), claim.CreationTimestamp.Time})
+		}
+	}
+	for _, pv := range q.pvs {
+		if waits.VolumeWaits(pv) && locate.VolumeDriver(pv) != locate.NoDriver {
+			volumes = append(volumes, waiter{"", pv.Name, locate.VolumeDriver(pv), pv.CreationTimestamp.Time})
+		}
+	}
+	return claims, volumes
+}
+
+// oldestFirst sorts the objects, and drops those of other drivers than the requested one.
+func (q *inquiry) oldestFirst(all []waiter) []waiter {
+	slices.SortFunc(all, func(a, b waiter) int {
+		return cmp.Or(a.created.Compare(b.created), cmp.Compare(a.sortKey(), b.sortKey()))
+	})
+	return slices.DeleteFunc(all, func(w waiter) bool { return q.Driver != "" && w.driver != q.Driver })
 }
 
 // explainAll explains the oldest claims and PersistentVolumes that wait, one driver after the other.
 func (q *inquiry) explainAll(ctx context.Context) (query.Answer, error) {
-	waiters, err := q.listWaiters(ctx)
-	if err != nil {
+	if err := q.list(ctx); err != nil {
 		return nil, err
 	}
-	byDriver, claims := map[string][]waiter{}, 0
-	for _, w := range waiters {
-		if w.namespace != "" {
-			claims++
-		}
-		if w.namespace == "" || claims <= maxExplained { // For PersistentVolumes, admit decides.
-			byDriver[w.driver] = append(byDriver[w.driver], w)
-		}
+	if err := q.listClaims(ctx); err != nil {
+		return nil, err
 	}
-	all := reportsJSON{Version: query.ReportVersion, Driver: q.Driver, Items: []reportJSON{}, Remaining: max(0, claims-maxExplained)}
+
+	bound, warnings := q.boundWaiters()
+	all := reportsJSON{Version: query.ReportVersion, Driver: q.Driver, Items: []reportJSON{}, Warnings: warnings}
+	waiting, chosen := q.waiters() // For PersistentVolumes, admit applies the limit.
+	for _, claims := range [][]waiter{q.oldestFirst(waiting), q.oldestFirst(bound)} {
+		chosen = append(chosen, claims[:min(len(claims), maxExplained)]...)
+		all.Remaining += max(0, len(claims)-maxExplained)
+	}
+
+	byDriver := map[string][]waiter{}
+	for _, w := range q.oldestFirst(chosen) {
+		byDriver[w.driver] = append(byDriver[w.driver], w)
+	}
 	for _, name := range slices.Sorted(maps.Keys(byDriver)) {
 		if err := q.explainObjects(ctx, name, byDriver[name], &all); err != nil {
 			return nil, err
 		}
 	}
+
+	if slices.ContainsFunc(waits.Leaves(q.followed.Err), func(err error) bool { return !apierr.Refused(err) }) {
+		return nil, q.followed.Err
+	}
+	all.Unknown = waits.Unknowns(q.followed.Err)
 	return all, nil
 }
 
@@ -126,11 +203,6 @@ func (j *reportsJSON) admit(x *Explainer, name string) bool {
 	return false
 }
 
-// advisesDeletion reports whether the cause must not be shortened, because its advice could lose its condition.
-func (j reportJSON) advisesDeletion() bool {
-	return slices.ContainsFunc(j.Checks, func(c reportCheck) bool { return c.Type == checkVolumesCompatible })
-}
-
 // WriteTable implements query.Answer. Unless wide, a long cause is shortened.
 func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 	switch {
@@ -146,7 +218,7 @@ func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 		if item.Object.Namespace == "" {
 			name = "pv/" + name
 		}
-		if !wide && !item.advisesDeletion() {
+		if !wide && !item.needsWholeCause {
 			cause = query.Shorten(cause, query.TextWidth)
 		}
 		rows = append(rows, []string{query.OrNone(item.Object.Namespace), name, string(item.word), cause})
@@ -163,5 +235,12 @@ func (j reportsJSON) WriteTable(p *query.Page, wide bool) {
 	if j.Delayed > 0 {
 		p.Blank()
 		p.Textf("%s for the delete delay, as intended.", query.Count(j.Delayed, "released volume is waiting", "released volumes are waiting"))
+	}
+	if len(j.Warnings)+len(j.Unknown) > 0 {
+		p.Blank()
+	}
+	query.WriteWarnings(p, j.Warnings, wide)
+	for _, sentence := range j.Unknown {
+		p.Textf("Unknown: %s", sentence)
 	}
 }

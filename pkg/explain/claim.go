@@ -12,6 +12,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
@@ -81,13 +82,12 @@ func (x *Explainer) explainClaim(ctx context.Context, e *ClaimExplanation) error
 
 // readClaim reads the claim from the API server: the cache keeps only some fields of claims without a provisioner.
 func (x *Explainer) readClaim(ctx context.Context, namespace, name string) (*corev1.PersistentVolumeClaim, error) {
+	if claim := x.listedClaims[types.NamespacedName{Namespace: namespace, Name: name}]; claim != nil {
+		return claim, nil
+	}
 	claim, err := x.Reader.Client.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		err = fmt.Errorf("PVC %s/%s: %w", namespace, name, ErrNoObject)
-		if quotas := x.exhaustedQuotas(ctx, namespace); len(quotas) > 0 {
-			err = fmt.Errorf("%w; a quota may prevent its creation: %s", err, strings.Join(quotas, "; "))
-		}
-		return nil, err
+		return nil, x.notFound(ctx, types.NamespacedName{Namespace: namespace, Name: name})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read PVC %s/%s: %w", namespace, name, err)

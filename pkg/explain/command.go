@@ -9,8 +9,9 @@ import (
 
 const explainHelp = `Show why a PVC is Pending, or why the volume of a PersistentVolume has not been
 deleted: the conditions that the sidecar checks, and the CSI request that it
-would send. For a Bound PVC, show what deleting it would do. The output also
-names the volumes of earlier PVCs with the same name.
+would send. For a Bound PVC, show why its pods have not started or its expansion
+has not finished, and what deleting it would do. For a missing PVC, show who
+needs it. The output also names the volumes of earlier PVCs with the same name.
 
 Usage: kubectl csi-provisioner explain NAME | pvc/NAME | NAMESPACE/NAME [flags]
        kubectl csi-provisioner explain pv/NAME [flags]
@@ -50,7 +51,7 @@ func NewCommand(o *options.Options) query.Command {
 	e.Own.StringVarP(&e.namespace, "namespace", "n", "",
 		"The `namespace` of the PVC. Defaults to the namespace of the current context.")
 	e.Own.BoolVarP(&e.all, "all-namespaces", "A", false,
-		"Explain all unbound and Terminating PVCs and all pending deletions, one per line. A socket or --driver limits this to one driver.")
+		"Explain all unbound, Terminating and stuck PVCs and all pending deletions, one per line. A socket or --driver limits this to one driver.")
 	e.Own.StringVar(&e.pv, "pv", "", "Explain the deletion of this PersistentVolume instead of a PVC.")
 	e.AddDriver()
 	e.AddCapabilities()

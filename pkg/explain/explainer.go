@@ -6,7 +6,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
@@ -38,6 +40,12 @@ type Explainer struct {
 	maxCreatesPerSource int
 	// callerDescribesDeletion means that the caller adds the answer of the command deleted for a Terminating claim.
 	callerDescribesDeletion bool
+	// followed is shared by the objects of one command. If it is nil, each call reads anew.
+	followed *follow.Reader
+	// listedClaims and listedEvents replace the requests for single PVCs. They are nil unless the
+	// command explains all PVCs.
+	listedClaims waits.Claims
+	listedEvents waits.Lazy[waits.Events]
 }
 
 // Surroundings is what the caller has found out about the sidecar at one moment.
@@ -65,5 +73,4 @@ type Surroundings struct {
 	// ours means that this program is seen to. delayFlag is its --delete-delay; nil if that is unknown.
 	ours      bool
 	delayFlag *time.Duration
-	pods      podCache
 }

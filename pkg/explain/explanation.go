@@ -92,6 +92,9 @@ type Explanation struct {
 	// StatusBlocked because of a wait that needs no attention yet.
 	wait    waits.Wait
 	patient bool
+	// boundBut means that Cause is what is wrong although the PVC is bound. hasNearMiss means that it
+	// begins with a PersistentVolume that nearly fits, and hidesFailure that LastFailure would mislead.
+	boundBut, hasNearMiss, hidesFailure bool
 	// clock is that of the Explainer.
 	clock *serverclock.Clock
 
@@ -158,6 +161,15 @@ func (e *Explanation) doubt(checkType, cause string) {
 	for i, check := range e.Checks {
 		if check.Type == checkType && check.Result == CheckPassed {
 			e.Checks[i].Result, e.Checks[i].Cause = CheckUnknown, cause
+		}
+	}
+}
+
+// rephrase replaces the cause of a check if it has failed.
+func (e *Explanation) rephrase(checkType, cause string) {
+	for i, check := range e.Checks {
+		if check.Type == checkType && check.Result == CheckFailed {
+			e.Checks[i].Cause = cause
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (q *inquiry) driverOfObject(ctx context.Context) (string, error) {
 
 // reading returns an Explainer that can only read from the API server.
 func (q *inquiry) reading() *Explainer {
-	return &Explainer{Reader: &lookup.Reader{Client: q.api.Core}, clock: q.clock}
+	return &Explainer{Reader: &lookup.Reader{Client: q.api.Core}, clock: q.clock, followed: q.followed}
 }
 
 type foundSidecar struct {

@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
@@ -45,7 +46,10 @@ type inquiry struct {
 	// sidecars has the results of sidecarOf, by driver.
 	sidecars map[string]foundSidecar
 	listed
-	conflicts []waits.Conflict
+	followed *follow.Reader
+	// listClaims sets these.
+	claims waits.Claims
+	events waits.Lazy[waits.Events]
 }
 
 // Answer implements query.Command.
@@ -62,6 +66,7 @@ func (o *command) Answer(ctx context.Context) (_ query.Answer, err error) {
 		return nil, err
 	}
 	q.clock = serverclock.Of(q.api.Caches)
+	q.followed = follow.New(ctx, q.api.Caches, o.namespace)
 	if err := q.askDriver(ctx); err != nil {
 		return nil, err
 	}
@@ -137,13 +142,14 @@ func (q *inquiry) explain(ctx context.Context, v *driverView, namespace, name st
 		}
 		return v.report.withVolume(e)
 	}
-	e, err := v.explainer.Claim(ctx, namespace, name)
-	if err == nil {
-		err = q.complete(ctx, v.explainer, e)
+	if err := q.list(ctx); err != nil {
+		return reportJSON{}, err
 	}
+	e, err := v.explainer.Claim(ctx, namespace, name)
 	if err != nil {
 		return reportJSON{}, err
 	}
+	q.complete(ctx, v.explainer, e)
 	return v.report.withClaim(e)
 }
 
@@ -235,6 +241,9 @@ func (q *inquiry) newExplainer(o *options.Options, c *caches.Caches) (_ *Explain
 		clock:                   q.clock,
 		maxCreatesPerSource:     o.Work.MaxCreatesPerSource,
 		callerDescribesDeletion: true,
+		followed:                q.followed,
+		listedClaims:            q.claims,
+		listedEvents:            q.events,
 	}, nil
 }
 

@@ -41,7 +41,7 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 	e.addObserved("ClusterReadable", "the objects that the sidecar reads can be read", CheckUnknown,
 		"only the PVC's namespace was read; the full checks need the ClusterRole of explain-rights.yaml")
 	switch x.observeWait(ctx, e, f); {
-	case e.Status == StatusIdle:
+	case !waits.ClaimWaits(claim):
 	case e.wait.Level == waits.Unknown, e.wait.Reason == waits.ReasonUnknown:
 		e.Status, e.Cause = StatusUnknown, e.wait.Cause
 	default:

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -52,7 +51,7 @@ func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
 	sidecarsTurn := x.observeWait(ctx, e, f)
 	needsVolume := claim.DeletionTimestamp == nil && claim.Spec.VolumeName == ""
 	switch {
-	case e.Status == StatusIdle:
+	case !waits.ClaimWaits(claim):
 	case needsVolume && e.failed("ProvisionerMatches") && volume.Provisioner(claim) != "":
 		e.Status = StatusUnknown // another driver's
 	case !sidecarsTurn:
@@ -65,17 +64,18 @@ func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
 
 // observeWait completes the facts with the claim's events and pods, and sets the wait as status would judge it.
 func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f waits.ClaimFacts) (sidecarsTurn bool) {
+	f.Cluster = x.follow(ctx, e.Claim.Namespace)
 	f.NodeSelected = cluster.NodeSelected(e.Claim)
 	f.Events, f.EventsErr = x.observeEvents(ctx, &e.Explanation, e.Claim)
 	e.LastFailure = (*Failure)(f.LastFailure())
 	if !waits.ClaimWaits(e.Claim) {
 		e.Status, e.Cause = StatusIdle, "it is bound to PersistentVolume "+e.Claim.Spec.VolumeName
+		x.observeBound(e, f.Cluster)
 		return false
 	}
 	awaitsPod := e.Claim.DeletionTimestamp == nil && e.Claim.Spec.VolumeName == "" && f.AwaitsPod()
 	if awaitsPod || e.Claim.DeletionTimestamp != nil || f.ClassErr != nil {
-		// An Explainer without Surroundings may live long, and keeps no pods.
-		f.Pods, f.PodsErr = cmp.Or(x.Surroundings, &Surroundings{}).pods.of(ctx, x.Reader.Client, e.Claim)
+		f.Pods, f.PodsErr = f.Cluster.PodsOf(e.Claim)
 	}
 	if awaitsPod && f.PodsErr != nil {
 		e.addObserved("PodScheduled", "a pod that uses the PVC can be scheduled", CheckUnknown, waits.Unreadable("list pods", f.PodsErr))
@@ -89,24 +89,6 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 		e.tellf("The sidecar reports: %s", event.Message)
 	}
 	return sidecarsTurn
-}
-
-// podCache has the pods of the namespace that was read last.
-type podCache struct {
-	namespace string
-	pods      []*corev1.Pod
-}
-
-// of returns the pods that use a claim.
-func (c *podCache) of(ctx context.Context, client kubernetes.Interface, claim *corev1.PersistentVolumeClaim) ([]*corev1.Pod, error) {
-	if c.namespace != claim.Namespace {
-		pods, err := locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, client.CoreV1().Pods(claim.Namespace).List)
-		if err != nil {
-			return nil, err
-		}
-		c.pods, c.namespace = pods, claim.Namespace
-	}
-	return slices.DeleteFunc(slices.Clone(c.pods), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }), nil
 }
 
 // observeTopology checks whether a node with the driver is in the requested topology. A driver may create a volume where no such node
@@ -130,18 +112,29 @@ func (x *Explainer) observeTopology(e *ClaimExplanation) {
 
 // observeEvents returns the events of an object, and notes the last warning that is no failure.
 func (x *Explainer) observeEvents(ctx context.Context, e *Explanation, object metav1.Object) ([]*corev1.Event, error) {
-	events, err := readEvents(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
+	events, err := x.eventsOf(ctx, object)
 	if err != nil {
 		e.addObserved("NoFailure", "the last attempt has not failed", CheckUnknown, waits.Unreadable("list events", err))
 	}
 	for _, event := range slices.Backward(events) { // Their names end with the time of their creation.
+		if claim, ok := object.(*corev1.PersistentVolumeClaim); ok && waits.IsSuperseded(event, claim) {
+			continue
+		}
 		// Mistaken settings are judged anew, because their event outlives the correction.
 		if waits.IsForeign(event) && event.Reason != settingwatch.Reason {
-			e.tellf("Another warning, which is not about a failed attempt: %s: %s", event.Reason, event.Message)
+			e.tellf("Another component warned: %s", waits.QuoteEvent(event, x.clock.Now()))
 			break
 		}
 	}
 	return events, err
+}
+
+func (x *Explainer) eventsOf(ctx context.Context, object metav1.Object) ([]*corev1.Event, error) {
+	if x.listedClaims[waits.KeyOf(object)] == nil {
+		return readEvents(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
+	}
+	events, err := x.listedEvents()
+	return events[object.GetUID()], err
 }
 
 func readEvents(ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID) ([]*corev1.Event, error) {
@@ -171,24 +164,4 @@ func (x *Explainer) observeSecret(ctx context.Context, e *ClaimExplanation) {
 	default:
 		e.addObserved(check, statement, CheckUnknown, fmt.Sprintf("secret %s/%s cannot be checked: %v", ref.Namespace, ref.Name, err))
 	}
-}
-
-// exhaustedQuotas describes the ResourceQuotas of a namespace that may prevent the creation of a claim.
-func (x *Explainer) exhaustedQuotas(ctx context.Context, namespace string) []string {
-	quotas, err := x.Reader.Client.CoreV1().ResourceQuotas(namespace).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return nil
-	}
-	var exhausted []string
-	for _, quota := range quotas.Items {
-		for name, hard := range quota.Status.Hard {
-			used := quota.Status.Used[name]
-			limitsClaims := strings.Contains(string(name), "storage") || strings.Contains(string(name), "persistentvolumeclaims")
-			if limitsClaims && used.Cmp(hard) >= 0 {
-				exhausted = append(exhausted, fmt.Sprintf("ResourceQuota %s: %s %s of %s are used", quota.Name, name, used.String(), hard.String()))
-			}
-		}
-	}
-	slices.Sort(exhausted)
-	return exhausted
 }

@@ -43,6 +43,8 @@ type (
 		told []string // the notes of the short table
 		word Status   // the status in texts
 		now  time.Time
+		// hidesFailure leaves LastFailure out of the table. With needsWholeCause, the cause is never shortened.
+		hidesFailure, needsWholeCause bool
 	}
 	reportObject struct {
 		Kind      string    `json:"kind"`
@@ -131,7 +133,19 @@ func (j *reportJSON) setExplanation(e Explanation) {
 	if e.patient { // Scripts know such a wait as blocked, but people would look for a fault.
 		j.word = StatusWaiting
 	}
-	j.Summary = j.summary()
+	j.hidesFailure = e.hidesFailure || e.boundBut
+	j.needsWholeCause = e.hasNearMiss || waits.NeedsWholeCause(e.wait.Reason)
+	switch {
+	case e.boundBut:
+		j.Summary = fmt.Sprintf("%s is bound, but %s", j.Object, e.Cause)
+		if e.wait.Detail != "" {
+			j.Summary += "; " + e.wait.Detail
+		}
+	case e.hasNearMiss:
+		j.Summary = fmt.Sprintf("%s is not bound: %s", j.Object, e.Cause)
+	default:
+		j.Summary = j.summary()
+	}
 	j.Checks = make([]reportCheck, 0, len(e.Checks))
 	for _, check := range e.Checks {
 		j.Checks = append(j.Checks, reportCheck(check))

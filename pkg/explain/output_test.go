@@ -67,6 +67,11 @@ func (c fixedCluster) matching(resource, selector string) (found []metav1.Object
 		set := fields.Set{"metadata.name": object.GetName()}
 		if event, ok := object.(*corev1.Event); ok {
 			set["involvedObject.uid"] = string(event.InvolvedObject.UID)
+			set["involvedObject.kind"] = event.InvolvedObject.Kind
+			set["type"] = event.Type
+		}
+		if pod, ok := object.(*corev1.Pod); ok {
+			set["status.phase"] = string(pod.Status.Phase)
 		}
 		if fields.ParseSelectorOrDie(selector).Matches(set) {
 			found = append(found, object)
@@ -95,7 +100,8 @@ func shop() fixedCluster {
 	}
 	warn := func(claim, message string) {
 		add("events", &corev1.Event{
-			InvolvedObject: corev1.ObjectReference{UID: types.UID(claim)}, Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed",
+			InvolvedObject: corev1.ObjectReference{Kind: wellknown.KindClaim, Namespace: "shop", Name: claim, UID: types.UID(claim)},
+			Type:           corev1.EventTypeWarning, Reason: "ProvisioningFailed",
 			Message: message, Count: 3, LastTimestamp: metav1.NewTime(time.Now().Add(-10 * time.Hour)),
 		})
 	}

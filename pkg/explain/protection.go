@@ -46,6 +46,8 @@ func (q *inquiry) list(ctx context.Context) error {
 	if err == nil {
 		describer := &deleted.Describer{Options: q.Options, Namespace: q.namespace, PVs: slices.Collect(maps.Values(pvs))}
 		q.listed = listed{pvs: pvs, classes: classes, deleted: describer}
+		q.followed.PVs = pvs
+		q.followed.Classes = classes
 	}
 	return err
 }
@@ -55,11 +57,8 @@ func (l listed) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
 }
 
 // complete adds what no check of the sidecar tells about a claim: whether its data is protected, where earlier data is,
-// and what keeps its pod from running.
-func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanation) error {
-	if err := q.list(ctx); err != nil {
-		return err
-	}
+// and which volume it may be meant for. Call list first.
+func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanation) {
 	claim, s := e.Claim, x.Surroundings
 	rescue, err := q.deleted.Describe(ctx, types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, claim)
 	if err != nil {
@@ -77,15 +76,18 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 		e.tellf("%s", paragraph)
 	}
 	e.addMistakes(q.classes[volume.ClassName(claim)], s.delayFlag)
-	if claim.Spec.VolumeName == "" && (*waits.Failure)(e.LastFailure).LacksSpace() && !s.original {
-		if held := waits.HeldSpace(x.Reader.Settings, q.pvs, q.classes, q.clock.Now()); held != "" {
+	shortage := waits.Shortage(e.wait, (*waits.Failure)(e.LastFailure))
+	if claim.Spec.VolumeName == "" && shortage != "" && !s.original {
+		if held := waits.HeldSpace(shortage, x.Reader.Settings, q.pvs, q.classes, q.clock.Now()); held != "" {
 			e.tellf("A possible cause: %s.", held)
 		}
 	}
-	if e.Status == StatusIdle && pv != nil && pv.Spec.NodeAffinity != nil {
-		q.observeConflicts(ctx, e)
+	e.leadWithNearMisses(&q.followed.Cluster)
+	if hasCause := e.Status != StatusIdle || e.boundBut; hasCause && !q.all {
+		for _, unknown := range waits.Unknowns(q.followed.Err) {
+			e.tellf("The cause may be incomplete: %s.", unknown)
+		}
 	}
-	return nil
 }
 
 // withEarlier adds to the error about a claim that does not exist which volumes it has left.
@@ -106,16 +108,27 @@ func (q *inquiry) withEarlier(ctx context.Context, notFound error) error {
 
 // warnIfDeleted stands in for the answer of the command deleted where that is not available.
 func (e *ClaimExplanation) warnIfDeleted() {
-	if e.Claim.DeletionTimestamp != nil && e.Claim.Status.Phase == corev1.ClaimBound {
-		e.tellf("The PVC was deleted, so stopping its pods can erase its data. If that was an accident, first run %s",
-			hint.Plugin("undelete "+e.Claim.Name+" -n "+e.Claim.Namespace))
+	var what string
+	switch {
+	case e.wait.Reason == waits.ReasonNamespaceTerminating:
+		what = "The PVC's namespace"
+	case e.Claim.DeletionTimestamp != nil && e.Claim.Status.Phase == corev1.ClaimBound:
+		what = "The PVC"
+	default:
+		return
 	}
+	e.tellf("%s was deleted, so stopping its pods can erase its data. If that was an accident, first run %s",
+		what, hint.Plugin("undelete "+e.Claim.Name+" -n "+e.Claim.Namespace))
 }
 
 // setFate predicts what deleting the claim does to pv, to which it is bound. class may be nil.
 func (x *Explainer) setFate(ctx context.Context, e *ClaimExplanation, pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
 	s := x.Surroundings
 	next := retention.NextClaim(x.Reader.Settings, e.Claim, pv, class)
+	// This saves a request for each PVC. DecideRebind reports a namespace that cannot be read.
+	if namespaces, _ := x.follow(ctx, e.Claim.Namespace).Namespaces(); namespaces[e.Claim.Namespace] != nil {
+		next.NamespaceCreated = namespaces[e.Claim.Namespace].CreationTimestamp.Time
+	}
 	decision, err := x.Reader.DecideRebind(ctx, &next)
 	fate := retention.OfVolume(pv, class, s.delayFlag, decision.Action == rebind.Bind)
 	if fate.Rebinds && err != nil {

@@ -23,7 +23,8 @@ var statuses = map[Result]string{
 // WriteTable implements query.Answer.
 func (j reportJSON) WriteTable(p *query.Page, wide bool) {
 	p.Textf("%s", j.Summary)
-	if f := j.LastFailure; f != nil && (wide || j.Status != StatusIdle) {
+	isDetailed := wide || j.Status != StatusIdle
+	if f := j.LastFailure; f != nil && isDetailed && !j.hidesFailure {
 		line := fmt.Sprintf("Last failure (%s, last %s ago): %s",
 			query.Count(int(f.Count), "time", "times"), duration.HumanDuration(j.now.Sub(f.Last)), f.Reason)
 		if !strings.Contains(j.StatusCause, f.Message) {
@@ -31,7 +32,7 @@ func (j reportJSON) WriteTable(p *query.Page, wide bool) {
 		}
 		p.Textf("%s", line)
 	}
-	if wide || j.Status != StatusIdle {
+	if isDetailed {
 		j.writeChecks(p, wide)
 	}
 	notes := j.told

@@ -11,8 +11,10 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -53,6 +55,9 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 		e.doubt(guard.RecordCleared, unseen.Error())
 	}
 	switch e.wait = w; {
+	case waits.IsDeletedInUse(pv):
+		e.rephrase("PhaseReleased", w.Cause)
+		e.adopt(w)
 	case e.Status != "":
 	case locate.VolumeDriver(pv) == locate.NoDriver && !waits.VolumeWaits(pv):
 		e.Status, e.Cause = StatusIdle, "it is not the volume of a CSI driver, and its phase is "+string(pv.Status.Phase)
@@ -91,6 +96,9 @@ func (x *Explainer) noteRetention(e *VolumeExplanation) {
 		e.undelete = x.undeleteCommand(e.PV, nil)
 	case !retained && delay.IsTemporary(e.PV):
 		e.tellf("It has no delete delay while it has the annotation %s: it was created for a temporary PVC.", wellknown.AnnTemporary)
+	case !retained && e.Status == StatusIdle && e.PV.Status.Phase == corev1.VolumeBound && e.PV.Spec.ClaimRef != nil:
+		e.tellf("Deleting the PVC can erase the data. To see when, run %s",
+			hint.Plugin("explain -n "+query.Quote(e.PV.Spec.ClaimRef.Namespace)+" "+query.Quote(e.PV.Spec.ClaimRef.Name)))
 	}
 }
 

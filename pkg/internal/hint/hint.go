@@ -20,3 +20,8 @@ func Plugin(arguments string) string { return Command(PluginName + " " + argumen
 func AsCalled(text, program string) string {
 	return strings.ReplaceAll(text, PluginName+" ", cmp.Or(program, PluginName)+" ")
 }
+
+// Plain returns somebody else's text as one line in which nothing is marked as a command.
+func Plain(text string) string {
+	return strings.Join(strings.Fields(strings.ReplaceAll(text, "`", "'")), " ")
+}

@@ -66,6 +66,18 @@ func (p *Page) Labeled(label, text string) {
 	p.wrap(label, text, min(cmp.Or(p.Terminal, TextWidth), TextWidth))
 }
 
+// WriteWarnings adds a paragraph for each warning. Unless wide is set, it shows only the first ten.
+func WriteWarnings(p *Page, warnings []string, wide bool) {
+	const shown = 10
+	for i, warning := range warnings {
+		if i == shown && !wide {
+			p.Textf("Use -o wide to see %s.", Count(len(warnings)-shown, "more warning", "more warnings"))
+			return
+		}
+		p.Textf("Warning: %s.", warning)
+	}
+}
+
 // wrap breaks the text between its words, and gives each marked command a line of its own, so that it can be pasted.
 // A word that is too long for its line is left to the terminal.
 func (p *Page) wrap(label, text string, width int) {
@@ -213,7 +225,9 @@ func words(text string) []string {
 func OneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // boilerplate matches the phrases that our errors have in common with external-provisioner's, and that precede the cause.
-var boilerplate = regexp.MustCompile(`error generating accessibility requirements: |error getting handle for DataSource Type \S+ by Name \S+: `)
+// It also matches the scheduler's closing remarks about preemption.
+var boilerplate = regexp.MustCompile(`error generating accessibility requirements: |error getting handle for DataSource Type \S+ by Name \S+: ` +
+	`|\. (no new claims to deallocate, )?preemption: [^;]*`)
 
 // Shorten returns a message as one line of about limit bytes at most. A longer one loses words in its middle, because it
 // begins with what failed and ends with the cause. It loses its commands too: their conditions may be among those words.

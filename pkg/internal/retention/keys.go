@@ -47,7 +47,7 @@ func recognize(key string, where place) (meant string, ours bool) {
 		return "", false
 	}
 	for _, s := range settings {
-		if strings.Contains(name, s.stem) || withinTypo(name, s.name()) {
+		if strings.Contains(name, s.stem) || WithinTypo(name, s.name()) {
 			return s.key, true
 		}
 	}
@@ -60,11 +60,11 @@ func (s setting) name() string { return strings.TrimPrefix(s.key, domain+"/") }
 // resemblesDomain reports whether the prefix is ours, perhaps abbreviated or with a typo.
 func resemblesDomain(prefix string) bool {
 	prefix = strings.Replace(prefix, ".k8s.", ".kubernetes.", 1)
-	return withinTypo(prefix, domain)
+	return WithinTypo(prefix, domain)
 }
 
-// withinTypo reports whether a and b differ in at most two adjacent characters.
-func withinTypo(a, b string) bool {
+// WithinTypo reports whether a and b differ in at most two adjacent characters.
+func WithinTypo(a, b string) bool {
 	for a != "" && b != "" && a[0] == b[0] {
 		a, b = a[1:], b[1:]
 	}

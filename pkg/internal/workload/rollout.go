@@ -41,6 +41,9 @@ func (w *Workload) withProgress(observedGeneration int64, pods, updatedPods int3
 	return w
 }
 
+// FailureOf returns why the controller of a Deployment cannot create a pod or has given up, or "".
+func FailureOf(w *Workload) string { return w.progress.failure }
+
 // Rollout returns the rollout of a workload that has these pods, and its sidecar in the container with that name.
 func (w *Workload) Rollout(pods []*corev1.Pod, container string, now time.Time) Rollout {
 	pods = slices.DeleteFunc(slices.Clone(pods), func(pod *corev1.Pod) bool { return pod.DeletionTimestamp != nil || HasEnded(pod) })

@@ -31,6 +31,8 @@ type Describer struct {
 
 	connection *connection
 	snapshot   *snapshot
+	// namespaces are read once, however many PVCs are described.
+	namespaces map[string]namespaceFacts
 }
 
 // Description is what deleted says about a PVC name.
@@ -66,7 +68,12 @@ func (d *Describer) mayBeListed(ctx context.Context, name types.NamespacedName, 
 		inventory: &locate.Inventory{}, namespace: name.Namespace, pvs: d.PVs,
 		claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{name: claim},
 	}
-	s.readNamespaces(ctx, d.connection)
+	if d.namespaces == nil {
+		all := snapshot{namespace: d.Namespace, pvs: d.PVs}
+		all.readNamespaces(ctx, d.connection)
+		d.namespaces = all.namespaces
+	}
+	s.namespaces = d.namespaces
 	s.indexClaims()
 	return slices.ContainsFunc(s.namesakes(name.Namespace, name.Name), (*volume).lacksClaim)
 }

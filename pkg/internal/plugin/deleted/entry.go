@@ -35,7 +35,7 @@ const (
 // byUrgency is the order of the list. An unknown deadline may be the earliest.
 var byUrgency = []string{deletionTerminating, deletionBegun, deletionDue, unknown, deletionScheduled, deletionHeld, deletionRetained, deletionReserved}
 
-// entry is a volume whose claim is deleted. Its names are API; docs/reference/commands.md explains them.
+// entry is a volume whose claim is deleted. Its names are API; docs/reference/undelete.md explains them.
 type entry struct {
 	Namespace string    `json:"namespace"`
 	Claim     string    `json:"claim"`

@@ -18,7 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// The JSON output of undelete. Its names are API; docs/reference/commands.md explains them.
+// The JSON output of undelete. Its names are API; docs/reference/undelete.md explains them.
 
 // The values of outcome.
 const (

@@ -18,7 +18,7 @@ import (
 )
 
 // unclaimed is a PersistentVolume that once had a claim, and whose claimRef somebody has removed. Nothing tells whose data
-// it has. Its names are API; docs/reference/commands.md explains them.
+// it has. Its names are API; docs/reference/undelete.md explains them.
 type unclaimed struct {
 	Volume  string    `json:"volume"`
 	Driver  string    `json:"driver"`

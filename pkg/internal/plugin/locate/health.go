@@ -1,6 +1,7 @@
 package locate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
@@ -200,7 +202,7 @@ func (d *Deployed) Health(l Leadership, node string, now time.Time) Health {
 	case len(d.Pods) > 0:
 		h = down(ReasonPodDown, "%s has no pod on node %s", d.Workload, node)
 	default:
-		h = down(ReasonPodDown, "%s has no pod: see its events", d.Workload)
+		h = down(ReasonPodDown, "%s has no pod: %s", d.Workload, cmp.Or(hint.Plain(workload.FailureOf(d.Workload)), "see its events"))
 	}
 	h.Kubectl = fmt.Sprintf("describe -n %s %s", d.Pod.Namespace, d.Arg())
 	return h

@@ -12,6 +12,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 
@@ -55,6 +56,8 @@ type Survey struct {
 	Fallback string
 	// OnPod gets each pod of the cluster, so that they are listed only once; nil for none.
 	OnPod func(*corev1.Pod)
+	// OnWorkload does the same for each Deployment, StatefulSet and DaemonSet.
+	OnWorkload func(metav1.Object)
 	// SkipRights skips the slow requests: the review of each sidecar's permissions, and its log.
 	SkipRights bool
 }
@@ -101,12 +104,17 @@ func (s Survey) pods(ctx context.Context) (pods []*corev1.Pod, _ error) {
 
 // workloads returns those with a sidecar.
 func (s Survey) workloads(ctx context.Context) (all []*Deployed, _ error) {
-	add := func(w *workload.Workload) { all = append(all, sidecarsIn(w)...) }
+	add := func(object metav1.Object) {
+		if s.OnWorkload != nil {
+			s.OnWorkload(object)
+		}
+		all = append(all, sidecarsIn(workload.Of(object))...)
+	}
 	apps := s.Client.AppsV1()
 	err := errors.Join(
-		EachIn(ctx, Query{Resource: "deployments", Fallback: s.Fallback}, apps.Deployments, func(o *appsv1.Deployment) { add(workload.Of(o)) }),
-		EachIn(ctx, Query{Resource: "statefulsets", Fallback: s.Fallback}, apps.StatefulSets, func(o *appsv1.StatefulSet) { add(workload.Of(o)) }),
-		EachIn(ctx, Query{Resource: "daemonsets", Fallback: s.Fallback}, apps.DaemonSets, func(o *appsv1.DaemonSet) { add(workload.Of(o)) }),
+		EachIn(ctx, Query{Resource: "deployments", Fallback: s.Fallback}, apps.Deployments, func(o *appsv1.Deployment) { add(o) }),
+		EachIn(ctx, Query{Resource: "statefulsets", Fallback: s.Fallback}, apps.StatefulSets, func(o *appsv1.StatefulSet) { add(o) }),
+		EachIn(ctx, Query{Resource: "daemonsets", Fallback: s.Fallback}, apps.DaemonSets, func(o *appsv1.DaemonSet) { add(o) }),
 	)
 	return all, err
 }

@@ -1,6 +1,7 @@
 package locate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ type Query struct {
 	Resource, Fields string
 	// Fallback is the namespace that is read if all may not be.
 	Fallback string
+	// PageSize is 0 for the default.
+	PageSize int64
 }
 
 // Named selects the objects with that name, in whichever namespaces are listed.
@@ -48,7 +51,8 @@ type page interface {
 // Each calls f with each object that the method List of a client returns. The error is a *ListError.
 func Each[T any, L page](ctx context.Context, q Query, list func(context.Context, metav1.ListOptions) (L, error), f func(*T)) error {
 	selected := func(ctx context.Context, options metav1.ListOptions) (L, error) {
-		options.Limit, options.FieldSelector = pageSize, q.Fields
+		options.Limit = cmp.Or(q.PageSize, pageSize)
+		options.FieldSelector = q.Fields
 		return list(ctx, options)
 	}
 	for object, err := range cluster.Items[T](ctx, selected) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
@@ -23,8 +24,10 @@ reports.
 Usage: csi-provisioner status [flags]
 
 An object is stuck if its last attempt failed, if it needs someone to intervene,
-or if a wait that should end by itself has lasted five minutes. The command
-finds the cluster as kubectl does, and reports what it is not allowed to read.
+or if a wait that should end by itself has lasted five minutes. A pod is stuck
+only if no node that it selects can reach its volumes. Other problems with pods,
+workloads and expansions are warnings. The command finds the cluster as kubectl
+does, and reports what it is not allowed to read.
 
 Exit code: 0 if nothing is stuck, 1 if something is stuck or that is unknown,
 2 for an invalid command line.`
@@ -70,6 +73,7 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.followed = follow.New(ctx, clients.Caches, o.namespace)
 	r := judge(s, view{only: o.only, namespace: o.namespace, now: serverclock.Of(clients.Caches).Now(), caller: o.Options})
 	r.ClientVersion = o.Version
 	if r.Verdict != verdictOK {

@@ -60,10 +60,10 @@ func (d *driver) unseenDelay(pv *corev1.PersistentVolume) string {
 }
 
 // heldSpace is waits.HeldSpace if the driver has no space for a claim, else "".
-func (d *driver) heldSpace() string {
-	for _, claim := range d.waitingClaims {
-		if claim.Spec.VolumeName == "" && waits.LastFailure(d.events[claim.UID]).LacksSpace() {
-			return waits.HeldSpace(d.settings(), d.pvs, d.Classes, d.now)
+func (d *driver) heldSpace(pending []waiter) string {
+	for _, w := range pending {
+		if shortage := waits.Shortage(w.Wait, waits.LastFailure(d.events[w.claim.UID])); shortage != "" && w.claim.Spec.VolumeName == "" {
+			return waits.HeldSpace(shortage, d.settings(), d.pvs, d.Classes, d.now)
 		}
 	}
 	return ""

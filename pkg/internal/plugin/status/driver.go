@@ -31,6 +31,7 @@ type driver struct {
 	waitingClaims []*corev1.PersistentVolumeClaim
 	waitingPVs    []*corev1.PersistentVolume
 	stranded      []waiter // pods of the view
+	doomed        []waiter // bound PVCs of the view whose namespace is being deleted
 	recorded      []operations.Record
 	deleting      map[string]waits.Wait // by PersistentVolume; see deletionOf
 	// provisioned has the PersistentVolumes by the UID of their claim, clones the waiting claims by source.Key.
@@ -87,7 +88,6 @@ func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
 		d := all.of(cmp.Or(locate.Described(record).Driver, locate.NoDriver), s, v)
 		d.recorded = append(d.recorded, record)
 	}
-	all.addStranded(s, v)
 	return all, notCSI
 }
 
@@ -118,7 +118,7 @@ func (s *snapshot) driverOf(claim *corev1.PersistentVolumeClaim) (name string, i
 // isRelevant leaves out a driver that has no sidecar and for which nothing waits, such as one that only mounts.
 func (d *driver) isRelevant() bool {
 	switch {
-	case len(d.waitingClaims) > 0, len(d.stranded) > 0, slices.ContainsFunc(d.recorded, d.showsRecord):
+	case len(d.waitingClaims) > 0, len(d.stranded) > 0, len(d.doomed) > 0, slices.ContainsFunc(d.recorded, d.showsRecord):
 		return true
 	case d.namespace != "":
 		return d.shownVolumes > 0
@@ -145,20 +145,21 @@ func (d *driver) report(warned rollouts) driverReport {
 		r.Name, r.Sidecar = d.name, d.sidecarReport()
 	}
 	d.original = r.Sidecar != nil && r.Sidecar.Program == programOriginal
-	if d.original {
-		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
-	} else if held := d.heldSpace(); held != "" {
-		r.Warnings = []string{held}
-	}
 	deletions, polled := d.deletions()
 	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
-	var pending, terminating []waiter
+	var pending []waiter
+	terminating := d.doomed
 	for _, claim := range d.waitingClaims {
 		if claim.DeletionTimestamp == nil {
 			pending = append(pending, d.claimWaiter(claim))
 		} else {
 			terminating = append(terminating, d.claimWaiter(claim))
 		}
+	}
+	if d.original {
+		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
+	} else if held := d.heldSpace(pending); held != "" {
+		r.Warnings = []string{held}
 	}
 	incomplete := locate.ErrIn(d.namespace, d.claimsErr) != nil
 	r.WaitingClaims, r.TerminatingClaims = group(pending, incomplete, d.now), group(terminating, incomplete, d.now)
@@ -204,16 +205,17 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 		Class: d.Classes[volume.ClassName(claim)], ClassErr: d.ClassesErr, PV: d.provisioned[claim.UID], PVErr: d.pvsErr,
 		Deletion: d.deletionOf, MaxCreatesPerSource: d.maxCreatesPerSource(),
 		Rebind: d.rebindOf(claim), NamespaceErr: d.namespaces[claim.Namespace].err,
+		Cluster: &d.followed.Cluster,
 		Users: waits.Users{
-			Pods:    slices.DeleteFunc(slices.Clone(d.pods[key]), func(pod *corev1.Pod) bool { return !waits.Uses(pod, claim) }),
-			PodsErr: locate.ErrIn(claim.Namespace, d.PodsErr),
-			Clones:  d.clones[source.ClaimKey(claim.Namespace, claim.Name)], Records: d.recorded, RecordsErr: d.recordsErr,
+			Clones: d.clones[source.ClaimKey(claim.Namespace, claim.Name)], Records: d.recorded, RecordsErr: d.recordsErr,
 		},
 	}
 	if claim.Spec.VolumeName != "" {
 		f.PV = d.pvs[claim.Spec.VolumeName]
 	}
+	f.Pods, f.PodsErr = f.Cluster.PodsOf(claim)
 	w, _ := waits.OfClaim(f)
+	w.Cause = f.Cluster.WithNearMisses(claim, w)
 	next := fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name)
 	if w.HeldBy != "" {
 		next = "explain pv/" + w.HeldBy

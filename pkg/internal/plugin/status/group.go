@@ -2,7 +2,6 @@ package status
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"time"
 
@@ -32,7 +31,7 @@ func group(all []waiter, incomplete bool, now time.Time) waiting {
 	w, index := waiting{Count: len(all), Incomplete: incomplete}, map[key]int{}
 	for _, one := range all {
 		age := max(0, now.Sub(one.Since))
-		k := key{one.Reason, pattern(one.Cause, one.words), one.Stuck(now)}
+		k := key{one.Reason, waits.Pattern(one.Cause, one.words), one.Stuck(now)}
 		if _, known := index[k]; !known {
 			index[k] = len(w.Causes)
 			w.Causes = append(w.Causes, cause{
@@ -56,24 +55,4 @@ func stuckFirst(a, b bool) int {
 		return -1
 	}
 	return 1
-}
-
-var (
-	word  = regexp.MustCompile(`[\w.-]*\w`)
-	digit = regexp.MustCompile(`\d`)
-	// instance matches the name of an object, and a time. Many causes are quoted from events, so only their text is known.
-	instance = regexp.MustCompile(`\b(pod|node|Lease|VolumeAttachment|PersistentVolume|clone|pending PVC) [^\s,;:)]+|\d{4}-\d\d-\d\dT[\d:.]+Z`)
-)
-
-// pattern returns a cause without what differs between objects with the same trouble: their names, times, and IDs such
-// as those of requests.
-func pattern(text string, own []string) string {
-	const digitsOfID = 4
-	return word.ReplaceAllStringFunc(instance.ReplaceAllString(text, "$1"), func(w string) string {
-		digits := len(digit.FindAllStringIndex(w, -1))
-		if digits >= digitsOfID || digits == len(w) || slices.Contains(own, w) {
-			return ""
-		}
-		return w
-	})
 }

@@ -1,13 +1,11 @@
 package status
 
 import (
-	"errors"
-	"fmt"
+	"cmp"
 	"slices"
 	"strings"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
@@ -37,14 +35,15 @@ func (v view) showsDriver(name string) bool { return v.only == "" || v.only == n
 func judge(s *snapshot, v view) report {
 	r := report{
 		Version: query.ReportVersion, Time: v.now.UTC().Truncate(time.Second), ServerVersion: s.serverVersion, Namespace: v.namespace,
-		Drivers: []driverReport{}, Unknown: unknowns(s.err()),
+		Drivers: []driverReport{},
 	}
 	drivers, notCSI := sortByDriver(s, v)
+	findings := drivers.addFindings(s, v)
 	names := s.Assign(sets.List(sets.KeySet(drivers))...).Insert(locate.NoDriver)
-	blind := s.blindness(v.namespace)
+	var unnamed string
 	if v.only != "" {
-		if blind == "" && !names.Has(v.only) {
-			blind = "no object that can be read names driver " + v.only
+		if !names.Has(v.only) {
+			unnamed = "no object that can be read names driver " + v.only
 		}
 		names = sets.New(v.only)
 	}
@@ -61,8 +60,20 @@ func judge(s *snapshot, v view) report {
 	r.Drivers = append(r.Drivers, strangerReports(s, r.Drivers, v, warned)...)
 	slices.SortStableFunc(r.Drivers, func(a, b driverReport) int { return stuckFirst(a.isStuck(), b.isStuck()) })
 	r.addClasses(drivers, s, v)
-	r.conclude(blind)
+
+	// Some lists are read on demand, so their errors are known only now.
+	r.Unknown = waits.Unknowns(s.err())
+	r.conclude(cmp.Or(s.blindness(v.namespace), unnamed))
+	r.addWarnings(findings)
 	return r
+}
+
+// addWarnings adds the problems of PVCs that don't count as stuck, and points to them in the summary.
+func (r *report) addWarnings(warnings []string) {
+	r.Warnings = append(r.Warnings, warnings...)
+	if len(warnings) > 0 && r.Verdict == verdictOK {
+		r.Summary = strings.TrimSuffix(r.Summary, ".") + ", but " + query.Count(len(warnings), "warning needs", "warnings need") + " attention."
+	}
 }
 
 // blindness returns why it cannot be said that nothing is stuck, "" if it can. A user who lacks other rights than those
@@ -74,7 +85,7 @@ func (s *snapshot) blindness(namespace string) string {
 		return "not all claims and PersistentVolumes can be read; -n asks for one namespace"
 	case locate.ErrIn(namespace, s.claimsErr) != nil:
 		return "the claims of namespace " + namespace + " cannot be read"
-	case slices.ContainsFunc(leaves(s.err()), func(err error) bool { return !apierr.Refused(err) }):
+	case slices.ContainsFunc(waits.Leaves(s.err()), func(err error) bool { return !apierr.Refused(err) }):
 		return "a request to the API server has failed"
 	}
 	return ""
@@ -151,33 +162,4 @@ func (r *report) conclude(blind string) {
 	default:
 		r.Verdict, r.Summary = verdictOK, "Nothing is stuck"+where+"."
 	}
-}
-
-// unknowns returns sentences about the lists that have failed. All that were refused share one.
-func unknowns(err error) []string {
-	var sentences, refused []string
-	var refusal error
-	for _, one := range leaves(err) {
-		if failed, ok := errors.AsType[*locate.ListError](one); ok && apierrors.IsForbidden(one) {
-			refused, refusal = append(refused, failed.Resource), one
-		} else {
-			sentences = append(sentences, one.Error())
-		}
-	}
-	if refusal != nil {
-		sentences = append(sentences, waits.Unreadable(fmt.Sprintf("list all %s", strings.Join(refused, ", ")), refusal))
-	}
-	return sentences
-}
-
-// leaves undoes errors.Join.
-func leaves(err error) (all []error) {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, part := range joined.Unwrap() {
-			all = append(all, leaves(part)...)
-		}
-	} else if err != nil {
-		all = append(all, err)
-	}
-	return all
 }

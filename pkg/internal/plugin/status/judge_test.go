@@ -107,7 +107,7 @@ func TestJudge(t *testing.T) {
 		"no pod for a year": {func(s *snapshot) { s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour) }, verdictOK, "1 waiting NoPod"},
 		"the first pod after a year": {func(s *snapshot) {
 			s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour)
-			s.addPod(&corev1.Pod{
+			s.pods.Add(&corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Namespace: "default", CreationTimestamp: metav1.NewTime(now.Add(-time.Second))},
 				Spec: corev1.PodSpec{Volumes: []corev1.Volume{{VolumeSource: corev1.VolumeSource{
 					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "c"},

@@ -9,12 +9,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -31,8 +31,9 @@ type snapshot struct {
 	pvsErr         error
 	attachments    map[string][]*storagev1.VolumeAttachment // by PersistentVolume
 	attachmentsErr error
-	// pods are by the claims that they name. Inventory has their error.
-	pods       map[types.NamespacedName][]*corev1.Pod
+	// Inventory has the errors of pods and workloads.
+	pods       waits.Pods
+	workloads  waits.Workloads
 	records    []operations.Record
 	recordsErr error
 	events     map[types.UID][]*corev1.Event // about provisioning and deletion
@@ -43,17 +44,19 @@ type snapshot struct {
 	// readNamesakes sets these.
 	namesakes  map[types.NamespacedName][]*corev1.PersistentVolume
 	namespaces map[string]namespaceAge
-	// unscheduled are the pods in which findConflicts looks for conflicts.
-	unscheduled []*corev1.Pod
-	conflicts   []waits.Conflict
-	nodesErr    error
+	// followed reads the further objects that only some PVCs need; see addFindings.
+	followed *follow.Reader
 }
 
 func newSnapshot() *snapshot {
 	return &snapshot{
-		claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, pvs: map[string]*corev1.PersistentVolume{},
-		attachments: map[string][]*storagev1.VolumeAttachment{}, pods: map[types.NamespacedName][]*corev1.Pod{},
-		events: map[types.UID][]*corev1.Event{},
+		claims:      waits.Claims{},
+		pvs:         map[string]*corev1.PersistentVolume{},
+		attachments: map[string][]*storagev1.VolumeAttachment{},
+		pods:        waits.Pods{},
+		workloads:   waits.Workloads{},
+		events:      waits.Events{},
+		followed:    &follow.Reader{},
 	}
 }
 
@@ -70,7 +73,7 @@ func read(ctx context.Context, client kubernetes.Interface, caller *options.Opti
 	core := client.CoreV1()
 	var reading sync.WaitGroup
 	reading.Go(func() {
-		s.Inventory = locate.Survey{Client: client, Caller: caller, Fallback: fallback, OnPod: s.addPod}.Read(ctx)
+		s.Inventory = locate.Survey{Client: client, Caller: caller, Fallback: fallback, OnPod: s.pods.Add, OnWorkload: s.workloads.Add}.Read(ctx)
 	})
 	reading.Go(func() {
 		q := locate.Query{Resource: "persistentvolumeclaims", Fallback: fallback}
@@ -93,7 +96,6 @@ func read(ctx context.Context, client kubernetes.Interface, caller *options.Opti
 		s.eventsErr = cmp.Or(s.eventsErr, readEvents("reason="+reason))
 	}
 	s.readNamesakes(ctx, client)
-	s.findConflicts(ctx, client)
 	s.records, s.recordsErr = operations.RecordsOf(s.Leases), s.LeasesErr
 	return s, context.Cause(ctx)
 }
@@ -111,7 +113,7 @@ func (s *snapshot) possibleDeferrals() (reasons []string) {
 
 // err joins the errors of all lists.
 func (s *snapshot) err() error {
-	return errors.Join(s.claimsErr, s.pvsErr, s.attachmentsErr, s.eventsErr, s.nodesErr, s.Err())
+	return errors.Join(s.claimsErr, s.pvsErr, s.attachmentsErr, s.eventsErr, s.followed.Err, s.Err())
 }
 
 func (s *snapshot) addClaim(claim *corev1.PersistentVolumeClaim) {
@@ -133,34 +135,6 @@ func (s *snapshot) addPV(pv *corev1.PersistentVolume) {
 func (s *snapshot) addAttachment(a *storagev1.VolumeAttachment) {
 	if pv := a.Spec.Source.PersistentVolumeName; pv != nil {
 		s.attachments[*pv] = append(s.attachments[*pv], a)
-	}
-}
-
-// addPod keeps the fields that package waits needs. Whole pods may take more memory than all other objects.
-func (s *snapshot) addPod(pod *corev1.Pod) {
-	var short *corev1.Pod
-	for i := range pod.Spec.Volumes {
-		name := waits.ClaimName(pod, &pod.Spec.Volumes[i])
-		if name == "" {
-			continue
-		}
-		if short == nil {
-			short = &corev1.Pod{
-				ObjectMeta: metav1.ObjectMeta{
-					Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID,
-					CreationTimestamp: pod.CreationTimestamp, DeletionTimestamp: pod.DeletionTimestamp,
-				},
-				Spec:   corev1.PodSpec{NodeName: pod.Spec.NodeName, SchedulerName: pod.Spec.SchedulerName, Volumes: pod.Spec.Volumes},
-				Status: corev1.PodStatus{Phase: pod.Status.Phase, Conditions: pod.Status.Conditions},
-			}
-		}
-		claim := types.NamespacedName{Namespace: pod.Namespace, Name: name}
-		if users := s.pods[claim]; len(users) == 0 || users[len(users)-1] != short {
-			s.pods[claim] = append(users, short)
-		}
-	}
-	if waits.MayConflict(pod) {
-		s.unscheduled = append(s.unscheduled, short)
 	}
 }
 

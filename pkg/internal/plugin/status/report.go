@@ -28,7 +28,7 @@ type (
 		Drivers       []driverReport `json:"drivers"`
 		// Namespace is the only one whose claims the report has, "" for all.
 		Namespace string `json:"namespace,omitempty"`
-		// Warnings are about what harms all drivers although nothing is stuck.
+		// Warnings are about what harms all drivers, and about PVCs whose problem doesn't count as stuck.
 		Warnings []string `json:"warnings,omitempty"`
 		// Classes are those of CSI drivers. Mistakes are the unknown, misplaced and invalid settings of them and their claims.
 		Classes  []classReport `json:"classes,omitempty"`
@@ -47,7 +47,7 @@ type (
 		Deletions         waiting        `json:"deletions"`
 		TerminatingClaims waiting        `json:"terminatingClaims"`
 		Operations        waiting        `json:"operations"`
-		// StrandedPods have no node, because their volumes exclude each other.
+		// StrandedPods cannot start, because no node that they select can reach all their volumes.
 		StrandedPods waiting `json:"strandedPods,omitzero"`
 		// VolumesIncomplete is set if not all PersistentVolumes can be read, so that Volumes may be too low.
 		VolumesIncomplete bool `json:"volumesIncomplete,omitempty"`

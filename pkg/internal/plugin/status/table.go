@@ -22,10 +22,8 @@ const (
 // WriteTable implements query.Answer.
 func (r report) WriteTable(p *query.Page, wide bool) {
 	p.Textf("%s", r.Summary)
-	for _, warning := range r.Warnings {
-		p.Textf("Warning: %s.", warning)
-	}
-	if len(r.Drivers) == 0 && len(r.Unknown) == 0 && r.Namespace == "" {
+	query.WriteWarnings(p, r.Warnings, wide)
+	if len(r.Drivers) == 0 && len(r.Unknown) == 0 && len(r.Warnings) == 0 && r.Namespace == "" {
 		p.Textf("No CSI driver has a sidecar, and nothing is waiting.")
 	}
 	for _, d := range r.Drivers {
@@ -145,7 +143,7 @@ func (l list) write(p *query.Page, sidecar *sidecarReport, wide bool) {
 		why := c.Cause
 		if sidecar != nil && why == sidecar.Cause {
 			why = "see Sidecar"
-		} else if !wide && c.Reason != waits.ReasonVolumesConflict { // Its advice must not lose its condition.
+		} else if !wide && !waits.NeedsWholeCause(c.Reason) {
 			why = query.Shorten(why, maxCauseBytes)
 		}
 		state, age := "waiting", duration.HumanDuration(time.Duration(c.OldestSeconds)*time.Second)

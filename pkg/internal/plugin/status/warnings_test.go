@@ -21,7 +21,7 @@ func (s *snapshot) terminating(claimName string) {
 	claim.DeletionTimestamp, claim.Finalizers = &metav1.Time{Time: now}, []string{waits.FinalizerInUse}
 	s.addClaim(claim)
 	source := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claimName}}
-	s.addPod(&corev1.Pod{
+	s.pods.Add(&corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: claim.Namespace, Name: "user-of-" + claimName},
 		Spec:       corev1.PodSpec{NodeName: "node-of-" + claimName, Volumes: []corev1.Volume{{VolumeSource: source}}},
 	})

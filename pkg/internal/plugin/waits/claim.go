@@ -1,6 +1,7 @@
 package waits
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -47,6 +48,8 @@ type ClaimFacts struct {
 	// Rebind is the decision about the volumes of earlier claims of its name, and NamespaceErr why that is not final.
 	Rebind       rebind.Decision
 	NamespaceErr error
+	// Cluster makes the cause more specific. It may be nil.
+	Cluster *Cluster
 }
 
 // veleroSelector is the label by which a PVC selects the volume that Velero is still restoring.
@@ -55,27 +58,31 @@ const veleroSelector = "velero.io/dynamic-pv-restore"
 // OfClaim returns why a claim waits. sidecarsTurn reports that nothing else holds it up, so that the events of the
 // sidecar give the cause, and its checks may give a more specific one.
 func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
+	f.Cluster = cmp.Or(f.Cluster, &Cluster{})
 	a := Attempts{Sidecar: f.Sidecar, Failure: f.LastFailure(), EventsErr: f.EventsErr}
 	switch {
 	case f.Claim.DeletionTimestamp != nil:
-		w = finalizers(f.Claim, f.Users)
+		w = f.Cluster.finalizers(f.Claim, f.Users)
 	case f.Claim.Spec.VolumeName != "" && f.PVErr != nil:
 		w = waitf(Unknown, ReasonUnknown, "it is not bound to PersistentVolume %s, which spec.volumeName names: %s",
 			f.Claim.Spec.VolumeName, Unreadable("read PersistentVolumes", f.PVErr))
 	case f.Rebind.Action != rebind.Provision:
 		w, sidecarsTurn = f.rebinding(a)
 	case f.Claim.Spec.VolumeName != "":
-		w = binding(f.Claim, f.PV)
+		w = f.Cluster.binding(f.Claim, f.PV)
+	case f.Claim.Status.Phase == corev1.ClaimLost:
+		w = f.copied()
 	case AwaitsVelero(f.Claim):
 		w = wait(Intended, "VeleroRestore", CauseVelero)
 	case f.AwaitsPod():
-		w = scheduling(f.Users)
+		w = f.placement()
 		// The sidecar may be why no node fits: it gives claims back to the scheduler, and publishes the capacity.
 		if trouble, troubled := a.trouble(); troubled && w.Level == Transient {
 			trouble.Cause += "; " + w.Cause
+			trouble.LacksSpace = w.LacksSpace
 			w = trouble
 		}
-	case f.ClassErr != nil:
+	case f.ClassErr != nil && volume.ClassName(f.Claim) != "":
 		w = f.withoutClass(a)
 	default:
 		w, sidecarsTurn = f.need(a)
@@ -132,43 +139,71 @@ func (f ClaimFacts) need(a Attempts) (_ Wait, sidecarsTurn bool) {
 	}
 	switch trouble, troubled := a.trouble(); {
 	case f.Class == nil:
-		return wait(Blocked, "NoStorageClass", need.Cause), false
+		return wait(Blocked, "NoStorageClass", clauses(need.Cause, f.Cluster.otherClasses(f.Claim))), false
 	case need.Ignored == provisioning.IgnoredBinding:
-		return wait(Transient, "NotBound", need.Cause), false
+		return wait(Transient, "NotBound", need.Cause+askBinder), false
 	case troubled:
 		return trouble, need.Need == provisioning.NewVolume && !populated
 	case need.Need != provisioning.NewVolume:
-		return wait(Transient, "NotHandedOver", need.Cause), false
+		return wait(Transient, "NotHandedOver", need.Cause+askBinder), false
 	case populated:
 		return waitf(Intended, "Populator", "a populator for %s is expected to provision it", ref.KindName), false
 	}
 	return a.outlook(), true
 }
 
+// askBinder is the next step if kube-controller-manager doesn't act. It records no event for that.
+const askBinder = ". If that lasts, read the log of kube-controller-manager: an admission webhook or policy may be rejecting its updates"
+
+const reasonLost = "Lost"
+
+// ifCopied is the cure for a PVC that was created from the manifest of a bound one.
+const ifCopied = "it stays Lost until it is recreated without the annotation " + storagehelpers.AnnBindCompleted
+
+// copied returns the wait of a PVC that is Lost although it has never been bound.
+func (f ClaimFacts) copied() Wait {
+	w := wait(Blocked, reasonLost, "it is marked as bound but names no volume, like a copy of another PVC: "+ifCopied)
+	switch {
+	case f.PV != nil:
+		w.Cause += ". Deleting it releases PersistentVolume " + f.PV.Name + ", which was created for it: " + onRelease(f.PV).Text
+	case f.PVErr == nil:
+		w.Cause += ". No volume was created for it, so deleting it erases no data"
+	}
+	return w
+}
+
 // binding returns why a claim is not bound to the PersistentVolume that it names. pv is nil if that does not exist.
-func binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) Wait {
+func (c *Cluster) binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) Wait {
 	const reason = "NotBound"
 	switch name := claim.Spec.VolumeName; {
 	case pv == nil && claim.Status.Phase == corev1.ClaimLost:
-		return waitf(Blocked, "Lost", "its PersistentVolume %s was deleted: recreate it if the volume still exists", name)
+		return waitf(Blocked, reasonLost, "its PersistentVolume %s was deleted: recreate it if the volume still exists. "+
+			"If the PVC is a copy from another cluster, %s and spec.volumeName", name, ifCopied)
 	case pv == nil && claim.Annotations[storagehelpers.AnnBoundByController] != "": // it is younger than the list
 		return waitf(Transient, reason, "kube-controller-manager is binding it to PersistentVolume %s, which cannot be found", name)
 	case pv == nil:
-		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not exist, and no volume is provisioned for such a PVC: "+
+		w := waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not exist, and no volume is provisioned for such a PVC: "+
 			"create the PersistentVolume, or recreate the PVC without volumeName", name)
+		w.Cause = clauses(w.Cause, c.similarPVs(name))
+		return w
 	case isReserved(pv, claim) && pv.Spec.ClaimRef.Namespace == claim.Namespace && pv.Spec.ClaimRef.Name == claim.Name:
 		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for an earlier PVC of "+
 			"this name. To bind the two, run %s", name, hint.Command(undo.Undelete(hint.PluginName, name)))
 	case isReserved(pv, claim):
-		return waitf(Blocked, reason,
-			"PersistentVolume %s, which spec.volumeName names, is reserved for PVC %s/%s",
+		w := waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for PVC %s/%s",
 			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
+		if claim.Status.Phase == corev1.ClaimLost {
+			w.Cause += ". If this PVC is a copy of that one, " + ifCopied + " and spec.volumeName. Deleting the copy does not affect that volume"
+		}
+		return w
+	case pv.Spec.ClaimRef == nil && claim.Status.Phase != corev1.ClaimLost && len(misfits(claim, pv)) > 0:
+		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not fit: %s", name, clauses(misfits(claim, pv)...))
 	case claim.Status.Phase == corev1.ClaimLost && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == "":
 		return waitf(Blocked, reason, "it is Lost, and Kubernetes does not bind such a PVC to PersistentVolume %s, which is reserved "+
 			"by name alone. To bind the two, run %s", name, hint.Command(undo.Undelete(hint.PluginName, name)))
 	default:
 		return waitf(Transient, reason,
-			"kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names", name)
+			"kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names%s", name, askBinder)
 	}
 }
 

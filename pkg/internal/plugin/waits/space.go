@@ -20,9 +20,21 @@ func (f *Failure) LacksSpace() bool {
 	return f.OfAttempt() && strings.Contains(f.Message, "code = "+codes.ResourceExhausted.String())
 }
 
+// Shortage says how the driver shows that it has no room for a PVC with this wait and last failure,
+// or returns "".
+func Shortage(w Wait, failure *Failure) string {
+	switch {
+	case failure.LacksSpace():
+		return "the driver returns ResourceExhausted"
+	case w.LacksSpace:
+		return "the driver reports too little capacity"
+	}
+	return ""
+}
+
 // HeldSpace says how much space the driver's volumes take that wait for a delete delay; "" if none waits. It advises no
 // deletion: they may be other people's, and in another pool than the one that is full.
-func HeldSpace(s provisioning.Settings, pvs map[string]*corev1.PersistentVolume, classes locate.Classes, now time.Time) string {
+func HeldSpace(shortage string, s provisioning.Settings, pvs map[string]*corev1.PersistentVolume, classes locate.Classes, now time.Time) string {
 	var size resource.Quantity
 	count := 0
 	for _, pv := range pvs {
@@ -38,5 +50,5 @@ func HeldSpace(s provisioning.Settings, pvs map[string]*corev1.PersistentVolume,
 	if count == 1 {
 		subject = fmt.Sprintf("1 released volume with %s is waiting", &size)
 	}
-	return "the driver returns ResourceExhausted while " + subject + " for a delete delay. To list them, run " + hint.Plugin("deleted -A")
+	return shortage + " while " + subject + " for a delete delay. To list them, run " + hint.Plugin("deleted -A")
 }

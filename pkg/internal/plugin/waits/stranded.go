@@ -3,18 +3,19 @@ package waits
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -46,18 +47,42 @@ type PodFacts struct {
 	Nodes func() ([]*corev1.Node, error)
 }
 
-// MayConflict reports whether the pod waits for a node, and has several claims.
-func MayConflict(pod *corev1.Pod) bool {
-	claims := 0
-	for i := range pod.Spec.Volumes {
-		if ClaimName(pod, &pod.Spec.Volumes[i]) != "" {
-			claims++
-		}
+// Conflicts returns those of all pods that wait for a node. With an error, some may be missing.
+func (c *Cluster) Conflicts() ([]Conflict, error) {
+	suspects := sets.New[*corev1.Pod]()
+	for _, pods := range c.PendingPods.seen() {
+		suspects.Insert(filter(pods, mayConflict)...)
 	}
-	return claims > 1 && pod.Spec.NodeName == "" && pod.DeletionTimestamp == nil && !workload.HasEnded(pod)
+
+	pods := slices.SortedFunc(maps.Keys(suspects), func(a, b *corev1.Pod) int { return compareKeys(KeyOf(a), KeyOf(b)) })
+	return c.conflicts(pods)
 }
 
-// Conflicts returns those of pods for which MayConflict holds. They arise if the scheduler selects a node before one
+// ConflictsOf returns the conflicts that involve the bound PVC.
+func (c *Cluster) ConflictsOf(claim *corev1.PersistentVolumeClaim) ([]Conflict, error) {
+	if len(affinityOf(c.PVs[claim.Spec.VolumeName])) == 0 {
+		return nil, nil
+	}
+	pods, podsErr := c.PendingPods.in(claim.Namespace)
+	all, err := c.conflicts(filter(pods.using(claim), mayConflict))
+	involves := func(c Conflict) bool { return c.Older.Claim.Name == claim.Name || c.Newer.Claim.Name == claim.Name }
+	return filter(all, involves), cmp.Or(podsErr, err)
+}
+
+func (c *Cluster) conflicts(pods []*corev1.Pod) ([]Conflict, error) {
+	if len(pods) == 0 {
+		return nil, nil
+	}
+	nodes := func() ([]*corev1.Node, error) { return c.Nodes.in(metav1.NamespaceAll) }
+	return PodFacts{Claims: c.Claims.seen(), PVs: c.PVs, Classes: c.Classes, Nodes: nodes}.Conflicts(pods)
+}
+
+// mayConflict reports whether the pod waits for a node, and has several claims.
+func mayConflict(pod *corev1.Pod) bool {
+	return pod.Spec.NodeName == "" && awaitsStart(pod) && len(claimNames(pod)) > 1
+}
+
+// Conflicts returns those of pods for which mayConflict holds. They arise if the scheduler selects a node before one
 // claim gets its earlier volume back, and another claim is provisioned on that node. With the error of Nodes, some may
 // be missing.
 func (f PodFacts) Conflicts(pods []*corev1.Pod) (all []Conflict, nodesErr error) {
@@ -98,7 +123,7 @@ func (f PodFacts) confinedMounts(pod *corev1.Pod) (mounts []Mount) {
 		if claim == nil || ClaimWaits(claim) {
 			continue
 		}
-		if pv := f.PVs[claim.Spec.VolumeName]; pv != nil && pv.Spec.NodeAffinity != nil && pv.Spec.NodeAffinity.Required != nil {
+		if pv := f.PVs[claim.Spec.VolumeName]; len(affinityOf(pv)) > 0 {
 			mounts = append(mounts, Mount{Claim: claim, PV: pv, Class: f.Classes[storagehelpers.GetPersistentVolumeClass(pv)]})
 		}
 	}

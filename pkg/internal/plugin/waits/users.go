@@ -45,6 +45,8 @@ func ClaimName(pod *corev1.Pod, v *corev1.Volume) string {
 	return ""
 }
 
+const reasonNoPod = "NoPod"
+
 // scheduling returns why no node is selected for a claim that waits for its first pod.
 func scheduling(u Users) Wait {
 	var all []Wait
@@ -59,7 +61,7 @@ func scheduling(u Users) Wait {
 	case u.PodsErr != nil:
 		return wait(Intended, ReasonUnknown, "its StorageClass waits for the first pod: "+Unreadable("list pods", u.PodsErr))
 	}
-	return wait(Intended, "NoPod", "no pod uses the PVC, and its StorageClass waits for the first pod")
+	return wait(Intended, reasonNoPod, "no pod uses the PVC, and its StorageClass waits for the first pod")
 }
 
 // whyNoNode returns why the scheduler has selected no node for the claims of a pod.
@@ -68,20 +70,22 @@ func whyNoNode(pod *corev1.Pod) Wait {
 	if pod.Spec.NodeName != "" {
 		return waitf(Blocked, reason, "pod %s bypasses the scheduler with spec.nodeName, so no node is ever selected for the PVC: use a nodeSelector for %s instead", pod.Name, corev1.LabelHostname)
 	}
-	for _, condition := range pod.Status.Conditions {
-		if condition.Type == corev1.PodScheduled && condition.Status == corev1.ConditionFalse {
-			level := Transient // An autoscaler may add a node, or another pod may end.
-			if condition.Reason == corev1.PodReasonSchedulingGated {
-				level = Intended
-			}
-			return waitf(level, reason, "pod %s cannot be scheduled: %s", pod.Name, condition.Message).notBefore(condition.LastTransitionTime.Time)
+	if condition := podCondition(pod, corev1.PodScheduled); condition.Status == corev1.ConditionFalse {
+		level := Transient // An autoscaler may add a node, or another pod may end.
+		if condition.Reason == corev1.PodReasonSchedulingGated {
+			level = Intended
 		}
+		w := waitf(level, reason, "pod %s cannot be scheduled: %s", pod.Name, Quote(condition.Message))
+		for _, gate := range pod.Spec.SchedulingGates {
+			w.Cause += " (" + gate.Name + ")"
+		}
+		return w.notBefore(condition.LastTransitionTime.Time)
 	}
-	return waitf(Transient, reason, "pod %s is waiting for scheduler %q", pod.Name, pod.Spec.SchedulerName)
+	return waitf(Transient, reason, "pod %s is waiting for scheduler %q", pod.Name, Quote(pod.Spec.SchedulerName))
 }
 
 // finalizers returns what the finalizers of a claim that is being deleted wait for.
-func finalizers(claim *corev1.PersistentVolumeClaim, u Users) Wait {
+func (c *Cluster) finalizers(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 	var all []Wait
 	for _, finalizer := range claim.Finalizers {
 		w := wait(Transient, "Finalizer", "another controller has to release it")
@@ -89,7 +93,7 @@ func finalizers(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 		case wellknown.FinalizerCloneSource:
 			w = heldByClones(claim, u)
 		case FinalizerInUse:
-			w = heldByPods(u)
+			w = c.heldByPods(u)
 		}
 		w.Cause += " (finalizer " + finalizer + ")"
 		all = append(all, w)
@@ -128,7 +132,7 @@ func heldByClones(claim *corev1.PersistentVolumeClaim, u Users) Wait {
 	return wait(Transient, reason, "no clone is pending, so a running sidecar releases it "+limit)
 }
 
-func heldByPods(u Users) Wait {
+func (c *Cluster) heldByPods(u Users) Wait {
 	const reason = "InUse"
 	level := Transient
 	var holders []string
@@ -136,7 +140,7 @@ func heldByPods(u Users) Wait {
 		if pod.Spec.NodeName == "" { // only scheduled pods hold a claim, also when they have completed
 			continue
 		}
-		holders = append(holders, pod.Name+" on node "+pod.Spec.NodeName)
+		holders = append(holders, c.describeHolder(pod))
 		if pod.DeletionTimestamp == nil {
 			level = Blocked
 		}

@@ -2,6 +2,7 @@ package waits
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -37,14 +38,24 @@ type Wait struct {
 	// Reason names the kind of cause, in CamelCase. The values are API.
 	Reason string
 	Cause  string
+	// Detail continues Cause in an answer about a single object. It is usually empty.
+	Detail string
 	// Since is when the wait began.
 	Since time.Time
 	// HeldBy names the PersistentVolume whose stuck deletion is the root of the wait, "" for none.
 	HeldBy string
+	// LacksSpace means that the published capacity has no room for the PVC.
+	LacksSpace bool
 }
 
 // ReasonUnknown is the Reason of a wait whose cause cannot be seen.
 const ReasonUnknown = "Unknown"
+
+// NeedsWholeCause reports whether the cause of such a wait must not be shortened. It could lose what
+// it says about the data, or the zone that a pod needs.
+func NeedsWholeCause(reason string) bool {
+	return slices.Contains([]string{ReasonVolumesConflict, ReasonNoNodeForVolume, reasonTerminating, reasonLost}, reason)
+}
 
 // patience is how long a wait may take that should end by itself.
 const patience = 5 * time.Minute
@@ -71,8 +82,11 @@ func waitf(level Level, reason, format string, args ...any) Wait {
 	return wait(level, reason, fmt.Sprintf(format, args...))
 }
 
-// join returns the gravest and oldest of at least one wait, with the causes of all.
+// join returns the gravest and oldest wait with the causes of all, or the zero value for none.
 func join(all []Wait) Wait {
+	if len(all) == 0 {
+		return Wait{}
+	}
 	joined := slices.MaxFunc(all, func(a, b Wait) int { return cmp.Or(int(a.Level-b.Level), b.Since.Compare(a.Since)) })
 	var causes []string
 	for _, w := range all {
@@ -120,6 +134,35 @@ func Unreadable(verb string, err error) string {
 		return "insufficient permissions to " + verb + ": ask for the ClusterRole of explain-rights.yaml"
 	}
 	return err.Error()
+}
+
+// Unknowns returns sentences about the lists that have failed. All that were refused share one.
+func Unknowns(err error) []string {
+	var sentences, refused []string
+	var refusal error
+	for _, one := range Leaves(err) {
+		if failed, ok := errors.AsType[*locate.ListError](one); ok && apierrors.IsForbidden(one) {
+			refused, refusal = append(refused, failed.Resource), one
+		} else {
+			sentences = append(sentences, one.Error())
+		}
+	}
+	if refusal != nil {
+		sentences = append(sentences, Unreadable(fmt.Sprintf("list all %s", strings.Join(slices.Compact(refused), ", ")), refusal))
+	}
+	return sentences
+}
+
+// Leaves undoes errors.Join.
+func Leaves(err error) (all []error) {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, part := range joined.Unwrap() {
+			all = append(all, Leaves(part)...)
+		}
+	} else if err != nil {
+		all = append(all, err)
+	}
+	return all
 }
 
 // Enumerate joins the first few items in sorted order, and counts the others.

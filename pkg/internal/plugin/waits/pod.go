@@ -1,0 +1,117 @@
+package waits
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+)
+
+// use is a pod with one of its bound PVCs. pv is nil if it is unknown.
+type use struct {
+	*Cluster
+	pod *corev1.Pod
+	pvc *corev1.PersistentVolumeClaim
+	pv  *corev1.PersistentVolume
+}
+
+// wait returns why the pod hasn't started.
+func (u use) wait() Wait {
+	if u.pod.Spec.NodeName != "" {
+		return u.onNode()
+	}
+
+	w := wait(Transient, "", whyNoNode(u.pod).Cause)
+	if len(u.pod.Spec.SchedulingGates) > 0 {
+		return wait(Intended, "", w.Cause)
+	}
+	if why := u.unreachable(u.pod, u.pv); why != "" {
+		stuck := waitf(Transient, ReasonNoNodeForVolume, "pod %s cannot reach the volume, which %s", u.pod.Name, why)
+		stuck.Detail = w.Cause
+		return stuck
+	}
+	if other := u.otherClaim(u.pod, u.pvc.Name); other != "" { // That PVC gets the warning.
+		return wait(Intended, "", clauses(other, w.Cause))
+	}
+
+	if slices.Contains(u.pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
+		w.Cause = clauses(w.Cause, u.holders("the PVC is ReadWriteOncePod, and is used by pod "))
+	}
+	w.Cause = clauses(w.Cause, u.confinement(u.pod, u.pv))
+	return w
+}
+
+// otherClaim says which PVC other than the named one keeps the pod from being scheduled, if any.
+func (c *Cluster) otherClaim(pod *corev1.Pod, own string) string {
+	for _, name := range claimNames(pod) {
+		if name == own {
+			continue
+		}
+
+		needs := fmt.Sprintf("pod %s also needs PVC %s, ", pod.Name, Quote(name))
+		switch claim, isMissing := c.claim(pod.Namespace, name); {
+		case isMissing:
+			return needs + "which does not exist"
+		case claim == nil:
+		case claim.DeletionTimestamp != nil:
+			return needs + "which is being deleted"
+		case !ClaimWaits(claim):
+			if why := c.unreachable(pod, c.PVs[claim.Spec.VolumeName]); why != "" {
+				return needs + "whose volume " + why
+			}
+		case !c.mayAwaitPod(claim):
+			return needs + "which is not bound"
+		}
+	}
+	return ""
+}
+
+// holders lists the pods that use the PVC on other nodes after the prefix. Without any, it returns "".
+func (u use) holders(prefix string) string {
+	var names []string
+	for _, pod := range u.Pods.seen().using(u.pvc) {
+		if node := pod.Spec.NodeName; node != "" && node != u.pod.Spec.NodeName && !workload.HasEnded(pod) {
+			names = append(names, u.describeHolder(pod))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return prefix + Enumerate(names, ", ")
+}
+
+// describeHolder names a pod and its node and, if it is Terminating, what may keep it from ending.
+func (c *Cluster) describeHolder(pod *corev1.Pod) string {
+	name := pod.Name
+	if pod.Spec.NodeName != "" {
+		name += " on node " + pod.Spec.NodeName
+	}
+	if pod.DeletionTimestamp == nil {
+		return name
+	}
+
+	state := clauses("Terminating", c.nodeFault(pod.Spec.NodeName))
+	if len(pod.Finalizers) > 0 {
+		state = clauses(state, "finalizers "+Enumerate(pod.Finalizers, ", "))
+	}
+	return name + " (" + state + ")"
+}
+
+// waitingSince returns when the pod began to wait for a node or, if it has one, for that node.
+func waitingSince(pod *corev1.Pod) time.Time {
+	return cmp.Or(podCondition(pod, corev1.PodScheduled).LastTransitionTime.Time, pod.CreationTimestamp.Time)
+}
+
+// podCondition returns the condition of that type, or the zero value.
+func podCondition(pod *corev1.Pod, conditionType corev1.PodConditionType) corev1.PodCondition {
+	for _, condition := range pod.Status.Conditions {
+		if condition.Type == conditionType {
+			return condition
+		}
+	}
+	return corev1.PodCondition{}
+}

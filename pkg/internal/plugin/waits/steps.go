@@ -1,0 +1,63 @@
+package waits
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// step is something that another component does for a pod or its volume. It has the reasons of the
+// events that report its failure, and of those that show that it is over.
+type step struct{ failed, over []string }
+
+var (
+	creating  = step{failed: []string{"FailedCreate", "FailedBinding"}, over: []string{"SuccessfulCreate"}}
+	attaching = step{failed: []string{"FailedAttachVolume"}, over: []string{"SuccessfulAttachVolume"}}
+	// The kubelet has no event for a successful mount, but these steps follow it.
+	mounting = step{failed: []string{"FailedMount", "FailedMapVolume"}, over: []string{"FailedCreatePodSandBox", "Pulling", "Pulled"}}
+	resizing = step{
+		failed: []string{"VolumeResizeFailed", "FileSystemResizeFailed"},
+		over:   []string{"VolumeResizeSuccessful", "FileSystemResizeRequired", "FileSystemResizeSuccessful"},
+	}
+)
+
+// resizeRequested is the reason of the event with which Kubernetes hands a PVC to the resizer.
+const resizeRequested = "ExternalExpanding"
+
+// IsStep reports whether a Cluster needs the event.
+func IsStep(event *corev1.Event) bool {
+	return event.Reason == resizeRequested || slices.ContainsFunc([]step{creating, attaching, mounting, resizing}, func(s step) bool {
+		return slices.Contains(s.failed, event.Reason) || slices.Contains(s.over, event.Reason)
+	})
+}
+
+// IsSuperseded reports whether the state of the PVC tells more than this Warning about it, which
+// may have outlived its cause.
+func IsSuperseded(event *corev1.Event, claim *corev1.PersistentVolumeClaim) bool {
+	isAboutResize := event.Reason == resizeRequested || slices.Contains(resizing.failed, event.Reason)
+	isBinderDone := event.Source.Component == pvController && claim.Status.Phase == corev1.ClaimBound
+	// Kubernetes warns of lost data even if the PVC has never had a volume.
+	isFalseAlarm := event.Reason == "ClaimLost" && claim.Spec.VolumeName == ""
+	return isAboutResize || isBinderDone || isFalseAlarm
+}
+
+// failure returns the newest failure of the step, or nil if there is none or the step has ended since.
+func (s step) failure(events []*corev1.Event) *corev1.Event {
+	failed := newestOf(events, s.failed...)
+	over := newestOf(events, s.over...)
+	if failed == nil || over == nil || lastSeen(failed).After(lastSeen(over)) {
+		return failed
+	}
+	return nil
+}
+
+// newestOf returns the newest event that has one of the reasons, or nil.
+func newestOf(events []*corev1.Event, reasons ...string) (newest *corev1.Event) {
+	for _, event := range events {
+		isNewer := newest == nil || !lastSeen(event).Before(lastSeen(newest))
+		if isNewer && slices.Contains(reasons, event.Reason) {
+			newest = event
+		}
+	}
+	return newest
+}
