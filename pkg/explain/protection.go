@@ -44,7 +44,12 @@ func (q *inquiry) list(ctx context.Context) error {
 	}
 	classes, err := locate.ReadClasses(ctx, q.api.Caches)
 	if err == nil {
-		describer := &deleted.Describer{Options: q.Options, Namespace: q.namespace, PVs: slices.Collect(maps.Values(pvs))}
+		describer := &deleted.Describer{
+			Options:    q.Options,
+			Namespace:  q.namespace,
+			PVs:        slices.Collect(maps.Values(pvs)),
+			Namespaces: q.followed.Namespaces,
+		}
 		q.listed = listed{pvs: pvs, classes: classes, deleted: describer}
 		q.followed.PVs = pvs
 		q.followed.Classes = classes

@@ -28,11 +28,11 @@ type Describer struct {
 	Namespace string
 	// PVs are all PersistentVolumes of the cluster, which the caller has already listed.
 	PVs []*corev1.PersistentVolume
+	// Namespaces returns those that the caller has read, which saves a request for each PVC.
+	Namespaces func() (map[string]*corev1.Namespace, error)
 
 	connection *connection
 	snapshot   *snapshot
-	// namespaces are read once, however many PVCs are described.
-	namespaces map[string]namespaceFacts
 }
 
 // Description is what deleted says about a PVC name.
@@ -68,12 +68,11 @@ func (d *Describer) mayBeListed(ctx context.Context, name types.NamespacedName, 
 		inventory: &locate.Inventory{}, namespace: name.Namespace, pvs: d.PVs,
 		claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{name: claim},
 	}
-	if d.namespaces == nil {
-		all := snapshot{namespace: d.Namespace, pvs: d.PVs}
-		all.readNamespaces(ctx, d.connection)
-		d.namespaces = all.namespaces
+	if known, _ := d.Namespaces(); known[name.Namespace] != nil {
+		s.namespaces = map[string]namespaceFacts{name.Namespace: s.factsOf(known[name.Namespace])}
+	} else {
+		s.readNamespaces(ctx, d.connection)
 	}
-	s.namespaces = d.namespaces
 	s.indexClaims()
 	return slices.ContainsFunc(s.namesakes(name.Namespace, name.Name), (*volume).lacksClaim)
 }

@@ -119,6 +119,20 @@ func (s *snapshot) covers(pv *corev1.PersistentVolume) bool {
 	return pv.Spec.ClaimRef != nil && (s.namespace == "" || s.namespace == pv.Spec.ClaimRef.Namespace)
 }
 
+// factsOf returns the facts about a namespace, which is nil if it doesn't exist.
+func (s *snapshot) factsOf(namespace *corev1.Namespace) namespaceFacts {
+	if namespace != nil && namespace.DeletionTimestamp == nil {
+		return namespaceFacts{created: namespace.CreationTimestamp.Time}
+	}
+
+	// The next namespace with the name of a missing one is newer than all volumes.
+	facts := namespaceFacts{missing: true, created: s.now.Add(time.Second)}
+	if namespace != nil {
+		facts.deleted = namespace.DeletionTimestamp.Time
+	}
+	return facts
+}
+
 // readNamespaces reads the namespaces of the volumes. If it cannot list them, it reads them one by one.
 func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
 	wanted := sets.New[string]()
@@ -128,20 +142,11 @@ func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
 		}
 	}
 	names, namespaces := wanted.UnsortedList(), c.CoreV1().Namespaces()
-	// The next namespace with the name of a missing one is newer than all volumes.
-	missing := namespaceFacts{missing: true, created: s.now.Add(time.Second)}
 	s.namespaces = map[string]namespaceFacts{}
 	for _, name := range names {
-		s.namespaces[name] = missing
+		s.namespaces[name] = s.factsOf(nil)
 	}
-	note := func(namespace *corev1.Namespace) {
-		facts := namespaceFacts{created: namespace.CreationTimestamp.Time}
-		if namespace.DeletionTimestamp != nil {
-			facts = missing
-			facts.deleted = namespace.DeletionTimestamp.Time
-		}
-		s.namespaces[namespace.Name] = facts
-	}
+	note := func(namespace *corev1.Namespace) { s.namespaces[namespace.Name] = s.factsOf(namespace) }
 	if len(names) > 1 {
 		if err := locate.Each(ctx, locate.Query{Resource: "namespaces"}, namespaces.List, note); err == nil {
 			return

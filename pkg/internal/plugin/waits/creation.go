@@ -50,12 +50,7 @@ func (c *Cluster) creationBy(w *creator, claim types.NamespacedName) Wait {
 	events := c.Events[w.kind].seen()[w.uid]
 	template, pod := w.templateOf(claim.Name)
 	if template == nil {
-		// Some pods may have been created in the same second in which the next one was refused.
-		failure := newestOf(events, creating.failed...)
-		if success := newestOf(events, creating.over...); failure != nil && success != nil && lastSeen(success).After(lastSeen(failure)) {
-			failure = nil
-		}
-		return c.refusedIn(w, "a pod", failure)
+		return c.refusedIn(w, "a pod", lastRefusal(events))
 	}
 	if _, isMissing := c.claim(claim.Namespace, claim.Name); isMissing {
 		return c.refusedIn(w, "it", creating.failure(mentioning(events, claim.Name)))
@@ -73,6 +68,17 @@ func (c *Cluster) creationBy(w *creator, claim types.NamespacedName) Wait {
 		events = filter(events, func(e *corev1.Event) bool { return !mentions(e.Message, name) })
 	}
 	return c.refusedIn(w, "pod "+pod, creating.failure(mentioning(events, pod)))
+}
+
+// lastRefusal returns the newest refusal, or nil if a pod was created later. Unlike other steps, a
+// success in the same second doesn't count, because a quota admits some pods and refuses the next.
+func lastRefusal(events []*corev1.Event) *corev1.Event {
+	failure := newestOf(events, creating.failed...)
+	success := newestOf(events, creating.over...)
+	if failure != nil && success != nil && lastSeen(success).After(lastSeen(failure)) {
+		return nil
+	}
+	return failure
 }
 
 // refusedIn is like refused, for a refusal in an event, which may be nil.
