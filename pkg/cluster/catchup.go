@@ -8,6 +8,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
 // Resource names a cache of Informers for CaughtUp.
@@ -60,7 +62,7 @@ func (c *Cache) readVersion(ctx context.Context) {
 			return false, nil
 		}
 		c.catchUp.setTarget(version)
-		go c.guard(func() { c.catchUpByBookmark(ctx, version) })
+		go loop.GuardFunc(ctx, c.name, func() { c.catchUpByBookmark(ctx, version) })
 		return true, nil
 	})
 }
