@@ -3,6 +3,7 @@ package deleter
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,14 +17,22 @@ import (
 
 const twinsOnNode = 50
 
-// addTwinsOnNode adds released PVs with one handle. Their deletions fail, so that all of them stay.
-func (w *world) addTwinsOnNode() {
+// addTwinsOnNode adds released PVs with one handle. Their deletions fail until repair is called.
+func (w *world) addTwinsOnNode() (repair func()) {
 	w.configure = func(s *kit.Setup) { s.Node = &kit.Node{Name: "here"} }
-	w.answer = func(string) error { return errors.New("not now") }
+	var repaired atomic.Bool
+	w.answer = func(string) error {
+		if repaired.Load() {
+			return nil
+		}
+		return errors.New("not now")
+	}
+
 	w.add(fixture.Secret("default", "keys", nil))
 	for i := range twinsOnNode {
 		w.add(inBucket(fmt.Sprint("pv-", i)).Obj())
 	}
+	return func() { repaired.Store(true) }
 }
 
 // dropClaims keeps new PVCs out of the cache. Call it before the caches are filled.
@@ -37,13 +46,13 @@ func restoredClaim(name, pvName string) *corev1.PersistentVolumeClaim {
 
 func TestNodeReadsTheDeletedClaimOfATwinOnce(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.addTwinsOnNode()
+		repair := w.addTwinsOnNode()
 		w.start()
 
 		w.wantCalls(twinsOnNode)
 		w.wantRequests(2*twinsOnNode, "get", "persistentvolumeclaims") // Each deletion also reads its own PVC.
 
-		w.answer = nil
+		repair()
 		w.pass(time.Minute)
 		if left := w.controller.Len(); left != 0 {
 			w.Errorf("%d PVs are still remembered", left)
