@@ -144,6 +144,8 @@ var accidents = map[string]struct {
 		rescue: (*victim).followName, only: "no delay",
 	},
 	"a local-path PVC is Terminating, and later retained": {
+		// Until it is bound, its PV has no claimRef, so the commands show it to all other victims.
+		alone: true,
 		happen: func(v *victim) {
 			pv := fixture.PV(v.Namespace).Class(v.Namespace).Annotation(wellknown.AnnProvisionedBy, "example.com/local-path").Obj()
 			pv.Spec.PersistentVolumeSource = corev1.PersistentVolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: v.t.TempDir()}}
