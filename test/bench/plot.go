@@ -102,6 +102,12 @@ func (c canvas) text(x, y float64, anchor, color, words string) {
 	fmt.Fprintf(c, `<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s">%s</text>`+"\n", x, y, anchor, color, html.EscapeString(words))
 }
 
+// label draws the value of a point with a white outline, so that no grid line strikes it through.
+func (c canvas) label(x, y float64, color string, value float64) {
+	const outline = `stroke="white" stroke-width="5" paint-order="stroke"`
+	fmt.Fprintf(c, `<text x="%.1f" y="%.1f" text-anchor="middle" fill="%s" %s>%s</text>`+"\n", x, y, color, outline, pointLabel(value))
+}
+
 // drawFrame draws the title and the vertical axis of a row of panels.
 func (c canvas) drawFrame(title, other string, width int) {
 	fmt.Fprintf(c, `<text x="10" y="16" font-weight="bold">%s</text>`+"\n", title)
@@ -144,7 +150,7 @@ func (c canvas) drawPanel(p panel, rows []row, withOther bool) {
 		offset := float64(i*20 - 6)
 		for _, r := range points {
 			value := median(r.Ours)
-			c.text(c.x(float64(r.Size)), c.y(value)+offset, "middle", l.color, pointLabel(value))
+			c.label(c.x(float64(r.Size)), c.y(value)+offset, l.color, value)
 		}
 	}
 }
