@@ -101,8 +101,11 @@ func shop() fixedCluster {
 	warn := func(claim, message string) {
 		add("events", &corev1.Event{
 			InvolvedObject: corev1.ObjectReference{Kind: wellknown.KindClaim, Namespace: "shop", Name: claim, UID: types.UID(claim)},
-			Type:           corev1.EventTypeWarning, Reason: "ProvisioningFailed",
-			Message: message, Count: 3, LastTimestamp: metav1.NewTime(time.Now().Add(-10 * time.Hour)),
+			Type:           corev1.EventTypeWarning,
+			Reason:         "ProvisioningFailed",
+			Message:        message,
+			Count:          3,
+			LastTimestamp:  metav1.NewTime(time.Now().Add(-10 * time.Hour)),
 		})
 	}
 	for _, b := range []*fixture.ClassBuilder{

@@ -64,12 +64,15 @@ func (l listed) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
 // complete adds what no check of the sidecar tells about a claim: whether its data is protected, where earlier data is,
 // and which volume it may be meant for. Call list first.
 func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanation) {
-	claim, s := e.Claim, x.Surroundings
+	claim := e.Claim
+	s := x.Surroundings
+
 	rescue, err := q.deleted.Describe(ctx, types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, claim)
 	if err != nil {
 		e.warnIfDeleted()
 		e.tellf("It is unknown whether a deleted PVC of this name still has a volume: %v.", err)
 	}
+
 	pv := q.pvs[claim.Spec.VolumeName]
 	if pv != nil && claim.Status.Phase == corev1.ClaimBound && x.Reader.Settings.OursPV(pv) {
 		x.setFate(ctx, e, pv, q.classOf(pv))
@@ -81,14 +84,17 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 		e.tellf("%s", paragraph)
 	}
 	e.addMistakes(q.classes[volume.ClassName(claim)], s.delayFlag)
+
 	shortage := waits.Shortage(e.wait, (*waits.Failure)(e.LastFailure))
 	if claim.Spec.VolumeName == "" && shortage != "" && !s.original {
 		if held := waits.HeldSpace(shortage, x.Reader.Settings, q.pvs, q.classes, q.clock.Now()); held != "" {
 			e.tellf("A possible cause: %s.", held)
 		}
 	}
+
 	e.leadWithNearMisses(&q.followed.Cluster)
-	if hasCause := e.Status != StatusIdle || e.boundBut; hasCause && !q.all {
+	hasCause := e.Status != StatusIdle || e.boundBut
+	if hasCause && !q.all {
 		for _, unknown := range waits.Unknowns(q.followed.Err) {
 			e.tellf("The cause may be incomplete: %s.", unknown)
 		}

@@ -100,12 +100,15 @@ const schedulerSays = "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) ha
 
 func unschedule(pod *corev1.Pod) {
 	pod.Spec.NodeName = ""
-	pod.Status = corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{{
-		Type:    corev1.PodScheduled,
-		Status:  corev1.ConditionFalse,
-		Reason:  corev1.PodReasonUnschedulable,
-		Message: schedulerSays,
-	}}}
+	pod.Status = corev1.PodStatus{
+		Phase: corev1.PodPending,
+		Conditions: []corev1.PodCondition{{
+			Type:    corev1.PodScheduled,
+			Status:  corev1.ConditionFalse,
+			Reason:  corev1.PodReasonUnschedulable,
+			Message: schedulerSays,
+		}},
+	}
 }
 
 // event records an event that is ten hours old.

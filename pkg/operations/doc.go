@@ -1,10 +1,11 @@
 // Package operations records each CreateVolume operation in a Lease in the driver's namespace, so that a later process
 // can finish it. It does not call the driver, and it fails open: if Leases cannot be written, operations go on without.
 //
-// A Store has an entry for the operation of each claim, and a slot for each Lease. Its callers say what the Leases should
-// contain (store.go). Each slot knows which request gets its Lease there (slot.go), and the Store sends it (request.go,
-// run.go) when its turn has come (pace.go). A process with many records renews them less often (renewal.go). The records of
-// other processes are found and adopted in discover.go.
+// A Store has an entry for the operation of each claim, and a slot for each Lease. Its callers say
+// what the Leases should contain (store.go). Each slot knows which request gets its Lease there
+// (slot.go), and the Store sends it (request.go, run.go) when its turn has come (pace.go). A process
+// with many records renews them less often (renewal.go). The records of other processes are found
+// and adopted in discover.go.
 //
 // Sweeper deletes the Leases of nodes that no longer exist.
 package operations

@@ -27,8 +27,8 @@ const (
 	ReportUnrecorded ReportReason = "unrecorded"
 	// ReportRetained: the PersistentVolume of an orphaned operation stays, because its class says Retain.
 	ReportRetained ReportReason = "retained"
-	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory or the data of another claim,
-	// or may be older than its request.
+	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory or
+	// the data of another claim, or may be older than its request.
 	ReportShared ReportReason = "shared"
 	// ReportKept: a PersistentVolume without a claim is deleted and its volume is kept, or a volume that is too small
 	// is kept because its class says Retain.

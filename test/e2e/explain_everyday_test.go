@@ -86,10 +86,13 @@ func (e *everyday) expectStatus(code int, pattern string) {
 func TestEverydayTroubles(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it starts its own control plane")
-	c := cluster.StartForTest(t, cluster.Options{Scheduler: true, ControllerManagerArgs: []string{
-		"--controllers=statefulset-controller,deployment-controller,replicaset-controller,resourcequota-controller",
-		"--controllers=clusterrole-aggregation-controller,persistentvolume-attach-detach-controller",
-	}})
+	c := cluster.StartForTest(t, cluster.Options{
+		Scheduler: true,
+		ControllerManagerArgs: []string{
+			"--controllers=statefulset-controller,deployment-controller,replicaset-controller,resourcequota-controller",
+			"--controllers=clusterrole-aggregation-controller,persistentvolume-attach-detach-controller",
+		},
+	})
 	for name, story := range map[string]func(*everyday){
 		"a zone is cordoned and then lost": (*everyday).loseZone,
 		"nobody attaches the volume":       (*everyday).lackAttacher,

@@ -207,7 +207,9 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 		Rebind: d.rebindOf(claim), NamespaceErr: d.namespaces[claim.Namespace].err,
 		Cluster: &d.followed.Cluster,
 		Users: waits.Users{
-			Clones: d.clones[source.ClaimKey(claim.Namespace, claim.Name)], Records: d.recorded, RecordsErr: d.recordsErr,
+			Clones:     d.clones[source.ClaimKey(claim.Namespace, claim.Name)],
+			Records:    d.recorded,
+			RecordsErr: d.recordsErr,
 		},
 	}
 	if claim.Spec.VolumeName != "" {

@@ -76,8 +76,10 @@ func (all drivers) addConflicts(s *snapshot, v view, conflicts []waits.Conflict)
 		seen.Insert(c.Pod)
 		d := all.of(locate.VolumeDriver(mount.PV), s, v)
 		d.stranded = append(d.stranded, waiter{
-			Wait: c.Wait, name: c.Pod.Namespace + "/" + c.Pod.Name, words: []string{c.Older.Claim.Name, c.Newer.Claim.Name},
-			next: fmt.Sprintf("explain -n %s %s", c.Pod.Namespace, mount.Claim.Name),
+			Wait:  c.Wait,
+			name:  c.Pod.Namespace + "/" + c.Pod.Name,
+			words: []string{c.Older.Claim.Name, c.Newer.Claim.Name},
+			next:  fmt.Sprintf("explain -n %s %s", c.Pod.Namespace, mount.Claim.Name),
 		})
 	}
 }

@@ -34,12 +34,13 @@ func mentions(message, name string) bool {
 var (
 	word  = regexp.MustCompile(`[\w.-]*\w`)
 	digit = regexp.MustCompile(`\d`)
-	// instance matches the name of an object, and a time. Many causes are quoted from events, so only their text is known.
+	// instance matches the name of an object, and a time. Many causes are quoted from events, so
+	// only their text is known.
 	instance = regexp.MustCompile(`\b(pod|node|Lease|VolumeAttachment|PersistentVolume|clone|pending PVC) [^\s,;:)]+|\d{4}-\d\d-\d\dT[\d:.]+Z|\w+ ago\b`)
 )
 
-// Pattern returns a cause without what differs between objects with the same trouble: their names, times, and IDs such
-// as those of requests.
+// Pattern returns a cause without what differs between objects with the same trouble: their names,
+// times, and IDs such as those of requests.
 func Pattern(text string, own []string) string {
 	const digitsOfID = 4
 	return word.ReplaceAllStringFunc(instance.ReplaceAllString(text, "$1"), func(w string) string {

@@ -142,7 +142,8 @@ func Unknowns(err error) []string {
 	var refusal error
 	for _, one := range Leaves(err) {
 		if failed, ok := errors.AsType[*locate.ListError](one); ok && apierrors.IsForbidden(one) {
-			refused, refusal = append(refused, failed.Resource), one
+			refused = append(refused, failed.Resource)
+			refusal = one
 		} else {
 			sentences = append(sentences, one.Error())
 		}
