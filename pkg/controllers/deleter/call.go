@@ -69,6 +69,6 @@ func (c *Controller) warnOfMissingSecret(ctx context.Context, call *call) {
 	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Secondary: true, Message: fmt.Sprintf(
 		"DeleteVolume has succeeded without its secret, which cannot be read: %s/%s. Some drivers then delete nothing, "+
 			"so look for volume %q of PersistentVolume %s in the storage system", call.Secret.Namespace, call.Secret.Name, call.Handle(), call.PV.Name)}
-	klog.FromContext(ctx).Error(nil, "DeleteVolume has succeeded without its secret, the volume may still exist", "handle", call.Handle())
+	klog.FromContext(ctx).Error(nil, "DeleteVolume has succeeded without its secret, the volume may still exist")
 	c.events.Record(call.PV, event)
 }

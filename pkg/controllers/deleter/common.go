@@ -2,15 +2,18 @@ package deleter
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/client-go/kubernetes"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -28,6 +31,14 @@ type common struct {
 
 	states     *states
 	classReads sharedRead[*storagev1.StorageClass]
+}
+
+// loggerFor returns a logger that names the PVC, the PV and the volume's handle. Once the PV is gone,
+// only the log says whose volume was deleted or kept.
+func (c *common) loggerFor(ctx context.Context, pv *corev1.PersistentVolume) klog.Logger {
+	claim := guard.ClaimOf(pv)
+	return klog.LoggerWithValues(klog.FromContext(ctx),
+		"PVC", klog.KRef(claim.Namespace, claim.Name), "PV", klog.KObj(pv), "volumeHandle", c.reader.HandleOf(pv))
 }
 
 // classOf returns the cached StorageClass of pv; nil for none.

@@ -12,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
@@ -242,8 +241,9 @@ func (c *Controller) Run(stop, work context.Context) error {
 	}
 	workers.Wait()
 	for _, name := range c.states.where(state.halfDone) {
-		klog.FromContext(work).Info("The volume is deleted, its PersistentVolume is left to the next process",
-			"PV", klog.KRef("", name))
+		if pv := c.cache.PV(name); pv != nil {
+			c.loggerFor(work, pv).Info("The volume is deleted, its PersistentVolume is left to the next process")
+		}
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 		return loop.Done()
 	}
 	defer c.forgetDeleted(pv)
-	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
+	ctx = klog.NewContext(ctx, c.loggerFor(ctx, pv))
 	release, ok := c.locks.Try(func() { c.queue.Add(pv.Name) }, c.settings.LockNames(pv)...)
 	if !ok {
 		return c.wait(ctx, pv, lockHeld)

@@ -147,7 +147,7 @@ func (p *protector) sync(ctx context.Context, name string) loop.Result {
 		return loop.Done()
 	}
 	defer p.forgetDeleted(pv)
-	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
+	ctx = klog.NewContext(ctx, p.loggerFor(ctx, pv))
 	if next := p.protect(ctx, pv); next != loop.Done() {
 		return next
 	}

@@ -25,6 +25,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/ktesting"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -59,6 +60,8 @@ type world struct {
 	recordsTake time.Duration
 	// creations, if set before start, takes the place of the world as the Creations.
 	creations Creations
+	// logger, if set before start, gets the log.
+	logger *klog.Logger
 
 	began            time.Time
 	controller       *Controller
@@ -192,6 +195,9 @@ func (w *world) start() {
 	w.controller = c
 	w.began = time.Now()
 	_, work := ktesting.NewTestContext(w)
+	if w.logger != nil {
+		work = klog.NewContext(work, *w.logger)
+	}
 	stop, cancel := context.WithCancel(work)
 	ended := make(chan error)
 	go func() { ended <- c.Run(stop, work) }()
@@ -245,7 +251,8 @@ func (w *world) AwaitRecords(ctx context.Context) {
 	}
 }
 
-func (w *world) ReportPV(_ context.Context, pv *corev1.PersistentVolume, _ provisioning.ReportReason, event provisioning.Event) {
+func (w *world) ReportPV(ctx context.Context, pv *corev1.PersistentVolume, _ provisioning.ReportReason, event provisioning.Event) {
+	klog.FromContext(ctx).Info("Reported")
 	w.recorder.Event(pv, event.Type, event.Reason, event.Message)
 }
 

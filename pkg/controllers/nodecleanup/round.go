@@ -15,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -133,7 +134,10 @@ func (c *Controller) removeSelectedNode(ctx context.Context, claim *corev1.Persi
 // pv checks one PersistentVolume. The error says that nodes cannot be read.
 func (r *round) pv(ctx context.Context, found releasedPV) error {
 	pv := found.pv
-	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KObj(pv)))
+	claim := guard.ClaimOf(pv)
+	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx),
+		"PVC", klog.KRef(claim.Namespace, claim.Name), "PV", klog.KObj(pv), "volumeHandle", handleOf(pv)))
+
 	queries, err := queriesFor(pv, r.cfg.Driver)
 	if err != nil {
 		klog.FromContext(ctx).V(4).Info("Cannot find the nodes of the volume", "reason", err.Error())
@@ -176,7 +180,7 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 	if err := cluster.PatchPVFinalizer(ctx, c.cfg.Client, cluster.FinalizerPatch{PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true}); err != nil {
 		return err
 	}
-	klog.FromContext(ctx).V(2).Info("Removed the PersistentVolume of nodes that are gone", "volume", handleOf(pv))
+	klog.FromContext(ctx).V(2).Info("Removed the PersistentVolume of nodes that are gone")
 	return nil
 }
 

@@ -18,6 +18,8 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2"
+	"k8s.io/klog/v2/ktesting"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
@@ -31,6 +33,7 @@ type scene struct {
 	client   *fake.Clientset
 	clock    serverclock.Clock
 	recorder *record.FakeRecorder
+	logger   klog.Logger
 	c        *Controller
 
 	onClaim cluster.Handler[*corev1.PersistentVolumeClaim]
@@ -90,6 +93,7 @@ func inScene(t *testing.T, test func(s *scene), objects ...runtime.Object) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &scene{T: t, client: fake.NewClientset(objects...), recorder: record.NewFakeRecorder(1000)}
+		s.logger = ktesting.NewLogger(t, ktesting.NewConfig(ktesting.BufferLogs(true), ktesting.Verbosity(2)))
 		s.client.PrependReactor("*", "*", s.reactTo)
 		var err error
 		client := serverclock.Client{Interface: s.client, Clock: &s.clock}
@@ -115,7 +119,7 @@ func inScene(t *testing.T, test func(s *scene), objects ...runtime.Object) {
 func (s *scene) run() (end func()) {
 	stop, cancel := context.WithCancel(s.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- s.c.Run(stop, s.Context()) }()
+	go func() { ended <- s.c.Run(stop, klog.NewContext(s.Context(), s.logger)) }()
 	synctest.Wait()
 	return func() {
 		cancel()
