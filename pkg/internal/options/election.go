@@ -8,8 +8,11 @@ import (
 
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/util/validation"
-	"k8s.io/client-go/tools/leaderelection"
 )
+
+// jitterFactor has the value of client-go's leaderelection.JitterFactor. Importing that package
+// would add the informers of all API groups to the build.
+const jitterFactor = 1.2
 
 // Election configures leader election.
 // app.ElectionOptions documents the fields.
@@ -58,7 +61,7 @@ func (e *Election) validateLease(f *Findings) {
 
 func (e *Election) validateDurations(f *Findings) {
 	if e.LeaseDuration < time.Second || e.LeaseDuration <= e.RenewDeadline || e.RetryPeriod <= 0 ||
-		e.RenewDeadline <= time.Duration(leaderelection.JitterFactor*float64(e.RetryPeriod)) {
+		e.RenewDeadline <= time.Duration(jitterFactor*float64(e.RetryPeriod)) {
 		f.Errorf("--leader-election-lease-duration (%s) must be at least 1s and above --leader-election-renew-deadline (%s), which must be above 1.2 times --leader-election-retry-period (%s), which must be above zero",
 			e.LeaseDuration, e.RenewDeadline, e.RetryPeriod)
 	}
