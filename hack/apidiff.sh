@@ -7,7 +7,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
-baseline=bef20b45418f04e6fb6a1517f9ee378bab2d7a4c
+# The last release. verify.sh reads this line too.
+baseline=a720eb37a7cd72be7bf8b97bf5484fdf38523104
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; in a shallow clone, run 'git fetch --unshallow', or else see RELEASING.md"

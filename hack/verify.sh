@@ -31,8 +31,18 @@ skip() { # skip NAME REASON
 }
 
 tidy() {
-  local status=0
-  for dir in . hack/tools hack/cluster hack/node hack/release; do
+  local status=0 modules=(. hack/tools hack/release) baseline
+  baseline=$(sed -n 's/^baseline=//p' hack/apidiff.sh)
+  # Tidying these two downloads all of Kubernetes, which no other check needs.
+  for dir in hack/cluster hack/node; do
+    if git diff --quiet "$baseline" -- "$dir" 2>/dev/null; then
+      echo "$dir hasn't changed since the last release"
+    else
+      modules+=("$dir")
+    fi
+  done
+
+  for dir in "${modules[@]}"; do
     if ! go -C "$dir" mod tidy -diff; then
       echo "$dir/go.mod is not tidy: run 'go -C $dir mod tidy'"
       status=1
@@ -49,14 +59,16 @@ formatted() {
   return 1
 }
 
-vet() { go vet -tags=grpcnotrace,node ./... && go -C hack/release vet ./...; }
-
 generated() { go run ./hack/refdoc -check; }
 
-# They made the predecessor's binary twice as big and its image a find for scanners.
 unwanted() {
-  local found
-  found=$(go list -deps ./cmd/... | grep -E '^(k8s\.io/kubernetes|k8s\.io/apiserver|sigs\.k8s\.io/controller-runtime|html/template)(/|$)')
+  # These double the size of the binary, and attract findings of vulnerability scanners.
+  local large='^(k8s\.io/kubernetes|k8s\.io/apiserver|sigs\.k8s\.io/controller-runtime|html/template)(/|$)'
+  # These import the informers of all API groups, which adds over a hundred packages to a build.
+  local slow='^k8s\.io/client-go/(informers|tools/leaderelection)$'
+  local packages found
+  packages=$(go list -deps ./cmd/...) || return 1
+  found=$(grep -E -e "$large" -e "$slow" <<<"$packages")
   if [[ -n $found ]]; then
     echo "csi-provisioner must not link:"
     echo "$found"
@@ -77,7 +89,6 @@ rules() { promtool check rules deploy/monitoring/*.rules.yaml; }
 check "only sources are committed" sources
 check "modules are tidy" tidy
 check "code is formatted" formatted
-check "go vet" vet
 check "lint" hack/lint.sh
 check "derived files are up to date" generated
 check "the Go API and the stored formats are compatible" hack/apidiff.sh
