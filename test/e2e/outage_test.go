@@ -27,7 +27,7 @@ func TestLeaderKilledInAStorageOutageLeaksNothing(t *testing.T) {
 
 func TestDowngradeInAStorageOutageLeaksNothing(t *testing.T) {
 	t.Parallel()
-	killInStorageOutage(t, earlierRelease(t, beforeSlowedRenewals))
+	killInStorageOutage(t, earlierRelease(t, lastRelease))
 }
 
 // killInStorageOutage kills a leader whose records are slowed and compressed, deletes their claims,

@@ -124,7 +124,10 @@ func TestUpgradeGivesABoundVolumeItsDays(t *testing.T) {
 
 func TestUpgradeKeepsADeadline(t *testing.T) {
 	t.Parallel()
-	earlier := earlierRelease(t, beforeDays)
+	withLastReleaseAnd(t, beforeDays, upgradeKeepsADeadline)
+}
+
+func upgradeKeepsADeadline(t *testing.T, earlier string) {
 	s := withFiles(t, memdriver.Habits{})
 	stop := s.startEarlierRelease(earlier)
 	class := s.Class(t, fixture.Class("c").Annotation(wellknown.AnnDeleteDelay, "24h"))
@@ -174,7 +177,10 @@ func TestUpgradeKeepsOptOuts(t *testing.T) {
 
 func TestDowngradeKeepsOptOuts(t *testing.T) {
 	t.Parallel()
-	earlier := earlierRelease(t, beforeDays)
+	withLastReleaseAnd(t, beforeDays, downgradeKeepsOptOuts)
+}
+
+func downgradeKeepsOptOuts(t *testing.T, earlier string) {
 	s := withFiles(t, memdriver.Habits{})
 	class := s.Class(t, rebindingClass("true"))
 	s.startInPod()

@@ -20,19 +20,14 @@ import (
 // These tests change between this build and the real binary of an earlier release. Their names begin with TestUpgrade
 // or TestDowngrade, by which `make test-upgrade` finds them.
 
-// The commits of earlier releases, named by what they lack.
+// These are the commits of earlier releases. Each one costs a build, so use an older one than
+// lastRelease only for behavior that no golden file can show.
 const (
+	lastRelease = "a720eb37"
+	// beforeRebind doesn't record directories on PVs, and keeps volumes that only seem to share one.
 	beforeRebind = "03a1775"
 	// beforeDays takes a delay such as 7d for invalid. It does not tell an opt-out that it has copied from a user's own.
 	beforeDays = "e74288f"
-	// beforeRescue cannot undelete a claim that is still terminating.
-	beforeRescue = "be96e54"
-	// beforeRestart lacks undelete --restart, and its part of the receipt.
-	beforeRestart = "a52138f"
-	// beforeRecreation cannot recreate a Terminating PersistentVolume.
-	beforeRecreation = "6c37d11e"
-	// beforeSlowedRenewals renews each record every 30 seconds, and compresses only huge ones.
-	beforeSlowedRenewals = "ee54e78b"
 )
 
 // buildingRelease keeps parallel tests from building the same release.
@@ -57,6 +52,17 @@ func earlierRelease(t *testing.T, commit string) string {
 	}
 	t.Logf("The earlier release is commit %s.", commit)
 	return filepath.Join(root, "bin", "baselines", commit)
+}
+
+// withLastReleaseAnd runs a test with the binary of the last release, and with that of an older one.
+func withLastReleaseAnd(t *testing.T, older string, test func(t *testing.T, earlier string)) {
+	t.Helper()
+	for _, commit := range []string{lastRelease, older} {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, earlierRelease(t, commit))
+		})
+	}
 }
 
 // startEarlierRelease is startInPod for the binary of an earlier release. stop ends it gracefully when it has no records.
@@ -132,7 +138,10 @@ func TestUpgradeKeepsVolumesThatWait(t *testing.T) {
 
 func TestDowngradeKeepsAReboundVolume(t *testing.T) {
 	t.Parallel()
-	earlier := earlierRelease(t, beforeRebind)
+	withLastReleaseAnd(t, beforeRebind, downgradeKeepsAReboundVolume)
+}
+
+func downgradeKeepsAReboundVolume(t *testing.T, earlier string) {
 	s, class, data := withEarlierVolume(t, rebindingClass("true"))
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.wantRebound(data)

@@ -11,15 +11,7 @@ import (
 
 func TestUpgradeKeepsReservationsAndReceipts(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{beforeRescue, beforeRestart, beforeRecreation} {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			keepsReceiptsOf(t, earlierRelease(t, commit))
-		})
-	}
-}
-
-func keepsReceiptsOf(t *testing.T, earlier string) {
+	earlier := earlierRelease(t, lastRelease)
 	s, class, data := withDeletedClaim(t)
 	admin, logs := s.Cluster.Kubeconfig(), s.createAndFill("logs", class)
 	s.release(logs.pv)
@@ -41,7 +33,7 @@ func keepsReceiptsOf(t *testing.T, earlier string) {
 // Without the receipt, the earlier release would not know that the volume is back, and would reserve the leftover one.
 func TestDowngradeReadsTheReceiptOfARestart(t *testing.T) {
 	t.Parallel()
-	earlier := earlierRelease(t, beforeRestart)
+	earlier := earlierRelease(t, lastRelease)
 	s, class, data := withDeletedClaim(t)
 	admin, interim := s.Cluster.Kubeconfig(), s.createAndFill("data", class)
 	wantSkipped := func() {
@@ -67,7 +59,7 @@ func TestDowngradeReadsTheReceiptOfARestart(t *testing.T) {
 
 func TestUpgradeFinishesTheRestartOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
-	earlier := earlierRelease(t, beforeRecreation)
+	earlier := earlierRelease(t, lastRelease)
 	s, class, data := withDeletedClaim(t)
 	admin, interim := s.Cluster.Kubeconfig(), s.createAndFill("data", class)
 	cannotCreate := interceptAPI(t, admin, func(w http.ResponseWriter, r *http.Request) bool {
