@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -33,7 +34,13 @@ func (s *environment) createPodOf(namespace string, template *corev1.PodTemplate
 func (s *environment) createReadyPodOf(namespace string, template *corev1.PodTemplateSpec) *corev1.Pod {
 	s.t.Helper()
 	pod := s.createPodOf(namespace, template)
-	s.reportContainers(pod, func(status *corev1.ContainerStatus) { status.Ready = true })
+	// The commands give a new pod a minute to become the leader. With a start time in the future,
+	// their answers don't depend on how long the test takes.
+	started := metav1.NewTime(time.Now().Add(time.Hour))
+	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
+		status.Ready = true
+		status.State.Running = &corev1.ContainerStateRunning{StartedAt: started}
+	})
 	return pod
 }
 
