@@ -98,6 +98,12 @@ func newEnvironment(t *testing.T, class string, habits memdriver.Habits) *enviro
 	return e
 }
 
+func (e *environment) useSharedCluster(t *testing.T) {
+	t.Helper()
+	e.cluster = cluster.Shared(t)
+	e.cluster.CleanUpPVs(t, e.mock.Name())
+}
+
 func createRequest(name string) *csi.CreateVolumeRequest {
 	return &csi.CreateVolumeRequest{Name: name, VolumeCapabilities: []*csi.VolumeCapability{{}}}
 }
@@ -169,7 +175,7 @@ func TestLateBindingAsksOnlyANodeServiceForItsTopology(t *testing.T) {
 func TestDriverThatCreatesANameTwiceIsCaught(t *testing.T) {
 	t.Parallel()
 	e := newEnvironment(t, fullClass, memdriver.Habits{LookUpThenCreate: time.Hour, RequiredSecret: "password"})
-	e.cluster = cluster.Shared(t)
+	e.useSharedCluster(t)
 	e.mock.Add(memdriver.Rule{Method: "CreateVolume"}) // It answers at once, and finds no volume by its name.
 	e.mock.Add(memdriver.Fail("ListVolumes", codes.Unimplemented, 0))
 	e.mustFail(t.Context(), t)
@@ -186,7 +192,7 @@ func TestDriverThatRefusesARepetitionIsCaught(t *testing.T) {
 		t.Run(method, func(t *testing.T) {
 			t.Parallel()
 			e := newEnvironment(t, fullClass, memdriver.Habits{})
-			e.cluster = cluster.Shared(t)
+			e.useSharedCluster(t)
 			calls := map[string]int{}
 			e.mock.Add(memdriver.Rule{Method: method, Code: code, Message: "open-sesame", When: func(call memdriver.Call) bool {
 				calls[call.Key]++
@@ -201,7 +207,7 @@ func TestDriverThatRefusesARepetitionIsCaught(t *testing.T) {
 func TestInterruptionDeletesTheVolumeOfACallInFlight(t *testing.T) {
 	t.Parallel()
 	e := newEnvironment(t, strings.Replace(fullClass, "parameters:", zoneB+"parameters:", 1), memdriver.Habits{RequiredSecret: "password"})
-	e.cluster = cluster.Shared(t)
+	e.useSharedCluster(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	e.mock.Add(memdriver.Rule{Method: "CreateVolume", Lag: 500 * time.Millisecond, When: func(memdriver.Call) bool {
@@ -284,7 +290,7 @@ func TestVolumeThatExistedBeforeIsNeverDeleted(t *testing.T) {
 func TestRunStopsAtAVolumeThatMayBeOlder(t *testing.T) {
 	t.Parallel()
 	e := newEnvironment(t, plainClass+"parameters: {path: /existing}", memdriver.Habits{DirectoryParameter: "path", HandleIsDirectory: true})
-	e.cluster = cluster.Shared(t)
+	e.useSharedCluster(t)
 	e.mustFail(t.Context(), t)
 
 	if !strings.Contains(e.output.String(), "may have existed before this run") {

@@ -72,7 +72,6 @@ func newRebindStory(t *testing.T, c *cluster.Cluster, seen *view, seed uint64, d
 		args = append(args, "--volume-name-template=${pvc.namespace}-${pvc.name}")
 	}
 	s.World = sidecar.NewWorld(t, c, config)
-	t.Cleanup(func() { removePVs(t, s.World, seen) })
 	s.tenant = *s.World
 	s.tenant.Namespace += "-tenant"
 	t.Cleanup(func() { c.Vacate(context.WithoutCancel(t.Context()), s.tenant.Namespace) })

@@ -1,7 +1,6 @@
 package duel
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +9,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -76,20 +74,8 @@ func newStage(t *testing.T, c *cluster.Cluster, seen *view, plot story) *stage {
 		}
 	})
 	s.World = sidecar.NewWorld(t, c, memdriver.Config{Habits: plot.backend.habits, Dir: t.TempDir()})
-	t.Cleanup(func() { removePVs(t, s.World, seen) })
 	t.Cleanup(s.removeClass)
 	return s
-}
-
-// removePVs removes the PersistentVolumes that a story has left, which each later sidecar would have to read, and
-// kube-controller-manager to poll.
-func removePVs(t *testing.T, w *sidecar.World, seen *view) {
-	t.Helper()
-	ctx, pvs := context.WithoutCancel(t.Context()), w.Client.CoreV1().PersistentVolumes()
-	for _, pv := range seen.pvsOf(w.Driver.Name()) {
-		_ = pvs.Delete(ctx, pv.Name, metav1.DeleteOptions{}) // The control plane is temporary.
-		_, _ = pvs.Patch(ctx, pv.Name, types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
-	}
 }
 
 var effects = map[incident]func(*stage){

@@ -44,10 +44,13 @@ func newClients(t *testing.T) *cluster.Clients {
 	return created
 }
 
-// newNamespace creates a namespace and returns its name.
+// newNamespace creates a namespace and returns its name. PVs that mention the name are removed
+// when the test ends.
 func newNamespace(t *testing.T, client kubernetes.Interface) string {
 	t.Helper()
-	return controlplane.Create(t, client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}}).Name
+	namespace := controlplane.Create(t, client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}})
+	controlplane.Shared(t).CleanUpPVs(t, namespace.Name)
+	return namespace.Name
 }
 
 // waitForServiceAccount waits until the namespace has its default service account, which pods and tokens need.

@@ -351,6 +351,7 @@ func (g *driverEnvironment) pvNames() []string {
 
 func (g *driverEnvironment) createPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	g.Helper()
+	controlplane.Shared(g.T).CleanUpPVs(g.T, pv.Name)
 	return controlplane.Create(g.T, g.clients.Core.CoreV1().PersistentVolumes().Create, pv)
 }
 

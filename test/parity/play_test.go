@@ -108,6 +108,7 @@ func newPlay(t *testing.T, s subject, name string) *play {
 	c := cluster.Shared(t)
 	namespace := cluster.Create(t, c.Client().CoreV1().Namespaces().Create,
 		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "parity-"}}).Name
+	c.CleanUpPVs(t, namespace)
 	config := c.Config()
 	config.WarningHandler = rest.NoWarnings{}
 	client, err := dynamic.NewForConfig(config)

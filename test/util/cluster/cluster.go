@@ -46,6 +46,7 @@ type Cluster struct {
 	binDir    string
 	dir       string
 	removeDir bool
+	isShared  bool
 	pki       *pki
 	ports     ports
 	etcdProxy *Relay // nil without Options.EtcdProxy

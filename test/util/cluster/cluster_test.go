@@ -30,6 +30,7 @@ func namespace(t *testing.T, c *Cluster) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.CleanUpPVs(t, ns.Name)
 	await.Eventually(t, "the namespace has its service account", func(ctx context.Context) (bool, error) {
 		_, err := c.Client().CoreV1().ServiceAccounts(ns.Name).Get(ctx, "default", metav1.GetOptions{})
 		return err == nil, ignoreNotFound(err)

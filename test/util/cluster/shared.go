@@ -33,6 +33,7 @@ func Main(m *testing.M, opts Options) (exitCode int) {
 	if shared.cluster == nil {
 		return exitCode
 	}
+	shared.cluster.reportLeftoverPVs()
 	if exitCode != 0 && shared.cluster.removeDir {
 		shared.cluster.removeDir = false
 		fmt.Fprintln(os.Stderr, "Logs of the control plane are in", shared.cluster.dir)
@@ -73,6 +74,7 @@ func startShared(opts Options) (*Cluster, error) {
 		c.Stop()
 		return nil, err
 	}
+	c.isShared = true
 	return c, nil
 }
 

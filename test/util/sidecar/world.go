@@ -38,6 +38,7 @@ func NewWorld(tb testing.TB, c *cluster.Cluster, cfg memdriver.Config, features 
 		tb.Fatal(err)
 	}
 	w.Namespace = namespace.Name
+	c.CleanUpPVs(tb, w.Namespace)
 	tb.Cleanup(func() { c.Vacate(context.WithoutCancel(tb.Context()), w.Namespace) })
 	if cfg.Name == "" {
 		cfg.Name = w.Namespace + ".csi.example.com"
@@ -71,7 +72,7 @@ func (w *World) Options(args ...string) Options {
 	}
 }
 
-// Class creates the class for this world's driver under a name of its own and returns that.
+// Class creates the class for this world's driver under a unique name, which it returns.
 func (w *World) Class(tb testing.TB, b *fixture.ClassBuilder) string {
 	tb.Helper()
 	class := b.Provisioner(w.Driver.Name()).Obj()
