@@ -17,8 +17,8 @@ const generatedDigits = 3
 // MayBeOlder reports whether the volume with this handle may have existed before the request,
 // because the driver seems to have named it after a parameter, such as a path or the PVC's name.
 //
-// This is an inference. Use it only to keep a volume that no PVC has had, and never to delay a PVC
-// or the deletion of a PersistentVolume.
+// This is an inference. Use it only to keep a volume that was never bound to a PVC, and never to
+// delay the deletion of a PersistentVolume.
 func MayBeOlder(request *csi.CreateVolumeRequest, handle string) bool {
 	if strings.Contains(handle, request.GetName()) {
 		return false

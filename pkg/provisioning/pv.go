@@ -23,7 +23,7 @@ var errTooSmall = errors.New("less than requested capacity")
 
 // NewPV returns the PersistentVolume for the driver's response to the request of the plan. translator is only used for a translated plan.
 //
-// An error means that the volume cannot be used. unusable is its handle, and the volume must be deleted unless Plan.MayBeImported. If the
+// An error means that the volume cannot be used. unusable is its handle, and the volume must be deleted unless it may hold older data. If the
 // response has no handle, it is empty and the outcome of the error is Background.
 func (s Settings) NewPV(plan *Plan, resp *csi.CreateVolumeResponse, translator Translator) (pv *corev1.PersistentVolume, unusable string, err error) {
 	vol := resp.GetVolume()

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	admissionv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
@@ -320,29 +320,4 @@ var situations = []struct {
 			expect(t, check.says(preflight.Warning, "by-claim has a delete delay") && !check.says(preflight.Warning, "by-volume"), "a warning only for the class with a directory for each claim", check)
 		}
 	}},
-}
-
-// rejectVolumesOf makes the API server reject new PersistentVolumes of the class.
-func (m *mixedCluster) rejectVolumesOf(class string) {
-	registration, meta := m.Client.AdmissionregistrationV1(), metav1.ObjectMeta{Name: class}
-	rule := admissionv1.RuleWithOperations{
-		Operations: []admissionv1.OperationType{admissionv1.Create},
-		Rule:       admissionv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"persistentvolumes"}},
-	}
-	cluster.Create(m.t, registration.ValidatingAdmissionPolicies().Create, &admissionv1.ValidatingAdmissionPolicy{
-		ObjectMeta: meta,
-		Spec: admissionv1.ValidatingAdmissionPolicySpec{
-			MatchConstraints: &admissionv1.MatchResources{ResourceRules: []admissionv1.NamedRuleWithOperations{{RuleWithOperations: rule}}},
-			Validations:      []admissionv1.Validation{{Expression: fmt.Sprintf("!has(object.spec.storageClassName) || object.spec.storageClassName != %q", class), Message: "no"}},
-		},
-	})
-	cluster.Create(m.t, registration.ValidatingAdmissionPolicyBindings().Create, &admissionv1.ValidatingAdmissionPolicyBinding{
-		ObjectMeta: meta,
-		Spec:       admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: class, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
-	})
-	await.Eventually(m.t, "the policy is effective", func(ctx context.Context) (bool, error) {
-		dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
-		_, err := m.Client.CoreV1().PersistentVolumes().Create(ctx, fixture.PV("probe").Driver(m.Driver.Name()).Class(class).Obj(), dryRun)
-		return err != nil && strings.Contains(err.Error(), "ValidatingAdmissionPolicy"), nil
-	})
 }

@@ -49,15 +49,24 @@ func (s *environment) requestDuringOutage(class string) (repair func()) {
 	return repair
 }
 
-// leaveFiles writes a file to the existing path, and leaves no PersistentVolume for it.
-func (s *environment) leaveFiles() userData {
+// leaveFilesOf writes a file to the directory that the claim gets with these parameters, and leaves
+// neither the claim nor a PersistentVolume.
+func (s *environment) leaveFilesOf(claim string, parameters map[string]string) userData {
 	s.t.Helper()
-	class := s.Class(s.t, fixture.Class("earlier").Parameters(existingPath).Policy(corev1.PersistentVolumeReclaimRetain))
-	data := s.createAndFill("earlier", class)
-	s.removeClaims("earlier")
+	class := s.Class(s.t, fixture.Class("earlier").Parameters(parameters).Policy(corev1.PersistentVolumeReclaimRetain))
+	data := s.createAndFill(claim, class)
+	s.removeClaims(claim)
 	s.deletePV(data.pv.Name)
 	s.awaitOnlyPVs()
 	return data
+}
+
+// awaitClaimsSeen waits for the event of a new claim, which shows that the sidecar has seen all
+// earlier changes of claims.
+func (s *environment) awaitClaimsSeen() {
+	s.t.Helper()
+	s.Claim(s.t, fixture.Claim("later").Class(s.Class(s.t, fixture.Class("later"))).Selector("un", "supported"))
+	s.Event(s.t, "later", "ProvisioningFailed")
 }
 
 func TestCleanupKeepsFilesThatWereThereBefore(t *testing.T) {
@@ -71,7 +80,7 @@ func TestCleanupKeepsFilesThatWereThereBefore(t *testing.T) {
 			t.Parallel()
 			s := withFiles(t, pathIsHandle)
 			s.startInPod(shortSettling)
-			older := s.leaveFiles()
+			older := s.leaveFilesOf("earlier", existingPath)
 
 			repair := s.requestDuringOutage(s.Class(t, fixture.Class("c").Parameters(existingPath)))
 			s.removeClaims("data")
@@ -83,9 +92,7 @@ func TestCleanupKeepsFilesThatWereThereBefore(t *testing.T) {
 				s.sidecar.Kill()
 				s.startInPod(shortSettling)
 			} else {
-				// The event of a later claim shows that the sidecar has seen the deletion.
-				s.Claim(t, fixture.Claim("later").Class(s.Class(t, fixture.Class("later"))).Selector("un", "supported"))
-				s.Event(t, "later", "ProvisioningFailed")
+				s.awaitClaimsSeen()
 			}
 			repair()
 

@@ -2,7 +2,7 @@ package main
 
 import "strings"
 
-// coreFault is a fault in what external-provisioner does too, mostly in the wiring between the flags and the controllers.
+// coreFault is a fault that edits a few words of a file, mostly in the wiring between the flags and the controllers.
 type coreFault struct {
 	name string
 	// catcher is a test of `make test`.
@@ -16,6 +16,7 @@ const (
 	appElection    = "pkg/app/election.go"
 	appSidecar     = "pkg/app/sidecar.go"
 	caches         = "pkg/internal/caches/caches.go"
+	judge          = guardTable + "/leftover.go"
 	outage         = "pkg/cluster/outage.go"
 	settings       = "pkg/internal/options/settings.go"
 	ownership      = "pkg/nodedeployment/ownership.go"
@@ -32,11 +33,19 @@ func only(pkg, test string) suite {
 
 func scenario(name string) suite { return only("test/parity", "TestParity/"+name) }
 
+var leftovers = only(provisioner, "TestUnusableVolumeThatMayHoldDataIsKept")
+
 var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 
 var wholeCaches = only("pkg/internal/caches", "TestFilteredCachesDecideLikeWholeOnes")
 
 var coreFaults = []coreFault{
+	// The reasons to keep a volume that was never bound.
+	{"TruncatedNameErased", leftovers, judge, "l.NameMayBeTruncated", unmet},
+	{"ImportedVolumeErased", leftovers, judge, "plan.MayBeImported(l.Flaw)", unmet},
+	{"OlderStorageErased", leftovers, judge, "provisioning.MayBeOlder(plan.Request, l.Handle)", unmet},
+	{"ReusedDirectoryErased", leftovers, judge, `provisioning.ReusingParameter(plan.Request.GetParameters()) != ""`, unmet},
+
 	// Leader election and the start.
 	{
 		"StandbyCachesTrusted", only(e2e, "TestNewLeaderDoesNotTrustTheCachesOfItsStandbyTime"),

@@ -45,10 +45,6 @@ var otherFaults = []fault{
 	{"OrphanReplayed", []suite{{e2e, "^TestReplayDoesNotOverwriteTheFilesOfANewClaim$"}, stories}, []shortcut{
 		{provisioner, "endOfOrphan", "nil"},
 	}},
-	// Its cleanup deletes a volume that may have existed before the request.
-	{"OlderStorageErased", []suite{{e2e, "^TestCleanupKeepsFilesThatWereThereBefore$"}}, []shortcut{
-		{provisioner, "cleanupMustKeep", "false"},
-	}},
 	// It rebinds a volume that is still Bound.
 	{"ReboundBeforeRelease", []suite{{e2e, "^TestRebindWaitsForTheRelease$"}}, []shortcut{
 		{"pkg/internal/rebind", "awaitsRelease", "false"},

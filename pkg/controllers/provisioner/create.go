@@ -13,7 +13,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -21,9 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// cleanupTries is the number of DeleteVolume calls for a volume that cannot be used, before the operation continues.
-const cleanupTries = 5
 
 // errStopped means that a stop has canceled the attempt before the driver was called.
 var errStopped = errors.New("the process is stopping")
@@ -133,56 +129,27 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		failed.Call.Outcome = outcome.Of(failed.Err)
 		return failed
 	}
-	if failed.Err = c.checkNotDeleted(p, resp.GetVolume().GetVolumeId()); failed.Err != nil {
+	p.handle = resp.GetVolume().GetVolumeId()
+	if failed.Err = c.checkNotDeleted(p, p.handle); failed.Err != nil {
 		failed.Call.Outcome = outcome.Of(failed.Err)
 		return failed
 	}
 	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)
-	if err == nil {
-		c.warnIfUnreachable(p, pv, resp.GetVolume().GetAccessibleTopology())
-		return provisioning.Created{PV: pv, Handle: resp.GetVolume().GetVolumeId()}
-	}
-	if unusable != "" {
-		if kept := c.keepIfInDoubt(ctx, p, unusable, err); kept != nil {
-			return kept
-		}
-		err = provisioning.AfterCleanup(plan.VolumeName(), err, c.cleanUp(ctx, op, unusable, secrets))
-	}
-	failed.Err = provisioning.WithReason(provisioning.ReasonBadVolume, err)
-	failed.Call.Outcome = outcome.Of(err)
-	failed.Call.MayBeRunning = failed.Call.Outcome == outcome.Background // the volume exists
-	return failed
-}
-
-// keepIfInDoubt returns the input for an unusable volume that may hold somebody's data, or nil if
-// the volume can be deleted. cause says why it is unusable.
-func (c *Controller) keepIfInDoubt(ctx context.Context, p *pass, handle string, cause error) provisioning.Input {
-	op := p.operation()
-	// A new leader learns of a deletion from the API server, before its cache does.
-	orphaned := provisioning.IsOrphaned(p.cached) || !op.Progress.OrphanedSince.IsZero()
-
 	switch {
-	case orphaned && !op.Plan.MayBeImported(cause) && cleanupMustKeep(op, handle):
-		return keepOlder(handle)
-	case c.mayBeAnothers(op.Plan, handle):
-		return c.keepUnusable(ctx, p, handle, cause)
-	case op.Plan.MayBeImported(cause):
-		return c.keepImported(ctx, p, handle, cause)
+	case unusable != "":
+		return c.cleanUpUnusable(ctx, p, *failed.Call, err)
+	case err != nil:
+		return badVolume(*failed.Call, err)
 	}
-	return nil
+	c.warnIfUnreachable(p, pv, resp.GetVolume().GetAccessibleTopology())
+	return provisioning.Created{PV: pv, Handle: p.handle}
 }
 
-// keepImported ends the operation without deleting a volume that is too small and may be imported. cause has the sizes.
-func (c *Controller) keepImported(ctx context.Context, p *pass, handle string, cause error) provisioning.Input {
-	err := fmt.Errorf("%w; volume %q is kept: recreate the PVC with that capacity, or expand the volume in the storage system", cause, handle)
-	// A volume that a PersistentVolume has needs no report. If that cannot be read, it gets one.
-	if holder, _ := c.holderOf(ctx, p, handle); holder != "" {
-		err = provisioning.InUseBy(holder, handle)
-	}
-	if provisioning.IsOrphaned(p.cached) { // A deleted claim is not tried again, so it does not have to wait.
-		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, err)}
-	}
-	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, err)}
+// badVolume returns the input for a call that has succeeded without a usable volume.
+func badVolume(call provisioning.Call, err error) provisioning.Failed {
+	call.Outcome = outcome.Of(err)
+	call.MayBeRunning = call.Outcome == outcome.Background // The volume still exists.
+	return provisioning.Failed{Call: &call, Err: provisioning.WithReason(provisioning.ReasonBadVolume, err)}
 }
 
 // warnIfUnreachable tells a living claim that no node can reach its new volume. That is saved all the same: some
@@ -190,44 +157,6 @@ func (c *Controller) keepImported(ctx context.Context, p *pass, handle string, c
 func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
 	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) && !provisioning.IsOrphaned(p.cached) {
 		c.events.Record(p.cached, provisioning.EventUnreachable(pv, accessible))
-	}
-}
-
-// cleanUp deletes a volume that cannot be used, in at most cleanupTries calls.
-func (c *Controller) cleanUp(
-	ctx context.Context, op provisioning.Operation, handle string, secrets map[string]string,
-) error {
-	if op.Progress.Unattended {
-		return provisioning.ErrUnattended
-	}
-	var err error
-	for range cleanupTries {
-		var called bool
-		if called, err = c.deleteUnused(ctx, op.Plan, handle, secrets); err == nil || !called || ctx.Err() != nil {
-			return err
-		}
-	}
-	return err
-}
-
-// deleteUnused deletes a volume that was created for the plan, unless it is in use. called is false if that check
-// fails. The check is repeated after a wait for the leader lease.
-func (c *Controller) deleteUnused(
-	ctx context.Context, plan *provisioning.Plan, handle string, secrets map[string]string,
-) (called bool, err error) {
-	doomed := c.volumeOf(plan, handle)
-	var sent bool
-	c.deletions.Begin(plan.Claim.UID, doomed)
-	defer func() { c.deletions.End(plan.Claim.UID, sent, err) }()
-	for {
-		if err := c.checkUnused(ctx, doomed, plan.Claim.UID); err != nil {
-			return false, err
-		}
-		err := c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: handle, Secrets: secrets})
-		if !errors.Is(err, outcome.ErrPostponed) || ctx.Err() != nil || c.mayCall() != nil {
-			sent = deletions.WasSent(err)
-			return true, err
-		}
 	}
 }
 

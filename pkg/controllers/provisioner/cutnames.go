@@ -51,21 +51,6 @@ func (c *Controller) mayBeAnothers(plan *provisioning.Plan, handle string) bool 
 	return c.nameMayCollide(plan) && !strings.Contains(handle, string(plan.Claim.UID))
 }
 
-// keepUnusable ends the operation without deleting a volume that does not fit the request. cause says how it differs.
-// Another claim's volume often has the wrong size or content. It is kept even if no PersistentVolume has it: somebody
-// may have retained its data, or the answer to the other claim's call may still be on its way.
-func (c *Controller) keepUnusable(ctx context.Context, p *pass, handle string, cause error) provisioning.Input {
-	orphaned := provisioning.IsOrphaned(p.cached)
-	if holder, _ := c.holderOf(ctx, p, handle); holder != "" { // After an error the volume is kept all the same.
-		return c.refuse(p, holder, provisioning.InUseBy(holder, handle), orphaned)
-	}
-	cause = fmt.Errorf("%w; volume %q is kept, because it may have the data of another PVC: delete it in the storage system only if nobody needs that", cause, handle)
-	if orphaned { // Nobody reads the events of a deleted claim.
-		return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: cause.Error()}
-	}
-	return c.refuse(p, "", cause, orphaned)
-}
-
 // refuse returns the input that ends an operation without its volume. holder has that volume; empty if that is unknown.
 func (c *Controller) refuse(p *pass, holder string, cause error, orphaned bool) provisioning.VolumeInUse {
 	plan := p.operation().Plan
@@ -74,10 +59,16 @@ func (c *Controller) refuse(p *pass, holder string, cause error, orphaned bool) 
 	if orphaned || c.hasEarlierName(plan) {
 		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, err)}
 	}
+	return c.pauseFor(p, holder, err)
+}
+
+// pauseFor returns the input that ends an operation and pauses its claim. If holder names a
+// PersistentVolume, the pause ends as soon as that is gone.
+func (c *Controller) pauseFor(p *pass, holder string, cause error) provisioning.VolumeInUse {
 	if holder != "" {
 		c.states.setHolder(p.uid, holder)
 	}
-	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, err)}
+	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, cause)}
 }
 
 // holderOf returns the PersistentVolume, saved or about to be, with which another claim has the volume; empty for none.
@@ -108,11 +99,16 @@ func (c *Controller) holderOf(ctx context.Context, p *pass, handle string) (stri
 // checkNotDeleted returns an error if the driver may have returned another claim's volume, and deleted it before the
 // response arrived. The request must be repeated then.
 func (c *Controller) checkNotDeleted(p *pass, handle string) error {
-	if !slices.Contains(c.states.volumeOf(p.uid).removed, handle) || !c.nameMayCollide(p.operation().Plan) {
+	if !c.wasRemovedDuringCall(p, handle) || !c.nameMayCollide(p.operation().Plan) {
 		return nil
 	}
 	return outcome.With(outcome.Background, fmt.Errorf(
 		"volume %q was deleted with another PersistentVolume during the call, so the request is repeated", handle))
+}
+
+// wasRemovedDuringCall reports whether a PersistentVolume with the handle has vanished since the call began.
+func (c *Controller) wasRemovedDuringCall(p *pass, handle string) bool {
+	return slices.Contains(c.states.volumeOf(p.uid).removed, handle)
 }
 
 // onPVRemoved queues the claims that were refused the volume of pv.

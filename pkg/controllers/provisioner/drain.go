@@ -82,6 +82,6 @@ func (c *Controller) reportUnfinished(ctx context.Context) {
 		}
 		const cause = "it was not finished before shutdown, and is not recorded in a Lease"
 		report := c.machine.LookFor(op.Plan, provisioning.ReportUnrecorded, cause)
-		c.report(withClaim(ctx, klog.KObj(p.claim)), report, p.cached == nil)
+		c.report(withClaim(ctx, klog.KObj(p.claim)), p, report)
 	}
 }

@@ -28,16 +28,16 @@ func (c *Controller) resumeRecovered(ctx context.Context, p *pass, op operations
 		in.Plan.Claim.ResourceVersion, in.Plan.Claim.CreationTimestamp = claim.ResourceVersion, claim.CreationTimestamp
 	}
 	p.claim = in.Plan.Claim
-	logger := klog.FromContext(ctx)
 	if c.instance.EndsOperation(pv, claim) {
 		in.PV = pv.Name
+		p.handle = c.reader.HandleOf(pv)
 		c.endForeignRecords(pv)
 	}
 	if in.PV != "" || !op.Progress.EndsAt.IsZero() {
-		logger.V(2).Info("The operation of an earlier process has saved its PersistentVolume", "PV", klog.KRef("", op.VolumeName))
+		volumeLogger(ctx, op.VolumeName, p.handle).V(2).Info("The operation of an earlier process has saved its PersistentVolume")
 		c.recovered.drop(op.Claim.UID) // before the step, which releases the source if no operation needs it
 	} else {
-		logger.Info("Taking over an operation",
+		klog.FromContext(ctx).Info("Taking over an operation",
 			"driver", op.Driver, "volume", op.VolumeName, "unattended", op.Progress.Unattended)
 		defer c.recovered.drop(op.Claim.UID)
 	}
@@ -45,8 +45,9 @@ func (c *Controller) resumeRecovered(ctx context.Context, p *pass, op operations
 }
 
 // mustEnd returns the input for an operation that must not be continued, else nil.
-func (c *Controller) mustEnd(ctx context.Context, plan *provisioning.Plan) provisioning.Input {
-	logger := klog.FromContext(ctx)
+func (c *Controller) mustEnd(ctx context.Context, p *pass) provisioning.Input {
+	plan := p.operation().Plan
+	logger := volumeLogger(ctx, plan.VolumeName(), p.handle)
 	switch err := c.operations.Stopped(plan.Claim.UID); {
 	case errors.Is(err, operations.ErrForgotten):
 		logger.Info("An administrator has ended the operation, its volume is no longer managed",
@@ -65,7 +66,7 @@ func (c *Controller) mustEnd(ctx context.Context, plan *provisioning.Plan) provi
 // syncOpen continues an open operation as its claim wants it now.
 func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncertain) loop.Result {
 	recorded := s.Plan
-	if in := c.mustEnd(ctx, recorded); in != nil {
+	if in := c.mustEnd(ctx, p); in != nil {
 		return c.step(ctx, p, in)
 	}
 	claim, claimErr := c.currentClaim(ctx, p)

@@ -25,6 +25,7 @@ type pass struct {
 	// claim gets the events, also after its deletion. It is nil only if there is neither a state nor a cached claim.
 	claim *corev1.PersistentVolumeClaim
 
+	handle string         // of the volume; empty until the driver has returned it
 	secret *corev1.Secret // for the next call; nil for none
 	next   loop.Result    // for the claim's key, from the last step
 	// awaitsPV is set if forgetSaved has kept the state, and has chosen when to look again.
@@ -35,6 +36,9 @@ func (c *Controller) newPass(uid types.UID) *pass {
 	p := &pass{uid: uid, start: time.Now(), state: c.states.get(uid)}
 	c.readClaim(p)
 	p.claim = cmp.Or(provisioning.ClaimOf(p.state), p.cached)
+	if s, ok := p.state.(provisioning.Unsaved); ok {
+		p.handle = s.Handle
+	}
 	return p
 }
 

@@ -154,7 +154,8 @@ func (c *Controller) bindEarlier(ctx context.Context, claim *corev1.PersistentVo
 	case err != nil:
 		return c.rebindFailed(ctx, claim, err)
 	}
-	klog.FromContext(ctx).Info("Reserved the volume of an earlier PVC of the same name", "PV", klog.KObj(pv))
+	klog.FromContext(ctx).Info("Reserved the volume of an earlier PVC of the same name",
+		"PV", klog.KObj(pv), "volumeHandle", c.reader.HandleOf(pv))
 	c.metrics.failing.remove(claim.UID)
 	d := rebind.Reserved(pv)
 	c.rebinds.update(claim.UID, func(w *watchedClaim) { w.reading.Decision = d })

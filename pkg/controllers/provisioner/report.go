@@ -17,11 +17,12 @@ import (
 
 // report tells the administrator to look for a volume. The event is on the Lease if the claim is gone, whose namespace
 // may be gone too.
-func (c *Controller) report(ctx context.Context, r provisioning.Report, claimGone bool) {
+func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report) {
 	claim := r.Plan.Claim
 	r.Event.Message = withNode(r.Event.Message, c.node)
-	c.logReport(ctx, r, r.Plan.VolumeName(), r.Plan.Class.Name, r.Plan.SelectedNode)
-	if lease := c.operations.LeaseOf(claim.UID); lease != nil && claimGone {
+	logger := volumeLogger(ctx, r.Plan.VolumeName(), p.handle)
+	c.logReport(logger, r, r.Plan.VolumeName(), r.Plan.Class.Name, r.Plan.SelectedNode)
+	if lease := c.operations.LeaseOf(claim.UID); lease != nil && p.cached == nil {
 		c.leaseEvents.Event(lease, r.Event.Type, r.Event.Reason, text.Cut(r.Event.Message, text.MaxEventBytes))
 		return
 	}
@@ -34,7 +35,7 @@ func (c *Controller) ReportPV(
 	ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event,
 ) {
 	event.Message = withNode(event.Message, c.nodeOf(pv))
-	c.logReport(ctx, provisioning.Report{Reason: reason, Event: event}, pv.Name, pv.Spec.StorageClassName, "")
+	c.logReport(klog.FromContext(ctx), provisioning.Report{Reason: reason, Event: event}, pv.Name, pv.Spec.StorageClassName, "")
 	c.events.Record(pv, event)
 	if c.pod != nil { // pv is about to vanish, and kubectl describe with it
 		message := "PersistentVolume " + pv.Name + ": " + event.Message
@@ -66,8 +67,8 @@ func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
 }
 
 // logReport logs and counts a report.
-func (c *Controller) logReport(ctx context.Context, r provisioning.Report, volume, class, selectedNode string) {
-	klog.FromContext(ctx).Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
+func (c *Controller) logReport(logger klog.Logger, r provisioning.Report, volume, class, selectedNode string) {
+	logger.Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
 		"driver", c.settings.Driver, "volume", volume, "class", class, "node", cmp.Or(c.node, selectedNode), "reason", r.Reason)
 	c.metrics.reported.WithLabelValues(string(r.Reason)).Inc()
 }

@@ -30,13 +30,13 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 	orphaned, err := c.isOrphaned(ctx, p, s)
 	var in provisioning.Input = provisioning.PVRefused{Err: err}
 	if err == nil {
-		in = c.createPV(ctx, p, s, orphaned)
+		in = c.trySave(ctx, p, s, orphaned)
 	}
 	if _, exists := in.(provisioning.PVExists); !exists {
 		c.saveFailed(ctx, s, in)
 		return in
 	}
-	klog.FromContext(ctx).V(2).Info("Saved PersistentVolume", "PV", klog.KObj(s.PV))
+	volumeLogger(ctx, s.PV.Name, s.Handle).V(2).Info("Saved PersistentVolume")
 	c.readClaim(p)
 	saved := c.saved(p, s)
 	saved.Retained, saved.Orphaned = s.Retains(orphaned), orphaned
@@ -47,7 +47,7 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 // may not have the claim yet.
 func (c *Controller) isOrphaned(ctx context.Context, p *pass, s provisioning.Unsaved) (bool, error) {
 	// An outdated claim would give an older volume a PersistentVolume, which is released at once.
-	outdatedWillDo := p.cached != nil && !cleanupMustKeep(s.Operation, s.Handle)
+	outdatedWillDo := p.cached != nil && leftoverOf(s, guard.Unclaimed).Judge() == guard.Erase
 	cacheWillDo := p.caughtUp || outdatedWillDo
 	if cacheWillDo && !s.Progress.Unattended {
 		return s.IsOrphaned(p.cached), nil
@@ -57,28 +57,21 @@ func (c *Controller) isOrphaned(ctx context.Context, p *pass, s provisioning.Uns
 	return err == nil && s.IsOrphaned(claim), err
 }
 
-// createPV creates the PersistentVolume, and returns the result.
-func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
+// trySave saves the PersistentVolume, unless its volume may be somebody else's.
+func (c *Controller) trySave(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
 	if in := c.refuseTakenVolume(ctx, p, s, orphaned); in != nil {
 		return in
 	}
-	refused := provisioning.PVRefused{Orphaned: orphaned}
-	if orphaned { // it would be released at once, and take the volume of another one with it
-		others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
-		if len(others) > 0 {
-			return provisioning.VolumeInUse{Err: provisioning.InUseBy(others[0].Name, s.Handle)}
-		}
-		if refused.Err = err; err != nil {
-			return refused
-		}
+	if orphaned {
+		return c.saveUnclaimed(ctx, p, s)
 	}
+	return c.createPV(ctx, p, s, orphaned)
+}
 
+// createPV creates the PersistentVolume, and returns the result.
+func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
 	pv := s.ToSave(orphaned)
-	wouldBeDeleted := orphaned && !guard.Retains(pv)
-	if wouldBeDeleted && cleanupMustKeep(s.Operation, s.Handle) {
-		return c.keepOlderUnlessSaved(ctx, s)
-	}
-
+	refused := provisioning.PVRefused{Orphaned: orphaned}
 	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
 	switch refused.Err = err; {
 	case err == nil:
@@ -100,9 +93,10 @@ func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsav
 // saveFailed logs and counts a PersistentVolume that is not saved.
 func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, result provisioning.Input) {
 	c.metrics.saveFailed.Inc()
+	logger := volumeLogger(ctx, s.PV.Name, s.Handle)
 	retry := func(err error) {
 		trace.Fail(ctx, err)
-		klog.FromContext(ctx).Error(err, "Cannot save PersistentVolume, trying again", "PV", klog.KObj(s.PV))
+		logger.Error(err, "Cannot save PersistentVolume, trying again")
 	}
 	switch result := result.(type) {
 	case provisioning.PVRefused:
@@ -111,7 +105,7 @@ func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, res
 		retry(result.Err)
 	case provisioning.VolumeInUse:
 		trace.Fail(ctx, result.Err)
-		klog.FromContext(ctx).Error(result.Err, "Not saving the PersistentVolume, because its volume belongs to another one", "PV", klog.KObj(s.PV))
+		logger.Error(result.Err, "Not saving the PersistentVolume, because its volume belongs to another one")
 		c.metrics.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
 	case provisioning.Abandoned:
 		trace.Fail(ctx, errors.New(result.Cause))
@@ -154,36 +148,6 @@ func (c *Controller) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.
 	return bare
 }
 
-// deleteUnsaved deletes a volume that gets no PersistentVolume. extra is true if another process has created a volume
-// for the claim.
-func (c *Controller) deleteUnsaved(ctx context.Context, p *pass, extra bool) provisioning.Input {
-	s, ok := p.state.(provisioning.Unsaved)
-	if !ok {
-		return nil
-	}
-	if cleanupMustKeep(s.Operation, s.Handle) {
-		return keepOlder(s.Handle)
-	}
-
-	secret, err := c.readSecret(ctx, s.Plan)
-	if err == nil {
-		_, err = c.deleteUnused(c.withMigrated(ctx, s.Plan.Translated), s.Plan, s.Handle, cluster.SecretValues(secret))
-	}
-	switch {
-	case errors.Is(err, provisioning.ErrVolumeInUse):
-		return provisioning.VolumeInUse{Err: err}
-	case err != nil:
-		klog.FromContext(ctx).Error(err, "Cannot delete a volume that gets no PersistentVolume, trying again",
-			"PV", klog.KObj(s.PV))
-	default:
-		klog.FromContext(ctx).Info("Deleted a volume that gets no PersistentVolume", "PV", klog.KObj(s.PV))
-		if extra {
-			c.metrics.extraVolumes.Inc()
-		}
-	}
-	return provisioning.VolumeDeleted{Err: err}
-}
-
 // syncUnsaved processes a key of the queue of unsaved PersistentVolumes. The key is the UID of the claim.
 func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result {
 	return c.withPass(ctx, uid, c.unsaved.Add, func(p *pass) loop.Result {
@@ -205,10 +169,10 @@ func (c *Controller) saveAgain(ctx context.Context, p *pass) loop.Result {
 	if !ok {
 		return loop.Done()
 	}
-	ctx, span := c.claimSpan(ctx, spanSave, p)
+	ctx, span := c.claimSpan(withClaim(ctx, klog.KObj(p.claim)), spanSave, p)
 	defer span.End()
 	c.operations.Confirm(ctx, p.uid)
-	if in := c.mustEnd(ctx, s.Plan); in != nil {
+	if in := c.mustEnd(ctx, p); in != nil {
 		return c.step(ctx, p, in)
 	}
 

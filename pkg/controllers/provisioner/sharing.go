@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -99,4 +100,29 @@ func (c *Controller) checkUnused(ctx context.Context, doomed provisioning.Volume
 		return err
 	}
 	return c.reader.CheckVolumeUnused(ctx, doomed)
+}
+
+// dataHolder is a PersistentVolume that may have the data of a volume. The zero value is none.
+type dataHolder struct {
+	pvName  string
+	certain bool
+}
+
+// holderOfData returns the PersistentVolume with the handle or the directory of the claim's volume.
+// It only spares a report or shortens a pause, so what can't be read counts as no holder.
+func (c *Controller) holderOfData(ctx context.Context, p *pass, handle string) dataHolder {
+	if name, _ := c.holderOf(ctx, p, handle); name != "" {
+		return dataHolder{pvName: name, certain: true}
+	}
+
+	v := c.volumeOf(p.operation().Plan, handle)
+	others, _ := c.reader.CurrentSharing(ctx, v)
+	var doubtful dataHolder
+	for _, other := range others {
+		if other.Handle == handle || guard.HoldsDirectory(other, v) {
+			return dataHolder{pvName: other.Name, certain: true}
+		}
+		doubtful.pvName = other.Name
+	}
+	return doubtful
 }

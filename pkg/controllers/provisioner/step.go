@@ -53,7 +53,7 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 		}
 		return in
 	case provisioning.DeleteVolume:
-		return c.deleteUnsaved(ctx, p, action.Extra)
+		return c.cleanUpUnsaved(ctx, p, action)
 	case provisioning.UnsetNode:
 		return c.unsetNode(ctx, p.claim, action.Node)
 	case provisioning.ReleaseSource:
@@ -61,7 +61,7 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 	case provisioning.RecordEvent:
 		c.events.Record(p.claim, action.Event)
 	case provisioning.Report:
-		c.report(ctx, action, p.cached == nil)
+		c.report(ctx, p, action)
 	case provisioning.Requeue:
 		p.next = requeue(action)
 	}

@@ -83,6 +83,12 @@ func withClaim(ctx context.Context, claim klog.ObjectRef) context.Context {
 	return klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx), "PVC", claim))
 }
 
+// volumeLogger returns the logger for a line about what happens to a volume. ctx names the claim. Once
+// the PersistentVolume is gone, only these lines tell whose volume it was. handle is empty if unknown.
+func volumeLogger(ctx context.Context, pvName, handle string) klog.Logger {
+	return klog.LoggerWithValues(klog.FromContext(ctx), "PV", klog.KRef("", pvName), "volumeHandle", handle)
+}
+
 // syncWithoutOperation starts an attempt if the claim, which has no operation, needs a volume now.
 func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Result {
 	claim := p.cached

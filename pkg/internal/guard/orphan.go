@@ -33,8 +33,7 @@ func (o Orphan) End() provisioning.Input {
 	}
 	// Without a report, the operation ends only if it is certain that a PersistentVolume looks after its directory.
 	for _, other := range o.Others {
-		isCertain := o.Volume.Directory.Host != "" && o.Volume.Directory.Erases(other.Directory)
-		if isCertain && other.PV != nil && looksAfterDirectory(other) {
+		if HoldsDirectory(other, o.Volume) {
 			return provisioning.VolumeInUse{Err: fmt.Errorf("PersistentVolume %s has its directory", other.Name)}
 		}
 	}
@@ -52,6 +51,13 @@ func (o Orphan) End() provisioning.Input {
 	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(
 		"the PVC no longer needs it, and the request is not repeated because PVCs can share a directory with the parameter %s, and %s",
 		parameter, why)}
+}
+
+// HoldsDirectory reports whether it is certain that the PersistentVolume of holder looks after the
+// directory of v, so that v needs no report.
+func HoldsDirectory(holder, v provisioning.Volume) bool {
+	isCertain := v.Directory.Host != "" && v.Directory.Erases(holder.Directory)
+	return isCertain && holder.PV != nil && looksAfterDirectory(holder)
 }
 
 // looksAfterDirectory reports whether the PersistentVolume of v deletes its directory in the end, or retains it.

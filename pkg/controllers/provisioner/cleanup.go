@@ -1,0 +1,135 @@
+package provisioner
+
+import (
+	"context"
+	"errors"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// This file has every way in which the provisioner deletes a volume that was never bound to a claim.
+// guard.Leftover decides whether it may, and TestEveryDeletionAsksTheJudge checks that it is asked.
+//
+//   - cleanUpUnusable: the volume doesn't fit its request.
+//   - cleanUpUnsaved: its PersistentVolume is rejected, or another process has served the claim.
+//   - saveUnclaimed: the claim no longer needs it, so saving it hands it to the deleter.
+
+// cleanupTries is the number of DeleteVolume calls for an unusable volume, before the operation continues.
+const cleanupTries = 5
+
+// cleanUpUnusable deletes or keeps the volume that the call has returned. flaw says why it is unusable.
+func (c *Controller) cleanUpUnusable(ctx context.Context, p *pass, call provisioning.Call, flaw error) provisioning.Input {
+	op := p.operation()
+	leftover := guard.Leftover{
+		Kind:               guard.Unusable,
+		Operation:          op,
+		Handle:             p.handle,
+		Flaw:               flaw,
+		NameMayBeTruncated: c.mayBeAnothers(op.Plan, p.handle),
+	}
+	if leftover.Judge() != guard.Erase {
+		return c.keepUnusable(ctx, p, leftover)
+	}
+
+	err := provisioning.ErrUnattended
+	if !op.Progress.Unattended {
+		err = c.deleteWithRetries(ctx, leftover, p.secret)
+	}
+	return badVolume(call, provisioning.AfterCleanup(op.Plan.VolumeName(), flaw, err))
+}
+
+// cleanUpUnsaved deletes or keeps a volume that gets no PersistentVolume.
+func (c *Controller) cleanUpUnsaved(ctx context.Context, p *pass, action provisioning.DeleteVolume) provisioning.Input {
+	s, ok := p.state.(provisioning.Unsaved)
+	if !ok {
+		return nil
+	}
+	leftover := leftoverOf(s, guard.Rejected)
+	if action.Extra {
+		leftover.Kind = guard.Extra
+	}
+	if leftover.Judge() != guard.Erase {
+		return c.keepUnneeded(ctx, p, leftover)
+	}
+
+	secret, err := c.readSecret(ctx, s.Plan)
+	if err == nil {
+		_, err = c.deleteUnused(c.withMigrated(ctx, s.Plan.Translated), leftover, secret)
+	}
+	switch {
+	case errors.Is(err, provisioning.ErrVolumeInUse):
+		return provisioning.VolumeInUse{Err: err}
+	case err != nil:
+		volumeLogger(ctx, s.PV.Name, s.Handle).Error(err, "Cannot delete a volume that gets no PersistentVolume, trying again")
+	case action.Extra:
+		c.metrics.extraVolumes.Inc()
+	}
+	return provisioning.VolumeDeleted{Err: err}
+}
+
+// saveUnclaimed saves the PersistentVolume of an orphaned operation, or keeps the volume without one.
+// Kubernetes releases that PersistentVolume immediately, and its reclaim policy applies.
+func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.Unsaved) provisioning.Input {
+	const orphaned = true
+	others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
+	switch {
+	case len(others) > 0:
+		return provisioning.VolumeInUse{Err: provisioning.InUseBy(others[0].Name, s.Handle)}
+	case err != nil:
+		return provisioning.PVRefused{Err: err, Orphaned: orphaned}
+	}
+
+	wouldBeDeleted := !guard.Retains(s.ToSave(orphaned))
+	if wouldBeDeleted && leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase {
+		return c.keepUnlessSaved(ctx, p, s)
+	}
+	return c.createPV(ctx, p, s, orphaned)
+}
+
+func leftoverOf(s provisioning.Unsaved, kind guard.LeftoverKind) guard.Leftover {
+	return guard.Leftover{Kind: kind, Operation: s.Operation, Handle: s.Handle}
+}
+
+// deleteWithRetries is deleteUnused with up to cleanupTries calls.
+func (c *Controller) deleteWithRetries(ctx context.Context, leftover guard.Leftover, secret *corev1.Secret) error {
+	for try := 1; ; try++ {
+		called, err := c.deleteUnused(ctx, leftover, secret)
+		if err == nil || !called || ctx.Err() != nil || try == cleanupTries {
+			return err
+		}
+	}
+}
+
+// deleteUnused calls DeleteVolume, unless another volume uses the data. called is false if that
+// check fails. The check is repeated after a wait for the leader lease.
+func (c *Controller) deleteUnused(ctx context.Context, leftover guard.Leftover, secret *corev1.Secret) (called bool, err error) {
+	plan := leftover.Operation.Plan
+	doomed := c.volumeOf(plan, leftover.Handle)
+	logger := volumeLogger(ctx, doomed.Name, doomed.Handle)
+
+	var sent bool
+	c.deletions.Begin(plan.Claim.UID, doomed)
+	defer func() { c.deletions.End(plan.Claim.UID, sent, err) }()
+	for {
+		if err := c.checkUnused(ctx, doomed, plan.Claim.UID); err != nil {
+			logger.V(2).Info(logKeeping, "reason", err.Error())
+			return false, err
+		}
+
+		err := c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: doomed.Handle, Secrets: cluster.SecretValues(secret)})
+		if err == nil {
+			logger.Info("Deleted a volume that gets no PersistentVolume")
+		}
+		if !errors.Is(err, outcome.ErrPostponed) || ctx.Err() != nil || c.mayCall() != nil {
+			sent = deletions.WasSent(err)
+			return true, err
+		}
+	}
+}
