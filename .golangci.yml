@@ -84,7 +84,7 @@ linters:
           list-mode: strict
           files:
             - "**/pkg/{provisioning,secret,source,topology,volume}/*.go"
-            - "**/pkg/internal/{delay,deletions,directory,guard,intree,rebind,retention,undo}/*.go"
+            - "**/pkg/internal/{delay,deletions,directory,guard,intree,nodelocal,rebind,retention,undo}/*.go"
             - "!$test"
           allow:
             - $gostd
@@ -107,6 +107,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/hint$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/intree$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/rebind$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/undo$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$

@@ -13,6 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
@@ -75,7 +76,7 @@ func isOutdated(recorded *Plan, current *csi.TopologyRequirement) bool {
 
 // isLocal reports whether the request is for storage on the selected node, which goes with that node.
 func (p *Plan) isLocal() bool {
-	return p.SelectedNode != "" && slices.Contains(slices.Collect(maps.Values(p.FirstTopology())), p.SelectedNode)
+	return nodelocal.IsSegmentOf(p.FirstTopology(), p.SelectedNode)
 }
 
 // ClassChanged reports whether the class is known to have other content than the plan was made with. A class that is

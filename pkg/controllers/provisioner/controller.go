@@ -76,6 +76,7 @@ type Controller struct {
 	claims     *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
 	unsaved    *loop.Loop[types.UID] // claims whose PersistentVolume is not saved
 	saveLimit  saveLimit             // the only Gate of unsaved, which needs neither the driver nor the leader lease
+	saveOrder  *saveOrder
 	// busyWorkers limits the workers and the tasks of a stop together to Workers.
 	busyWorkers *semaphore.Weighted
 
@@ -180,13 +181,14 @@ func (c *Controller) newQueues(cfg Config) error {
 	}
 
 	c.saveLimit = newSaveLimit()
+	c.saveOrder = newSaveOrder()
 	c.unsaved, err = loop.New(loop.Config[types.UID]{
 		Name:       "unsavedpvs",
 		Workers:    saveWorkers,
 		Gate:       c.saveLimit.wait,
 		RetryStart: saveRetryStart,
 		RetryMax:   saveRetryMax,
-		Flow:       c.flowOf,
+		Flow:       c.unsavedFlowOf,
 	})
 	return err
 }

@@ -4,17 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -88,6 +93,9 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 				"volume", recorded.VolumeName())
 			return c.step(ctx, p, end)
 		}
+		if end := c.endOnLostNode(ctx, s.Operation); end != nil {
+			return c.step(ctx, p, end)
+		}
 		in.Changed = recorded.ClassChanged(class)
 	case in.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
@@ -114,6 +122,34 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
 	}
 	return c.step(ctx, p, in)
+}
+
+// lostNodeGrace is how long an orphaned operation continues even if its node is gone. The node may
+// register again, and some network storage has a topology that only looks local.
+const lostNodeGrace = time.Hour
+
+// endOnLostNode returns the input that ends an orphaned operation whose storage has gone with its
+// node, or nil if the operation continues.
+func (c *Controller) endOnLostNode(ctx context.Context, op provisioning.Operation) provisioning.Input {
+	node, since := op.Plan.SelectedNode, op.Progress.OrphanedSince
+	isOverdue := !since.IsZero() && time.Since(since) >= lostNodeGrace
+	if !isOverdue || !nodelocal.IsSegmentOf(op.Plan.FirstTopology(), node) || c.reader.Topologies == nil {
+		return nil
+	}
+
+	// The caches of the topology spare a request for each node that exists.
+	_, err := c.reader.Topologies.Require(ctx, topology.Request{SelectedNode: node, Strict: true})
+	if !errors.Is(err, topology.ErrNodeGone) {
+		return nil
+	}
+	// That error also covers a node that has only lost its CSINode, as a Terminating one can.
+	if _, err := c.client.CoreV1().Nodes().Get(ctx, node, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+		return nil
+	}
+	return provisioning.Abandoned{
+		Reason: provisioning.ReportExpired,
+		Cause:  fmt.Sprintf("the PVC has not needed it for an hour, and its node %q no longer exists", node),
+	}
 }
 
 // replan reads what the living claim of an operation asks for now.

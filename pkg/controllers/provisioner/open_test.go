@@ -2,6 +2,7 @@ package provisioner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -13,6 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
@@ -495,4 +499,39 @@ func TestLateEventForAClassDoesNotEndTheBackoff(t *testing.T) {
 			t.Errorf("%d calls after an event for a later version, want 2", calls)
 		}
 	})
+}
+
+func TestOrphanOfALostNodeEndsAfterAnHour(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		node        string
+		terminating bool
+		readErr     error
+		reports     int
+	}{
+		"local storage":      {node: localNode, reports: 1},
+		"storage in a zone":  {node: "a"},
+		"a Terminating node": {node: localNode, terminating: true},
+		"an unreadable node": {node: localNode, readErr: errors.New("no connection")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var z zones
+			inWorld(t, z.use, func(_ *testing.T, w *world) {
+				if tc.terminating || tc.readErr != nil {
+					w.intercept("get", "nodes", func(clienttesting.Action) (bool, runtime.Object, error) {
+						return true, &corev1.Node{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: new(metav1.Now())}}, tc.readErr
+					})
+				}
+				w.driver.answers(always(timedOut)...)
+				w.claimOn(tc.node)
+				w.remove(w.live("c"))
+				z.gone.Store(true)
+
+				w.pass(59 * time.Minute)
+				w.reports(provisioning.ReportExpired, 0)
+				w.pass(7 * time.Minute)
+				w.reports(provisioning.ReportExpired, tc.reports)
+			})
+		})
+	}
 }

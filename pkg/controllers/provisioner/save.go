@@ -151,16 +151,32 @@ func (c *Controller) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.
 // syncUnsaved processes a key of the queue of unsaved PersistentVolumes. The key is the UID of the claim.
 func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result {
 	return c.withPass(ctx, uid, c.unsaved.Add, func(p *pass) loop.Result {
+		c.saveOrder.remove(uid)
 		next := c.saveAgain(ctx, p)
 		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
 			c.saveLimit.countFailure()
+			c.saveOrder.add(p.claim)
 			return next
+		}
+
+		if _, saved := p.state.(provisioning.Saved); saved {
+			for _, neighbor := range c.saveOrder.moveAhead(p.claim.Namespace) {
+				c.unsaved.Add(neighbor)
+			}
 		}
 		if next != loop.Done() { // the queue of claims continues
 			c.claims.AddAfter(uid, max(next.Delay(), c.retryStart))
 		}
 		return loop.Done()
 	})
+}
+
+// unsavedFlowOf is flowOf for the queue of unsaved PersistentVolumes.
+func (c *Controller) unsavedFlowOf(uid types.UID) loop.Flow {
+	if c.saveOrder.isAhead(uid) {
+		return loop.Flow{Class: string(uid)} // In a class of its own, it waits for no other namespace.
+	}
+	return c.flowOf(uid)
 }
 
 // saveAgain tries again to save the PersistentVolume of the claim, if it is unsaved.

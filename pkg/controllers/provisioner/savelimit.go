@@ -2,9 +2,13 @@ package provisioner
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // All unsaved PersistentVolumes share this limit, which is external-provisioner's default rate.
@@ -35,3 +39,64 @@ func (l saveLimit) wait(ctx context.Context) error {
 
 // countFailure takes a token. Concurrent retries can overdraw the bucket, which prolongs the next wait.
 func (l saveLimit) countFailure() { l.failures.Reserve() }
+
+// aheadPerSuccess is how many PersistentVolumes of its namespace a successful retry moves ahead. With
+// two, a namespace that a policy has exempted is finished in a few rounds.
+const aheadPerSuccess = 2
+
+// saveOrder chooses the unsaved PersistentVolumes that skip the turns of other namespaces. It
+// identifies them by their claim. Safe for concurrent use.
+type saveOrder struct {
+	mu          sync.Mutex
+	namespaceOf map[types.UID]string
+	waiting     map[string]sets.Set[types.UID] // by namespace, without those that are ahead
+}
+
+func newSaveOrder() *saveOrder {
+	return &saveOrder{namespaceOf: map[types.UID]string{}, waiting: map[string]sets.Set[types.UID]{}}
+}
+
+// add is called when a PersistentVolume begins to wait for a retry.
+func (o *saveOrder) add(claim *corev1.PersistentVolumeClaim) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if _, known := o.namespaceOf[claim.UID]; known { // It keeps its place if it is ahead.
+		return
+	}
+	if o.waiting[claim.Namespace] == nil {
+		o.waiting[claim.Namespace] = sets.New[types.UID]()
+	}
+	o.waiting[claim.Namespace].Insert(claim.UID)
+	o.namespaceOf[claim.UID] = claim.Namespace
+}
+
+// remove is called when the retry begins.
+func (o *saveOrder) remove(claim types.UID) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	namespace := o.namespaceOf[claim]
+	delete(o.namespaceOf, claim)
+	delete(o.waiting[namespace], claim)
+	if len(o.waiting[namespace]) == 0 {
+		delete(o.waiting, namespace)
+	}
+}
+
+// moveAhead chooses up to aheadPerSuccess claims of the namespace, which the caller must queue.
+func (o *saveOrder) moveAhead(namespace string) (claims []types.UID) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for range aheadPerSuccess {
+		if claim, found := o.waiting[namespace].PopAny(); found {
+			claims = append(claims, claim)
+		}
+	}
+	return claims
+}
+
+func (o *saveOrder) isAhead(claim types.UID) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	namespace, known := o.namespaceOf[claim]
+	return known && !o.waiting[namespace].Has(claim)
+}

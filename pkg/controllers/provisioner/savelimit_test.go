@@ -103,3 +103,30 @@ func TestStopDoesNotWaitForTheLimitOnRejectedPVs(t *testing.T) {
 		}
 	})
 }
+
+func TestExemptNamespaceWaitsForOnlyOneTurn(t *testing.T) {
+	inWorld(t, withoutRecords, func(t *testing.T, w *world) {
+		const namespaces, exempt = 300, 20
+		policy := w.rejectCrowd(0)
+		apply := func(name, namespace string) {
+			w.put(fixture.Claim(name).Namespace(namespace).UID("uid-of-" + name).Class("fast").For(driverName).Obj())
+		}
+		for i := range namespaces {
+			apply(fmt.Sprint("crowd-", i), fmt.Sprint("team-", i))
+		}
+		for i := range exempt {
+			apply(fmt.Sprint("c-", i), "exempt")
+		}
+		w.pass(2 * time.Minute)
+
+		policy.allowsOthers.Store(true)
+		policy.creates.Store(0)
+		const seconds = namespaces/failedSavesPerSecond + 5
+		w.pass(seconds * time.Second)
+
+		w.wantTold(exempt, "ProvisioningSucceeded")
+		if rejected := policy.creates.Load() - exempt; rejected > (seconds+1)*failedSavesPerSecond {
+			t.Errorf("%d rejections in %d seconds", rejected, seconds)
+		}
+	})
+}

@@ -31,6 +31,7 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 		defer func() { c.releaseLimits(p, next) }()
 		next = c.sync(ctx, p)
 		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
+			c.saveOrder.add(p.claim)
 			c.unsaved.Add(uid)
 			next = loop.Done()
 		}
