@@ -76,6 +76,7 @@ func (p *protector) protectDelayed(
 		return next
 	}
 	event := provisioning.EventDelayed(pv.Name, wait, hasFinalizer)
+	event.Message = undo.Caution(pv, p.reader.Unreachable) + event.Message
 	if !hasCopy {
 		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
 			"the delay cannot be recorded in the PersistentVolume without permission to patch it"
