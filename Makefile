@@ -24,13 +24,17 @@ TAGS = $(shell $(RUN_GO) list -f '{{join context.BuildTags ","}}' unsafe)
 CONTROL_PLANE ?=
 # Arguments for every `go test`, such as TESTARGS='-run Delete -v'.
 TESTARGS ?=
+# What `make test` runs instead of its usual selection: some of SUITES, or packages such as ./pkg/loop.
+PKG :=
+SUITES := unit integration e2e cluster chaos upgrade benchmarks release
 # What `make test` and `make test-long` add to each `go test`.
 MODE :=
-# -race for the race detector, which the tests then also build into the sidecar. E2E_RACE is for test/e2e.
+# -race for the race detector, which the tests then also build into the sidecar.
 RACE :=
-E2E_RACE :=
 # `make verify` runs vet. The timeout, a package's, is for what hangs. With the race detector, test/e2e takes over half an hour on two busy cores.
 TEST_FLAGS = -vet=off -timeout=60m $(MODE) $(RACE)
+# Flags for the unit tests only. CI shuffles them, which would keep `make test` from using its cache.
+UNIT_FLAGS ?=
 # The directory in which `make test`, `make test-long` and `make test-race` collect the results of their suites.
 RESULTS :=
 GOTESTSUM := bin/gotestsum
@@ -57,22 +61,33 @@ COMMON := ./pkg/... ./test/util/kit ./test/util/manual
 # Two packages at a time, each with a control plane of its own.
 PARALLEL := 12
 CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
-# The tests of test/e2e that run an earlier release. `make test-long` runs them apart, so that its output names each.
+# The tests of test/e2e that run an earlier release.
 UPGRADE := ^Test(Upgrade|Downgrade)
 # What `make test-long` leaves to `make test`: the tests of test/e2e that -short doesn't change.
 REPEATS :=
-UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/util/fakeapi/... ./test/util/fixture/... ./test/util/golden/... ./test/memdriver/...
+UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/deploy/... ./test/util/fakeapi/... ./test/util/fixture/... ./test/util/golden/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/util/cluster/...
+# `make test-long` repeats all unit tests with the race detector, except those that are listed here.
+# These packages share no state between goroutines.
+RACE_EXEMPT := cmd/csi-provisioner hack/refdoc hack/shorttests hack/testsummary test/deploy test/util/golden \
+	$(addprefix pkg/,features outcome provisioning secret source text volume) \
+	$(addprefix pkg/internal/,apierr backoff delay directory options rebind retention workload)
+# These serve only the commands that don't write to the cluster.
+RACE_EXEMPT += pkg/audit pkg/explain pkg/preflight pkg/internal/plugin/status pkg/internal/plugin/waits
+# These are tests of scale, which the race detector makes very slow.
+RACE_EXEMPT_TESTS := TestServedVolumesAreSmall TestEventSpamFilterOfManyObjects TestEncoderEvictsLongLists \
+	TestYoungOrphansDoNotEndForTheirNumber TestRestartInRandomNamespaces TestAdviceInRandomNamespaces
+RACE_UNIT = $$($(RUN_GO) list $(UNIT) | grep -v $(RACE_EXEMPT:%=-e '/external-provisioner/%$$'))
 # Not in `make test`: they play random stories, or build programs and start many control planes.
 LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 # With -short, it plays only a few of its scenarios.
 SHORT_PARITY = $(if $(filter -short,$(MODE)),./test/parity)
 # Packages start in the order of their first mention, so the longest come first.
 BESIDE_E2E = $(LONG) $$($(RUN_GO) list ./test/... | \
-	grep -v -E '/test/(util/)?(artifact|bench|chaos|cluster|demo|drivertest|duel|e2e|fakeapi|fixture|golden|integration|memdriver|node|parity)(/|$$)')
+	grep -v -E '/test/(util/)?(artifact|bench|chaos|cluster|demo|deploy|drivertest|duel|e2e|fakeapi|fixture|golden|integration|memdriver|node|parity)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days. Nor in `make test`: it copies each object in each process.
-test-cluster test-integration test-e2e long-e2e long-beside-e2e test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
+test-cluster test-integration test-e2e long-e2e race-cluster test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
 
 ##@ Getting started
 
@@ -84,8 +99,14 @@ demo: build cluster-binaries ## create and delete a PVC on a local control plane
 	@exec bin/demo $(if $(filter-out 0,$(KEEP)),--keep)
 
 .PHONY: test
+test: ## unit, integration and end-to-end tests, including their setup; unchanged tests are cached
+ifdef PKG
+$(foreach name,$(filter-out $(SUITES) ./%,$(PKG)),$(error PKG=$(name): use a path that starts with ./, or one of: $(SUITES)))
+test: $(addprefix test-,$(filter $(SUITES),$(PKG))) $(if $(filter ./test/% ./...,$(PKG)),build cluster-binaries)
+	@$(if $(filter ./%,$(PKG)),$(CLUSTER_TEST) $(filter ./%,$(PKG)))
+else
 test: OTHER_TESTS = test-long
-test: build cluster-binaries $(GOTESTSUM) ## unit, integration and end-to-end tests, including their setup; unchanged tests are cached
+test: build cluster-binaries $(GOTESTSUM)
 	@$(CLEAR_RESULTS)
 	@$(PHASE) '$@: compile' $(BUILD) $(COMMON)
 	@# Linker, tests and tools collect garbage less often. The tests start the sidecar without GOGC.
@@ -93,6 +114,7 @@ test: build cluster-binaries $(GOTESTSUM) ## unit, integration and end-to-end te
 		GOGC=$${GOGC:-400} $(PHASE) '$@: run' $(TEST_SUITES) MODE=-short LONG= test-cluster test-unit || status=1; \
 		$(SLOWEST); exit $$status; \
 	} $(LOG_AND_SUMMARIZE)
+endif
 
 $(GOTESTSUM): hack/tools/go.mod
 	GOWORK=off $(BUILD) -modfile=hack/tools/go.mod -o $@ gotest.tools/gotestsum
@@ -109,75 +131,73 @@ build: ## the static binary bin/csi-provisioner, with its version
 help: ## list the targets (the default)
 	@awk -F ':.*## ' 'sub(/^##@ /, "") {print (groups++ ? "\n" : "") $$0} \
 		/^[a-z0-9-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@printf '\n%s\n  %s\n' 'To run one package or suite, use `make test PKG=./pkg/loop`, or set PKG to one of:' '$(SUITES)'
 
-##@ Test suites
+##@ More tests and benchmarks
 
 .PHONY: test-long test-race
-test-long: ## the other tests that need no root, and most of `make test` again; shuffled, and all but test/e2e with the race detector
+test-long: ## the other tests that need no root, and the concurrent code with the race detector; all shuffled
 test-long: OTHER_TESTS = test
-test-long: LONG_MODE = REPEATS="$$($(RUN_GO) run ./hack/shorttests test/e2e)"
+test-long: E2E_MODE = --jobs=3 REPEATS="$$($(RUN_GO) run ./hack/shorttests test/e2e)"
 test-race: ## all tests that need no root, shuffled and with the race detector
-test-race: LONG_MODE = E2E_RACE=-race
+test-race: E2E_MODE = --jobs=1 RACE=-race PARALLEL=4
+test-race: RACE_MODE = RACE_UNIT='$(UNIT)' RACE_EXEMPT_TESTS=
 test-long test-race: build cluster-binaries $(GOTESTSUM)
 	@$(CLEAR_RESULTS)
-	@$(PHASE) '$@: compile' $(BUILD) -race $(COMMON)
 	@# The chaos tests run alone: on a starved machine the sidecar rightly gives up its lease, or goes on without a record.
-	@{ status=0; long=($(TEST_SUITES) MODE=-shuffle=on RACE=-race PARALLEL=4 UNIT_FLAGS=-p=1 $(LONG_MODE)); \
-		$(PHASE) '$@: unit, integration, end-to-end' "$${long[@]}" --jobs=3 long-e2e long-beside-e2e test-unit test-release || status=1; \
-		$(PHASE) '$@: upgrade, benchmarks' "$${long[@]}" test-upgrade test-benchmarks || status=1; \
-		$(PHASE) '$@: parity' "$${long[@]}" AGAINST= UPDATE= test-parity || status=1; \
-		$(PHASE) '$@: chaos' "$${long[@]}" test-chaos || status=1; \
+	@{ status=0; long=($(TEST_SUITES) MODE=-shuffle=on); \
+		$(PHASE) '$@: end-to-end, upgrade, parity' "$${long[@]}" $(E2E_MODE) AGAINST= UPDATE= race-compile long-e2e test-parity || status=1; \
+		$(PHASE) '$@: race detector, release, benchmarks' "$${long[@]}" $(RACE_MODE) race-cluster race-unit test-release test-benchmarks || status=1; \
+		$(PHASE) '$@: chaos' "$${long[@]}" RACE=-race test-chaos || status=1; \
 		$(SLOWEST); exit $$status; \
 	} $(LOG_AND_SUMMARIZE)
 
-# These two are test-cluster in halves, because only one of them may need the race detector.
-.PHONY: long-e2e long-beside-e2e
-long-e2e test-upgrade: override RACE = $(E2E_RACE)
+# These are the parts of `make test-long`.
+.PHONY: long-e2e race-compile race-cluster race-unit
 long-e2e: build cluster-binaries
-	@$(TEST) -parallel=$(if $(RACE),$(PARALLEL),6) -skip='$(UPGRADE)$(if $(REPEATS),|^($(REPEATS))$$)' $(TESTARGS) ./test/e2e
-long-beside-e2e: build cluster-binaries
-	@$(TEST) -p=1 -parallel=$(PARALLEL) $(TESTARGS) $(INTEGRATION) $(BESIDE_E2E)
-
-.PHONY: test-unit
-test-unit: ## the tests that need no control plane
-	@$(TEST) $(UNIT_FLAGS) $(TESTARGS) $(UNIT)
-
-.PHONY: test-release
-test-release: ## the program behind `make release` and `make push`, with a small checkout and a registry on loopback
-	@$(RUN_GO) -C hack/release test -vet=off -shuffle=on $(TESTARGS) ./...
-
-.PHONY: test-cluster
-test-cluster: build cluster-binaries ## both of the following, concurrently
-	@$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(SHORT_PARITY) $(BESIDE_E2E)
-
-.PHONY: test-integration
-test-integration: cluster-binaries ## controllers against a real API server and an in-memory driver
-	@$(CLUSTER_TEST) $(INTEGRATION)
-
-.PHONY: test-e2e
-test-e2e: build cluster-binaries ## the built binary with the shipped RBAC rules on a real control plane, and all other tests
-	@$(CLUSTER_TEST) ./test/e2e $(BESIDE_E2E)
-
-.PHONY: test-upgrade
-test-upgrade: FORMAT = standard-verbose
-test-upgrade: cluster-binaries ## upgrade from earlier releases and downgrade to them; it builds them from the git history
-	@$(TEST) -count=1 -v -parallel=$(PARALLEL) -run='$(UPGRADE)' $(TESTARGS) ./test/e2e | grep -v '^=== '
+	@$(TEST) -parallel=$(PARALLEL) -skip='^($(REPEATS))$$' $(TESTARGS) ./test/e2e
+# The race detector needs its own build of every library. That gets the CPU time that waiting tests leave unused.
+race-compile:
+	@nice -n 19 $(RUN_GO) list -race -export -deps -test $(RACE_UNIT) $(INTEGRATION) $(BESIDE_E2E) ./test/chaos >/dev/null
+race-cluster race-unit: RACE = -race
+race-cluster: build cluster-binaries
+	@$(TEST) -p=1 -parallel=4 $(TESTARGS) $(INTEGRATION) $(BESIDE_E2E)
+race-unit:
+	@$(TEST) -p=1 -skip="^($$(tr ' ' '|' <<<'$(RACE_EXEMPT_TESTS)'))\$$" $(TESTARGS) $(RACE_UNIT)
 
 .PHONY: test-parity
 test-parity: cluster-binaries ## scenarios against the recorded outcomes of external-provisioner; AGAINST=<binary> runs that instead, UPDATE=1 records from it
 	@# Without a package argument, go caches nothing and prints the closing line with the counts.
 	@PARITY_AGAINST='$(AGAINST)' PARITY_UPDATE='$(UPDATE)' $(call GO_TEST,test/parity) -parallel=8 $(TESTARGS)
 
-.PHONY: test-benchmarks
-test-benchmarks: ## each micro benchmark once, to show that it still works, but not those of test/e2e; `make bench` measures
+# `make test-SUITE` is short for `make test PKG=SUITE`. test/README.md describes the suites.
+.PHONY: $(SUITES:%=test-%)
+
+# Unit tests always run in full, because `make test-long` doesn't repeat all of them.
+test-unit:
+	@$(TEST) -short=false $(UNIT_FLAGS) $(TESTARGS) $(UNIT)
+
+test-release:
+	@$(RUN_GO) -C hack/release test -vet=off -shuffle=on $(TESTARGS) ./...
+
+test-cluster: build cluster-binaries
+	@$(CLUSTER_TEST) ./test/e2e $(INTEGRATION) $(SHORT_PARITY) $(BESIDE_E2E)
+
+test-integration: cluster-binaries
+	@$(CLUSTER_TEST) $(INTEGRATION)
+
+test-e2e: build cluster-binaries
+	@$(CLUSTER_TEST) ./test/e2e $(BESIDE_E2E)
+
+test-upgrade: cluster-binaries
+	@$(TEST) -count=1 -v -parallel=$(PARALLEL) -run='$(UPGRADE)' $(TESTARGS) ./test/e2e | grep -v '^=== '
+
+test-benchmarks:
 	@$(RUN_GO) test -vet=off -short -run='^$$' -bench=. -benchtime=1x \
 		$$(grep -rl --include='*_test.go' '^func Benchmark' ./cmd ./pkg | xargs -n1 dirname | sort -u)
 
-.PHONY: test-chaos
-test-chaos: build cluster-binaries ## the built binary, killed and frozen at every step
+test-chaos: build cluster-binaries
 	@$(TEST) -count=1 -parallel=4 $(TESTARGS) ./test/chaos
-
-##@ Other tests and benchmarks
 
 .PHONY: deflake
 deflake: build cluster-binaries ## the tests that changed since SINCE=<revision>, or all, 20 times (3 with a control plane) or COUNT times, shuffled and with the race detector
