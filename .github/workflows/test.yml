@@ -1,10 +1,13 @@
 name: Test
 
+# Each push runs verify, test and image. The other jobs run once, in the merge queue, and for a release.
 on:
   push:
     branches: [main]
   pull_request:
+  merge_group:
   workflow_call:
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -18,7 +21,11 @@ jobs:
       fail-fast: false
       matrix:
         # `make release` shows that the code compiles for all platforms.
-        target: [verify, test, test-long, test-versions, release]
+        target: >-
+          ${{ fromJSON((github.event_name == 'pull_request' || (github.event_name == 'push' && github.ref_type == 'branch'))
+          && '["verify", "test"]' || '["verify", "test", "test-long", "test-versions", "release"]') }}
+    env:
+      UNIT_FLAGS: -shuffle=on
     steps:
     - uses: actions/checkout@v5
       with:
@@ -28,8 +35,8 @@ jobs:
       with:
         go-version: 1.26.x
         check-latest: true
-        # The jobs would share one cache key, so only the slowest uses it.
-        cache: ${{ matrix.target == 'test-long' }}
+        # The jobs would share one cache key, so only the slowest job of each push uses it.
+        cache: ${{ matrix.target == 'test' }}
         cache-dependency-path: "**/go.sum"
     - name: Install promtool, without which the alerts are not tested
       if: matrix.target == 'verify' || matrix.target == 'test'
@@ -71,6 +78,7 @@ jobs:
 
   official-releases:
     name: make demo without conda (${{ matrix.kubernetes || 'default' }})
+    if: github.event_name == 'merge_group' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     strategy:
@@ -93,3 +101,13 @@ jobs:
     - name: Fail if a program has another origin
       run: test "$(grep -c -v 'from the official releases' bin/cluster/.origins)" = 0
     - run: make demo
+
+  # A required check must exist both for a pull request and in the merge queue, whose jobs differ.
+  passed:
+    if: always()
+    needs: [make, image, official-releases]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+    - if: contains(needs.*.result, 'failure') || contains(needs.*.result, 'cancelled')
+      run: exit 1
