@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -99,11 +98,21 @@ func annotationRows(constants []constant, keys map[string]string, prefix string)
 	return b.String()
 }
 
-// meaning returns the comment of a constant word for word. If it begins with the name of the constant, the last part of
-// the key stands for that, since the row has the whole key.
+// placement matches the words of a comment that say where a key is set, such as "on a PV".
+var placement = regexp.MustCompile(`^(set to "\w+" )?(on .*?(StorageClass|VolumeSnapshotContent|Lease|PVC|PV) )?`)
+
+// meaning returns the comment of a constant without its subject, because the row already has the
+// key. For example, "AnnA on a PV is its age" becomes "On a PV: its age".
 func meaning(c constant) string {
-	if rest, found := strings.CutPrefix(c.doc, c.name+" "); found {
-		return "`" + path.Base(c.value) + "` " + rest
+	rest, found := strings.CutPrefix(c.doc, c.name+" ")
+	if !found {
+		return c.doc
 	}
-	return c.doc
+
+	where := placement.FindString(rest)
+	text := strings.TrimPrefix(rest[len(where):], "is ")
+	if where != "" {
+		text = strings.TrimSpace(where) + ": " + text
+	}
+	return strings.ToUpper(text[:1]) + text[1:]
 }

@@ -81,12 +81,19 @@ func TestConstantsAreResolved(t *testing.T) {
 	}
 }
 
-func TestCommentsAreCopiedWordForWord(t *testing.T) {
+func TestRowDoesNotRepeatItsKey(t *testing.T) {
 	t.Parallel()
 	keys := map[string]string{"AnnA": "x.io/a", "AnnB": "x.io/b"}
-	got := annotationRows([]constant{{"AnnA", "x.io/a", "AnnA on a class helps a claim that is new, unlike AnnB."}}, keys, "Ann")
-	if want := "| `x.io/a` | `a` on a class helps a claim that is new, unlike `x.io/b`. |\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	for comment, text := range map[string]string{
+		"AnnA on a PV helps a PVC that is new, unlike AnnB.": "On a PV: helps a PVC that is new, unlike `x.io/b`.",
+		`AnnA set to "true" on a Lease ends it.`:             `Set to "true" on a Lease: ends it.`,
+		"AnnA is the node that is selected.":                 "The node that is selected.",
+		"The Secret on a PV is optional.":                    "The Secret on a PV is optional.",
+	} {
+		got := annotationRows([]constant{{"AnnA", "x.io/a", comment}}, keys, "Ann")
+		if want := "| `x.io/a` | " + text + " |\n"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }
 
