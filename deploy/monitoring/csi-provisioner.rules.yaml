@@ -139,7 +139,7 @@ groups:
     annotations:
       summary: The outcome of CreateVolume calls has been unknown for half an hour.
       description: '{{ $value }} volumes may exist without a PersistentVolume.'
-      runbook: 'Run `kubectl csi-provisioner status` for the causes, and `kubectl csi-provisioner operations` for a list. The calls are repeated while the PVCs exist, and for at most 24 hours after that; see docs/crash-safety.md.'
+      runbook: 'Run `kubectl csi-provisioner status` for the causes, and `kubectl csi-provisioner operations` for a list. The calls are repeated while the PVCs exist, and for a limited time after that; see docs/crash-safety.md.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerunansweredcreates
   - alert: CSIProvisionerOperationsNotRecorded
     expr: min by (namespace, job) (controller_operation_leases_enabled) == 0

@@ -24,7 +24,7 @@ const (
 	outageNodes = 40
 	// newcomers is the number of claims that are cured. With fewer, the jitter of their backoff decides the median.
 	newcomers = 50
-	// cureAfter is how long the claims of a newcomer fail until their own cause is cured.
+	// cureAfter is how long the claims that arrive during the outage keep failing.
 	cureAfter = 10 * time.Second
 )
 

@@ -119,7 +119,7 @@ func (s *Scope) NeedsClaim(claim *corev1.PersistentVolumeClaim) bool {
 	if !isInUse || hasFormerMarker(claim) || s.selectsNode(claim) {
 		return true
 	}
-	// An orphaned operation must not repeat its request once any other PVC has the name of its own.
+	// An orphaned operation must not repeat its request once another PVC has the same name.
 	if s.sharesDirectories.Load() {
 		return true
 	}
