@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -84,7 +85,7 @@ func (c *Controller) tellOfKept(f rebind.Facts, boundTo string) {
 	kept := rebind.Kept(f, boundTo, now.Add(-serverclock.Of(c.reader.Client).Skew(now)))
 	// In node deployment, the node of the volume records the event.
 	if len(kept) > 0 && !c.reader.OnOtherNode(kept[0].PV) {
-		c.warnOnce(f.Claim, kept[0].PV, eventKept(kept))
+		c.warnOnce(f.Claim, kept[0].PV, eventKept(kept, undo.Caution(kept[0].PV, c.reader.Unreachable)))
 	}
 }
 
@@ -143,13 +144,20 @@ func eventRebound(pvName string) provisioning.Event {
 		"The PVC is bound to PersistentVolume %s, which has the data of the earlier PVC of this name", pvName)}
 }
 
-func eventKept(kept []rebind.Volume) provisioning.Event {
-	if kept[0].IsReserved() {
-		return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "EarlierVolumeKept", FromProvisioner: true, Secondary: true,
-			Message: fmt.Sprintf("The PVC did not get PersistentVolume %s, which is reserved for its name. %s", kept[0].PV.Name, rebind.KeptAdvice(kept))}
+// eventKept doesn't say that the data is still there if there is a caution about its node.
+func eventKept(kept []rebind.Volume, caution string) provisioning.Event {
+	event := provisioning.Event{Type: corev1.EventTypeNormal, Reason: "EarlierVolumeKept", FromProvisioner: true, Secondary: true}
+	switch name := kept[0].PV.Name; {
+	case kept[0].IsReserved():
+		event.Type = corev1.EventTypeWarning
+		event.Message = "The PVC did not get PersistentVolume " + name + ", which is reserved for its name. "
+	case caution != "":
+		event.Message = "An earlier PVC of this name left a volume behind. "
+	default:
+		event.Message = "PersistentVolume " + name + " still has the data of an earlier PVC of this name. "
 	}
-	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "EarlierVolumeKept", FromProvisioner: true, Secondary: true,
-		Message: fmt.Sprintf("PersistentVolume %s still has the data of an earlier PVC of this name. %s", kept[0].PV.Name, rebind.KeptAdvice(kept))}
+	event.Message += caution + rebind.KeptAdvice(kept)
+	return event
 }
 
 func eventBoundElsewhere(boundTo string, v rebind.PassedOver) provisioning.Event {
