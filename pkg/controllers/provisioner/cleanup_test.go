@@ -149,3 +149,14 @@ func TestLogSaysWhoseVolumeItWas(t *testing.T) {
 		})
 	}
 }
+
+func TestLaggingWatchDoesNotEraseAnOlderVolume(t *testing.T) {
+	inWorld(t, nil, func(_ *testing.T, w *world) {
+		w.failFirstCall(pathClass(), olderVolume)
+		w.api.lag(true)
+		w.remove(w.live("c"))
+		w.pass(time.Minute)
+		w.api.lag(false)
+		w.expectOlderVolumeKept()
+	})
+}

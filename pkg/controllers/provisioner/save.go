@@ -47,9 +47,9 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 // may not have the claim yet.
 func (c *Controller) isOrphaned(ctx context.Context, p *pass, s provisioning.Unsaved) (bool, error) {
 	// An outdated claim would give an older volume a PersistentVolume, which is released at once.
-	outdatedWillDo := p.cached != nil && leftoverOf(s, guard.Unclaimed).Judge() == guard.Erase
-	cacheWillDo := p.caughtUp || outdatedWillDo
-	if cacheWillDo && !s.Progress.Unattended {
+	mayBeErased := leftoverOf(s, guard.Unclaimed).Judge() == guard.Erase
+	cacheKnowsClaim := p.caughtUp || p.cached != nil
+	if cacheKnowsClaim && mayBeErased && !s.Progress.Unattended {
 		return s.IsOrphaned(p.cached), nil
 	}
 
