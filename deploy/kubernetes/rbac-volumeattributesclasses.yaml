@@ -1,4 +1,4 @@
-# For claims that name a VolumeAttributesClass (Kubernetes 1.34 and later).
+# For claims that name a VolumeAttributesClass (Kubernetes 1.34 and later, or the beta API).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -2,14 +2,14 @@ package lookup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/attributesclass"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -23,7 +23,7 @@ func (r *Reader) Facts(ctx context.Context, claim *corev1.PersistentVolumeClaim,
 	}
 	r.readSource(ctx, &f)
 	if name := claim.Spec.VolumeAttributesClassName; f.VACEnabled && name != nil && *name != "" && f.Source.Kind != source.Populator {
-		f.VAC, f.VACErr = r.readAttributesClass(ctx, *name)
+		f.VAC, f.VACErr = attributesclass.Get(ctx, r.Client, *name)
 	}
 	r.readTopology(ctx, &f, where)
 	_ = r.readReach(ctx, &f) // after an error the node counts as one that reaches the source
@@ -61,30 +61,6 @@ func (r *Reader) cachedFacts(claim *corev1.PersistentVolumeClaim, class *storage
 	f.Translated, f.TranslateErr = r.Settings.TranslateClass(class, r.Translator)
 	f.Source, f.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
 	return f
-}
-
-// readAttributesClass asks the API server each time, so that an upgrade of the cluster takes effect without a restart.
-func (r *Reader) readAttributesClass(ctx context.Context, name string) (*storagev1.VolumeAttributesClass, error) {
-	class, err := r.Client.StorageV1().VolumeAttributesClasses().Get(ctx, name, metav1.GetOptions{})
-	if notServed(err) {
-		err = fmt.Errorf("the API server does not serve VolumeAttributesClass in storage.k8s.io/v1: upgrade to Kubernetes 1.34, "+
-			"create the PVC without volumeAttributesClassName, or ignore it with --feature-gates=VolumeAttributesClass=false: %w", err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return class, nil
-}
-
-// notServed reports whether the error of a GET means that the API server lacks the resource, not just the object. It
-// answers in plain text for an unknown group, and with a status that names no object for an unknown resource.
-func notServed(err error) bool {
-	status, ok := errors.AsType[*apierrors.StatusError](err)
-	if !ok || !apierrors.IsNotFound(err) {
-		return false
-	}
-	details := status.Status().Details
-	return details == nil || details.Name == "" || apierrors.IsUnexpectedServerError(err)
 }
 
 func (r *Reader) readTopology(ctx context.Context, f *provisioning.Facts, where provisioning.Placement) {
@@ -155,7 +131,7 @@ func (r *Reader) translateSource(f *provisioning.Facts) {
 
 // foundSnapshot is found for VolumeSnapshots and their contents. The API server also answers NotFound if it does not serve these kinds.
 func foundSnapshot[T any](object *T, err error) (*T, error) {
-	if notServed(err) {
+	if apierr.NotServed(err) {
 		return nil, source.ErrSnapshotsNotServed
 	}
 	return found(object, err)

@@ -23,7 +23,11 @@ func TestAttributesClassAcrossClusterUpgrade(t *testing.T) {
 	t.Parallel()
 	const notFound = `{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"NotFound","code":404,`
 	bodies := make(chan string, 1)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, "v1beta1") {
+			http.NotFound(w, r)
+			return
+		}
 		body := <-bodies
 		w.Header().Set("Content-Type", "application/json")
 		if strings.HasPrefix(body, notFound) {

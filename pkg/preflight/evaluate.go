@@ -103,7 +103,7 @@ func missingKinds(s Settings, f Facts) (missing []loss) {
 	}
 	if (s.Modify || s.AttributesGate) && f.NoAttributesClasses {
 		attributes := loss{minor, "VolumeAttributesClass in storage.k8s.io/v1: PVCs that use one fail. " +
-			"Upgrade to Kubernetes 1.34, or ignore their class with --feature-gates=VolumeAttributesClass=false"}
+			"Upgrade to Kubernetes 1.34, or enable storage.k8s.io/v1beta1"}
 		if s.AttributesGate {
 			attributes.impact = partial
 		}

@@ -174,7 +174,8 @@ func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
 	}
 	f.NoSnapshots = lacks("snapshot.storage.k8s.io/v1", "VolumeSnapshot")
 	f.NoGrants = lacks("gateway.networking.k8s.io/v1beta1", "ReferenceGrant")
-	f.NoAttributesClasses = lacks("storage.k8s.io/v1", "VolumeAttributesClass")
+	f.NoAttributesClasses = lacks("storage.k8s.io/v1", "VolumeAttributesClass") &&
+		lacks("storage.k8s.io/v1beta1", "VolumeAttributesClass")
 }
 
 // tryLease creates a Lease in a dry run. This shows what rights do not: a missing or terminating namespace, a quota,

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/cache"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/attributesclass"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -23,7 +24,7 @@ func (c *Controller) attributesOrSecretChanged(ctx context.Context, s provisioni
 	claim := s.Plan.Claim.UID
 	if vac := s.Plan.VAC; vac != nil {
 		read := func() (metav1.Object, error) {
-			return c.client.StorageV1().VolumeAttributesClasses().Get(ctx, vac.Name, metav1.GetOptions{})
+			return attributesclass.Get(ctx, c.client, vac.Name)
 		}
 		if changed := c.versions.changed(claim, vac.Name, vac.ResourceVersion, read); changed {
 			return true

@@ -53,3 +53,14 @@ func code(err error) (_ int32, answered bool) {
 	}
 	return answer.Status().Code, true
 }
+
+// NotServed reports whether the error of a GET means that the API server lacks the resource, not just the object. It
+// answers in plain text for an unknown group, and with a status that names no object for an unknown resource.
+func NotServed(err error) bool {
+	status, ok := errors.AsType[*apierrors.StatusError](err)
+	if !ok || !apierrors.IsNotFound(err) {
+		return false
+	}
+	details := status.Status().Details
+	return details == nil || details.Name == "" || apierrors.IsUnexpectedServerError(err)
+}

@@ -16,6 +16,7 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/attributesclass"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -136,7 +137,7 @@ func (w *Waker) awaitAttributesClass(claim *corev1.PersistentVolumeClaim) {
 	w.attributes.await(claim.UID, key{class: name}, func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
-		class, err := w.cfg.Client.StorageV1().VolumeAttributesClasses().Get(ctx, name, metav1.GetOptions{})
+		class, err := attributesclass.Get(ctx, w.cfg.Client, name)
 		return err == nil && class.DriverName == w.cfg.Reader.Settings.Driver // the retries of the claim report errors
 	})
 }
