@@ -31,11 +31,11 @@ func BenchmarkCreate(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		c.syncClaim(b.Context(), claim.UID)
-		saved, ok := c.states.get(claim.UID).(provisioning.Saved)
+		saved, ok := c.states.Get(claim.UID).(provisioning.Saved)
 		if !ok {
 			b.Fatal("no PersistentVolume")
 		}
-		c.states.put(claim.UID, nil)
+		c.states.Put(claim.UID, nil)
 		api.vanish("persistentvolumes//" + saved.PV)
 		api.behind = nil
 		client.ClearActions()

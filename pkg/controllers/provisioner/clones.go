@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -25,12 +26,12 @@ func (c *Controller) AwaitRecords(ctx context.Context) { c.operations.Ready(ctx)
 // that volume was released. It is for the deleter. Safe for concurrent use.
 func (c *Controller) Clones(of *corev1.ObjectReference, released time.Time) (clones []guard.Clone) {
 	// The recovered operations come first, because they get their state before they are dropped.
-	plans := c.recovered.copying(of.UID)
-	for _, plan := range append(plans, c.states.plansFrom(source.ClaimKey(of.Namespace, of.Name))...) {
+	plans := c.states.Recovered.Copying(of.UID)
+	for _, plan := range append(plans, c.states.PlansFrom(source.ClaimKey(of.Namespace, of.Name))...) {
 		if plan.SourceUID != of.UID { // a later claim has the name of the source
 			continue
 		}
-		clone := guard.Clone{Claim: claimName(plan.Claim)}
+		clone := guard.Clone{Claim: claimstate.NameOf(plan.Claim)}
 		caughtUp := c.cache.CaughtUp(cluster.Claims)
 		if claim := c.informers.ClaimByUID(plan.Claim.UID); provisioning.IsOrphaned(claim) && (claim != nil || caughtUp) {
 			clone.Until = released.Add(c.retryMax)

@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
@@ -80,7 +81,7 @@ type Controller struct {
 	// busyWorkers limits the workers and the tasks of a stop together to Workers.
 	busyWorkers *semaphore.Weighted
 
-	states        *states
+	states        *claimstate.Table
 	sources       *sources
 	causes        *causes.Waker
 	rebinds       rebinds
@@ -90,7 +91,6 @@ type Controller struct {
 
 	operations       operationStore
 	recording        bool // new operations get a Lease
-	recovered        recoveredOperations
 	operationChanged []func(claim types.UID)
 	calledAtStop     sync.Map // the claims without a record that have had their one call after the stop
 }
@@ -139,7 +139,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		versions:     newVersions(),
 		busyWorkers:  semaphore.NewWeighted(int64(max(1, cfg.Workers))),
 	}
-	c.states = newStates(func(claim types.UID) bool { return provisioning.IsOrphaned(c.informers.ClaimByUID(claim)) })
+	c.states = claimstate.New(func(claim types.UID) bool { return provisioning.IsOrphaned(c.informers.ClaimByUID(claim)) })
 	c.contender, _ = cfg.Ownership.(optional.Contender)
 	if c.metrics, err = newMetrics(cfg, c.states); err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		Reader:    cfg.Reader,
 		Snapshots: cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
 		Client:    cfg.Background,
-		Waits:     func(claim types.UID) bool { return !c.states.isOrphaned(claim) },
+		Waits:     func(claim types.UID) bool { return !c.states.IsBoundOrDeleted(claim) },
 		Wake:      c.claims.Add,
 	})
 	c.sourceLimiter = newLimiter(cfg.MaxPerSource, c.claims.Add)
@@ -197,10 +197,10 @@ func (c *Controller) newQueues(cfg Config) error {
 func (c *Controller) flowOf(uid types.UID) loop.Flow {
 	claim := c.informers.ClaimByUID(uid)
 	background := provisioning.IsOrphaned(claim)
-	if op, found := c.recovered.get(uid); found {
+	if op, found := c.states.Recovered.Get(uid); found {
 		return loop.Flow{Class: op.Class.Name, Namespace: op.Claim.Namespace, Background: background}
 	}
-	if claim = cmp.Or(claim, provisioning.ClaimOf(c.states.get(uid))); claim == nil {
+	if claim = cmp.Or(claim, provisioning.ClaimOf(c.states.Get(uid))); claim == nil {
 		return loop.Flow{Background: true}
 	}
 	return loop.Flow{Class: volume.ClassName(claim), Namespace: claim.Namespace, Background: background}
@@ -210,7 +210,7 @@ func (c *Controller) flowOf(uid types.UID) loop.Flow {
 // source.Key, even if its claim is deleted. It returns true until the operations of earlier processes are read. Safe
 // for concurrent use.
 func (c *Controller) ForSource(key string) bool {
-	return !c.operations.IsReady() || c.recovered.fromSource(key) || c.states.hasSource(key)
+	return !c.operations.IsReady() || c.states.Recovered.FromSource(key) || c.states.HasSource(key)
 }
 
 // OperationEnded reports whether no Lease records the operation that created the volume of the claim. Until then the
@@ -251,7 +251,7 @@ func (l operationListener) Changed(claim types.UID) {
 
 // Recovered implements operations.Listener.
 func (l operationListener) Recovered(op operations.Operation) {
-	l.c.recovered.put(op)
+	l.c.states.Recovered.Put(op)
 	l.c.sourceLimiter.markBusy(op.Claim.UID, source.Key(op.Plan().Claim))
 	l.c.claims.Add(op.Claim.UID)
 }
@@ -286,7 +286,7 @@ func (c *Controller) needsVolume(claim *corev1.PersistentVolumeClaim) bool {
 // reports whether a CreateVolume call is running. Safe for concurrent use.
 func (c *Controller) Progress(uid types.UID) (claim *corev1.PersistentVolumeClaim, calling bool) {
 	claim = c.informers.ClaimByUID(uid)
-	state := c.states.get(uid)
+	state := c.states.Get(uid)
 	if claim == nil || (!provisioning.Outstanding(state) && !c.needsVolume(claim)) {
 		return nil, false
 	}

@@ -305,7 +305,7 @@ func TestFinalErrorEndsOperationOfDeletedClaim(t *testing.T) {
 		if w.live("c") != nil {
 			t.Error("the claim is held")
 		}
-		if n := len(w.c.states.where(anyState)); n != 0 {
+		if n := len(w.c.states.Where(anyState)); n != 0 {
 			t.Errorf("%d creates are remembered", n)
 		}
 	})
@@ -522,7 +522,7 @@ func TestDeletedPopulatorClaimLeavesNoState(t *testing.T) {
 		}
 		w.put(fixture.Claim("c").UID("uid-of-c").Class("fast").For(driverName).From("example.com", "Recipe", "r").Obj())
 		w.pass(time.Second)
-		if n := len(w.c.states.byUID); n != 0 {
+		if n := len(w.c.states.Where(anyState)); n != 0 {
 			t.Errorf("%d creates are remembered", n)
 		}
 	})

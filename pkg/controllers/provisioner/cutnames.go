@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -66,16 +67,16 @@ func (c *Controller) refuse(p *pass, holder string, cause error, orphaned bool) 
 // PersistentVolume, the pause ends as soon as that is gone.
 func (c *Controller) pauseFor(p *pass, holder string, cause error) provisioning.VolumeInUse {
 	if holder != "" {
-		c.states.setHolder(p.uid, holder)
+		c.states.SetHolder(p.uid, holder)
 	}
 	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, cause)}
 }
 
 // holderOf returns the PersistentVolume, saved or about to be, with which another claim has the volume; empty for none.
 func (c *Controller) holderOf(ctx context.Context, p *pass, handle string) (string, error) {
-	own := c.states.volumeOf(p.uid)
+	own := c.states.VolumeOf(p.uid)
 	// The rank is zero while the call has not ended. Then every volume that is about to be saved came first.
-	cameFirst := func(other claimVolume) bool { return own.rank == 0 || other.rank < own.rank }
+	cameFirst := func(other claimstate.Volume) bool { return own.Rank == 0 || other.Rank < own.Rank }
 	if unsaved := c.volumesSharing(provisioning.Volume{Handle: handle}, p.uid, cameFirst); len(unsaved) > 0 {
 		return unsaved[0].Name, nil
 	}
@@ -108,12 +109,12 @@ func (c *Controller) checkNotDeleted(p *pass, handle string) error {
 
 // wasRemovedDuringCall reports whether a PersistentVolume with the handle has vanished since the call began.
 func (c *Controller) wasRemovedDuringCall(p *pass, handle string) bool {
-	return slices.Contains(c.states.volumeOf(p.uid).removed, handle)
+	return slices.Contains(c.states.VolumeOf(p.uid).Removed, handle)
 }
 
 // onPVRemoved queues the claims that were refused the volume of pv.
 func (c *Controller) onPVRemoved(pv *corev1.PersistentVolume) {
-	for _, claim := range c.states.noteRemoved(pv.Name, c.reader.HandleOf(pv)) {
+	for _, claim := range c.states.NoteRemoved(pv.Name, c.reader.HandleOf(pv)) {
 		c.claims.Add(claim)
 	}
 }

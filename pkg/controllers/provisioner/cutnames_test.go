@@ -83,8 +83,8 @@ func TestVolumeOfADeletedClaimCountsBeforeTheCacheHasIt(t *testing.T) {
 			t.Errorf("PersistentVolumes %v and %v, want only the first", w.pv(pvOfFirst), w.pv(pvOfSecond))
 		}
 		w.api.lag(false)
-		if w.pass(2 * time.Second); w.c.states.get(first.UID) != nil {
-			t.Errorf("the first claim still has the state %T", w.c.states.get(first.UID))
+		if w.pass(2 * time.Second); w.c.states.Get(first.UID) != nil {
+			t.Errorf("the first claim still has the state %T", w.c.states.Get(first.UID))
 		}
 	})
 }
@@ -114,8 +114,8 @@ func TestReadsForADeletedClaimBackOff(t *testing.T) {
 					t.Errorf("%d reads in two minutes, want 1 to 10", reads.Load())
 				}
 				w.api.lag(false)
-				if w.pass(0); w.c.states.get(first.UID) != nil {
-					t.Errorf("the claim still has the state %T when the cache has its PersistentVolume", w.c.states.get(first.UID))
+				if w.pass(0); w.c.states.Get(first.UID) != nil {
+					t.Errorf("the claim still has the state %T when the cache has its PersistentVolume", w.c.states.Get(first.UID))
 				}
 			})
 		})

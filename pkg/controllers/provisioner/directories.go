@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -22,11 +23,11 @@ import (
 // directory. If not, the claim is queued when that may have changed. From here on, the state of the claim keeps the
 // deleter from beginning a deletion.
 func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
-	v := requestedVolume(p.operation().Plan)
+	v := claimstate.RequestedVolume(p.operation().Plan)
 	if !v.Directory.Known {
 		return true
 	}
-	c.wakeOrphans(slices.DeleteFunc(c.states.orphansSharing(v), func(claim types.UID) bool { return claim == p.uid }))
+	c.wakeOrphans(slices.DeleteFunc(c.states.OrphansSharing(v), func(claim types.UID) bool { return claim == p.uid }))
 
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
@@ -70,12 +71,12 @@ func (c *Controller) inheritedDeletions(ctx context.Context, v provisioning.Volu
 // endOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
 func (c *Controller) endOfOrphan(p *pass) provisioning.Input {
 	op := p.operation()
-	v := requestedVolume(op.Plan)
+	v := claimstate.RequestedVolume(op.Plan)
 	if !v.Directory.Known { // Without a directory, the other claims and volumes do not matter.
 		return guard.Orphan{Operation: op, Volume: v}.End()
 	}
 	named := c.cache.Claim(v.Claim.Namespace, v.Claim.Name)
-	requested := c.volumesSharing(v, p.uid, func(claimVolume) bool { return true })
+	requested := c.volumesSharing(v, p.uid, func(claimstate.Volume) bool { return true })
 	return guard.Orphan{
 		Operation: op, Volume: v, HasSuccessor: named != nil && named.UID != p.uid,
 		Others: append(c.reader.Sharing(v), requested...),
@@ -86,7 +87,7 @@ func (c *Controller) endOfOrphan(p *pass) provisioning.Input {
 // attempt, the other user of the directory may have written its data and be gone again.
 func (c *Controller) wakeOrphans(claims []types.UID) {
 	for _, claim := range claims {
-		if c.states.isOrphaned(claim) {
+		if c.states.IsBoundOrDeleted(claim) {
 			c.claims.Add(claim)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 func (c *Controller) unfinished(work context.Context) func() []loop.Task {
 	tried := map[types.UID]bool{}
 	return func() (tasks []loop.Task) {
-		for _, uid := range c.states.where(c.mustFinish) {
-			state := c.states.get(uid)
+		for _, uid := range c.states.Where(c.mustFinish) {
+			state := c.states.Get(uid)
 			_, unsaved := state.(provisioning.Unsaved)
 			if _, hadCall := c.calledAtStop.Load(uid); tried[uid] || hadCall && !unsaved {
 				continue
@@ -43,7 +43,7 @@ func (c *Controller) mustFinish(state provisioning.State) bool {
 
 // finish tries once to finish the operation of the claim, without back-off. Only a call counts as a worker.
 func (c *Controller) finish(work context.Context, uid types.UID) {
-	_, saves := c.states.get(uid).(provisioning.Unsaved)
+	_, saves := c.states.Get(uid).(provisioning.Unsaved)
 	if !saves {
 		if c.busyWorkers.Acquire(work, 1) != nil {
 			return
@@ -73,7 +73,7 @@ func (c *Controller) finish(work context.Context, uid types.UID) {
 // recorded, and requests the same volume for a living claim. The volumes of the others are reported.
 func (c *Controller) reportUnfinished(ctx context.Context) {
 	logger := klog.FromContext(ctx)
-	for _, uid := range c.states.where(provisioning.Outstanding) {
+	for _, uid := range c.states.Where(provisioning.Outstanding) {
 		p := c.newPass(uid) // no worker is left
 		op := p.operation()
 		if op.Recorded || op.Progress.OrphanedSince.IsZero() && !provisioning.IsOrphaned(p.cached) {

@@ -284,11 +284,11 @@ func TestForSourceOfDeletedClaims(t *testing.T) {
 		w.pass(0)
 		claim := w.api.ClaimByUID(uid).DeepCopy()
 		claim.Spec.DataSource = &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "src"}
-		w.c.states.put(uid, uncertain(claim))
+		w.c.states.Put(uid, uncertain(claim))
 		if !w.c.ForSource("PersistentVolumeClaim/default/src") || w.c.ForSource("PersistentVolumeClaim/default/other") {
 			t.Error("the source of an outstanding create is not known")
 		}
-		w.c.states.put(uid, nil)
+		w.c.states.Put(uid, nil)
 		if w.c.ForSource("PersistentVolumeClaim/default/src") {
 			t.Error("the source of a create that has ended is still in use")
 		}
@@ -497,11 +497,11 @@ func TestStopStartsNoSecondOperation(t *testing.T) {
 			t.Fatal(err)
 		}
 		claim := w.claim("c")
-		w.c.states.put(claim.UID, uncertain(claim))
+		w.c.states.Put(claim.UID, uncertain(claim))
 		ended := make(chan struct{})
 		go func() { defer close(ended); w.c.finish(t.Context(), claim.UID) }()
 		w.pass(time.Second)
-		w.c.states.put(claim.UID, nil)
+		w.c.states.Put(claim.UID, nil)
 		w.c.busyWorkers.Release(1)
 		<-ended
 		w.pass(time.Second)

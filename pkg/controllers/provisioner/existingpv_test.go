@@ -63,7 +63,7 @@ func TestLostResponseOfSavedPV(t *testing.T) {
 		if n := len(w.driver.deleteCalls()); n != 1 || w.pv("pvc-uid-of-c") != nil {
 			t.Errorf("%d DeleteVolume calls, PersistentVolume %v", n, w.pv("pvc-uid-of-c"))
 		}
-		if n := len(w.c.states.where(anyState)); n != 0 {
+		if n := len(w.c.states.Where(anyState)); n != 0 {
 			t.Errorf("%d creates are remembered", n)
 		}
 		w.calls(0)
@@ -97,7 +97,7 @@ func TestDeletionOfOtherPVKeepsOperation(t *testing.T) {
 				w.pass(time.Second)
 				w.end()
 				w.c.PVExists(t.Context(), tc.pv(claim).Obj())
-				state := w.c.states.get(claim.UID)
+				state := w.c.states.Get(claim.UID)
 				if saved, ended := state.(provisioning.Saved); ended != tc.want || (ended && saved.PV != "pvc-uid-of-c") {
 					t.Errorf("%T, saved as %q", state, saved.PV)
 				}
@@ -148,7 +148,7 @@ func TestVolumeOfTerminatingPV(t *testing.T) {
 				if tc.inUse {
 					return
 				}
-				if n := len(w.c.states.where(provisioning.Outstanding)); n != 1 || !w.recorded("c") {
+				if n := len(w.c.states.Where(provisioning.Outstanding)); n != 1 || !w.recorded("c") {
 					t.Fatalf("%d creates are outstanding, recorded %v", n, w.recorded("c"))
 				}
 				w.vanish(key)

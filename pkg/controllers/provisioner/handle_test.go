@@ -91,7 +91,7 @@ func TestCleanUpKeepsVolumesInUse(t *testing.T) {
 			w.unseen(fixture.PV("old-name").Driver(driverName).Handle(handle).BoundTo(w.live("c")).Obj())
 		}, true, 0},
 		"another claim's, which is not saved yet": {func(w *world) {
-			w.c.states.put("d", unsaved(fixture.Claim("d").UID("d").Obj(), "pvc-d", handle))
+			w.c.states.Put("d", unsaved(fixture.Claim("d").UID("d").Obj(), "pvc-d", handle))
 		}, true, 0},
 		"the look fails": {func(w *world) {
 			w.unseen(other)
@@ -116,7 +116,7 @@ func TestCleanUpKeepsVolumesInUse(t *testing.T) {
 				if told := len(w.events.having("Warning ProvisioningFailed", "less than requested", "in use", handle)); (told == 1) != tc.inUse {
 					t.Errorf("events: %v", w.events.having())
 				}
-				_, uncertain := w.c.states.get("uid-of-c").(provisioning.Uncertain)
+				_, uncertain := w.c.states.Get("uid-of-c").(provisioning.Uncertain)
 				if failed := strings.HasPrefix(name, "the look fails"); uncertain != failed || w.recorded("c") != failed {
 					t.Errorf("uncertain %v, recorded %v", uncertain, w.recorded("c"))
 				}
@@ -210,7 +210,7 @@ func TestDeletionIsConfirmed(t *testing.T) {
 		},
 		"another claim's volume is not saved yet": {
 			change: func(w *world) {
-				w.c.states.put("d", unsaved(fixture.Claim("d").UID("d").Obj(), "pvc-d", "handle-pv"))
+				w.c.states.Put("d", unsaved(fixture.Claim("d").UID("d").Obj(), "pvc-d", "handle-pv"))
 			}, event: "PersistentVolume pvc-d",
 		},
 		"the look fails": {change: func(w *world) {
@@ -305,7 +305,7 @@ func TestRejectedPVKeepsVolumeInUse(t *testing.T) {
 		if n := len(w.driver.deleteCalls()); n != 0 || w.live("c") != nil {
 			t.Errorf("%d DeleteVolume calls, claim %v", n, w.live("c"))
 		}
-		if n := len(w.c.states.where(anyState)); n != 0 {
+		if n := len(w.c.states.Where(anyState)); n != 0 {
 			t.Errorf("%d creates are remembered", n)
 		}
 		w.calls(0)

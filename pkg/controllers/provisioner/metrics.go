@@ -10,6 +10,7 @@ import (
 	libmetrics "sigs.k8s.io/sig-storage-lib-external-provisioner/v13/controller/metrics"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/series"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -36,10 +37,10 @@ type metrics struct {
 // data.
 var endToEndBuckets = []float64{1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14400}
 
-func newMetrics(cfg Config, states *states) (*metrics, error) {
+func newMetrics(cfg Config, states *claimstate.Table) (*metrics, error) {
 	m := &metrics{
 		Metrics: libmetrics.New("controller"),
-		failing: &failing{claim: cfg.Informers.ClaimByUID, state: states.get, byUID: map[types.UID]failure{}},
+		failing: &failing{claim: cfg.Informers.ClaimByUID, state: states.Get, byUID: map[types.UID]failure{}},
 		saveFailed: prometheus.NewCounter(prometheus.CounterOpts{
 			Subsystem: "controller", Name: "persistentvolume_save_failed_total",
 			Help: "Failed attempts to save the PersistentVolume of a created volume.",
@@ -91,12 +92,12 @@ func newMetrics(cfg Config, states *states) (*metrics, error) {
 }
 
 // gauges returns the metrics that are counted at each scrape.
-func (m *metrics) gauges(states *states) []prometheus.Collector {
+func (m *metrics) gauges(states *claimstate.Table) []prometheus.Collector {
 	outstanding := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller", Name: "unanswered_creates",
 		Help: "CreateVolume operations with unknown result: a volume may exist in the storage system.",
 	}, func() float64 {
-		return float64(len(states.where(func(s provisioning.State) bool {
+		return float64(len(states.Where(func(s provisioning.State) bool {
 			op, _ := provisioning.OperationOf(s)
 			return op.Calls.Unanswered
 		})))

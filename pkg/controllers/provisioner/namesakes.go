@@ -15,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -105,7 +106,7 @@ func (c *Controller) wakeRebinding(claim *corev1.PersistentVolumeClaim) {
 }
 
 func (c *Controller) queueRebinding(claim *corev1.PersistentVolumeClaim) {
-	if !c.hasOperation(claim.UID) { // An open operation would repeat its call before the end of its backoff.
+	if !c.states.HasOperation(claim.UID) { // An open operation would repeat its call before the end of its backoff.
 		c.rebinds.watch(claim, c.cachedClaim)
 		c.claims.Add(claim.UID)
 	}
@@ -196,7 +197,7 @@ func (r *rebinds) watch(claim *corev1.PersistentVolumeClaim, find func(types.Nam
 		maps.DeleteFunc(r.claims, func(uid types.UID, w *watchedClaim) bool { return find(w.name, uid) == nil })
 		r.pruneAt = 2 * len(r.claims)
 	}
-	r.claims[claim.UID] = &watchedClaim{name: claimName(claim), reading: rebind.Reading{At: time.Now()}, first: map[string]time.Time{}}
+	r.claims[claim.UID] = &watchedClaim{name: claimstate.NameOf(claim), reading: rebind.Reading{At: time.Now()}, first: map[string]time.Time{}}
 }
 
 func (r *rebinds) forget(claim types.UID) {
@@ -267,7 +268,7 @@ func (r *rebinds) setUncached(deleted *corev1.PersistentVolumeClaim) {
 		maps.DeleteFunc(r.uncached, func(_ types.NamespacedName, pv uncachedPV) bool { return time.Since(pv.noted) > uncachedFor })
 		r.uncachedPruned = time.Now()
 	}
-	r.uncached[claimName(deleted)] = uncachedPV{name: deleted.Spec.VolumeName, claim: deleted.UID, noted: time.Now()}
+	r.uncached[claimstate.NameOf(deleted)] = uncachedPV{name: deleted.Spec.VolumeName, claim: deleted.UID, noted: time.Now()}
 }
 
 // forgetReleased drops what setUncached was told about a PV, which may be nil, once the cache shows its release.

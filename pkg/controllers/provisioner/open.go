@@ -14,6 +14,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -40,11 +41,11 @@ func (c *Controller) resumeRecovered(ctx context.Context, p *pass, op operations
 	}
 	if in.PV != "" || !op.Progress.EndsAt.IsZero() {
 		volumeLogger(ctx, op.VolumeName, p.handle).V(2).Info("The operation of an earlier process has saved its PersistentVolume")
-		c.recovered.drop(op.Claim.UID) // before the step, which releases the source if no operation needs it
+		c.states.Recovered.Drop(op.Claim.UID) // before the step, which releases the source if no operation needs it
 	} else {
 		klog.FromContext(ctx).Info("Taking over an operation",
 			"driver", op.Driver, "volume", op.VolumeName, "unattended", op.Progress.Unattended)
-		defer c.recovered.drop(op.Claim.UID)
+		defer c.states.Recovered.Drop(op.Claim.UID)
 	}
 	c.step(ctx, p, in)
 }
@@ -61,8 +62,8 @@ func (c *Controller) mustEnd(ctx context.Context, p *pass) provisioning.Input {
 	case err != nil:
 		logger.Info("Another process has taken over the operation", "volume", plan.VolumeName())
 		return provisioning.OperationEnded{}
-	case c.states.isSurplus(plan.Claim.UID):
-		cause := fmt.Sprintf("it is the oldest of more than %d operations without a PVC", manyOrphans)
+	case c.states.IsSurplus(plan.Claim.UID):
+		cause := fmt.Sprintf("it is the oldest of more than %d operations without a PVC", claimstate.ManyOrphans)
 		return provisioning.Abandoned{Reason: provisioning.ReportExpired, Cause: cause}
 	}
 	return nil

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -281,14 +282,14 @@ func TestOldestOfTooManyOrphansEnds(t *testing.T) {
 		w.pass(0)
 		w.remove(w.live("c"))
 		w.pass(time.Hour)
-		for i := range manyOrphans {
+		for i := range claimstate.ManyOrphans {
 			if !w.recorded("c") {
 				t.Fatalf("ended beside %d others", i)
 			}
 			claim := fixture.Claim("other").UID(fmt.Sprint(i)).Obj()
 			op, _ := provisioning.OperationOf(uncertain(claim))
 			op.Recorded, op.Progress.OrphanedSince = true, time.Now()
-			w.c.states.put(claim.UID, provisioning.Uncertain{Operation: op})
+			w.c.states.Put(claim.UID, provisioning.Uncertain{Operation: op})
 			w.c.step(t.Context(), w.c.newPass(claim.UID), nil)
 		}
 		if w.pass(2 * time.Second); w.leaseOf("c") != nil {

@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -32,7 +32,7 @@ func TestYoungOrphansDoNotEndForTheirNumber(t *testing.T) {
 	withoutLeases := func(cfg *setup) { cfg.Operations = nil }
 	inWorld(t, withoutLeases, func(t *testing.T, w *world) {
 		w.driver.answers(always(answer{code: codes.Aborted, made: true})...)
-		claims := w.manyClaims(manyOrphans + 100)
+		claims := w.manyClaims(claimstate.ManyOrphans + 100)
 		w.pass(0)
 		for _, claim := range claims {
 			w.remove(claim)
@@ -47,38 +47,6 @@ func TestYoungOrphansDoNotEndForTheirNumber(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestOldestOrphansAreEvicted(t *testing.T) {
-	t.Parallel()
-	now := time.Now()
-	for name, tc := range map[string]struct{ old, young, evicted int }{
-		"few old ones":                    {old: manyOrphans},
-		"many young ones":                 {young: maxOrphans},
-		"old ones beyond the first limit": {old: manyOrphans + 3, evicted: 3},
-		"only the old ones":               {old: 2, young: manyOrphans + 5, evicted: 2},
-		"young ones beyond the second":    {young: maxOrphans + 2, evicted: 2},
-	} {
-		s := newStates(func(types.UID) bool { return true })
-		// The oldest comes last, as can happen after a takeover.
-		for n := range tc.old + tc.young {
-			i := (n + 1) % (tc.old + tc.young)
-			claim := fixture.Claim("c").UID(fmt.Sprint(i)).Obj()
-			op, _ := provisioning.OperationOf(uncertain(claim))
-			op.Progress.OrphanedSince = now.Add(-orphanGrace + time.Duration(i-tc.old+1)*time.Millisecond)
-			s.put(claim.UID, provisioning.Uncertain{Operation: op})
-		}
-
-		evicted := s.evictOrphans(now)
-		if len(evicted) != tc.evicted {
-			t.Errorf("%s: %d are evicted, want %d", name, len(evicted), tc.evicted)
-		}
-		for i, claim := range evicted {
-			if string(claim) != fmt.Sprint(i) || !s.isSurplus(claim) {
-				t.Errorf("%s: evicted claim %s at position %d, surplus: %t", name, claim, i, s.isSurplus(claim))
-			}
-		}
-	}
 }
 
 // countedLookups counts how often a claim is looked up in the cache.
@@ -115,28 +83,6 @@ func TestAttemptDoesNotLookAtOtherClaimsOfItsDirectory(t *testing.T) {
 			t.Errorf("a claim costs %d lookups beside one open operation, and %d beside 100", besideOne, besideMany)
 		}
 	})
-}
-
-func TestIndexesOfVolumesAreEmptiedWithTheStates(t *testing.T) {
-	t.Parallel()
-	s := newStates(func(types.UID) bool { return true })
-	claim := fixture.Claim("c").UID("uid").Obj()
-	open, _ := provisioning.OperationOf(uncertain(claim))
-	open.Plan.Request.Parameters, open.Progress.OrphanedSince = teamDirectory, time.Now()
-	returned := provisioning.Unsaved{Operation: open, PV: inTeam("pv", corev1.VolumePending), Handle: "h"}
-
-	for _, state := range []provisioning.State{
-		provisioning.Beginning{Operation: open}, provisioning.Creating{Operation: open}, returned,
-		provisioning.Uncertain{Operation: open}, provisioning.Creating{Operation: open}, returned,
-		provisioning.Saved{Claim: claim, PV: "pv"}, nil,
-	} {
-		s.setHolder(claim.UID, "other")
-		s.put(claim.UID, state)
-	}
-
-	if got, want := fmt.Sprint(s.volumes), fmt.Sprint(claimVolumes{lastRank: s.volumes.lastRank}); got != want || len(s.orphans) > 0 {
-		t.Errorf("the indexes have %s, and the orphans are %v", got, s.orphans)
-	}
 }
 
 func TestPausedClaimsShareTheirReads(t *testing.T) {

@@ -38,10 +38,8 @@ func panicOnce(verb string) func(string, string, string) error {
 // unlocked checks that no call is running and that no lock of a volume is held.
 func (w *world) unlocked() {
 	w.Helper()
-	w.c.states.mu.Lock()
-	defer w.c.states.mu.Unlock()
-	for uid, state := range w.c.states.byUID {
-		if _, calling := state.(provisioning.Creating); calling {
+	for _, uid := range w.c.states.Where(anyState) {
+		if _, calling := w.c.states.Get(uid).(provisioning.Creating); calling {
 			w.Errorf("a call is running for %q", uid)
 		}
 		release, ok := w.c.locks.Try(func() {}, w.c.lockName(uid))

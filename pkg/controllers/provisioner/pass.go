@@ -33,7 +33,7 @@ type pass struct {
 }
 
 func (c *Controller) newPass(uid types.UID) *pass {
-	p := &pass{uid: uid, start: time.Now(), state: c.states.get(uid)}
+	p := &pass{uid: uid, start: time.Now(), state: c.states.Get(uid)}
 	c.readClaim(p)
 	p.claim = cmp.Or(provisioning.ClaimOf(p.state), p.cached)
 	if s, ok := p.state.(provisioning.Unsaved); ok {

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
@@ -133,10 +134,10 @@ func (c *Controller) decideRebind(
 
 // uncachedNamesakes returns the names of PersistentVolumes of earlier claims of this name that the cache may lack.
 func (c *Controller) uncachedNamesakes(claim *corev1.PersistentVolumeClaim) (names []string) {
-	if name := c.rebinds.uncachedOf(claimName(claim)); name != "" {
+	if name := c.rebinds.uncachedOf(claimstate.NameOf(claim)); name != "" {
 		names = append(names, name)
 	}
-	return append(names, c.states.savedFor(claimName(claim))...)
+	return append(names, c.states.SavedFor(claimstate.NameOf(claim))...)
 }
 
 // bindEarlier reserves pv for the claim, unless it has changed since it was read. kube-controller-manager does the rest.
@@ -259,13 +260,7 @@ func (c *Controller) awaitVolumeNode(ctx context.Context, claim *corev1.Persiste
 // Circumstances returns what this controller knows about a pending claim that may get an earlier volume. It sends no
 // request. Safe for concurrent use.
 func (c *Controller) Circumstances(claim types.UID) rebind.Circumstances {
-	return rebind.Circumstances{HasOperation: c.hasOperation(claim), NamespaceCreated: c.rebinds.get(claim).namespaceCreated}
-}
-
-// hasOperation reports whether the driver may have created a volume for the claim that has no PersistentVolume yet.
-func (c *Controller) hasOperation(claim types.UID) bool {
-	_, recovered := c.recovered.get(claim)
-	return recovered || provisioning.Outstanding(c.states.get(claim))
+	return rebind.Circumstances{HasOperation: c.states.HasOperation(claim), NamespaceCreated: c.rebinds.get(claim).namespaceCreated}
 }
 
 // printsRights follows the name of a missing permission. The name of one of our manifests would not help the user of a chart.

@@ -12,6 +12,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
@@ -126,7 +127,7 @@ func (c *Controller) dropSelectedNode(ctx context.Context, before *corev1.Persis
 	if before.Spec.VolumeName != "" && !namesOtherNode(before) {
 		return nil
 	}
-	_, err := cluster.UpdateClaim(ctx, c.client, claimName(before), before.UID, func(live *corev1.PersistentVolumeClaim) bool {
+	_, err := cluster.UpdateClaim(ctx, c.client, claimstate.NameOf(before), before.UID, func(live *corev1.PersistentVolumeClaim) bool {
 		if !namesOtherNode(live) {
 			return false
 		}

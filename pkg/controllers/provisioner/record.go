@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -84,27 +83,7 @@ func (c *Controller) isStillWanted(before, after *corev1.PersistentVolumeClaim, 
 	}
 	// Labels and other annotations might just as well have changed during the call. If they counted, a controller that
 	// updates the claim faster than a Lease can be written would keep it from ever getting a volume.
-	return sameRequest(before, after)
-}
-
-// sameRequest reports whether two versions of a claim request the same volume, as far as Kubernetes can tell.
-func sameRequest(a, b *corev1.PersistentVolumeClaim) bool {
-	if a == b {
-		return true
-	}
-	return equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(kubernetesAnnotations(a), kubernetesAnnotations(b))
-}
-
-// kubernetesAnnotations returns the annotations under *.kubernetes.io/, except those of kubectl. They include the selected
-// node, the provisioner and the settings of this sidecar.
-func kubernetesAnnotations(claim *corev1.PersistentVolumeClaim) map[string]string {
-	kept := map[string]string{}
-	for key, value := range claim.Annotations {
-		if strings.Contains(key, ".kubernetes.io/") && !strings.HasPrefix(key, "kubectl.kubernetes.io/") {
-			kept[key] = value
-		}
-	}
-	return kept
+	return claimstate.SameRequest(before, after)
 }
 
 // sameMetadata reports whether two versions of a claim have the same labels and annotations. Either may be from the

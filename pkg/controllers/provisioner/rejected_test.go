@@ -233,7 +233,7 @@ func TestRejectedPVIsKept(t *testing.T) {
 				change(w)
 				w.pass(45 * time.Second)
 				w.calls(0)
-				state := w.c.states.get("uid-of-c")
+				state := w.c.states.Get("uid-of-c")
 				if _, unsaved := state.(provisioning.Unsaved); !unsaved {
 					t.Errorf("the state is %T", state)
 				}

@@ -12,6 +12,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -85,7 +86,7 @@ func (c *Controller) listen(ctx context.Context) error {
 func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	c.sources.onClaim(old, now)
 	if old != nil {
-		c.states.claimChanged(old.UID)
+		c.states.ClaimChanged(old.UID)
 	}
 	if now == nil {
 		c.onClaimDeleted(old)
@@ -93,9 +94,9 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	}
 
 	if old == nil || old.UID != now.UID {
-		c.wakeOrphans(c.states.orphansNamed(claimName(now)))
+		c.wakeOrphans(c.states.OrphansNamed(claimstate.NameOf(now)))
 	}
-	state := c.states.get(now.UID)
+	state := c.states.Get(now.UID)
 	if now.Spec.VolumeName != "" {
 		c.forgetEvents(now.UID, state, now)
 	}
@@ -110,7 +111,7 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 	c.noteVolumeOf(old)
 	c.claims.Forget(old.UID)
-	if !provisioning.Outstanding(c.states.get(old.UID)) { // else the end of its operation does that
+	if !provisioning.Outstanding(c.states.Get(old.UID)) { // else the end of its operation does that
 		c.deletions.Forget(old.UID)
 	}
 	c.metrics.labels.Forget(old.UID)
@@ -119,7 +120,7 @@ func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 	}
 
 	// An open operation learns of the deletion at its next attempt, unless it waits for a node.
-	state := c.states.get(old.UID)
+	state := c.states.Get(old.UID)
 	if op, found := provisioning.OperationOf(state); state != nil && !found || !op.Progress.WaitingSince.IsZero() {
 		c.claims.Add(old.UID)
 	}
@@ -153,14 +154,14 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
 	if now == nil {
 		c.onPVRemoved(pv)
-	} else if c.states.hasOrphanedDirectories() { // Otherwise a start would parse the directory of each volume.
-		c.wakeOrphans(c.states.orphansSharing(c.reader.VolumeOf(pv)))
+	} else if c.states.HasOrphanedDirectories() { // Otherwise a start would parse the directory of each volume.
+		c.wakeOrphans(c.states.OrphansSharing(c.reader.VolumeOf(pv)))
 	}
 	if pv.Spec.ClaimRef == nil {
 		return
 	}
 	uid := pv.Spec.ClaimRef.UID
-	state := c.states.get(uid)
+	state := c.states.Get(uid)
 	if now != nil && state == nil { // That is nearly each volume at the start, which so needs no look at its claim.
 		return
 	}
@@ -193,7 +194,7 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 	if old != nil && old.ResourceVersion == now.ResourceVersion {
 		return
 	}
-	for _, uid := range c.states.where(func(s provisioning.State) bool { return waitsForClass(s, now) }) {
+	for _, uid := range c.states.Where(func(s provisioning.State) bool { return waitsForClass(s, now) }) {
 		c.claims.Add(uid)
 	}
 }
@@ -208,13 +209,9 @@ func waitsForClass(s provisioning.State, class *storagev1.StorageClass) bool {
 	_, blocked := s.(provisioning.Blocked)
 	op, open := provisioning.OperationOf(s)
 	// The cache has a class before its handlers are called, so the event may be for the version that the plan has already.
-	if open && isSameVersion(op.Plan.Class, class) {
+	if open && claimstate.SameClassVersion(op.Plan.Class, class) {
 		return false
 	}
 	// An orphaned operation needs its class only to name the secret, and may end if the class has changed.
 	return blocked || open && (op.Progress.OrphanedSince.IsZero() || !op.ReportedAt.IsZero() || op.Plan.ClassChanged(class))
-}
-
-func isSameVersion(a, b *storagev1.StorageClass) bool {
-	return a.UID == b.UID && a.ResourceVersion == b.ResourceVersion
 }

@@ -236,7 +236,7 @@ func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) 
 	p := c.newPass(uid)
 	open, isOpen := p.state.(provisioning.Uncertain)
 	unsaved, isUnsaved := p.state.(provisioning.Unsaved)
-	switch op, recovered := c.recovered.get(uid); {
+	switch op, recovered := c.states.Recovered.Get(uid); {
 	case isOpen && open.Plan.VolumeName() == pv.Name:
 		c.step(ctx, p, provisioning.PVExists{Name: pv.Name})
 	case isUnsaved && unsaved.PV.Name == pv.Name &&

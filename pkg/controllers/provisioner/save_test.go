@@ -191,7 +191,7 @@ func TestTwoUnsavedPVsWithOneName(t *testing.T) {
 		if pv.Spec.ClaimRef.UID != first.UID {
 			first, second = second, first
 		}
-		if n := len(w.c.states.where(provisioning.Outstanding)); n != 0 {
+		if n := len(w.c.states.Where(provisioning.Outstanding)); n != 0 {
 			t.Errorf("%d creates are outstanding", n)
 		}
 		w.remove(first)

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -22,27 +22,27 @@ func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []p
 
 // isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is being saved. A claim
 // that itself waits for a deletion must let that go first, also while it looks whether the wait is over.
-func (c *Controller) isUpcoming(other claimVolume) bool {
-	if _, isFirstCall := other.state.(provisioning.Beginning); isFirstCall {
-		return !c.deletions.IsWaiting(other.claim)
+func (c *Controller) isUpcoming(other claimstate.Volume) bool {
+	if _, isFirstCall := other.State.(provisioning.Beginning); isFirstCall {
+		return !c.deletions.IsWaiting(other.UID)
 	}
-	open, isOpen := other.state.(provisioning.Uncertain)
+	open, isOpen := other.State.(provisioning.Uncertain)
 	if !isOpen {
 		return true
 	}
 	// An open operation may fail until another volume is deleted, so it counts only until its last unanswered call has
 	// settled.
 	mayBeRunning := open.Calls.Wait(time.Now(), c.machine.Spacing(open.Plan)) > 0
-	return mayBeRunning && !c.deletions.IsWaiting(other.claim)
+	return mayBeRunning && !c.deletions.IsWaiting(other.UID)
 }
 
 // volumesSharing returns the volumes of other claims that may have the data of v, that the cache has no
 // PersistentVolume for, and for which counts returns true.
 func (c *Controller) volumesSharing(
-	v provisioning.Volume, claim types.UID, counts func(claimVolume) bool,
+	v provisioning.Volume, claim types.UID, counts func(claimstate.Volume) bool,
 ) (sharing []provisioning.Volume) {
-	for _, other := range c.states.sharing(v, claim) {
-		if _, saved := other.state.(provisioning.Saved); saved && c.cache.PV(other.Name) != nil {
+	for _, other := range c.states.Sharing(v, claim) {
+		if _, saved := other.State.(provisioning.Saved); saved && c.cache.PV(other.Name) != nil {
 			continue
 		}
 		if counts(other) {
@@ -61,24 +61,13 @@ func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
 	return ""
 }
 
-// requestedVolume returns the volume that the plan asks for.
-func requestedVolume(plan *provisioning.Plan) provisioning.Volume {
-	return provisioning.Volume{
-		Name: plan.VolumeName(), Claim: claimName(plan.Claim), Directory: directory.OfRequest(plan.Request.GetParameters()),
-	}
-}
-
-func claimName(claim *corev1.PersistentVolumeClaim) types.NamespacedName {
-	return types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-}
-
 // volumeOf returns the volume with that handle, which the driver has returned for the plan and which has no
 // PersistentVolume.
 func (c *Controller) volumeOf(plan *provisioning.Plan, handle string) provisioning.Volume {
-	v := requestedVolume(plan)
+	v := claimstate.RequestedVolume(plan)
 	v.Handle = handle
 	// The PersistentVolume that was built from the driver's answer tells more about the directory than the request.
-	if unsaved, ok := c.states.get(plan.Claim.UID).(provisioning.Unsaved); ok {
+	if unsaved, ok := c.states.Get(plan.Claim.UID).(provisioning.Unsaved); ok {
 		v.Directory = directory.OfPV(unsaved.PV)
 	}
 	return v

@@ -18,6 +18,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -55,7 +56,7 @@ type sources struct {
 	due map[types.NamespacedName]types.UID
 }
 
-func newSources(cfg Config, states *states) (*sources, error) {
+func newSources(cfg Config, states *claimstate.Table) (*sources, error) {
 	s := &sources{
 		client:    cfg.Reader.Client,
 		snapshots: cfg.Reader.Snapshots,
@@ -67,7 +68,7 @@ func newSources(cfg Config, states *states) (*sources, error) {
 		claimByUID: cfg.Informers.ClaimByUID,
 	}
 	s.hasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
-		_, saved := states.get(claim.UID).(provisioning.Saved) // not bound yet
+		_, saved := states.Get(claim.UID).(provisioning.Saved) // not bound yet
 		return claim.Spec.VolumeName != "" || saved || cfg.Reader.ProvisionedPV(claim) != nil
 	}
 	s.users = protection.Users{

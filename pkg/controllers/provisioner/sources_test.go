@@ -188,8 +188,8 @@ func TestClaimsWithoutVolume(t *testing.T) {
 	}{
 		"nothing is known":                 {func(*world) {}, false, true},
 		"it is bound":                      {func(*world) {}, true, false},
-		"its PersistentVolume is saved":    {func(w *world) { w.c.states.put(claim.UID, provisioning.Saved{Claim: claim, PV: "pvc-uid-of-c"}) }, false, false},
-		"its class was missing":            {func(w *world) { w.c.states.put(claim.UID, provisioning.Skipped{Claim: claim}) }, false, true},
+		"its PersistentVolume is saved":    {func(w *world) { w.c.states.Put(claim.UID, provisioning.Saved{Claim: claim, PV: "pvc-uid-of-c"}) }, false, false},
+		"its class was missing":            {func(w *world) { w.c.states.Put(claim.UID, provisioning.Skipped{Claim: claim}) }, false, true},
 		"its PersistentVolume is cached":   {func(w *world) { w.put(fixture.PV("pvc-uid-of-c").Driver(driverName).BoundTo(claim).Obj()) }, false, false},
 		"another's PersistentVolume is so": {func(w *world) { w.put(fixture.PV("pvc-uid-of-c").Driver(driverName).Obj()) }, false, true},
 	} {

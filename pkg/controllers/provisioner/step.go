@@ -17,7 +17,7 @@ func (c *Controller) step(ctx context.Context, p *pass, in provisioning.Input) l
 	for in != nil {
 		var actions []provisioning.Action
 		p.state, actions = c.machine.Step(p.state, in, time.Now())
-		c.states.put(p.uid, p.state)
+		c.states.Put(p.uid, p.state)
 		in = nil
 		for _, action := range actions {
 			in = c.execute(ctx, p, action)
@@ -26,7 +26,7 @@ func (c *Controller) step(ctx context.Context, p *pass, in provisioning.Input) l
 	if op, found := provisioning.OperationOf(p.state); found {
 		c.operations.SetProgress(p.uid, op.Progress)
 	}
-	for _, surplus := range c.states.evictOrphans(time.Now()) {
+	for _, surplus := range c.states.EvictOrphans(time.Now()) {
 		c.claims.Add(surplus)
 	}
 	return p.next

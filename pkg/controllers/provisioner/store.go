@@ -3,7 +3,6 @@ package provisioner
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
 // operationStore records operations. It is implemented by operations.Store, which describes the methods.
@@ -82,57 +80,4 @@ func newOperationStore(cfg Config, listener operations.Listener) (operationStore
 		}
 	}
 	return store, nil
-}
-
-// recoveredOperations has the operations of earlier processes that are not resumed yet. The zero value is empty. Safe
-// for concurrent use.
-type recoveredOperations struct {
-	mu    sync.Mutex
-	byUID map[types.UID]operations.Operation
-}
-
-func (r *recoveredOperations) put(op operations.Operation) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.byUID == nil {
-		r.byUID = map[types.UID]operations.Operation{}
-	}
-	r.byUID[op.Claim.UID] = op
-}
-
-func (r *recoveredOperations) get(claim types.UID) (operations.Operation, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	op, ok := r.byUID[claim]
-	return op, ok
-}
-
-// fromSource reports whether one of the operations creates a volume from the source with that source.Key.
-func (r *recoveredOperations) fromSource(key string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, op := range r.byUID {
-		if source.Key(op.Plan().Claim) == key {
-			return true
-		}
-	}
-	return false
-}
-
-// copying returns the plans of the unfinished operations whose data source has that UID.
-func (r *recoveredOperations) copying(sourceUID types.UID) (plans []*provisioning.Plan) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, op := range r.byUID {
-		if op.Source.UID == sourceUID && op.Progress.EndsAt.IsZero() {
-			plans = append(plans, op.Plan())
-		}
-	}
-	return plans
-}
-
-func (r *recoveredOperations) drop(claim types.UID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.byUID, claim)
 }

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -41,7 +42,7 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 
 // sync continues the operation of the claim, or starts one if the claim needs a volume.
 func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
-	if op, found := c.recovered.get(p.uid); found && !provisioning.Outstanding(p.state) {
+	if op, found := c.states.Recovered.Get(p.uid); found && !provisioning.Outstanding(p.state) {
 		ctx := withClaim(ctx, klog.KRef(op.Claim.Namespace, op.Claim.Name))
 		pv, err := c.currentPV(ctx, op.VolumeName)
 		if err != nil {
@@ -271,8 +272,8 @@ func (c *Controller) stillBlocked(
 	// A restarted driver may accept the request. Only the claims that the queue has woken try that,
 	// or each restart would cost a call for every paused claim.
 	driverRestarted := c.claims.WokenAfterReconnect(claim.UID)
-	requestChanged := !isSameVersion(class, s.Plan.Class) || !sameRequest(claim, s.Plan.Claim)
-	holder := c.states.holderFor(claim.UID)
+	requestChanged := !claimstate.SameClassVersion(class, s.Plan.Class) || !claimstate.SameRequest(claim, s.Plan.Claim)
+	holder := c.states.HolderFor(claim.UID)
 	holderIsGone := holder != "" && c.cache.PV(holder) == nil
 	if driverRestarted || requestChanged || holderIsGone {
 		return false, loop.Done()

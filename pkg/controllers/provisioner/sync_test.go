@@ -89,7 +89,7 @@ func TestStaleEventsCreateNoSecondVolume(t *testing.T) {
 		w.api.lag(false)
 		w.pass(time.Minute)
 		w.calls(0)
-		if state := w.c.states.get(claim.UID); state != nil {
+		if state := w.c.states.Get(claim.UID); state != nil {
 			t.Errorf("the claim is gone, and %T is remembered", state)
 		}
 	})
@@ -215,7 +215,7 @@ func TestStateOfDeletedBlockedClaim(t *testing.T) {
 		w.pass(2 * time.Second)
 		w.remove(claim)
 		w.pass(time.Second)
-		if n := len(w.c.states.where(anyState)); n != 0 {
+		if n := len(w.c.states.Where(anyState)); n != 0 {
 			t.Errorf("%d creates are remembered", n)
 		}
 		w.pass(10 * time.Minute)

@@ -293,7 +293,7 @@ func (w *world) recorded(name string) bool {
 	if lease := w.leaseOf(name); lease == nil || len(w.ended) > 0 {
 		return lease != nil
 	}
-	op, ok := provisioning.OperationOf(w.c.states.get(types.UID("uid-of-" + name)))
+	op, ok := provisioning.OperationOf(w.c.states.Get(types.UID("uid-of-" + name)))
 	return ok && op.Recorded
 }
 

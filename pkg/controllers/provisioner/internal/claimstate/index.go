@@ -1,4 +1,4 @@
-package provisioner
+package claimstate
 
 import (
 	"k8s.io/apimachinery/pkg/types"

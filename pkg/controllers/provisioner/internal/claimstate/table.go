@@ -1,0 +1,117 @@
+package claimstate
+
+import (
+	"slices"
+	"sync"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+)
+
+// Table has the state of each claim. Only a worker that holds the lock of the claim's volume changes it. Safe for
+// concurrent use.
+type Table struct {
+	// Recovered has the operations that are about to become states.
+	Recovered Recovered
+
+	// isBoundOrDeleted reports whether the cache shows that the claim has no use for a new volume.
+	isBoundOrDeleted func(claim types.UID) bool
+
+	mu       sync.Mutex
+	byUID    map[types.UID]provisioning.State
+	bySource index[string] // the outstanding volumes, by source.Key
+
+	// orphans.go maintains these.
+	orphans []orphan           // the oldest first, without those in surplus
+	surplus map[types.UID]bool // the orphaned operations that must end
+
+	volumes claimVolumes
+}
+
+// New returns an empty Table.
+func New(isBoundOrDeleted func(claim types.UID) bool) *Table {
+	return &Table{
+		isBoundOrDeleted: isBoundOrDeleted,
+		byUID:            map[types.UID]provisioning.State{},
+		bySource:         index[string]{},
+		surplus:          map[types.UID]bool{},
+		volumes:          newClaimVolumes(),
+	}
+}
+
+// Get returns the state of the claim; nil for none.
+func (t *Table) Get(claim types.UID) provisioning.State {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byUID[claim]
+}
+
+// Put replaces the state of the claim. A nil state removes it.
+func (t *Table) Put(claim types.UID, state provisioning.State) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	before := t.byUID[claim]
+	t.bySource.remove(outstandingFrom(before), claim)
+	t.putOrphan(orphanOf(claim, before), orphanOf(claim, state))
+	t.putVolume(claim, state)
+	if state == nil {
+		delete(t.byUID, claim)
+		return
+	}
+
+	t.byUID[claim] = state
+	if key := outstandingFrom(state); key != "" {
+		t.bySource.add(key, claim)
+	}
+}
+
+// outstandingFrom returns the source.Key of an outstanding volume, "" for none.
+func outstandingFrom(state provisioning.State) string {
+	if !provisioning.Outstanding(state) {
+		return ""
+	}
+	return source.Key(provisioning.ClaimOf(state))
+}
+
+// HasSource reports whether a volume from the source with that source.Key is outstanding.
+func (t *Table) HasSource(key string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.bySource[key]) > 0
+}
+
+// PlansFrom returns the plans of the outstanding volumes from the source with that source.Key.
+func (t *Table) PlansFrom(key string) (plans []*provisioning.Plan) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for claim := range t.bySource[key] {
+		op, _ := provisioning.OperationOf(t.byUID[claim])
+		plans = append(plans, op.Plan)
+	}
+	return plans
+}
+
+// Where returns the claims for whose state match returns true, sorted.
+func (t *Table) Where(match func(provisioning.State) bool) []types.UID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var claims []types.UID
+	for uid, state := range t.byUID {
+		if match(state) {
+			claims = append(claims, uid)
+		}
+	}
+	slices.Sort(claims)
+	return claims
+}
+
+// HasOperation reports whether the driver may have created a volume for the claim that has no PersistentVolume yet.
+func (t *Table) HasOperation(claim types.UID) bool {
+	_, recovered := t.Recovered.Get(claim)
+	return recovered || provisioning.Outstanding(t.Get(claim))
+}
+
+// IsBoundOrDeleted reports whether the cache shows that the claim has no use for a new volume.
+func (t *Table) IsBoundOrDeleted(claim types.UID) bool { return t.isBoundOrDeleted(claim) }
