@@ -22,6 +22,7 @@ const (
 
 	e2e         = "test/e2e"
 	provisioner = "pkg/controllers/provisioner"
+	sharing     = provisioner + "/internal/sharing"
 	guardTable  = "pkg/internal/guard"
 )
 
@@ -39,11 +40,11 @@ var otherFaults = []fault{
 	}},
 	// It creates a volume while the driver deletes its directory.
 	{"CreateBesideDeletion", []suite{{e2e, "^TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply$/within"}, stories}, []shortcut{
-		{provisioner, "mayUseDirectory", "true"},
+		{sharing, "MayUseDirectory", "true"},
 	}},
 	// It repeats the request of a deleted claim in a directory that another claim may have.
 	{"OrphanReplayed", []suite{{e2e, "^TestReplayDoesNotOverwriteTheFilesOfANewClaim$"}, stories}, []shortcut{
-		{provisioner, "endOfOrphan", "nil"},
+		{sharing, "EndOfOrphan", "nil"},
 	}},
 	// It rebinds a volume that is still Bound.
 	{"ReboundBeforeRelease", []suite{{e2e, "^TestRebindWaitsForTheRelease$"}}, []shortcut{
@@ -79,7 +80,7 @@ var otherFaults = []fault{
 	}},
 	// It gives a claim the volume of another one when the driver cuts names.
 	{"TakenVolumeSaved", []suite{{e2e, "^TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames$"}, stories}, []shortcut{
-		{provisioner, "refuseTakenVolume", "nil"},
+		{sharing, "RefuseTakenVolume", "nil"},
 	}},
 
 	inRestart("HeldVolumeNotRetained", "retainHeld", "step{}"),

@@ -32,10 +32,16 @@ func (c *Controller) cleanUpUnusable(ctx context.Context, p *pass, call provisio
 		Operation:          op,
 		Handle:             p.handle,
 		Flaw:               flaw,
-		NameMayBeTruncated: c.mayBeAnothers(op.Plan, p.handle),
+		NameMayBeTruncated: c.sharing.NameMayBeTruncated(op.Plan, p.handle),
 	}
 	if leftover.Judge() != guard.Erase {
-		return c.keepUnusable(ctx, p, leftover)
+		// A new leader learns of a deletion from the API server, before its cache does.
+		orphaned := provisioning.IsOrphaned(p.cached) || !op.Progress.OrphanedSince.IsZero()
+		in, report := c.sharing.KeepUnusable(ctx, leftover, orphaned)
+		if report != nil {
+			c.report(ctx, p, *report)
+		}
+		return in
 	}
 
 	err := provisioning.ErrUnattended
@@ -56,7 +62,7 @@ func (c *Controller) cleanUpUnsaved(ctx context.Context, p *pass, action provisi
 		leftover.Kind = guard.Extra
 	}
 	if leftover.Judge() != guard.Erase {
-		return c.keepUnneeded(ctx, p, leftover)
+		return c.sharing.KeepUnneeded(ctx, leftover)
 	}
 
 	secret, err := c.readSecret(ctx, s.Plan)
@@ -88,7 +94,7 @@ func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.
 
 	wouldBeDeleted := !guard.Retains(s.ToSave(orphaned))
 	if wouldBeDeleted && leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase {
-		return c.keepUnlessSaved(ctx, p, s)
+		return c.sharing.KeepUnlessSaved(ctx, s)
 	}
 	return c.createPV(ctx, p, s, orphaned)
 }
@@ -111,15 +117,15 @@ func (c *Controller) deleteWithRetries(ctx context.Context, leftover guard.Lefto
 // check fails. The check is repeated after a wait for the leader lease.
 func (c *Controller) deleteUnused(ctx context.Context, leftover guard.Leftover, secret *corev1.Secret) (called bool, err error) {
 	plan := leftover.Operation.Plan
-	doomed := c.volumeOf(plan, leftover.Handle)
+	doomed := c.sharing.VolumeOf(plan, leftover.Handle)
 	logger := volumeLogger(ctx, doomed.Name, doomed.Handle)
 
 	var sent bool
 	c.deletions.Begin(plan.Claim.UID, doomed)
 	defer func() { c.deletions.End(plan.Claim.UID, sent, err) }()
 	for {
-		if err := c.checkUnused(ctx, doomed, plan.Claim.UID); err != nil {
-			logger.V(2).Info(logKeeping, "reason", err.Error())
+		if err := c.sharing.CheckUnused(ctx, doomed, plan.Claim.UID); err != nil {
+			logger.V(2).Info("Keeping a volume that gets no PersistentVolume", "reason", err.Error())
 			return false, err
 		}
 

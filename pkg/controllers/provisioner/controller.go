@@ -16,6 +16,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sharing"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
@@ -82,6 +83,7 @@ type Controller struct {
 	busyWorkers *semaphore.Weighted
 
 	states        *claimstate.Table
+	sharing       *sharing.Checker
 	sources       *sources
 	causes        *causes.Waker
 	rebinds       rebinds
@@ -153,6 +155,7 @@ func newController(cfg Config) (c *Controller, err error) {
 	if c.operations, err = newOperationStore(cfg, operationListener{c}); err != nil {
 		return nil, err
 	}
+	c.sharing = sharing.New(cfg.Parts, c.states, c.claims, c.deletions, c.machine)
 	c.causes = causes.New(causes.Config{
 		Reader:    cfg.Reader,
 		Snapshots: cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
@@ -292,4 +295,20 @@ func (c *Controller) Progress(uid types.UID) (claim *corev1.PersistentVolumeClai
 	}
 	_, calling = state.(provisioning.Creating)
 	return claim, calling
+}
+
+// UpcomingVolumes returns the volumes of other claims that are about to get a PersistentVolume, or whose
+// PersistentVolume the cache does not have yet, and that may have the data of v. Call it before the cache is read.
+// Safe for concurrent use.
+func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume {
+	return c.sharing.Upcoming(v, claim)
+}
+
+// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with the
+// handle; "" if there is none. Safe for concurrent use.
+func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
+	if upcoming := c.UpcomingVolumes(provisioning.Volume{Handle: handle}, claim); len(upcoming) > 0 {
+		return upcoming[0].Name
+	}
+	return ""
 }

@@ -130,7 +130,7 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return failed
 	}
 	p.handle = resp.GetVolume().GetVolumeId()
-	if failed.Err = c.checkNotDeleted(p, p.handle); failed.Err != nil {
+	if failed.Err = c.sharing.CheckNotDeleted(plan, p.handle); failed.Err != nil {
 		failed.Call.Outcome = outcome.Of(failed.Err)
 		return failed
 	}

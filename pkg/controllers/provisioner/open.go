@@ -89,7 +89,7 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.node)}
 	switch {
 	case in.Standing == provisioning.Orphaned:
-		if end := c.endOfOrphan(p); end != nil {
+		if end := c.sharing.EndOfOrphan(s.Operation); end != nil {
 			klog.FromContext(ctx).Info("Ending an orphaned operation, because another PVC may use its directory",
 				"volume", recorded.VolumeName())
 			return c.step(ctx, p, end)
@@ -101,7 +101,7 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 	case in.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
 	// The driver has refused the request. After any other answer the name stays, or a volume that has it could leak.
-	case s.Calls.LastInvalid && c.hasEarlierName(s.Plan):
+	case s.Calls.LastInvalid && c.sharing.HasEarlierName(s.Plan):
 		recorded = withoutName(recorded)
 	default:
 		if blocked, next := c.stillBlocked(ctx, s.Blocked, claim, class); blocked {

@@ -19,7 +19,7 @@ import (
 
 // record is the last step before each call: it records the operation, unless the call has to wait.
 func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
-	if !c.mayUseDirectory(ctx, p) {
+	if !c.sharing.MayUseDirectory(ctx, p.claim, p.operation().Plan) {
 		return provisioning.Withdrawn{}
 	}
 	if _, first := p.state.(provisioning.Beginning); first {

@@ -94,7 +94,7 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	}
 
 	if old == nil || old.UID != now.UID {
-		c.wakeOrphans(c.states.OrphansNamed(claimstate.NameOf(now)))
+		c.sharing.OnClaimAdded(now)
 	}
 	state := c.states.Get(now.UID)
 	if now.Spec.VolumeName != "" {
@@ -153,9 +153,9 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	pv := cmp.Or(now, old)
 	c.endForeignRecords(pv)
 	if now == nil {
-		c.onPVRemoved(pv)
-	} else if c.states.HasOrphanedDirectories() { // Otherwise a start would parse the directory of each volume.
-		c.wakeOrphans(c.states.OrphansSharing(c.reader.VolumeOf(pv)))
+		c.sharing.OnPVRemoved(pv)
+	} else {
+		c.sharing.OnPVAdded(pv)
 	}
 	if pv.Spec.ClaimRef == nil {
 		return

@@ -59,7 +59,7 @@ func (c *Controller) isOrphaned(ctx context.Context, p *pass, s provisioning.Uns
 
 // trySave saves the PersistentVolume, unless its volume may be somebody else's.
 func (c *Controller) trySave(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
-	if in := c.refuseTakenVolume(ctx, p, s, orphaned); in != nil {
+	if in := c.sharing.RefuseTakenVolume(ctx, s, orphaned); in != nil {
 		return in
 	}
 	if orphaned {

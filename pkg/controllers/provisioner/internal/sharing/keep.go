@@ -1,8 +1,10 @@
-package provisioner
+package sharing
 
 import (
 	"context"
 	"fmt"
+
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -12,15 +14,13 @@ import (
 // This file ends the operations whose volume guard.Leftover keeps. It deletes nothing, and only
 // decides what the user is told and when the claim is retried.
 
-const logKeeping = "Keeping a volume that gets no PersistentVolume"
-
-// keepUnneeded ends an operation whose claim doesn't need the volume. The volume is reported, unless a
+// KeepUnneeded ends an operation whose claim doesn't need the volume. The volume is reported, unless a
 // PersistentVolume is known to have its data.
-func (c *Controller) keepUnneeded(ctx context.Context, p *pass, leftover guard.Leftover) provisioning.Input {
+func (c *Checker) KeepUnneeded(ctx context.Context, leftover guard.Leftover) provisioning.Input {
 	plan := leftover.Operation.Plan
-	volumeLogger(ctx, plan.VolumeName(), leftover.Handle).V(2).Info(logKeeping, "reason", leftover.Explain())
+	logKept(ctx, leftover)
 
-	if holder := c.holderOfData(ctx, p, leftover.Handle); holder.certain {
+	if holder := c.holderOfData(ctx, plan, leftover.Handle); holder.certain {
 		return provisioning.VolumeInUse{Err: provisioning.InUseBy(holder.pvName, leftover.Handle)}
 	}
 	return provisioning.Abandoned{
@@ -29,55 +29,56 @@ func (c *Controller) keepUnneeded(ctx context.Context, p *pass, leftover guard.L
 	}
 }
 
-// keepUnlessSaved is keepUnneeded for an orphaned operation that was about to save its
+// KeepUnlessSaved is KeepUnneeded for an orphaned operation that was about to save its
 // PersistentVolume. An earlier attempt or another process may have saved it already, and then its
 // reclaim policy applies.
-func (c *Controller) keepUnlessSaved(ctx context.Context, p *pass, s provisioning.Unsaved) provisioning.Input {
+func (c *Checker) KeepUnlessSaved(ctx context.Context, s provisioning.Unsaved) provisioning.Input {
 	const orphaned = true
 	live, err := c.reader.PV(ctx, s.PV.Name)
 	switch {
 	case err != nil:
 		return provisioning.PVRefused{Err: err, Orphaned: orphaned}
-	case c.instance.Owns(live) && c.reader.HandleOf(live) == c.reader.HandleOf(s.PV):
-		return c.instance.CompareExisting(s.PV, live, orphaned)
+	case c.reader.Instance().Owns(live) && c.reader.HandleOf(live) == c.reader.HandleOf(s.PV):
+		return c.reader.Instance().CompareExisting(s.PV, live, orphaned)
 	}
-	return c.keepUnneeded(ctx, p, leftoverOf(s, guard.Unclaimed))
+	return c.KeepUnneeded(ctx, guard.Leftover{Kind: guard.Unclaimed, Operation: s.Operation, Handle: s.Handle})
 }
 
-// keepUnusable ends an operation whose volume doesn't fit its request. A claim that still needs a
+// KeepUnusable ends an operation whose volume doesn't fit its request. A claim that still needs a
 // volume gets a Warning, and pauses as it does after an invalid request.
-func (c *Controller) keepUnusable(ctx context.Context, p *pass, leftover guard.Leftover) provisioning.Input {
-	op, fate := leftover.Operation, leftover.Judge()
-	// A new leader learns of a deletion from the API server, before its cache does.
-	orphaned := provisioning.IsOrphaned(p.cached) || !op.Progress.OrphanedSince.IsZero()
+// The caller must make the report, if there is one, before the operation ends.
+func (c *Checker) KeepUnusable(
+	ctx context.Context, leftover guard.Leftover, orphaned bool,
+) (in provisioning.Input, report *provisioning.Report) {
+	plan := leftover.Operation.Plan
+	fate := leftover.Judge()
 	if orphaned && fate != guard.KeepImported { // The machine has a report of its own for an imported volume.
-		return c.keepUnneeded(ctx, p, leftover)
+		return c.KeepUnneeded(ctx, leftover), nil
 	}
-	volumeLogger(ctx, op.Plan.VolumeName(), leftover.Handle).V(2).Info(logKeeping, "reason", leftover.Explain())
+	logKept(ctx, leftover)
 
-	holder := c.holderOfData(ctx, p, leftover.Handle)
+	holder := c.holderOfData(ctx, plan, leftover.Handle)
 	warning := unusableWarning(leftover, holder)
 	switch fate {
 	case guard.KeepTruncated:
-		return c.refuse(p, holder.pvName, warning, orphaned)
+		return c.refuse(plan, holder.pvName, warning, orphaned), nil
 	case guard.KeepOlder, guard.KeepReused:
 		// This is usual if a claim is deleted and immediately recreated with a larger size.
-		if c.wasRemovedDuringCall(p, leftover.Handle) {
+		if c.wasRemovedDuringCall(plan, leftover.Handle) {
 			const format = "%w; the PersistentVolume of volume %q was deleted during the call, so the request is repeated"
-			return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, fmt.Errorf(format, leftover.Flaw, leftover.Handle))}
+			return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, fmt.Errorf(format, leftover.Flaw, leftover.Handle))}, nil
 		}
 		if !holder.certain {
-			report := c.machine.LookFor(op.Plan, provisioning.ReportShared, leftover.Explain())
+			report = new(c.machine.LookFor(plan, provisioning.ReportShared, leftover.Explain()))
 			report.Event.Secondary = true // The Warning is what explains why the claim is Pending.
-			c.report(ctx, p, report)
 		}
 	case guard.KeepImported, guard.Erase:
 	}
 
 	if orphaned { // A deleted claim is not retried, so it doesn't have to pause.
-		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, warning)}
+		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, warning)}, nil
 	}
-	return c.pauseFor(p, holder.pvName, warning)
+	return c.pauseFor(plan, holder.pvName, warning), report
 }
 
 // unusableWarning tells the owner of a claim why it can't have the volume, and what to do.
@@ -98,4 +99,18 @@ func unusableWarning(leftover guard.Leftover, holder dataHolder) error {
 			"Or remove the volume in the storage system, if no PersistentVolume uses its data and nobody needs it"
 	}
 	return fmt.Errorf("%w; %s: %s", leftover.Flaw, leftover.Explain(), advice)
+}
+
+// pauseFor returns the input that ends an operation and pauses its claim. If holder names a
+// PersistentVolume, the pause ends as soon as that is gone.
+func (c *Checker) pauseFor(plan *provisioning.Plan, holder string, cause error) provisioning.VolumeInUse {
+	if holder != "" {
+		c.states.SetHolder(plan.Claim.UID, holder)
+	}
+	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, cause)}
+}
+
+func logKept(ctx context.Context, leftover guard.Leftover) {
+	klog.FromContext(ctx).V(2).Info("Keeping a volume that gets no PersistentVolume",
+		"PV", klog.KRef("", leftover.Operation.Plan.VolumeName()), "volumeHandle", leftover.Handle, "reason", leftover.Explain())
 }

@@ -1,4 +1,4 @@
-package provisioner
+package sharing
 
 import (
 	"context"
@@ -19,15 +19,15 @@ import (
 
 // This file has the rules for requests that can get the directory of another claim.
 
-// mayUseDirectory reports whether the next call of the operation may be sent, because the driver is not deleting its
+// MayUseDirectory reports whether the next call of the operation may be sent, because the driver is not deleting its
 // directory. If not, the claim is queued when that may have changed. From here on, the state of the claim keeps the
 // deleter from beginning a deletion.
-func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
-	v := claimstate.RequestedVolume(p.operation().Plan)
+func (c *Checker) MayUseDirectory(ctx context.Context, claim *corev1.PersistentVolumeClaim, plan *provisioning.Plan) bool {
+	v := claimstate.RequestedVolume(plan)
 	if !v.Directory.Known {
 		return true
 	}
-	c.wakeOrphans(slices.DeleteFunc(c.states.OrphansSharing(v), func(claim types.UID) bool { return claim == p.uid }))
+	c.wakeOrphans(slices.DeleteFunc(c.states.OrphansSharing(v), func(other types.UID) bool { return other == claim.UID }))
 
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
@@ -35,30 +35,30 @@ func (c *Controller) mayUseDirectory(ctx context.Context, p *pass) bool {
 	if err != nil {
 		if reading.Err() == nil {
 			klog.FromContext(ctx).Error(err, "Cannot read whether the directory of the volume is being deleted, trying again")
-			c.events.Record(p.claim, provisioning.EventFailed(err))
+			c.events.Record(claim, provisioning.EventFailed(err))
 		}
 		return false
 	}
-	doomed, until := c.deletions.Await(p.uid, v, inherited, c.claims.Add)
+	doomed, until := c.deletions.Await(claim.UID, v, inherited, c.claims.Add)
 	if doomed == "" {
 		return true
 	}
-	c.claims.AddAfter(p.uid, time.Until(until))
+	c.claims.AddAfter(claim.UID, time.Until(until))
 	klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same directory", "PV", klog.KRef("", doomed))
-	c.events.Record(p.claim, provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForDeletion", Message: fmt.Sprintf(
+	c.events.Record(claim, provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForDeletion", Message: fmt.Sprintf(
 		"Waiting until the driver has deleted an earlier volume with the same directory. For details, run: %s", hint.Plugin("explain pv/"+doomed))})
 	return false
 }
 
 // inheritedDeletions returns the volumes in the directory of v for which an earlier process may have called
 // DeleteVolume, so recently that the driver could still be at it.
-func (c *Controller) inheritedDeletions(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
+func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
 	if !c.deletions.MayInherit() {
 		return nil, nil
 	}
 	released, err := c.reader.CurrentReleasedSharing(ctx, v)
 	due := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
-		return other.Delayed || !c.settings.OursPV(other.PV) || !other.Directory.Same(v.Directory)
+		return other.Delayed || !c.reader.Settings.OursPV(other.PV) || !other.Directory.Same(v.Directory)
 	})
 	if err != nil || len(due) == 0 {
 		return nil, err
@@ -68,24 +68,36 @@ func (c *Controller) inheritedDeletions(ctx context.Context, v provisioning.Volu
 	return slices.DeleteFunc(due, func(doomed provisioning.Volume) bool { return !guard.IsLast(doomed, sharing) }), err
 }
 
-// endOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
-func (c *Controller) endOfOrphan(p *pass) provisioning.Input {
-	op := p.operation()
+// EndOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
+func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
+	claim := op.Plan.Claim
 	v := claimstate.RequestedVolume(op.Plan)
 	if !v.Directory.Known { // Without a directory, the other claims and volumes do not matter.
 		return guard.Orphan{Operation: op, Volume: v}.End()
 	}
-	named := c.cache.Claim(v.Claim.Namespace, v.Claim.Name)
-	requested := c.volumesSharing(v, p.uid, func(claimstate.Volume) bool { return true })
+	named := c.reader.Cache.Claim(v.Claim.Namespace, v.Claim.Name)
+	requested := c.volumesSharing(v, claim.UID, func(claimstate.Volume) bool { return true })
 	return guard.Orphan{
-		Operation: op, Volume: v, HasSuccessor: named != nil && named.UID != p.uid,
+		Operation: op, Volume: v, HasSuccessor: named != nil && named.UID != claim.UID,
 		Others: append(c.reader.Sharing(v), requested...),
 	}.End()
 }
 
+// OnClaimAdded wakes the orphaned operations of earlier claims with the same name.
+func (c *Checker) OnClaimAdded(claim *corev1.PersistentVolumeClaim) {
+	c.wakeOrphans(c.states.OrphansNamed(claimstate.NameOf(claim)))
+}
+
+// OnPVAdded wakes the orphaned operations that request the directory of pv.
+func (c *Checker) OnPVAdded(pv *corev1.PersistentVolume) {
+	if c.states.HasOrphanedDirectories() { // Otherwise a start would parse the directory of each volume.
+		c.wakeOrphans(c.states.OrphansSharing(c.reader.VolumeOf(pv)))
+	}
+}
+
 // wakeOrphans queues orphaned operations whose directory another claim may use. They must end at once: by their next
 // attempt, the other user of the directory may have written its data and be gone again.
-func (c *Controller) wakeOrphans(claims []types.UID) {
+func (c *Checker) wakeOrphans(claims []types.UID) {
 	for _, claim := range claims {
 		if c.states.IsBoundOrDeleted(claim) {
 			c.claims.Add(claim)

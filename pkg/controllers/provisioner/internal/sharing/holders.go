@@ -1,10 +1,11 @@
-package provisioner
+package sharing
 
 import (
 	"context"
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
@@ -13,16 +14,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// UpcomingVolumes returns the volumes of other claims that are about to get a PersistentVolume, or whose
-// PersistentVolume the cache does not have yet, and that may have the data of v. Call it before the cache is read.
-// Safe for concurrent use.
-func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume {
+// This file finds the other volumes that may have the data of a volume.
+
+// Upcoming returns the volumes of other claims that may have the data of v, and that have no cached
+// PersistentVolume yet.
+func (c *Checker) Upcoming(v provisioning.Volume, claim types.UID) []provisioning.Volume {
 	return c.volumesSharing(v, claim, c.isUpcoming)
 }
 
 // isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is being saved. A claim
 // that itself waits for a deletion must let that go first, also while it looks whether the wait is over.
-func (c *Controller) isUpcoming(other claimstate.Volume) bool {
+func (c *Checker) isUpcoming(other claimstate.Volume) bool {
 	if _, isFirstCall := other.State.(provisioning.Beginning); isFirstCall {
 		return !c.deletions.IsWaiting(other.UID)
 	}
@@ -38,11 +40,11 @@ func (c *Controller) isUpcoming(other claimstate.Volume) bool {
 
 // volumesSharing returns the volumes of other claims that may have the data of v, that the cache has no
 // PersistentVolume for, and for which counts returns true.
-func (c *Controller) volumesSharing(
+func (c *Checker) volumesSharing(
 	v provisioning.Volume, claim types.UID, counts func(claimstate.Volume) bool,
 ) (sharing []provisioning.Volume) {
 	for _, other := range c.states.Sharing(v, claim) {
-		if _, saved := other.State.(provisioning.Saved); saved && c.cache.PV(other.Name) != nil {
+		if _, saved := other.State.(provisioning.Saved); saved && c.reader.Cache.PV(other.Name) != nil {
 			continue
 		}
 		if counts(other) {
@@ -52,18 +54,9 @@ func (c *Controller) volumesSharing(
 	return sharing
 }
 
-// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with the
-// handle; "" if there is none. Safe for concurrent use.
-func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
-	if upcoming := c.UpcomingVolumes(provisioning.Volume{Handle: handle}, claim); len(upcoming) > 0 {
-		return upcoming[0].Name
-	}
-	return ""
-}
-
-// volumeOf returns the volume with that handle, which the driver has returned for the plan and which has no
+// VolumeOf returns the volume with that handle, which the driver has returned for the plan and which has no
 // PersistentVolume.
-func (c *Controller) volumeOf(plan *provisioning.Plan, handle string) provisioning.Volume {
+func (c *Checker) VolumeOf(plan *provisioning.Plan, handle string) provisioning.Volume {
 	v := claimstate.RequestedVolume(plan)
 	v.Handle = handle
 	// The PersistentVolume that was built from the driver's answer tells more about the directory than the request.
@@ -73,16 +66,16 @@ func (c *Controller) volumeOf(plan *provisioning.Plan, handle string) provisioni
 	return v
 }
 
-// checkUnused returns an error if a volume that was created for the claim may have data that somebody needs, or if
+// CheckUnused returns an error if a volume that was created for the claim may have data that somebody needs, or if
 // that is unknown.
-func (c *Controller) checkUnused(ctx context.Context, doomed provisioning.Volume, claim types.UID) error {
+func (c *Checker) CheckUnused(ctx context.Context, doomed provisioning.Volume, claim types.UID) error {
 	var saved []provisioning.Volume
-	upcoming := c.UpcomingVolumes(doomed, claim)
+	upcoming := c.Upcoming(doomed, claim)
 	pv, err := c.reader.PV(ctx, doomed.Name) // another process may just have saved it
 	if err != nil {
 		return err
 	}
-	if c.instance.Owns(pv) {
+	if c.reader.Instance().Owns(pv) {
 		saved = append(saved, c.reader.VolumeOf(pv))
 	}
 	if err := provisioning.CheckUnused(doomed, slices.Concat(upcoming, saved)); err != nil {
@@ -99,12 +92,12 @@ type dataHolder struct {
 
 // holderOfData returns the PersistentVolume with the handle or the directory of the claim's volume.
 // It only spares a report or shortens a pause, so what can't be read counts as no holder.
-func (c *Controller) holderOfData(ctx context.Context, p *pass, handle string) dataHolder {
-	if name, _ := c.holderOf(ctx, p, handle); name != "" {
+func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, handle string) dataHolder {
+	if name, _ := c.holderOf(ctx, plan, handle); name != "" {
 		return dataHolder{pvName: name, certain: true}
 	}
 
-	v := c.volumeOf(p.operation().Plan, handle)
+	v := c.VolumeOf(plan, handle)
 	others, _ := c.reader.CurrentSharing(ctx, v)
 	var doubtful dataHolder
 	for _, other := range others {
@@ -114,4 +107,41 @@ func (c *Controller) holderOfData(ctx context.Context, p *pass, handle string) d
 		doubtful.pvName = other.Name
 	}
 	return doubtful
+}
+
+// holderOf returns the PersistentVolume, saved or about to be, with which another claim has the volume; empty for none.
+func (c *Checker) holderOf(ctx context.Context, plan *provisioning.Plan, handle string) (string, error) {
+	own := c.states.VolumeOf(plan.Claim.UID)
+	// The rank is zero while the call has not ended. Then every volume that is about to be saved came first.
+	cameFirst := func(other claimstate.Volume) bool { return own.Rank == 0 || other.Rank < own.Rank }
+	if unsaved := c.volumesSharing(provisioning.Volume{Handle: handle}, plan.Claim.UID, cameFirst); len(unsaved) > 0 {
+		return unsaved[0].Name, nil
+	}
+	isAnothers := func(pv *corev1.PersistentVolume) bool {
+		return pv.Name != own.Name && !c.reader.Settings.IsVolumeOf(pv, plan.Claim.UID, "", c.reader.Translator)
+	}
+	// The cache counts even if it is out of date: the volume may then have been deleted since the driver returned it.
+	pvs := c.reader.PVsByHandle(handle)
+	if !slices.ContainsFunc(pvs, isAnothers) {
+		var err error
+		if pvs, err = c.reader.OtherPVs(ctx, handle, own.Name); err != nil {
+			return "", err
+		}
+	}
+	if i := slices.IndexFunc(pvs, isAnothers); i >= 0 {
+		return pvs[i].Name, nil
+	}
+	return "", nil
+}
+
+// wasRemovedDuringCall reports whether a PersistentVolume with the handle has vanished since the call began.
+func (c *Checker) wasRemovedDuringCall(plan *provisioning.Plan, handle string) bool {
+	return slices.Contains(c.states.VolumeOf(plan.Claim.UID).Removed, handle)
+}
+
+// OnPVRemoved queues the claims that were refused the volume of pv.
+func (c *Checker) OnPVRemoved(pv *corev1.PersistentVolume) {
+	for _, claim := range c.states.NoteRemoved(pv.Name, c.reader.HandleOf(pv)) {
+		c.claims.Add(claim)
+	}
 }

@@ -1,0 +1,38 @@
+package sharing
+
+import (
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// Checker compares the volume of a claim with all others. Safe for concurrent use.
+type Checker struct {
+	reader    *lookup.Reader
+	events    *events.Recorder
+	states    *claimstate.Table
+	claims    *loop.Loop[types.UID]
+	deletions *deletions.Tracker
+	machine   provisioning.Machine
+}
+
+// New returns a Checker that wakes claims through the queue claims.
+func New(
+	parts *shared.Parts, states *claimstate.Table, claims *loop.Loop[types.UID],
+	tracker *deletions.Tracker, machine provisioning.Machine,
+) *Checker {
+	return &Checker{
+		reader:    parts.Reader,
+		events:    parts.Events,
+		states:    states,
+		claims:    claims,
+		deletions: tracker,
+		machine:   machine,
+	}
+}

@@ -1,0 +1,69 @@
+package sharing
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// Some drivers keep only the first characters of a name, and return the volume that they have under it. A template puts
+// the claim's UID at the end, so that several claims can then get one volume. This file lets only the first keep it.
+
+const cutNameAdvice = "The driver probably keeps only the first characters of the name %q: " +
+	"shorten or remove --volume-name-template, or lower --volume-name-max-length to what the driver keeps"
+
+// HasEarlierName reports whether the flags would give the volume another name than the recorded one.
+func (c *Checker) HasEarlierName(plan *provisioning.Plan) bool {
+	name, err := c.reader.Settings.ClaimVolumeName(plan.Claim)
+	return err == nil && name != plan.VolumeName()
+}
+
+// nameMayCollide reports whether the name of the volume may come from a template, which an earlier process may have had.
+func (c *Checker) nameMayCollide(plan *provisioning.Plan) bool {
+	return c.reader.Settings.VolumeNameTemplate.Text != "" || c.HasEarlierName(plan)
+}
+
+// RefuseTakenVolume returns the input for a new volume that is another claim's, or of which that is unknown. It
+// returns nil if the volume may be saved.
+func (c *Checker) RefuseTakenVolume(ctx context.Context, s provisioning.Unsaved, orphaned bool) provisioning.Input {
+	if !c.nameMayCollide(s.Plan) || directory.FixesHandle(s.Plan.Request.GetParameters(), s.Handle) {
+		return nil
+	}
+	holder, err := c.holderOf(ctx, s.Plan, s.Handle)
+	switch {
+	case err != nil:
+		return provisioning.PVRefused{Err: err, Orphaned: orphaned}
+	case holder == "":
+		return nil
+	}
+	return c.refuse(s.Plan, holder, provisioning.InUseBy(holder, s.Handle), orphaned)
+}
+
+// NameMayBeTruncated reports whether the driver may have returned a volume that it has made for another claim.
+func (c *Checker) NameMayBeTruncated(plan *provisioning.Plan, handle string) bool {
+	return c.nameMayCollide(plan) && !strings.Contains(handle, string(plan.Claim.UID))
+}
+
+// refuse returns the input that ends an operation without its volume. holder has that volume; empty if that is unknown.
+func (c *Checker) refuse(plan *provisioning.Plan, holder string, cause error, orphaned bool) provisioning.VolumeInUse {
+	err := fmt.Errorf("%w. "+cutNameAdvice, cause, plan.VolumeName())
+	// A deleted claim is not tried again, and one with an outdated name gets the new name at once. Neither has to wait.
+	if orphaned || c.HasEarlierName(plan) {
+		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, err)}
+	}
+	return c.pauseFor(plan, holder, err)
+}
+
+// CheckNotDeleted returns an error if the driver may have returned another claim's volume, and deleted it before the
+// response arrived. The request must be repeated then.
+func (c *Checker) CheckNotDeleted(plan *provisioning.Plan, handle string) error {
+	if !c.wasRemovedDuringCall(plan, handle) || !c.nameMayCollide(plan) {
+		return nil
+	}
+	return outcome.With(outcome.Background, fmt.Errorf(
+		"volume %q was deleted with another PersistentVolume during the call, so the request is repeated", handle))
+}
