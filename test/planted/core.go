@@ -80,7 +80,7 @@ var coreFaults = []coreFault{
 	},
 	{
 		"CachedFinalizerTrusted", only(provisioner, "TestNoCloneStartsFromASourceThatHasLostItsFinalizer"),
-		provisioner + "/sources.go", "cached.DeletionTimestamp == nil", "($ANCHOR || $ON)",
+		provisioner + "/internal/sources/protector.go", "cached.DeletionTimestamp == nil", "($ANCHOR || $ON)",
 	},
 	{
 		"GrantsIgnored", scenario("sources/cross-clone-source-deleted"),

@@ -17,6 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sharing"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sources"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
@@ -26,7 +27,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -84,12 +84,12 @@ type Controller struct {
 
 	states        *claimstate.Table
 	sharing       *sharing.Checker
-	sources       *sources
+	sources       *sources.Protector
 	causes        *causes.Waker
 	rebinds       rebinds
 	givenBack     givenBack
 	versions      *versions
-	sourceLimiter *limiter // limits the calls for volumes from one source; nil for no limit
+	sourceLimiter *sources.Limiter
 
 	operations       operationStore
 	recording        bool // new operations get a Lease
@@ -149,7 +149,7 @@ func newController(cfg Config) (c *Controller, err error) {
 	if err := c.newQueues(cfg); err != nil {
 		return nil, err
 	}
-	if c.sources, err = newSources(cfg, c.states); err != nil {
+	if c.sources, err = sources.NewProtector(cfg.Parts, cfg.Informers, c.states); err != nil {
 		return nil, err
 	}
 	if c.operations, err = newOperationStore(cfg, operationListener{c}); err != nil {
@@ -163,8 +163,8 @@ func newController(cfg Config) (c *Controller, err error) {
 		Waits:     func(claim types.UID) bool { return !c.states.IsBoundOrDeleted(claim) },
 		Wake:      c.claims.Add,
 	})
-	c.sourceLimiter = newLimiter(cfg.MaxPerSource, c.claims.Add)
-	return c, c.sourceLimiter.register(cfg.Registerer)
+	c.sourceLimiter, err = sources.NewLimiter(cfg.Parts, cfg.MaxPerSource, c.claims)
+	return c, err
 }
 
 func (c *Controller) newQueues(cfg Config) error {
@@ -255,7 +255,7 @@ func (l operationListener) Changed(claim types.UID) {
 // Recovered implements operations.Listener.
 func (l operationListener) Recovered(op operations.Operation) {
 	l.c.states.Recovered.Put(op)
-	l.c.sourceLimiter.markBusy(op.Claim.UID, source.Key(op.Plan().Claim))
+	l.c.sourceLimiter.MarkBusy(op.Plan().Claim)
 	l.c.claims.Add(op.Claim.UID)
 }
 

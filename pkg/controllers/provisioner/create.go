@@ -37,7 +37,7 @@ func (c *Controller) prepare(
 	// The secret comes first, so that a claim without one does not hold its source.
 	if err != nil {
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
-	} else if err = c.sources.protect(ctx, plan, asRead, outstanding); err != nil {
+	} else if err = c.sources.Protect(ctx, plan, asRead, outstanding); err != nil {
 		err = provisioning.WithReason(provisioning.ReasonSource, err)
 	}
 	if err != nil && ctx.Err() != nil {
@@ -188,4 +188,18 @@ func (c *Controller) unsetNode(
 		c.givenBack.add(claim.UID, node)
 	}
 	return provisioning.NodeUnset{Removed: removed}
+}
+
+// withSourcePlace returns the driver's error with its outcome, and with the place of the source if the selected node
+// cannot reach that. Where the nodes contend for the claim, this one then gives it back after a final error: nobody
+// else would take it away, and the node of the source may have returned.
+func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Outcome, err error) error {
+	final := result == outcome.Failed || result == outcome.Reschedule
+	contended := c.contender != nil && c.contender.Contends(plan.Class)
+	if !final || !contended || !plan.SourcePlace.OutOfReach {
+		return outcome.With(result, plan.WithSourceNote(err))
+	}
+	return outcome.With(outcome.Reschedule, fmt.Errorf(
+		"%w; the data source %s %s/%s is %s, which node %q cannot reach: the PVC is given back, so that the node of the source can try first",
+		err, plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, plan.SourcePlace.Where, plan.SelectedNode))
 }

@@ -58,7 +58,7 @@ func (c *Controller) finish(work context.Context, uid types.UID) {
 			return c.saveAgain(work, p)
 		default:
 			if _, hadCall := c.calledAtStop.Load(uid); !hadCall {
-				defer c.releaseLimits(p, loop.Done())
+				defer func() { c.sourceLimiter.Release(uid, p.operation(), loop.Done()) }()
 				c.calledAtStop.Store(uid, true)
 				if c.sync(work, p) == loop.Wait() { // for the limit of its source
 					c.calledAtStop.Delete(uid)

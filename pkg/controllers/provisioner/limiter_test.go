@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
@@ -52,8 +51,8 @@ func (w *world) logged(want ...string) {
 // noPlacesLeft checks that the limiter has no state.
 func (w *world) noPlacesLeft() {
 	w.Helper()
-	if l := w.c.sourceLimiter; len(l.keys)+len(l.keyOf) != 0 {
-		w.Errorf("left are %v, %v", l.keys, l.keyOf)
+	if n := w.c.sourceLimiter.Len(); n != 0 {
+		w.Errorf("%d claims and sources are left", n)
 	}
 }
 
@@ -74,7 +73,7 @@ func TestWaitingForSourceNeedsNoWorker(t *testing.T) {
 		if told := w.events.having("Provisioning"); len(told) != 1 {
 			t.Errorf("told %q, want what is said of the first", told)
 		}
-		if got := w.c.sourceLimiter.waiting(); got != 3 {
+		if got := w.c.sourceLimiter.Waiting(); got != 3 {
 			t.Errorf("%d wait, want 3", got)
 		}
 		w.clone("x", "other")
@@ -347,70 +346,4 @@ func TestLimitWithRandomErrors(t *testing.T) {
 			})
 		})
 	}
-}
-
-// The limit is never exceeded, each claim is in one seat, and no claim waits while a seat is free.
-func TestLimiter(t *testing.T) {
-	t.Parallel()
-	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // a seed that is always the same
-	for range 200 {
-		limit := 1 + random.IntN(3)
-		woken := map[types.UID]bool{}
-		l := newLimiter(limit, func(uid types.UID) { woken[uid] = true })
-		for range 60 {
-			uid := types.UID(fmt.Sprint(random.IntN(8)))
-			if random.IntN(2) == 0 {
-				if l.tryAcquire(uid, "k", random.IntN(3) == 0) != l.has(uid) {
-					t.Fatal("tryAcquire does not tell what it has done")
-				}
-				if woken[uid] && !l.has(uid) {
-					t.Fatal("a seat that was reserved is gone")
-				}
-			} else {
-				l.release(uid, random.IntN(3) == 0)
-				delete(woken, uid)
-			}
-			s := l.keys["k"]
-			if s == nil {
-				continue
-			}
-			seats := len(s.seats) + len(s.busy) + len(s.retries) + len(s.firstCalls)
-			if len(s.seats) > limit || seats != len(l.keyOf) {
-				t.Fatalf("limit %d, %+v, of %v", limit, s, l.keyOf)
-			}
-			if len(s.retries) > 0 && s.hasSeat(limit, true) || len(s.firstCalls) > 0 && s.hasSeat(limit, false) {
-				t.Fatalf("somebody waits while there is a seat: limit %d, %+v", limit, s)
-			}
-		}
-		for i := range 8 {
-			l.release(types.UID(fmt.Sprint(i)), false)
-		}
-		if len(l.keys)+len(l.keyOf) != 0 {
-			t.Fatalf("left are %v, %v", l.keys, l.keyOf)
-		}
-	}
-}
-
-// drain removes reserved seats, since the claims would not be woken, and keeps those of running calls.
-func TestDrainKeepsRunningCalls(t *testing.T) {
-	t.Parallel()
-	l := newLimiter(2, func(types.UID) {})
-	for _, uid := range []types.UID{"ended", "running", "woken", "waiting"} {
-		l.tryAcquire(uid, "k", false)
-	}
-	l.release("ended", false)
-	l.drain()
-	if !l.has("running") || !l.tryAcquire("driven", "k", true) || l.tryAcquire("too many", "k", true) {
-		t.Errorf("running %v", l.keys["k"].seats)
-	}
-	l.release("running", false)
-	l.release("driven", false)
-	if len(l.keys)+len(l.keyOf) != 0 {
-		t.Errorf("left are %v, %v", l.keys, l.keyOf)
-	}
-}
-
-func (l *limiter) has(uid types.UID) bool {
-	s := l.keys[l.keyOf[uid]]
-	return s != nil && s.seats[uid]
 }

@@ -209,7 +209,7 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 	}
 	plan, err := c.withFullTopology(ctx, call.Plan)
 	if err == nil {
-		if !c.acquireLimits(ctx, p.claim, op) {
+		if !c.sourceLimiter.Acquire(ctx, p.claim, op) {
 			p.next = loop.Wait()
 			return nil
 		}

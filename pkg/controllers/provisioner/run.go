@@ -45,10 +45,10 @@ func (c *Controller) Run(stop, work context.Context) error {
 		c.claims.Run(stop, work, c.syncClaim)
 	})
 	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
-	workers.Go(func() { c.sources.queue.Run(stop, work, c.sources.sync) })
+	workers.Go(func() { c.sources.Run(stop, work) })
 	workers.Go(func() { c.causes.Run(stop) })
 	<-stop.Done()
-	c.sourceLimiter.drain()
+	c.sourceLimiter.Drain()
 	stopped := make(chan struct{})
 	go func() { workers.Wait(); close(stopped) }()
 	loop.Finish(work, stopped, c.unfinished(work))
@@ -84,7 +84,7 @@ func (c *Controller) listen(ctx context.Context) error {
 
 // onClaim queues claims that may need a volume or that have a state.
 func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
-	c.sources.onClaim(old, now)
+	c.sources.OnClaim(old, now)
 	if old != nil {
 		c.states.ClaimChanged(old.UID)
 	}

@@ -19,7 +19,6 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -56,7 +55,7 @@ func TestProtectClaim(t *testing.T) {
 					w.api.failing(func(string, string, string) error { return errors.New("no connection") })
 				}
 				plan := &provisioning.Plan{Source: source.Reference{Kind: source.Claim, KindName: wellknown.KindClaim, Namespace: "default", Name: "src"}, SourceUID: tc.uid}
-				if err := w.c.sources.protect(t.Context(), plan, nil, tc.outstanding); (err != nil) != tc.wantErr {
+				if err := w.c.sources.Protect(t.Context(), plan, nil, tc.outstanding); (err != nil) != tc.wantErr {
 					t.Errorf("error %v, want one: %v", err, tc.wantErr)
 				}
 				if got := slices.Contains(w.live("src").Finalizers, wellknown.FinalizerCloneSource); got != tc.wantProtect {
@@ -116,7 +115,7 @@ func TestProtectSnapshot(t *testing.T) {
 				if !tc.read {
 					asRead = nil
 				}
-				if err := w.c.sources.protect(t.Context(), plan, asRead, tc.outstanding); (err != nil) != tc.wantErr {
+				if err := w.c.sources.Protect(t.Context(), plan, asRead, tc.outstanding); (err != nil) != tc.wantErr {
 					t.Errorf("error %v, want one: %v", err, tc.wantErr)
 				}
 				made := map[string]int{}
@@ -128,49 +127,6 @@ func TestProtectSnapshot(t *testing.T) {
 				}
 				if got := protects(t, client); got != tc.wantProtect {
 					t.Errorf("protected: %v", got)
-				}
-			})
-		})
-	}
-}
-
-// A snapshot is released once. Failed reads and writes are retried, unless the snapshot does not exist or the write is forbidden.
-func TestReleaseSnapshot(t *testing.T) {
-	t.Parallel()
-	name := types.NamespacedName{Namespace: "default", Name: "snap"}
-	for test, tc := range map[string]struct {
-		due  types.UID // "" for not due
-		err  error     // of the update
-		want loop.Result
-		kept bool // the finalizer is still there
-		left bool // it is still due
-	}{
-		"due":                     {due: "uid-of-snap", want: loop.Done()},
-		"not due":                 {want: loop.Done(), kept: true},
-		"created anew":            {due: "old", want: loop.Done(), kept: true},
-		"the API server fails":    {due: "uid-of-snap", err: errors.New("no connection"), want: loop.Requeue(), kept: true, left: true},
-		"it may not be written":   {due: "uid-of-snap", err: apierrors.NewForbidden(snapshots, "snap", nil), want: loop.Done(), kept: true},
-		"it is gone by the write": {due: "uid-of-snap", err: apierrors.NewNotFound(snapshots, "snap"), want: loop.Done(), kept: true},
-	} {
-		t.Run(test, func(t *testing.T) {
-			var client *snapfake.Clientset
-			inWorld(t, func(cfg *setup) { client = withSnapshot(cfg) }, func(t *testing.T, w *world) {
-				plan := &provisioning.Plan{Source: source.Reference{Kind: source.Snapshot, KindName: wellknown.KindSnapshot, Namespace: "default", Name: "snap"}, SourceUID: "uid-of-snap"}
-				if err := w.c.sources.protect(t.Context(), plan, nil, false); err != nil {
-					t.Fatal(err)
-				}
-				if tc.err != nil {
-					client.PrependReactor("update", "volumesnapshots", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, tc.err })
-				}
-				clear(w.c.sources.due)
-				if tc.due != "" {
-					w.c.sources.due[name] = tc.due
-				}
-				if got := w.c.sources.sync(t.Context(), name); got != tc.want {
-					t.Errorf("got %s, want %s", got, tc.want)
-				}
-				if _, left := w.c.sources.due[name]; left != tc.left || protects(t, client) != tc.kept {
-					t.Errorf("due %v, protected %v", left, protects(t, client))
 				}
 			})
 		})
@@ -200,7 +156,7 @@ func TestClaimsWithoutVolume(t *testing.T) {
 				if tc.bound {
 					asked.Spec.VolumeName = "pv"
 				}
-				if got := !w.c.sources.hasVolume(asked); got != tc.want {
+				if got := !w.c.sources.HasVolume(asked); got != tc.want {
 					t.Errorf("got %v, want %v", got, tc.want)
 				}
 			})
@@ -564,7 +520,7 @@ func TestUnusedSourceIsNotProtected(t *testing.T) {
 				{Kind: source.Claim, KindName: wellknown.KindClaim, Namespace: "default", Name: "src"},
 				{Kind: source.Snapshot, KindName: wellknown.KindSnapshot, Group: wellknown.GroupSnapshot, Namespace: "default", Name: "snap"},
 			} {
-				if err := w.c.sources.protect(t.Context(), &provisioning.Plan{Source: ref, SourceUID: types.UID("old")}, nil, false); err == nil {
+				if err := w.c.sources.Protect(t.Context(), &provisioning.Plan{Source: ref, SourceUID: types.UID("old")}, nil, false); err == nil {
 					t.Errorf("%s of another UID was protected", ref.KindName)
 				}
 			}

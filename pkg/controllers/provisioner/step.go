@@ -57,7 +57,7 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 	case provisioning.UnsetNode:
 		return c.unsetNode(ctx, p.claim, action.Node)
 	case provisioning.ReleaseSource:
-		c.sources.release(ctx, action.Plan)
+		c.sources.Release(ctx, action.Plan)
 	case provisioning.RecordEvent:
 		c.events.Record(p.claim, action.Event)
 	case provisioning.Report:

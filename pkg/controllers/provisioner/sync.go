@@ -29,7 +29,7 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 	concluded := c.concludeRebind(ctx, uid)
 	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) (next loop.Result) {
 		next = loop.Requeue() // after a panic
-		defer func() { c.releaseLimits(p, next) }()
+		defer func() { c.sourceLimiter.Release(uid, p.operation(), next) }()
 		next = c.sync(ctx, p)
 		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
 			c.saveOrder.add(p.claim)
@@ -194,7 +194,7 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 			Claim: claim, Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name},
 		})
 	}
-	if err == nil && !c.acquireLimits(ctx, claim, provisioning.Operation{}) {
+	if err == nil && !c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{}) {
 		return loop.Wait()
 	}
 	c.events.Record(claim, provisioning.EventProvisioning(claim))

@@ -1,4 +1,4 @@
-package provisioner
+package sources
 
 import (
 	"context"
@@ -19,10 +19,10 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -33,10 +33,10 @@ import (
 // been deleted before, and then no event follows.
 const recheckProtected = 5 * time.Second
 
-// sources adds a finalizer to the sources of clones and restores, and removes it from snapshots that no claim needs any
+// Protector adds a finalizer to the sources of clones and restores, and removes it from snapshots that no claim needs any
 // more. The controllers cloneprotect and snapshotprotect remove it from claims, and from snapshots that this process
 // does not know of. Safe for concurrent use.
-type sources struct {
+type Protector struct {
 	client    kubernetes.Interface
 	snapshots snapclientset.Interface
 	cache     lookup.Cache
@@ -45,8 +45,8 @@ type sources struct {
 
 	users protection.Users
 	queue *loop.Loop[types.NamespacedName] // snapshots that lose their finalizer
-	// hasVolume reports whether the claim has a PersistentVolume.
-	hasVolume func(claim *corev1.PersistentVolumeClaim) bool
+	// HasVolume reports whether the claim has a PersistentVolume.
+	HasVolume func(claim *corev1.PersistentVolumeClaim) bool
 	// claimByUID returns nil if the cache has no such claim.
 	claimByUID func(uid types.UID) *corev1.PersistentVolumeClaim
 
@@ -56,40 +56,50 @@ type sources struct {
 	due map[types.NamespacedName]types.UID
 }
 
-func newSources(cfg Config, states *claimstate.Table) (*sources, error) {
-	s := &sources{
-		client:    cfg.Reader.Client,
-		snapshots: cfg.Reader.Snapshots,
-		cache:     cfg.Reader.Cache,
-		settings:  cfg.Reader.Settings,
-		node:      cfg.Reader.Node,
+// Claims is the cache of claims.
+type Claims interface {
+	ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim
+	ClaimsBySource(key string) []*corev1.PersistentVolumeClaim
+}
+
+// NewProtector returns a Protector. Failed removals of a finalizer are retried only by Run.
+func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) (*Protector, error) {
+	s := &Protector{
+		client:    parts.Reader.Client,
+		snapshots: parts.Reader.Snapshots,
+		cache:     parts.Reader.Cache,
+		settings:  parts.Reader.Settings,
+		node:      parts.Reader.Node,
 		due:       map[types.NamespacedName]types.UID{},
 
-		claimByUID: cfg.Informers.ClaimByUID,
+		claimByUID: claims.ClaimByUID,
 	}
-	s.hasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
+	s.HasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
 		_, saved := states.Get(claim.UID).(provisioning.Saved) // not bound yet
-		return claim.Spec.VolumeName != "" || saved || cfg.Reader.ProvisionedPV(claim) != nil
+		return claim.Spec.VolumeName != "" || saved || parts.Reader.ProvisionedPV(claim) != nil
 	}
 	s.users = protection.Users{
 		Claims: func(key string) []*corev1.PersistentVolumeClaim {
-			return slices.DeleteFunc(slices.Clone(cfg.Informers.ClaimsBySource(key)), s.hasVolume)
+			return slices.DeleteFunc(slices.Clone(claims.ClaimsBySource(key)), s.HasVolume)
 		},
 		IgnoreOrphans: true,
 	}
-	if cfg.Reader.Settings.CrossNamespace {
-		s.users.Grants = cfg.Reader.Cache.Grants
+	if parts.Reader.Settings.CrossNamespace {
+		s.users.Grants = parts.Reader.Cache.Grants
 	}
 	var err error
 	s.queue, err = loop.New(loop.Config[types.NamespacedName]{
-		Name: "snapshotprotection", Workers: 1, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Name: "snapshotprotection", Workers: 1, RetryStart: parts.RetryStart, RetryMax: parts.RetryMax,
 	})
 	return s, err
 }
 
-// protect adds the finalizer to the source of the plan. asRead is the source snapshot if it was just read, otherwise
+// Run removes finalizers from snapshots until stop ends.
+func (s *Protector) Run(stop, work context.Context) { s.queue.Run(stop, work, s.sync) }
+
+// Protect adds the finalizer to the source of the plan. asRead is the source snapshot if it was just read, otherwise
 // nil. For an outstanding operation it returns no error: the operation must continue even if its source is deleted.
-func (s *sources) protect(
+func (s *Protector) Protect(
 	ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool,
 ) error {
 	ref := plan.Source
@@ -121,7 +131,7 @@ func (s *sources) protect(
 	return fmt.Errorf("protect %s %s/%s as data source: %w", ref.KindName, ref.Namespace, ref.Name, err)
 }
 
-func (s *sources) protectClaim(ctx context.Context, name types.NamespacedName, uid types.UID) error {
+func (s *Protector) protectClaim(ctx context.Context, name types.NamespacedName, uid types.UID) error {
 	// The cache does not count for a source that is being deleted: that may just have lost the finalizer.
 	cached := s.cache.Claim(name.Namespace, name.Name)
 	if cached != nil && cached.UID == uid && cached.DeletionTimestamp == nil &&
@@ -136,7 +146,7 @@ func (s *sources) protectClaim(ctx context.Context, name types.NamespacedName, u
 }
 
 // protectSnapshot updates asRead. It reads the snapshot again only if asRead is nil or the update conflicts.
-func (s *sources) protectSnapshot(
+func (s *Protector) protectSnapshot(
 	ctx context.Context, name types.NamespacedName, uid types.UID, asRead *snapv1.VolumeSnapshot,
 ) error {
 	if asRead != nil {
@@ -164,8 +174,8 @@ func (s *sources) protectSnapshot(
 	return err
 }
 
-// release removes the finalizer from the source of the plan if that is a snapshot, as soon as no other claim needs it.
-func (s *sources) release(ctx context.Context, plan *provisioning.Plan) {
+// Release removes the finalizer from the source of the plan if that is a snapshot, as soon as no other claim needs it.
+func (s *Protector) Release(ctx context.Context, plan *provisioning.Plan) {
 	if plan.Source.Kind != source.Snapshot {
 		return
 	}
@@ -176,14 +186,14 @@ func (s *sources) release(ctx context.Context, plan *provisioning.Plan) {
 	}
 }
 
-func (s *sources) setDue(name types.NamespacedName, uid types.UID) {
+func (s *Protector) setDue(name types.NamespacedName, uid types.UID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.due[name] = uid
 }
 
 // sync removes the finalizer from the snapshot, unless something holds it.
-func (s *sources) sync(ctx context.Context, name types.NamespacedName) loop.Result {
+func (s *Protector) sync(ctx context.Context, name types.NamespacedName) loop.Result {
 	s.mu.Lock()
 	uid, due := s.due[name]
 	s.mu.Unlock()
@@ -199,7 +209,7 @@ func (s *sources) sync(ctx context.Context, name types.NamespacedName) loop.Resu
 			return loop.Requeue()
 		}
 	case hold.Claim != nil:
-		return loop.Done() // onClaim queues the snapshot again
+		return loop.Done() // OnClaim queues the snapshot again
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,7 +218,7 @@ func (s *sources) sync(ctx context.Context, name types.NamespacedName) loop.Resu
 }
 
 // releaseSnapshot removes the finalizer, or returns what holds the snapshot. It sends no request while a claim does.
-func (s *sources) releaseSnapshot(
+func (s *Protector) releaseSnapshot(
 	ctx context.Context, name types.NamespacedName, uid types.UID,
 ) (protection.Hold, error) {
 	if hold, err := s.users.Hold(source.SnapshotKey(name.Namespace, name.Name), nil); err != nil || hold.Claim != nil {
@@ -222,8 +232,8 @@ func (s *sources) releaseSnapshot(
 	})
 }
 
-// onClaim queues the source snapshot of a claim that is now bound, being deleted or gone.
-func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
+// OnClaim queues the source snapshot of a claim that is now bound, being deleted or gone.
+func (s *Protector) OnClaim(old, now *corev1.PersistentVolumeClaim) {
 	if old == nil || old.Spec.VolumeName != "" || !provisioning.IsOrphaned(now) {
 		return
 	}
@@ -232,7 +242,7 @@ func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		return
 	}
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	abandoned := s.restores(old) && !s.hasVolume(old)
+	abandoned := s.restores(old) && !s.HasVolume(old)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, due := s.due[name]; !due {
@@ -245,21 +255,7 @@ func (s *sources) onClaim(old, now *corev1.PersistentVolumeClaim) {
 }
 
 // restores reports whether this instance is the one that restores the snapshot of the claim.
-func (s *sources) restores(claim *corev1.PersistentVolumeClaim) bool {
+func (s *Protector) restores(claim *corev1.PersistentVolumeClaim) bool {
 	onThisNode := s.node == "" || s.node == volume.SelectedNode(claim)
 	return s.settings.Capabilities.Snapshot && s.settings.Ours(claim) && onThisNode
-}
-
-// withSourcePlace returns the driver's error with its outcome, and with the place of the source if the selected node
-// cannot reach that. Where the nodes contend for the claim, this one then gives it back after a final error: nobody
-// else would take it away, and the node of the source may have returned.
-func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Outcome, err error) error {
-	final := result == outcome.Failed || result == outcome.Reschedule
-	contended := c.contender != nil && c.contender.Contends(plan.Class)
-	if !final || !contended || !plan.SourcePlace.OutOfReach {
-		return outcome.With(result, plan.WithSourceNote(err))
-	}
-	return outcome.With(outcome.Reschedule, fmt.Errorf(
-		"%w; the data source %s %s/%s is %s, which node %q cannot reach: the PVC is given back, so that the node of the source can try first",
-		err, plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, plan.SourcePlace.Where, plan.SelectedNode))
 }
