@@ -16,6 +16,8 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/infeasible"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/rebinder"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sharing"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sources"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
@@ -23,6 +25,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -82,14 +85,16 @@ type Controller struct {
 	// busyWorkers limits the workers and the tasks of a stop together to Workers.
 	busyWorkers *semaphore.Weighted
 
-	states        *claimstate.Table
+	states    *claimstate.Table
+	givenBack givenBack
+
+	// Each of these is a feature that leaves an ordinary claim alone; see the package comment.
 	sharing       *sharing.Checker
 	sources       *sources.Protector
-	causes        *causes.Waker
-	rebinds       rebinds
-	givenBack     givenBack
-	versions      *versions
 	sourceLimiter *sources.Limiter
+	rebinder      *rebinder.Rebinder
+	pauses        *infeasible.Pauses
+	causes        *causes.Waker
 
 	operations       operationStore
 	recording        bool // new operations get a Lease
@@ -138,7 +143,6 @@ func newController(cfg Config) (c *Controller, err error) {
 		settings:     settings,
 		machine:      provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},
 		instance:     cfg.Reader.Instance(),
-		versions:     newVersions(),
 		busyWorkers:  semaphore.NewWeighted(int64(max(1, cfg.Workers))),
 	}
 	c.states = claimstate.New(func(claim types.UID) bool { return provisioning.IsOrphaned(c.informers.ClaimByUID(claim)) })
@@ -149,12 +153,14 @@ func newController(cfg Config) (c *Controller, err error) {
 	if err := c.newQueues(cfg); err != nil {
 		return nil, err
 	}
-	if c.sources, err = sources.NewProtector(cfg.Parts, cfg.Informers, c.states); err != nil {
-		return nil, err
-	}
 	if c.operations, err = newOperationStore(cfg, operationListener{c}); err != nil {
 		return nil, err
 	}
+	return c, c.newFeatures(cfg)
+}
+
+func (c *Controller) newFeatures(cfg Config) (err error) {
+	c.pauses = infeasible.New(cfg.Parts, c.states, c.claims)
 	c.sharing = sharing.New(cfg.Parts, c.states, c.claims, c.deletions, c.machine)
 	c.causes = causes.New(causes.Config{
 		Reader:    cfg.Reader,
@@ -163,8 +169,19 @@ func newController(cfg Config) (c *Controller, err error) {
 		Waits:     func(claim types.UID) bool { return !c.states.IsBoundOrDeleted(claim) },
 		Wake:      c.claims.Add,
 	})
+
+	waiting, _ := cfg.Informers.(rebinder.WaitingClaims)
+	c.rebinder = rebinder.New(cfg.Parts, waiting, c.states, c.claims, rebinder.Metrics{
+		Results:       c.metrics.rebinds,
+		AttemptFailed: c.metrics.attemptFailed,
+		ForgetFailure: c.metrics.failing.remove,
+	})
+
+	if c.sources, err = sources.NewProtector(cfg.Parts, cfg.Informers, c.states); err != nil {
+		return err
+	}
 	c.sourceLimiter, err = sources.NewLimiter(cfg.Parts, cfg.MaxPerSource, c.claims)
-	return c, err
+	return err
 }
 
 func (c *Controller) newQueues(cfg Config) error {
@@ -311,4 +328,10 @@ func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
 		return upcoming[0].Name
 	}
 	return ""
+}
+
+// Circumstances returns what this controller knows about a pending claim that may get an earlier volume. It sends no
+// request. Safe for concurrent use.
+func (c *Controller) Circumstances(claim types.UID) rebind.Circumstances {
+	return c.rebinder.Circumstances(claim)
 }

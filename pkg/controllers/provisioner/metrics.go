@@ -11,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/rebinder"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/series"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -65,7 +66,7 @@ func newMetrics(cfg Config, states *claimstate.Table) (*metrics, error) {
 			Subsystem: "controller", Name: "persistentvolumeclaim_ignored_total",
 			Help: "PersistentVolumeClaim syncs that were skipped without an attempt, by StorageClass and reason.",
 		}, []string{"class", "reason"}),
-		rebinds: newRebindsCounter(),
+		rebinds: rebinder.NewResultCounter(),
 	}
 	m.labels = series.New(series.Config{
 		ClassExists:  func(name string) bool { return cfg.Reader.Cache.Class(name) != nil },
@@ -125,22 +126,6 @@ func newReported() *prometheus.CounterVec {
 		reported.WithLabelValues(string(reason)) // exported with value 0
 	}
 	return reported
-}
-
-// The values of the label result of the counter of rebinds.
-const (
-	resultRebound    = "rebound"
-	resultPassedOver = "passed_over"
-)
-
-func newRebindsCounter() *prometheus.CounterVec {
-	rebinds := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Subsystem: "controller", Name: "persistentvolumeclaim_rebind_total",
-		Help: "PVCs that found a volume of an earlier PVC of their name, by whether they got it or it was passed over.",
-	}, []string{"result"})
-	rebinds.WithLabelValues(resultRebound) // exported with value 0
-	rebinds.WithLabelValues(resultPassedOver)
-	return rebinds
 }
 
 // labelsOf returns the labels of the library's metrics. Like the library, it ignores annotations and dataSourceRef.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -28,8 +27,8 @@ func TestNodeRemembersTheVolumeOfADeletedClaim(t *testing.T) {
 		w.wantGiven("nothing")
 
 		w.changeOld(func(pv *corev1.PersistentVolume) { pv.Status = phaseNow(corev1.VolumeReleased) })
-		if name := w.c.rebinds.uncachedOf(types.NamespacedName{Namespace: "default", Name: "data"}); name != "" {
-			t.Errorf("%s is remembered after its release", name)
+		if names := w.c.rebinder.UncachedNamesakes(w.live("data")); len(names) > 0 {
+			t.Errorf("%s is remembered after its release", names)
 		}
 	})
 }

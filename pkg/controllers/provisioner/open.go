@@ -104,7 +104,7 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 	case s.Calls.LastInvalid && c.sharing.HasEarlierName(s.Plan):
 		recorded = withoutName(recorded)
 	default:
-		if blocked, next := c.stillBlocked(ctx, s.Blocked, claim, class); blocked {
+		if blocked, next := c.pauses.StillBlocked(ctx, s.Blocked, claim, class); blocked {
 			return next
 		}
 	}

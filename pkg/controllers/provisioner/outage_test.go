@@ -133,22 +133,6 @@ func TestPausedClaimsShareTheirReads(t *testing.T) {
 	}
 }
 
-func TestSharedVersions(t *testing.T) {
-	t.Parallel()
-	v, live := newVersions(), "1"
-	read := func() (metav1.Object, error) { return &metav1.ObjectMeta{ResourceVersion: live}, nil }
-	v.changed("a", "key", "1", read)
-
-	live = "2"
-	if v.changed("b", "key", "2", read) {
-		t.Error("a remembered version that is older than the claim's counts as a change")
-	}
-	live = "3"
-	if !v.changed("b", "key", "2", read) {
-		t.Error("a single claim doesn't read at each check")
-	}
-}
-
 // With 400 records, each is renewed only every 80 seconds.
 func TestForgottenOperationWithSlowedRenewalSavesNoPV(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {

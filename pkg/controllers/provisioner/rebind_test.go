@@ -121,7 +121,7 @@ func (w *world) wantFailure(words ...string) {
 
 func (w *world) wantRebinds(rebound, passedOver float64) {
 	w.Helper()
-	for result, want := range map[string]float64{resultRebound: rebound, resultPassedOver: passedOver} {
+	for result, want := range map[string]float64{"rebound": rebound, "passed_over": passedOver} {
 		if got := counted(w.T, w.c.metrics.rebinds.WithLabelValues(result)); got != want {
 			w.Errorf("%s is counted %v times, want %v", result, got, want)
 		}
@@ -179,8 +179,8 @@ func TestRebindFollowsTheBinderWithThreeReads(t *testing.T) {
 		w.wantTold(0, "Warning")
 		w.wantRebinds(1, 0)
 		wantReads(3)
-		if known := w.c.rebinds.get("uid-of-data"); known.name.Name != "" {
-			t.Errorf("the bound claim is still remembered: %+v", known)
+		if w.c.rebinder.Watches("uid-of-data") {
+			t.Error("the bound claim is still remembered")
 		}
 	})
 }

@@ -3,7 +3,6 @@ package provisioner
 import (
 	"context"
 	"errors"
-	"maps"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -14,7 +13,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // record is the last step before each call: it records the operation, unless the call has to wait.
@@ -84,17 +82,6 @@ func (c *Controller) isStillWanted(before, after *corev1.PersistentVolumeClaim, 
 	// Labels and other annotations might just as well have changed during the call. If they counted, a controller that
 	// updates the claim faster than a Lease can be written would keep it from ever getting a volume.
 	return claimstate.SameRequest(before, after)
-}
-
-// sameMetadata reports whether two versions of a claim have the same labels and annotations. Either may be from the
-// cache, which drops the annotation of kubectl apply.
-func sameMetadata(a, b *corev1.PersistentVolumeClaim) bool {
-	annotations := func(claim *corev1.PersistentVolumeClaim) map[string]string {
-		kept := maps.Clone(claim.Annotations)
-		delete(kept, wellknown.AnnLastApplied)
-		return kept
-	}
-	return maps.Equal(a.Labels, b.Labels) && maps.Equal(annotations(a), annotations(b))
 }
 
 // endForeignRecords ends the records that other processes have of the volume of a PersistentVolume.

@@ -109,7 +109,7 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 
 // onClaimDeleted drops what is known about a claim, and queues it if its state has to end.
 func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
-	c.noteVolumeOf(old)
+	c.rebinder.OnClaimDeleted(old)
 	c.claims.Forget(old.UID)
 	if !provisioning.Outstanding(c.states.Get(old.UID)) { // else the end of its operation does that
 		c.deletions.Forget(old.UID)
@@ -145,8 +145,7 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 // onPV ends the operations of a new PersistentVolume's volume, which another process may have saved. It queues the
 // claim of a deleted one: if that was not bound yet, there may be no other event for it.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
-	c.rebinds.forgetReleased(now)
-	c.wakeNamesakes(old, now)
+	c.rebinder.OnPV(old, now)
 	if old != nil && now != nil {
 		return
 	}
@@ -182,7 +181,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 
 // onClass queues the claims that wait for a change of the class.
 func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageClass) {
-	c.onRebindingClass(ctx, old, now)
+	c.rebinder.OnClass(ctx, old, now)
 	if now == nil {
 		c.metrics.labels.ForgetClass(old.Name)
 		return

@@ -11,8 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -26,7 +24,7 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 		return loop.Requeue()
 	}
 	defer c.busyWorkers.Release(1)
-	concluded := c.concludeRebind(ctx, uid)
+	concluded := c.rebinder.Conclude(ctx, uid)
 	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) (next loop.Result) {
 		next = loop.Requeue() // after a panic
 		defer func() { c.sourceLimiter.Release(uid, p.operation(), next) }()
@@ -73,7 +71,7 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 	}
 	if p.cached == nil {
 		next := c.notNeeded(ctx, p)
-		return cmp.Or(c.syncUnassigned(ctx, p.uid), next)
+		return cmp.Or(c.rebinder.SyncUnassigned(ctx, p.uid), next)
 	}
 	if m, marked := c.formerMarkerOf(p.cached); marked && p.state == nil {
 		return c.syncFormerMarker(ctx, p, m)
@@ -101,7 +99,7 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 			return next
 		}
 	case provisioning.Blocked:
-		if blocked, next := c.stillBlocked(ctx, s, claim, class); blocked {
+		if blocked, next := c.pauses.StillBlocked(ctx, s, claim, class); blocked {
 			return next
 		}
 	case nil, provisioning.Skipped, provisioning.Beginning, provisioning.Creating, provisioning.Uncertain,
@@ -118,7 +116,7 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 	p.claim = claim
 	result := c.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
 	if result.Ignored != provisioning.IgnoredBinding { // Otherwise its own volume is saved.
-		if next, provision := c.rebind(ctx, claim, class); !provision {
+		if next, provision := c.rebinder.Offer(ctx, claim, class); !provision {
 			return next
 		}
 	}
@@ -253,45 +251,4 @@ func (c *Controller) needsNewVolume(
 		return false, loop.Done()
 	}
 	return true, loop.Done()
-}
-
-// metadataPause is the shortest pause after an infeasible request if only labels or other people's annotations change.
-// Some drivers read them, so a change may be the fix. But a controller may also update them several times a second.
-const metadataPause = 10 * time.Second
-
-// stillBlocked reports whether the claim must wait after a request that cannot succeed without a change: the wait is
-// not over, and neither the claim nor its class, VolumeAttributesClass or secret has changed. If it must wait, next is
-// the result for the key.
-func (c *Controller) stillBlocked(
-	ctx context.Context, s provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
-) (blocked bool, next loop.Result) {
-	if class == nil || !time.Now().Before(s.Until) {
-		return false, loop.Done()
-	}
-
-	// A restarted driver may accept the request. Only the claims that the queue has woken try that,
-	// or each restart would cost a call for every paused claim.
-	driverRestarted := c.claims.WokenAfterReconnect(claim.UID)
-	requestChanged := !claimstate.SameClassVersion(class, s.Plan.Class) || !claimstate.SameRequest(claim, s.Plan.Claim)
-	holder := c.states.HolderFor(claim.UID)
-	holderIsGone := holder != "" && c.cache.PV(holder) == nil
-	if driverRestarted || requestChanged || holderIsGone {
-		return false, loop.Done()
-	}
-
-	// If the driver has returned the volume of another claim, no attribute or secret would change
-	// that, so they aren't worth a request to the API server.
-	if holder == "" {
-		if changed := c.attributesOrSecretChanged(ctx, s); changed {
-			return false, loop.Done()
-		}
-	}
-
-	if !sameMetadata(claim, s.Plan.Claim) {
-		pause := backoff.Pause(c.retryMax)
-		refused := s.Until.Add(-pause)
-		left := min(pause, metadataPause) - time.Since(refused)
-		return left > 0, loop.RequeueAfter(left)
-	}
-	return true, loop.Requeue()
 }

@@ -1,4 +1,4 @@
-package provisioner
+package infeasible
 
 import (
 	"context"
@@ -20,13 +20,13 @@ const versionSharedFor = 900 * time.Millisecond
 
 // attributesOrSecretChanged reads the VolumeAttributesClass and the secret of a refused request, which are not watched.
 // An error counts as unchanged.
-func (c *Controller) attributesOrSecretChanged(ctx context.Context, s provisioning.Blocked) bool {
+func (p *Pauses) attributesOrSecretChanged(ctx context.Context, s provisioning.Blocked) bool {
 	claim := s.Plan.Claim.UID
 	if vac := s.Plan.VAC; vac != nil {
 		read := func() (metav1.Object, error) {
-			return attributesclass.Get(ctx, c.client, vac.Name)
+			return attributesclass.Get(ctx, p.reader.Client, vac.Name)
 		}
-		if changed := c.versions.changed(claim, vac.Name, vac.ResourceVersion, read); changed {
+		if changed := p.versions.changed(claim, vac.Name, vac.ResourceVersion, read); changed {
 			return true
 		}
 	}
@@ -35,8 +35,8 @@ func (c *Controller) attributesOrSecretChanged(ctx context.Context, s provisioni
 	if ref == nil {
 		return false
 	}
-	read := func() (metav1.Object, error) { return cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name) }
-	return c.versions.changed(claim, ref.Namespace+"/"+ref.Name, s.SecretVersion, read)
+	read := func() (metav1.Object, error) { return cluster.GetSecret(ctx, p.reader.Client, ref.Namespace, ref.Name) }
+	return p.versions.changed(claim, ref.Namespace+"/"+ref.Name, s.SecretVersion, read)
 }
 
 // versions lets paused claims share the reads of an object. Hundreds of claims with one Secret would

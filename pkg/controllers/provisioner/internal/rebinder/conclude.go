@@ -1,4 +1,4 @@
-package provisioner
+package rebinder
 
 import (
 	"context"
@@ -24,92 +24,92 @@ import (
 
 // This file tells a claim what has come of its earlier volumes. Until it is Bound, Kubernetes may choose another one.
 
-// concludeRebind does nothing unless onBound has queued the claim.
-func (c *Controller) concludeRebind(ctx context.Context, uid types.UID) loop.Result {
-	w := c.rebinds.get(uid)
+// Conclude does nothing unless onBound has queued the claim.
+func (r *Rebinder) Conclude(ctx context.Context, uid types.UID) loop.Result {
+	w := r.memory.get(uid)
 	if w.beforeBound == nil {
 		return loop.Done()
 	}
-	if claim := c.cachedClaim(w.name, uid); claim != nil {
-		if err := c.conclude(ctx, w, claim.Spec.VolumeName); err != nil {
+	if claim := r.cachedClaim(w.name, uid); claim != nil {
+		if err := r.concludeBound(ctx, w, claim.Spec.VolumeName); err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot finish rebinding the bound PVC, trying again", "PVC", klog.KObj(claim))
 			return loop.Requeue()
 		}
 	}
-	c.rebinds.forget(uid)
+	r.memory.forget(uid)
 	return loop.Done()
 }
 
-// conclude may be repeated after an error.
-func (c *Controller) conclude(ctx context.Context, w watchedClaim, boundTo string) error {
+// concludeBound may be repeated after an error.
+func (r *Rebinder) concludeBound(ctx context.Context, w watchedClaim, boundTo string) error {
 	claim, rebound := w.beforeBound, w.given != nil && w.given.Name == boundTo
-	if rebound && c.rebinds.firstTime(claim.UID, resultRebound) {
-		c.events.Record(claim, eventRebound(boundTo))
-		c.metrics.rebinds.WithLabelValues(resultRebound).Inc()
+	if rebound && r.memory.firstTime(claim.UID, resultRebound) {
+		r.events.Record(claim, eventRebound(boundTo))
+		r.metrics.Results.WithLabelValues(resultRebound).Inc()
 	}
-	switch class := c.cache.Class(volume.ClassName(claim)); {
-	case rebind.Applies(c.settings, class):
-		if err := c.warnOfMissed(ctx, claim, boundTo, rebound); err != nil {
+	switch class := r.reader.Cache.Class(volume.ClassName(claim)); {
+	case rebind.Applies(r.reader.Settings, class):
+		if err := r.warnOfMissed(ctx, claim, boundTo, rebound); err != nil {
 			return err
 		}
-	case rebind.KeepsVolumes(c.settings, class):
-		c.tellOfKept(c.cachedRebindFacts(claim, class), boundTo)
+	case rebind.KeepsVolumes(r.reader.Settings, class):
+		r.tellOfKept(r.cachedRebindFacts(claim, class), boundTo)
 	case !rebound: // The class has changed since the claim was queued.
 		return nil
 	}
 	older := w.given
 	if !rebound {
-		older = c.olderVolume(claim, boundTo)
+		older = r.olderVolume(claim, boundTo)
 	}
-	if older != nil && older.Spec.NodeAffinity != nil && !c.reader.OnOtherNode(older) {
-		return c.dropSelectedNode(ctx, claim)
+	if older != nil && older.Spec.NodeAffinity != nil && !r.reader.OnOtherNode(older) {
+		return r.dropSelectedNode(ctx, claim)
 	}
 	return nil
 }
 
 // olderVolume returns the cached PersistentVolume with that name if it existed before the claim, and otherwise nil.
-func (c *Controller) olderVolume(claim *corev1.PersistentVolumeClaim, name string) *corev1.PersistentVolume {
-	pv := c.cache.PV(name)
+func (r *Rebinder) olderVolume(claim *corev1.PersistentVolumeClaim, name string) *corev1.PersistentVolume {
+	pv := r.reader.Cache.PV(name)
 	if pv == nil || claim.CreationTimestamp.Before(&pv.CreationTimestamp) {
 		return nil
 	}
 	// Timestamps have whole seconds, so only its name shows that a volume of the same second is new.
-	if own, _ := c.settings.ClaimVolumeName(claim); name == own || volume.NamedAfter(name, claim.UID) {
+	if own, _ := r.reader.Settings.ClaimVolumeName(claim); name == own || volume.NamedAfter(name, claim.UID) {
 		return nil
 	}
 	return pv
 }
 
 // tellOfKept is how a user without cluster-wide permissions learns that earlier data is left. It sends no request.
-func (c *Controller) tellOfKept(f rebind.Facts, boundTo string) {
+func (r *Rebinder) tellOfKept(f rebind.Facts, boundTo string) {
 	now := time.Now()
-	kept := rebind.Kept(f, boundTo, now.Add(-serverclock.Of(c.reader.Client).Skew(now)))
+	kept := rebind.Kept(f, boundTo, now.Add(-serverclock.Of(r.reader.Client).Skew(now)))
 	// In node deployment, the node of the volume records the event.
-	if len(kept) > 0 && !c.reader.OnOtherNode(kept[0].PV) {
-		c.warnOnce(f.Claim, kept[0].PV, eventKept(kept, undo.Caution(kept[0].PV, c.reader.Unreachable)))
+	if len(kept) > 0 && !r.reader.OnOtherNode(kept[0].PV) {
+		r.warnOnce(f.Claim, kept[0].PV, eventKept(kept, undo.Caution(kept[0].PV, r.reader.Unreachable)))
 	}
 }
 
 // warnOfMissed names the earlier volumes that the claim has not got. It reads only those that the cache lacks.
-func (c *Controller) warnOfMissed(ctx context.Context, claim *corev1.PersistentVolumeClaim, boundTo string, rebound bool) error {
-	recent := c.uncachedNamesakes(claim)
-	f := c.cachedRebindFacts(claim, c.cache.Class(volume.ClassName(claim)))
+func (r *Rebinder) warnOfMissed(ctx context.Context, claim *corev1.PersistentVolumeClaim, boundTo string, rebound bool) error {
+	recent := r.UncachedNamesakes(claim)
+	f := r.cachedRebindFacts(claim, r.reader.Cache.Class(volume.ClassName(claim)))
 	// The cache may have a volume and still show it as Available, so only what it shows under this name counts.
 	uncached := slices.DeleteFunc(recent, func(name string) bool {
 		return name == boundTo || slices.ContainsFunc(f.Volumes, func(v rebind.Volume) bool { return v.PV.Name == name })
 	})
-	live, err := c.reader.RebindFacts(ctx, claim, f.Class, uncached)
+	live, err := r.reader.RebindFacts(ctx, claim, f.Class, uncached)
 	if err != nil {
 		return err
 	}
 	f.Volumes = append(f.Volumes, live.Volumes...)
 	for _, v := range rebind.Missed(f, boundTo, rebound) {
-		if c.reader.OnOtherNode(v.PV) { // The sidecar of that node warns.
+		if r.reader.OnOtherNode(v.PV) { // The sidecar of that node warns.
 			continue
 		}
-		warned := c.warnOnce(claim, v.PV, eventBoundElsewhere(boundTo, v))
+		warned := r.warnOnce(claim, v.PV, eventBoundElsewhere(boundTo, v))
 		if warned && !rebound {
-			c.countPassedOver(claim)
+			r.countPassedOver(claim)
 		}
 	}
 	return nil
@@ -118,16 +118,16 @@ func (c *Controller) warnOfMissed(ctx context.Context, claim *corev1.PersistentV
 // dropSelectedNode removes a node that was selected for a new volume, because TopoLVM deletes a claim together with that
 // node. Whether the node reaches the volume is not asked: its labels may be unknown here. In node deployment only the
 // volume's own node gets here, and that one stays.
-func (c *Controller) dropSelectedNode(ctx context.Context, before *corev1.PersistentVolumeClaim) error {
+func (r *Rebinder) dropSelectedNode(ctx context.Context, before *corev1.PersistentVolumeClaim) error {
 	namesOtherNode := func(claim *corev1.PersistentVolumeClaim) bool {
 		selected := claim.Annotations[wellknown.AnnSelectedNode]
-		return selected != "" && selected != c.node
+		return selected != "" && selected != r.reader.Node
 	}
 	// Nobody selects a node for a claim that names its volume, so that version spares a request.
 	if before.Spec.VolumeName != "" && !namesOtherNode(before) {
 		return nil
 	}
-	_, err := cluster.UpdateClaim(ctx, c.client, claimstate.NameOf(before), before.UID, func(live *corev1.PersistentVolumeClaim) bool {
+	_, err := cluster.UpdateClaim(ctx, r.reader.Client, claimstate.NameOf(before), before.UID, func(live *corev1.PersistentVolumeClaim) bool {
 		if !namesOtherNode(live) {
 			return false
 		}

@@ -1,0 +1,91 @@
+package infeasible
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// Pauses decides when a paused claim is retried. Safe for concurrent use.
+type Pauses struct {
+	reader   *lookup.Reader
+	states   *claimstate.Table
+	claims   *loop.Loop[types.UID]
+	retryMax time.Duration
+	versions *versions
+}
+
+// New returns the Pauses of the claims in the queue claims.
+func New(parts *shared.Parts, states *claimstate.Table, claims *loop.Loop[types.UID]) *Pauses {
+	return &Pauses{
+		reader:   parts.Reader,
+		states:   states,
+		claims:   claims,
+		retryMax: parts.RetryMax,
+		versions: newVersions(),
+	}
+}
+
+// metadataPause is the shortest pause after an infeasible request if only labels or other people's annotations change.
+// Some drivers read them, so a change may be the fix. But a controller may also update them several times a second.
+const metadataPause = 10 * time.Second
+
+// StillBlocked reports whether the claim must wait after a request that cannot succeed without a change: the wait is
+// not over, and neither the claim nor its class, VolumeAttributesClass or secret has changed. If it must wait, next is
+// the result for the key.
+func (p *Pauses) StillBlocked(
+	ctx context.Context, s provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (blocked bool, next loop.Result) {
+	if class == nil || !time.Now().Before(s.Until) {
+		return false, loop.Done()
+	}
+
+	// A restarted driver may accept the request. Only the claims that the queue has woken try that,
+	// or each restart would cost a call for every paused claim.
+	driverRestarted := p.claims.WokenAfterReconnect(claim.UID)
+	requestChanged := !claimstate.SameClassVersion(class, s.Plan.Class) || !claimstate.SameRequest(claim, s.Plan.Claim)
+	holder := p.states.HolderFor(claim.UID)
+	holderIsGone := holder != "" && p.reader.Cache.PV(holder) == nil
+	if driverRestarted || requestChanged || holderIsGone {
+		return false, loop.Done()
+	}
+
+	// If the driver has returned the volume of another claim, no attribute or secret would change
+	// that, so they aren't worth a request to the API server.
+	if holder == "" {
+		if changed := p.attributesOrSecretChanged(ctx, s); changed {
+			return false, loop.Done()
+		}
+	}
+
+	if !sameMetadata(claim, s.Plan.Claim) {
+		pause := backoff.Pause(p.retryMax)
+		refused := s.Until.Add(-pause)
+		left := min(pause, metadataPause) - time.Since(refused)
+		return left > 0, loop.RequeueAfter(left)
+	}
+	return true, loop.Requeue()
+}
+
+// sameMetadata reports whether two versions of a claim have the same labels and annotations. Either may be from the
+// cache, which drops the annotation of kubectl apply.
+func sameMetadata(a, b *corev1.PersistentVolumeClaim) bool {
+	annotations := func(claim *corev1.PersistentVolumeClaim) map[string]string {
+		kept := maps.Clone(claim.Annotations)
+		delete(kept, wellknown.AnnLastApplied)
+		return kept
+	}
+	return maps.Equal(a.Labels, b.Labels) && maps.Equal(annotations(a), annotations(b))
+}

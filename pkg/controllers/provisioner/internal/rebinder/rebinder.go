@@ -1,0 +1,67 @@
+package rebinder
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// Rebinder gives claims their earlier volumes. Safe for concurrent use.
+type Rebinder struct {
+	reader  *lookup.Reader
+	waiting WaitingClaims // nil if the informers don't implement it
+	events  *events.Recorder
+	states  *claimstate.Table
+	claims  *loop.Loop[types.UID]
+	metrics Metrics
+
+	memory memory
+}
+
+// Metrics are the provisioner's metrics that a Rebinder updates.
+type Metrics struct {
+	Results       *prometheus.CounterVec
+	AttemptFailed func(*corev1.PersistentVolumeClaim, provisioning.FailureReason)
+	ForgetFailure func(claim types.UID)
+}
+
+// New returns a Rebinder that wakes claims through the queue claims. waiting may be nil.
+func New(
+	parts *shared.Parts, waiting WaitingClaims, states *claimstate.Table, claims *loop.Loop[types.UID], metrics Metrics,
+) *Rebinder {
+	return &Rebinder{
+		reader:  parts.Reader,
+		waiting: waiting,
+		events:  parts.Events,
+		states:  states,
+		claims:  claims,
+		metrics: metrics,
+	}
+}
+
+// Watches reports whether the Rebinder still remembers the claim.
+func (r *Rebinder) Watches(claim types.UID) bool { return r.memory.get(claim).name.Name != "" }
+
+// The values of the label result of the counter of rebinds.
+const (
+	resultRebound    = "rebound"
+	resultPassedOver = "passed_over"
+)
+
+// NewResultCounter returns the counter for Metrics.Results.
+func NewResultCounter() *prometheus.CounterVec {
+	rebinds := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Subsystem: "controller", Name: "persistentvolumeclaim_rebind_total",
+		Help: "PVCs that found a volume of an earlier PVC of their name, by whether they got it or it was passed over.",
+	}, []string{"result"})
+	rebinds.WithLabelValues(resultRebound) // exported with value 0
+	rebinds.WithLabelValues(resultPassedOver)
+	return rebinds
+}

@@ -1,0 +1,142 @@
+package rebinder
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// This file queues and remembers the claims of classes that rebind or have a delete delay.
+
+// WaitingClaims is implemented by Informers that also find the claims which name no provisioner yet. With any other, a
+// claim gets its earlier volume only when it is handed over to this driver.
+type WaitingClaims interface {
+	OnWaitingClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
+	WaitingClaimsOf(class string) []*corev1.PersistentVolumeClaim
+}
+
+var _ WaitingClaims = (*cluster.Informers)(nil)
+
+// OnClass queues the pending claims of a class that rebinds, or did so before the change. Until a class
+// rebinds or has a delay, the claims of other drivers cost no handler.
+func (r *Rebinder) OnClass(ctx context.Context, old, now *storagev1.StorageClass) {
+	keepsVolumes := rebind.KeepsVolumes(r.reader.Settings, old) || rebind.KeepsVolumes(r.reader.Settings, now)
+	if r.waiting == nil || !keepsVolumes {
+		return
+	}
+	r.memory.listening.Do(func() {
+		if _, err := r.waiting.OnWaitingClaim(r.onWaitingClaim); err != nil {
+			klog.FromContext(ctx).V(2).Info("Not watching pending PVCs, the caches have stopped", "reason", err.Error())
+		}
+	})
+	if !rebind.Applies(r.reader.Settings, old) && !rebind.Applies(r.reader.Settings, now) {
+		return
+	}
+	r.memory.inUse.Store(true)
+	for _, claim := range r.waiting.WaitingClaimsOf(cmp.Or(now, old).Name) {
+		r.queueRebinding(claim)
+	}
+}
+
+// onWaitingClaim queues a claim that has become Bound, and those that the provisioner leaves out: they name a volume, another
+// node, or no provisioner yet.
+func (r *Rebinder) onWaitingClaim(old, now *corev1.PersistentVolumeClaim) {
+	if now == nil {
+		r.memory.forget(old.UID)
+		return
+	}
+	selected := volume.SelectedNode(now)
+	ofOtherNode := r.reader.Node != "" && selected != "" && selected != r.reader.Node
+	switch {
+	case rebind.IsBound(now):
+		r.onBound(old)
+	case ofOtherNode, !r.reader.Settings.Ours(now), now.Spec.VolumeName != "":
+		r.wakeRebinding(now)
+	}
+}
+
+// onBound queues a claim for Conclude. before is its last version that was not Bound.
+func (r *Rebinder) onBound(before *corev1.PersistentVolumeClaim) {
+	if rebind.KeepsVolumes(r.reader.Settings, r.reader.Cache.Class(volume.ClassName(before))) {
+		r.memory.watch(before, r.cachedClaim)
+	}
+	if r.memory.update(before.UID, func(w *watchedClaim) { w.beforeBound = before }) {
+		r.claims.Add(before.UID)
+	}
+}
+
+// OnPV queues the claims that may get a PersistentVolume which has changed, or may have waited for it.
+func (r *Rebinder) OnPV(old, now *corev1.PersistentVolume) {
+	r.memory.forgetReleased(now)
+	if !r.memory.inUse.Load() { // OnClass queues all claims when that changes.
+		return
+	}
+	if isResync := old == now; !isResync {
+		r.memory.pvChanged.Store(new(time.Now()))
+	}
+	for _, pv := range [...]*corev1.PersistentVolume{old, now} {
+		if pv != nil && pv.Spec.ClaimRef != nil && r.classRebinds(storagehelpers.GetPersistentVolumeClass(pv)) {
+			r.wakeRebinding(r.reader.Cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name))
+		}
+	}
+}
+
+// wakeRebinding queues the claim, which may be nil, if it waits for a volume and its class rebinds.
+func (r *Rebinder) wakeRebinding(claim *corev1.PersistentVolumeClaim) {
+	if rebind.IsWaiting(claim) && r.classRebinds(volume.ClassName(claim)) {
+		r.queueRebinding(claim)
+	}
+}
+
+func (r *Rebinder) queueRebinding(claim *corev1.PersistentVolumeClaim) {
+	if !r.states.HasOperation(claim.UID) { // An open operation would repeat its call before the end of its backoff.
+		r.memory.watch(claim, r.cachedClaim)
+		r.claims.Add(claim.UID)
+	}
+}
+
+func (r *Rebinder) classRebinds(name string) bool {
+	return rebind.Applies(r.reader.Settings, r.reader.Cache.Class(name))
+}
+
+// cachedClaim returns the claim with this name and UID, whichever provisioner it names; nil for none.
+func (r *Rebinder) cachedClaim(name types.NamespacedName, uid types.UID) *corev1.PersistentVolumeClaim {
+	if claim := r.reader.Cache.Claim(name.Namespace, name.Name); claim != nil && claim.UID == uid {
+		return claim
+	}
+	return nil
+}
+
+// OnClaimDeleted remembers the PersistentVolume of a deleted claim if the cache lacks their binding. It may just have been
+// saved or bound, and the next claim of that name would otherwise get an empty volume.
+func (r *Rebinder) OnClaimDeleted(deleted *corev1.PersistentVolumeClaim) {
+	if deleted.Spec.VolumeName == "" {
+		return
+	}
+	pv := r.reader.Cache.PV(deleted.Spec.VolumeName)
+	showsBinding := pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == deleted.UID
+
+	// Whether the class rebinds is not asked: a chart may have removed it with the claim.
+	mayBeMissed := r.memory.inUse.Load() && !showsBinding
+	if r.reader.Node != "" {
+		// The cache of a node drops the Bound PVs of other nodes, and doesn't list again when their
+		// class begins to rebind. It is sure to have this one only from its release on.
+		class := r.reader.Cache.Class(volume.ClassName(deleted))
+		ofOtherDriver := class != nil && !r.reader.Settings.Serves(class.Provisioner)
+		showsRelease := showsBinding && pv.Status.Phase == corev1.VolumeReleased
+		mayBeMissed = !ofOtherDriver && !showsRelease
+	}
+	if mayBeMissed {
+		r.memory.setUncached(deleted)
+	}
+}
