@@ -128,7 +128,7 @@ var coreFaults = []coreFault{
 	},
 	{
 		"NoRefreshAfterFailure", scenario("capacity/capacity-after-refusal"),
-		provisioner + "/create.go", "c.observer.CreateFailed(class)", skipped,
+		provisioner + "/attempt.go", "c.observer.CreateFailed(class)", skipped,
 	},
 
 	// Topology.

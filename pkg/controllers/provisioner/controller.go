@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
@@ -25,15 +25,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 const (
@@ -226,112 +223,44 @@ func (c *Controller) flowOf(uid types.UID) loop.Flow {
 	return loop.Flow{Class: volume.ClassName(claim), Namespace: claim.Namespace, Background: background}
 }
 
-// ForSource reports whether this process has an outstanding operation that creates a volume from the source with that
-// source.Key, even if its claim is deleted. It returns true until the operations of earlier processes are read. Safe
-// for concurrent use.
-func (c *Controller) ForSource(key string) bool {
-	return !c.operations.IsReady() || c.states.Recovered.FromSource(key) || c.states.HasSource(key)
-}
+// flushTimeout limits the time for removing ended operations from their Leases during a stop. The next process resumes
+// those that remain, and finds their PersistentVolumes.
+const flushTimeout = 2 * time.Second
 
-// OperationEnded reports whether no Lease records the operation that created the volume of the claim. Until then the
-// volume must not be deleted, since a later process would create it again. It also returns true when waiting for the
-// API server is given up. If it returns false, the functions of OnOperationChange are called when that may have
-// changed. Safe for concurrent use.
-func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
-
-// VolumeEnded is OperationEnded for the operation of the claim that has this volume name. An orphaned one does not hold
-// back the PersistentVolume that its claim was bound to.
-func (c *Controller) VolumeEnded(claim types.UID, volumeName string) bool {
-	return c.operations.VolumeEnded(claim, volumeName)
-}
-
-// Retain must return nil before a PersistentVolume that was changed to Retain loses its finalizer; see
-// operations.Store.Retain. Safe for concurrent use.
-func (c *Controller) Retain(pv *corev1.PersistentVolume) error {
-	c.endForeignRecords(pv)
-	return c.operations.Retain(pv.Name)
-}
-
-// OnOperationChange registers a function that is called when the operation of a claim may have ended. It must be called
-// before Run.
-func (c *Controller) OnOperationChange(changed func(claim types.UID)) {
-	c.operationChanged = append(c.operationChanged, changed)
-}
-
-// operationListener queues claims when their operations change.
-type operationListener struct{ c *Controller }
-
-// Changed implements operations.Listener.
-func (l operationListener) Changed(claim types.UID) {
-	l.c.claims.Add(claim)
-	for _, changed := range l.c.operationChanged {
-		changed(claim)
+// Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is
+// recorded for the next process, or when work ends. It must be called once.
+func (c *Controller) Run(stop, work context.Context) error {
+	c.deletions.Start()
+	if err := c.listen(stop); err != nil {
+		return fmt.Errorf("provisioner: %w", err)
 	}
-}
+	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers) // check --serving looks for this line
 
-// Recovered implements operations.Listener.
-func (l operationListener) Recovered(op operations.Operation) {
-	l.c.states.Recovered.Put(op)
-	l.c.sourceLimiter.MarkBusy(op.Plan().Claim)
-	l.c.claims.Add(op.Claim.UID)
-}
-
-// Reported implements operations.Listener.
-func (l operationListener) Reported(lease *coordinationv1.Lease, reason error) {
-	l.c.leaseEvents.Eventf(lease, corev1.EventTypeWarning, "OperationNotReplayed",
-		"Driver %s does not continue the CreateVolume operation in this Lease: %v. "+
-			"A Lease that was restored from a backup may describe another cluster's volume. Look for its volume in the storage system, "+
-			"and delete it unless a PersistentVolume has it or somebody needs its data. Then delete the Lease", l.c.settings.Driver, reason)
-}
-
-// Waiting returns the claims that need a volume now, the oldest first. In node deployment it returns only those for
-// which this node is selected. Safe for concurrent use.
-func (c *Controller) Waiting() []*corev1.PersistentVolumeClaim {
-	var waiting []*corev1.PersistentVolumeClaim
-	for _, claim := range c.informers.UnboundClaims() {
-		if c.needsVolume(claim) && (c.node == "" || claim.Annotations[wellknown.AnnSelectedNode] == c.node) {
-			waiting = append(waiting, claim)
-		}
-	}
-	return waiting
-}
-
-func (c *Controller) needsVolume(claim *corev1.PersistentVolumeClaim) bool {
-	return c.settings.Need(provisioning.Candidate{
-		Claim: claim, Class: c.cache.Class(volume.ClassName(claim)), ExistingPV: c.reader.ExistingPV(claim),
-	}).Need == provisioning.NewVolume
-}
-
-// Progress returns the claim with that UID if it still needs a volume or has an outstanding one, otherwise nil. calling
-// reports whether a CreateVolume call is running. Safe for concurrent use.
-func (c *Controller) Progress(uid types.UID) (claim *corev1.PersistentVolumeClaim, calling bool) {
-	claim = c.informers.ClaimByUID(uid)
-	state := c.states.Get(uid)
-	if claim == nil || (!provisioning.Outstanding(state) && !c.needsVolume(claim)) {
-		return nil, false
-	}
-	_, calling = state.(provisioning.Creating)
-	return claim, calling
-}
-
-// UpcomingVolumes returns the volumes of other claims that are about to get a PersistentVolume, or whose
-// PersistentVolume the cache does not have yet, and that may have the data of v. Call it before the cache is read.
-// Safe for concurrent use.
-func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume {
-	return c.sharing.Upcoming(v, claim)
-}
-
-// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with the
-// handle; "" if there is none. Safe for concurrent use.
-func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
-	if upcoming := c.UpcomingVolumes(provisioning.Volume{Handle: handle}, claim); len(upcoming) > 0 {
-		return upcoming[0].Name
-	}
-	return ""
-}
-
-// Circumstances returns what this controller knows about a pending claim that may get an earlier volume. It sends no
-// request. Safe for concurrent use.
-func (c *Controller) Circumstances(claim types.UID) rebind.Circumstances {
-	return c.rebinder.Circumstances(claim)
+	storing, stopStore := context.WithCancel(work)
+	var store sync.WaitGroup
+	store.Go(func() { c.operations.Run(storing) })
+	var workers sync.WaitGroup
+	workers.Go(func() {
+		c.finalizers.Ask(stop) // before the first PersistentVolume is created, and while the store reads the Leases
+		c.awaitRecovered(stop)
+		c.claims.Run(stop, work, c.syncClaim)
+	})
+	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
+	workers.Go(func() { c.sources.Run(stop, work) })
+	workers.Go(func() { c.causes.Run(stop) })
+	<-stop.Done()
+	c.sourceLimiter.Drain()
+	stopped := make(chan struct{})
+	go func() { workers.Wait(); close(stopped) }()
+	loop.Finish(work, stopped, c.unfinished(work))
+	<-stopped
+	c.events.Stop()
+	c.operations.Release()
+	flushing, cancel := context.WithTimeout(work, flushTimeout)
+	defer cancel()
+	c.operations.Flush(flushing)
+	stopStore()
+	store.Wait()
+	c.reportUnfinished(work)
+	return nil
 }

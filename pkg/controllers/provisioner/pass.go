@@ -32,39 +32,6 @@ type pass struct {
 	awaitsPV bool
 }
 
-func (c *Controller) newPass(uid types.UID) *pass {
-	p := &pass{uid: uid, start: time.Now(), state: c.states.Get(uid)}
-	c.readClaim(p)
-	p.claim = cmp.Or(provisioning.ClaimOf(p.state), p.cached)
-	if s, ok := p.state.(provisioning.Unsaved); ok {
-		p.handle = s.Handle
-	}
-	return p
-}
-
-func (c *Controller) readClaim(p *pass) {
-	p.caughtUp = c.cache.CaughtUp(cluster.Claims) // first: the cache may catch up after it was read
-	p.cached = c.informers.ClaimByUID(p.uid)
-}
-
-// operation returns the operation of the state; zero for none.
-func (p *pass) operation() provisioning.Operation {
-	op, _ := provisioning.OperationOf(p.state)
-	return op
-}
-
-// currentClaim returns the claim from the cache or, until that has caught up, from the API server; nil if it is gone.
-func (c *Controller) currentClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
-	if p.caughtUp {
-		return p.cached, nil
-	}
-	return c.liveClaim(ctx, p)
-}
-
-func (c *Controller) liveClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
-	return c.reader.Claim(ctx, p.claim.Namespace, p.claim.Name, p.uid)
-}
-
 // withPass calls f while it holds the lock of the claim's volume. If another worker holds the lock, it returns at once,
 // and retry is called when the lock is released. If f panics, the state of the claim is changed to one that can be
 // continued; the caller recovers.
@@ -98,25 +65,43 @@ func (c *Controller) lockName(uid types.UID) string {
 	return name
 }
 
-// forgetDeleted drops the state of a deleted claim without an operation: its delete event may have come during the
-// pass, before there was a state to wake it for.
-func (c *Controller) forgetDeleted(ctx context.Context, p *pass) {
+func (c *Controller) newPass(uid types.UID) *pass {
+	p := &pass{uid: uid, start: time.Now(), state: c.states.Get(uid)}
 	c.readClaim(p)
-	switch s, saved := p.state.(provisioning.Saved); {
-	case p.cached != nil, provisioning.Outstanding(p.state), p.awaitsPV:
-	case saved && c.cache.PV(s.PV) == nil: // The state is still needed; see forgetSaved.
-		c.claims.AddAfter(p.uid, recheckAfter)
-	default:
-		c.notNeeded(ctx, p)
+	p.claim = cmp.Or(provisioning.ClaimOf(p.state), p.cached)
+	if s, ok := p.state.(provisioning.Unsaved); ok {
+		p.handle = s.Handle
 	}
-	c.forgetEvents(p.uid, p.state, p.cached)
+	return p
 }
 
-// forgetEvents drops the recorded events of the claim if its PersistentVolume is saved, or if the claim is deleted or
-// bound and has no outstanding volume.
-func (c *Controller) forgetEvents(uid types.UID, state provisioning.State, claim *corev1.PersistentVolumeClaim) {
-	_, saved := state.(provisioning.Saved)
-	if saved || (!provisioning.Outstanding(state) && (claim == nil || claim.Spec.VolumeName != "")) {
-		c.events.Forget(uid)
+func (c *Controller) readClaim(p *pass) {
+	p.caughtUp = c.cache.CaughtUp(cluster.Claims) // first: the cache may catch up after it was read
+	p.cached = c.informers.ClaimByUID(p.uid)
+}
+
+// operation returns the operation of the state; zero for none.
+func (p *pass) operation() provisioning.Operation {
+	op, _ := provisioning.OperationOf(p.state)
+	return op
+}
+
+// currentClaim returns the claim from the cache or, until that has caught up, from the API server; nil if it is gone.
+func (c *Controller) currentClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
+	if p.caughtUp {
+		return p.cached, nil
 	}
+	return c.liveClaim(ctx, p)
+}
+
+// currentPV is currentClaim for a PersistentVolume.
+func (c *Controller) currentPV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
+	if c.cache.CaughtUp(cluster.PVs) {
+		return c.cache.PV(name), nil
+	}
+	return c.reader.PV(ctx, name)
+}
+
+func (c *Controller) liveClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
+	return c.reader.Claim(ctx, p.claim.Namespace, p.claim.Name, p.uid)
 }

@@ -83,10 +83,3 @@ func (c *Controller) isStillWanted(before, after *corev1.PersistentVolumeClaim, 
 	// updates the claim faster than a Lease can be written would keep it from ever getting a volume.
 	return claimstate.SameRequest(before, after)
 }
-
-// endForeignRecords ends the records that other processes have of the volume of a PersistentVolume.
-func (c *Controller) endForeignRecords(pv *corev1.PersistentVolume) {
-	if c.instance.Owns(pv) {
-		c.operations.VolumeSaved(pv.Name)
-	}
-}

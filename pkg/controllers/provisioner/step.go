@@ -6,8 +6,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/trace"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // step changes the state of the claim according to the input, and executes the resulting actions until one has no
@@ -77,43 +75,4 @@ func requeue(r provisioning.Requeue) loop.Result {
 	case provisioning.DelayBackoff:
 	}
 	return loop.Requeue()
-}
-
-// notNeeded drops the state of a claim that needs no volume.
-func (c *Controller) notNeeded(ctx context.Context, p *pass) loop.Result {
-	if p.state == nil {
-		return loop.Done()
-	}
-	if c.ownership != nil {
-		c.ownership.Forget(p.uid)
-	}
-	return c.step(ctx, p, provisioning.NotNeeded{})
-}
-
-// fail reports an attempt that failed before the driver was called, and calls step.
-func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
-	return c.step(ctx, p, c.reportFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err}))
-}
-
-// The names of spans.
-const (
-	spanProvision = "provision" // an attempt to create the volume
-	spanPlan      = "plan"      // the reads and decisions of an attempt
-	spanSave      = "save"      // a retry to save the PersistentVolume
-)
-
-// claimSpan starts a span in the trace of the claim. The span is nil without tracing.
-func (c *Controller) claimSpan(ctx context.Context, name string, p *pass) (context.Context, *trace.Span) {
-	if c.tracer == nil {
-		return ctx, nil
-	}
-	claim := p.claim
-	pvName, _ := c.settings.ClaimVolumeName(claim)
-	if plan := p.operation().Plan; plan != nil {
-		pvName = plan.VolumeName() // the flags may have changed since
-	}
-	return c.tracer.Start(ctx, name, trace.Subject{
-		UID: string(claim.UID), Namespace: claim.Namespace, Claim: claim.Name, PV: pvName, Class: volume.ClassName(claim),
-		Driver: c.settings.Driver,
-	})
 }

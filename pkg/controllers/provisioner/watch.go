@@ -4,75 +4,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"sync"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// flushTimeout limits the time for removing ended operations from their Leases during a stop. The next process resumes
-// those that remain, and finds their PersistentVolumes.
-const flushTimeout = 2 * time.Second
-
-// readyTimeout limits the wait for the operations of earlier processes before the first claim is processed.
-const readyTimeout = 5 * time.Second
-
-// Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is
-// recorded for the next process, or when work ends. It must be called once.
-func (c *Controller) Run(stop, work context.Context) error {
-	c.deletions.Start()
-	if err := c.listen(stop); err != nil {
-		return fmt.Errorf("provisioner: %w", err)
-	}
-	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers) // check --serving looks for this line
-
-	storing, stopStore := context.WithCancel(work)
-	var store sync.WaitGroup
-	store.Go(func() { c.operations.Run(storing) })
-	var workers sync.WaitGroup
-	workers.Go(func() {
-		c.finalizers.Ask(stop) // before the first PersistentVolume is created, and while the store reads the Leases
-		c.awaitRecovered(stop)
-		c.claims.Run(stop, work, c.syncClaim)
-	})
-	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
-	workers.Go(func() { c.sources.Run(stop, work) })
-	workers.Go(func() { c.causes.Run(stop) })
-	<-stop.Done()
-	c.sourceLimiter.Drain()
-	stopped := make(chan struct{})
-	go func() { workers.Wait(); close(stopped) }()
-	loop.Finish(work, stopped, c.unfinished(work))
-	<-stopped
-	c.events.Stop()
-	c.operations.Release()
-	flushing, cancel := context.WithTimeout(work, flushTimeout)
-	defer cancel()
-	c.operations.Flush(flushing)
-	stopStore()
-	store.Wait()
-	c.reportUnfinished(work)
-	return nil
-}
-
-// awaitRecovered waits for the operations of earlier processes, so that they are resumed before new ones from the same
-// source begin.
-func (c *Controller) awaitRecovered(ctx context.Context) {
-	if c.recording {
-		ctx, cancel := context.WithTimeout(ctx, readyTimeout)
-		defer cancel()
-		c.operations.Ready(ctx)
-	}
-}
 
 // listen registers the event handlers. They fill the queues.
 func (c *Controller) listen(ctx context.Context) error {
@@ -125,21 +66,6 @@ func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 		c.claims.Add(old.UID)
 	}
 	c.forgetEvents(old.UID, state, nil)
-}
-
-// isOfOtherNode reports in node deployment whether another node is selected for the claim, and counts the claim as
-// ignored. Queueing it would waste a worker, since each instance gets the events of all claims.
-func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
-	selected := claim.Annotations[wellknown.AnnSelectedNode]
-	if c.node == "" || selected == "" || selected == c.node {
-		return false
-	}
-	if c.contender != nil {
-		c.contender.Taken(claim)
-	}
-	c.ownership.Forget(claim.UID)
-	c.metrics.ignored(claim, provisioning.IgnoredNode)
-	return true
 }
 
 // onPV ends the operations of a new PersistentVolume's volume, which another process may have saved. It queues the

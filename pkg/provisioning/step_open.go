@@ -100,6 +100,70 @@ func StandingOf(
 	return Living
 }
 
+func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []Action) {
+	switch in := in.(type) {
+	case Observed:
+		return m.observed(s, in, now)
+	case Retried:
+		return m.retried(s.Operation, in, now)
+	case NodeUnset:
+		return s, afterNodeUnset(in)
+	case Abandoned:
+		return m.abandon(s.Operation, in.Reason, in.Cause)
+	case Failed:
+		return s, []Action{RecordEvent{EventFailed(in.Err)}, Requeue{}}
+	case PVExists:
+		actions := []Action{EndOperation{m.holdUntil(s.Operation)}, ReleaseSource{s.Plan}, Requeue{Delay: DelayExactly}}
+		return Saved{Claim: s.Plan.Claim, PV: in.Name}, actions
+	case VolumeInUse: // the directory is deleted with that PersistentVolume, so nothing leaks
+		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
+	case OperationEnded:
+		return nil, m.operationEnded(in, s.Operation, "")
+	case Stuck:
+		actions := []Action{Requeue{Delay: DelayExactly, After: reportStuckEvery}}
+		if now.Sub(s.ReportedAt) >= reportStuckEvery {
+			s.ReportedAt = now
+			actions = append(actions, RecordEvent{EventStuck(m.Driver, s.Plan.VolumeName(), in.Cause)})
+		}
+		return s, actions
+	}
+	return s, nil
+}
+
+// recovered continues the operation of an earlier process.
+func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
+	op := Operation{Plan: in.Plan, Recorded: !in.Unprotected, Recovered: true, Progress: in.Progress}
+	if in.PV == "" || in.Progress.CutOff { // a process that has saved the PersistentVolume had no call running
+		op = op.cutOff(in.Takeover.CutOffAt)
+	}
+	hold, finished := m.holdUntil(op), !in.Progress.EndsAt.IsZero()
+	if finished && in.Progress.EndsAt.Before(hold) { // a restart does not prolong the wait
+		hold = in.Progress.EndsAt
+	}
+	switch {
+	case in.PV != "":
+		return Saved{Claim: in.Plan.Claim, PV: in.PV}, []Action{EndOperation{hold}, ReleaseSource{in.Plan}}
+	case finished: // somebody has removed the PersistentVolume since, and may have kept the volume
+		return nil, []Action{EndOperation{}, ReleaseSource{in.Plan}}
+	}
+	// Until the driver answers, it is assumed to be busy with an earlier call.
+	op.Calls, op.BusySince = unknownCalls(now), now
+	op.Progress.Open = true
+	delayEnds := in.Takeover.At.Add(min(m.CreateTimeout(in.Plan.Request), maxTakeoverDelay))
+	if in.Takeover.OtherPod {
+		op.notBefore = delayEnds
+	}
+	// If the driver has responded to every call, as it does during an outage of its backend, the next call probably starts
+	// the restore. A snapshotter that has restarted with us may be about to delete the snapshot, and some drivers no longer
+	// find a volume once its source is gone. Nobody is waiting for an orphan, so it lets the snapshotter go first.
+	respondedToAll := in.Progress.Open && !in.Progress.CutOff
+	if respondedToAll && in.Plan.Request.GetVolumeContentSource().GetSnapshot() != nil {
+		op.orphanNotBefore = delayEnds
+	}
+	// The source keeps its finalizer for now, but is watched from here on.
+	return Uncertain{op}, []Action{ReleaseSource{in.Plan}}
+}
+
 // observed decides the next attempt of an open operation.
 func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Action) {
 	spacing := m.Spacing(s.Plan)

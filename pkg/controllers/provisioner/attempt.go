@@ -1,0 +1,125 @@
+package provisioner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// attempt plans the request for a new volume and begins the operation.
+func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.StorageClass) loop.Result {
+	claim := p.claim
+	ctx, span := c.claimSpan(ctx, spanProvision, p)
+	defer span.End()
+	reading, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	facts, plan, err := c.plan(reading, claim, class)
+	if reading.Err() != nil {
+		return loop.Requeue() // the stop has canceled the requests; the next process repeats them
+	}
+	c.causes.Observe(facts, err)
+	if outcome.Of(err) == outcome.NotOurs {
+		span.Fail(err)
+		c.metrics.provisionFailed(claim)
+		c.metrics.ignored(claim, provisioning.IgnoredPopulator)
+		return c.step(ctx, p, provisioning.Ignored{
+			Claim: claim, Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name},
+		})
+	}
+	if err == nil && !c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{}) {
+		return loop.Wait()
+	}
+	c.events.Record(claim, provisioning.EventProvisioning(claim))
+	if err != nil {
+		return c.fail(ctx, p, err)
+	}
+	p.secret, err = c.prepare(ctx, plan, facts.Snapshot, false)
+	switch {
+	case errors.Is(err, errStopped):
+		return loop.Requeue()
+	case err != nil:
+		return c.fail(ctx, p, err)
+	}
+	return c.step(ctx, p, provisioning.Planned{Plan: plan})
+}
+
+// plan reads the facts and makes the plan. It has no side effects.
+func (c *Controller) plan(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (provisioning.Facts, *provisioning.Plan, error) {
+	ctx, span := trace.Child(ctx, spanPlan)
+	defer span.End()
+	facts := c.reader.Facts(ctx, claim, class, provisioning.Placement{Node: volume.SelectedNode(claim)})
+	plan, _, err := provisioning.MakePlan(facts, c.settings)
+	span.Fail(err)
+	return facts, plan, err
+}
+
+// errStopped means that a stop has canceled the attempt before the driver was called.
+var errStopped = errors.New("the process is stopping")
+
+// prepare reads the secret and adds the finalizer to the source, before the operation is recorded and the driver is
+// called. asRead is the source snapshot if this attempt has read it, otherwise nil. outstanding is true if the volume
+// may exist already. The error is errStopped if a stop cancels the requests of a worker. The requests of the tasks of a
+// stop are not canceled.
+func (c *Controller) prepare(
+	ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool,
+) (*corev1.Secret, error) {
+	ctx, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	secret, err := c.readSecret(ctx, plan)
+	// The secret comes first, so that a claim without one does not hold its source.
+	if err != nil {
+		err = provisioning.WithReason(provisioning.ReasonSecret, err)
+	} else if err = c.sources.Protect(ctx, plan, asRead, outstanding); err != nil {
+		err = provisioning.WithReason(provisioning.ReasonSource, err)
+	}
+	if err != nil && ctx.Err() != nil {
+		return nil, errStopped
+	}
+	return secret, err
+}
+
+// readSecret returns the secret for the calls, nil if the plan has none.
+func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*corev1.Secret, error) {
+	ref := plan.Secrets.Provisioner
+	if ref == nil {
+		return nil, nil //nolint:nilnil // there is none
+	}
+	secret, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
+	if err != nil {
+		return nil, fmt.Errorf("read provisioner secret %s in namespace %s: %w", ref.Name, ref.Namespace, err)
+	}
+	return secret, nil
+}
+
+// fail reports an attempt that failed before the driver was called, and calls step.
+func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
+	return c.step(ctx, p, c.reportFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err}))
+}
+
+// reportFailure logs and counts a failed attempt. It returns its input.
+func (c *Controller) reportFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
+	class, reason, result := volume.ClassName(in.Claim), provisioning.ReasonOf(in.Err), outcome.Of(in.Err)
+	klog.FromContext(ctx).Error(in.Err, "Cannot provision the PVC",
+		"class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())
+	trace.Fail(ctx, in.Err)
+	c.metrics.provisionFailed(in.Claim)
+	c.metrics.attemptFailed(in.Claim, reason)
+	if in.Call != nil || result == outcome.Failed || result == outcome.Reschedule {
+		c.observer.CreateFailed(class)
+	}
+	return in
+}

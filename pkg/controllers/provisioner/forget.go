@@ -1,0 +1,95 @@
+package provisioner
+
+import (
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// recheckAfter is the delay before a check is repeated because the cache lags behind the API server.
+const recheckAfter = time.Second
+
+// forgetSaved drops the state of a claim that is bound or gone, but not before the cache has its PersistentVolume. Until
+// then only the state tells the deleter, and other claims, that the volume and its directory are in use.
+func (c *Controller) forgetSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
+	if c.cache.PV(s.PV) != nil {
+		return c.notNeeded(ctx, p)
+	}
+	p.awaitsPV = true
+	if claim := p.cached; claim != nil && claim.Spec.VolumeName == s.PV && claim.Status.Phase != corev1.ClaimLost {
+		return loop.RequeueAfter(recheckAfter) // The claim shows that it exists, which saves a request.
+	}
+	// It may have come and gone, and then the cache never gets it.
+	if pv, err := c.reader.PV(ctx, s.PV); err != nil || pv != nil {
+		return loop.Requeue() // onPV ends the backoff if the cache gets it.
+	}
+	return c.notNeeded(ctx, p)
+}
+
+// notNeeded drops the state of a claim that needs no volume.
+func (c *Controller) notNeeded(ctx context.Context, p *pass) loop.Result {
+	if p.state == nil {
+		return loop.Done()
+	}
+	if c.ownership != nil {
+		c.ownership.Forget(p.uid)
+	}
+	return c.step(ctx, p, provisioning.NotNeeded{})
+}
+
+// needsNewVolume reports whether the claim needs another volume: its PersistentVolume was saved but does not exist any
+// more, and the claim is neither bound nor being deleted. If not, next is the result for the key. It asks the API
+// server before it returns true, since the caches may lag behind.
+func (c *Controller) needsNewVolume(
+	ctx context.Context, s provisioning.Saved, claim *corev1.PersistentVolumeClaim,
+) (needed bool, next loop.Result) {
+	// The claim is queued when its PersistentVolume is deleted or bound. One of another claim is of no use to it.
+	if pv := c.cache.PV(s.PV); pv != nil {
+		return pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != claim.UID, loop.Done()
+	}
+	pv, err := c.reader.PV(ctx, s.PV)
+	switch {
+	case err != nil:
+		return false, loop.Requeue()
+	case pv != nil:
+		return false, loop.RequeueAfter(recheckAfter)
+	}
+	live, err := c.reader.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
+	switch {
+	case err != nil:
+		return false, loop.Requeue()
+	case live == nil || live.Spec.VolumeName != "" || live.DeletionTimestamp != nil:
+		// The state is kept, because the cache may still have an older version of the claim. The event for the newer one
+		// queues the claim.
+		return false, loop.Done()
+	}
+	return true, loop.Done()
+}
+
+// forgetDeleted drops the state of a deleted claim without an operation: its delete event may have come during the
+// pass, before there was a state to wake it for.
+func (c *Controller) forgetDeleted(ctx context.Context, p *pass) {
+	c.readClaim(p)
+	switch s, saved := p.state.(provisioning.Saved); {
+	case p.cached != nil, provisioning.Outstanding(p.state), p.awaitsPV:
+	case saved && c.cache.PV(s.PV) == nil: // The state is still needed; see forgetSaved.
+		c.claims.AddAfter(p.uid, recheckAfter)
+	default:
+		c.notNeeded(ctx, p)
+	}
+	c.forgetEvents(p.uid, p.state, p.cached)
+}
+
+// forgetEvents drops the recorded events of the claim if its PersistentVolume is saved, or if the claim is deleted or
+// bound and has no outstanding volume.
+func (c *Controller) forgetEvents(uid types.UID, state provisioning.State, claim *corev1.PersistentVolumeClaim) {
+	_, saved := state.(provisioning.Saved)
+	if saved || (!provisioning.Outstanding(state) && (claim == nil || claim.Spec.VolumeName != "")) {
+		c.events.Forget(uid)
+	}
+}

@@ -1,0 +1,121 @@
+package provisioning
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Action) {
+	op := s.Operation
+	switch in := in.(type) {
+	case Recorded:
+		s.Recorded = !in.Unprotected
+		return s, []Action{CreateVolume{}}
+	case Withdrawn:
+		return Uncertain(s), []Action{Requeue{}}
+	case Created:
+		op.Calls, op.BusySince, op.rejected = Calls{}, time.Time{}, rejectedPV{}
+		return Unsaved{Operation: op, PV: in.PV, Handle: in.Handle}, []Action{SavePV{}}
+	case Failed:
+		return m.callFailed(op, in, now)
+	case VolumeInUse:
+		return m.volumeInUse(op.Plan, in, now)
+	case Abandoned:
+		return m.abandon(op, in.Reason, in.Cause)
+	case Interrupted:
+		op.Calls, op.Progress.Open = unknownCalls(now), true
+		return Uncertain{op.cutOff(now)}, []Action{Requeue{}}
+	}
+	return s, nil
+}
+
+// callFailed handles a CreateVolume call that failed or was not sent.
+func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Action) {
+	if in.Call != nil {
+		op.Calls = op.Calls.after(*in.Call, now)
+		op.BusySince = since(op.BusySince, outcome.Busy(in.Err), now)
+		if in.Call.CutOff {
+			op = op.cutOff(now)
+		}
+	}
+	if !op.Calls.Unanswered {
+		return m.failed(in, op.Plan, now)
+	}
+	op.Progress.Open = true
+	op.Progress.OrphanedSince = since(op.Progress.OrphanedSince, in.Deleted, now)
+	event, next := EventFailed(in.Err), Action(Requeue{})
+	switch {
+	case in.Call == nil:
+	case op.returnsToRejected(in, m.Spacing(op.Plan)):
+		return op.returnToRejected(in.Err)
+	case in.Deleted && op.Calls.settledBy(*in.Call, m.Spacing(op.Plan)):
+		return m.abandon(op, ReportFailed, fmt.Sprintf("the PVC no longer needs it, and the last call failed: %v", in.Err))
+	case in.Deleted:
+	case in.Call.Outcome == outcome.Reschedule:
+		next = UnsetNode{op.Plan.SelectedNode}
+	case !op.repeatUntil.IsZero() && op.mustRepeatRecordedRequest(now):
+		event, next = eventRepeatsOutdated(in.Err), Requeue{Delay: delayAfter(in.Err)}
+	case !op.nodeGoneSince.IsZero(): // the claim is rescheduled then, however long its backoff is
+		next = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
+	case op.Calls.LastFinal && outcome.Slow(in.Err):
+		op.Blocked, event = m.blocked(op.Plan, in, now), eventInfeasible(in.Err)
+	case in.Call.Code == codes.AlreadyExists && op.Progress.Replaced:
+		event = eventEarlierVolume(op.Progress, in.Err)
+	default:
+		next = Requeue{Delay: delayAfter(in.Err)}
+	}
+	return Uncertain{op}, []Action{RecordEvent{event}, next}
+}
+
+// failed handles a failure after which no call is running and no volume exists. plan is that of the operation; nil for none.
+func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) {
+	var actions []Action
+	node := volume.SelectedNode(in.Claim)
+	if plan != nil {
+		actions, node = append(actions, EndOperation{}), plan.SelectedNode
+	}
+	switch {
+	// This comes first, because a request that is invalid on one node may be valid on the node of its source.
+	case outcome.Of(in.Err) == outcome.Reschedule && node != "":
+		return AwaitingNode{Claim: in.Claim, Node: node}, append(actions, RecordEvent{EventFailed(in.Err)}, UnsetNode{node})
+	case outcome.Slow(in.Err) && plan != nil:
+		return m.blocked(plan, in, now), append(actions, RecordEvent{eventInfeasible(in.Err)}, Requeue{})
+	}
+	return nil, append(actions, RecordEvent{EventFailed(in.Err)}, Requeue{Delay: delayAfter(in.Err)})
+}
+
+func (m Machine) blocked(plan *Plan, in Failed, now time.Time) Blocked {
+	return Blocked{Plan: plan, Until: now.Add(backoff.Pause(m.RetryMax)), SecretVersion: in.SecretVersion}
+}
+
+// volumeInUse ends an operation for which the driver has returned another claim's volume, or one that may be imported.
+// The driver has just one volume under that name, so an earlier call that got no answer cannot have made a second.
+func (m Machine) volumeInUse(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
+	err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
+	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err, SecretVersion: in.SecretVersion}, plan, now)
+	if plan.MayBeImported(in.Err) { // The report comes first, so that a crash cannot lose both it and the record.
+		actions = append([]Action{m.reportTooSmall(plan, in.Err)}, actions...)
+	}
+	return next, append(actions, ReleaseSource{plan})
+}
+
+func delayAfter(err error) Delay {
+	if outcome.Busy(err) {
+		return DelayBusy
+	}
+	return DelayBackoff
+}
+
+// cutOff returns the operation after a call that was cut off at that time; zero for none.
+func (op Operation) cutOff(at time.Time) Operation {
+	if !at.IsZero() {
+		op.cutOffAt, op.Progress.CutOff = at, true
+	}
+	return op
+}

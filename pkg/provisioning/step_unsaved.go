@@ -1,0 +1,89 @@
+package provisioning
+
+import (
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+)
+
+func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Action) {
+	switch in := in.(type) {
+	case PVExists:
+		return Saved{Claim: s.Plan.Claim, PV: in.Name}, m.saved(s, in)
+	case PVRefused:
+		return m.refused(s, in, now)
+	case Observed:
+		return s.reopen()
+	case Recorded: // The operation has returned to its rejected PersistentVolume.
+		s.Recorded = !in.Unprotected
+		return s, []Action{SavePV{}}
+	case VolumeInUse:
+		return m.volumeInUse(s.Plan, in, now)
+	case VolumeExtra:
+		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)
+		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)
+	case VolumeDeleted:
+		if in.Err != nil {
+			delay := backoff.Delay(time.Second, m.RetryMax, s.failedDeletes)
+			s.failedDeletes++
+			return s, []Action{Requeue{Delay: DelayExactly, After: delay}}
+		}
+		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
+	case Abandoned:
+		return m.abandon(s.Operation, in.Reason, in.Cause)
+	case OperationEnded:
+		return nil, m.operationEnded(in, s.Operation, s.Handle)
+	case Withdrawn, Interrupted:
+		return s, []Action{Requeue{}}
+	}
+	return s, nil
+}
+
+func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
+	switch {
+	case in.Retained:
+		actions = append(actions, m.reportUnattended(s.Plan, s.Handle))
+	case in.Orphaned && s.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
+		actions = append(actions, m.reportRetained(s.Plan, s.Handle))
+	}
+	actions = append(actions, EndOperation{m.holdUntil(s.Operation)})
+	if in.Claim != nil {
+		actions = append(actions, RecordEvent{eventSucceeded(in.Name)})
+	}
+	if in.Claim == nil || in.Claim.Spec.VolumeName != "" { // this may have been the last update of the claim
+		actions = append(actions, Requeue{Delay: DelayExactly})
+	}
+	return append(actions, ReleaseSource{s.Plan})
+}
+
+// refused handles a PersistentVolume that the API server does not accept. It is retried while the claim lives. If the claim
+// is deleted and the reclaim policy is Delete, the volume is deleted.
+func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Action) {
+	s.Progress = s.Progress.withUnsavedVolume()
+	s.RefusedSince = since(s.RefusedSince, in.Unwanted, now)
+	s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, in.Orphaned, now)
+	switch {
+	case in.Unwanted && in.Invalid, hasLasted(s.RefusedSince, refusedFor, now):
+		return m.discard(s, DeleteVolume{}, in.Err, now)
+	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
+		return m.abandon(s.Operation, ReportExpired, fmt.Sprintf("the PersistentVolume could not be saved for 24 hours: %v", in.Err))
+	}
+	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, in.Err)}, Requeue{}}
+}
+
+// discard deletes a volume that gets no PersistentVolume because of cause.
+func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time.Time) (State, []Action) {
+	next := Action(deletion)
+	switch until := m.holdUntil(s.Operation); {
+	case s.Progress.Unattended:
+		return m.abandon(s.Operation, ReportUnattended, fmt.Sprintf("%v; and %v", ErrUnattended, cause))
+	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
+		return m.abandon(s.Operation, ReportExpired, fmt.Sprintf("the volume could not be deleted for 24 hours; and %v", cause))
+	case now.Before(until):
+		next = Requeue{Delay: DelayExactly, After: until.Sub(now)}
+	}
+	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, cause)}, next}
+}
