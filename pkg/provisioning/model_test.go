@@ -201,3 +201,19 @@ func TestModelEndsOrphanedOperations(t *testing.T) {
 		return wrong
 	})
 }
+
+// The controller feeds only one result back, so no action may follow one that has a result.
+func TestOnlyTheLastActionHasAResult(t *testing.T) {
+	withResult := names([]Action{RecordOperation{}, PrepareCall{}, CreateVolume{}, SavePV{}, DeleteVolume{}, UnsetNode{}})
+	inAllStates(t, func(m *model, i int) string {
+		for _, e := range m.edges[i] {
+			_, actions := machine.Step(m.worlds[i].state, e.input, epoch)
+			for n := range len(actions) - 1 {
+				if slices.Contains(withResult, nameOf(actions[n])) {
+					return fmt.Sprintf("the actions are %s when %s", names(actions), e.name)
+				}
+			}
+		}
+		return ""
+	})
+}

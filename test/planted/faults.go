@@ -80,7 +80,7 @@ var otherFaults = []fault{
 	}},
 	// It gives a claim the volume of another one when the driver cuts names.
 	{"TakenVolumeSaved", []suite{{e2e, "^TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames$"}, stories}, []shortcut{
-		{sharing, "RefuseTakenVolume", "nil"},
+		{sharing, "WithholdIfTaken", "nil"},
 	}},
 
 	inRestart("HeldVolumeNotRetained", "retainHeld", "step{}"),

@@ -23,14 +23,15 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	claim := p.claim
 	ctx, span := c.claimSpan(ctx, spanProvision, p)
 	defer span.End()
+
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 	facts, plan, err := c.plan(reading, claim, class)
 	if reading.Err() != nil {
 		return loop.Requeue() // the stop has canceled the requests; the next process repeats them
 	}
-	c.causes.Observe(facts, err)
-	if outcome.Of(err) == outcome.NotOurs {
+	c.causes.Observe(facts, err)            // If an object is missing, this queues the claim when it appears.
+	if outcome.Of(err) == outcome.NotOurs { // A volume populator handles this data source.
 		span.Fail(err)
 		c.metrics.provisionFailed(claim)
 		c.metrics.ignored(claim, provisioning.IgnoredPopulator)
@@ -38,6 +39,7 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 			Claim: claim, Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name},
 		})
 	}
+
 	if err == nil && !c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{}) {
 		return loop.Wait()
 	}
@@ -45,6 +47,7 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	if err != nil {
 		return c.fail(ctx, p, err)
 	}
+
 	p.secret, err = c.prepare(ctx, plan, facts.Snapshot, false)
 	switch {
 	case errors.Is(err, errStopped):
@@ -107,11 +110,11 @@ func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*
 
 // fail reports an attempt that failed before the driver was called, and calls step.
 func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
-	return c.step(ctx, p, c.reportFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err}))
+	return c.step(ctx, p, c.noteFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err}))
 }
 
-// reportFailure logs and counts a failed attempt. It returns its input.
-func (c *Controller) reportFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
+// noteFailure logs and counts a failed attempt. It returns its input.
+func (c *Controller) noteFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
 	class, reason, result := volume.ClassName(in.Claim), provisioning.ReasonOf(in.Err), outcome.Of(in.Err)
 	klog.FromContext(ctx).Error(in.Err, "Cannot provision the PVC",
 		"class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())

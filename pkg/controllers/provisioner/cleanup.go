@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -35,13 +36,7 @@ func (c *Controller) cleanUpUnusable(ctx context.Context, p *pass, call provisio
 		NameMayBeTruncated: c.sharing.NameMayBeTruncated(op.Plan, p.handle),
 	}
 	if leftover.Judge() != guard.Erase {
-		// A new leader learns of a deletion from the API server, before its cache does.
-		orphaned := provisioning.IsOrphaned(p.cached) || !op.Progress.OrphanedSince.IsZero()
-		in, report := c.sharing.KeepUnusable(ctx, leftover, orphaned)
-		if report != nil {
-			c.report(ctx, p, *report)
-		}
-		return in
+		return c.keepUnusable(ctx, p, leftover)
 	}
 
 	err := provisioning.ErrUnattended
@@ -96,7 +91,23 @@ func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.
 	if wouldBeDeleted && leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase {
 		return c.sharing.KeepUnlessSaved(ctx, s)
 	}
-	return c.createPV(ctx, p, s, orphaned)
+	return c.createPV(ctx, p, s, provisioning.Orphaned)
+}
+
+// keepUnusable ends the operation without deleting its volume.
+func (c *Controller) keepUnusable(ctx context.Context, p *pass, leftover guard.Leftover) provisioning.Input {
+	standing := provisioning.Living
+	// A new leader learns of a deletion from the API server, before its cache does.
+	knownAsOrphan := !leftover.Operation.Progress.OrphanedSince.IsZero()
+	if knownAsOrphan || claimstate.IsBoundOrDeleted(p.cached) {
+		standing = provisioning.Orphaned
+	}
+
+	in, report := c.sharing.KeepUnusable(ctx, leftover, standing)
+	if report != nil {
+		c.report(ctx, p, *report)
+	}
+	return in
 }
 
 func leftoverOf(s provisioning.Unsaved, kind guard.LeftoverKind) guard.Leftover {

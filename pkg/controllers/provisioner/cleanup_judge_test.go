@@ -21,7 +21,7 @@ func TestEveryDeletionAsksTheJudge(t *testing.T) {
 		return strings.HasSuffix(types.ExprString(exit.Cond), ".Judge() != guard.Erase")
 	}
 	// The ordinary path may save a PersistentVolume once it has sent orphans to the cleanup.
-	divertsOrphans := func(exit *ast.IfStmt) bool { return types.ExprString(exit.Cond) == "orphaned" }
+	divertsOrphans := func(exit *ast.IfStmt) bool { return types.ExprString(exit.Cond) == "standing == provisioning.Orphaned" }
 
 	for sink, protects := range map[string]func(*ast.IfStmt) bool{
 		"DeleteVolume":      asksJudge,

@@ -142,7 +142,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		instance:     cfg.Reader.Instance(),
 		busyWorkers:  semaphore.NewWeighted(int64(max(1, cfg.Workers))),
 	}
-	c.states = claimstate.New(func(claim types.UID) bool { return provisioning.IsOrphaned(c.informers.ClaimByUID(claim)) })
+	c.states = claimstate.New(func(claim types.UID) bool { return claimstate.IsBoundOrDeleted(c.informers.ClaimByUID(claim)) })
 	c.contender, _ = cfg.Ownership.(optional.Contender)
 	if c.metrics, err = newMetrics(cfg, c.states); err != nil {
 		return nil, err
@@ -213,7 +213,7 @@ func (c *Controller) newQueues(cfg Config) error {
 // flowOf returns the flow of a claim in the fair queue. Orphaned operations are background work.
 func (c *Controller) flowOf(uid types.UID) loop.Flow {
 	claim := c.informers.ClaimByUID(uid)
-	background := provisioning.IsOrphaned(claim)
+	background := claimstate.IsBoundOrDeleted(claim)
 	if op, found := c.states.Recovered.Get(uid); found {
 		return loop.Flow{Class: op.Class.Name, Namespace: op.Claim.Namespace, Background: background}
 	}
@@ -239,6 +239,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	storing, stopStore := context.WithCancel(work)
 	var store sync.WaitGroup
 	store.Go(func() { c.operations.Run(storing) })
+
 	var workers sync.WaitGroup
 	workers.Go(func() {
 		c.finalizers.Ask(stop) // before the first PersistentVolume is created, and while the store reads the Leases
@@ -248,12 +249,14 @@ func (c *Controller) Run(stop, work context.Context) error {
 	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
 	workers.Go(func() { c.sources.Run(stop, work) })
 	workers.Go(func() { c.causes.Run(stop) })
+
 	<-stop.Done()
 	c.sourceLimiter.Drain()
 	stopped := make(chan struct{})
 	go func() { workers.Wait(); close(stopped) }()
 	loop.Finish(work, stopped, c.unfinished(work))
 	<-stopped
+
 	c.events.Stop()
 	c.operations.Release()
 	flushing, cancel := context.WithTimeout(work, flushTimeout)

@@ -6,82 +6,90 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// createVolume calls the driver for the operation of the claim.
+// createVolume calls the driver, and counts the result. It normally returns Created.
 func (c *Controller) createVolume(ctx context.Context, p *pass) provisioning.Input {
-	claim, op := p.claim, p.operation()
-	var secretVersion string
-	if p.secret != nil {
-		secretVersion = p.secret.ResourceVersion
+	result := c.callCreate(c.withMigrated(ctx, p.operation().Plan.Translated), p)
+	created, ok := result.(provisioning.Created)
+	if !ok {
+		return c.createFailed(ctx, p, result)
 	}
 
-	result := c.callCreate(c.withMigrated(ctx, op.Plan.Translated), p)
-	switch in := result.(type) {
-	case provisioning.Created:
-		c.metrics.provisioned(claim, time.Since(p.start))
-		c.observer.VolumeCreated(in.PV.Spec.StorageClassName, in.PV.Spec.NodeAffinity)
-	case provisioning.Failed:
-		if in.Call == nil && op.Recorded && errors.Is(in.Err, outcome.ErrPostponed) {
-			return provisioning.Withdrawn{} // the leader lease is lost, and the next leader has the record
-		}
-		in.Claim, in.Deleted, in.SecretVersion = claim, provisioning.IsOrphaned(p.cached), secretVersion
-		return c.reportFailure(ctx, in)
-	case provisioning.VolumeInUse:
-		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: provisioning.WithReason(provisioning.ReasonBadVolume, in.Err)})
-		in.SecretVersion = secretVersion
-		return in
-	}
-	return result
+	c.metrics.provisioned(p.claim, time.Since(p.start))
+	c.observer.VolumeCreated(created.PV.Spec.StorageClassName, created.PV.Spec.NodeAffinity)
+	return created
 }
 
-// callCreate calls CreateVolume with the request of the plan. It returns Created, Failed, or the input for a volume that is
-// unusable and kept.
+// callCreate calls CreateVolume with the request of the plan.
 func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input {
-	var failed provisioning.Failed
-	op, secrets := p.operation(), cluster.SecretValues(p.secret)
-	plan := op.Plan
+	plan := p.operation().Plan
 	requirement, err := c.encoder.Compact(plan.Request.GetAccessibilityRequirements())
 	if err != nil {
-		failed.Err = fmt.Errorf("encode accessibility requirements: %w", err)
-		return failed
+		return provisioning.Failed{Err: fmt.Errorf("encode accessibility requirements: %w", err)}
 	}
+
 	start := time.Now()
-	resp, err := c.driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, secrets))
+	resp, err := c.driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, cluster.SecretValues(p.secret)))
 	c.readClaim(p)
-	known, classified := errors.AsType[*outcome.Error](err)
-	if classified && known.Outcome == outcome.Unchanged { // not sent
-		failed.Err = err
-		return failed
+	call, wasSent := describeCall(plan, start, err)
+	if !wasSent {
+		return provisioning.Failed{Err: err}
 	}
+
 	loop.ObserveCall(ctx, err)
-	failed.Call = &provisioning.Call{
-		Start: start, Outcome: outcome.OfCreate(err, plan.Reschedulable), Code: outcome.Code(err),
-		MayBeRunning: outcome.MayBeRunning(err), CutOff: classified && known.CutOff,
-	}
 	if err != nil {
-		failed.Err = c.withSourcePlace(plan, failed.Call.Outcome, err)
-		failed.Call.Outcome = outcome.Of(failed.Err)
-		return failed
+		return failedCall(call, c.withSourcePlace(plan, call.Outcome, err))
 	}
+	return c.acceptVolume(ctx, p, call, resp)
+}
+
+// acceptVolume checks the volume that the driver has returned, and builds its PersistentVolume.
+func (c *Controller) acceptVolume(ctx context.Context, p *pass, call provisioning.Call, resp *csi.CreateVolumeResponse) provisioning.Input {
+	plan := p.operation().Plan
 	p.handle = resp.GetVolume().GetVolumeId()
-	if failed.Err = c.sharing.CheckNotDeleted(plan, p.handle); failed.Err != nil {
-		failed.Call.Outcome = outcome.Of(failed.Err)
-		return failed
+	if err := c.sharing.CheckNotDeleted(plan, p.handle); err != nil {
+		return failedCall(call, err)
 	}
-	pv, unusable, err := c.settings.NewPV(plan, resp, c.translator)
+
+	pv, unusableHandle, err := c.settings.NewPV(plan, resp, c.translator)
 	switch {
-	case unusable != "":
-		return c.cleanUpUnusable(ctx, p, *failed.Call, err)
-	case err != nil:
-		return badVolume(*failed.Call, err)
+	case unusableHandle != "":
+		return c.cleanUpUnusable(ctx, p, call, err)
+	case err != nil: // The response has no handle, so there is nothing to clean up.
+		return badVolume(call, err)
 	}
+
 	c.warnIfUnreachable(p, pv, resp.GetVolume().GetAccessibleTopology())
 	return provisioning.Created{PV: pv, Handle: p.handle}
+}
+
+// describeCall tells the machine what the result of CreateVolume means.
+func describeCall(plan *provisioning.Plan, start time.Time, err error) (call provisioning.Call, wasSent bool) {
+	known, classified := errors.AsType[*outcome.Error](err)
+	if classified && known.Outcome == outcome.Unchanged {
+		return provisioning.Call{}, false
+	}
+	return provisioning.Call{
+		Start:        start,
+		Outcome:      outcome.OfCreate(err, plan.Reschedulable),
+		Code:         outcome.Code(err),
+		MayBeRunning: outcome.MayBeRunning(err),
+		CutOff:       classified && known.CutOff,
+	}, true
+}
+
+// failedCall returns the input for a call that counts as failed with err.
+func failedCall(call provisioning.Call, err error) provisioning.Failed {
+	call.Outcome = outcome.Of(err)
+	return provisioning.Failed{Call: &call, Err: err}
 }
 
 // badVolume returns the input for a call that has succeeded without a usable volume.
@@ -89,4 +97,28 @@ func badVolume(call provisioning.Call, err error) provisioning.Failed {
 	call.Outcome = outcome.Of(err)
 	call.MayBeRunning = call.Outcome == outcome.Background // The volume still exists.
 	return provisioning.Failed{Call: &call, Err: provisioning.WithReason(provisioning.ReasonBadVolume, err)}
+}
+
+// createFailed logs and counts a call that gave the claim no volume, and completes its input.
+func (c *Controller) createFailed(ctx context.Context, p *pass, result provisioning.Input) provisioning.Input {
+	var secretVersion string
+	if p.secret != nil {
+		secretVersion = p.secret.ResourceVersion
+	}
+
+	switch in := result.(type) {
+	case provisioning.Failed:
+		if in.Call == nil && p.operation().Recorded && errors.Is(in.Err, outcome.ErrPostponed) {
+			return provisioning.Withdrawn{} // The leader lease is lost, and the next leader has the record.
+		}
+		in.Claim = p.claim
+		in.Deleted = claimstate.IsBoundOrDeleted(p.cached)
+		in.SecretVersion = secretVersion
+		return c.noteFailure(ctx, in)
+	case provisioning.VolumeInUse:
+		c.noteFailure(ctx, provisioning.Failed{Claim: p.claim, Err: provisioning.WithReason(provisioning.ReasonBadVolume, in.Err)})
+		in.SecretVersion = secretVersion
+		return in
+	}
+	return result
 }

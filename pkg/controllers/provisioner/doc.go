@@ -1,10 +1,46 @@
-// Package provisioner creates a volume and a PersistentVolume for each claim that needs them. Its input are events of
-// claims; it calls CreateVolume, creates PersistentVolumes and records events. provisioning.Machine decides what
-// follows from an input; this package gathers the inputs and executes the actions. It never drops the state of a volume
-// that may exist without a report, and one worker at a time handles the volume of a claim.
+// Package provisioner creates a volume and a PersistentVolume for each claim (PVC) that needs them.
+// provisioning.Machine decides, and this package gathers its inputs and executes its actions.
 //
-// sync.go makes the first attempt for a claim, and open.go continues an operation that had no final answer. Both hand
-// over to step.go, whose actions are in record.go, create.go and save.go.
+// An operation is all CreateVolume calls for one claim. It is open (the state Uncertain) once a call has
+// ended without a final answer, and orphaned if its claim no longer needs the volume. The controller
+// never forgets a volume that may exist without reporting it to the administrator.
+//
+// # The ordinary path
+//
+// Read these files in order. Each begins with the function that a healthy claim passes.
+//
+//  1. watch.go queues the claim.
+//  2. sync.go decides whether it needs a volume, by the table needChecks in package provisioning.
+//  3. pass.go holds the volume's lock and the worker's view of the claim meanwhile.
+//  4. attempt.go plans the request and reads the Secret.
+//  5. step.go runs the state machine, which calls the next three files.
+//  6. record.go records the operation in a Lease, so that it survives a crash.
+//  7. create.go calls CreateVolume.
+//  8. save.go creates the PersistentVolume.
+//  9. forget.go drops the state once Kubernetes has bound the claim.
+//
+// # When something goes wrong
+//
+//   - retry_create.go continues an open operation.
+//   - retry_save.go retries a PersistentVolume, in the order and at the rate of retry_save_queue.go.
+//   - cleanup.go has every deletion of a volume that was never bound.
+//   - report.go tells the administrator about a volume that may be left behind.
+//   - node.go handles a selected node that is full, gone, or that of another instance.
+//   - resume.go takes over the operations of an earlier process, and resume_marker.go those of a pre-release.
+//   - stop.go finishes operations during a shutdown.
+//
+// # Features
+//
+// These fields of Controller do nothing for an ordinary claim, so skip their calls at first reading.
+//
+//   - sharing (internal/sharing): the volume may have somebody else's data.
+//   - sources and sourceLimiter (internal/sources): the claim has a data source.
+//   - rebinder (internal/rebinder): a recreated claim gets its earlier volume.
+//   - pauses (internal/infeasible): the request can't succeed without a change.
+//   - causes (pkg/internal/causes): an object that the request needs is missing.
+//
+// config.go, controller.go and store.go are the wiring, internal/claimstate holds the states, and peers.go
+// answers other controllers. log.go and the metrics files only observe.
 //
 // # What queues a claim
 //
@@ -17,7 +53,7 @@
 //   - Package causes finds the missing topology, data source, ReferenceGrant or VolumeAttributesClass.
 //   - Its operation is recovered, lost or forgotten, is ended by the deleter or the queue of unsaved PersistentVolumes,
 //     or must end because too many are orphaned.
-//   - The lock of its volume is released, or its data source has room for another copy.
+//   - The lock of its volume is released, or its data source has room for another call.
 //
 // # What delays a request
 //
@@ -26,9 +62,9 @@
 //  1. It waits for a worker (loop/fairqueue.go).
 //  2. Work pauses while a cache is ahead of the API server, the leader lease is overdue, or the driver is away (gate in
 //     package app).
-//  3. It waits up to a second if its selected node is one that was just given back (givenback.go).
-//  4. A copy waits for its turn at the source (limiter.go).
-//  5. The call waits while the driver may still be deleting the same directory (directories.go).
+//  3. It waits up to a second if its selected node is one that was just given back (node.go).
+//  4. A clone or restore waits for its turn at the source (internal/sources).
+//  5. The call waits while the driver may still be deleting the same directory (internal/sharing).
 //  6. It waits up to five seconds for its record (operations/store.go), whose writes are paced (operations/pace.go).
 //  7. It waits for the leader lease if that has become overdue meanwhile (driver.Config.AwaitCall).
 //
@@ -37,7 +73,7 @@
 //
 // # Objects that keep changing
 //
-// Labels and other people's annotations don't withdraw an attempt (isStillWanted), and leave a minimum pause (stillBlocked).
+// Labels and other people's annotations don't withdraw an attempt (isStillWanted), and leave a minimum pause (internal/infeasible).
 // Some writes are conditional, and are retried until the object stays unchanged for one round trip. For the selected node
 // and a source's finalizer, that is because the rights of external-provisioner allow update but not patch. For a
 // PersistentVolume, it is because a change may have given it another claim or reclaim policy.

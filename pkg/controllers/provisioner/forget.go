@@ -14,6 +14,17 @@ import (
 // recheckAfter is the delay before a check is repeated because the cache lags behind the API server.
 const recheckAfter = time.Second
 
+// syncSaved processes a claim whose PersistentVolume was saved. Normally Kubernetes has just bound them.
+func (c *Controller) syncSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
+	if p.cached == nil || p.cached.Spec.VolumeName != "" {
+		return c.forgetSaved(ctx, p, s)
+	}
+	if needed, next := c.needsNewVolume(ctx, s, p.cached); !needed {
+		return next
+	}
+	return c.provisionIfNeeded(ctx, p)
+}
+
 // forgetSaved drops the state of a claim that is bound or gone, but not before the cache has its PersistentVolume. Until
 // then only the state tells the deleter, and other claims, that the volume and its directory are in use.
 func (c *Controller) forgetSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
@@ -50,7 +61,7 @@ func (c *Controller) needsNewVolume(
 ) (needed bool, next loop.Result) {
 	// The claim is queued when its PersistentVolume is deleted or bound. One of another claim is of no use to it.
 	if pv := c.cache.PV(s.PV); pv != nil {
-		return pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != claim.UID, loop.Done()
+		return !isReservedFor(pv, claim), loop.Done()
 	}
 	pv, err := c.reader.PV(ctx, s.PV)
 	switch {

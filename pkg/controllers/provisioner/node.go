@@ -16,6 +16,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -24,6 +25,24 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
+
+// This file has the rules for the selected node: which instance serves a claim in node deployment, and
+// what happens if the node is full or gone.
+
+// contendFor reports whether this instance provisions the claim, as a central one always does. In node
+// deployment it may try to select its own node first. If it returns false, next is the result for the key.
+func (c *Controller) contendFor(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (isOurs bool, next loop.Result) {
+	if c.ownership == nil {
+		return true, loop.Done()
+	}
+	isOurs, isOfOtherNode, next := c.ownership.Own(ctx, claim, class)
+	if isOfOtherNode {
+		c.metrics.ignored(claim, provisioning.IgnoredNode)
+	}
+	return isOurs, next
+}
 
 // reselectionPause is how long a node that was removed from a claim is not tried for it again. The
 // scheduler backs off by itself, but another controller may select the same node immediately.
@@ -105,24 +124,25 @@ func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Out
 // warnIfUnreachable tells a living claim that no node can reach its new volume. That is saved all the same: some
 // drivers always put a copy beside its source, and would do so again.
 func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
-	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) && !provisioning.IsOrphaned(p.cached) {
+	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) && !claimstate.IsBoundOrDeleted(p.cached) {
 		c.events.Record(p.cached, provisioning.EventUnreachable(pv, accessible))
 	}
 }
 
-// isOfOtherNode reports in node deployment whether another node is selected for the claim, and counts the claim as
-// ignored. Queueing it would waste a worker, since each instance gets the events of all claims.
+// isOfOtherNode reports in node deployment whether another node is selected for the claim.
 func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 	selected := claim.Annotations[wellknown.AnnSelectedNode]
-	if c.node == "" || selected == "" || selected == c.node {
-		return false
-	}
+	return c.node != "" && selected != "" && selected != c.node
+}
+
+// leaveToOtherNode counts the claim as ignored. Queuing it would waste a worker, since each instance
+// gets the events of all claims.
+func (c *Controller) leaveToOtherNode(claim *corev1.PersistentVolumeClaim) {
 	if c.contender != nil {
 		c.contender.Taken(claim)
 	}
 	c.ownership.Forget(claim.UID)
 	c.metrics.ignored(claim, provisioning.IgnoredNode)
-	return true
 }
 
 // awaitNode keeps the open operation of a claim that waits for a node. In node deployment this node contends for it

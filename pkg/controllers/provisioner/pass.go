@@ -19,8 +19,9 @@ type pass struct {
 	uid   types.UID
 	start time.Time
 	state provisioning.State
-	// cached is the claim in the cache; nil for none. caughtUp reports that it is no older than the start of this leader.
-	cached   *corev1.PersistentVolumeClaim
+	// cached is the claim in the cache; nil for none.
+	cached *corev1.PersistentVolumeClaim
+	// caughtUp reports that the cache has all changes from before this process became the leader.
 	caughtUp bool
 	// claim gets the events, also after its deletion. It is nil only if there is neither a state nor a cached claim.
 	claim *corev1.PersistentVolumeClaim
@@ -43,6 +44,7 @@ func (c *Controller) withPass(
 		return loop.Wait()
 	}
 	defer release()
+
 	p := c.newPass(uid)
 	defer c.forgetDeleted(ctx, p)
 	finished := false
@@ -51,6 +53,7 @@ func (c *Controller) withPass(
 			c.step(ctx, p, provisioning.Interrupted{})
 		}
 	}()
+
 	next := f(p)
 	finished = true
 	return next

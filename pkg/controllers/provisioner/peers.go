@@ -20,6 +20,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// This file answers the questions of the deleter, the protection of clone sources, and the event recorder.
+
 var _ optional.CloneOperations = (*Controller)(nil)
 
 // AwaitRecords returns when the operations of earlier processes are read, when that is given up, or when ctx ends. It is
@@ -37,7 +39,7 @@ func (c *Controller) Clones(of *corev1.ObjectReference, released time.Time) (clo
 		}
 		clone := guard.Clone{Claim: claimstate.NameOf(plan.Claim)}
 		caughtUp := c.cache.CaughtUp(cluster.Claims)
-		if claim := c.informers.ClaimByUID(plan.Claim.UID); provisioning.IsOrphaned(claim) && (claim != nil || caughtUp) {
+		if claim := c.informers.ClaimByUID(plan.Claim.UID); claimstate.IsBoundOrDeleted(claim) && (claim != nil || caughtUp) {
 			clone.Until = released.Add(c.retryMax)
 		}
 		clones = append(clones, clone)

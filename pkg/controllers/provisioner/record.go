@@ -31,6 +31,8 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 	op, before := p.operation(), p.cached // the claim of the plan may be newer than the cache
 	waiting, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
+
+	// The callback runs while the write is delayed, and tells the claim each new cause.
 	var told string
 	result := c.operations.Record(waiting, recordOf(op), func(err error) {
 		if told == "" {
@@ -41,10 +43,11 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 			c.events.Record(p.claim, provisioning.EventNotRecorded(err))
 		}
 	})
+
 	c.readClaim(p)
+	mayCall := result.State == operations.Recorded || result.State == operations.Unprotected
 	switch {
-	case result.State != operations.Recorded && result.State != operations.Unprotected,
-		!c.isStillWanted(before, p.cached, op.Plan.Class):
+	case !mayCall, !c.isStillWanted(before, p.cached, op.Plan.Class):
 		return provisioning.Withdrawn{}
 	case errors.Is(result.Err, cluster.ErrNotGranted), errors.Is(result.Err, apierr.ErrNoPodNamespace):
 		// Some drivers ship like that. The log says so once, and their claims get no warning each.
@@ -76,7 +79,7 @@ func recordOf(op provisioning.Operation) operations.Operation {
 func (c *Controller) isStillWanted(before, after *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
 	classNow := c.cache.Class(class.Name)
 	sameClass := classNow != nil && classNow.UID == class.UID
-	if before == nil || provisioning.IsOrphaned(after) || !sameClass {
+	if before == nil || claimstate.IsBoundOrDeleted(after) || !sameClass {
 		return false
 	}
 	// Labels and other annotations might just as well have changed during the call. If they counted, a controller that

@@ -29,6 +29,25 @@ func (c *Controller) awaitRecovered(ctx context.Context) {
 	}
 }
 
+// resumeIfRecovered resumes the operation that an earlier process has left for the claim, if there is
+// one. It logs its error.
+func (c *Controller) resumeIfRecovered(ctx context.Context, p *pass) error {
+	op, found := c.states.Recovered.Get(p.uid)
+	if !found || provisioning.Outstanding(p.state) {
+		return nil
+	}
+
+	ctx = withClaim(ctx, klog.KRef(op.Claim.Namespace, op.Claim.Name))
+	pv, err := c.currentPV(ctx, op.VolumeName)
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot resume the operation of an earlier process, trying again",
+			"volume", op.VolumeName)
+		return err
+	}
+	c.resumeRecovered(ctx, p, op, pv)
+	return nil
+}
+
 // resumeRecovered makes the operation of an earlier process the state of its claim. pv has the name of its volume; nil
 // for none.
 func (c *Controller) resumeRecovered(ctx context.Context, p *pass, op operations.Operation, pv *corev1.PersistentVolume) {

@@ -17,8 +17,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// syncOpen continues an open operation as its claim wants it now.
-func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncertain) loop.Result {
+// retryCreate continues an open operation as its claim wants it now.
+func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Uncertain) loop.Result {
 	recorded := s.Plan
 	if in := c.mustEnd(ctx, p); in != nil {
 		return c.step(ctx, p, in)
@@ -68,7 +68,7 @@ func (c *Controller) syncOpen(ctx context.Context, p *pass, s provisioning.Uncer
 		}
 	}
 	if in.Err != nil {
-		c.reportFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
+		c.noteFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
 	}
 	return c.step(ctx, p, in)
 }
@@ -119,7 +119,7 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 		p.next = loop.Requeue()
 		return nil
 	case err != nil:
-		return c.reportFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err})
+		return c.noteFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err})
 	}
 	if call.Changed {
 		c.claims.Forget(p.uid)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -19,7 +20,7 @@ import (
 func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result {
 	return c.withPass(ctx, uid, c.unsaved.Add, func(p *pass) loop.Result {
 		c.saveOrder.remove(uid)
-		next := c.saveAgain(ctx, p)
+		next := c.retrySave(ctx, p)
 		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
 			c.saveLimit.countFailure()
 			c.saveOrder.add(p.claim)
@@ -38,8 +39,8 @@ func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result
 	})
 }
 
-// saveAgain tries again to save the PersistentVolume of the claim, if it is unsaved.
-func (c *Controller) saveAgain(ctx context.Context, p *pass) loop.Result {
+// retrySave tries again to save the PersistentVolume of the claim, if it is unsaved.
+func (c *Controller) retrySave(ctx context.Context, p *pass) loop.Result {
 	s, ok := p.state.(provisioning.Unsaved)
 	if !ok {
 		return loop.Done()
@@ -84,8 +85,8 @@ func (c *Controller) correctedClass(ctx context.Context, p *pass, s provisioning
 	return nil
 }
 
-// saveFailed logs and counts a PersistentVolume that is not saved.
-func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, result provisioning.Input) {
+// saveFailed logs and counts a PersistentVolume that is not saved. It returns its input.
+func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, result provisioning.Input) provisioning.Input {
 	c.metrics.saveFailed.Inc()
 	logger := volumeLogger(ctx, s.PV.Name, s.Handle)
 	retry := func(err error) {
@@ -104,6 +105,29 @@ func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, res
 	case provisioning.Abandoned:
 		trace.Fail(ctx, errors.New(result.Cause))
 	}
+	return result
+}
+
+// classifySaveError returns the input for a PersistentVolume whose creation has failed with err.
+func (c *Controller) classifySaveError(
+	ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing, err error,
+) provisioning.Input {
+	refused := provisioning.PVRefused{Err: err, Orphaned: standing == provisioning.Orphaned}
+	if !apierrors.IsAlreadyExists(err) {
+		refused.Invalid = apierrors.IsInvalid(err)
+		refused.Unwanted = c.isUnwanted(ctx, p, s, err)
+		return refused
+	}
+
+	// An earlier request or another process may have saved the same volume.
+	live, readErr := c.reader.PV(ctx, s.PV.Name)
+	if live != nil {
+		return c.instance.CompareExisting(s.PV, live, refused.Orphaned)
+	}
+	if readErr != nil {
+		refused.Err = fmt.Errorf("%w; and %w", err, readErr)
+	}
+	return refused
 }
 
 // isUnwanted is Unsaved.IsUnwanted for a PersistentVolume that the API server has rejected with err. It returns false

@@ -2,10 +2,8 @@ package provisioner
 
 import (
 	"context"
-	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -14,73 +12,71 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// savePV creates the PersistentVolume of the claim's operation.
+// savePV creates the PersistentVolume of the claim's operation. It normally returns PVExists.
 func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 	s, ok := p.state.(provisioning.Unsaved)
 	if !ok {
 		return nil
 	}
-	orphaned, err := c.isOrphaned(ctx, p, s)
-	var in provisioning.Input = provisioning.PVRefused{Err: err}
-	if err == nil {
-		in = c.trySave(ctx, p, s, orphaned)
+	standing, err := c.standingOf(ctx, p, s)
+	if err != nil {
+		return c.saveFailed(ctx, s, provisioning.PVRefused{Err: err})
 	}
+
+	in := c.trySave(ctx, p, s, standing)
 	if _, exists := in.(provisioning.PVExists); !exists {
-		c.saveFailed(ctx, s, in)
-		return in
+		return c.saveFailed(ctx, s, in)
 	}
+
 	volumeLogger(ctx, s.PV.Name, s.Handle).V(2).Info("Saved PersistentVolume")
 	c.readClaim(p)
 	saved := c.saved(p, s)
-	saved.Retained, saved.Orphaned = s.Retains(orphaned), orphaned
+	saved.Orphaned = standing == provisioning.Orphaned
+	saved.Retained = s.Retains(saved.Orphaned)
 	return saved
 }
 
-// isOrphaned is Unsaved.IsOrphaned. It asks the API server if that decides about data, or if the cache of a new leader
-// may not have the claim yet.
-func (c *Controller) isOrphaned(ctx context.Context, p *pass, s provisioning.Unsaved) (bool, error) {
-	// An outdated claim would give an older volume a PersistentVolume, which is released at once.
-	mayBeErased := leftoverOf(s, guard.Unclaimed).Judge() == guard.Erase
-	cacheKnowsClaim := p.caughtUp || p.cached != nil
-	if cacheKnowsClaim && mayBeErased && !s.Progress.Unattended {
-		return s.IsOrphaned(p.cached), nil
+// standingOf returns Living if the claim still needs the volume, and otherwise Orphaned.
+func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Unsaved) (_ provisioning.Standing, err error) {
+	claim := p.cached
+	if mustRereadClaim(p, s) {
+		claim, err = c.liveClaim(ctx, p)
 	}
+	if s.IsOrphaned(claim) {
+		return provisioning.Orphaned, err
+	}
+	return provisioning.Living, err
+}
 
-	claim, err := c.liveClaim(ctx, p)
-	return err == nil && s.IsOrphaned(claim), err
+// mustRereadClaim reports whether the cache isn't good enough to say if the claim needs the volume. For
+// an ordinary claim, it is.
+func mustRereadClaim(p *pass, s provisioning.Unsaved) bool {
+	// The cache of a new leader may not have the claim yet.
+	mayBeMissing := !p.caughtUp && p.cached == nil
+	// If the cache shows a claim that is gone, the volume is deleted as soon as it is saved.
+	mayHoldData := s.Progress.Unattended || leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase
+	return mayBeMissing || mayHoldData
 }
 
 // trySave saves the PersistentVolume, unless its volume may be somebody else's.
-func (c *Controller) trySave(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
-	if in := c.sharing.RefuseTakenVolume(ctx, s, orphaned); in != nil {
+func (c *Controller) trySave(ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing) provisioning.Input {
+	if in := c.sharing.WithholdIfTaken(ctx, s, standing); in != nil {
 		return in
 	}
-	if orphaned {
+	if standing == provisioning.Orphaned {
 		return c.saveUnclaimed(ctx, p, s)
 	}
-	return c.createPV(ctx, p, s, orphaned)
+	return c.createPV(ctx, p, s, standing)
 }
 
-// createPV creates the PersistentVolume, and returns the result.
-func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsaved, orphaned bool) provisioning.Input {
-	pv := s.ToSave(orphaned)
-	refused := provisioning.PVRefused{Orphaned: orphaned}
+// createPV sends the PersistentVolume to the API server.
+func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing) provisioning.Input {
+	pv := s.ToSave(standing == provisioning.Orphaned)
 	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
-	switch refused.Err = err; {
-	case err == nil:
-		return provisioning.PVExists{Name: pv.Name}
-	case !apierrors.IsAlreadyExists(err):
-		refused.Invalid, refused.Unwanted = apierrors.IsInvalid(err), c.isUnwanted(ctx, p, s, err)
-		return refused
+	if err != nil {
+		return c.classifySaveError(ctx, p, s, standing, err)
 	}
-	live, readErr := c.reader.PV(ctx, pv.Name)
-	if live != nil {
-		return c.instance.CompareExisting(pv, live, orphaned)
-	}
-	if readErr != nil {
-		refused.Err = fmt.Errorf("%w; and %w", err, readErr)
-	}
-	return refused
+	return provisioning.PVExists{Name: pv.Name}
 }
 
 // saved counts a saved PersistentVolume and returns the input for it.

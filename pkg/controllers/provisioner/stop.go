@@ -6,6 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -55,7 +56,7 @@ func (c *Controller) finish(work context.Context, uid types.UID) {
 		switch {
 		case !c.mustFinish(p.state), saves != unsaved: // a worker has changed the state; the next task continues
 		case unsaved:
-			return c.saveAgain(work, p)
+			return c.retrySave(work, p)
 		default:
 			if _, hadCall := c.calledAtStop.Load(uid); !hadCall {
 				defer func() { c.sourceLimiter.Release(uid, p.operation(), loop.Done()) }()
@@ -76,7 +77,7 @@ func (c *Controller) reportUnfinished(ctx context.Context) {
 	for _, uid := range c.states.Where(provisioning.Outstanding) {
 		p := c.newPass(uid) // no worker is left
 		op := p.operation()
-		if op.Recorded || op.Progress.OrphanedSince.IsZero() && !provisioning.IsOrphaned(p.cached) {
+		if op.Recorded || op.Progress.OrphanedSince.IsZero() && !claimstate.IsBoundOrDeleted(p.cached) {
 			logger.Info("Left to the next process", "PVC", klog.KObj(op.Plan.Claim), "volume", op.Plan.VolumeName())
 			continue
 		}

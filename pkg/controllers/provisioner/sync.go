@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
@@ -14,16 +15,19 @@ import (
 
 // syncClaim processes a key of the queue of claims.
 func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
-	if c.busyWorkers.Acquire(ctx, 1) != nil { // blocks only during a stop, whose tasks count as workers
+	// This blocks only during a stop, whose tasks count as workers.
+	if c.busyWorkers.Acquire(ctx, 1) != nil {
 		return loop.Requeue()
 	}
 	defer c.busyWorkers.Release(1)
 	concluded := c.rebinder.Conclude(ctx, uid)
+
 	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) (next loop.Result) {
-		next = loop.Requeue() // after a panic
+		next = loop.Requeue() // The deferred call sees this result if sync panics.
 		defer func() { c.sourceLimiter.Release(uid, p.operation(), next) }()
+
 		next = c.sync(ctx, p)
-		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
+		if _, unsaved := p.state.(provisioning.Unsaved); unsaved { // The other queue takes over; see retry_save.go.
 			c.saveOrder.add(p.claim)
 			c.unsaved.Add(uid)
 			next = loop.Done()
@@ -32,17 +36,11 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 	})
 }
 
-// sync continues the operation of the claim, or starts one if the claim needs a volume.
+// sync chooses what to do from the state of the claim. An ordinary claim comes here without a state to
+// get its volume, and again as Saved to be forgotten.
 func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
-	if op, found := c.states.Recovered.Get(p.uid); found && !provisioning.Outstanding(p.state) {
-		ctx := withClaim(ctx, klog.KRef(op.Claim.Namespace, op.Claim.Name))
-		pv, err := c.currentPV(ctx, op.VolumeName)
-		if err != nil {
-			klog.FromContext(ctx).Error(err, "Cannot resume the operation of an earlier process, trying again",
-				"volume", op.VolumeName)
-			return loop.Requeue()
-		}
-		c.resumeRecovered(ctx, p, op, pv)
+	if err := c.resumeIfRecovered(ctx, p); err != nil {
+		return loop.Requeue()
 	}
 	if p.claim != nil {
 		ctx = withClaim(ctx, klog.KObj(p.claim))
@@ -52,44 +50,36 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 	}
 
 	switch s := p.state.(type) {
-	case provisioning.Unsaved:
-		return loop.Done() // syncUnsaved processes it
-	case provisioning.Uncertain:
-		return c.syncOpen(ctx, p, s)
 	case provisioning.Saved:
-		if p.cached == nil || p.cached.Spec.VolumeName != "" {
-			return c.forgetSaved(ctx, p, s)
-		}
-	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.Beginning, provisioning.Creating,
-		provisioning.AwaitingNode:
+		return c.syncSaved(ctx, p, s)
+	case provisioning.Uncertain:
+		return c.retryCreate(ctx, p, s)
+	case provisioning.Unsaved:
+		return loop.Done() // The queue of unsaved PersistentVolumes has it.
+	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode:
+	case provisioning.Beginning, provisioning.Creating: // These states never outlast a pass.
 	}
-	if p.cached == nil {
+
+	if p.cached == nil { // The claim is gone, or doesn't name this driver yet.
 		next := c.notNeeded(ctx, p)
 		return cmp.Or(c.rebinder.SyncUnassigned(ctx, p.uid), next)
 	}
 	if m, marked := c.formerMarkerOf(p.cached); marked && p.state == nil {
 		return c.syncFormerMarker(ctx, p, m)
 	}
-	return c.syncWithoutOperation(ctx, p)
+	return c.provisionIfNeeded(ctx, p)
 }
 
-// syncWithoutOperation starts an attempt if the claim, which has no operation, needs a volume now.
-func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Result {
-	claim := p.cached
-	class := c.cache.Class(volume.ClassName(claim))
-	switch s := p.state.(type) {
-	case provisioning.Saved:
-		if needed, next := c.needsNewVolume(ctx, s, claim); !needed {
+// provisionIfNeeded starts an attempt if the claim, which has no operation, needs a new volume now.
+func (c *Controller) provisionIfNeeded(ctx context.Context, p *pass) loop.Result {
+	class := c.cache.Class(volume.ClassName(p.cached))
+	if s, ok := p.state.(provisioning.Blocked); ok {
+		if blocked, next := c.pauses.StillBlocked(ctx, s, p.cached, class); blocked {
 			return next
 		}
-	case provisioning.Blocked:
-		if blocked, next := c.pauses.StillBlocked(ctx, s, claim, class); blocked {
-			return next
-		}
-	case nil, provisioning.Skipped, provisioning.Beginning, provisioning.Creating, provisioning.Uncertain,
-		provisioning.Unsaved, provisioning.AwaitingNode:
 	}
-	claim, existingPV, err := c.reader.Current(ctx, claim)
+
+	claim, existingPV, err := c.reader.Current(ctx, p.cached)
 	switch {
 	case err != nil:
 		klog.FromContext(ctx).Error(err, "Cannot read whether the PVC still needs a volume, trying again")
@@ -98,34 +88,44 @@ func (c *Controller) syncWithoutOperation(ctx context.Context, p *pass) loop.Res
 		return c.notNeeded(ctx, p)
 	}
 	p.claim = claim
+
 	result := c.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
-	if result.Ignored != provisioning.IgnoredBinding { // Otherwise its own volume is saved.
-		if next, provision := c.rebinder.Offer(ctx, claim, class); !provision {
+	// Any other claim may get an earlier volume, even if it can't get a new one.
+	awaitsOwnPV := result.Need == provisioning.NoVolumeFailed && isReservedFor(existingPV, claim)
+	if !awaitsOwnPV {
+		next, provision := c.rebinder.Offer(ctx, claim, class)
+		if !provision {
 			return next
 		}
 	}
+	if result.Need != provisioning.NewVolume {
+		return c.skip(ctx, p, result)
+	}
+
+	isOurs, next := c.contendFor(ctx, claim, class)
+	if !isOurs {
+		return next
+	}
+	return c.attempt(ctx, p, class)
+}
+
+// isReservedFor reports whether pv, which may be nil, refers to the claim.
+func isReservedFor(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
+	return pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim.UID
+}
+
+// skip logs and counts a claim that gets no new volume now.
+func (c *Controller) skip(ctx context.Context, p *pass, result provisioning.NeedResult) loop.Result {
 	switch result.Need {
 	case provisioning.MissingClass:
 		return c.missingClass(ctx, p)
 	case provisioning.NoVolumeFailed:
-		c.metrics.provisionFailed(claim)
-		c.metrics.ignored(claim, result.Ignored)
-		fallthrough
-	case provisioning.NoVolume:
-		klog.FromContext(ctx).V(4).Info("Not provisioning", "reason", result.Cause)
-		return c.notNeeded(ctx, p)
-	case provisioning.NewVolume:
+		c.metrics.provisionFailed(p.claim)
+		c.metrics.ignored(p.claim, result.Ignored)
+	case provisioning.NoVolume, provisioning.NewVolume:
 	}
-	if c.ownership != nil {
-		own, other, next := c.ownership.Own(ctx, claim, class)
-		if other {
-			c.metrics.ignored(claim, provisioning.IgnoredNode)
-		}
-		if !own {
-			return next
-		}
-	}
-	return c.attempt(ctx, p, class)
+	klog.FromContext(ctx).V(4).Info("Not provisioning", "reason", result.Cause)
+	return c.notNeeded(ctx, p)
 }
 
 func (c *Controller) missingClass(ctx context.Context, p *pass) loop.Result {

@@ -1,7 +1,6 @@
 package provisioner
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -41,9 +40,15 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	if now.Spec.VolumeName != "" {
 		c.forgetEvents(now.UID, state, now)
 	}
+
 	_, marked := c.formerMarkerOf(now)
-	if marked || state != nil ||
-		(now.Spec.VolumeName == "" && c.settings.Ours(now) && !c.isOfOtherNode(now)) {
+	switch {
+	case marked, state != nil:
+		c.claims.Add(now.UID)
+	case now.Spec.VolumeName != "", !c.settings.Ours(now): // It needs nothing from this driver.
+	case c.isOfOtherNode(now):
+		c.leaveToOtherNode(now)
+	default: // An ordinary claim starts here.
 		c.claims.Add(now.UID)
 	}
 }
@@ -62,47 +67,58 @@ func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 
 	// An open operation learns of the deletion at its next attempt, unless it waits for a node.
 	state := c.states.Get(old.UID)
-	if op, found := provisioning.OperationOf(state); state != nil && !found || !op.Progress.WaitingSince.IsZero() {
+	op, hasOperation := provisioning.OperationOf(state)
+	hasOnlyState := state != nil && !hasOperation
+	waitsForNode := !op.Progress.WaitingSince.IsZero()
+	if hasOnlyState || waitsForNode {
 		c.claims.Add(old.UID)
 	}
 	c.forgetEvents(old.UID, state, nil)
 }
 
-// onPV ends the operations of a new PersistentVolume's volume, which another process may have saved. It queues the
-// claim of a deleted one: if that was not bound yet, there may be no other event for it.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	c.rebinder.OnPV(old, now)
-	if old != nil && now != nil {
-		return
+	switch {
+	case old == nil:
+		c.onPVAdded(now)
+	case now == nil:
+		c.onPVDeleted(old)
 	}
-	pv := cmp.Or(now, old)
+}
+
+// onPVAdded ends the operations of the volume, which another process may have saved.
+func (c *Controller) onPVAdded(pv *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
-	if now == nil {
-		c.sharing.OnPVRemoved(pv)
-	} else {
-		c.sharing.OnPVAdded(pv)
-	}
+	c.sharing.OnPVAdded(pv)
 	if pv.Spec.ClaimRef == nil {
 		return
 	}
+
 	uid := pv.Spec.ClaimRef.UID
 	state := c.states.Get(uid)
-	if now != nil && state == nil { // That is nearly each volume at the start, which so needs no look at its claim.
-		return
-	}
-	claim := c.informers.ClaimByUID(uid)
-	unbound := claim != nil && claim.Spec.VolumeName == ""
-	if now == nil {
-		if unbound && c.settings.Ours(claim) {
-			c.claims.Add(uid)
-		}
-		return
-	}
-	_, open := state.(provisioning.Uncertain)
-	_, saved := state.(provisioning.Saved)
-	if awaited := saved && !unbound; open || awaited { // forgetSaved waits for the cache to have it.
+	_, isOpen := state.(provisioning.Uncertain)
+	_, isSaved := state.(provisioning.Saved)
+	awaitsCache := isSaved && !isUnbound(c.informers.ClaimByUID(uid)) // See forgetSaved.
+	if isOpen || awaitsCache {
 		c.claims.Add(uid)
 	}
+}
+
+// onPVDeleted queues a claim that wasn't bound to pv yet, because it may get no other event.
+func (c *Controller) onPVDeleted(pv *corev1.PersistentVolume) {
+	c.endForeignRecords(pv)
+	c.sharing.OnPVRemoved(pv)
+	if pv.Spec.ClaimRef == nil {
+		return
+	}
+
+	if claim := c.informers.ClaimByUID(pv.Spec.ClaimRef.UID); isUnbound(claim) && c.settings.Ours(claim) {
+		c.claims.Add(claim.UID)
+	}
+}
+
+func isUnbound(claim *corev1.PersistentVolumeClaim) bool {
+	return claim != nil && claim.Spec.VolumeName == ""
 }
 
 // onClass queues the claims that wait for a change of the class.
@@ -131,12 +147,18 @@ func waitsForClass(s provisioning.State, class *storagev1.StorageClass) bool {
 	if skipped, ok := s.(provisioning.Skipped); ok {
 		return !skipped.Populator
 	}
-	_, blocked := s.(provisioning.Blocked)
-	op, open := provisioning.OperationOf(s)
+	op, hasOperation := provisioning.OperationOf(s)
+	if !hasOperation {
+		_, blocked := s.(provisioning.Blocked)
+		return blocked
+	}
+
 	// The cache has a class before its handlers are called, so the event may be for the version that the plan has already.
-	if open && claimstate.SameClassVersion(op.Plan.Class, class) {
+	if claimstate.SameClassVersion(op.Plan.Class, class) {
 		return false
 	}
 	// An orphaned operation needs its class only to name the secret, and may end if the class has changed.
-	return blocked || open && (op.Progress.OrphanedSince.IsZero() || !op.ReportedAt.IsZero() || op.Plan.ClassChanged(class))
+	isOrphaned := !op.Progress.OrphanedSince.IsZero()
+	isStuck := !op.ReportedAt.IsZero()
+	return !isOrphaned || isStuck || op.Plan.ClassChanged(class)
 }

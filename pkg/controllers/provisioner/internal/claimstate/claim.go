@@ -49,3 +49,9 @@ func kubernetesAnnotations(claim *corev1.PersistentVolumeClaim) map[string]strin
 func SameClassVersion(a, b *storagev1.StorageClass) bool {
 	return a.UID == b.UID && a.ResourceVersion == b.ResourceVersion
 }
+
+// IsBoundOrDeleted reports whether the claim, which is nil if it is gone, has no use for a new volume.
+// That is true for every healthy, bound claim. Only an unfinished operation of such a claim is orphaned.
+func IsBoundOrDeleted(claim *corev1.PersistentVolumeClaim) bool {
+	return provisioning.IsOrphaned(claim)
+}

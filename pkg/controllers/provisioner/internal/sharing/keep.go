@@ -48,11 +48,11 @@ func (c *Checker) KeepUnlessSaved(ctx context.Context, s provisioning.Unsaved) p
 // volume gets a Warning, and pauses as it does after an invalid request.
 // The caller must make the report, if there is one, before the operation ends.
 func (c *Checker) KeepUnusable(
-	ctx context.Context, leftover guard.Leftover, orphaned bool,
+	ctx context.Context, leftover guard.Leftover, standing provisioning.Standing,
 ) (in provisioning.Input, report *provisioning.Report) {
 	plan := leftover.Operation.Plan
 	fate := leftover.Judge()
-	if orphaned && fate != guard.KeepImported { // The machine has a report of its own for an imported volume.
+	if standing == provisioning.Orphaned && fate != guard.KeepImported { // The machine has a report of its own for an imported volume.
 		return c.KeepUnneeded(ctx, leftover), nil
 	}
 	logKept(ctx, leftover)
@@ -61,12 +61,12 @@ func (c *Checker) KeepUnusable(
 	warning := unusableWarning(leftover, holder)
 	switch fate {
 	case guard.KeepTruncated:
-		return c.refuse(plan, holder.pvName, warning, orphaned), nil
+		return c.withholdTruncated(plan, holder.pvName, warning, standing), nil
 	case guard.KeepOlder, guard.KeepReused:
 		// This is usual if a claim is deleted and immediately recreated with a larger size.
 		if c.wasRemovedDuringCall(plan, leftover.Handle) {
 			const format = "%w; the PersistentVolume of volume %q was deleted during the call, so the request is repeated"
-			return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, fmt.Errorf(format, leftover.Flaw, leftover.Handle))}, nil
+			return withhold(fmt.Errorf(format, leftover.Flaw, leftover.Handle)), nil
 		}
 		if !holder.certain {
 			report = new(c.machine.LookFor(plan, provisioning.ReportShared, leftover.Explain()))
@@ -75,10 +75,10 @@ func (c *Checker) KeepUnusable(
 	case guard.KeepImported, guard.Erase:
 	}
 
-	if orphaned { // A deleted claim is not retried, so it doesn't have to pause.
-		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, warning)}, nil
+	if standing == provisioning.Orphaned { // A deleted claim is not retried, so it doesn't have to pause.
+		return withhold(warning), nil
 	}
-	return c.pauseFor(plan, holder.pvName, warning), report
+	return c.withholdAndPause(plan, holder.pvName, warning), report
 }
 
 // unusableWarning tells the owner of a claim why it can't have the volume, and what to do.
@@ -101,9 +101,15 @@ func unusableWarning(leftover guard.Leftover, holder dataHolder) error {
 	return fmt.Errorf("%w; %s: %s", leftover.Flaw, leftover.Explain(), advice)
 }
 
-// pauseFor returns the input that ends an operation and pauses its claim. If holder names a
+// withhold returns the input that ends an operation without saving or deleting its volume. The claim is
+// retried with the normal backoff.
+func withhold(cause error) provisioning.VolumeInUse {
+	return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, cause)}
+}
+
+// withholdAndPause is withhold for a claim that pauses before it is retried. If holder names a
 // PersistentVolume, the pause ends as soon as that is gone.
-func (c *Checker) pauseFor(plan *provisioning.Plan, holder string, cause error) provisioning.VolumeInUse {
+func (c *Checker) withholdAndPause(plan *provisioning.Plan, holder string, cause error) provisioning.VolumeInUse {
 	if holder != "" {
 		c.states.SetHolder(plan.Claim.UID, holder)
 	}

@@ -27,20 +27,20 @@ func (c *Checker) nameMayCollide(plan *provisioning.Plan) bool {
 	return c.reader.Settings.VolumeNameTemplate.Text != "" || c.HasEarlierName(plan)
 }
 
-// RefuseTakenVolume returns the input for a new volume that is another claim's, or of which that is unknown. It
+// WithholdIfTaken returns the input for a new volume that is another claim's, or of which that is unknown. It
 // returns nil if the volume may be saved.
-func (c *Checker) RefuseTakenVolume(ctx context.Context, s provisioning.Unsaved, orphaned bool) provisioning.Input {
+func (c *Checker) WithholdIfTaken(ctx context.Context, s provisioning.Unsaved, standing provisioning.Standing) provisioning.Input {
 	if !c.nameMayCollide(s.Plan) || directory.FixesHandle(s.Plan.Request.GetParameters(), s.Handle) {
 		return nil
 	}
 	holder, err := c.holderOf(ctx, s.Plan, s.Handle)
 	switch {
 	case err != nil:
-		return provisioning.PVRefused{Err: err, Orphaned: orphaned}
+		return provisioning.PVRefused{Err: err, Orphaned: standing == provisioning.Orphaned}
 	case holder == "":
 		return nil
 	}
-	return c.refuse(s.Plan, holder, provisioning.InUseBy(holder, s.Handle), orphaned)
+	return c.withholdTruncated(s.Plan, holder, provisioning.InUseBy(holder, s.Handle), standing)
 }
 
 // NameMayBeTruncated reports whether the driver may have returned a volume that it has made for another claim.
@@ -48,14 +48,14 @@ func (c *Checker) NameMayBeTruncated(plan *provisioning.Plan, handle string) boo
 	return c.nameMayCollide(plan) && !strings.Contains(handle, string(plan.Claim.UID))
 }
 
-// refuse returns the input that ends an operation without its volume. holder has that volume; empty if that is unknown.
-func (c *Checker) refuse(plan *provisioning.Plan, holder string, cause error, orphaned bool) provisioning.VolumeInUse {
+// withholdTruncated returns the input that ends an operation without its volume. holder has that volume; empty if that is unknown.
+func (c *Checker) withholdTruncated(plan *provisioning.Plan, holder string, cause error, standing provisioning.Standing) provisioning.VolumeInUse {
 	err := fmt.Errorf("%w. "+cutNameAdvice, cause, plan.VolumeName())
 	// A deleted claim is not tried again, and one with an outdated name gets the new name at once. Neither has to wait.
-	if orphaned || c.HasEarlierName(plan) {
-		return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, err)}
+	if standing == provisioning.Orphaned || c.HasEarlierName(plan) {
+		return withhold(err)
 	}
-	return c.pauseFor(plan, holder, err)
+	return c.withholdAndPause(plan, holder, err)
 }
 
 // CheckNotDeleted returns an error if the driver may have returned another claim's volume, and deleted it before the

@@ -112,7 +112,7 @@ func (s *Protector) Protect(
 		err = s.protectClaim(ctx, name, plan.SourceUID)
 	case source.Snapshot:
 		// An orphan holds no snapshot, so its replay must not add the finalizer again.
-		if outstanding && provisioning.IsOrphaned(s.claimByUID(plan.Claim.UID)) {
+		if outstanding && claimstate.IsBoundOrDeleted(s.claimByUID(plan.Claim.UID)) {
 			return nil
 		}
 		err = s.protectSnapshot(ctx, name, plan.SourceUID, asRead)
@@ -234,7 +234,7 @@ func (s *Protector) releaseSnapshot(
 
 // OnClaim queues the source snapshot of a claim that is now bound, being deleted or gone.
 func (s *Protector) OnClaim(old, now *corev1.PersistentVolumeClaim) {
-	if old == nil || old.Spec.VolumeName != "" || !provisioning.IsOrphaned(now) {
+	if old == nil || old.Spec.VolumeName != "" || !claimstate.IsBoundOrDeleted(now) {
 		return
 	}
 	ref, err := source.Of(old, true)
