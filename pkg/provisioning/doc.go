@@ -1,8 +1,24 @@
 // Package provisioning decides how volumes are created for claims, and deleted with their PersistentVolumes. It does no I/O and never changes
 // the objects that it gets. The controllers carry out its decisions, and "csi-provisioner explain" shows them.
 //
-//   - Settings.Need: whether a claim needs a volume.
-//   - MakePlan: the CreateVolume request and the fields of the PersistentVolume.
-//   - Machine.Step: the state machine of an operation, from the first call to the saved PersistentVolume.
-//   - PlanDeletion: the DeleteVolume request and its Secret. Whether a volume may be deleted is decided by package internal/guard.
+// Before the first call:
+//
+//   - need.go decides whether a claim needs a volume.
+//   - plan.go builds the CreateVolume request, with the steps in checks.go, names.go and place.go.
+//
+// The state machine of an operation, from the first call to the saved PersistentVolume:
+//
+//   - state.go and input.go declare its states, inputs and actions.
+//   - step.go begins an operation, step_creating.go handles the result of a call, and step_unsaved.go
+//     that of saving the PersistentVolume.
+//   - step_open.go continues an open operation, with calls.go, replan.go and rejected.go.
+//
+// The volume that the driver has returned:
+//
+//   - pv.go builds its PersistentVolume, and saving.go and existing.go compare that with existing ones.
+//   - shared.go, older.go and reuse.go tell whether it may have somebody else's data.
+//
+// deletion.go builds the DeleteVolume request, and delay.go determines the delete delay. Package
+// internal/guard decides whether a volume may be deleted. settings.go has the options, and events.go,
+// report.go and reason.go have what users are told.
 package provisioning

@@ -114,8 +114,9 @@ type (
 		// Orphaned is the result of IsOrphaned.
 		Orphaned bool
 	}
-	// VolumeInUse: the volume, or the directory of an orphaned operation, belongs to another PersistentVolume, or
-	// Plan.MayBeImported reports true for Err. If outcome.Slow reports true for Err, a living claim is Blocked.
+	// VolumeInUse: the volume is withheld, which means that it is neither saved nor deleted. It belongs to
+	// another PersistentVolume, or it is unusable and may hold older data. The same goes for the directory
+	// of an orphaned operation. If outcome.Slow reports true for Err, a living claim is Blocked.
 	VolumeInUse struct {
 		Err error
 		// SecretVersion is the resource version of the provisioner secret; empty for none.

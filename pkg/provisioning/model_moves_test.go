@@ -133,6 +133,13 @@ func (w world) idleMoves(can option) {
 	if w.trouble != interference {
 		return
 	}
+	_, saved := w.state.(Saved)
+	can("the PersistentVolume is deleted before it is bound", saved && w.pv && !w.gone && !w.recorded(), func(n *world) Input {
+		n.pv = false
+		n.reported = true // The deleter reports the volume, and keeps it.
+		n.queued = true
+		return nil
+	})
 	needed := !Outstanding(w.state) && !w.gone && !w.pv
 	can("the claim has no StorageClass", needed, input(Ignored{Claim: modelClaim}))
 	can("there is no plan", needed, input(Failed{Claim: modelClaim, Err: errSome}))

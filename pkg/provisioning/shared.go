@@ -2,7 +2,6 @@ package provisioning
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -10,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // Volume is a volume of the driver, with what tells whose data may be in it.
@@ -71,11 +70,7 @@ func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, local *c
 	return err == nil && !accessible
 }
 
-// MadeOn reports whether the instance of that node has provisioned pv. Its identity is <time>-<number>-<driver>-<node>.
+// MadeOn reports whether the instance of that node has provisioned pv.
 func (s Settings) MadeOn(pv *corev1.PersistentVolume, node string) bool {
-	if pv.Spec.CSI == nil {
-		return false
-	}
-	parts := strings.SplitN(pv.Spec.CSI.VolumeAttributes[wellknown.AttributeIdentity], "-", 3)
-	return len(parts) == 3 && parts[2] == s.Driver+"-"+node
+	return node != "" && nodelocal.ProvisionedOn(pv, s.Driver) == node
 }

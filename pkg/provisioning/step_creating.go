@@ -25,7 +25,7 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 	case Failed:
 		return m.callFailed(op, in, now)
 	case VolumeInUse:
-		return m.volumeInUse(op.Plan, in, now)
+		return m.withheld(op.Plan, in, now)
 	case Abandoned:
 		return m.abandon(op, in.Reason, in.Cause)
 	case Interrupted:
@@ -94,9 +94,9 @@ func (m Machine) blocked(plan *Plan, in Failed, now time.Time) Blocked {
 	return Blocked{Plan: plan, Until: now.Add(backoff.Pause(m.RetryMax)), SecretVersion: in.SecretVersion}
 }
 
-// volumeInUse ends an operation for which the driver has returned another claim's volume, or one that may be imported.
+// withheld ends an operation for which the driver has returned another claim's volume, or one that may hold older data.
 // The driver has just one volume under that name, so an earlier call that got no answer cannot have made a second.
-func (m Machine) volumeInUse(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
+func (m Machine) withheld(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
 	err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
 	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err, SecretVersion: in.SecretVersion}, plan, now)
 	if plan.MayBeImported(in.Err) { // The report comes first, so that a crash cannot lose both it and the record.

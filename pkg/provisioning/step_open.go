@@ -76,8 +76,8 @@ const (
 	Orphaned
 )
 
-// IsOrphaned reports whether an operation without a PersistentVolume is of no use for its claim, which is nil if it is
-// gone.
+// IsOrphaned reports whether the claim, which is nil if it is gone, is bound or deleted. That is true for
+// every healthy, bound claim. What is orphaned is not the claim, but any operation that it still has.
 func IsOrphaned(claim *corev1.PersistentVolumeClaim) bool {
 	return claim == nil || claim.DeletionTimestamp != nil || claim.Spec.VolumeName != ""
 }

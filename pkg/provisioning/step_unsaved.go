@@ -21,7 +21,7 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		s.Recorded = !in.Unprotected
 		return s, []Action{SavePV{}}
 	case VolumeInUse:
-		return m.volumeInUse(s.Plan, in, now)
+		return m.withheld(s.Plan, in, now)
 	case VolumeExtra:
 		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)
 		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)

@@ -3,7 +3,6 @@ package nodecleanup
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -11,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/selection"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -67,7 +67,7 @@ func queriesFor(pv *corev1.PersistentVolume, driver string) ([]nodeQuery, error)
 		}
 		all = append(all, q)
 	}
-	if node := provisionedOn(pv, driver); node != "" {
+	if node := nodelocal.ProvisionedOn(pv, driver); node != "" {
 		all = append(all, nodeQuery{fields: fields.OneTermEqualSelector(metav1.ObjectNameField, node).String()})
 	}
 	return all, nil
@@ -106,21 +106,4 @@ func queryFor(term corev1.NodeSelectorTerm) (nodeQuery, error) {
 		named = append(named, fields.OneTermEqualSelector(f.Key, f.Values[0]))
 	}
 	return nodeQuery{labels: selector.String(), fields: fields.AndSelectors(named...).String()}, nil
-}
-
-// provisionedOn returns the node whose instance provisioned the volume, "" if it was not provisioned in node deployment. The identity of a
-// provisioner is <milliseconds>-<number>-<driver>, followed by -<node> in node deployment.
-func provisionedOn(pv *corev1.PersistentVolume, driver string) string {
-	if pv.Spec.CSI == nil {
-		return ""
-	}
-	parts := strings.SplitN(pv.Spec.CSI.VolumeAttributes[wellknown.AttributeIdentity], "-", 3)
-	if len(parts) != 3 {
-		return ""
-	}
-	node, ok := strings.CutPrefix(parts[2], driver+"-")
-	if !ok {
-		return ""
-	}
-	return node
 }

@@ -5,14 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // report tells the administrator to look for a volume. The event is on the Lease if the claim is gone, whose namespace
@@ -54,16 +53,11 @@ func withNode(report, node string) string {
 
 // nodeOf returns the node that has the volume of pv, or "" in central mode or if that is unknown.
 func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
-	switch {
-	case c.node == "", c.instance.Owns(pv):
+	if c.node == "" || c.instance.Owns(pv) {
 		return c.node
-	case pv.Spec.CSI == nil:
-		return ""
 	}
-
 	// Any node may remove the finalizer, and then reports a volume that another one has created.
-	_, creator, _ := strings.Cut(pv.Spec.CSI.VolumeAttributes[wellknown.AttributeIdentity], "-"+c.settings.Driver+"-")
-	return creator
+	return nodelocal.ProvisionedOn(pv, c.settings.Driver)
 }
 
 // logReport logs and counts a report.

@@ -4,9 +4,31 @@ package nodelocal
 import (
 	"maps"
 	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // IsSegmentOf reports whether a topology segment names the node, as that of local storage does.
 func IsSegmentOf(segment map[string]string, node string) bool {
 	return node != "" && slices.Contains(slices.Collect(maps.Values(segment)), node)
+}
+
+// ProvisionedOn returns the node whose instance provisioned the volume, "" if it was not provisioned in node deployment. The identity of a
+// provisioner is <milliseconds>-<number>-<driver>, followed by -<node> in node deployment.
+func ProvisionedOn(pv *corev1.PersistentVolume, driver string) string {
+	if pv.Spec.CSI == nil {
+		return ""
+	}
+	parts := strings.SplitN(pv.Spec.CSI.VolumeAttributes[wellknown.AttributeIdentity], "-", 3)
+	if len(parts) != 3 {
+		return ""
+	}
+	node, ok := strings.CutPrefix(parts[2], driver+"-")
+	if !ok {
+		return ""
+	}
+	return node
 }
