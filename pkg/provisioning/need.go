@@ -44,7 +44,8 @@ type needCheck struct {
 	cause func(s Settings, c Candidate) string
 }
 
-// needChecks has the conditions in their order. Each relies on those before it.
+// needChecks has the conditions in their order. Each relies on those before it. A claim that fails
+// with NoVolume gets no event and no retry. CONTRIBUTING.md says how to add one, and what bypasses them.
 var needChecks = []needCheck{
 	{
 		Check: Check{"ClaimUnbound", "the PVC is not bound"},

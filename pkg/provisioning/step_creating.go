@@ -73,7 +73,8 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	return Uncertain{op}, []Action{RecordEvent{event}, next}
 }
 
-// failed handles a failure after which no call is running and no volume exists. plan is that of the operation; nil for none.
+// failed handles a failure after which no call is running and no volume needs tracking.
+// plan is that of the operation; nil for none.
 func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) {
 	var actions []Action
 	node := volume.SelectedNode(in.Claim)

@@ -30,23 +30,16 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	if reading.Err() != nil {
 		return loop.Requeue() // the stop has canceled the requests; the next process repeats them
 	}
-	c.causes.Observe(facts, err)            // If an object is missing, this queues the claim when it appears.
-	if outcome.Of(err) == outcome.NotOurs { // A volume populator handles this data source.
-		span.Fail(err)
-		c.metrics.provisionFailed(claim)
-		c.metrics.ignored(claim, provisioning.IgnoredPopulator)
-		return c.step(ctx, p, provisioning.Ignored{
-			Claim: claim, Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name},
-		})
+	c.causes.Observe(facts, err) // If an object is missing, this queues the claim when it appears.
+	if err != nil {
+		return c.planFailed(ctx, p, facts, err)
 	}
 
-	if err == nil && !c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{}) {
+	hasTurn := c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{})
+	if !hasTurn {
 		return loop.Wait()
 	}
 	c.events.Record(claim, provisioning.EventProvisioning(claim))
-	if err != nil {
-		return c.fail(ctx, p, err)
-	}
 
 	p.secret, err = c.prepare(ctx, plan, facts.Snapshot, false)
 	switch {
@@ -108,7 +101,24 @@ func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*
 	return secret, nil
 }
 
-// fail reports an attempt that failed before the driver was called, and calls step.
+// planFailed ends an attempt for which no request can be built.
+func (c *Controller) planFailed(ctx context.Context, p *pass, facts provisioning.Facts, err error) loop.Result {
+	if outcome.Of(err) != outcome.NotOurs {
+		c.events.Record(p.claim, provisioning.EventProvisioning(p.claim))
+		return c.fail(ctx, p, err)
+	}
+
+	// A volume populator handles this data source.
+	trace.Fail(ctx, err)
+	c.metrics.provisionFailed(p.claim)
+	c.metrics.ignored(p.claim, provisioning.IgnoredPopulator)
+	return c.step(ctx, p, provisioning.Ignored{
+		Claim:  p.claim,
+		Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name},
+	})
+}
+
+// fail logs and counts an attempt that failed before the driver was called, and calls step.
 func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
 	return c.step(ctx, p, c.noteFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err}))
 }

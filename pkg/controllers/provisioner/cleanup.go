@@ -21,6 +21,12 @@ import (
 //   - cleanUpUnusable: the volume doesn't fit its request.
 //   - cleanUpUnsaved: its PersistentVolume is rejected, or another process has served the claim.
 //   - saveUnclaimed: the claim no longer needs it, so saving it hands it to the deleter.
+//
+// For an unattended operation, cleanUpUnusable skips the call, Machine.discard never asks for
+// cleanUpUnsaved, and Unsaved.ToSave sets Retain.
+//
+// Once a PersistentVolume is saved for a claim that needs it, the volume is the deleter's. The reclaim
+// policy then applies, even if the claim is deleted before Kubernetes has bound them.
 
 // cleanupTries is the number of DeleteVolume calls for an unusable volume, before the operation continues.
 const cleanupTries = 5

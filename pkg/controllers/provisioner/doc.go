@@ -1,9 +1,13 @@
 // Package provisioner creates a volume and a PersistentVolume for each claim (PVC) that needs them.
 // provisioning.Machine decides, and this package gathers its inputs and executes its actions.
 //
-// An operation is all CreateVolume calls for one claim. It is open (the state Uncertain) once a call has
-// ended without a final answer, and orphaned if its claim no longer needs the volume. The controller
-// never forgets a volume that may exist without reporting it to the administrator.
+// An operation is all CreateVolume calls for one claim. An ordinary one is a single call. Others can be:
+//
+//   - open: a call has ended without a final answer. Between calls, its state is Uncertain.
+//   - orphaned: its claim no longer needs the volume.
+//   - unattended: another provisioner may have served its claim, so it never deletes its volume.
+//
+// The controller never forgets a volume that may exist without reporting it to the administrator.
 //
 // # The ordinary path
 //
@@ -23,7 +27,7 @@
 //
 //   - retry_create.go continues an open operation.
 //   - retry_save.go retries a PersistentVolume, in the order and at the rate of retry_save_queue.go.
-//   - cleanup.go has every deletion of a volume that was never bound.
+//   - cleanup.go has every way in which this controller gets a volume deleted.
 //   - report.go tells the administrator about a volume that may be left behind.
 //   - node.go handles a selected node that is full, gone, or that of another instance.
 //   - resume.go takes over the operations of an earlier process, and resume_marker.go those of a pre-release.

@@ -19,11 +19,12 @@ type pass struct {
 	uid   types.UID
 	start time.Time
 	state provisioning.State
-	// cached is the claim in the cache; nil for none.
+	// cached is the claim in the cache; nil for none. It tells whether the claim still needs a volume.
 	cached *corev1.PersistentVolumeClaim
 	// caughtUp reports that the cache has all changes from before this process became the leader.
 	caughtUp bool
-	// claim gets the events, also after its deletion. It is nil only if there is neither a state nor a cached claim.
+	// claim is the version that the request was planned for, or else cached. It outlives a deletion, and
+	// identifies the claim in events, metrics and the log. It is nil only without a state and a cached claim.
 	claim *corev1.PersistentVolumeClaim
 
 	handle string         // of the volume; empty until the driver has returned it

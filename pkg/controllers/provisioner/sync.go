@@ -32,7 +32,10 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 			c.unsaved.Add(uid)
 			next = loop.Done()
 		}
-		return cmp.Or(next, concluded)
+		if next == loop.Done() {
+			return concluded // This is Done too, unless the rebinder needs a retry.
+		}
+		return next
 	})
 }
 

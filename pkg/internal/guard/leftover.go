@@ -51,6 +51,7 @@ const (
 )
 
 // Judge decides whether the provisioner may erase the volume. The first case that matches applies.
+// Retain alone protects neither an Extra volume nor one that lacks its content source.
 //
 // Two more checks follow Erase, and are left to the provisioner. Whether a PersistentVolume uses the
 // data can change at any time, so it is read right before DeleteVolume. And an unattended operation
@@ -66,7 +67,7 @@ func (l Leftover) Judge() Fate {
 	case plan.MayBeImported(l.Flaw):
 		return KeepImported
 	case l.Kind == Unclaimed && isFirstCall:
-		// external-provisioner saves this PersistentVolume at the same moment.
+		// external-provisioner saves this PersistentVolume at the same moment, even for an older volume.
 		return Erase
 	case provisioning.MayBeOlder(plan.Request, l.Handle):
 		return KeepOlder
