@@ -253,7 +253,10 @@ linters:
             - "!**/pkg/{app,audit,explain,preflight}/**"
             - "!**/pkg/internal/{caches,options,plugin,query}/**"
             - "!$test"
-          allow: [github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$]
+          allow:
+            - github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/
+            - github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/
+            - github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$
           deny:
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/app, desc: a higher layer}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/audit, desc: a higher layer}
@@ -264,6 +267,13 @@ linters:
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/options, desc: a higher layer}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/query, desc: a higher layer}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/preflight, desc: a higher layer}
+        # below-commands already keeps these packages from importing their controller.
+        controller-internals:
+          list-mode: lax
+          files: ["**/pkg/controllers/*/internal/**/*.go", "!$test"]
+          deny:
+            - {pkg: github.com/container-storage-interface/spec, desc: only the controller itself calls the driver}
+            - {pkg: google.golang.org/grpc$, desc: only the controller itself calls the driver}
         no-io:
           list-mode: lax
           files:
