@@ -40,6 +40,7 @@ func (c *Cluster) Vacate(ctx context.Context, namespace string) {
 // later sidecar would list them. A PV belongs to the test if its name, class, driver or PVC's
 // namespace contains uniqueName. Call it before starting a sidecar, so that the sidecar stops first.
 func (c *Cluster) CleanUpPVs(tb testing.TB, uniqueName string) {
+	tb.Helper()
 	// A real node may still have the volumes mounted.
 	if !c.isShared || c.opts.Nodes {
 		return
