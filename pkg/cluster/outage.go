@@ -106,5 +106,25 @@ func (c *Cache) awaitList(ctx context.Context, err error) {
 		outage.AwaitAccess(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
 		return
 	}
+	if apierrors.IsForbidden(err) && c.wasNeverGranted() {
+		select {
+		case <-ctx.Done():
+		case <-time.After(ungrantedInterval):
+		}
+		return
+	}
 	c.awaitServer(ctx, err)
+}
+
+// ungrantedInterval is the time between two lists of an optional resource that the role omits. Frequent
+// refusals would trigger security alerts.
+const ungrantedInterval = 5 * time.Minute
+
+// wasNeverGranted reports whether the cache is optional, has never synced, and has been refused for
+// longer than an API server takes to start.
+func (c *Cache) wasNeverGranted() bool {
+	c.mu.Lock()
+	since := c.forbiddenSince
+	c.mu.Unlock()
+	return c.optional && !c.HasSynced() && !since.IsZero() && time.Since(since) >= accessInterval
 }

@@ -81,7 +81,8 @@ func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time
 	matches := func(about subject) bool { return about.claim == claim && (volume == "" || about.volume == volume) }
 	switch e := s.entries[claim]; {
 	case !s.discovery.done:
-		return s.discovery.failure.deadline(since, now, maxWait)
+		answered := s.discovery.askAgain(now)
+		return later(answered, s.discovery.failure.deadline(since, now, maxWait))
 	case e != nil && matches(e.subject):
 		return now.Add(maxWait)
 	}

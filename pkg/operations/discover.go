@@ -22,6 +22,11 @@ type discovery struct {
 	failure outage
 	// saved has the volumes that VolumeSaved was called for since the last search, with the time.
 	saved map[string]time.Time
+
+	// denied.go maintains these. The times are zero for never.
+	deniedSince time.Time     // RBAC has refused each search since then
+	askedAt     time.Time     // somebody began to wait for the next search
+	asked       chan struct{} // ends the pause before that search
 }
 
 // foreign is a Lease that another process has written.
@@ -72,6 +77,7 @@ func (s *Store) discover(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-time.After(wait):
+		case <-s.discovery.asked:
 		}
 	}
 }
@@ -113,6 +119,11 @@ func (s *Store) search(ctx context.Context) time.Duration {
 		d.failure.fail(withRule(err, "get, list, create, update"), start, time.Now())
 		wait = time.Until(d.failure.retryAt)
 	}
+	paused := d.pauseIfDenied(err, time.Now())
+	if paused {
+		wait = pausedInterval
+	}
+
 	s.logHealth(logger)
 	if d.done || d.failure.outlasts(maxWait, time.Now()) {
 		s.calls = append(s.calls, s.markReady)

@@ -5,7 +5,8 @@
 // what the Leases should contain (store.go). Each slot knows which request gets its Lease there
 // (slot.go), and the Store sends it (request.go, run.go) when its turn has come (pace.go). A process
 // with many records renews them less often (renewal.go). The records of other processes are found
-// and adopted in discover.go. deletion.go holds back the deletion of a volume that still has a record.
+// and adopted in discover.go, rarely if RBAC refuses that (denied.go).
+// deletion.go holds back the deletion of a volume that still has a record.
 //
 // Sweeper deletes the Leases of nodes that no longer exist.
 package operations

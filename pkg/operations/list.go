@@ -177,8 +177,9 @@ func listLeases(ctx context.Context, client coordinationclient.LeaseInterface, s
 // getLeases reads the Leases of the slots by name, until maxMissing in a row are missing: a Lease between others may have been deleted.
 func getLeases(ctx context.Context, client coordinationclient.LeaseInterface, n names) (map[int]*coordinationv1.Lease, error) {
 	found := map[int]*coordinationv1.Lease{}
-	for first, last := 0, -1; first <= last+maxMissing; first += maxRequests {
-		leases, err := getSome(ctx, client, n, first)
+	count := 1 // The first request shows whether Leases may be read at all.
+	for first, last := 0, -1; first <= last+maxMissing; {
+		leases, err := getSome(ctx, client, n, first, count)
 		if err != nil {
 			return nil, err
 		}
@@ -187,14 +188,16 @@ func getLeases(ctx context.Context, client coordinationclient.LeaseInterface, n 
 				found[first+i], last = lease, first+i
 			}
 		}
+		first += count
+		count = maxRequests
 	}
 	return found, nil
 }
 
-// getSome reads maxRequests Leases concurrently, beginning with the slot first. Missing ones are nil.
-func getSome(ctx context.Context, client coordinationclient.LeaseInterface, n names, first int) ([]*coordinationv1.Lease, error) {
-	leases := make([]*coordinationv1.Lease, maxRequests)
-	group, ctx := errgroup.WithContext(ctx)
+// getSome reads count Leases concurrently, beginning with the slot first. Missing ones are nil.
+func getSome(ctx context.Context, client coordinationclient.LeaseInterface, n names, first, count int) ([]*coordinationv1.Lease, error) {
+	leases := make([]*coordinationv1.Lease, count)
+	var group errgroup.Group // A failure cancels nothing, because client-go logs an error for each canceled request.
 	for i := range leases {
 		group.Go(func() error {
 			lease, err := client.Get(ctx, n.leaseName(first+i), metav1.GetOptions{})

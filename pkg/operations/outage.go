@@ -34,6 +34,8 @@ type outage struct {
 	since, last time.Time // start of the first failed request, end of the last
 	failures    int
 	retryAt     time.Time
+	// paused reports that no retries confirm the outage, so it must not expire.
+	paused bool
 }
 
 func (o *outage) fail(err error, sent, now time.Time) {
@@ -52,7 +54,7 @@ func (o *outage) fail(err error, sent, now time.Time) {
 
 // cause returns the last error, nil if there is no outage.
 func (o *outage) cause(now time.Time) error {
-	if now.Sub(o.last) > outageExpiry {
+	if !o.paused && now.Sub(o.last) > outageExpiry {
 		return nil
 	}
 	return o.err

@@ -60,7 +60,11 @@ func TestFailOpen(t *testing.T) {
 				t.Error("the metrics do not show the outage")
 			}
 			a.setFail(nil)
-			if pass(retryMax); p.metric("operation_leases_enabled") != 1 {
+			pass(retryMax)
+			if name == "no rights" { // An idle process searches rarely then; see denied_test.go.
+				pass(pausedInterval - retryMax)
+			}
+			if p.metric("operation_leases_enabled") != 1 {
 				t.Error("the gauge still shows the outage")
 			}
 			p.begin("later")

@@ -193,7 +193,7 @@ func New(cfg Config) (*Store, error) {
 		entries:     map[types.UID]*entry{},
 		slots:       slots{},
 		pace:        pace{always: cfg.SharesElectionPriority},
-		discovery:   discovery{saved: map[string]time.Time{}},
+		discovery:   discovery{saved: map[string]time.Time{}, asked: make(chan struct{}, 1)},
 		awaited:     map[types.UID]map[string]*awaited{},
 	}}, nil
 }
@@ -281,6 +281,12 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 	case s.cfg.ReadOnly, e.isStored(now) && !e.needsConfirmation(now):
 		return s.proceed(e, nil), now
 	}
+
+	deadline = s.discovery.askAgain(now)
+	if now.Before(deadline) {
+		return Status{State: Waiting}, deadline
+	}
+
 	obstacle := s.assignSlot(e, now)
 	if obstacle == nil {
 		return s.proceed(e, errLimit), now
