@@ -2,7 +2,6 @@ package topology
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -14,13 +13,13 @@ import (
 // with its expressions sorted by key. Topologies without segments and duplicates are skipped; if none remains, the result is nil.
 func Affinity(accessible []*csi.Topology) *corev1.VolumeNodeAffinity {
 	var terms []corev1.NodeSelectorTerm
-	var seen []Segment
+	seen := map[Segment]bool{}
 	for _, t := range accessible {
 		s := SegmentOf(t.GetSegments())
-		if s.IsEmpty() || slices.Contains(seen, s) {
+		if s.IsEmpty() || seen[s] {
 			continue
 		}
-		seen = append(seen, s)
+		seen[s] = true
 		var term corev1.NodeSelectorTerm
 		for key, value := range s.All() {
 			term.MatchExpressions = append(term.MatchExpressions, corev1.NodeSelectorRequirement{

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -95,5 +96,20 @@ func TestAffinityIsAccessible(t *testing.T) {
 		if diff := cmp.Diff(affinity, Affinity([]*csi.Topology{one("zone=q").CSI(), local})); diff != "" {
 			t.Fatalf("another time it is another one (-want +got):\n%s", diff)
 		}
+	}
+}
+
+// The time should grow in proportion to the number of topologies.
+func BenchmarkAffinity(b *testing.B) {
+	for _, n := range []int{600, 60_000} {
+		accessible := make([]*csi.Topology, n)
+		for i := range accessible {
+			accessible[i] = &csi.Topology{Segments: map[string]string{"host": fmt.Sprint("node-", i)}}
+		}
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			for b.Loop() {
+				Affinity(accessible)
+			}
+		})
 	}
 }
