@@ -37,7 +37,8 @@ const (
 // ErrLeaseLost if the lease was lost; a panic of work is an error. If ctx ends before Run has acquired the lease, it
 // returns nil.
 func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) error) error {
-	klog.FromContext(ctx).Info("Contending for the leader lease",
+	// This message and the one for success are client-go's, because runbooks search for them.
+	klog.FromContext(ctx).Info("Attempting to acquire leader lease",
 		"lease", klog.KRef(l.cfg.Namespace, l.name), "identity", l.cfg.Identity)
 	watchCtx, endWatch := context.WithCancel(ctx)
 	var watching sync.WaitGroup
@@ -71,7 +72,7 @@ func (l *Leader) lead(
 		l.release(ctx)
 		return nil
 	}
-	logger.Info("Leading", "lease", klog.KRef(l.cfg.Namespace, l.name), "identity", l.cfg.Identity)
+	logger.Info("Successfully acquired lease", "lease", klog.KRef(l.cfg.Namespace, l.name), "identity", l.cfg.Identity)
 	l.setLeading(true)
 	defer l.setLeading(false)
 	l.recordEvent(lease, "became leader")

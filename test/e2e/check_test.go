@@ -63,7 +63,7 @@ func TestCheckReportsFailures(t *testing.T) {
 		leading.Args = append(leading.Args, "--leader-election")
 		return leading
 	}())
-	first.Says(t, "Leading", await.Patience)
+	first.Says(t, "Successfully acquired lease", await.Patience)
 	socket := "--csi-address=" + s.Driver.Socket()
 	code, report := runCheck(t, o, socket, "--enable-capacity")
 	if code != 1 || report.Ready {

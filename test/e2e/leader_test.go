@@ -74,7 +74,7 @@ func startCandidate(t *testing.T, w *sidecar.World, pod string, args ...string) 
 func startLeader(t *testing.T, w *sidecar.World, pod string, args ...string) *sidecar.Sidecar {
 	t.Helper()
 	leader := startCandidate(t, w, pod, args...)
-	leader.Says(t, "Leading", await.Patience)
+	leader.Says(t, "Successfully acquired lease", await.Patience)
 	return leader
 }
 

@@ -225,13 +225,13 @@ func TestProcessesOfOnePod(t *testing.T) {
 	if now := waitForHolder(t, w, "pod-one"); now != holder || !first.Running() {
 		t.Errorf("the lease is held by %q, want still by %q", now, holder)
 	}
-	if strings.Contains(second.Log(), "Leading") {
+	if strings.Contains(second.Log(), "Successfully acquired lease") {
 		t.Error("the second process has led")
 	}
 
 	first.Kill()
 	again := startCandidate(t, w, "pod.one")
-	again.Says(t, "Leading", await.Patience)
+	again.Says(t, "Successfully acquired lease", await.Patience)
 	// Another pod would have to wait until the lease expires, two minutes.
 	if strings.Contains(again.Log(), "Standing by") {
 		t.Error("the new container of the pod waited for the lease")

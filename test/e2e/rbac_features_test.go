@@ -141,7 +141,7 @@ var features = map[string]feature{
 		env:       func(*testing.T, *sidecar.World) []string { return []string{"POD_NAME=first"} },
 		use: func(s *environment) {
 			class := s.Class(s.t, fixture.Class("c"))
-			s.waitForLog("Leading")
+			s.waitForLog("Successfully acquired lease")
 			s.start("POD_NAME=second").MustBeReady(s.t)
 			stopCleanly(s.t, s.sidecar)
 			s.Claim(s.t, fixture.Claim("data").Class(class))

@@ -348,11 +348,11 @@ func cannotReadNode(s *environment) {
 
 func doesNotLead(s *environment) {
 	s.t.Helper()
-	s.waitForLog("Contending for the leader lease")
+	s.waitForLog("Attempting to acquire leader lease")
 	s.waitForLog("Access to the leader Lease is forbidden; add this RBAC rule")
 	s.handOver("data")
 	wantStatus(s.t, s.sidecar, "/readyz", http.StatusServiceUnavailable)
-	if strings.Contains(s.sidecar.Log(), `"Leading"`) {
+	if strings.Contains(s.sidecar.Log(), `"Successfully acquired lease"`) {
 		s.t.Error("the sidecar leads")
 	}
 	if calls := s.Driver.Calls("CreateVolume"); len(calls) > 0 {

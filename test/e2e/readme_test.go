@@ -27,7 +27,7 @@ func TestContainersOfTheReadme(t *testing.T) {
 	}
 	zone := map[string]string{zoneKey: "a"}
 	for manifest, tc := range map[string]struct{ block, kind, logs string }{
-		"deployment.yaml": {block: blocks[0], kind: "deploy/", logs: "Leading"},
+		"deployment.yaml": {block: blocks[0], kind: "deploy/", logs: "Successfully acquired lease"},
 		"daemonset.yaml":  {block: blocks[1], kind: "ds/", logs: "Became the owner of the PVC"},
 	} {
 		t.Run(manifest, func(t *testing.T) {

@@ -38,7 +38,7 @@ func (s *environment) startStandby(args ...string) (takeOver func()) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		s.waitForLog("Leading")
+		s.waitForLog("Successfully acquired lease")
 	}
 }
 
