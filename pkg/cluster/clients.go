@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	goruntime "runtime"
+	"strings"
 	"time"
 
 	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
@@ -181,7 +181,8 @@ func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, shared *http.C
 // newHTTPClient returns an HTTP client with a connection of its own.
 func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher) (*http.Client, error) {
 	c := rest.CopyConfig(cfg)
-	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s/%s)", cmp.Or(version, "unknown"), goruntime.GOOS, goruntime.GOARCH)
+	_, platform, _ := strings.Cut(rest.DefaultKubernetesUserAgent(), " (") // Audit rules match this ending.
+	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s", cmp.Or(version, "unknown"), platform)
 	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return &interceptor{next: next, send: adaptWatches} })
 	if c.Dial == nil {
 		c.Dial = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}).DialContext // the default of client-go

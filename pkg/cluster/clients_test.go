@@ -133,7 +133,7 @@ func TestContentTypes(t *testing.T) { //nolint:tparallel // the requests go to o
 				t.Fatal("the server's refusal got lost")
 			}
 			head := <-heads
-			if got := head.Get("User-Agent"); !strings.HasPrefix(got, "csi-provisioner/v9 (") {
+			if got := head.Get("User-Agent"); !strings.HasPrefix(got, "csi-provisioner/v9 (") || !strings.Contains(got, ") kubernetes/") {
 				t.Errorf("user agent %q", got)
 			}
 			if got, _, _ := strings.Cut(head.Get("Accept"), ","); !strings.HasSuffix(got, tc.accept) {
