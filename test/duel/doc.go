@@ -1,6 +1,6 @@
 // Package duel plays random stories against the built binary. In each, two claims meet a kind of storage system that
 // is slow, down or misconfigured, while the sidecar and the driver restart and claims, classes and nodes are replaced.
-// The seed also draws the sidecar's options and the claims' source. Then all is repaired, and these promises must hold,
+// The seed also determines the sidecar's options and the claims' source. Then all is repaired, and these promises must hold,
 // however the steps were timed. Each begins with the words by which a failure names it.
 //
 //   - DATA LOST: The volume of a bound claim exists. Its files, and those of a retained volume, are as they were written.
