@@ -67,7 +67,7 @@ func Caution(pv *corev1.PersistentVolume, unreachable func([]*csi.Topology) bool
 
 // IfNodeReturns says how to go on after a Loss, without a final period.
 func IfNodeReturns(pv *corev1.PersistentVolume) string {
-	const advice = "Use undelete only if the node returns with its disk"
+	const advice = "Run undelete only if the node returns with its disk"
 	if pv.DeletionTimestamp != nil || pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
 		return advice
 	}

@@ -170,6 +170,8 @@ func (a adviser) lastStep(p plan) string {
 	switch holders := a.rescue.app.holders(p.target.Name); {
 	case p.request.restart && p.situation == claimBound:
 		return naming("Not Ready yet: pod[|s] %s.", podNames(a.rescue.starting()))
+	case p.loss != "":
+		return "The PVC can be used only if the node returns with its disk. Deleting the PVC releases its volume again."
 	case p.binds(), p.creates():
 		return "Use the PVC in a pod. Kubernetes may take a few seconds to show it as Bound. Deleting the PVC releases its volume again."
 	case p.situation == claimTerminating:

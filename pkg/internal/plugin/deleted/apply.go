@@ -166,7 +166,8 @@ func (u *undeleter) reserve(ctx context.Context, p plan, done *result) error {
 		}
 	}
 	done.Outcome, done.DeleteAt = outcomeReserved, time.Time{}
-	done.Doubt, done.notes = u.confirm(ctx, p), []string{p.sidecarNote()}
+	done.Doubt = cmp.Or(u.confirm(ctx, p), p.loss)
+	done.notes = []string{p.sidecarNote()}
 	if distrust := u.distrust(p.volume); distrust != "" && p.lacksClaim() {
 		done.notes = append(done.notes, "The "+distrust+".")
 	}

@@ -50,7 +50,7 @@ func (r *rescue) isSettled(p plan, claim *corev1.PersistentVolumeClaim) bool {
 func (s *snapshot) awaitsRescue(name types.NamespacedName) bool {
 	canBeRescued := func(v *volume) bool {
 		isLost := v.deletionBegun() || (v.pv.DeletionTimestamp != nil && !v.isVanishing())
-		return v.lacksClaim() && !isLost && !s.isPassedOver(v, request{})
+		return v.lacksClaim() && !isLost && v.loss == "" && !s.isPassedOver(v, request{})
 	}
 	isReserved := func(v *volume) bool { return v.state == reserved && v.pv.DeletionTimestamp == nil }
 	return slices.ContainsFunc(s.byClaim[name], canBeRescued) && !slices.ContainsFunc(s.byClaim[name], isReserved)

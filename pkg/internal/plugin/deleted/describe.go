@@ -84,6 +84,9 @@ func (s *snapshot) describe(name types.NamespacedName) (d Description) {
 		if v.claim != name {
 			notes = append(notes, fmt.Sprintf("PersistentVolume %s was rescued from a PVC of this name as PVC %s.", v.pv.Name, v.claim.Name))
 		}
+		if v.lacksClaim() {
+			notes = appendNew(notes, v.lossNote())
+		}
 		// A claim that waits for the volume in its spec has that as its cause already.
 		isRequested := s.claims[name] != nil && s.claims[name].Spec.VolumeName == v.pv.Name && v.heldBy == nil
 		if v.lacksClaim() && !isRequested {
@@ -127,7 +130,7 @@ func (s *snapshot) describeVolume(v *volume) string {
 		return pv + " is left over from a rescue or a migration: " + cause + "."
 	case deletion == deletionBegun:
 		return earlier + " Its data may be gone."
-	case needsOnlyAClaim, awaitsRebinding:
+	case needsOnlyAClaim, awaitsRebinding, v.loss != "":
 		return earlier
 	}
 	return earlier + " To get its data back, run " + hint.Command(undo.Undelete(hint.PluginName, v.pv.Name))

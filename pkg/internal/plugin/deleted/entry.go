@@ -54,8 +54,8 @@ type entry struct {
 	deleted, erasedIn, state string
 	// isUrgent reports that the data has to be rescued before the pods of the claim stop.
 	isUrgent bool
-	// needsCopy reports that undelete cannot do that.
-	needsCopy bool
+	// isBeyondRescue reports that undelete cannot bring the data back.
+	isBeyondRescue bool
 }
 
 // entries describes the volumes, the earliest deadline first.
@@ -66,7 +66,8 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 			Namespace: v.claim.Namespace, Claim: v.claim.Name, Volume: v.pv.Name, Driver: v.driver.name,
 			Class: storagehelpers.GetPersistentVolumeClass(v.pv), Size: v.pv.Spec.Capacity.Storage().String(),
 			Created: createdAt(v.pv), Released: v.releasedAt(s.now), Rebinds: s.rebinds(v),
-			isUrgent: v.state == terminating || v.isVanishing() || s.isEndangered(v) || s.mayBeEndangered(v), needsCopy: v.needsCopy(),
+			isUrgent:       v.state == terminating || v.isVanishing() || s.isEndangered(v) || s.mayBeEndangered(v),
+			isBeyondRescue: v.needsCopy() || v.loss != "",
 		}
 		e.Deletion, e.Cause, e.DeleteAt = v.deletion(s.now)
 		e.deleted, e.erasedIn, e.state = ago(cmp.Or(s.deletedAt(v.heldBy), e.Released), s.now), e.timeLeft(s.now), s.stateCell(v)

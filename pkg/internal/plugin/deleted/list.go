@@ -79,7 +79,7 @@ func (s *snapshot) list(only string) listReport {
 	volumes := s.volumes(func(v *volume) bool { return v.lacksClaim() && (only == "" || v.driver == s.drivers[only]) })
 	r := listReport{Version: query.ReportVersion, Time: s.now, Namespace: s.namespace, Volumes: s.entries(volumes)}
 	for _, v := range volumes {
-		r.Notes = appendNew(r.Notes, v.sidecarNote())
+		r.Notes = appendNew(r.Notes, v.lossNote(), v.sidecarNote())
 	}
 	if only != "" && s.drivers[only] == nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("No PersistentVolume belongs to driver %q.", only))
@@ -160,7 +160,7 @@ func writeUnwrapped(p *query.Page, indent string, rows [][]string) {
 // discarded on purpose. It returns "" if undelete can save none of the volumes.
 func (r listReport) advice() string {
 	terminating, others := map[string][]string{}, sets.New[string]()
-	rescuable := filter(r.Volumes, func(e entry) bool { return !e.needsCopy })
+	rescuable := filter(r.Volumes, func(e entry) bool { return !e.isBeyondRescue })
 	for _, e := range rescuable {
 		if e.isUrgent {
 			terminating[e.Namespace] = appendNew(terminating[e.Namespace], e.Claim)

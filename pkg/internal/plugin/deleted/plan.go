@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -65,9 +66,9 @@ func (s *snapshot) decide(r request) (plan, error) {
 	// Kubernetes binds the claim that a restart has created, so there is nothing left to check or write.
 	isComingBack := r.restart && p.target == v.claim && (v.isRescued() || (p.begun() != nil && p.binds()))
 	if p.situation == volumeTerminating || isComingBack {
-		return p, nil
+		return p, p.checkNode()
 	}
-	if err := s.checkVolume(p); err != nil || v.state == inUse {
+	if err := cmp.Or(s.checkVolume(p), p.checkNode()); err != nil || v.state == inUse {
 		return p, err
 	}
 	if err := cmp.Or(s.checkTarget(p), checkNoRival(s.pvs, v.pv.Name, p.target)); err != nil {
@@ -134,6 +135,19 @@ func (s *snapshot) checkVolume(p plan) error {
 		return fmt.Errorf("its deletion has begun (annotation %s), so its data may be gone. %s", wellknown.AnnDeletionBegun, nothingLeftToDo)
 	}
 	return nil
+}
+
+// checkNode keeps a volume whose node is gone away from the application, whose pods could never
+// start with it. A PVC of its own does no harm.
+func (p plan) checkNode() error {
+	getsOwnClaim := p.creates() || p.binds()
+	switch {
+	case p.loss == "", getsOwnClaim && p.request.asClaim != "":
+		return nil
+	case p.state == reserved && p.heldBy == nil:
+		return fmt.Errorf("%s. Unless the node returns, keep the next PVC of this name from getting it; %w", p.loss, errNeedsOwnClaim)
+	}
+	return errors.New(p.loss + ". " + undo.IfNodeReturns(p.pv))
 }
 
 func (s *snapshot) checkTarget(p plan) error {

@@ -18,7 +18,9 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
 // snapshot is all that the commands read.
@@ -34,6 +36,8 @@ type snapshot struct {
 	attachments    map[string][]*storagev1.VolumeAttachment // by PersistentVolume
 	attachmentsErr error
 	namespaces     map[string]namespaceFacts
+	// nodes is nil if they cannot be read, or if no volume depends on them.
+	nodes undo.NodeCheck
 	// apps are by namespace. Only undelete reads them.
 	apps map[string]workloads
 
@@ -78,6 +82,7 @@ func readWith(
 	if err := cmp.Or(context.Cause(ctx), pvsErr, claimsErr, s.inventory.ClassesErr); err != nil {
 		return nil, err
 	}
+	s.readNodes(ctx, c)
 	s.now = c.now()
 	s.readNamespaces(ctx, c)
 	s.index()
@@ -107,6 +112,16 @@ func (s *snapshot) readAttachments(ctx context.Context, c *connection) error {
 		name := ptr.Deref(a.Spec.Source.PersistentVolumeName, "")
 		s.attachments[name] = append(s.attachments[name], a)
 	})
+}
+
+// readNodes lists the nodes if a volume may be local to one. An error doesn't hold up a rescue.
+func (s *snapshot) readNodes(ctx context.Context, c *connection) {
+	if !slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool { return s.covers(pv) && undo.MayBeLocal(pv) }) {
+		return
+	}
+	if nodes, err := follow.New(ctx, c, s.namespace).Nodes(); err == nil {
+		s.nodes = undo.Among(nodes)
+	}
 }
 
 // contradictsClaims reports whether the claim of pv may have been created or removed after the claims were listed.

@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -72,11 +73,14 @@ type volume struct {
 	attachmentsErr error
 	// lastReceipt is the result of receiptOf.
 	lastReceipt receipt
+	// loss is empty unless the volume is local to a node that no longer exists.
+	loss string
 }
 
 func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
 	v := &volume{pv: pv, claim: guard.ClaimOf(pv), driver: d, class: s.inventory.Classes[storagehelpers.GetPersistentVolumeClass(pv)]}
 	v.attachments, v.attachmentsErr, v.lastReceipt = s.attachments[pv.Name], s.attachmentsErr, receiptOf(pv)
+	v.loss = s.nodes.Loss(pv)
 	claim := s.claims[v.claim]
 	switch v.state = stateOf(pv, claim); {
 	case !s.isDeleted(claim), v.state == released:
@@ -297,6 +301,14 @@ func (v *volume) deletionBegun() bool {
 func (v *volume) mayHaveUnseenDelay() bool {
 	_, classDecides := delay.OfClass(v.class)
 	return v.driver.ignoresDelays() == "" && !v.driver.flagSeen && !classDecides && !delay.IsTemporary(v.pv)
+}
+
+// lossNote says that the volume's node is gone and how to go on, or returns "".
+func (v *volume) lossNote() string {
+	if v.loss == "" || v.deletionBegun() {
+		return ""
+	}
+	return v.loss + ". " + undo.IfNodeReturns(v.pv) + "."
 }
 
 // sidecarNote warns if the volume's driver may not honor its delay or Retain; "" if it does.
