@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -394,5 +395,25 @@ func TestClaimByUID(t *testing.T) {
 		if got := claimByUID(id, claims); got != want {
 			t.Errorf("%q: claim %q, want %q", id, got, want)
 		}
+	}
+}
+
+// crashing is a driver that drops the connection in each call.
+type crashing struct{ calls int }
+
+func (c *crashing) ListVolumes(context.Context, *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
+	c.calls++
+	return nil, outcome.WithoutAnswer(status.Error(codes.Unavailable, "error reading from server: EOF"))
+}
+
+func TestRunDoesNotCrashTheDriverTwice(t *testing.T) {
+	t.Parallel()
+	driver := &crashing{}
+	_, err := new(world).audit(t, func(c *Config) { c.Volumes = driver })
+	if !strings.Contains(fmt.Sprint(err), "may have crashed the driver") {
+		t.Errorf("the error is %v", err)
+	}
+	if driver.calls != 1 {
+		t.Errorf("got %d calls, want 1", driver.calls)
 	}
 }

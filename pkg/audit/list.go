@@ -8,6 +8,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
 // VolumeLister is the driver's ListVolumes (CSI specification, section "ListVolumes").
@@ -27,6 +29,10 @@ const (
 // errTokenExpired: the driver has answered ABORTED to a token. The CSI specification asks for reading the list from its beginning then.
 var errTokenExpired = errors.New("the driver rejects the token of its ListVolumes response")
 
+// errCrashed ends the audit, because another call could take the driver down again.
+var errCrashed = errors.New("the connection broke during ListVolumes, so the call may have crashed the driver; " +
+	"check its log before you run audit again")
+
 // eachVolume calls f at least once with every volume that the driver lists. If paging fails, it asks for the whole list.
 func eachVolume(ctx context.Context, lister VolumeLister, f func(*csi.ListVolumesResponse_Entry)) error {
 	var paged error
@@ -37,6 +43,9 @@ func eachVolume(ctx context.Context, lister VolumeLister, f func(*csi.ListVolume
 	}
 	if paged == nil {
 		return nil
+	}
+	if errors.Is(paged, errCrashed) {
+		return fmt.Errorf("list the driver's volumes: %w", paged)
 	}
 	if err := eachPage(ctx, lister, 0, f); err != nil {
 		return fmt.Errorf("list the driver's volumes: %w; without max_entries: %w", paged, err)
@@ -53,6 +62,8 @@ func eachPage(ctx context.Context, lister VolumeLister, size int32, f func(*csi.
 		switch {
 		case token != "" && status.Code(err) == codes.Aborted:
 			return fmt.Errorf("%w: %w", errTokenExpired, err)
+		case status.Code(err) == codes.Unavailable && outcome.MayBeRunning(err):
+			return fmt.Errorf("%w: %w", errCrashed, err)
 		case err != nil:
 			return err
 		}
