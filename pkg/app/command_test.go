@@ -137,7 +137,7 @@ func TestCompletion(t *testing.T) {
 	if got := start(t, "fail", nil, "completion", "bash").wait(t); got.code != exitOK || !strings.Contains(got.stdout, "complete -o default") {
 		t.Errorf("exit %d, %q, want a script", got.code, got.stderr)
 	}
-	for want, args := range map[string][]string{"explain": {"expl"}, "--leader-election-namespace": {"explain", "--leader-election-n"}} {
+	for want, args := range map[string][]string{"explain": {"expl"}, "pod/": {"explain", "po"}, "--leader-election-namespace": {"explain", "--leader-election-n"}} {
 		if got := start(t, "fail", nil, append([]string{"__complete"}, args...)...).wait(t); got.code != exitOK || !strings.HasPrefix(got.stdout, want) {
 			t.Errorf("%q is completed to %q, want %q", args, got.stdout, want)
 		}

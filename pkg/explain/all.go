@@ -6,20 +6,16 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // maxExplained limits how many objects of each kind are explained: PVCs that wait, bound PVCs that
@@ -53,57 +49,22 @@ type waiter struct {
 // sortKey orders objects of the same age: PVCs as the API server lists them, and then PersistentVolumes.
 func (w waiter) sortKey() string { return cmp.Or(w.namespace, "~") + "/" + w.name }
 
-// listClaims reads all PVCs, and keeps those that may have a problem.
-func (q *inquiry) listClaims(ctx context.Context) error {
-	core := q.api.Caches.CoreV1()
-	q.claims = waits.Claims{}
-	err := locate.EachIn(ctx, follow.Query("persistentvolumeclaims", ""), core.PersistentVolumeClaims, func(claim *corev1.PersistentVolumeClaim) {
-		if !waits.ClaimWaits(claim) {
-			claim.ManagedFields = nil // They tell only when a node was selected.
-		}
-		if q.followed.Concerns(claim) {
-			q.claims[waits.KeyOf(claim)] = new(*claim) // Without a copy, its whole page stays in memory.
-		}
-	})
-	q.followed.Claims = waits.Known(q.claims, err)
-
-	q.events = sync.OnceValues(func() (waits.Events, error) {
-		events := waits.Events{}
-		return events, locate.EachIn(ctx, follow.Query("events", "involvedObject.kind="+wellknown.KindClaim), core.Events, func(e *corev1.Event) {
-			if object := e.InvolvedObject; q.claims[types.NamespacedName{Namespace: object.Namespace, Name: object.Name}] != nil {
-				events[object.UID] = append(events[object.UID], new(*e))
-			}
-		})
-	})
-	return err
-}
-
 // boundWaiters returns the bound PVCs that are stuck, and warnings about the other findings.
 func (q *inquiry) boundWaiters() (all []waiter, warnings []string) {
 	c := &q.followed.Cluster
 	c.Now = q.clock.Now()
 	stuck := sets.New[types.NamespacedName]()
-	conflicts, _ := c.Conflicts() // q.followed has the error.
-	for _, conflict := range conflicts {
-		if m, found := conflict.MountOf(q.Driver); found {
-			stuck.Insert(waits.KeyOf(m.Claim))
-		}
-	}
-
-	var others []waits.Finding
-	for _, f := range c.Survey(metav1.NamespaceAll, q.Driver, conflicts) {
-		switch claim := q.claims[f.Claim]; {
-		case f.Reason != "" && f.Stuck(c.Now):
+	survey := c.Survey(metav1.NamespaceAll, q.Driver)
+	for _, f := range survey.Decisive {
+		if f.Stuck(c.Now) {
 			stuck.Insert(f.Claim)
-		case claim == nil, !waits.ClaimWaits(claim): // A PVC that waits has a row of its own.
-			others = append(others, f)
 		}
 	}
 
 	for key := range stuck {
 		all = append(all, waiter{key.Namespace, key.Name, c.DriverOf(key), q.claims[key].CreationTimestamp.Time})
 	}
-	return all, c.Warnings(others)
+	return all, survey.Warnings
 }
 
 // waiters returns the PVCs and PersistentVolumes that wait. Unlike the caches of a sidecar, it knows
@@ -131,11 +92,12 @@ func (q *inquiry) oldestFirst(all []waiter) []waiter {
 }
 
 // explainAll explains the oldest claims and PersistentVolumes that wait, one driver after the other.
-func (q *inquiry) explainAll(ctx context.Context) (query.Answer, error) {
+func (q *inquiry) explainAll(ctx context.Context) (_ query.Answer, err error) {
 	if err := q.list(ctx); err != nil {
 		return nil, err
 	}
-	if err := q.listClaims(ctx); err != nil {
+	q.claims, err = q.followed.Claims()
+	if err != nil {
 		return nil, err
 	}
 

@@ -234,8 +234,8 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 		e.Cause = "the driver is not called until a node that this sidecar serves is selected for the PVC"
 		return nil
 	case standing == provisioning.Orphaned:
-		e.tellf("The PVC no longer needs the volume. The call is repeated so that no volume is leaked. If the StorageClass has changed, " +
-			"the operation ends with a report.")
+		e.tellf("The PVC no longer needs the volume. The call is repeated so that no volume is leaked. If the StorageClass has changed, "+
+			"the operation ends with a report. %s.", waits.OrphanWayOut)
 		return recorded.Plan
 	case class == nil, op.Node != x.Reader.Node:
 		return recorded.Plan

@@ -1,19 +1,27 @@
 package explain
 
 import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 const explainHelp = `Show why a PVC is Pending, or why the volume of a PersistentVolume has not been
 deleted: the conditions that the sidecar checks, and the CSI request that it
-would send. For a Bound PVC, show why its pods have not started or its expansion
+would send. For a Bound PVC, show why its pods are not working or its expansion
 has not finished, and what deleting it would do. For a missing PVC, show who
 needs it. The output also names the volumes of earlier PVCs with the same name.
+For a pod or workload, explain the PVC that holds it up.
 
 Usage: kubectl csi-provisioner explain NAME | pvc/NAME | NAMESPACE/NAME [flags]
+       kubectl csi-provisioner explain (pod | deploy | sts | ds | job)/NAME [flags]
        kubectl csi-provisioner explain pv/NAME [flags]
        kubectl csi-provisioner explain -A [flags]
 
@@ -40,6 +48,9 @@ type command struct {
 	namespace string
 	pv        string
 	all       bool // all objects that wait
+	// app is the named pod or workload. If claim is set too, the argument can mean either.
+	app          workload.Ref
+	appNamespace string
 }
 
 // NewCommand returns the command explain of csi-provisioner. Only package app can use it.
@@ -49,13 +60,19 @@ func NewCommand(o *options.Options) query.Command {
 			"Show why a PVC is pending or a PersistentVolume is not deleted", explainHelp),
 	}
 	e.Own.StringVarP(&e.namespace, "namespace", "n", "",
-		"The `namespace` of the PVC. Defaults to the namespace of the current context.")
+		"The `namespace` of the object. Defaults to the namespace of the current context.")
 	e.Own.BoolVarP(&e.all, "all-namespaces", "A", false,
 		"Explain all unbound, Terminating and stuck PVCs and all pending deletions, one per line. A socket or --driver limits this to one driver.")
 	e.Own.StringVar(&e.pv, "pv", "", "Explain the deletion of this PersistentVolume instead of a PVC.")
 	e.AddDriver()
 	e.AddCapabilities()
 	e.AddShared()
+	e.Completions = map[string]query.Completion{query.Arguments: func(context.Context) ([]string, error) {
+		if len(e.Args) > 0 {
+			return nil, nil
+		}
+		return []string{"pvc/", "pv/", "pod/", "deploy/", "sts/", "ds/", "job/"}, nil
+	}}
 	return e
 }
 
@@ -68,16 +85,49 @@ func (o *command) ValidateArgs(f *options.Findings) {
 	case o.pv != "" && len(o.Args) > 0:
 		f.Errorf("explain either PVC %s or --pv %s, not both", o.Args[0], o.pv)
 	case o.pv == "" && len(o.Args) == 0:
-		f.Errorf("specify a PVC to explain, or a PersistentVolume as pv/NAME; -A explains all waiting objects")
-	case len(o.Args) > 1:
-		f.Errorf("explain one PVC at a time, not %q", o.Args)
-	case len(o.Args) == 1:
-		object, err := query.ParseObject(o.Args[0], o.namespace)
+		f.Errorf("specify a PVC to explain, a pod as pod/NAME, or a PersistentVolume as pv/NAME; -A explains all waiting objects")
+	case len(o.Args) > 0:
+		err := o.parseArgs()
 		if err != nil {
 			f.Errs = append(f.Errs, err)
 		}
-		o.namespace, o.claim, o.pv, o.Args = object.Namespace, object.Claim, object.PV, nil
+		o.Args = nil
 	}
 	f.Namespace("namespace", o.namespace)
 	o.ValidateSidecar(f)
+}
+
+// apiGroup matches what kubectl accepts after the name of a kind.
+var apiGroup = regexp.MustCompile(`(\.v1)?\.(apps|batch)?$`)
+
+// parseArgs sets the object that the arguments name, as NAME, NAMESPACE/NAME, KIND/NAME or KIND NAME.
+func (o *command) parseArgs() error {
+	arg := strings.Join(o.Args, "/")
+	prefix, name, hasPrefix := strings.Cut(arg, "/")
+	kind := apiGroup.ReplaceAllString(strings.ToLower(prefix), "")
+	ref, err := workload.ParseRef(kind + "/" + name)
+	if kind == "job" || kind == "jobs" {
+		ref, err = workload.ParseRef("pod/" + name)
+		ref.Kind = kindJob
+	}
+
+	switch {
+	case err == nil:
+		o.app = ref
+		o.appNamespace = o.namespace
+		mayBeNamespace := len(o.Args) == 1 && prefix == kind && cmp.Or(o.namespace, prefix) == prefix
+		if !mayBeNamespace {
+			return nil
+		}
+	case hasPrefix && query.IsKind(kind):
+		arg = kind + "/" + name
+	case len(o.Args) > 1:
+		return fmt.Errorf("explain one PVC at a time, not %q", o.Args)
+	}
+
+	object, err := query.ParseObject(arg, o.namespace)
+	o.namespace = object.Namespace
+	o.claim = object.Claim
+	o.pv = object.PV
+	return err
 }

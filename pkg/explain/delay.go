@@ -26,6 +26,10 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 	if err != nil || pv == nil || pv.Spec.ClaimRef == nil {
 		return err
 	}
+	isLost := x.tellLoss(ctx, e)
+	if isLost {
+		return nil
+	}
 	ref := pv.Spec.ClaimRef
 	switch {
 	case rebind.DeletionBegun(pv):
@@ -48,6 +52,16 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 		}
 	}
 	return nil
+}
+
+// tellLoss reports whether the volume's node is gone. It then adds a note, which replaces all advice
+// to bring the volume back.
+func (x *Explainer) tellLoss(ctx context.Context, e *VolumeExplanation) bool {
+	loss := x.follow(ctx, metav1.NamespaceAll).Loss(e.PV)
+	if loss != "" {
+		e.tellf("%s. %s.", loss, undo.IfNodeReturns(e.PV))
+	}
+	return loss != ""
 }
 
 // undeleteCommand returns the command undelete for a released volume; "" if that would refuse it. holder may be nil.

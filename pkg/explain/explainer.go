@@ -42,10 +42,8 @@ type Explainer struct {
 	callerDescribesDeletion bool
 	// followed is shared by the objects of one command. If it is nil, each call reads anew.
 	followed *follow.Reader
-	// listedClaims and listedEvents replace the requests for single PVCs. They are nil unless the
-	// command explains all PVCs.
+	// listedClaims replaces the requests for single PVCs. It is nil unless the command explains all.
 	listedClaims waits.Claims
-	listedEvents waits.Lazy[waits.Events]
 }
 
 // Surroundings is what the caller has found out about the sidecar at one moment.

@@ -52,10 +52,10 @@ func (x *Explainer) observeBound(e *ClaimExplanation, c *waits.Cluster) {
 	}
 
 	// Hundreds of pods can share a PVC, and most often they share their problem too.
-	told := sets.New(waits.Pattern(first.Cause, nil))
+	told := sets.New(waits.Pattern(first.Cause, first.Names()))
 	var alike []string
 	for _, f := range findings[1:] {
-		if pattern := waits.Pattern(f.Cause, nil); f.Pod == nil || !told.Has(pattern) {
+		if pattern := waits.Pattern(f.Cause, f.Names()); f.Pod == nil || !told.Has(pattern) {
 			told.Insert(pattern)
 			e.tellf("Also, %s.", f.Cause)
 		} else {
@@ -96,11 +96,15 @@ func (e *Explanation) addUnknown(check provisioning.Check, cause string) {
 func (e *ClaimExplanation) leadWithNearMisses(c *waits.Cluster) {
 	w := e.wait
 	w.Cause = e.Cause
-	e.Cause = c.WithNearMisses(e.Claim, w)
-	if e.Cause == w.Cause {
+	cause, note := c.WithNearMisses(e.Claim, w)
+	if note != "" {
+		e.tellf("%s. It may be meant for another PVC.", note)
+	}
+	if cause == w.Cause {
 		return
 	}
 
+	e.Cause = cause
 	e.hasNearMiss = true
 	if e.Claim.Spec.Selector != nil {
 		e.hidesFailure = true

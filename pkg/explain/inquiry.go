@@ -47,9 +47,8 @@ type inquiry struct {
 	sidecars map[string]foundSidecar
 	listed
 	followed *follow.Reader
-	// listClaims sets these.
+	// claims is set only for --all-namespaces.
 	claims waits.Claims
-	events waits.Lazy[waits.Events]
 }
 
 // Answer implements query.Command.
@@ -76,11 +75,19 @@ func (o *command) Answer(ctx context.Context) (_ query.Answer, err error) {
 	if o.all {
 		return q.explainAll(ctx)
 	}
+	if o.app.Name != "" {
+		return q.explainApplication(ctx)
+	}
+	return q.explainNamed(ctx)
+}
+
+// explainNamed is explainOne, with the answers for a user who lacks permissions and for a missing PVC.
+func (q *inquiry) explainNamed(ctx context.Context) (query.Answer, error) {
 	answer, err := q.explainOne(ctx)
-	if apierrors.IsForbidden(err) && o.claim != "" && q.identity == nil && !o.BesideSidecar {
+	if apierrors.IsForbidden(err) && q.claim != "" && q.identity == nil && !q.BesideSidecar {
 		return q.explainLimited(ctx, err)
 	}
-	if errors.Is(err, ErrNoObject) && o.claim != "" {
+	if errors.Is(err, ErrNoObject) && q.claim != "" {
 		return nil, q.withEarlier(ctx, err)
 	}
 	return answer, err
@@ -243,7 +250,6 @@ func (q *inquiry) newExplainer(o *options.Options, c *caches.Caches) (_ *Explain
 		callerDescribesDeletion: true,
 		followed:                q.followed,
 		listedClaims:            q.claims,
-		listedEvents:            q.events,
 	}, nil
 }
 

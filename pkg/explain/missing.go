@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 )
@@ -27,12 +28,27 @@ func (x *Explainer) notFound(ctx context.Context, key types.NamespacedName) erro
 	if quotas := exhaustedQuotas(c); len(quotas) > 0 {
 		err = fmt.Errorf("%w; a quota may prevent its creation: %s", err, strings.Join(quotas, "; "))
 	}
-	for _, line := range []string{w.Cause, c.SimilarClaims(key), x.namesakes(ctx, key.Name)} {
+	for _, line := range []string{w.Cause, c.SimilarClaims(key), x.namesakes(ctx, key.Name), x.applicationHint(ctx, key)} {
 		if line != "" {
 			err = fmt.Errorf("%w\n%s", err, line)
 		}
 	}
 	return err
+}
+
+// applicationHint returns the command for a pod or workload that has the name of the missing PVC,
+// or "" if none is seen.
+func (x *Explainer) applicationHint(ctx context.Context, key types.NamespacedName) (text string) {
+	_ = locate.Each(ctx, locate.Query{Resource: "pods"}, x.Reader.Client.CoreV1().Pods(key.Namespace).List, func(pod *corev1.Pod) {
+		// A chart often gives a Deployment and its PVC the same name.
+		namesClaim := slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return waits.ClaimName(pod, &v) == key.Name })
+		for _, ref := range refsOf(pod) {
+			if ref.Name == key.Name && !namesClaim {
+				text = fmt.Sprintf("a %s has this name: run %s", ref.Kind, hint.Plugin("explain "+ref.Arg()+" -n "+key.Namespace))
+			}
+		}
+	})
+	return text
 }
 
 // namesakes says which namespaces have a PVC of that name, or returns "".

@@ -20,6 +20,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // observeClaim adds why the claim waits, and what the controllers do not check, such as whether the secret exists. The
@@ -133,7 +134,7 @@ func (x *Explainer) eventsOf(ctx context.Context, object metav1.Object) ([]*core
 	if x.listedClaims[waits.KeyOf(object)] == nil {
 		return readEvents(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
 	}
-	events, err := x.listedEvents()
+	events, err := x.followed.Events[wellknown.KindClaim]()
 	return events[object.GetUID()], err
 }
 

@@ -51,7 +51,7 @@ func (c fixedCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Query().Has("watch"):
 		<-r.Context().Done()
 	case match[3] != "":
-		if found := c.matching(match[2], "metadata.name="+match[3]); len(found) > 0 {
+		if found := c.matching(match[2], "metadata.name="+match[3]); len(found) > 0 && strings.Contains(r.URL.Path, "/"+found[0].GetNamespace()) {
 			_ = json.NewEncoder(w).Encode(found[0])
 		} else {
 			w.WriteHeader(http.StatusNotFound)

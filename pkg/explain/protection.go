@@ -128,7 +128,7 @@ func (e *ClaimExplanation) warnIfDeleted() {
 	default:
 		return
 	}
-	e.tellf("%s was deleted, so stopping its pods can erase its data. If that was an accident, first run %s",
+	e.tellf("%s was deleted, so removing its pods can erase its data. If that was an accident, first run %s",
 		what, hint.Plugin("undelete "+e.Claim.Name+" -n "+e.Claim.Namespace))
 }
 

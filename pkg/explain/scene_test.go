@@ -231,9 +231,10 @@ func refusedSet(refusal string) func(*scene) {
 
 // reply is the output of a command, with the fields of its JSON that scripts rely on.
 type reply struct {
-	Status  Status
-	Verdict string
-	Items   []struct{ Object reportObject }
+	Status   Status
+	Verdict  string
+	Items    []struct{ Object reportObject }
+	Warnings []string
 
 	page     string
 	requests int64

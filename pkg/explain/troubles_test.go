@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -54,6 +55,9 @@ func expectAnswers(t *testing.T, troubles map[string]trouble) {
 			}
 			if want := map[bool]string{false: "ok", true: "stuck"}[tc.stuck]; overview.Verdict != want {
 				t.Errorf("got verdict %s, want %s", overview.Verdict, want)
+			}
+			if all := s.run(t, NewCommand, "-A"); !slices.Equal(all.Warnings, overview.Warnings) {
+				t.Errorf("explain -A warns %q, and status %q", all.Warnings, overview.Warnings)
 			}
 		})
 	}
@@ -221,7 +225,7 @@ func TestPodsOnANode(t *testing.T) {
 		},
 		"another node and a driver that never attaches": {
 			steps:     steps{starting, func(s *scene) { s.addPod("old", "node-b", "data") }},
-			explains:  "no failure of this volume",
+			explains:  "it has no current Warning",
 			neverSays: "pod old",
 		},
 		"no attacher": {
@@ -235,15 +239,15 @@ func TestPodsOnANode(t *testing.T) {
 		},
 		"a cured attach error": {
 			steps:     steps{attachFails, func(s *scene) { s.attach("node-a") }},
-			explains:  "no failure of this volume",
+			explains:  "it has no current Warning",
 			neverSays: "no free slot",
 		},
 		"a cured attach error for a tenant": {
 			steps: steps{attachFails, func(s *scene) {
-				s.event("Pod", "app", "SuccessfulAttachVolume", `AttachVolume.Attach succeeded for volume "pv-data"`)
+				s.event("Pod", "app", "SuccessfulAttachVolume", `AttachVolume.Attach succeeded for volume "pv-data"`).Type = corev1.EventTypeNormal
 			}},
 			args:      "shop/data --as=tenant",
-			explains:  "no failure of this volume",
+			explains:  "it has no current Warning",
 			neverSays: "no free slot",
 		},
 		"a cured attach error and a wrong image": {
@@ -261,24 +265,22 @@ func TestPodsOnANode(t *testing.T) {
 			status:   StatusIdle,
 		},
 		"a cured mount and a slow pull": {
-			steps:     steps{mountFails, func(s *scene) { s.event("Pod", "app", "Pulling", "Pulling image") }},
+			steps:     steps{mountFails, func(s *scene) { s.event("Pod", "app", "Pulling", "Pulling image").Type = corev1.EventTypeNormal }},
 			explains:  "its volumes are mounted",
 			neverSays: "superblock",
 		},
 		"an earlier pod's failed mount": {
 			steps:     steps{mountFails, func(s *scene) { s.pod.UID = "successor" }},
-			explains:  "no failure of this volume",
+			explains:  "it has no current Warning",
 			neverSays: "superblock",
 		},
 		"a ConfigMap's newer Warning": {
-			steps:     steps{mountFails, configFails},
-			explains:  "bad superblock",
-			neverSays: "configmap",
+			steps:    steps{mountFails, configFails},
+			explains: `\(9h ago\).*configmap.*\(10h ago\).*bad superblock`,
 		},
 		"only a ConfigMap's Warning": {
-			steps:     steps{configFails},
-			explains:  "about another volume, config",
-			neverSays: "configmap",
+			steps:    steps{configFails},
+			explains: `configmap "x" not found`,
 		},
 		"a newer timeout": {
 			steps: steps{mountFails, func(s *scene) {
@@ -349,8 +351,8 @@ func TestNearMisses(t *testing.T) {
 	expectAnswers(t, map[string]trouble{
 		"another class": {
 			steps:    steps{ofClass(new("manual")), available(fixture.PV("mine").Class("nfs"))},
-			explains: `^PVC shop/data is not bound: PersistentVolume mine is Available, but it has the storageClassName "nfs"`,
-			shows:    "PersistentVolume mine",
+			explains: `^PVC shop/data is blocked: [^.]*"?manual.* Notes .*PersistentVolume mine is Available, but it has the storageClassName "nfs"`,
+			shows:    "the StorageClasses are fast; PersistentVolume mine",
 			status:   StatusBlocked,
 			stuck:    true,
 		},
@@ -573,6 +575,10 @@ func TestQuotedTextStaysText(t *testing.T) {
 			starting(s)
 			s.event("Pod", "app", "FailedMount", message)
 		},
+		"any Warning": func(s *scene) {
+			rebooted(s)
+			s.event("Pod", "app", "Unusual", message)
+		},
 		"a webhook": refusedDeployment(corev1.PodSpec{Volumes: volumesOf("data")}, message),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -609,6 +615,10 @@ func TestRequestsDoNotGrowWithThePods(t *testing.T) {
 	for name, step := range map[string]func(*scene){
 		"a full zone":  func(*scene) {},
 		"unbound PVCs": awaitingPod,
+		"failed mounts": func(s *scene) {
+			rebooted(s)
+			s.event("Pod", s.pod.Name, "FailedMount", "timed out")
+		},
 		"a lost zone": func(s *scene) {
 			zoneLost(s)
 			// Whether such a class rebinds depends on the age of each namespace.

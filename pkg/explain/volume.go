@@ -72,7 +72,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	if needsNoRepair && e.Status == StatusBlocked && w.Level < waits.Failing {
 		e.Status = StatusWaiting
 	}
-	x.noteRetention(e)
+	x.noteRetention(ctx, e)
 	isAskedFor := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
 	if verdict.InOwnDelay() || isAskedFor {
 		return e, x.addUndo(ctx, e, facts, verdict.Claim) // No sidecar is needed for now.
@@ -90,10 +90,13 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 }
 
 // noteRetention adds what the guards do not say, because such a volume has no delay to wait for.
-func (x *Explainer) noteRetention(e *VolumeExplanation) {
+func (x *Explainer) noteRetention(ctx context.Context, e *VolumeExplanation) {
 	switch retained := guard.Retains(e.PV); {
 	case retained && e.PV.Status.Phase == corev1.VolumeReleased:
-		e.undelete = x.undeleteCommand(e.PV, nil)
+		isLost := x.tellLoss(ctx, e)
+		if !isLost {
+			e.undelete = x.undeleteCommand(e.PV, nil)
+		}
 	case !retained && delay.IsTemporary(e.PV):
 		e.tellf("It has no delete delay while it has the annotation %s: it was created for a temporary PVC.", wellknown.AnnTemporary)
 	case !retained && e.Status == StatusIdle && e.PV.Status.Phase == corev1.VolumeBound && e.PV.Spec.ClaimRef != nil:

@@ -119,6 +119,7 @@ func (e *everyday) loseZone() {
 	e.expectExplain("data", "is bound, but pod app cannot be scheduled: 0/.* is cordoned")
 	e.kubectl("create rolebinding tenant --clusterrole=edit --user=tenant")
 	e.expectExplain("data --as=tenant", "is bound, but pod app cannot be scheduled: 0/")
+	e.expectExplain("pod/app --as=tenant", "/data is bound, but pod app cannot be scheduled: 0/")
 
 	e.backdate("app")
 	e.expectStatus(0, "Warning: PVC .*/data is bound, but pod app")
@@ -156,6 +157,10 @@ func (e *everyday) exceedQuota() {
 	e.expectExplain("shared", "Deployment web cannot create a pod: .*quota: small")
 	e.expectExplain("data-db-0", "StatefulSet db cannot create it: .*exceeded quota: small")
 	e.expectStatus(0, "data-db-0 does not exist: StatefulSet db cannot create it")
+
+	e.kubectl("create rolebinding tenant --clusterrole=edit --user=tenant")
+	e.expectExplain("deploy/web --as=tenant", "Deployment web cannot create a pod: .*quota: small")
+	e.expectExplain("sts db --as=tenant", "StatefulSet db cannot create it: .*exceeded quota: small")
 }
 
 func (e *everyday) missPV() {

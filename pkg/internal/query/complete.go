@@ -44,6 +44,9 @@ func (o *Base) forCobra(complete Completion) cobra.CompletionFunc {
 		}
 		words = slices.DeleteFunc(words, func(word string) bool { return !strings.HasPrefix(word, prefix) || Quote(word) != word })
 		slices.Sort(words)
+		if len(words) > 0 && strings.HasSuffix(words[0], "/") { // The name follows a kind without a space.
+			return words, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+		}
 		return slices.Compact(words), cobra.ShellCompDirectiveNoFileComp
 	}
 }

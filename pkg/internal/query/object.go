@@ -12,6 +12,11 @@ var (
 	pvKinds    = []string{"pv", "persistentvolume", "persistentvolumes"}
 )
 
+// IsKind reports whether ParseObject takes the word before a slash for a kind.
+func IsKind(word string) bool {
+	return slices.Contains(claimKinds, word) || slices.Contains(pvKinds, word)
+}
+
 // Object is the claim or the PersistentVolume that a command line names.
 type Object struct{ Namespace, Claim, PV string }
 

@@ -123,7 +123,7 @@ func (s *snapshot) describeVolume(v *volume) string {
 	case v.needsCopy(): // Its note has the advice.
 		return "The data of the deleted PVC is on " + pv + ": " + cause + "."
 	case v.state == terminating:
-		return "PVC " + v.claim.Name + " is being deleted: " + cause + ". If that was an accident, first run " + undelete
+		return "PVC " + v.claim.Name + " is being deleted: once its pods are gone, " + v.afterPodExit().Text + ". If that was an accident, first run " + undelete
 	case v.heldBy != nil:
 		return "The deleted PVC still has " + pv + ": " + cause + ". For the next step, run " + undelete
 	case s.isLeftOver(v):

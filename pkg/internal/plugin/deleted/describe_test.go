@@ -27,7 +27,7 @@ func TestDescribe(t *testing.T) {
 		"reserved":                      {reservedFor("data"), "kept for the next PVC", ""},
 		"its deletion has begun":        {pvDeleted, "may be gone", ""},
 		"an unknown sidecar":            {unseenSidecar, "would ignore delete delays", "pv/v"},
-		"Terminating":                   {all(boundTo("data"), deleting("data")), "stop, the data is kept for 24h", "data"},
+		"Terminating":                   {all(boundTo("data"), deleting("data")), "are gone, the data is kept for 24h", "data"},
 		"its namespace is Terminating":  {all(boundTo("data"), namespaceDeleted, noDelay), "erased immediately", "data"},
 		"rescued":                       {all(boundTo("data"), rescued, second), "w .* is left over", ""},
 		"rescued and Terminating again": {all(boundTo("data"), rescued, deleting("data"), second), "w .* is left over", "data"},

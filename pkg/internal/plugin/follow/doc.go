@@ -1,3 +1,4 @@
-// Package follow reads the objects between a PVC and the application that needs it, which package
-// waits judges. It lists each kind at most once, and only when a judgment needs it.
+// Package follow reads the objects between a PVC and the application that needs it. Each list is
+// read at most once, and only when package waits first needs it, so its requests are sent from
+// within the methods of waits.Cluster.
 package follow

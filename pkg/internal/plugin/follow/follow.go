@@ -34,18 +34,18 @@ type Reader struct {
 func New(ctx context.Context, client kubernetes.Interface, namespace string) *Reader {
 	r := &Reader{client: client, namespace: namespace}
 	r.Cluster = waits.Cluster{
-		Claims:      lazy(ctx, r, r.claims),
-		Pods:        lazy(ctx, r, r.pods("")),
-		PendingPods: lazy(ctx, r, r.pods("status.phase="+string(corev1.PodPending))),
-		Workloads:   lazy(ctx, r, r.workloads),
-		Events:      map[string]waits.Lazy[waits.Events]{},
-		Quotas:      lazy(ctx, r, r.quotas),
-		Namespaces:  lazy(ctx, r, r.namespaces),
-		Nodes:       lazy(ctx, r, r.nodes),
-		CSINodes:    lazy(ctx, r, r.csiNodes),
-		CSIDrivers:  lazy(ctx, r, r.csiDrivers),
-		Attachments: lazy(ctx, r, r.attachments),
-		Capacities:  lazy(ctx, r, r.capacities),
+		Claims:       lazy(ctx, r, r.claims),
+		Pods:         lazy(ctx, r, r.pods(func(*corev1.Pod) bool { return true })),
+		TroubledPods: lazy(ctx, r, r.pods(waits.IsTroubled)),
+		Workloads:    lazy(ctx, r, r.workloads),
+		Events:       map[string]waits.Lazy[waits.Events]{},
+		Quotas:       lazy(ctx, r, r.quotas),
+		Namespaces:   lazy(ctx, r, r.namespaces),
+		Nodes:        lazy(ctx, r, r.nodes),
+		CSINodes:     lazy(ctx, r, r.csiNodes),
+		CSIDrivers:   lazy(ctx, r, r.csiDrivers),
+		Attachments:  lazy(ctx, r, r.attachments),
+		Capacities:   lazy(ctx, r, r.capacities),
 	}
 	for _, kind := range []string{wellknown.KindClaim, "Pod", "StatefulSet", "DaemonSet", "Job"} {
 		r.Events[kind] = lazy(ctx, r, r.events(kind))
@@ -61,24 +61,32 @@ func lazy[T any](ctx context.Context, r *Reader, read func(context.Context) (T, 
 	})
 }
 
-// Query asks for small pages. Little of each is kept, so their size determines the peak memory.
-func Query(resource, fields string) locate.Query {
+// paged asks for small pages. Little of each is kept, so their size determines the peak memory.
+func paged(resource, fields string) locate.Query {
 	return locate.Query{Resource: resource, Fields: fields, PageSize: 1000}
 }
 
 func (r *Reader) claims(ctx context.Context) (waits.Claims, error) {
 	all := waits.Claims{}
 	list := r.client.CoreV1().PersistentVolumeClaims(r.namespace).List
-	return all, locate.Each(ctx, Query("persistentvolumeclaims", ""), list, func(claim *corev1.PersistentVolumeClaim) {
-		claim.ManagedFields = nil
-		all[waits.KeyOf(claim)] = claim
+	return all, locate.Each(ctx, paged("persistentvolumeclaims", ""), list, func(claim *corev1.PersistentVolumeClaim) {
+		if !waits.ClaimWaits(claim) {
+			claim.ManagedFields = nil // They tell only when a node was selected.
+		}
+		if r.namespace != metav1.NamespaceAll || r.Concerns(claim) {
+			all[waits.KeyOf(claim)] = new(*claim) // Without a copy, its whole page stays in memory.
+		}
 	})
 }
 
-func (r *Reader) pods(fields string) func(context.Context) (waits.Pods, error) {
+func (r *Reader) pods(keep func(*corev1.Pod) bool) func(context.Context) (waits.Pods, error) {
 	return func(ctx context.Context) (waits.Pods, error) {
 		all := waits.Pods{}
-		return all, locate.Each(ctx, Query("pods", fields), r.client.CoreV1().Pods(r.namespace).List, all.Add)
+		return all, locate.Each(ctx, paged("pods", ""), r.client.CoreV1().Pods(r.namespace).List, func(pod *corev1.Pod) {
+			if keep(pod) {
+				all.Add(pod)
+			}
+		})
 	}
 }
 
@@ -86,16 +94,16 @@ func (r *Reader) workloads(ctx context.Context) (waits.Workloads, error) {
 	all := waits.Workloads{}
 	apps := r.client.AppsV1()
 	err := errors.Join(
-		locate.Each(ctx, Query("deployments", ""), apps.Deployments(r.namespace).List, func(o *appsv1.Deployment) { all.Add(o) }),
-		locate.Each(ctx, Query("statefulsets", ""), apps.StatefulSets(r.namespace).List, func(o *appsv1.StatefulSet) { all.Add(o) }),
-		locate.Each(ctx, Query("daemonsets", ""), apps.DaemonSets(r.namespace).List, func(o *appsv1.DaemonSet) { all.Add(o) }),
+		locate.Each(ctx, paged("deployments", ""), apps.Deployments(r.namespace).List, func(o *appsv1.Deployment) { all.Add(o) }),
+		locate.Each(ctx, paged("statefulsets", ""), apps.StatefulSets(r.namespace).List, func(o *appsv1.StatefulSet) { all.Add(o) }),
+		locate.Each(ctx, paged("daemonsets", ""), apps.DaemonSets(r.namespace).List, func(o *appsv1.DaemonSet) { all.Add(o) }),
 	)
 	if r.namespace == metav1.NamespaceAll {
 		return all, err
 	}
 
 	// The owner of a namespace can list its Jobs, but the plugin's ClusterRole doesn't allow it.
-	jobsErr := locate.Each(ctx, Query("jobs", ""), r.client.BatchV1().Jobs(r.namespace).List, func(o *batchv1.Job) { all.Add(o) })
+	jobsErr := locate.Each(ctx, paged("jobs", ""), r.client.BatchV1().Jobs(r.namespace).List, func(o *batchv1.Job) { all.Add(o) })
 	if apierrors.IsForbidden(jobsErr) {
 		return all, err
 	}
@@ -106,8 +114,8 @@ func (r *Reader) events(kind string) func(context.Context) (waits.Events, error)
 	return func(ctx context.Context) (waits.Events, error) {
 		all := waits.Events{}
 		list := r.client.CoreV1().Events(r.namespace).List
-		return all, locate.Each(ctx, Query("events", "involvedObject.kind="+kind), list, func(event *corev1.Event) {
-			if uid := event.InvolvedObject.UID; waits.IsStep(event) {
+		return all, locate.Each(ctx, paged("events", "involvedObject.kind="+kind), list, func(event *corev1.Event) {
+			if uid := event.InvolvedObject.UID; r.NeedsEvent(event) {
 				event.ObjectMeta = metav1.ObjectMeta{}
 				all[uid] = append(all[uid], event.DeepCopy()) // Without a copy, its whole page stays in memory.
 			}
@@ -118,7 +126,7 @@ func (r *Reader) events(kind string) func(context.Context) (waits.Events, error)
 func (r *Reader) quotas(ctx context.Context) (map[types.NamespacedName]*corev1.ResourceQuota, error) {
 	all := map[types.NamespacedName]*corev1.ResourceQuota{}
 	list := r.client.CoreV1().ResourceQuotas(r.namespace).List
-	return all, locate.Each(ctx, Query("resourcequotas", ""), list, func(quota *corev1.ResourceQuota) { all[waits.KeyOf(quota)] = quota })
+	return all, locate.Each(ctx, paged("resourcequotas", ""), list, func(quota *corev1.ResourceQuota) { all[waits.KeyOf(quota)] = quota })
 }
 
 func (r *Reader) namespaces(ctx context.Context) (map[string]*corev1.Namespace, error) {
@@ -130,7 +138,7 @@ func (r *Reader) namespaces(ctx context.Context) (map[string]*corev1.Namespace, 
 		}
 	}
 	if r.namespace == metav1.NamespaceAll {
-		return all, locate.Each(ctx, Query("namespaces", ""), r.client.CoreV1().Namespaces().List, add)
+		return all, locate.Each(ctx, paged("namespaces", ""), r.client.CoreV1().Namespaces().List, add)
 	}
 
 	namespace, err := r.client.CoreV1().Namespaces().Get(ctx, r.namespace, metav1.GetOptions{})
@@ -143,10 +151,10 @@ func (r *Reader) namespaces(ctx context.Context) (map[string]*corev1.Namespace, 
 }
 
 func (r *Reader) nodes(ctx context.Context) (all []*corev1.Node, _ error) {
-	err := locate.Each(ctx, Query("nodes", ""), r.client.CoreV1().Nodes().List, func(node *corev1.Node) {
+	err := locate.Each(ctx, paged("nodes", ""), r.client.CoreV1().Nodes().List, func(node *corev1.Node) {
 		all = append(all, &corev1.Node{
 			ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: node.Labels},
-			Spec:       corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable},
+			Spec:       corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable, Taints: node.Spec.Taints},
 			Status:     corev1.NodeStatus{Conditions: node.Status.Conditions},
 		})
 	})
@@ -155,18 +163,18 @@ func (r *Reader) nodes(ctx context.Context) (all []*corev1.Node, _ error) {
 
 func (r *Reader) csiNodes(ctx context.Context) (map[string]*storagev1.CSINode, error) {
 	all := map[string]*storagev1.CSINode{}
-	return all, locate.Each(ctx, Query("csinodes", ""), r.client.StorageV1().CSINodes().List, func(n *storagev1.CSINode) { all[n.Name] = n })
+	return all, locate.Each(ctx, paged("csinodes", ""), r.client.StorageV1().CSINodes().List, func(n *storagev1.CSINode) { all[n.Name] = n })
 }
 
 func (r *Reader) csiDrivers(ctx context.Context) (map[string]*storagev1.CSIDriver, error) {
 	all := map[string]*storagev1.CSIDriver{}
-	return all, locate.Each(ctx, Query("csidrivers", ""), r.client.StorageV1().CSIDrivers().List, func(d *storagev1.CSIDriver) { all[d.Name] = d })
+	return all, locate.Each(ctx, paged("csidrivers", ""), r.client.StorageV1().CSIDrivers().List, func(d *storagev1.CSIDriver) { all[d.Name] = d })
 }
 
 func (r *Reader) attachments(ctx context.Context) (map[string][]*storagev1.VolumeAttachment, error) {
 	all := map[string][]*storagev1.VolumeAttachment{}
 	list := r.client.StorageV1().VolumeAttachments().List
-	return all, locate.Each(ctx, Query("volumeattachments", ""), list, func(a *storagev1.VolumeAttachment) {
+	return all, locate.Each(ctx, paged("volumeattachments", ""), list, func(a *storagev1.VolumeAttachment) {
 		a.ManagedFields = nil
 		if pv := a.Spec.Source.PersistentVolumeName; pv != nil {
 			all[*pv] = append(all[*pv], a)
@@ -177,7 +185,7 @@ func (r *Reader) attachments(ctx context.Context) (map[string][]*storagev1.Volum
 func (r *Reader) capacities(ctx context.Context) (map[string][]*storagev1.CSIStorageCapacity, error) {
 	all := map[string][]*storagev1.CSIStorageCapacity{}
 	list := r.client.StorageV1().CSIStorageCapacities(metav1.NamespaceAll).List
-	return all, locate.Each(ctx, Query("csistoragecapacities", ""), list, func(c *storagev1.CSIStorageCapacity) {
+	return all, locate.Each(ctx, paged("csistoragecapacities", ""), list, func(c *storagev1.CSIStorageCapacity) {
 		c.ObjectMeta = metav1.ObjectMeta{}
 		all[c.StorageClassName] = append(all[c.StorageClassName], c)
 	})

@@ -8,10 +8,14 @@ import (
 	"strings"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -111,6 +115,8 @@ func (o *command) Answer(ctx context.Context) (query.Answer, error) {
 // addOperations looks up the PersistentVolumes and the last answers of the records.
 func addOperations(ctx context.Context, report *operationsReport, clients *cluster.Clients, records []operations.Record) {
 	failed := failures{client: clients.Core, byNamespace: map[string]warnings{}}
+	followed := follow.New(ctx, clients.Caches, metav1.NamespaceAll)
+	hasOrphan := false
 	for _, record := range records {
 		saved, unseen := locate.IsSaved(ctx, clients.Caches, locate.Described(record))
 		r := operationReportOf(record, saved, serverclock.Of(clients.Caches).Now())
@@ -121,11 +127,15 @@ func addOperations(ctx context.Context, report *operationsReport, clients *clust
 		if op := record.Operation; op != nil && r.State != operationFinished {
 			failure, err := failed.last(ctx, op.Claim)
 			r.LastAnswerUnknown = err != nil
-			if answer := failure.Of(record); answer != nil {
+			hasOrphan = hasOrphan || !op.Progress.OrphanedSince.IsZero()
+			if answer := followed.OnNode(failure.Of(record), op.SelectedNode); answer != nil {
 				r.LastAnswer = answer.Message
 			}
 		}
 		report.Operations = append(report.Operations, r)
+	}
+	if hasOrphan {
+		report.Notes = append(report.Notes, "An operation has lost its PVC. "+waits.OrphanWayOut+".")
 	}
 }
 

@@ -30,7 +30,7 @@ type operationsReport struct {
 	Operations []operationReport `json:"operations"`
 	// AllNamespaces is set if the operations are not only those of Namespace.
 	AllNamespaces bool `json:"allNamespaces"`
-	// Notes say which operations the list may lack.
+	// Notes say which operations the list may lack, and how one without a PVC ends.
 	Notes []string `json:"notes,omitempty"`
 }
 

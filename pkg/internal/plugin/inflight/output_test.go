@@ -1,9 +1,20 @@
 package inflight
 
 import (
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/golden"
 )
 
@@ -23,4 +34,25 @@ func TestOutput(t *testing.T) {
 		r.WriteTable(&page, tc.wide)
 	}
 	golden.Compare(t, "testdata/operations.golden", page.String())
+}
+
+func TestAnOrphanNamesItsWayOut(t *testing.T) {
+	t.Parallel()
+	op := &operations.Operation{VolumeName: "v", SelectedNode: "retired"}
+	op.Progress = provisioning.Progress{Open: true, OrphanedSince: time.Now()}
+	client := fakeapi.New(&corev1.Event{
+		ObjectMeta: metav1.ObjectMeta{Name: "timeout"},
+		Type:       corev1.EventTypeWarning,
+		Reason:     "ProvisioningFailed",
+		Message:    "if the driver needs longer, raise --timeout",
+	})
+
+	var r operationsReport
+	addOperations(t.Context(), &r, &cluster.Clients{Core: client, Caches: client}, []operations.Record{{Lease: &coordinationv1.Lease{}, Operation: op}})
+	if got := r.Operations[0].LastAnswer; got != "node retired no longer exists" {
+		t.Errorf("the last answer is %q", got)
+	}
+	if !strings.Contains(fmt.Sprint(r.Notes), "operations forget") {
+		t.Errorf("the notes are %q", r.Notes)
+	}
 }

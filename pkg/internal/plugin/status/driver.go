@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -217,7 +218,8 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 	}
 	f.Pods, f.PodsErr = f.Cluster.PodsOf(claim)
 	w, _ := waits.OfClaim(f)
-	w.Cause = f.Cluster.WithNearMisses(claim, w)
+	cause, note := f.Cluster.WithNearMisses(claim, w)
+	w.Cause = strings.TrimSuffix(cause+"; "+note, "; ")
 	next := fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name)
 	if w.HeldBy != "" {
 		next = "explain pv/" + w.HeldBy
@@ -251,6 +253,7 @@ func (d *driver) operations() []waiter {
 		}
 		key := types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}
 		f := waits.OperationFacts{Record: record, Attempts: d.attempts(op.Claim.UID, op.Node), ClaimErr: d.claimsErr}
+		f.Failure = d.followed.OnNode(f.Failure, op.SelectedNode)
 		if claim := d.claims[key]; claim != nil && claim.UID == op.Claim.UID {
 			f.Claim = claim
 		}

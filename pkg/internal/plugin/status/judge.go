@@ -38,7 +38,8 @@ func judge(s *snapshot, v view) report {
 		Drivers: []driverReport{},
 	}
 	drivers, notCSI := sortByDriver(s, v)
-	findings := drivers.addFindings(s, v)
+	survey := s.followClaims(v.now).Survey(v.namespace, v.only)
+	drivers.addFindings(s, v, survey.Decisive)
 	names := s.Assign(sets.List(sets.KeySet(drivers))...).Insert(locate.NoDriver)
 	var unnamed string
 	if v.only != "" {
@@ -64,15 +65,18 @@ func judge(s *snapshot, v view) report {
 	// Some lists are read on demand, so their errors are known only now.
 	r.Unknown = waits.Unknowns(s.err())
 	r.conclude(cmp.Or(s.blindness(v.namespace), unnamed))
-	r.addWarnings(findings)
+	r.addWarnings(survey)
 	return r
 }
 
 // addWarnings adds the problems of PVCs that don't count as stuck, and points to them in the summary.
-func (r *report) addWarnings(warnings []string) {
-	r.Warnings = append(r.Warnings, warnings...)
-	if len(warnings) > 0 && r.Verdict == verdictOK {
-		r.Summary = strings.TrimSuffix(r.Summary, ".") + ", but " + query.Count(len(warnings), "warning needs", "warnings need") + " attention."
+func (r *report) addWarnings(s waits.Survey) {
+	r.Warnings = append(r.Warnings, s.Warnings...)
+	if s.BeyondCSI {
+		r.Summary = strings.Replace(r.Summary, "Nothing is stuck", "No CSI volume is stuck", 1)
+	}
+	if len(s.Warnings) > 0 && r.Verdict == verdictOK {
+		r.Summary = strings.TrimSuffix(r.Summary, ".") + ", but " + query.Count(len(s.Warnings), "warning needs", "warnings need") + " attention."
 	}
 }
 

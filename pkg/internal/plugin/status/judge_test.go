@@ -122,11 +122,18 @@ func TestJudge(t *testing.T) {
 		"a delay that is over":        {func(s *snapshot) { s.released("a", "1m", time.Hour) }, verdictStuck, "Next kubectl csi-provisioner explain pv/a"},
 		"a delay that is none":        {func(s *snapshot) { s.released("a", "7", 0) }, verdictStuck, "InvalidDeleteDelay"},
 		"the delay of another":        {func(s *snapshot) { s.released("a", "24h", 0); s.released("b", "1m", time.Hour) }, verdictOK, "of PersistentVolume a, which waits for its delete delay"},
-		"an orphan":                   {func(s *snapshot) { s.record("a", time.Hour) }, verdictStuck, "1 stuck Orphaned, oldest ns/gone"},
-		"a finished operation":        {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "recent operation STORAGECLASS"},
-		"no right to see claims":      {func(s *snapshot) { s.claimsErr = refused("persistentvolumeclaims") }, verdictUnknown, "Waiting PVCs unknown"},
-		"no right to see events":      {func(s *snapshot) { s.eventsErr = refused("events"); s.claim(plain(), 0) }, verdictOK, "as far as can be seen.* 1 waiting Unknown"},
-		"no right to see Leases":      {func(s *snapshot) { s.Leases, s.LeasesErr = nil, refused("leases"); s.claim(plain(), 0) }, verdictOK, "Sidecar unknown"},
+		"an orphan":                   {func(s *snapshot) { s.record("a", time.Hour) }, verdictStuck, "1 stuck Orphaned, oldest ns/gone.*24 hours.*operations forget"},
+		"an orphan on a lost node": {func(s *snapshot) {
+			s.record("a", time.Hour)
+			s.records[0].Operation.SelectedNode = "retired"
+			s.records[0].Operation.Progress.Open = true
+			s.followed.Nodes = waits.Known([]*corev1.Node{}, nil)
+			s.addEvent(&corev1.Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: "(if the driver needs longer, raise --timeout)"})
+		}, verdictStuck, `\(node retired no longer exists\)`},
+		"a finished operation":   {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "recent operation STORAGECLASS"},
+		"no right to see claims": {func(s *snapshot) { s.claimsErr = refused("persistentvolumeclaims") }, verdictUnknown, "Waiting PVCs unknown"},
+		"no right to see events": {func(s *snapshot) { s.eventsErr = refused("events"); s.claim(plain(), 0) }, verdictOK, "as far as can be seen.* 1 waiting Unknown"},
+		"no right to see Leases": {func(s *snapshot) { s.Leases, s.LeasesErr = nil, refused("leases"); s.claim(plain(), 0) }, verdictOK, "Sidecar unknown"},
 		"a list has failed": {func(s *snapshot) {
 			s.LeasesErr = &locate.ListError{Resource: "leases", Err: apierrors.NewInternalError(errors.New("etcd"))}
 		}, verdictUnknown, "unknown: a request .* etcd"},

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/kubernetes"
@@ -20,7 +21,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
-// snapshot is all that status reads. With an error, the fields before it may lack objects.
+// snapshot is what status reads in advance. Judging it can send further requests, through followed.
+// With an error, the fields before it may lack objects.
 type snapshot struct {
 	*locate.Inventory
 	serverVersion string
@@ -44,7 +46,7 @@ type snapshot struct {
 	// readNamesakes sets these.
 	namesakes  map[types.NamespacedName][]*corev1.PersistentVolume
 	namespaces map[string]namespaceAge
-	// followed reads the further objects that only some PVCs need; see addFindings.
+	// followed reads the further objects that only some PVCs need; see followClaims.
 	followed *follow.Reader
 }
 
@@ -60,8 +62,8 @@ func newSnapshot() *snapshot {
 	}
 }
 
-// read lists each kind of object once, all at the same time. Where all namespaces may not be read, it reads fallback.
-// The error is that of an API server that does not answer.
+// read lists the kinds that every report needs, all at the same time. Where all namespaces may not be
+// read, it reads fallback. The error is that of an API server that does not answer.
 func read(ctx context.Context, client kubernetes.Interface, caller *options.Options, fallback string) (*snapshot, error) {
 	s := newSnapshot()
 	server, err := discovery.ToServerVersionInterfaceWithContext(client.Discovery()).ServerVersionWithContext(ctx)
@@ -82,10 +84,7 @@ func read(ctx context.Context, client kubernetes.Interface, caller *options.Opti
 	reading.Go(func() {
 		s.pvsErr = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, core.PersistentVolumes().List, s.addPV)
 	})
-	reading.Go(func() {
-		list := client.StorageV1().VolumeAttachments().List
-		s.attachmentsErr = locate.Each(ctx, locate.Query{Resource: "volumeattachments"}, list, s.addAttachment)
-	})
+	reading.Go(func() { s.attachments, s.attachmentsErr = follow.New(ctx, client, metav1.NamespaceAll).Attachments() })
 	readEvents := func(fields string) error {
 		return locate.EachIn(ctx, locate.Query{Resource: "events", Fields: fields, Fallback: fallback}, core.Events, s.addEvent)
 	}
@@ -130,12 +129,6 @@ func (s *snapshot) addPV(pv *corev1.PersistentVolume) {
 	pv.ManagedFields = nil
 	s.hasDeletion = s.hasDeletion || waits.VolumeWaits(pv)
 	s.pvs[pv.Name] = pv
-}
-
-func (s *snapshot) addAttachment(a *storagev1.VolumeAttachment) {
-	if pv := a.Spec.Source.PersistentVolumeName; pv != nil {
-		s.attachments[*pv] = append(s.attachments[*pv], a)
-	}
 }
 
 func (s *snapshot) addEvent(event *corev1.Event) {

@@ -1,6 +1,7 @@
 package waits
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -11,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // Lazy returns objects that are read when they are first needed. If it is nil, they are unknown.
@@ -55,10 +58,10 @@ type Cluster struct {
 
 	// Claims has at least the PVCs for which Concerns is true.
 	Claims Lazy[Claims]
-	// PendingPods has at least the Pods in that phase. It is much cheaper to read.
-	Pods, PendingPods Lazy[Pods]
-	Workloads         Lazy[Workloads]
-	// Events are by the kind of their object. Those for which IsStep is true are enough.
+	// TroubledPods has at least those for which IsTroubled is true. It needs much less memory.
+	Pods, TroubledPods Lazy[Pods]
+	Workloads          Lazy[Workloads]
+	// Events are by the kind of their object. Those for which NeedsEvent is true are enough.
 	Events     map[string]Lazy[Events]
 	Quotas     Lazy[map[types.NamespacedName]*corev1.ResourceQuota]
 	Namespaces Lazy[map[string]*corev1.Namespace]
@@ -69,6 +72,10 @@ type Cluster struct {
 	Attachments Lazy[map[string][]*storagev1.VolumeAttachment]
 	Capacities  Lazy[map[string][]*storagev1.CSIStorageCapacity]
 
+	// asked has the pods that the user has asked about; see Choose.
+	asked []*corev1.Pod
+	// nodeCheck is set by the first call of Loss that needs it.
+	nodeCheck undo.NodeCheck
 	// unbound caches the result of unboundPVs.
 	unbound []*corev1.PersistentVolume
 }
@@ -89,7 +96,7 @@ func (c *Cluster) claim(namespace, name string) (_ *corev1.PersistentVolumeClaim
 func (c *Cluster) PodsOf(claim *corev1.PersistentVolumeClaim) ([]*corev1.Pod, error) {
 	source := c.Pods
 	if claim.Spec.VolumeName == "" && claim.DeletionTimestamp == nil { // No pod can have started.
-		source = c.PendingPods
+		source = c.TroubledPods
 	}
 	pods, err := source.in(claim.Namespace)
 	return pods.using(claim), err
@@ -130,18 +137,27 @@ func trimPod(pod *corev1.Pod) *corev1.Pod {
 		Spec:   corev1.PodSpec{NodeName: pod.Spec.NodeName, SchedulerName: pod.Spec.SchedulerName, Volumes: pod.Spec.Volumes},
 		Status: corev1.PodStatus{Phase: pod.Status.Phase, Conditions: pod.Status.Conditions},
 	}
-	if !awaitsStart(pod) {
+	if !IsTroubled(pod) {
 		return short
 	}
 
 	short.Spec.NodeSelector = pod.Spec.NodeSelector
 	short.Spec.Affinity = pod.Spec.Affinity
+	short.Spec.Tolerations = pod.Spec.Tolerations
 	short.Spec.SchedulingGates = pod.Spec.SchedulingGates
-	short.Status.ContainerStatuses = slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
+	short.Status.ContainerStatuses = containerStatuses(pod)
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		short.Spec.Containers = append(short.Spec.Containers, corev1.Container{VolumeMounts: c.VolumeMounts, VolumeDevices: c.VolumeDevices})
 	}
 	return short
+}
+
+// IsTroubled reports whether the pod has not ended, but is not working either. Its phase doesn't
+// tell, because that stays Running through a crash loop or a reboot of its node.
+func IsTroubled(pod *corev1.Pod) bool {
+	isReady := cmp.Or(podCondition(pod, corev1.PodReady).Status, corev1.ConditionTrue) == corev1.ConditionTrue
+	works := isReady && pod.Status.Phase == corev1.PodRunning && pod.DeletionTimestamp == nil
+	return !works && !workload.HasEnded(pod)
 }
 
 func awaitsStart(pod *corev1.Pod) bool {

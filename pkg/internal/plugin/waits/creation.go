@@ -18,7 +18,7 @@ func (c *Cluster) OfMissing(claim types.NamespacedName) Wait {
 		all = append(all, w)
 	}
 
-	for _, pod := range filter(c.PendingPods.seen()[claim], awaitsStart) {
+	for _, pod := range filter(c.TroubledPods.seen()[claim], awaitsStart) {
 		w := waitf(Transient, "", "pod %s is waiting for it", pod.Name)
 		if slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil }) {
 			failure := creating.failure(mentioning(c.Events["Pod"].seen()[pod.UID], claim.Name))

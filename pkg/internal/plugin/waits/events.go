@@ -62,7 +62,8 @@ func (f ClaimFacts) LastFailure() *Failure {
 	provisioner := volume.Provisioner(f.Claim)
 	// kube-controller-manager runs in-tree plugins itself.
 	inTree := strings.HasPrefix(provisioner, "kubernetes.io/") && f.Claim.Annotations[wellknown.AnnMigratedTo] == ""
-	return lastFailure(f.Events, f.AwaitsPod() || (provisioner != "" && !inTree))
+	isHandedOver := provisioner != "" && !inTree
+	return f.Cluster.OnNode(lastFailure(f.Events, f.AwaitsPod() || isHandedOver), volume.SelectedNode(f.Claim))
 }
 
 const pvController = "persistentvolume-controller"

@@ -25,15 +25,32 @@ const (
 type Finding struct {
 	Wait
 	Claim types.NamespacedName
-	// Pod is the one that hasn't started, or nil if the finding is about something else.
+	// Pod is the one that isn't working, or nil if the finding is about something else.
 	Pod *corev1.Pod
+}
+
+// Names returns those of the finding's own objects, which Pattern should ignore.
+func (f Finding) Names() []string {
+	if f.Pod == nil {
+		return []string{f.Claim.Namespace, f.Claim.Name}
+	}
+	return append(claimNames(f.Pod), f.Claim.Namespace, f.Pod.Name)
 }
 
 // OfBound returns what is wrong although the PVC is bound, the most important finding first. With
 // an error, its pods are unknown.
 func (c *Cluster) OfBound(claim *corev1.PersistentVolumeClaim) ([]Finding, error) {
-	pods, err := c.PendingPods.in(claim.Namespace)
-	all := c.ofBound(claim, filter(pods.using(claim), awaitsStart))
+	pods, err := c.TroubledPods.in(claim.Namespace)
+	asked := filter(c.asked, func(pod *corev1.Pod) bool { return Uses(pod, claim) })
+	others := filter(pods.using(claim), func(pod *corev1.Pod) bool { return c.isFollowed(pod) && !c.isAsked(pod) })
+	all := c.ofBound(claim, slices.Concat(asked, others))
+	if i := slices.IndexFunc(all, func(f Finding) bool { return f.Pod != nil && c.isAsked(f.Pod) }); i > 0 {
+		all[0], all[i] = all[i], all[0]
+	}
+	// Survey doesn't read the events for a pod without a node, whose condition has the cause.
+	if len(all) > 0 && all[0].Pod != nil && all[0].Pod.Spec.NodeName == "" {
+		all[0].Detail = clauses(all[0].Detail, c.warnings(all[0].Pod))
+	}
 	if pv := c.PVs[claim.Spec.VolumeName]; pv != nil && IsDeletedInUse(pv) {
 		cause := "its PersistentVolume " + pv.Name + " " + deletedInUse(pv)
 		all = append(all, Finding{Wait: wait(Intended, "", cause), Claim: KeyOf(claim)})
@@ -63,9 +80,17 @@ func (c *Cluster) ofBound(claim *corev1.PersistentVolumeClaim, waiting []*corev1
 	}
 
 	slices.SortStableFunc(all, func(a, b Finding) int {
-		return cmp.Or(cmp.Compare(b.Reason, a.Reason), cmp.Compare(b.Level, a.Level), a.Since.Compare(b.Since))
+		return cmp.Or(cmp.Compare(b.Reason, a.Reason), cmp.Compare(b.Level, a.Level), cmp.Compare(a.order(), b.order()), a.Since.Compare(b.Since))
 	})
 	return all
+}
+
+// order puts a pod that waits for the volume before the pod that still holds it.
+func (f Finding) order() int {
+	if f.Pod == nil || awaitsStart(f.Pod) {
+		return 0
+	}
+	return 1
 }
 
 // namespaceDeletion returns the wait of a PVC whose namespace is being deleted, or the zero value.
@@ -102,20 +127,41 @@ func (c *Cluster) Concerns(claim *corev1.PersistentVolumeClaim) bool {
 	}
 	key := KeyOf(claim)
 	isChanging := isExpanding(claim) || claim.Status.ModifyVolumeStatus != nil
-	return ClaimWaits(claim) || isChanging || slices.ContainsFunc(c.PendingPods.seen()[key], awaitsStart) || len(c.workloadsOf(key)) > 0
+	return ClaimWaits(claim) || isChanging || slices.ContainsFunc(c.TroubledPods.seen()[key], IsTroubled) || len(c.workloadsOf(key)) > 0
 }
 
-// Survey returns the findings that have a Reason or need attention. It covers the PVCs of a
-// namespace and a driver, where "" stands for all, and skips the pods that have a conflict.
-func (c *Cluster) Survey(namespace, driver string, conflicts []Conflict) (all []Finding) {
-	conflicting := sets.New[*corev1.Pod]()
-	for _, conflict := range conflicts {
-		conflicting.Insert(conflict.Pod)
+// Survey is what status and explain -A report about the problems that provisioning can't solve.
+type Survey struct {
+	// Decisive has the findings that make a CSI driver's PVC stuck, now or once they have lasted.
+	Decisive []Finding
+	// Warnings are about all other findings that need attention.
+	Warnings []string
+	// BeyondCSI reports that a warning is about a PVC without a CSI driver, which gets no verdict.
+	BeyondCSI bool
+}
+
+// Survey sorts the findings about the PVCs of a namespace and a driver, where "" stands for all.
+func (c *Cluster) Survey(namespace, driver string) (s Survey) {
+	var others []Finding
+	for _, f := range c.findings(namespace, driver) {
+		switch isCSI := c.DriverOf(f.Claim) != locate.NoDriver; {
+		case f.Reason != "" && isCSI:
+			s.Decisive = append(s.Decisive, f)
+		case f.Stuck(c.Now):
+			others = append(others, f)
+			s.BeyondCSI = s.BeyondCSI || !isCSI
+		}
 	}
+	s.Warnings = c.summarize(others)
+	return s
+}
+
+func (c *Cluster) findings(namespace, driver string) []Finding {
+	all, conflicting := c.allConflicts(namespace, driver)
 	// A busy cluster always has pods that are just starting. They aren't worth reading all events.
 	isSuspect := func(pod *corev1.Pod) bool {
 		isStarting := pod.Spec.NodeName != "" && c.Now.Sub(waitingSince(pod)) < patience
-		return awaitsStart(pod) && !isStarting && !conflicting.Has(pod)
+		return !isStarting && c.isFollowed(pod) && !conflicting.Has(pod)
 	}
 
 	for _, key := range c.suspects() {
@@ -129,10 +175,10 @@ func (c *Cluster) Survey(namespace, driver string, conflicts []Conflict) (all []
 		case ClaimWaits(claim):
 			all = append(all, Finding{Wait: c.creation(key), Claim: key})
 		default:
-			all = append(all, c.ofBound(claim, filter(c.PendingPods.seen().using(claim), isSuspect))...)
+			all = append(all, c.ofBound(claim, filter(c.TroubledPods.seen().using(claim), isSuspect))...)
 		}
 	}
-	return filter(all, func(f Finding) bool { return f.Reason != "" || f.Stuck(c.Now) })
+	return all
 }
 
 // suspects returns the names of the PVCs that may have a finding, sorted. They needn't exist.
@@ -143,7 +189,7 @@ func (c *Cluster) suspects() []types.NamespacedName {
 			keys.Insert(key)
 		}
 	}
-	for key, pods := range c.PendingPods.seen() {
+	for key, pods := range c.TroubledPods.seen() {
 		if slices.ContainsFunc(pods, awaitsStart) {
 			keys.Insert(key)
 		}
@@ -180,13 +226,13 @@ func (c *Cluster) DriverOf(key types.NamespacedName) string {
 	return locate.NoDriver
 }
 
-// Warnings returns a sentence for each cause among the findings.
-func (c *Cluster) Warnings(findings []Finding) (warnings []string) {
+// summarize returns a sentence for each cause among the findings.
+func (c *Cluster) summarize(findings []Finding) (warnings []string) {
 	var groups []sets.Set[string]
 	index := map[string]int{}
 	for _, f := range findings {
 		state := "does not exist:"
-		own := []string{f.Claim.Namespace, f.Claim.Name}
+		own := f.Names()
 		if claim := c.Claims.seen()[f.Claim]; claim != nil {
 			state = "is " + strings.ToLower(string(claim.Status.Phase)) + ", but"
 			own = append(own, claim.Spec.VolumeName)

@@ -46,7 +46,7 @@ func (c *Cluster) SimilarClaims(missing types.NamespacedName) string {
 // misspellings names the pods that wait for a missing PVC whose name resembles that of this one.
 func (c *Cluster) misspellings(claim *corev1.PersistentVolumeClaim) string {
 	var all []string
-	for key, pods := range c.PendingPods.seen() {
+	for key, pods := range c.TroubledPods.seen() {
 		if key.Namespace != claim.Namespace || !awaitsStart(pods[0]) || !resembles(key.Name, claim.Name) {
 			continue
 		}

@@ -3,12 +3,16 @@ package waits
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
 // unreachable says why no node that the pod selects can reach the volume, in a clause without a
@@ -58,16 +62,58 @@ func (c *Cluster) confinement(pod *corev1.Pod, pv *corev1.PersistentVolume) stri
 
 	var faults []string
 	for _, node := range candidates {
-		switch {
+		switch taints := untolerated(pod, node); {
 		case isUnready(node):
 			faults = append(faults, "node "+node.Name+" is not ready")
 		case node.Spec.Unschedulable:
 			faults = append(faults, "node "+node.Name+" is cordoned")
+		case len(taints) > 0:
+			faults = append(faults, "node "+node.Name+" has the taint "+Enumerate(taints, " and "))
 		default:
 			return limit
 		}
 	}
 	return limit + ", where " + Enumerate(faults, ", ")
+}
+
+// untolerated returns the taints that keep the pod off the node.
+func untolerated(pod *corev1.Pod, node *corev1.Node) (taints []string) {
+	for _, taint := range node.Spec.Taints {
+		tolerates := func(t corev1.Toleration) bool { return t.ToleratesTaint(klog.Logger{}, &taint, true) }
+		if taint.Effect != corev1.TaintEffectPreferNoSchedule && !slices.ContainsFunc(pod.Spec.Tolerations, tolerates) {
+			taints = append(taints, taint.ToString())
+		}
+	}
+	return taints
+}
+
+// Loss says that the volume is local to a node that no longer exists, or returns "".
+func (c *Cluster) Loss(pv *corev1.PersistentVolume) string {
+	if c.nodeCheck == nil && undo.MayBeLocal(pv) {
+		if nodes, err := c.Nodes.in(metav1.NamespaceAll); err == nil {
+			c.nodeCheck = undo.Among(nodes)
+		}
+	}
+	return c.nodeCheck.Loss(pv)
+}
+
+// timeoutAdvice matches what package driver adds to the error of a call that has timed out.
+var timeoutAdvice = regexp.MustCompile(`if the driver needs longer, raise [^)]*`)
+
+// OnNode returns the failure, which may be nil, of a request for the node. If that node is gone, the
+// result says so instead of advising a longer timeout.
+func (c *Cluster) OnNode(failure *Failure, node string) *Failure {
+	if c == nil || failure == nil || node == "" || !timeoutAdvice.MatchString(failure.Message) {
+		return failure
+	}
+	nodes, err := c.Nodes.in(metav1.NamespaceAll)
+	if err != nil || slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return n.Name == node }) {
+		return failure
+	}
+
+	corrected := *failure
+	corrected.Message = timeoutAdvice.ReplaceAllLiteralString(failure.Message, "node "+Quote(node)+" no longer exists")
+	return &corrected
 }
 
 // nodeFault says if the named node is gone or not ready.

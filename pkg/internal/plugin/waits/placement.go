@@ -35,15 +35,22 @@ func (f ClaimFacts) placement() Wait {
 
 	pod := f.Pods[i]
 	obstacle := c.otherClaim(pod, f.Claim.Name)
-	if obstacle == "" && f.Class != nil && !c.hasFittingPV(f.Claim) {
-		if why := c.excludes(pod, allowedTerms(f.Class)); why != "" {
-			obstacle = fmt.Sprintf("because of the allowedTopologies of StorageClass %s, it %s", f.Class.Name, why)
-		} else {
-			obstacle, w.LacksSpace = c.capacity(pod, f.Claim, f.Class)
-		}
+	if obstacle == "" {
+		obstacle, w.LacksSpace = c.classObstacle(pod, f.Claim, f.Class)
 	}
 	w.Cause = clauses(obstacle, w.Cause)
 	return w
+}
+
+// classObstacle says why the class, which may be nil, offers no volume on the pod's nodes, or returns "".
+func (c *Cluster) classObstacle(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (cause string, lacksSpace bool) {
+	if class == nil || c.hasFittingPV(claim) {
+		return "", false
+	}
+	if why := c.excludes(pod, allowedTerms(class)); why != "" {
+		return fmt.Sprintf("because of the allowedTopologies of StorageClass %s, it %s", class.Name, why), false
+	}
+	return c.capacity(pod, claim, class)
 }
 
 // mayAwaitPod reports whether an unbound PVC may be waiting for its pod, instead of holding it up.

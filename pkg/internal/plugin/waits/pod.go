@@ -19,7 +19,7 @@ type use struct {
 	pv  *corev1.PersistentVolume
 }
 
-// wait returns why the pod hasn't started.
+// wait returns why the pod isn't working.
 func (u use) wait() Wait {
 	if u.pod.Spec.NodeName != "" {
 		return u.onNode()
@@ -90,20 +90,40 @@ func (c *Cluster) describeHolder(pod *corev1.Pod) string {
 	if pod.Spec.NodeName != "" {
 		name += " on node " + pod.Spec.NodeName
 	}
-	if pod.DeletionTimestamp == nil {
-		return name
+	switch {
+	case pod.DeletionTimestamp != nil:
+		return name + " (" + clauses("Terminating", c.lingering(pod)) + ")"
+	case workload.HasEnded(pod):
+		return name + " (it has finished, so if nobody needs the data, it can be deleted)"
 	}
-
-	state := clauses("Terminating", c.nodeFault(pod.Spec.NodeName))
-	if len(pod.Finalizers) > 0 {
-		state = clauses(state, "finalizers "+Enumerate(pod.Finalizers, ", "))
-	}
-	return name + " (" + state + ")"
+	return name
 }
 
-// waitingSince returns when the pod began to wait for a node or, if it has one, for that node.
+// lingering says what may keep a Terminating pod from ending, or returns "".
+func (c *Cluster) lingering(pod *corev1.Pod) string {
+	fault := c.nodeFault(pod.Spec.NodeName)
+	if len(pod.Finalizers) == 0 {
+		return fault
+	}
+	return clauses(fault, "finalizers "+Enumerate(pod.Finalizers, ", "))
+}
+
+// isFollowed is like IsTroubled, but leaves out a pod that is stopping normally.
+func (c *Cluster) isFollowed(pod *corev1.Pod) bool {
+	if pod.DeletionTimestamp == nil || !IsTroubled(pod) {
+		return IsTroubled(pod)
+	}
+	isStuck := pod.DeletionTimestamp.Time.Before(c.Now) || c.nodeFault(pod.Spec.NodeName) != ""
+	return isStuck && pod.Spec.NodeName != ""
+}
+
+// waitingSince returns when the pod's present trouble began.
 func waitingSince(pod *corev1.Pod) time.Time {
-	return cmp.Or(podCondition(pod, corev1.PodScheduled).LastTransitionTime.Time, pod.CreationTimestamp.Time)
+	condition := corev1.PodReady
+	if awaitsStart(pod) {
+		condition = corev1.PodScheduled
+	}
+	return cmp.Or(timeOf(pod.DeletionTimestamp), podCondition(pod, condition).LastTransitionTime.Time, pod.CreationTimestamp.Time)
 }
 
 // podCondition returns the condition of that type, or the zero value.

@@ -38,6 +38,13 @@ func OfFinished(record operations.Record, now time.Time) Wait {
 // Time formats the time at which a wait ends.
 func Time(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
+const reasonOrphaned = "Orphaned"
+
+// OrphanWayOut says how an operation ends that cannot succeed. It names no Lease, because that may
+// hold another operation by the time somebody runs the command.
+const OrphanWayOut = "The sidecar gives up at most 24 hours after the PVC stopped needing the volume. " +
+	"To end the operation now, which can leak the volume, pass its Lease to the command \"operations forget\""
+
 // OperationFacts are what can be seen of an operation that has not finished.
 type OperationFacts struct {
 	Record operations.Record
@@ -65,8 +72,8 @@ func (f OperationFacts) cause(now time.Time) Wait {
 	case !f.Record.Held(now):
 		return wait(Transient, "Left", "no sidecar has taken it over")
 	case f.ClaimErr == nil && provisioning.IsOrphaned(f.Claim):
-		w.Cause = "its PVC no longer needs the volume, and the call is repeated so that none is leaked: " + w.Cause
-		w.Reason = "Orphaned"
+		w.Cause = "its PVC no longer needs the volume, and the call is repeated so that none is leaked: " + w.Cause + ". " + OrphanWayOut
+		w.Reason = reasonOrphaned
 	case w.Level != Failing && !f.Record.Operation.Progress.Open: // The record does not tell whether the driver has answered.
 		return wait(Transient, "InProgress", "the volume is being created")
 	}

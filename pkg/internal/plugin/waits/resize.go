@@ -10,6 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -55,11 +56,23 @@ func (c *Cluster) expansion(claim *corev1.PersistentVolumeClaim) Wait {
 		return waitf(Intended, "", "its volume has %s instead of the requested %s, and no StorageClass allows its expansion",
 			claim.Status.Capacity.Storage(), claim.Spec.Resources.Requests.Storage())
 	default:
-		w = wait(Transient, "", "has not begun: check that the driver has a running external-resizer")
+		w = wait(Transient, "", "has not begun: "+c.resizerAdvice(claim))
 		w = w.notBefore(claim.CreationTimestamp.Time, lastSeen(cmp.Or(newestOf(events, resizeRequested), &corev1.Event{})))
 	}
 	w.Cause = fmt.Sprintf("its expansion from %s to %s %s", claim.Status.Capacity.Storage(), claim.Spec.Resources.Requests.Storage(), w.Cause)
 	return w
+}
+
+func (c *Cluster) resizerAdvice(claim *corev1.PersistentVolumeClaim) string {
+	// The name of a CSI driver has no slash.
+	isCSI := !strings.Contains(volume.Provisioner(claim), "/")
+	if pv := c.PVs[claim.Spec.VolumeName]; pv != nil {
+		isCSI = locate.VolumeDriver(pv) != locate.NoDriver
+	}
+	if !isCSI {
+		return "it is not a CSI volume, and most other provisioners cannot expand theirs"
+	}
+	return "check that the driver has a running external-resizer"
 }
 
 // expansionOnNode returns the wait of a PVC whose volume has grown, but whose file system hasn't.
@@ -70,8 +83,7 @@ func (c *Cluster) expansionOnNode(claim *corev1.PersistentVolumeClaim) Wait {
 			continue
 		}
 
-		u := use{Cluster: c, pod: pod, pvc: claim}
-		own := filter(c.Events["Pod"].seen()[pod.UID], func(e *corev1.Event) bool { return len(u.otherVolumes(e)) == 0 })
+		own := filter(c.Events["Pod"].seen()[pod.UID], func(e *corev1.Event) bool { return volumeIn(e) == "" || volumeIn(e) == claim.Spec.VolumeName })
 		if failure := resizing.failure(own); failure != nil {
 			return waitf(Failing, "", "fails in pod %s: %s", pod.Name, QuoteEvent(failure, c.Now))
 		}

@@ -2,6 +2,7 @@ package waits
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -20,12 +21,20 @@ func (f *Failure) LacksSpace() bool {
 	return f.OfAttempt() && strings.Contains(f.Message, "code = "+codes.ResourceExhausted.String())
 }
 
+// Some drivers report a full quota with another code. Their wording only ever leads to a hint.
+var (
+	fullQuota  = regexp.MustCompile(`(?is)code = .*(quota|limit.?(exceeded|reached)|(no|enough|out of|insufficient) (free )?(space|capacity))`)
+	throttling = regexp.MustCompile(`(?i)(rate|request).?limit`)
+)
+
 // Shortage says how the driver shows that it has no room for a PVC with this wait and last failure,
 // or returns "".
 func Shortage(w Wait, failure *Failure) string {
 	switch {
 	case failure.LacksSpace():
 		return "the driver returns ResourceExhausted"
+	case failure.OfAttempt() && fullQuota.MatchString(failure.Message) && !throttling.MatchString(failure.Message):
+		return "the driver's error mentions a limit"
 	case w.LacksSpace:
 		return "the driver reports too little capacity"
 	}

@@ -20,35 +20,34 @@ import (
 
 // WithNearMisses returns the cause of a PVC's wait. If provisioning is impossible or fails, it
 // begins with the PersistentVolumes that nearly fit, because the PVC may be meant for one of them.
-func (c *Cluster) WithNearMisses(claim *corev1.PersistentVolumeClaim, w Wait) string {
+// Those of another class may be somebody else's, so they are returned as a note instead.
+func (c *Cluster) WithNearMisses(claim *corev1.PersistentVolumeClaim, w Wait) (cause, note string) {
 	needsVolume := claim.Spec.VolumeName == "" && claim.DeletionTimestamp == nil && claim.Status.Phase != corev1.ClaimLost
 	hasOwnVolume := AwaitsVelero(claim) || w.Reason == reasonNotRebound || w.HeldBy != ""
 	if !needsVolume || hasOwnVolume || c.PVs == nil || c.Classes == nil {
-		return w.Cause
+		return w.Cause, ""
 	}
 	class := c.Classes[volume.ClassName(claim)]
 	isImpossible := class == nil || isStatic(class) || claim.Spec.Selector != nil
 	fails := w.Level >= Unknown && w.Stuck(c.Now)
 	if mayBeProvisioned := !isImpossible && !fails; mayBeProvisioned || c.hasFittingPV(claim) {
-		return w.Cause
+		return w.Cause, ""
 	}
 
-	switch misses, isLikely := c.nearMisses(claim, isImpossible); {
+	misses, note := c.nearMisses(claim, isImpossible)
+	switch {
 	case misses != "" && claim.Spec.Selector != nil:
 		// The sidecar's advice to remove the selector would give the PVC an empty volume.
-		return clauses(misses, "no volume is provisioned for a PVC that has a selector")
+		return clauses(misses, "no volume is provisioned for a PVC that has a selector"), note
 	case isStatic(class):
-		return clauses(cmp.Or(misses, "no PersistentVolume is Available for it"), "StorageClass "+class.Name+" provisions no volumes", w.Cause)
-	case isLikely:
-		return clauses(misses, w.Cause)
-	default:
-		return clauses(w.Cause, misses)
+		return clauses(cmp.Or(misses, "no PersistentVolume is Available for it"), "StorageClass "+class.Name+" provisions no volumes", w.Cause), note
 	}
+	return clauses(misses, w.Cause), note
 }
 
-// nearMisses describes the PersistentVolumes that are closest to what the PVC requests. isLikely is
-// false if they may well be meant for other PVCs.
-func (c *Cluster) nearMisses(claim *corev1.PersistentVolumeClaim, onlyStatic bool) (_ string, isLikely bool) {
+// nearMisses describes the PersistentVolumes that are closest to what the PVC requests. At most one
+// of the results is set.
+func (c *Cluster) nearMisses(claim *corev1.PersistentVolumeClaim, onlyStatic bool) (likely, ofOtherClass string) {
 	byDistance := map[int][]string{}
 	nearest := unrelated
 	for _, pv := range c.unboundPVs() {
@@ -59,13 +58,15 @@ func (c *Cluster) nearMisses(claim *corev1.PersistentVolumeClaim, onlyStatic boo
 			nearest = min(nearest, distance)
 		}
 	}
-	return Enumerate(byDistance[nearest], "; "), nearest < unlikely
+	if nearest >= otherClass {
+		return "", Enumerate(byDistance[nearest], "; ")
+	}
+	return Enumerate(byDistance[nearest], "; "), ""
 }
 
 // The distances of PersistentVolumes that aren't of the PVC's class. They exceed any number of differences.
 const (
 	otherClass = 10 + iota
-	unlikely
 	unrelated
 )
 
@@ -91,8 +92,6 @@ func (c *Cluster) distance(claim *corev1.PersistentVolumeClaim, pv *corev1.Persi
 		return otherClass
 	case isMisspelled:
 		return unrelated
-	case isStatic(c.Classes[actual]): // Such a class keeps a pool of volumes for its own PVCs.
-		return unlikely
 	}
 	return otherClass
 }
@@ -138,7 +137,7 @@ func (c *Cluster) differences(claim *corev1.PersistentVolumeClaim, pv *corev1.Pe
 		return all
 	}
 
-	for _, pod := range filter(c.PendingPods.seen().using(claim), awaitsStart) {
+	for _, pod := range filter(c.TroubledPods.seen().using(claim), awaitsStart) {
 		if why := c.unreachable(pod, pv); why != "" {
 			return []string{"its nodeAffinity " + why}
 		}

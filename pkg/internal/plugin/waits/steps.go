@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // step is something that another component does for a pod or its volume. It has the reasons of the
@@ -14,7 +16,10 @@ var (
 	creating  = step{failed: []string{"FailedCreate", "FailedBinding"}, over: []string{"SuccessfulCreate"}}
 	attaching = step{failed: []string{"FailedAttachVolume"}, over: []string{"SuccessfulAttachVolume"}}
 	// The kubelet has no event for a successful mount, but these steps follow it.
-	mounting = step{failed: []string{"FailedMount", "FailedMapVolume"}, over: []string{"FailedCreatePodSandBox", "Pulling", "Pulled"}}
+	mounting = step{
+		failed: []string{"FailedMount", "FailedMapVolume", "VolumePermissionChangeInProgress"},
+		over:   []string{"FailedCreatePodSandBox", "Pulling", "Pulled"},
+	}
 	resizing = step{
 		failed: []string{"VolumeResizeFailed", "FileSystemResizeFailed"},
 		over:   []string{"VolumeResizeSuccessful", "FileSystemResizeRequired", "FileSystemResizeSuccessful"},
@@ -24,9 +29,16 @@ var (
 // resizeRequested is the reason of the event with which Kubernetes hands a PVC to the resizer.
 const resizeRequested = "ExternalExpanding"
 
-// IsStep reports whether a Cluster needs the event.
-func IsStep(event *corev1.Event) bool {
-	return event.Reason == resizeRequested || slices.ContainsFunc([]step{creating, attaching, mounting, resizing}, func(s step) bool {
+// NeedsEvent reports whether the event is worth keeping in Events.
+func (c *Cluster) NeedsEvent(event *corev1.Event) bool {
+	if object := event.InvolvedObject; object.Kind == wellknown.KindClaim {
+		claim, isMissing := c.claim(object.Namespace, object.Name)
+		isHealthy := claim != nil && !c.Concerns(claim)
+		return !isMissing && !isHealthy
+	}
+	// The scheduler's current message is in the pod's condition.
+	isWarning := event.Type == corev1.EventTypeWarning && event.Reason != "FailedScheduling"
+	return isWarning || slices.ContainsFunc([]step{creating, attaching, mounting, resizing}, func(s step) bool {
 		return slices.Contains(s.failed, event.Reason) || slices.Contains(s.over, event.Reason)
 	})
 }

@@ -47,15 +47,24 @@ type PodFacts struct {
 	Nodes func() ([]*corev1.Node, error)
 }
 
-// Conflicts returns those of all pods that wait for a node. With an error, some may be missing.
-func (c *Cluster) Conflicts() ([]Conflict, error) {
+// allConflicts returns those that Survey covers, and all pods that have one.
+func (c *Cluster) allConflicts(namespace, driver string) (all []Finding, conflicting sets.Set[*corev1.Pod]) {
 	suspects := sets.New[*corev1.Pod]()
-	for _, pods := range c.PendingPods.seen() {
+	for _, pods := range c.TroubledPods.seen() {
 		suspects.Insert(filter(pods, mayConflict)...)
 	}
 
 	pods := slices.SortedFunc(maps.Keys(suspects), func(a, b *corev1.Pod) int { return compareKeys(KeyOf(a), KeyOf(b)) })
-	return c.conflicts(pods)
+	conflicts, _ := c.conflicts(pods) // Whoever reads the nodes has the error.
+	conflicting = sets.New[*corev1.Pod]()
+	for _, conflict := range conflicts {
+		conflicting.Insert(conflict.Pod)
+		inNamespace := namespace == "" || namespace == conflict.Pod.Namespace
+		if mount, found := conflict.mountOf(driver); found && inNamespace {
+			all = append(all, Finding{Wait: conflict.Wait, Claim: KeyOf(mount.Claim), Pod: conflict.Pod})
+		}
+	}
+	return all, conflicting
 }
 
 // ConflictsOf returns the conflicts that involve the bound PVC.
@@ -63,7 +72,7 @@ func (c *Cluster) ConflictsOf(claim *corev1.PersistentVolumeClaim) ([]Conflict, 
 	if len(affinityOf(c.PVs[claim.Spec.VolumeName])) == 0 {
 		return nil, nil
 	}
-	pods, podsErr := c.PendingPods.in(claim.Namespace)
+	pods, podsErr := c.TroubledPods.in(claim.Namespace)
 	all, err := c.conflicts(filter(pods.using(claim), mayConflict))
 	involves := func(c Conflict) bool { return c.Older.Claim.Name == claim.Name || c.Newer.Claim.Name == claim.Name }
 	return filter(all, involves), cmp.Or(podsErr, err)
@@ -203,12 +212,12 @@ func onDifferentNodes(a, b *corev1.PersistentVolume, nodes []*corev1.Node) bool 
 	return hasA && hasB
 }
 
-// MountOf returns the newer of the two mounts that has this driver; "" stands for any CSI driver.
-func (c Conflict) MountOf(driver string) (_ Mount, found bool) {
+// mountOf returns the newer of the two mounts that has this driver; "" prefers any CSI driver.
+func (c Conflict) mountOf(driver string) (_ Mount, found bool) {
 	for _, m := range []Mount{c.Newer, c.Older} {
 		if own := locate.VolumeDriver(m.PV); own != locate.NoDriver && (driver == "" || driver == own) {
 			return m, true
 		}
 	}
-	return Mount{}, false
+	return c.Newer, driver == ""
 }

@@ -52,9 +52,9 @@ type Wait struct {
 const ReasonUnknown = "Unknown"
 
 // NeedsWholeCause reports whether the cause of such a wait must not be shortened. It could lose what
-// it says about the data, or the zone that a pod needs.
+// it says about the data, the zone that a pod needs, or the way out.
 func NeedsWholeCause(reason string) bool {
-	return slices.Contains([]string{ReasonVolumesConflict, ReasonNoNodeForVolume, reasonTerminating, reasonLost}, reason)
+	return slices.Contains([]string{ReasonVolumesConflict, ReasonNoNodeForVolume, reasonTerminating, reasonLost, reasonOrphaned}, reason)
 }
 
 // patience is how long a wait may take that should end by itself.
