@@ -63,7 +63,7 @@ func lazy[T any](ctx context.Context, r *Reader, read func(context.Context) (T, 
 
 // paged asks for small pages. Little of each is kept, so their size determines the peak memory.
 func paged(resource, fields string) locate.Query {
-	return locate.Query{Resource: resource, Fields: fields, PageSize: 1000}
+	return locate.Query{Resource: resource, Fields: fields, PageSize: 500}
 }
 
 func (r *Reader) claims(ctx context.Context) (waits.Claims, error) {
