@@ -8,10 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
@@ -19,76 +16,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
-
-// VolumeDriver deletes volumes. A call has its own deadline and returns the driver's error unchanged.
-type VolumeDriver interface {
-	DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error
-}
-
-// Informers register event handlers. A handler is also called for each object that exists when it is registered.
-type Informers interface {
-	OnPV(cluster.Handler[*corev1.PersistentVolume]) (synced func() bool, err error)
-	OnClass(cluster.Handler[*storagev1.StorageClass]) (synced func() bool, err error)
-	OnAttachment(cluster.Handler[*storagev1.VolumeAttachment]) (synced func() bool, err error)
-}
-
-// Creations is the state of the controller that creates volumes. Its methods may be called concurrently.
-type Creations interface {
-	// PVExists is called before a PersistentVolume is deleted. The caller holds the lock of its volume.
-	PVExists(ctx context.Context, pv *corev1.PersistentVolume)
-	// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with
-	// the handle; "" if there is none.
-	UnsavedPV(handle string, claim types.UID) string
-	// OperationEnded reports whether no Lease records the operation that created the volume of the claim. If it returns
-	// false, the functions of OnOperationChange are called when that may have changed.
-	OperationEnded(claim types.UID) bool
-	OnOperationChange(changed func(claim types.UID))
-}
-
-// Operations is what the deleter asks of a Creations that offers it, as provisioner.Controller does.
-type Operations interface {
-	// UpcomingVolumes returns the volumes of other claims that are about to get a PersistentVolume and may have the data
-	// of v.
-	UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume
-	// VolumeEnded is OperationEnded for the operation of the claim that has this volume name.
-	VolumeEnded(claim types.UID, volumeName string) bool
-	// Retain returns an error while a Lease may have an operation that would delete the volume of pv.
-	Retain(pv *corev1.PersistentVolume) error
-	// ReportPV tells the administrator to look for the volume of pv.
-	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
-}
-
-// claimEvents are Informers that also watch claims, as cluster.Informers do.
-type claimEvents interface {
-	OnClaimChange(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
-}
-
-// pvFinder is a cache that can iterate over its PersistentVolumes.
-type pvFinder interface {
-	FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume
-}
-
-// These are found by type assertions, which would fail in silence.
-var (
-	_ claimEvents = (*cluster.Informers)(nil)
-	_ pvFinder    = (*cluster.Informers)(nil)
-)
-
-// Config describes a Controller. All fields but Pod are required.
-type Config struct {
-	*shared.Parts
-	Informers Informers
-	Driver    VolumeDriver
-	Creations Creations
-	// Workers is the number of PersistentVolumes that are processed concurrently (--delete-threads). Zero disables
-	// deletion.
-	Workers int
-	// Pod, optional, is that of this process. It gets a warning while too many volumes wait for their delete delay.
-	Pod *corev1.ObjectReference
-}
 
 // Controller deletes volumes. Create it with New.
 type Controller struct {
@@ -172,6 +101,47 @@ func New(cfg Config) (*Controller, error) {
 	return c, nil
 }
 
+// Run deletes volumes until stop ends. Then it takes no new keys, tries once more to remove the PersistentVolumes of
+// deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
+func (c *Controller) Run(stop, work context.Context) error {
+	c.deletions.Start()
+	c.startedAt, c.caughtUpAtStart = time.Now(), c.cache.CaughtUp(cluster.PVs)
+	_, errClass := c.informers.OnClass(c.onClass)
+	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
+	_, errPV := c.informers.OnPV(c.onPV)
+	var errClaim error
+	if claims, ok := c.informers.(claimEvents); ok {
+		_, errClaim = claims.OnClaimChange(c.onClaim)
+	}
+	if err := errors.Join(errClass, errAttachment, errPV, errClaim); err != nil {
+		return fmt.Errorf("deleter: %w", err)
+	}
+	var workers sync.WaitGroup
+	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
+	workers.Go(func() { c.protector.run(stop) })
+	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
+	<-stop.Done()
+	lastTry, cancel := context.WithTimeout(work, removalGrace)
+	defer cancel()
+	for _, name := range c.states.where(func(s state) bool { return s.halfDone() && !s.removalDenied }) {
+		workers.Go(func() { loop.GuardFunc(lastTry, "drain", func() { c.finish(lastTry, name) }) })
+	}
+	workers.Wait()
+	for _, name := range c.states.where(state.halfDone) {
+		if pv := c.cache.PV(name); pv != nil {
+			c.loggerFor(work, pv).Info("The volume is deleted, its PersistentVolume is left to the next process")
+		}
+	}
+	return nil
+}
+
+// finish removes the PersistentVolume with that name if its volume is deleted.
+func (c *Controller) finish(ctx context.Context, name string) {
+	if pv := c.cache.PV(name); pv != nil && c.states.get(pv.UID).halfDone() {
+		c.sync(ctx, name)
+	}
+}
+
 // afterRecords returns a gate that first holds the queue until the operations of earlier processes are read, because one
 // of them may still be creating or copying a volume. The reader logs a failure and gives up in time. next may be nil.
 func (c *Controller) afterRecords(next func(context.Context) error) func(context.Context) error {
@@ -213,44 +183,3 @@ func (c *Controller) forgetDeleted(pv *corev1.PersistentVolume) {
 
 // Len returns the number of PersistentVolumes that have a state.
 func (c *Controller) Len() int { return len(c.states.where(func(state) bool { return true })) }
-
-// Run deletes volumes until stop ends. Then it takes no new keys, tries once more to remove the PersistentVolumes of
-// deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
-func (c *Controller) Run(stop, work context.Context) error {
-	c.deletions.Start()
-	c.startedAt, c.caughtUpAtStart = time.Now(), c.cache.CaughtUp(cluster.PVs)
-	_, errClass := c.informers.OnClass(c.onClass)
-	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
-	_, errPV := c.informers.OnPV(c.onPV)
-	var errClaim error
-	if claims, ok := c.informers.(claimEvents); ok {
-		_, errClaim = claims.OnClaimChange(c.onClaim)
-	}
-	if err := errors.Join(errClass, errAttachment, errPV, errClaim); err != nil {
-		return fmt.Errorf("deleter: %w", err)
-	}
-	var workers sync.WaitGroup
-	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
-	workers.Go(func() { c.protector.run(stop) })
-	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
-	<-stop.Done()
-	lastTry, cancel := context.WithTimeout(work, removalGrace)
-	defer cancel()
-	for _, name := range c.states.where(func(s state) bool { return s.halfDone() && !s.removalDenied }) {
-		workers.Go(func() { loop.GuardFunc(lastTry, "drain", func() { c.finish(lastTry, name) }) })
-	}
-	workers.Wait()
-	for _, name := range c.states.where(state.halfDone) {
-		if pv := c.cache.PV(name); pv != nil {
-			c.loggerFor(work, pv).Info("The volume is deleted, its PersistentVolume is left to the next process")
-		}
-	}
-	return nil
-}
-
-// finish removes the PersistentVolume with that name if its volume is deleted.
-func (c *Controller) finish(ctx context.Context, name string) {
-	if pv := c.cache.PV(name); pv != nil && c.states.get(pv.UID).halfDone() {
-		c.sync(ctx, name)
-	}
-}

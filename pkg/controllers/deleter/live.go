@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
@@ -63,45 +62,6 @@ func (c *Controller) read(ctx context.Context, pv *corev1.PersistentVolume, cach
 	return live, nil
 }
 
-func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached judgement) error {
-	// If one twin has the data, no other is read, since thousands may have one directory.
-	if live.onlyTwins = cached.Twin != nil; live.onlyTwins {
-		return c.readTwin(ctx, live, cached.Twin.Name)
-	}
-	current, err := c.reader.CurrentSharing(ctx, cached.facts.Sought())
-	if err != nil {
-		return err
-	}
-	for _, twin := range cached.facts.Twins {
-		current = append(current, twin.Volume)
-	}
-	for _, twin := range current {
-		if twin.PV != nil && twin.Name != cached.facts.Volume.Name {
-			live.twins[twin.Name] = twin.PV
-		}
-	}
-	if len(live.twins) >= guard.Crowd { // If each of them read all others, their deletions would never end.
-		return c.readUncachedClaims(ctx, live)
-	}
-	for name := range live.twins {
-		if err := c.readTwin(ctx, live, name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (c *Controller) readTwin(ctx context.Context, live *liveObjects, name string) error {
-	twin, err := c.reader.LivePVNamed(ctx, name)
-	if live.twins[name] = twin; err != nil || twin == nil || !volume.ShouldDelete(twin) {
-		return err
-	}
-	if live.claims[guard.ClaimOf(twin)], err = c.reader.Claimant(ctx, twin); err != nil {
-		return err
-	}
-	return c.readAttachment(ctx, live, twin)
-}
-
 func (c *Controller) readAttachment(ctx context.Context, live *liveObjects, pv *corev1.PersistentVolume) error {
 	err := c.reader.CheckDetachedLive(ctx, pv)
 	if attached, ok := errors.AsType[*lookup.AttachedError](err); ok {
@@ -152,29 +112,6 @@ func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
 	return sameClaim && sameClass && c.reader.HandleOf(now) == c.reader.HandleOf(planned)
 }
 
-// judgeLive judges by the objects that were read. For all others it asks the caches again, which may have learned of
-// an obstacle meanwhile. It sends no request.
-func (c *Controller) judgeLive(live *liveObjects) judgement {
-	cached := c.objects(live.pv)
-	objects := cached
-	objects.Sharing = func(v provisioning.Volume) []provisioning.Volume { return c.liveSharing(live, v) }
-	objects.Claim = func(namespace, name string) *corev1.PersistentVolumeClaim {
-		if claim, wasRead := live.claims[types.NamespacedName{Namespace: namespace, Name: name}]; wasRead {
-			return claim
-		}
-		return cached.Claim(namespace, name)
-	}
-	objects.AttachmentsOf = func(pvName string) []*storagev1.VolumeAttachment {
-		if attachment := live.attachments[pvName]; attachment != nil {
-			return []*storagev1.VolumeAttachment{attachment}
-		}
-		return cached.AttachmentsOf(pvName)
-	}
-	j := c.judge(objects, c.liveVolume(live, live.pv))
-	j.live, j.cachedTwins = true, live.cachedTwins
-	return j
-}
-
 // liveVolume returns the volume of pv, with the class that was read if it has that one.
 func (c *Controller) liveVolume(live *liveObjects, pv *corev1.PersistentVolume) provisioning.Volume {
 	v := c.reader.VolumeOf(pv)
@@ -182,23 +119,4 @@ func (c *Controller) liveVolume(live *liveObjects, pv *corev1.PersistentVolume) 
 		v.Class = live.class
 	}
 	return v
-}
-
-// liveSharing returns the twins of v that were read, and the cached ones that were not.
-func (c *Controller) liveSharing(live *liveObjects, v provisioning.Volume) (sharing []provisioning.Volume) {
-	if !live.onlyTwins {
-		sharing = slices.DeleteFunc(c.reader.Sharing(v), func(twin provisioning.Volume) bool {
-			_, wasRead := live.twins[twin.Name]
-			return wasRead
-		})
-	}
-	for _, pv := range live.twins {
-		if pv == nil || c.reader.OnOtherNode(pv) {
-			continue
-		}
-		if twin := c.liveVolume(live, pv); twin.Handle != "" && v.SharesData(twin) {
-			sharing = append(sharing, twin)
-		}
-	}
-	return sharing
 }

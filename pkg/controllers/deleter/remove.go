@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -13,16 +14,30 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
+
+// removalGrace is how long a stop waits for the removal of a PersistentVolume. The next process can do that as well.
+const removalGrace = 5 * time.Second
 
 // anyVersion is the resource version that makes removePV unconditional.
 const anyVersion = ""
 
 // errOtherVersion is the result of a write that was meant only for the version of a PersistentVolume that was judged.
 var errOtherVersion = errors.New("it has changed since it was checked")
+
+// removeDeleted removes the PersistentVolume of a deleted volume. start is when the attempt began.
+func (c *Controller) removeDeleted(ctx context.Context, pv *corev1.PersistentVolume, start time.Time) loop.Result {
+	removing, cancel := loop.UntilStop(ctx, removalGrace)
+	defer cancel()
+	if err := c.removePV(removing, pv, anyVersion); err != nil {
+		return c.handlePVError(ctx, pv, err)
+	}
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })
+	c.metrics.deleted(pv, time.Since(start))
+	klog.FromContext(ctx).V(2).Info("Deleted volume and PersistentVolume")
+	return loop.Done()
+}
 
 // removePV deletes the object, if it has that resource version, and removes the protection finalizer from it, each once.
 func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, version string) error {
@@ -73,34 +88,4 @@ func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume, 
 		return nil
 	}
 	return err
-}
-
-// handlePVError reports an error of removePV and returns when to try again. A missing permission is reported once;
-// retryDenied queues the PersistentVolume when it is granted.
-func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
-	trace.Fail(ctx, err)
-	reported, denied := c.states.get(pv.UID).removalDenied, errors.Is(err, cluster.ErrNotGranted)
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.removalDenied, s.standing = denied, failing })
-	if !denied || !reported {
-		c.metrics.failed(pv)
-		klog.FromContext(ctx).Error(err, "Deleted the volume, but cannot remove its PersistentVolume, trying again")
-		c.events.Record(pv, provisioning.EventPVNotRemoved(err))
-	}
-	if denied {
-		return loop.Wait()
-	}
-	return loop.Requeue()
-}
-
-// retryDenied queues the PersistentVolumes that waited for a permission which is not denied any more.
-func (c *Controller) retryDenied() {
-	mayDelete, mayChange := c.pvAccess.Refusal("delete") == nil, c.pvFinalizers.Refusal() == nil
-	for _, name := range c.states.where(func(s state) bool {
-		return s.removalDenied && (s.object == objectExists && mayDelete || s.object == objectDeleted && mayChange)
-	}) {
-		c.queue.Add(name)
-	}
-	if mayChange {
-		c.protector.retryDenied()
-	}
 }

@@ -3,6 +3,7 @@ package deleter
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -21,6 +22,12 @@ const (
 	// pollInterval is how often such a deletion looks in the caches whether that work has ended.
 	pollInterval = time.Second
 )
+
+// lockHeld is the wait for the lock of the volume, whose release queues the PersistentVolume.
+var lockHeld = judgement{Verdict: guard.Verdict{
+	Action: guard.AwaitSidecar, MayBeDeleting: true,
+	Cause: errors.New("the deletion waits for another call to the driver for a volume of this name"),
+}}
 
 // wait tells the user why a guard holds the volume, and returns when to ask again.
 func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {

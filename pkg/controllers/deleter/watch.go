@@ -48,13 +48,6 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 }
 
-// onRetained queues the released twins of pv at once: at the end of their delay or backoff, pv might be gone already.
-func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
-	v := c.reader.VolumeOf(pv)
-	c.holders.Reconsider(v)
-	c.queueAll(c.states.takeWaiting(wakeUps{handle: v.Handle, path: v.Directory.Path}))
-}
-
 // noteRelease starts the state of a PersistentVolume that is newly released. old is nil if this process has not seen
 // the object before.
 func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
@@ -83,6 +76,13 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 func (c *Controller) wasReleasedSinceStart(pv *corev1.PersistentVolume) bool {
 	released := pv.Status.LastPhaseTransitionTime
 	return c.caughtUpAtStart || (released != nil && released.After(c.startedAt))
+}
+
+// onRetained queues the released twins of pv at once: at the end of their delay or backoff, pv might be gone already.
+func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
+	v := c.reader.VolumeOf(pv)
+	c.holders.Reconsider(v)
+	c.queueAll(c.states.takeWaiting(wakeUps{handle: v.Handle, path: v.Directory.Path}))
 }
 
 // onClass gives the PersistentVolumes of a class its delete delay, and queues the released ones if that has changed.

@@ -66,12 +66,3 @@ func eventLeftBehind(j judgement) provisioning.Event {
 		"The PersistentVolume is removed and volume %q is kept: %v. It stays in the storage system, even when nobody uses its directory anymore",
 		j.facts.Volume.Handle, j.Cause)}
 }
-
-// eventUnbound reports a volume whose PersistentVolume is deleted without a claim.
-func eventUnbound(v provisioning.Volume) provisioning.Event {
-	event := provisioning.EventUnboundPVDeleted(v.Handle)
-	if v.Directory.Known {
-		event.Message += fmt.Sprintf(" or its directory, %q", v.Directory)
-	}
-	return event
-}

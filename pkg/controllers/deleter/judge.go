@@ -6,6 +6,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -40,6 +42,29 @@ func (c *Controller) judgeCached(v provisioning.Volume) judgement {
 	}
 	j := c.judge(objects, v)
 	j.cachedTwins = j.facts.Twins
+	return j
+}
+
+// judgeLive judges by the objects that were read. For all others it asks the caches again, which may have learned of
+// an obstacle meanwhile. It sends no request.
+func (c *Controller) judgeLive(live *liveObjects) judgement {
+	cached := c.objects(live.pv)
+	objects := cached
+	objects.Sharing = func(v provisioning.Volume) []provisioning.Volume { return c.liveSharing(live, v) }
+	objects.Claim = func(namespace, name string) *corev1.PersistentVolumeClaim {
+		if claim, wasRead := live.claims[types.NamespacedName{Namespace: namespace, Name: name}]; wasRead {
+			return claim
+		}
+		return cached.Claim(namespace, name)
+	}
+	objects.AttachmentsOf = func(pvName string) []*storagev1.VolumeAttachment {
+		if attachment := live.attachments[pvName]; attachment != nil {
+			return []*storagev1.VolumeAttachment{attachment}
+		}
+		return cached.AttachmentsOf(pvName)
+	}
+	j := c.judge(objects, c.liveVolume(live, live.pv))
+	j.live, j.cachedTwins = true, live.cachedTwins
 	return j
 }
 

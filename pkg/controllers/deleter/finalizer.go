@@ -1,0 +1,92 @@
+package deleter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// changeFinalizer returns the result for the key, and why the finalizer is unchanged, which is already reported.
+// The same request writes the copies.
+func (p *protector) changeFinalizer(
+	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing copies,
+) (loop.Result, error) {
+	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
+	patch := cluster.FinalizerPatch{
+		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, DeleteDelay: missing.delay, Directory: missing.directory,
+	}
+	if change != volume.KeepFinalizer {
+		patch.Finalizer, patch.Remove = wellknown.FinalizerPV, change == volume.RemoveFinalizer
+	}
+	client := p.background
+	if missing != (copies{}) { // Until they are written, a restart can lose them, so they take the faster client.
+		client = p.client
+	}
+	err := p.pvFinalizers.Write(ctx, client, patch)
+	deleted := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
+	switch {
+	case errors.Is(err, cluster.ErrGone):
+		return loop.Done(), err
+	case errors.Is(err, cluster.ErrNotGranted):
+		reported := p.states.get(pv.UID).denialReported
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied, s.denialReported = true, reported || deleted })
+		if deleted && !reported {
+			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
+			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
+		}
+		return loop.Wait(), err
+	case apierrors.IsConflict(err):
+		logger.V(4).Info("The PersistentVolume has changed, trying again", "err", err)
+		return loop.Requeue(), err
+	case err != nil:
+		logger.Error(err, "Cannot change the finalizer, trying again")
+		return loop.Requeue(), err
+	}
+	if p.states.get(pv.UID).finalizerDenied {
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied = false })
+	}
+	logger.V(2).Info("Changed the finalizer")
+	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+		p.operations.ReportPV(ctx, pv, provisioning.ReportKept, eventUnbound(p.reader.VolumeOf(pv)))
+	}
+	return loop.Done(), nil
+}
+
+// recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that
+// was changed to Retain must outlive the record of its creation, from which a later process would save it again, with
+// Delete.
+func (p *protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
+	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+		return true
+	}
+	err := p.operations.Retain(pv)
+	if err == nil {
+		return true
+	}
+	logger.V(2).Info("The finalizer stays for now", "err", err)
+	const usualWait = 5 * time.Second
+	if pv.DeletionTimestamp != nil && time.Since(pv.DeletionTimestamp.Time) > usualWait {
+		p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
+	}
+	return false
+}
+
+// eventUnbound reports a volume whose PersistentVolume is deleted without a claim.
+func eventUnbound(v provisioning.Volume) provisioning.Event {
+	event := provisioning.EventUnboundPVDeleted(v.Handle)
+	if v.Directory.Known {
+		event.Message += fmt.Sprintf(" or its directory, %q", v.Directory)
+	}
+	return event
+}

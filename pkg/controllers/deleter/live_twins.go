@@ -1,0 +1,114 @@
+package deleter
+
+import (
+	"context"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached judgement) error {
+	// If one twin has the data, no other is read, since thousands may have one directory.
+	if live.onlyTwins = cached.Twin != nil; live.onlyTwins {
+		return c.readTwin(ctx, live, cached.Twin.Name)
+	}
+	current, err := c.reader.CurrentSharing(ctx, cached.facts.Sought())
+	if err != nil {
+		return err
+	}
+	for _, twin := range cached.facts.Twins {
+		current = append(current, twin.Volume)
+	}
+	for _, twin := range current {
+		if twin.PV != nil && twin.Name != cached.facts.Volume.Name {
+			live.twins[twin.Name] = twin.PV
+		}
+	}
+	if len(live.twins) >= guard.Crowd { // If each of them read all others, their deletions would never end.
+		return c.readUncachedClaims(ctx, live)
+	}
+	for name := range live.twins {
+		if err := c.readTwin(ctx, live, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Controller) readTwin(ctx context.Context, live *liveObjects, name string) error {
+	twin, err := c.reader.LivePVNamed(ctx, name)
+	if live.twins[name] = twin; err != nil || twin == nil || !volume.ShouldDelete(twin) {
+		return err
+	}
+	if live.claims[guard.ClaimOf(twin)], err = c.reader.Claimant(ctx, twin); err != nil {
+		return err
+	}
+	return c.readAttachment(ctx, live, twin)
+}
+
+// liveSharing returns the twins of v that were read, and the cached ones that were not.
+func (c *Controller) liveSharing(live *liveObjects, v provisioning.Volume) (sharing []provisioning.Volume) {
+	if !live.onlyTwins {
+		sharing = slices.DeleteFunc(c.reader.Sharing(v), func(twin provisioning.Volume) bool {
+			_, wasRead := live.twins[twin.Name]
+			return wasRead
+		})
+	}
+	for _, pv := range live.twins {
+		if pv == nil || c.reader.OnOtherNode(pv) {
+			continue
+		}
+		if twin := c.liveVolume(live, pv); twin.Handle != "" && v.SharesData(twin) {
+			sharing = append(sharing, twin)
+		}
+	}
+	return sharing
+}
+
+// readUncachedClaims reads the PVCs of released twins that the cache of a node lacks. It may have
+// dropped a Bound one, which holds its twin and so the data.
+func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) error {
+	if c.reader.Node == "" {
+		return nil
+	}
+	for _, twin := range live.twins {
+		name := guard.ClaimOf(twin)
+		if !volume.ShouldDelete(twin) || c.cache.Claim(name.Namespace, name.Name) != nil {
+			continue
+		}
+
+		claim, err := c.claimReads.do(name.String(), func() (*corev1.PersistentVolumeClaim, error) {
+			return c.readClaimUnlessGone(ctx, twin)
+		})
+		if err != nil {
+			return err
+		}
+		if claim != nil { // Otherwise the cache decides, because it may get a new PVC at any time.
+			live.claims[name] = claim
+		}
+	}
+	return nil
+}
+
+// readClaimUnlessGone returns the PVC that a twin names, or nil if that has been found to be gone.
+// The cache stores every new PVC that a cached local PV names. One read is therefore enough, provided
+// that the cache had this version of the twin before the read, and still has it.
+func (c *Controller) readClaimUnlessGone(ctx context.Context, twin *corev1.PersistentVolume) (*corev1.PersistentVolumeClaim, error) {
+	version := twin.ResourceVersion
+	cached := c.reader.CachedPV(twin)
+	isCached := cached != nil && version != "" && cached.ResourceVersion == version
+	if isCached && c.states.get(twin.UID).unclaimedVersion == version {
+		return nil, nil //nolint:nilnil // There is none.
+	}
+
+	claim, err := c.reader.Claimant(ctx, twin)
+	if isCached && err == nil && claim == nil {
+		c.states.update(twin.UID, twin.Name, func(s *state) { s.unclaimedVersion = version })
+		c.forgetDeleted(twin)
+	}
+	return claim, err
+}

@@ -1,0 +1,85 @@
+package deleter
+
+import (
+	"context"
+	"errors"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+)
+
+// handleVolumeError reports why the volume was not deleted and returns when to try again.
+func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
+	if errors.Is(err, outcome.ErrPostponed) { // the leader lease was too old; the next attempt confirms the deletion again
+		return loop.RequeueAfter(0)
+	}
+	if errors.Is(err, errOtherVersion) { // That is no failure. The next attempt judges the new version.
+		return c.retry(pv)
+	}
+	trace.Fail(ctx, err)
+	if outcome.Of(err) == outcome.NotOurs {
+		klog.FromContext(ctx).V(4).Info("Not deleting", "reason", err.Error())
+		return loop.Done()
+	}
+	klog.FromContext(ctx).Error(err, "Cannot delete the volume",
+		"class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
+	c.metrics.failed(pv)
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing, s.reportedWait = failing, "" })
+	c.events.Record(pv, provisioning.EventDeleteFailed(err))
+	return c.retry(pv)
+}
+
+// retry returns the result for another attempt after the backoff.
+func (c *Controller) retry(pv *corev1.PersistentVolume) loop.Result {
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })
+	return c.backoff(pv)
+}
+
+// backoff returns the backoff of the queue, or a shorter one while a claim waits for the deletion.
+func (c *Controller) backoff(pv *corev1.PersistentVolume) loop.Result {
+	if !c.deletions.IsAwaited(pv.UID) {
+		c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries = 0 })
+		return loop.Requeue()
+	}
+	// A claim waits until the driver says that the directory is deleted, so a long backoff would outlast the deletion.
+	// It still grows, or a driver that keeps answering Aborted would be called each second.
+	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries++ })
+	return loop.RequeueAfter(backoff.Delay(c.retryStart, min(c.retryMax, c.deletions.Spacing()), s.awaitedRetries-1))
+}
+
+// handlePVError reports an error of removePV and returns when to try again. A missing permission is reported once;
+// retryDenied queues the PersistentVolume when it is granted.
+func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
+	trace.Fail(ctx, err)
+	reported, denied := c.states.get(pv.UID).removalDenied, errors.Is(err, cluster.ErrNotGranted)
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.removalDenied, s.standing = denied, failing })
+	if !denied || !reported {
+		c.metrics.failed(pv)
+		klog.FromContext(ctx).Error(err, "Deleted the volume, but cannot remove its PersistentVolume, trying again")
+		c.events.Record(pv, provisioning.EventPVNotRemoved(err))
+	}
+	if denied {
+		return loop.Wait()
+	}
+	return loop.Requeue()
+}
+
+// retryDenied queues the PersistentVolumes that waited for a permission which is not denied any more.
+func (c *Controller) retryDenied() {
+	mayDelete, mayChange := c.pvAccess.Refusal("delete") == nil, c.pvFinalizers.Refusal() == nil
+	for _, name := range c.states.where(func(s state) bool {
+		return s.removalDenied && (s.object == objectExists && mayDelete || s.object == objectDeleted && mayChange)
+	}) {
+		c.queue.Add(name)
+	}
+	if mayChange {
+		c.protector.retryDenied()
+	}
+}
