@@ -26,7 +26,7 @@ type common struct {
 	client       kubernetes.Interface
 	reader       *lookup.Reader
 	pvFinalizers *cluster.PVFinalizers
-	operations   Operations
+	provisioner  provisioner
 	events       *events.Recorder
 
 	states     *states

@@ -28,8 +28,6 @@ type Controller struct {
 
 	driver       VolumeDriver
 	withMigrated func(ctx context.Context, migrated bool) context.Context
-	creations    Creations
-	clones       optional.CloneOperations // creations, if it is one
 	locks        *loop.Locks
 	deletions    *deletions.Tracker
 	workers      int
@@ -63,13 +61,12 @@ func New(cfg Config) (*Controller, error) {
 	c := &Controller{
 		common: &common{
 			cache: cfg.Reader.Cache, settings: cfg.Reader.Settings, client: cfg.Reader.Client, reader: cfg.Reader,
-			pvFinalizers: cfg.Finalizers, operations: operationsOf(cfg), events: cfg.Events, states: newStates(),
+			pvFinalizers: cfg.Finalizers, provisioner: provisionerOf(cfg), events: cfg.Events, states: newStates(),
 		},
 		informers:    cfg.Informers,
 		pvAccess:     cfg.PVAccess,
 		driver:       cfg.Driver,
 		withMigrated: cfg.WithMigrated,
-		creations:    cfg.Creations,
 		locks:        cfg.Locks,
 		observer:     cfg.Observer,
 		tracer:       cfg.Tracer,
@@ -78,7 +75,6 @@ func New(cfg Config) (*Controller, error) {
 		retryStart:   cfg.RetryStart,
 		retryMax:     max(cfg.RetryMax, cfg.RetryStart),
 	}
-	c.clones, _ = cfg.Creations.(optional.CloneOperations)
 	var errProtector, errMetrics, errQueue error
 	c.protector, errProtector = newProtector(cfg, c.common)
 	c.metrics, errMetrics = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.protector.countPolled)
@@ -96,7 +92,7 @@ func New(cfg Config) (*Controller, error) {
 	if driver, ok := cfg.Driver.(optional.Reconnector); ok {
 		driver.OnReconnect(c.queue.DriverReconnected)
 	}
-	cfg.Creations.OnOperationChange(c.queueWaitingFor)
+	c.provisioner.OnOperationChange(c.queueWaitingFor)
 	c.deletions.OnAwaited(c.queue.Add)
 	return c, nil
 }
@@ -145,11 +141,8 @@ func (c *Controller) finish(ctx context.Context, name string) {
 // afterRecords returns a gate that first holds the queue until the operations of earlier processes are read, because one
 // of them may still be creating or copying a volume. The reader logs a failure and gives up in time. next may be nil.
 func (c *Controller) afterRecords(next func(context.Context) error) func(context.Context) error {
-	if c.clones == nil {
-		return next
-	}
 	return func(ctx context.Context) error {
-		c.clones.AwaitRecords(ctx)
+		c.provisioner.AwaitRecords(ctx)
 		if next == nil || ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -58,7 +58,7 @@ func (p *protector) changeFinalizer(
 	}
 	logger.V(2).Info("Changed the finalizer")
 	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
-		p.operations.ReportPV(ctx, pv, provisioning.ReportKept, eventUnbound(p.reader.VolumeOf(pv)))
+		p.provisioner.ReportPV(ctx, pv, provisioning.ReportKept, eventUnbound(p.reader.VolumeOf(pv)))
 	}
 	return loop.Done(), nil
 }
@@ -70,7 +70,7 @@ func (p *protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolum
 	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true
 	}
-	err := p.operations.Retain(pv)
+	err := p.provisioner.Retain(pv)
 	if err == nil {
 		return true
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -87,7 +86,7 @@ func (c *Controller) objects(pv *corev1.PersistentVolume) guard.Objects {
 	}
 	objects.Upcoming = func(v provisioning.Volume) []provisioning.Volume {
 		isSaved := func(other provisioning.Volume) bool { return other.PV != nil }
-		return slices.DeleteFunc(c.operations.UpcomingVolumes(v, own), isSaved)
+		return slices.DeleteFunc(c.provisioner.UpcomingVolumes(v, own), isSaved)
 	}
 	objects.Complete, objects.Circumstances = c.addMemory, c.circumstances
 	return objects
@@ -107,17 +106,11 @@ func (c *Controller) addMemory(f *guard.Facts) {
 	}
 	f.Delay = c.settings.DeletionDelay(f.Volume.PV, f.Volume.Class, cmp.Or(s.releaseSeen, f.Now))
 	f.Postponement = c.postponement(pv, f.Now)
-	f.Recorded = !c.operations.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
-	if c.clones != nil {
-		f.Clones = c.clones.Clones(pv.Spec.ClaimRef, c.releasedAt(pv).Add(f.Postponement))
-	}
+	f.Recorded = !c.provisioner.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
+	f.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.releasedAt(pv).Add(f.Postponement))
 }
 
-// circumstances returns what the provisioner knows about a pending claim. Without that, the claim holds its earlier
-// volume in more cases, never in fewer.
-func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) (known rebind.Circumstances) {
-	if r, ok := c.creations.(optional.Rebinder); ok {
-		return r.Circumstances(claim.UID)
-	}
-	return known
+// circumstances returns what the provisioner knows about a pending claim.
+func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
+	return c.provisioner.Circumstances(claim.UID)
 }

@@ -2,13 +2,26 @@ package deleter
 
 import (
 	"context"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
+
+// provisioner is everything that the deleter asks of the controller that creates volumes. It comes
+// in parts only because a released interface can't gain methods.
+type provisioner interface {
+	Creations
+	Operations
+	optional.CloneOperations
+	optional.Rebinder
+}
 
 // Creations is the state of the controller that creates volumes. Its methods may be called concurrently.
 type Creations interface {
@@ -36,15 +49,32 @@ type Operations interface {
 	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
 }
 
-// operationsOf returns cfg.Creations as Operations. That of an embedding program may have been written without them.
-func operationsOf(cfg Config) Operations {
-	if operations, ok := cfg.Creations.(Operations); ok {
-		return operations
+// provisionerOf completes cfg.Creations. Our own has all parts, but that of an embedding program
+// may have been written before some of them existed.
+func provisionerOf(cfg Config) provisioner {
+	plain := plainCreations{cfg.Creations, cfg.Events}
+	return struct {
+		Creations
+		Operations
+		optional.CloneOperations
+		optional.Rebinder
+	}{
+		Creations:       cfg.Creations,
+		Operations:      partOf[Operations](cfg.Creations, plain),
+		CloneOperations: partOf[optional.CloneOperations](cfg.Creations, plain),
+		Rebinder:        partOf[optional.Rebinder](cfg.Creations, plain),
 	}
-	return plainCreations{cfg.Creations, cfg.Events}
 }
 
-// plainCreations implements Operations with the methods of Creations.
+// partOf returns creations if it implements Part, and otherwise the fallback.
+func partOf[Part any](creations Creations, fallback Part) Part {
+	if part, ok := creations.(Part); ok {
+		return part
+	}
+	return fallback
+}
+
+// plainCreations stands in for the parts of provisioner that a Creations lacks.
 type plainCreations struct {
 	creations Creations
 	events    *events.Recorder
@@ -73,3 +103,10 @@ func (p plainCreations) Retain(pv *corev1.PersistentVolume) error {
 func (p plainCreations) ReportPV(_ context.Context, pv *corev1.PersistentVolume, _ provisioning.ReportReason, event provisioning.Event) {
 	p.events.Record(pv, event)
 }
+
+func (plainCreations) AwaitRecords(context.Context) {}
+
+func (plainCreations) Clones(*corev1.ObjectReference, time.Time) []guard.Clone { return nil }
+
+// Circumstances knows nothing, so a pending claim holds its earlier volume in more cases, never in fewer.
+func (plainCreations) Circumstances(types.UID) rebind.Circumstances { return rebind.Circumstances{} }

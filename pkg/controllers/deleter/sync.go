@@ -48,7 +48,7 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
 		return loop.Done()
 	}
-	c.creations.PVExists(ctx, pv)
+	c.provisioner.PVExists(ctx, pv)
 	if s.volume == volumeDeleted {
 		ctx, span := c.startSpan(ctx, pv)
 		defer span.End()

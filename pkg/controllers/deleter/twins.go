@@ -21,7 +21,7 @@ func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j ju
 		return c.removeWithoutVolume(ctx, pv, j)
 	}
 	if j.Warns { // No PersistentVolume will delete this volume, so it may leak.
-		c.operations.ReportPV(ctx, pv, provisioning.ReportShared, eventLeftBehind(j))
+		c.provisioner.ReportPV(ctx, pv, provisioning.ReportShared, eventLeftBehind(j))
 	} else {
 		c.events.Record(pv, eventKept(j))
 	}
