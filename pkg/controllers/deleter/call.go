@@ -9,24 +9,30 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// call is a deletion with the values of its secret.
+// call is a DeleteVolume call: its request, the values of its secret and, later, its result.
 type call struct {
 	provisioning.Deletion
 	secrets map[string]string
+
+	// sent reports that the call has reached the driver, or may have.
+	sent bool
+	err  error
 }
 
-// prepare plans the deletion. It reads the secret only if the driver is expected to be called.
-func (c *Controller) prepare(ctx context.Context, pv *corev1.PersistentVolume, withSecret bool) (*call, error) {
+// prepareCall plans the deletion. It reads the secret only if the driver is expected to be called.
+func (c *Controller) prepareCall(ctx context.Context, pv *corev1.PersistentVolume, expected guard.Action) (*call, error) {
 	d, _, err := provisioning.PlanDeletion(c.reader.RequestFacts(pv), c.settings, c.reader.Translator)
 	if err != nil {
 		c.deletions.Idle(pv.UID) // no process can have sent a request that cannot be made
 		return nil, err
 	}
 	next := &call{Deletion: d}
-	if !withSecret {
+	if expected != guard.Delete {
 		return next, nil
 	}
 	return next, c.readSecret(ctx, next)
@@ -59,6 +65,20 @@ func (c *Controller) readSecret(ctx context.Context, call *call) error {
 		call.secrets = cluster.SecretValues(secret)
 	}
 	return nil
+}
+
+// checkResult tells the queue how the driver has responded, and returns the error of the call.
+func (c *Controller) checkResult(ctx context.Context, call *call) error {
+	if call.sent {
+		loop.ObserveCall(ctx, call.err)
+	}
+	switch {
+	case call.err == nil:
+		c.warnOfMissingSecret(ctx, call)
+	case call.sent && call.Note != "": // The missing secret is the likely cause.
+		return fmt.Errorf("%w (%s)", call.err, call.Note)
+	}
+	return call.err
 }
 
 // warnOfMissingSecret is called after a successful call. Without its secret, the SMB driver answers OK and deletes nothing.

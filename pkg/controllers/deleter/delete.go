@@ -2,46 +2,69 @@ package deleter
 
 import (
 	"context"
-	"fmt"
-
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// announce tells the other workers what this one is about to do, before it looks at what they do. So of two that meet,
-// at least one sees the other: no directory is created while it is deleted, and no two volumes leave one to each other.
-// withdraw takes back what has not happened.
-func (c *Controller) announce(pv *corev1.PersistentVolume, cached judgement) (withdraw func()) {
-	if cached.Action == guard.Delete {
-		c.deletions.Begin(pv.UID, cached.facts.Volume)
-		return func() { c.deletions.End(pv.UID, false, nil) }
+// deleteVolume deletes a volume that no guard holds according to the caches, and then its PV.
+func (c *Controller) deleteVolume(ctx context.Context, in *intent) loop.Result {
+	pv := in.pv
+	next, called := c.callIfConfirmed(ctx, in)
+	if !called {
+		return next
 	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeLeft })
-	return func() {
-		c.states.update(pv.UID, pv.Name, func(s *state) {
-			if s.object != finalizerRemoved {
-				s.volume = volumeExists
-			}
-		})
+	if err := c.checkResult(ctx, in.call); err != nil {
+		return c.handleVolumeError(ctx, pv, err)
 	}
+
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeDeleted })
+	c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
+	return c.removeDeleted(ctx, pv, in.began)
 }
 
-// deleteVolume calls the driver.
-func (c *Controller) deleteVolume(ctx context.Context, call *call) error {
-	err := c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
-	sent := deletions.WasSent(err)
-	c.deletions.End(call.PV.UID, sent, err)
-	if sent {
-		loop.ObserveCall(ctx, err)
+// callIfConfirmed is the only place where the deleter calls the driver. It does so if the live
+// objects permit the deletion too, and leaves the result in in.call. Otherwise, next ends the attempt.
+func (c *Controller) callIfConfirmed(ctx context.Context, in *intent) (next loop.Result, called bool) {
+	// The provisioner is told before the guards look at what it is doing. So at least one of the two
+	// sees the other, and no directory is created while it is being deleted.
+	call := in.call
+	c.deletions.Begin(in.pv.UID, in.cached.facts.Volume)
+	defer func() { c.deletions.End(in.pv.UID, call.sent, call.err) }()
+
+	live := c.judgeLive(in.objects)
+	if live.Action == guard.Delete && live.facts.NeedsMark() {
+		if err := c.markDeletion(ctx, in.objects); err != nil {
+			return c.handleVolumeError(ctx, in.pv, err), false
+		}
+		live = c.judgeLive(in.objects) // The caches may have learned of an obstacle during that request.
 	}
+
+	if live.Action == guard.Delete {
+		call.err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
+		call.sent = deletions.WasSent(call.err)
+		return loop.Done(), true
+	}
+	return c.spareVolume(ctx, in, live), false
+}
+
+// spareVolume handles every pair of verdicts other than Delete and Delete. No case deletes the volume.
+func (c *Controller) spareVolume(ctx context.Context, in *intent, live judgement) loop.Result {
+	isConfirmed := live.Action == in.cached.Action
+	mayKeep := isConfirmed || !live.Warns // One twin with Retain is proof enough.
 	switch {
-	case err == nil:
-		c.warnOfMissingSecret(ctx, call)
-	case sent && call.Note != "": // The missing secret is the likely cause.
-		return fmt.Errorf("%w (%s)", err, call.Note)
+	case live.Action == guard.Ignore:
+		return loop.Done()
+	case live.Waits():
+		return c.wait(ctx, in.pv, live)
+	case live.Action == guard.Keep && mayKeep:
+		return c.keep(ctx, in.pv, live)
+	case live.Action == guard.HandOver && isConfirmed:
+		return c.handOver(ctx, in.pv, live)
+	default:
+		// The cache is behind, so not all that the live verdict needs was read or announced. An unknown
+		// action ends up here too.
+		return c.retry(in.pv)
 	}
-	return err
 }

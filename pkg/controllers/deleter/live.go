@@ -38,8 +38,8 @@ type liveObjects struct {
 	attachments map[string]*storagev1.VolumeAttachment
 }
 
-// read reads what the verdict of the caches depends on. What may take long comes first, so that pv is read last.
-func (c *Controller) read(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*liveObjects, error) {
+// readLive reads what the verdict of the caches depends on. What may take long comes first, so that pv is read last.
+func (c *Controller) readLive(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*liveObjects, error) {
 	live := &liveObjects{
 		twins: map[string]*corev1.PersistentVolume{}, claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
 		attachments: map[string]*storagev1.VolumeAttachment{}, cachedTwins: cached.cachedTwins,

@@ -30,19 +30,20 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	return next
 }
 
-// attempt gathers the facts, has them judged, and acts: first on the caches, so that a wait costs no request, and then on
-// the API server.
+// attempt takes the lock of a released volume, and continues where the last attempt has ended.
 func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	if !c.settings.OursPV(pv) || !volume.ShouldDelete(pv) || c.reader.OnOtherNode(pv) {
 		return loop.Done()
 	}
 	defer c.forgetDeleted(pv)
 	ctx = klog.NewContext(ctx, c.loggerFor(ctx, pv))
-	release, ok := c.locks.Try(func() { c.queue.Add(pv.Name) }, c.settings.LockNames(pv)...)
+
+	unlock, ok := c.locks.Try(func() { c.queue.Add(pv.Name) }, c.settings.LockNames(pv)...)
 	if !ok {
 		return c.wait(ctx, pv, lockHeld)
 	}
-	defer release()
+	defer unlock()
+
 	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
 	// The state is dropped after pv has left the cache. So s is complete if the cache still has pv after s was read.
 	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
@@ -55,77 +56,74 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 		return c.removeDeleted(ctx, pv, time.Now())
 	}
 
-	// The wake-ups come first, because the operation may end, or a twin may get Retain, during the judgement.
-	v := c.reader.VolumeOf(pv)
-	c.states.update(pv.UID, pv.Name, func(s *state) {
-		s.wakeUps = wakeUps{awaited: pv.Spec.ClaimRef.UID, handle: v.Handle, path: v.Directory.Path}
-	})
-	cached := c.judgeCached(v)
-	if !cached.Operation {
-		c.setAwaited(pv, "")
-	}
+	// The caches are judged first, so that a wait costs no request.
+	cached := c.subscribeAndJudge(pv)
 	if cached.Waits() {
 		return c.wait(ctx, pv, cached)
 	}
 	if s.standing == delayed {
 		c.setStanding(pv, inProgress)
 	}
-	return c.confirmAndAct(ctx, pv, cached)
+	return c.readAndAct(ctx, pv, cached)
 }
 
-// confirmAndAct asks the guards again with the objects of the API server, and carries out the verdict if it is the same.
-func (c *Controller) confirmAndAct(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) loop.Result {
+// subscribeAndJudge returns the verdict of the caches. It first sets the wake-ups of pv, because its
+// operation may end, or a twin may get Retain, during the judgement.
+func (c *Controller) subscribeAndJudge(pv *corev1.PersistentVolume) judgement {
+	v := c.reader.VolumeOf(pv)
+	c.states.update(pv.UID, pv.Name, func(s *state) {
+		s.wakeUps = wakeUps{awaited: pv.Spec.ClaimRef.UID, handle: v.Handle, path: v.Directory.Path}
+	})
+
+	cached := c.judgeCached(v)
+	if !cached.Operation {
+		c.setAwaited(pv, "")
+	}
+	return cached
+}
+
+// intent is what the caches say should happen to a volume, with everything that it takes to confirm
+// that verdict and to carry it out.
+type intent struct {
+	pv      *corev1.PersistentVolume
+	cached  judgement
+	began   time.Time
+	call    *call
+	objects *liveObjects
+}
+
+// readAndAct reads the objects that the verdict of the caches depends on from the API server, and
+// carries out that verdict if they confirm it.
+func (c *Controller) readAndAct(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) loop.Result {
 	ctx, span := c.startSpan(ctx, pv)
 	defer span.End()
-	start := time.Now()
-	call, objects, err := c.gather(ctx, pv, cached)
+
+	in, err := c.gather(ctx, pv, cached)
 	if err != nil {
 		c.deletions.Missed(pv.UID)
 		return c.handleVolumeError(ctx, pv, err)
 	}
 
-	withdraw := c.announce(pv, cached)
-	defer withdraw()
-	live := c.judgeLive(objects)
-	if cached.Action == guard.Delete && live.Action == guard.Delete && live.facts.NeedsMark() {
-		if err := c.markDeletion(ctx, objects); err != nil {
-			return c.handleVolumeError(ctx, pv, err)
-		}
-		live = c.judgeLive(objects) // The caches may have learned of an obstacle during that request.
+	if cached.Action == guard.Delete {
+		return c.deleteVolume(ctx, in)
 	}
-	switch {
-	case live.Action == guard.Ignore:
-		return loop.Done()
-	case live.Waits():
-		return c.wait(ctx, pv, live)
-	case live.Action == guard.Keep && (cached.Action == guard.Keep || !live.Warns): // One twin with Retain is proof enough.
-		return c.keep(ctx, pv, live)
-	case live.Action != cached.Action: // The cache is behind, so not all that this verdict needs was read or announced.
-		return c.retry(pv)
-	case live.Action == guard.HandOver:
-		return c.handOver(ctx, pv, live)
-	}
-	if err := c.deleteVolume(ctx, call); err != nil {
-		return c.handleVolumeError(ctx, pv, err)
-	}
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeDeleted })
-	c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
-	return c.removeDeleted(ctx, pv, start)
+	return c.leaveToTwin(ctx, in)
 }
 
-// gather makes the request, and reads the objects for the second judgement. A stop cancels it.
-func (c *Controller) gather(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*call, *liveObjects, error) {
+// gather builds the request, and reads the objects for the second judgement. A stop cancels it.
+func (c *Controller) gather(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (in *intent, err error) {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	var objects *liveObjects
-	call, err := c.prepare(ctx, pv, cached.Action == guard.Delete)
+
+	in = &intent{pv: pv, cached: cached, began: time.Now()}
+	in.call, err = c.prepareCall(ctx, pv, cached.Action)
 	if err == nil {
-		objects, err = c.read(ctx, pv, cached)
+		in.objects, err = c.readLive(ctx, pv, cached)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = outcome.With(outcome.NotOurs, fmt.Errorf("left to the next process: %w", err))
 	}
-	return call, objects, err
+	return in, err
 }
 
 // startSpan starts the span of an attempt to delete the volume, in the trace of the claim that the volume was created

@@ -13,6 +13,21 @@ import (
 
 // This file removes PersistentVolumes without DeleteVolume, because another one has their data.
 
+// leaveToTwin removes a PV whose data a twin has according to the caches, if the live objects agree.
+func (c *Controller) leaveToTwin(ctx context.Context, in *intent) loop.Result {
+	// The other workers are told before the guards look at what they are doing. So of two twins, at
+	// least one sees the other, and they never leave the data to each other.
+	pv := in.pv
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeLeft })
+	defer c.states.update(pv.UID, pv.Name, func(s *state) {
+		if s.object != finalizerRemoved {
+			s.volume = volumeExists
+		}
+	})
+
+	return c.spareVolume(ctx, in, c.judgeLive(in.objects))
+}
+
 // keep removes a PersistentVolume whose data a twin has and will not delete.
 func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	var isRepeat bool
