@@ -6,7 +6,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
@@ -28,46 +27,44 @@ type judgement struct {
 
 // judgeCached judges v by the caches and the memory of this process. It sends no request.
 func (c *Controller) judgeCached(v provisioning.Volume) judgement {
-	pv := v.PV
-	objects := c.objects(pv)
-	objects.Holders = &c.holders
-	// The cache of claims often learns of a deletion later than the cache of PersistentVolumes learns of the release.
-	// So only the API server is asked whether the volume's own claim still exists.
-	objects.Claim = func(namespace, name string) *corev1.PersistentVolumeClaim {
-		if claim := c.cache.Claim(namespace, name); claim != nil && claim.UID != pv.Spec.ClaimRef.UID {
-			return claim
-		}
-		return nil
-	}
-	j := c.judge(objects, v)
+	caches := c.cachesFor(v.PV)
+	j := c.judge(v, guard.Objects{
+		Settings:      c.settings,
+		Volume:        caches.Volume,
+		Sharing:       caches.Sharing,
+		Claim:         caches.otherClaim,
+		AttachmentsOf: caches.AttachmentsOf,
+		Asking:        caches.othersAsking,
+		Upcoming:      caches.othersUpcoming,
+		Circumstances: c.circumstances,
+		Complete:      c.addMemory,
+		Holders:       &c.holders,
+	})
 	j.cachedTwins = j.facts.Twins
 	return j
 }
 
-// judgeLive judges by the objects that were read. For all others it asks the caches again, which may have learned of
-// an obstacle meanwhile. It sends no request.
+// judgeLive judges by the objects that readLive has read. For all others it asks the caches again,
+// which may have learned of an obstacle meanwhile. It sends no request.
 func (c *Controller) judgeLive(live *liveObjects) judgement {
-	cached := c.objects(live.pv)
-	objects := cached
-	objects.Sharing = func(v provisioning.Volume) []provisioning.Volume { return c.liveSharing(live, v) }
-	objects.Claim = func(namespace, name string) *corev1.PersistentVolumeClaim {
-		if claim, wasRead := live.claims[types.NamespacedName{Namespace: namespace, Name: name}]; wasRead {
-			return claim
-		}
-		return cached.Claim(namespace, name)
-	}
-	objects.AttachmentsOf = func(pvName string) []*storagev1.VolumeAttachment {
-		if attachment := live.attachments[pvName]; attachment != nil {
-			return []*storagev1.VolumeAttachment{attachment}
-		}
-		return cached.AttachmentsOf(pvName)
-	}
-	j := c.judge(objects, c.liveVolume(live, live.pv))
-	j.live, j.cachedTwins = true, live.cachedTwins
+	caches := c.cachesFor(live.pv)
+	j := c.judge(live.volumeOf(live.pv), guard.Objects{
+		Settings:      c.settings,
+		Volume:        caches.Volume,
+		Sharing:       live.sharing,
+		Claim:         live.claim,
+		AttachmentsOf: live.attachmentsOf,
+		Asking:        caches.othersAsking,
+		Upcoming:      caches.othersUpcoming,
+		Circumstances: c.circumstances,
+		Complete:      c.addMemory,
+	})
+	j.live = true
+	j.cachedTwins = live.cachedTwins
 	return j
 }
 
-func (c *Controller) judge(objects guard.Objects, v provisioning.Volume) (j judgement) {
+func (c *Controller) judge(v provisioning.Volume, objects guard.Objects) (j judgement) {
 	j.facts, j.Verdict = objects.Judge(v, time.Now())
 	// A volume that was kept for a twin stays kept, although that twin may be gone before the removal succeeds.
 	if twin := c.states.get(v.PV.UID).keptFor; twin != nil {
@@ -75,21 +72,6 @@ func (c *Controller) judge(objects guard.Objects, v provisioning.Volume) (j judg
 		j.Verdict = guard.Judge(j.facts)
 	}
 	return j
-}
-
-// objects returns the caches and the memory of this process, for judging pv.
-func (c *Controller) objects(pv *corev1.PersistentVolume) guard.Objects {
-	own, objects := pv.Spec.ClaimRef.UID, c.reader.Objects()
-	asking := objects.Asking
-	objects.Asking = func(pvName string) []*corev1.PersistentVolumeClaim {
-		return slices.DeleteFunc(asking(pvName), func(claim *corev1.PersistentVolumeClaim) bool { return claim.UID == own })
-	}
-	objects.Upcoming = func(v provisioning.Volume) []provisioning.Volume {
-		isSaved := func(other provisioning.Volume) bool { return other.PV != nil }
-		return slices.DeleteFunc(c.provisioner.UpcomingVolumes(v, own), isSaved)
-	}
-	objects.Complete, objects.Circumstances = c.addMemory, c.circumstances
-	return objects
 }
 
 // addMemory adds what only this process knows: what it has promised, when it saw releases, and what it is working on.
@@ -113,4 +95,37 @@ func (c *Controller) addMemory(f *guard.Facts) {
 // circumstances returns what the provisioner knows about a pending claim.
 func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
 	return c.provisioner.Circumstances(claim.UID)
+}
+
+// cachedObjects are the caches, with methods that leave out the claim of the volume being judged.
+// The cache of claims often learns of a deletion later than the cache of PVs learns of the release,
+// so only the API server is asked whether that claim still exists.
+type cachedObjects struct {
+	guard.Objects
+	provisioner provisioner
+	ownClaim    types.UID
+}
+
+func (c *Controller) cachesFor(pv *corev1.PersistentVolume) *cachedObjects {
+	return &cachedObjects{Objects: c.reader.Objects(), provisioner: c.provisioner, ownClaim: pv.Spec.ClaimRef.UID}
+}
+
+func (o *cachedObjects) isOwn(claim *corev1.PersistentVolumeClaim) bool {
+	return claim.UID == o.ownClaim
+}
+
+func (o *cachedObjects) otherClaim(namespace, name string) *corev1.PersistentVolumeClaim {
+	if claim := o.Claim(namespace, name); claim != nil && !o.isOwn(claim) {
+		return claim
+	}
+	return nil
+}
+
+func (o *cachedObjects) othersAsking(pvName string) []*corev1.PersistentVolumeClaim {
+	return slices.DeleteFunc(o.Asking(pvName), o.isOwn)
+}
+
+func (o *cachedObjects) othersUpcoming(v provisioning.Volume) []provisioning.Volume {
+	isSaved := func(other provisioning.Volume) bool { return other.PV != nil }
+	return slices.DeleteFunc(o.provisioner.UpcomingVolumes(v, o.ownClaim), isSaved)
 }

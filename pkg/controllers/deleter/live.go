@@ -26,6 +26,9 @@ var errChanged = outcome.With(outcome.NotOurs, errors.New("the PersistentVolume 
 
 // liveObjects are the objects that were read from the API server for one deletion. A nil object does not exist.
 type liveObjects struct {
+	// reader reads them, and its caches stand in for the objects that were not read.
+	reader *lookup.Reader
+
 	pv    *corev1.PersistentVolume
 	class *storagev1.StorageClass
 	// twins are by name. onlyTwins reports that the cache is not to be asked for more.
@@ -41,29 +44,26 @@ type liveObjects struct {
 // readLive reads what the verdict of the caches depends on. What may take long comes first, so that pv is read last.
 func (c *Controller) readLive(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*liveObjects, error) {
 	live := &liveObjects{
-		twins: map[string]*corev1.PersistentVolume{}, claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
-		attachments: map[string]*storagev1.VolumeAttachment{}, cachedTwins: cached.cachedTwins,
+		reader:      c.reader,
+		twins:       map[string]*corev1.PersistentVolume{},
+		claims:      map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
+		attachments: map[string]*storagev1.VolumeAttachment{},
+		cachedTwins: cached.cachedTwins,
 	}
 	if err := c.readTwins(ctx, live, cached); err != nil {
 		return nil, err
 	}
-	if err := c.readAttachment(ctx, live, pv); err != nil {
+	if err := live.readAttachment(ctx, pv); err != nil {
 		return nil, err
 	}
 	if err := c.readReleased(ctx, live, pv); err != nil {
 		return nil, err
 	}
-	// The watch may lag by longer than another process takes to give the directory to a new claim of the old name.
-	successor := live.claims[guard.ClaimOf(pv)]
-	isBound := successor != nil && successor.Spec.VolumeName != ""
-	if isBound && cached.facts.Sought().Directory.Known && c.cache.PV(successor.Spec.VolumeName) == nil {
-		return live, c.readTwin(ctx, live, successor.Spec.VolumeName)
-	}
-	return live, nil
+	return live, live.readSuccessor(ctx, cached)
 }
 
-func (c *Controller) readAttachment(ctx context.Context, live *liveObjects, pv *corev1.PersistentVolume) error {
-	err := c.reader.CheckDetachedLive(ctx, pv)
+func (live *liveObjects) readAttachment(ctx context.Context, pv *corev1.PersistentVolume) error {
+	err := live.reader.CheckDetachedLive(ctx, pv)
 	if attached, ok := errors.AsType[*lookup.AttachedError](err); ok {
 		live.attachments[pv.Name] = attached.Attachment()
 		return nil
@@ -112,11 +112,25 @@ func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
 	return sameClaim && sameClass && c.reader.HandleOf(now) == c.reader.HandleOf(planned)
 }
 
-// liveVolume returns the volume of pv, with the class that was read if it has that one.
-func (c *Controller) liveVolume(live *liveObjects, pv *corev1.PersistentVolume) provisioning.Volume {
-	v := c.reader.VolumeOf(pv)
+// volumeOf returns the volume of pv, with the class that was read if it has that one.
+func (live *liveObjects) volumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
+	v := live.reader.VolumeOf(pv)
 	if storagehelpers.GetPersistentVolumeClass(pv) == storagehelpers.GetPersistentVolumeClass(live.pv) {
 		v.Class = live.class
 	}
 	return v
+}
+
+func (live *liveObjects) claim(namespace, name string) *corev1.PersistentVolumeClaim {
+	if claim, wasRead := live.claims[types.NamespacedName{Namespace: namespace, Name: name}]; wasRead {
+		return claim
+	}
+	return live.reader.Cache.Claim(namespace, name)
+}
+
+func (live *liveObjects) attachmentsOf(pvName string) []*storagev1.VolumeAttachment {
+	if attachment := live.attachments[pvName]; attachment != nil {
+		return []*storagev1.VolumeAttachment{attachment}
+	}
+	return live.reader.Cache.AttachmentsOf(pvName)
 }

@@ -11,10 +11,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
+// readTwins reads the other PVs that have the handle or the directory of the volume. Most have none.
 func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached judgement) error {
 	// If one twin has the data, no other is read, since thousands may have one directory.
-	if live.onlyTwins = cached.Twin != nil; live.onlyTwins {
-		return c.readTwin(ctx, live, cached.Twin.Name)
+	live.onlyTwins = cached.Twin != nil
+	if live.onlyTwins {
+		return live.readTwin(ctx, cached.Twin.Name)
 	}
 	current, err := c.reader.CurrentSharing(ctx, cached.facts.Sought())
 	if err != nil {
@@ -32,37 +34,49 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 		return c.readUncachedClaims(ctx, live)
 	}
 	for name := range live.twins {
-		if err := c.readTwin(ctx, live, name); err != nil {
+		if err := live.readTwin(ctx, name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *Controller) readTwin(ctx context.Context, live *liveObjects, name string) error {
-	twin, err := c.reader.LivePVNamed(ctx, name)
-	if live.twins[name] = twin; err != nil || twin == nil || !volume.ShouldDelete(twin) {
+func (live *liveObjects) readTwin(ctx context.Context, name string) error {
+	twin, err := live.reader.LivePVNamed(ctx, name)
+	live.twins[name] = twin
+	if err != nil || twin == nil || !volume.ShouldDelete(twin) {
 		return err
 	}
-	if live.claims[guard.ClaimOf(twin)], err = c.reader.Claimant(ctx, twin); err != nil {
+	if live.claims[guard.ClaimOf(twin)], err = live.reader.Claimant(ctx, twin); err != nil {
 		return err
 	}
-	return c.readAttachment(ctx, live, twin)
+	return live.readAttachment(ctx, twin)
 }
 
-// liveSharing returns the twins of v that were read, and the cached ones that were not.
-func (c *Controller) liveSharing(live *liveObjects, v provisioning.Volume) (sharing []provisioning.Volume) {
+// readSuccessor reads the uncached PV of a new claim that has the old name. The watch may lag by
+// longer than another process takes to give the directory to that claim.
+func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) error {
+	successor := live.claims[guard.ClaimOf(live.pv)]
+	isBound := successor != nil && successor.Spec.VolumeName != ""
+	if isBound && cached.facts.Sought().Directory.Known && live.reader.Cache.PV(successor.Spec.VolumeName) == nil {
+		return live.readTwin(ctx, successor.Spec.VolumeName)
+	}
+	return nil
+}
+
+// sharing returns the twins of v that were read, and the cached ones that were not.
+func (live *liveObjects) sharing(v provisioning.Volume) (sharing []provisioning.Volume) {
 	if !live.onlyTwins {
-		sharing = slices.DeleteFunc(c.reader.Sharing(v), func(twin provisioning.Volume) bool {
+		sharing = slices.DeleteFunc(live.reader.Sharing(v), func(twin provisioning.Volume) bool {
 			_, wasRead := live.twins[twin.Name]
 			return wasRead
 		})
 	}
 	for _, pv := range live.twins {
-		if pv == nil || c.reader.OnOtherNode(pv) {
+		if pv == nil || live.reader.OnOtherNode(pv) {
 			continue
 		}
-		if twin := c.liveVolume(live, pv); twin.Handle != "" && v.SharesData(twin) {
+		if twin := live.volumeOf(pv); twin.Handle != "" && v.SharesData(twin) {
 			sharing = append(sharing, twin)
 		}
 	}
