@@ -139,7 +139,7 @@ func (c *Controller) finish(ctx context.Context, name string) {
 }
 
 // afterRecords returns a gate that first holds the queue until the operations of earlier processes are read, because one
-// of them may still be creating or copying a volume. The reader logs a failure and gives up in time. next may be nil.
+// of them may still be creating or cloning a volume. The reader logs a failure and gives up in time. next may be nil.
 func (c *Controller) afterRecords(next func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		c.provisioner.AwaitRecords(ctx)

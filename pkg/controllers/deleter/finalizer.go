@@ -18,9 +18,9 @@ import (
 )
 
 // changeFinalizer returns the result for the key, and why the finalizer is unchanged, which is already reported.
-// The same request writes the copies.
+// The same request writes the annotations.
 func (p *protector) changeFinalizer(
-	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing copies,
+	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing annotations,
 ) (loop.Result, error) {
 	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
 	patch := cluster.FinalizerPatch{
@@ -30,7 +30,7 @@ func (p *protector) changeFinalizer(
 		patch.Finalizer, patch.Remove = wellknown.FinalizerPV, change == volume.RemoveFinalizer
 	}
 	client := p.background
-	if missing != (copies{}) { // Until they are written, a restart can lose them, so they take the faster client.
+	if missing != (annotations{}) { // Until they are written, a restart can lose them, so they take the faster client.
 		client = p.client
 	}
 	err := p.pvFinalizers.Write(ctx, client, patch)

@@ -10,7 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 )
 
-// delayHistory has the delete delays that this process has seen on each class. They tell a copy from a delay that
+// delayHistory has the delete delays that this process has seen on each class. They tell an inherited delay from one that
 // somebody has given to one volume. It outlasts a class, because that is edited by creating it again. The zero value is
 // empty. Safe for concurrent use.
 type delayHistory struct {

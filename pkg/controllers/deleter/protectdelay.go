@@ -22,11 +22,11 @@ import (
 )
 
 // promise remembers and returns what pv lacks of the class, which is nil if it is gone.
-func (p *protector) promise(pv *corev1.PersistentVolume, class *storagev1.StorageClass) copies {
+func (p *protector) promise(pv *corev1.PersistentVolume, class *storagev1.StorageClass) annotations {
 	return p.states.update(pv.UID, pv.Name, func(s *state) {
-		s.promised = missingCopies(p.settings, pv, class, *s, p.history.of(class))
-		if s.promised != (copies{}) && p.reader.OnOtherNode(pv) { // The instance of that node writes them.
-			s.promised = copies{}
+		s.promised = missingAnnotations(p.settings, pv, class, *s, p.history.of(class))
+		if s.promised != (annotations{}) && p.reader.OnOtherNode(pv) { // The instance of that node writes them.
+			s.promised = annotations{}
 		}
 	}).promised
 }
@@ -41,9 +41,9 @@ func (p *protector) confirmDelay(pv *corev1.PersistentVolume) {
 	}
 }
 
-// classToCopy returns the class of pv; nil for none. It asks the API server before a delay is shortened, because the
+// classToFollow returns the class of pv; nil for none. It asks the API server before a delay is shortened, because the
 // cached class may be older than a longer delay that an administrator has put on the PersistentVolume.
-func (p *protector) classToCopy(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
+func (p *protector) classToFollow(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
 	cached := p.classOf(pv)
 	wanted := p.promise(pv, cached).delay
 	if wanted != "" && isLonger(pv.Annotations[wellknown.AnnDeleteDelay], wanted) {
@@ -53,21 +53,21 @@ func (p *protector) classToCopy(ctx context.Context, pv *corev1.PersistentVolume
 }
 
 // protectDelayed gives a PersistentVolume that waits for its delete delay the finalizer, so that deleting it deletes the
-// volume, and a copy of the delay, so that the wait outlasts its class and the flag. Only then the event promises a time.
+// volume, and the delay annotation, so that the wait outlasts its class and the flag. Only then the event promises a time.
 func (p *protector) protectDelayed(
-	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, missing copies,
+	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, missing annotations,
 ) (next loop.Result) {
 	hasFinalizer := slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
-	if wait.Err == nil { // The flag is copied too. Whether an invalid value is, missingCopies has decided.
+	if wait.Err == nil { // The flag is recorded too. Whether an invalid value is, missingAnnotations has decided.
 		missing.delay = delay.InHours(wait.Value)
 	}
-	hasCopy := missing.delay == "" || isCopyOf(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay)
-	if !hasFinalizer || !hasCopy || missing.directory != "" {
+	isAnnotated := missing.delay == "" || isSameDelay(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay)
+	if !hasFinalizer || !isAnnotated || missing.directory != "" {
 		var err error
 		next, err = p.changeFinalizer(ctx, pv, volume.AddFinalizer, missing)
 		switch {
 		case err == nil:
-			hasFinalizer, hasCopy = true, true
+			hasFinalizer, isAnnotated = true, true
 		case !apierrors.IsForbidden(err) && !errors.Is(err, cluster.ErrNotGranted):
 			return next
 		}
@@ -77,7 +77,7 @@ func (p *protector) protectDelayed(
 	}
 	event := provisioning.EventDelayed(pv.Name, wait, hasFinalizer)
 	event.Message = undo.Caution(pv, p.reader.Unreachable) + event.Message
-	if !hasCopy {
+	if !isAnnotated {
 		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
 			"the delay cannot be recorded in the PersistentVolume without permission to patch it"
 	}

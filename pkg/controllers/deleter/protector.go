@@ -43,7 +43,7 @@ func newProtector(cfg Config, c *common) (p *protector, err error) {
 	return p, err
 }
 
-// phaseFlowOf lets released PersistentVolumes take turns with the bound ones, of which thousands may need a copy at once.
+// phaseFlowOf lets released PersistentVolumes take turns with the bound ones, of which thousands may need a patch at once.
 func (p *protector) phaseFlowOf(name string) (flow loop.Flow) {
 	if pv := p.cache.PV(name); pv != nil {
 		flow.Class = string(pv.Status.Phase)
@@ -117,7 +117,7 @@ func (p *protector) review(pv *corev1.PersistentVolume, class *storagev1.Storage
 	p.warnOfLostDelay(pv, class)
 	missing := p.promise(pv, class)
 	_, hasStaleOptOut := rebind.StaleOptOutPatch(pv)
-	if missing != (copies{}) || hasStaleOptOut || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
+	if missing != (annotations{}) || hasStaleOptOut || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
 		p.queue.Add(pv.Name)
 	}
 }
@@ -158,7 +158,7 @@ func (p *protector) sync(ctx context.Context, name string) loop.Result {
 	return p.removeStaleOptOut(ctx, pv)
 }
 
-// removeStaleOptOut removes the opt-out that was copied from a claim, once the volume has been bound again.
+// removeStaleOptOut removes the opt-out that came from a claim, once the volume has been bound again.
 func (p *protector) removeStaleOptOut(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	patch, isStale := rebind.StaleOptOutPatch(pv)
 	if !isStale || p.reader.OnOtherNode(pv) {
@@ -172,9 +172,9 @@ func (p *protector) removeStaleOptOut(ctx context.Context, pv *corev1.Persistent
 }
 
 // protect adds the finalizer or removes it, as volume.NeededFinalizerChange or the delete delay decides, and writes the
-// copies.
+// annotations.
 func (p *protector) protect(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
-	class, err := p.classToCopy(ctx, pv)
+	class, err := p.classToFollow(ctx, pv)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the delete delay of the StorageClass, trying again")
 		return loop.Requeue()
@@ -184,9 +184,9 @@ func (p *protector) protect(ctx context.Context, pv *corev1.PersistentVolume) lo
 		return p.protectDelayed(ctx, pv, wait, missing)
 	}
 	change := volume.NeededFinalizerChange(pv)
-	needsCopies := missing != copies{} && !volume.ShouldDelete(pv) // A volume that is due needs none any more.
+	needsAnnotations := missing != annotations{} && !volume.ShouldDelete(pv) // A volume that is due needs none any more.
 	switch {
-	case change == volume.KeepFinalizer && !needsCopies:
+	case change == volume.KeepFinalizer && !needsAnnotations:
 		return loop.Done()
 	case change != volume.KeepFinalizer && !p.recordCleared(klog.FromContext(ctx), pv):
 		return loop.Requeue()

@@ -26,8 +26,8 @@ type state struct {
 	// unclaimedVersion is the resource version that the cached PV had when a node found its PVC gone.
 	unclaimedVersion string
 
-	// promised are the copies that the PersistentVolume still has to get.
-	promised copies
+	// promised are the annotations that the PersistentVolume still has to get.
+	promised annotations
 	// confirmedDelay is a value of its delay that counts although delay.PredatesDays, because this process has seen the
 	// release, or a change of that value or of the class's.
 	confirmedDelay string

@@ -17,23 +17,23 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// A PersistentVolume gets a copy of its class's delete delay, so that the delay outlasts the class: a chart removes
-// claims and class together. Until the copy is written, this process remembers it as a promise.
+// A PV is annotated with its class's delete delay, so that the delay outlasts the class: a chart removes
+// claims and class together. Until the annotation is written, this process remembers it as a promise.
 
-// copies are the values of the annotations that a PersistentVolume still has to get; empty for none.
-type copies struct{ delay, directory string }
+// annotations are the values that a PersistentVolume still has to get; empty for none.
+type annotations struct{ delay, directory string }
 
-// missingCopies returns what pv lacks. class is nil if it is gone, and known has the previous result.
-func missingCopies(
+// missingAnnotations returns what pv lacks. class is nil if it is gone, and known has the previous result.
+func missingAnnotations(
 	s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, known state, seen seenDelays,
-) (missing copies) {
+) (missing annotations) {
 	if pv.DeletionTimestamp != nil { // No delay applies to it.
-		return copies{}
+		return annotations{}
 	}
 	has := pv.Annotations[wellknown.AnnDeleteDelay]
-	// A copy in hours would end the protection of a volume that an earlier release has kept.
+	// An annotation in hours would end the protection of a volume that an earlier release has kept.
 	if current := known.applyTo(pv, class); !delay.PredatesDays(current, class) {
-		if wanted := wantedDelay(current, class, seen); wanted != has && !isCopyOf(has, wanted) {
+		if wanted := wantedDelay(current, class, seen); wanted != has && !isSameDelay(has, wanted) {
 			missing.delay = wanted
 		}
 	}
@@ -58,10 +58,10 @@ func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, see
 			return "0"
 		}
 	case !delay.IsValid(ofClass):
-		// Without any copy, the volume would be deleted at once when a chart removes class and claim together.
+		// Without any annotation, the volume would be deleted at once when a chart removes class and claim together.
 		followsClass = lengthOf(has) == 0
 	case isReleased:
-		// The class decides. If it says 0, the copy stays, to show that the volume has had a delay.
+		// The class decides. If it says 0, the annotation stays, to show that the volume has had a delay.
 		followsClass = lengthOf(ofClass) > 0
 	default:
 		// A longer delay that the class never had is the volume's own, and survives.
@@ -97,18 +97,18 @@ func lengthOf(value string) time.Duration {
 
 func isLonger(value, other string) bool { return lengthOf(value) > lengthOf(other) }
 
-// isCopyOf reports whether the annotation of a PersistentVolume says the same as wanted, also to an earlier release.
-func isCopyOf(has, wanted string) bool {
+// isSameDelay reports whether the annotation of a PersistentVolume says the same as wanted, also to an earlier release.
+func isSameDelay(has, wanted string) bool {
 	return lengthOf(has) == lengthOf(wanted) && !delay.InDays(has)
 }
 
-// applyTo returns pv as it will be when its copies are written; pv itself if it lacks none. A shorter delay counts only
+// applyTo returns pv as it will be when its annotations are written; pv itself if it lacks none. A shorter delay counts only
 // once it is written.
 func (s state) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClass) *corev1.PersistentVolume {
 	has := pv.Annotations[wellknown.AnnDeleteDelay]
 	value := has
 	if has == s.confirmedDelay && delay.PredatesDays(pv, class) {
-		if !delay.InDays(has) { // Then the class has the days, and they replace an invalid copy.
+		if !delay.InDays(has) { // Then the class has the days, and they replace an invalid annotation.
 			value, _ = delay.OfClass(class)
 		}
 		value = delay.InHours(value)
@@ -125,7 +125,7 @@ func (s state) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClas
 	return pv
 }
 
-// withAnnotation returns a read-only copy of pv.
+// withAnnotation returns a read-only version of pv that has the annotation.
 func withAnnotation(pv *corev1.PersistentVolume, key, value string) *corev1.PersistentVolume {
 	changed := *pv
 	changed.Annotations = maps.Clone(pv.Annotations)
