@@ -25,7 +25,7 @@ type annotations struct{ delay, directory string }
 
 // missingAnnotations returns what pv lacks. class is nil if it is gone, and known has the previous result.
 func missingAnnotations(
-	s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, known state, seen seenDelays,
+	s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, known protectorState, seen seenDelays,
 ) (missing annotations) {
 	if pv.DeletionTimestamp != nil { // No delay applies to it.
 		return annotations{}
@@ -104,7 +104,7 @@ func isSameDelay(has, wanted string) bool {
 
 // applyTo returns pv as it will be when its annotations are written; pv itself if it lacks none. A shorter delay counts only
 // once it is written.
-func (s state) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClass) *corev1.PersistentVolume {
+func (s protectorState) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClass) *corev1.PersistentVolume {
 	has := pv.Annotations[wellknown.AnnDeleteDelay]
 	value := has
 	if has == s.confirmedDelay && delay.PredatesDays(pv, class) {

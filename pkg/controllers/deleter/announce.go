@@ -27,7 +27,7 @@ func (p *protector) announceDelay(
 	if s.announced == event.Message {
 		return
 	}
-	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
+	p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.announced = event.Message })
 	if s.foundReleased && s.announced == "" && !wait.FromSeen {
 		released := p.releasedAt(pv).Add(p.postponement(pv, time.Now()))
 		if s.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.has(ctx, p.background, pv.UID, event) {

@@ -86,7 +86,7 @@ func (p *protector) readServerVersion(ctx context.Context) {
 
 // inDelay returns the PersistentVolumes of this driver that wait for their delete delay, also those of other nodes.
 func (p *protector) inDelay() (waiting []*corev1.PersistentVolume) {
-	for _, name := range p.states.where(func(s state) bool { return s.volume == volumeExists }) {
+	for _, name := range p.undeleted() {
 		if pv := p.cache.PV(name); pv != nil && p.settings.OursPV(pv) && p.isInDelay(pv) {
 			waiting = append(waiting, pv)
 		}
@@ -127,7 +127,7 @@ func (p *protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 	for _, pv := range surplus {
 		// An old release gets no event, or each restart would cost a request for each volume that waits.
 		if !p.states.get(pv.UID).backlogReported && p.correctedNow(pv).Sub(p.releasedAt(pv)) < eventTTL {
-			p.states.update(pv.UID, pv.Name, func(s *state) { s.backlogReported = true })
+			p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.backlogReported = true })
 			p.events.Record(pv, event)
 			p.forgetDeleted(pv)
 		}

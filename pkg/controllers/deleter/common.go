@@ -7,75 +7,81 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/client-go/kubernetes"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
-	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// common is what the Controller and its protector both use.
-type common struct {
-	cache        lookup.Cache
-	settings     provisioning.Settings
-	client       kubernetes.Interface
-	reader       *lookup.Reader
-	pvFinalizers *cluster.PVFinalizers
-	provisioner  provisioner
-	events       *events.Recorder
+// This file says which delete delay applies to a PV, and from when it counts.
 
-	states     *states
-	classReads sharedRead[*storagev1.StorageClass]
-}
-
-// loggerFor returns a logger that names the PVC, the PV and the volume's handle. Once the PV is gone,
-// only the log says whose volume was deleted or kept.
-func (c *common) loggerFor(ctx context.Context, pv *corev1.PersistentVolume) klog.Logger {
-	claim := guard.ClaimOf(pv)
-	return klog.LoggerWithValues(klog.FromContext(ctx),
-		"PVC", klog.KRef(claim.Namespace, claim.Name), "PV", klog.KObj(pv), "volumeHandle", c.reader.HandleOf(pv))
+// addDelay completes the facts about a released volume with its delete delay. Annotations that the
+// PV still has to get count as if it had them.
+func (p *protector) addDelay(f *guard.Facts) {
+	pv := f.Volume.PV
+	s := p.states.get(pv.UID)
+	if promised := s.applyTo(pv, f.Volume.Class); promised != pv {
+		f.Volume.PV = promised
+		f.Volume.Directory = directory.OfPV(promised)
+	}
+	f.Delay = p.settings.DeletionDelay(f.Volume.PV, f.Volume.Class, cmp.Or(s.releaseSeen, f.Now))
+	f.Postponement = p.postponement(pv, f.Now)
 }
 
 // classOf returns the cached StorageClass of pv; nil for none.
-func (c *common) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
-	return c.cache.Class(storagehelpers.GetPersistentVolumeClass(pv))
+func (p *protector) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
+	return p.cache.Class(storagehelpers.GetPersistentVolumeClass(pv))
 }
 
 // delayOf returns the delete delay of pv, which has that class.
-func (c *common) delayOf(pv *corev1.PersistentVolume, class *storagev1.StorageClass) provisioning.DeletionDelay {
-	s := c.states.get(pv.UID)
-	return c.settings.DeletionDelay(s.applyTo(pv, class), class, cmp.Or(s.releaseSeen, time.Now()))
+func (p *protector) delayOf(pv *corev1.PersistentVolume, class *storagev1.StorageClass) provisioning.DeletionDelay {
+	s := p.states.get(pv.UID)
+	return p.settings.DeletionDelay(s.applyTo(pv, class), class, cmp.Or(s.releaseSeen, time.Now()))
 }
 
 // isInDelay reports whether the delete delay holds pv, according to the caches.
-func (c *common) isInDelay(pv *corev1.PersistentVolume) bool {
-	return c.delayOf(pv, c.classOf(pv)).Holds(c.correctedNow(pv))
+func (p *protector) isInDelay(pv *corev1.PersistentVolume) bool {
+	return p.delayOf(pv, p.classOf(pv)).Holds(p.correctedNow(pv))
 }
 
 // postponement returns how much later the waits of pv end, because the local clock is ahead of the API server's.
-func (c *common) postponement(pv *corev1.PersistentVolume, now time.Time) time.Duration {
-	return serverclock.Of(c.client).Postponement(pv, cmp.Or(c.states.get(pv.UID).releaseSeen, now), now)
+func (p *protector) postponement(pv *corev1.PersistentVolume, now time.Time) time.Duration {
+	return serverclock.Of(p.client).Postponement(pv, cmp.Or(p.states.get(pv.UID).releaseSeen, now), now)
 }
 
 // correctedNow returns the current time for comparisons with the release of pv and with the end of its delay.
-func (c *common) correctedNow(pv *corev1.PersistentVolume) time.Time {
+func (p *protector) correctedNow(pv *corev1.PersistentVolume) time.Time {
 	now := time.Now()
-	return now.Add(-c.postponement(pv, now))
+	return now.Add(-p.postponement(pv, now))
 }
 
 // releasedAt returns when pv was released or, if it does not tell, when this process saw that.
-func (c *common) releasedAt(pv *corev1.PersistentVolume) time.Time {
+func (p *protector) releasedAt(pv *corev1.PersistentVolume) time.Time {
 	if at := pv.Status.LastPhaseTransitionTime; !at.IsZero() {
 		return at.Time
 	}
-	return cmp.Or(c.states.get(pv.UID).releaseSeen, time.Now())
+	return cmp.Or(p.states.get(pv.UID).releaseSeen, time.Now())
 }
 
-func (c *common) isOursOfClass(pv *corev1.PersistentVolume, className string) bool {
-	return storagehelpers.GetPersistentVolumeClass(pv) == className && c.settings.OursPV(pv)
+// liveClass reads the StorageClass of pv from the API server; nil if there is none. Without the right to get it, the
+// cache counts.
+func (p *protector) liveClass(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
+	name := storagehelpers.GetPersistentVolumeClass(pv)
+	if name == "" {
+		return nil, nil //nolint:nilnil // there is none
+	}
+	class, err := p.classReads.do(name, func() (*storagev1.StorageClass, error) {
+		return cmp.Or(p.reader.DeletionClient, p.client).StorageV1().StorageClasses().Get(ctx, name, metav1.GetOptions{})
+	})
+	switch {
+	case apierrors.IsNotFound(err):
+		return nil, nil //nolint:nilnil // there is none
+	case apierrors.IsForbidden(err):
+		return p.cache.Class(name), nil
+	}
+	return class, err
 }

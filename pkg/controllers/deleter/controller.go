@@ -5,26 +5,39 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
 // Controller deletes volumes. Create it with New.
 type Controller struct {
-	*common
-	protector *protector
-	informers Informers
-	pvAccess  *cluster.Access
+	reader       *lookup.Reader
+	cache        lookup.Cache
+	settings     provisioning.Settings
+	client       kubernetes.Interface
+	informers    Informers
+	pvAccess     *cluster.Access
+	pvFinalizers *cluster.PVFinalizers
+
+	provisioner provisioner
+	protector   *protector
 
 	driver       VolumeDriver
 	withMigrated func(ctx context.Context, migrated bool) context.Context
@@ -34,6 +47,7 @@ type Controller struct {
 	retryStart   time.Duration
 	retryMax     time.Duration
 
+	events   *events.Recorder
 	observer shared.Observer
 	tracer   *trace.Tracer
 	metrics  *metrics
@@ -45,6 +59,7 @@ type Controller struct {
 	// claimReads are the reads of the PVCs of twins, by namespace and name.
 	claimReads sharedRead[*corev1.PersistentVolumeClaim]
 
+	states  *states
 	holders guard.Holders
 	queue   *loop.Loop[string] // names of PersistentVolumes to delete
 }
@@ -58,11 +73,16 @@ func New(cfg Config) (*Controller, error) {
 	}); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
+
 	c := &Controller{
-		common: &common{
-			cache: cfg.Reader.Cache, settings: cfg.Reader.Settings, client: cfg.Reader.Client, reader: cfg.Reader,
-			pvFinalizers: cfg.Finalizers, provisioner: provisionerOf(cfg), events: cfg.Events, states: newStates(),
-		},
+		reader:       cfg.Reader,
+		cache:        cfg.Reader.Cache,
+		settings:     cfg.Reader.Settings,
+		client:       cfg.Reader.Client,
+		pvFinalizers: cfg.Finalizers,
+		provisioner:  provisionerOf(cfg),
+		events:       cfg.Events,
+		states:       newStates(),
 		informers:    cfg.Informers,
 		pvAccess:     cfg.PVAccess,
 		driver:       cfg.Driver,
@@ -75,12 +95,19 @@ func New(cfg Config) (*Controller, error) {
 		retryStart:   cfg.RetryStart,
 		retryMax:     max(cfg.RetryMax, cfg.RetryStart),
 	}
+
 	var errProtector, errMetrics, errQueue error
-	c.protector, errProtector = newProtector(cfg, c.common)
+	c.protector, errProtector = newProtector(protectorConfig{
+		Parts:       cfg.Parts,
+		Provisioner: c.provisioner,
+		Undeleted:   c.states.undeleted,
+		Pod:         cfg.Pod,
+	})
 	c.metrics, errMetrics = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.protector.countPolled)
 	if err := errors.Join(errProtector, errMetrics); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
+
 	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
 	c.queue, errQueue = loop.New(loop.Config[string]{
 		Name: "volumes", Workers: cfg.Workers, Gate: c.afterRecords(cfg.Gate), RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
@@ -89,6 +116,7 @@ func New(cfg Config) (*Controller, error) {
 	if err := errors.Join(errWaited, errQueue); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
+
 	if driver, ok := cfg.Driver.(optional.Reconnector); ok {
 		driver.OnReconnect(c.queue.DriverReconnected)
 	}
@@ -125,7 +153,8 @@ func (c *Controller) Run(stop, work context.Context) error {
 	workers.Wait()
 	for _, name := range c.states.where(state.halfDone) {
 		if pv := c.cache.PV(name); pv != nil {
-			c.loggerFor(work, pv).Info("The volume is deleted, its PersistentVolume is left to the next process")
+			logger := klog.FromContext(pvlog.NewContext(work, pv, c.reader.HandleOf(pv)))
+			logger.Info("The volume is deleted, its PersistentVolume is left to the next process")
 		}
 	}
 	return nil
@@ -163,6 +192,7 @@ func (c *Controller) flowOf(name string) loop.Flow {
 func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.queue.Forget(pv.Name)
 	c.protector.forget(pv)
+	c.states.forget(pv.UID)
 	c.deletions.Forget(pv.UID)
 }
 
@@ -175,4 +205,8 @@ func (c *Controller) forgetDeleted(pv *corev1.PersistentVolume) {
 }
 
 // Len returns the number of PersistentVolumes that have a state.
-func (c *Controller) Len() int { return len(c.states.where(func(state) bool { return true })) }
+func (c *Controller) Len() int {
+	names := slices.Concat(c.states.where(func(state) bool { return true }), c.protector.remembered())
+	slices.Sort(names)
+	return len(slices.Compact(names))
+}

@@ -40,7 +40,7 @@ func (p *protector) changeFinalizer(
 		return loop.Done(), err
 	case errors.Is(err, cluster.ErrNotGranted):
 		reported := p.states.get(pv.UID).denialReported
-		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied, s.denialReported = true, reported || deleted })
+		p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.finalizerDenied, s.denialReported = true, reported || deleted })
 		if deleted && !reported {
 			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
 			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
@@ -54,7 +54,7 @@ func (p *protector) changeFinalizer(
 		return loop.Requeue(), err
 	}
 	if p.states.get(pv.UID).finalizerDenied {
-		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied = false })
+		p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.finalizerDenied = false })
 	}
 	logger.V(2).Info("Changed the finalizer")
 	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {

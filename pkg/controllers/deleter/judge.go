@@ -1,14 +1,12 @@
 package deleter
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -74,22 +72,19 @@ func (c *Controller) judge(v provisioning.Volume, objects guard.Objects) (j judg
 	return j
 }
 
-// addMemory adds what only this process knows: what it has promised, when it saw releases, and what it is working on.
+// addMemory adds what only this process knows to the facts about a volume or one of its twins.
 func (c *Controller) addMemory(f *guard.Facts) {
 	pv := f.Volume.PV
 	s := c.states.get(pv.UID)
-	// The state is dropped when pv leaves the cache. So s is complete only if the cache still has pv after s was read.
+	if volume.ShouldDelete(pv) {
+		c.protector.addDelay(f)
+		f.Recorded = !c.provisioner.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
+		f.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.protector.releasedAt(pv).Add(f.Postponement))
+	}
+
+	// This comes last. All memory of pv is dropped when it leaves the cache, so what was read above is
+	// complete only if the cache still has pv.
 	f.Leaving = s.volume != volumeExists || s.keptFor != nil || c.reader.CachedPV(pv) == nil
-	if !volume.ShouldDelete(pv) {
-		return
-	}
-	if promised := s.applyTo(pv, f.Volume.Class); promised != pv {
-		f.Volume.PV, f.Volume.Directory = promised, directory.OfPV(promised)
-	}
-	f.Delay = c.settings.DeletionDelay(f.Volume.PV, f.Volume.Class, cmp.Or(s.releaseSeen, f.Now))
-	f.Postponement = c.postponement(pv, f.Now)
-	f.Recorded = !c.provisioner.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
-	f.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.releasedAt(pv).Add(f.Postponement))
 }
 
 // circumstances returns what the provisioner knows about a pending claim.

@@ -21,9 +21,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// rememberClass makes the delete delay of the class, which may be nil, count for pv even if the class
+// is deleted before pv is annotated.
+func (p *protector) rememberClass(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
+	p.promise(pv, class)
+}
+
 // promise remembers and returns what pv lacks of the class, which is nil if it is gone.
 func (p *protector) promise(pv *corev1.PersistentVolume, class *storagev1.StorageClass) annotations {
-	return p.states.update(pv.UID, pv.Name, func(s *state) {
+	return p.states.update(pv.UID, pv.Name, func(s *protectorState) {
 		s.promised = missingAnnotations(p.settings, pv, class, *s, p.history.of(class))
 		if s.promised != (annotations{}) && p.reader.OnOtherNode(pv) { // The instance of that node writes them.
 			s.promised = annotations{}
@@ -37,7 +43,7 @@ func (p *protector) confirmDelay(pv *corev1.PersistentVolume) {
 	// converted, because a worker may still be judging that version of the PV.
 	value := pv.Annotations[wellknown.AnnDeleteDelay]
 	if pv.Status.Phase == corev1.VolumeReleased && delay.InvalidBeforeDays(value) {
-		p.states.update(pv.UID, pv.Name, func(s *state) { s.confirmedDelay = value })
+		p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.confirmedDelay = value })
 	}
 }
 
@@ -72,7 +78,7 @@ func (p *protector) protectDelayed(
 			return next
 		}
 	}
-	if wait.Err != nil { // The Controller has warned.
+	if wait.Err != nil { // The deleter has warned.
 		return next
 	}
 	event := provisioning.EventDelayed(pv.Name, wait, hasFinalizer)
@@ -98,7 +104,7 @@ func (p *protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 		return
 	}
 	var isRepeat bool
-	p.states.update(pv.UID, pv.Name, func(s *state) { isRepeat, s.lostDelayReported = s.lostDelayReported, true })
+	p.states.update(pv.UID, pv.Name, func(s *protectorState) { isRepeat, s.lostDelayReported = s.lostDelayReported, true })
 	if isRepeat {
 		return
 	}

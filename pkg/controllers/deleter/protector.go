@@ -3,16 +3,23 @@ package deleter
 import (
 	"context"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -20,22 +27,62 @@ import (
 // finalizerWorkers is the number of workers that change finalizers of existing PersistentVolumes.
 const finalizerWorkers = 2
 
-// protector is the controller that prepares PersistentVolumes for their deletion: it keeps their finalizer and their
-// annotations up to date, and tells the user of their delete delay. It never calls the driver, and has its own workers
-// so that it does not delay deletions.
-type protector struct {
-	*common
-	background kubernetes.Interface
-	pod        *corev1.ObjectReference // nil if it is not known
-	queue      *loop.Loop[string]      // names of PersistentVolumes
+// protectorProvisioner is the part of the provisioner that the removal of a finalizer concerns.
+type protectorProvisioner interface {
+	// Retain returns an error while a Lease may have an operation that would delete the volume of pv.
+	Retain(pv *corev1.PersistentVolume) error
+	// ReportPV tells the administrator to look for the volume of pv.
+	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
+}
 
+// protectorConfig describes a protector. All fields but Pod are required.
+type protectorConfig struct {
+	*shared.Parts
+	Provisioner protectorProvisioner
+	// Undeleted returns the names of the released PVs whose volume still exists. It may include others.
+	Undeleted func() []string
+	// Pod is that of this process. It gets a warning while too many volumes wait for their delete delay.
+	Pod *corev1.ObjectReference
+}
+
+// protector keeps the finalizer and the delete delay of PVs up to date. It has its own workers, so
+// that it does not delay deletions.
+type protector struct {
+	reader       *lookup.Reader
+	cache        lookup.Cache
+	settings     provisioning.Settings
+	client       kubernetes.Interface
+	background   kubernetes.Interface
+	pvFinalizers *cluster.PVFinalizers
+	events       *events.Recorder
+	provisioner  protectorProvisioner
+	undeleted    func() []string
+	pod          *corev1.ObjectReference // nil if it is not known
+
+	queue         *loop.Loop[string] // names of PersistentVolumes
+	states        protectorStates
+	classReads    sharedRead[*storagev1.StorageClass]
 	history       delayHistory
 	earlierEvents earlierEvents
 	backlog       backlog
 }
 
-func newProtector(cfg Config, c *common) (p *protector, err error) {
-	p = &protector{common: c, background: cfg.Background, pod: cfg.Pod, backlog: backlog{changed: make(chan struct{}, 1)}}
+// newProtector returns a protector for cfg. It sends no request.
+func newProtector(cfg protectorConfig) (p *protector, err error) {
+	p = &protector{
+		reader:       cfg.Reader,
+		cache:        cfg.Reader.Cache,
+		settings:     cfg.Reader.Settings,
+		client:       cfg.Reader.Client,
+		background:   cfg.Background,
+		pvFinalizers: cfg.Finalizers,
+		events:       cfg.Events,
+		provisioner:  cfg.Provisioner,
+		undeleted:    cfg.Undeleted,
+		pod:          cfg.Pod,
+		states:       protectorStates{byUID: map[types.UID]protectorState{}},
+		backlog:      backlog{changed: make(chan struct{}, 1)},
+	}
 	p.queue, err = loop.New(loop.Config[string]{
 		Name: "pvfinalizers", Workers: finalizerWorkers, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
 		Flow: p.phaseFlowOf,
@@ -78,7 +125,7 @@ func (p *protector) onClass(class *storagev1.StorageClass) {
 		return
 	}
 	eachPV(pvs, func(pv *corev1.PersistentVolume) {
-		if !p.isOursOfClass(pv, class.Name) {
+		if storagehelpers.GetPersistentVolumeClass(pv) != class.Name || !p.settings.OursPV(pv) {
 			return
 		}
 		if isCorrection {
@@ -106,6 +153,13 @@ func eachPV(pvs pvFinder, visit func(*corev1.PersistentVolume)) {
 	})
 }
 
+// onRelease notes when a PV was released. old is nil if this process has not seen the object before.
+func (p *protector) onRelease(old, now *corev1.PersistentVolume) {
+	p.states.update(now.UID, now.Name, func(s *protectorState) {
+		s.protectorRelease = protectorRelease{releaseSeen: time.Now(), foundReleased: old == nil}
+	})
+}
+
 // onDelayed has the delay of a waiting volume recorded in its PersistentVolume, and then announced.
 func (p *protector) onDelayed(pv *corev1.PersistentVolume) {
 	p.queue.Add(pv.Name)
@@ -124,9 +178,14 @@ func (p *protector) review(pv *corev1.PersistentVolume, class *storagev1.Storage
 
 // retryDenied queues the PersistentVolumes that waited for the permission to change them.
 func (p *protector) retryDenied() {
-	for _, name := range p.states.where(func(s state) bool { return s.finalizerDenied }) {
+	for _, name := range p.states.where(func(s protectorState) bool { return s.finalizerDenied }) {
 		p.queue.Add(name)
 	}
+}
+
+// remembered returns the names of the PVs that have a state.
+func (p *protector) remembered() []string {
+	return p.states.where(func(protectorState) bool { return true })
 }
 
 // forget drops the state of a deleted PersistentVolume.
@@ -136,7 +195,7 @@ func (p *protector) forget(pv *corev1.PersistentVolume) {
 	p.states.forget(pv.UID)
 }
 
-// forgetDeleted is like Controller.forgetDeleted.
+// forgetDeleted drops the state of pv if its delete event came while that state was being updated.
 func (p *protector) forgetDeleted(pv *corev1.PersistentVolume) {
 	if p.reader.CachedPV(pv) == nil {
 		p.forget(pv)
@@ -151,7 +210,7 @@ func (p *protector) sync(ctx context.Context, name string) loop.Result {
 		return loop.Done()
 	}
 	defer p.forgetDeleted(pv)
-	ctx = klog.NewContext(ctx, p.loggerFor(ctx, pv))
+	ctx = pvlog.NewContext(ctx, pv, p.reader.HandleOf(pv))
 	if next := p.protect(ctx, pv); next != loop.Done() {
 		return next
 	}

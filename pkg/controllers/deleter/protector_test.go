@@ -9,6 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -180,7 +182,9 @@ func TestDelayInDaysStillCountsForAWorkerThatMissedItsConversion(t *testing.T) {
 		})
 		w.wantCopy("24h")
 
-		if got := w.controller.delayOf(released, nil); got.Err != nil || got.Duration != day {
+		facts := guard.Facts{Volume: provisioning.Volume{PV: released}, Now: time.Now()}
+		w.controller.protector.addDelay(&facts)
+		if got := facts.Delay; got.Err != nil || got.Duration != day {
 			w.Errorf("the version before the conversion has the delay %s and the error %v, want %s", got.Duration, got.Err, day)
 		}
 	})

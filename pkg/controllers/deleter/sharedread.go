@@ -1,16 +1,9 @@
 package deleter
 
 import (
-	"cmp"
-	"context"
 	"sync/atomic"
 
 	"golang.org/x/sync/singleflight"
-	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
 )
 
 // sharedRead lets deletions that run together share one request. The zero value is ready. Safe for concurrent use.
@@ -36,23 +29,4 @@ func (s *sharedRead[T]) do(key string, request func() (T, error)) (T, error) {
 			return a.value, err
 		}
 	}
-}
-
-// liveClass reads the StorageClass of pv from the API server; nil if there is none. Without the right to get it, the
-// cache counts.
-func (c *common) liveClass(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
-	name := storagehelpers.GetPersistentVolumeClass(pv)
-	if name == "" {
-		return nil, nil //nolint:nilnil // there is none
-	}
-	class, err := c.classReads.do(name, func() (*storagev1.StorageClass, error) {
-		return cmp.Or(c.reader.DeletionClient, c.client).StorageV1().StorageClasses().Get(ctx, name, metav1.GetOptions{})
-	})
-	switch {
-	case apierrors.IsNotFound(err):
-		return nil, nil //nolint:nilnil // there is none
-	case apierrors.IsForbidden(err):
-		return c.cache.Class(name), nil
-	}
-	return class, err
 }

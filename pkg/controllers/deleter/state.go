@@ -26,36 +26,22 @@ type state struct {
 	// unclaimedVersion is the resource version that the cached PV had when a node found its PVC gone.
 	unclaimedVersion string
 
-	// promised are the annotations that the PersistentVolume still has to get.
-	promised annotations
-	// confirmedDelay is a value of its delay that counts although delay.PredatesDays, because this process has seen the
-	// release, or a change of that value or of the class's.
-	confirmedDelay string
-	// lostDelayReported is set once an event tells the claim that its PersistentVolume is being deleted.
-	lostDelayReported bool
-
 	// removalDenied is set while a missing permission prevents that the object is deleted or loses its finalizer.
 	removalDenied bool
-	// finalizerDenied is set while a missing permission prevents the protector from changing the object. denialReported
-	// is set once an event says so.
-	finalizerDenied, denialReported bool
 }
 
 // release is the part of the state that begins anew when the PersistentVolume is released again.
 type release struct {
-	// releaseSeen is when this process saw the release. foundReleased is set if it never saw the object before that.
-	releaseSeen   time.Time
-	foundReleased bool
+	// seen is set at the release, so that every released PV has a state by which it can be found.
+	seen bool
 	// keptFor is the twin because of which the volume is kept; nil for none.
 	keptFor *guard.Twin
 	// waitingSince is when the deletion began to wait for other work of this process; zero if it never did.
 	waitingSince time.Time
 	// awaitedRetries counts the retries since a claim began to wait for the deletion.
 	awaitedRetries int
-	// reportedWait and announced are the messages of the last events about a wait, and about the end of the delay.
-	reportedWait, announced string
-	// backlogReported is set once an event says that too many volumes wait.
-	backlogReported bool
+	// reportedWait is the message of the last event about a wait.
+	reportedWait string
 }
 
 // standing is how the gauges count a released PersistentVolume.
@@ -171,4 +157,9 @@ func (s *states) where(match func(state) bool) (pvNames []string) {
 	}
 	slices.Sort(pvNames)
 	return pvNames
+}
+
+// undeleted returns the names of the PVs whose volume is neither deleted nor left to a twin.
+func (s *states) undeleted() []string {
+	return s.where(func(found state) bool { return found.volume == volumeExists })
 }

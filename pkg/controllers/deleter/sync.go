@@ -6,9 +6,9 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
@@ -36,7 +36,7 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 		return loop.Done()
 	}
 	defer c.forgetDeleted(pv)
-	ctx = klog.NewContext(ctx, c.loggerFor(ctx, pv))
+	ctx = pvlog.NewContext(ctx, pv, c.reader.HandleOf(pv))
 
 	unlock, ok := c.locks.Try(func() { c.queue.Add(pv.Name) }, c.settings.LockNames(pv)...)
 	if !ok {

@@ -34,10 +34,12 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	if !j.MayBeDeleting { // Otherwise a claim would wait for a deletion that no process can have begun.
 		c.deletions.Idle(pv.UID)
 	}
-	inDelay, standing := c.isInDelay(pv), inProgress
+	inDelay := c.protector.isInDelay(pv)
 	if inDelay {
 		c.protector.onDelayed(pv)
 	}
+
+	standing := inProgress
 	switch {
 	case j.Failing:
 		standing = failing
@@ -99,7 +101,7 @@ func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume
 	switch {
 	case v.Warns:
 		event = provisioning.EventDeleteFailed(v.Cause)
-	case v.InOwnDelay(): // announceDelay has a better event.
+	case v.InOwnDelay(): // The protector has a better event.
 		return
 	case v.Action == guard.AwaitSidecar && c.isShortWait(pv):
 		return

@@ -2,11 +2,11 @@ package deleter
 
 import (
 	"cmp"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -66,8 +66,10 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 	if isNew := old != nil && c.wasReleasedSinceStart(now); isNew || c.workers == 0 {
 		c.deletions.Idle(now.UID)
 	}
+	c.protector.onRelease(old, now)
 	c.states.update(now.UID, now.Name, func(s *state) {
-		s.release, s.standing = release{releaseSeen: time.Now(), foundReleased: old == nil}, inProgress
+		s.release = release{seen: true}
+		s.standing = inProgress
 	})
 }
 
@@ -100,7 +102,9 @@ func (c *Controller) onClass(old, now *storagev1.StorageClass) {
 		c.protector.onClass(now)
 	}
 	for _, pvName := range c.states.where(func(s state) bool { return !s.backingOff }) {
-		if pv := c.cache.PV(pvName); pv != nil && volume.ShouldDelete(pv) && c.isOursOfClass(pv, name) {
+		pv := c.cache.PV(pvName)
+		isOfClass := pv != nil && storagehelpers.GetPersistentVolumeClass(pv) == name
+		if isOfClass && volume.ShouldDelete(pv) && c.settings.OursPV(pv) {
 			c.queue.Add(pvName)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -134,9 +134,7 @@ func (c *Controller) removeSelectedNode(ctx context.Context, claim *corev1.Persi
 // pv checks one PersistentVolume. The error says that nodes cannot be read.
 func (r *round) pv(ctx context.Context, found releasedPV) error {
 	pv := found.pv
-	claim := guard.ClaimOf(pv)
-	ctx = klog.NewContext(ctx, klog.LoggerWithValues(klog.FromContext(ctx),
-		"PVC", klog.KRef(claim.Namespace, claim.Name), "PV", klog.KObj(pv), "volumeHandle", handleOf(pv)))
+	ctx = pvlog.NewContext(ctx, pv, handleOf(pv))
 
 	queries, err := queriesFor(pv, r.cfg.Driver)
 	if err != nil {

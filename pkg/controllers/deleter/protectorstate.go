@@ -1,0 +1,84 @@
+package deleter
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// protectorState is what the protector remembers about one PV.
+type protectorState struct {
+	pvName string
+	protectorRelease
+
+	// promised are the annotations that the PersistentVolume still has to get.
+	promised annotations
+	// confirmedDelay is a value of its delay that counts although delay.PredatesDays, because this process has seen the
+	// release, or a change of that value or of the class's.
+	confirmedDelay string
+	// lostDelayReported is set once an event tells the claim that its PersistentVolume is being deleted.
+	lostDelayReported bool
+
+	// finalizerDenied is set while a missing permission prevents the protector from changing the object. denialReported
+	// is set once an event says so.
+	finalizerDenied, denialReported bool
+}
+
+// protectorRelease is the part of the state that begins anew when the PV is released again.
+type protectorRelease struct {
+	// releaseSeen is when this process saw the release. foundReleased is set if it never saw the object before that.
+	releaseSeen   time.Time
+	foundReleased bool
+	// announced is the message of the last event about the end of the delay.
+	announced string
+	// backlogReported is set once an event says that too many volumes wait.
+	backlogReported bool
+}
+
+// protectorStates has the state of each PV until the PV has left the cache. It is safe for concurrent use.
+type protectorStates struct {
+	mu    sync.RWMutex
+	byUID map[types.UID]protectorState
+}
+
+func (s *protectorStates) get(uid types.UID) protectorState {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.byUID[uid]
+}
+
+// update changes the state of one PV and returns the new one.
+func (s *protectorStates) update(uid types.UID, pvName string, change func(*protectorState)) protectorState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed := s.byUID[uid]
+	changed.pvName = pvName
+	change(&changed)
+	if changed == (protectorState{pvName: pvName}) { // Most bound volumes have nothing to remember, and must cost no memory.
+		delete(s.byUID, uid)
+	} else {
+		s.byUID[uid] = changed
+	}
+	return changed
+}
+
+func (s *protectorStates) forget(uid types.UID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byUID, uid)
+}
+
+// where returns the names of the PVs for whose state match returns true, sorted.
+func (s *protectorStates) where(match func(protectorState) bool) (pvNames []string) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, found := range s.byUID {
+		if match(found) {
+			pvNames = append(pvNames, found.pvName)
+		}
+	}
+	slices.Sort(pvNames)
+	return pvNames
+}
