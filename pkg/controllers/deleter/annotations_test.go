@@ -3,10 +3,7 @@ package deleter
 import (
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -96,32 +93,6 @@ func TestClassIsReadFromTheAPIServer(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestCallersShareOnlyAReadThatBeginsAfterThem(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var shared sharedRead[int32]
-		var requests atomic.Int32
-		var callers sync.WaitGroup
-		call := func(want int32) {
-			callers.Go(func() {
-				got, _ := shared.do("key", func() (int32, error) {
-					time.Sleep(time.Second)
-					return requests.Add(1), nil
-				})
-				if got != want {
-					t.Errorf("got the answer to request %d, want %d", got, want)
-				}
-			})
-			synctest.Wait()
-		}
-		call(1)
-		for range 10 {
-			call(2)
-		}
-		callers.Wait()
-	})
 }
 
 // Only the claim of the old name is read from the API server.

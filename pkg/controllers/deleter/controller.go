@@ -14,6 +14,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/protector"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/sharedread"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
@@ -37,7 +39,7 @@ type Controller struct {
 	pvFinalizers *cluster.PVFinalizers
 
 	provisioner provisioner
-	protector   *protector
+	protector   *protector.Protector
 
 	driver       VolumeDriver
 	withMigrated func(ctx context.Context, migrated bool) context.Context
@@ -57,7 +59,7 @@ type Controller struct {
 	caughtUpAtStart bool
 
 	// claimReads are the reads of the PVCs of twins, by namespace and name.
-	claimReads sharedRead[*corev1.PersistentVolumeClaim]
+	claimReads sharedread.Group[*corev1.PersistentVolumeClaim]
 
 	states  *states
 	holders guard.Holders
@@ -97,13 +99,13 @@ func New(cfg Config) (*Controller, error) {
 	}
 
 	var errProtector, errMetrics, errQueue error
-	c.protector, errProtector = newProtector(protectorConfig{
+	c.protector, errProtector = protector.New(protector.Config{
 		Parts:       cfg.Parts,
 		Provisioner: c.provisioner,
 		Undeleted:   c.states.undeleted,
 		Pod:         cfg.Pod,
 	})
-	c.metrics, errMetrics = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.protector.countPolled)
+	c.metrics, errMetrics = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.protector.CountPolled)
 	if err := errors.Join(errProtector, errMetrics); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
@@ -142,7 +144,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	}
 	var workers sync.WaitGroup
 	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
-	workers.Go(func() { c.protector.run(stop) })
+	workers.Go(func() { c.protector.Run(stop) })
 	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
 	<-stop.Done()
 	lastTry, cancel := context.WithTimeout(work, removalGrace)
@@ -191,7 +193,7 @@ func (c *Controller) flowOf(name string) loop.Flow {
 // forget drops all state of a deleted PersistentVolume.
 func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.queue.Forget(pv.Name)
-	c.protector.forget(pv)
+	c.protector.Forget(pv)
 	c.states.forget(pv.UID)
 	c.deletions.Forget(pv.UID)
 }
@@ -206,7 +208,7 @@ func (c *Controller) forgetDeleted(pv *corev1.PersistentVolume) {
 
 // Len returns the number of PersistentVolumes that have a state.
 func (c *Controller) Len() int {
-	names := slices.Concat(c.states.where(func(state) bool { return true }), c.protector.remembered())
+	names := slices.Concat(c.states.where(func(state) bool { return true }), c.protector.Remembered())
 	slices.Sort(names)
 	return len(slices.Compact(names))
 }

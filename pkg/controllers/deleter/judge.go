@@ -77,9 +77,9 @@ func (c *Controller) addMemory(f *guard.Facts) {
 	pv := f.Volume.PV
 	s := c.states.get(pv.UID)
 	if volume.ShouldDelete(pv) {
-		c.protector.addDelay(f)
+		c.protector.AddDelay(f)
 		f.Recorded = !c.provisioner.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
-		f.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.protector.releasedAt(pv).Add(f.Postponement))
+		f.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.protector.ReleasedAt(pv).Add(f.Postponement))
 	}
 
 	// This comes last. All memory of pv is dropped when it leaves the cache, so what was read above is

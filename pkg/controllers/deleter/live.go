@@ -84,7 +84,7 @@ func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *co
 	})
 	reading.Go(func() {
 		errClass = loop.Guard(ctx, "volumes", func() (err error) {
-			live.class, err = c.protector.liveClass(ctx, pv)
+			live.class, err = c.protector.LiveClass(ctx, pv)
 			return err
 		})
 	})
@@ -98,7 +98,7 @@ func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *co
 	case errClass != nil:
 		return fmt.Errorf("read whether the StorageClass has a delete delay: %w", errClass)
 	}
-	c.protector.rememberClass(pv, live.class)
+	c.protector.RememberClass(pv, live.class)
 	return errClaim
 }
 

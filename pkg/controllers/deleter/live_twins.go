@@ -95,7 +95,7 @@ func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) 
 			continue
 		}
 
-		claim, err := c.claimReads.do(name.String(), func() (*corev1.PersistentVolumeClaim, error) {
+		claim, err := c.claimReads.Do(name.String(), func() (*corev1.PersistentVolumeClaim, error) {
 			return c.readClaimUnlessGone(ctx, twin)
 		})
 		if err != nil {

@@ -80,6 +80,6 @@ func (c *Controller) retryDenied() {
 		c.queue.Add(name)
 	}
 	if mayChange {
-		c.protector.retryDenied()
+		c.protector.RetryDenied()
 	}
 }

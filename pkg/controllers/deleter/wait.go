@@ -34,9 +34,9 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	if !j.MayBeDeleting { // Otherwise a claim would wait for a deletion that no process can have begun.
 		c.deletions.Idle(pv.UID)
 	}
-	inDelay := c.protector.isInDelay(pv)
+	inDelay := c.protector.IsInDelay(pv)
 	if inDelay {
-		c.protector.onDelayed(pv)
+		c.protector.OnDelayed(pv)
 	}
 
 	standing := inProgress

@@ -37,7 +37,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	if !c.settings.OursPV(now) {
 		return
 	}
-	c.protector.onPV(old, now)
+	c.protector.OnPV(old, now)
 	if !volume.ShouldDelete(now) {
 		return
 	}
@@ -66,7 +66,7 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 	if isNew := old != nil && c.wasReleasedSinceStart(now); isNew || c.workers == 0 {
 		c.deletions.Idle(now.UID)
 	}
-	c.protector.onRelease(old, now)
+	c.protector.OnRelease(old, now)
 	c.states.update(now.UID, now.Name, func(s *state) {
 		s.release = release{seen: true}
 		s.standing = inProgress
@@ -99,7 +99,7 @@ func (c *Controller) onClass(old, now *storagev1.StorageClass) {
 		return
 	}
 	if now != nil {
-		c.protector.onClass(now)
+		c.protector.OnClass(now)
 	}
 	for _, pvName := range c.states.where(func(s state) bool { return !s.backingOff }) {
 		pv := c.cache.PV(pvName)

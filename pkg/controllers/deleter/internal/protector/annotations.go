@@ -1,4 +1,4 @@
-package deleter
+package protector
 
 import (
 	"cmp"
@@ -23,9 +23,35 @@ import (
 // annotations are the values that a PersistentVolume still has to get; empty for none.
 type annotations struct{ delay, directory string }
 
+// RememberClass makes the delete delay of the class, which may be nil, count for pv even if the class
+// is deleted before pv is annotated.
+func (p *Protector) RememberClass(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
+	p.promise(pv, class)
+}
+
+// promise remembers and returns what pv lacks of the class, which is nil if it is gone.
+func (p *Protector) promise(pv *corev1.PersistentVolume, class *storagev1.StorageClass) annotations {
+	return p.states.update(pv.UID, pv.Name, func(s *state) {
+		s.promised = missingAnnotations(p.settings, pv, class, *s, p.history.of(class))
+		if s.promised != (annotations{}) && p.reader.OnOtherNode(pv) { // The instance of that node writes them.
+			s.promised = annotations{}
+		}
+	}).promised
+}
+
+// confirmDelay notes that no earlier release has kept pv because of the delay that applies now.
+func (p *Protector) confirmDelay(pv *corev1.PersistentVolume) {
+	// A value in hours needs no confirmation. It must not replace that of the days from which it was
+	// converted, because a worker may still be judging that version of the PV.
+	value := pv.Annotations[wellknown.AnnDeleteDelay]
+	if pv.Status.Phase == corev1.VolumeReleased && delay.InvalidBeforeDays(value) {
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.confirmedDelay = value })
+	}
+}
+
 // missingAnnotations returns what pv lacks. class is nil if it is gone, and known has the previous result.
 func missingAnnotations(
-	s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, known protectorState, seen seenDelays,
+	s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, known state, seen seenDelays,
 ) (missing annotations) {
 	if pv.DeletionTimestamp != nil { // No delay applies to it.
 		return annotations{}
@@ -104,7 +130,7 @@ func isSameDelay(has, wanted string) bool {
 
 // applyTo returns pv as it will be when its annotations are written; pv itself if it lacks none. A shorter delay counts only
 // once it is written.
-func (s protectorState) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClass) *corev1.PersistentVolume {
+func (s state) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClass) *corev1.PersistentVolume {
 	has := pv.Annotations[wellknown.AnnDeleteDelay]
 	value := has
 	if has == s.confirmedDelay && delay.PredatesDays(pv, class) {

@@ -1,18 +1,24 @@
-package deleter
+package protector
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // eventTTL is how long the API server keeps an event by default.
@@ -20,16 +26,16 @@ const eventTTL = time.Hour
 
 // announceDelay records when the volume will be deleted, unless an earlier process has. It is silent about a release
 // that is older than any event can be: a restart would else cost a request for each volume that waits.
-func (p *protector) announceDelay(
+func (p *Protector) announceDelay(
 	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, event provisioning.Event,
 ) {
 	s := p.states.get(pv.UID)
 	if s.announced == event.Message {
 		return
 	}
-	p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.announced = event.Message })
+	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
 	if s.foundReleased && s.announced == "" && !wait.FromSeen {
-		released := p.releasedAt(pv).Add(p.postponement(pv, time.Now()))
+		released := p.ReleasedAt(pv).Add(p.postponement(pv, time.Now()))
 		if s.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.has(ctx, p.background, pv.UID, event) {
 			return
 		}
@@ -66,4 +72,29 @@ func (e *earlierEvents) has(ctx context.Context, client kubernetes.Interface, pv
 		}
 	})
 	return e.found[sentEvent{pv, event.Message}]
+}
+
+// warnOfLostDelay tells a claim once that its PersistentVolume is being deleted, as after Argo CD has pruned it.
+// Nothing else would show that the delay is gone until the data is.
+func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
+	ref := pv.Spec.ClaimRef
+	isBound := pv.Status.Phase == corev1.VolumeBound && ref != nil
+	goesWithClaim := isBound && pv.DeletionTimestamp != nil && !volume.DeletedWithoutVolume(pv)
+	if !goesWithClaim || p.reader.OnOtherNode(pv) {
+		return
+	}
+	if lost := p.delayOf(delay.AsReleased(pv), class); lost.Duration == 0 && lost.Err == nil {
+		return
+	}
+	var isRepeat bool
+	p.states.update(pv.UID, pv.Name, func(s *state) { isRepeat, s.lostDelayReported = s.lostDelayReported, true })
+	if isRepeat {
+		return
+	}
+	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}}
+	p.events.Record(claim, provisioning.Event{Type: corev1.EventTypeWarning, Reason: "DeleteDelayLost", Message: fmt.Sprintf(
+		"PersistentVolume %s is being deleted, so its data will be deleted with this PVC, without the delete delay. "+
+			"To keep the data in the storage system, run: %s",
+		pv.Name, hint.Command(undo.Retain("kubectl", pv.Name)))})
+	p.events.Forget(claim.UID) // No handler of the deleter would free that memory.
 }

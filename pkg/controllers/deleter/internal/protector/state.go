@@ -1,4 +1,4 @@
-package deleter
+package protector
 
 import (
 	"slices"
@@ -8,10 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// protectorState is what the protector remembers about one PV.
-type protectorState struct {
+// state is what the protector remembers about one PV.
+type state struct {
 	pvName string
-	protectorRelease
+	release
 
 	// promised are the annotations that the PersistentVolume still has to get.
 	promised annotations
@@ -26,8 +26,8 @@ type protectorState struct {
 	finalizerDenied, denialReported bool
 }
 
-// protectorRelease is the part of the state that begins anew when the PV is released again.
-type protectorRelease struct {
+// release is the part of the state that begins anew when the PV is released again.
+type release struct {
 	// releaseSeen is when this process saw the release. foundReleased is set if it never saw the object before that.
 	releaseSeen   time.Time
 	foundReleased bool
@@ -37,26 +37,26 @@ type protectorRelease struct {
 	backlogReported bool
 }
 
-// protectorStates has the state of each PV until the PV has left the cache. It is safe for concurrent use.
-type protectorStates struct {
+// states has the state of each PV until the PV has left the cache. It is safe for concurrent use.
+type states struct {
 	mu    sync.RWMutex
-	byUID map[types.UID]protectorState
+	byUID map[types.UID]state
 }
 
-func (s *protectorStates) get(uid types.UID) protectorState {
+func (s *states) get(uid types.UID) state {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.byUID[uid]
 }
 
 // update changes the state of one PV and returns the new one.
-func (s *protectorStates) update(uid types.UID, pvName string, change func(*protectorState)) protectorState {
+func (s *states) update(uid types.UID, pvName string, change func(*state)) state {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := s.byUID[uid]
 	changed.pvName = pvName
 	change(&changed)
-	if changed == (protectorState{pvName: pvName}) { // Most bound volumes have nothing to remember, and must cost no memory.
+	if changed == (state{pvName: pvName}) { // Most bound volumes have nothing to remember, and must cost no memory.
 		delete(s.byUID, uid)
 	} else {
 		s.byUID[uid] = changed
@@ -64,14 +64,14 @@ func (s *protectorStates) update(uid types.UID, pvName string, change func(*prot
 	return changed
 }
 
-func (s *protectorStates) forget(uid types.UID) {
+func (s *states) forget(uid types.UID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.byUID, uid)
 }
 
 // where returns the names of the PVs for whose state match returns true, sorted.
-func (s *protectorStates) where(match func(protectorState) bool) (pvNames []string) {
+func (s *states) where(match func(state) bool) (pvNames []string) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, found := range s.byUID {

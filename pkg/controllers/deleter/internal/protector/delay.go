@@ -1,4 +1,4 @@
-package deleter
+package protector
 
 import (
 	"cmp"
@@ -19,9 +19,9 @@ import (
 
 // This file says which delete delay applies to a PV, and from when it counts.
 
-// addDelay completes the facts about a released volume with its delete delay. Annotations that the
+// AddDelay completes the facts about a released volume with its delete delay. Annotations that the
 // PV still has to get count as if it had them.
-func (p *protector) addDelay(f *guard.Facts) {
+func (p *Protector) AddDelay(f *guard.Facts) {
 	pv := f.Volume.PV
 	s := p.states.get(pv.UID)
 	if promised := s.applyTo(pv, f.Volume.Class); promised != pv {
@@ -33,48 +33,48 @@ func (p *protector) addDelay(f *guard.Facts) {
 }
 
 // classOf returns the cached StorageClass of pv; nil for none.
-func (p *protector) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
+func (p *Protector) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
 	return p.cache.Class(storagehelpers.GetPersistentVolumeClass(pv))
 }
 
 // delayOf returns the delete delay of pv, which has that class.
-func (p *protector) delayOf(pv *corev1.PersistentVolume, class *storagev1.StorageClass) provisioning.DeletionDelay {
+func (p *Protector) delayOf(pv *corev1.PersistentVolume, class *storagev1.StorageClass) provisioning.DeletionDelay {
 	s := p.states.get(pv.UID)
 	return p.settings.DeletionDelay(s.applyTo(pv, class), class, cmp.Or(s.releaseSeen, time.Now()))
 }
 
-// isInDelay reports whether the delete delay holds pv, according to the caches.
-func (p *protector) isInDelay(pv *corev1.PersistentVolume) bool {
+// IsInDelay reports whether the delete delay holds pv, according to the caches.
+func (p *Protector) IsInDelay(pv *corev1.PersistentVolume) bool {
 	return p.delayOf(pv, p.classOf(pv)).Holds(p.correctedNow(pv))
 }
 
 // postponement returns how much later the waits of pv end, because the local clock is ahead of the API server's.
-func (p *protector) postponement(pv *corev1.PersistentVolume, now time.Time) time.Duration {
+func (p *Protector) postponement(pv *corev1.PersistentVolume, now time.Time) time.Duration {
 	return serverclock.Of(p.client).Postponement(pv, cmp.Or(p.states.get(pv.UID).releaseSeen, now), now)
 }
 
 // correctedNow returns the current time for comparisons with the release of pv and with the end of its delay.
-func (p *protector) correctedNow(pv *corev1.PersistentVolume) time.Time {
+func (p *Protector) correctedNow(pv *corev1.PersistentVolume) time.Time {
 	now := time.Now()
 	return now.Add(-p.postponement(pv, now))
 }
 
-// releasedAt returns when pv was released or, if it does not tell, when this process saw that.
-func (p *protector) releasedAt(pv *corev1.PersistentVolume) time.Time {
+// ReleasedAt returns when pv was released or, if it does not tell, when this process saw that.
+func (p *Protector) ReleasedAt(pv *corev1.PersistentVolume) time.Time {
 	if at := pv.Status.LastPhaseTransitionTime; !at.IsZero() {
 		return at.Time
 	}
 	return cmp.Or(p.states.get(pv.UID).releaseSeen, time.Now())
 }
 
-// liveClass reads the StorageClass of pv from the API server; nil if there is none. Without the right to get it, the
+// LiveClass reads the StorageClass of pv from the API server; nil if there is none. Without the right to get it, the
 // cache counts.
-func (p *protector) liveClass(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
+func (p *Protector) LiveClass(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
 	name := storagehelpers.GetPersistentVolumeClass(pv)
 	if name == "" {
 		return nil, nil //nolint:nilnil // there is none
 	}
-	class, err := p.classReads.do(name, func() (*storagev1.StorageClass, error) {
+	class, err := p.classReads.Do(name, func() (*storagev1.StorageClass, error) {
 		return cmp.Or(p.reader.DeletionClient, p.client).StorageV1().StorageClasses().Get(ctx, name, metav1.GetOptions{})
 	})
 	switch {

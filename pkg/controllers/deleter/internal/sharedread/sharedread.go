@@ -1,4 +1,5 @@
-package deleter
+// Package sharedread lets deletions that run together share one request to the API server.
+package sharedread
 
 import (
 	"sync/atomic"
@@ -6,15 +7,15 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// sharedRead lets deletions that run together share one request. The zero value is ready. Safe for concurrent use.
-type sharedRead[T any] struct {
+// Group shares the reads of one kind of object. The zero value is ready. Safe for concurrent use.
+type Group[T any] struct {
 	running singleflight.Group
 	// clock orders the callers and the requests.
 	clock atomic.Uint64
 }
 
-// do returns the result of a request for the key that began after this call did. An earlier one may miss a change.
-func (s *sharedRead[T]) do(key string, request func() (T, error)) (T, error) {
+// Do returns the result of a request for the key that began after this call did. An earlier one may miss a change.
+func (s *Group[T]) Do(key string, request func() (T, error)) (T, error) {
 	type answer struct {
 		began uint64
 		value T

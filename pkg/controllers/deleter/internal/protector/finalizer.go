@@ -1,4 +1,4 @@
-package deleter
+package protector
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 
 // changeFinalizer returns the result for the key, and why the finalizer is unchanged, which is already reported.
 // The same request writes the annotations.
-func (p *protector) changeFinalizer(
+func (p *Protector) changeFinalizer(
 	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing annotations,
 ) (loop.Result, error) {
 	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
@@ -40,7 +40,7 @@ func (p *protector) changeFinalizer(
 		return loop.Done(), err
 	case errors.Is(err, cluster.ErrNotGranted):
 		reported := p.states.get(pv.UID).denialReported
-		p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.finalizerDenied, s.denialReported = true, reported || deleted })
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied, s.denialReported = true, reported || deleted })
 		if deleted && !reported {
 			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
 			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
@@ -54,7 +54,7 @@ func (p *protector) changeFinalizer(
 		return loop.Requeue(), err
 	}
 	if p.states.get(pv.UID).finalizerDenied {
-		p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.finalizerDenied = false })
+		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied = false })
 	}
 	logger.V(2).Info("Changed the finalizer")
 	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
@@ -66,7 +66,7 @@ func (p *protector) changeFinalizer(
 // recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that
 // was changed to Retain must outlive the record of its creation, from which a later process would save it again, with
 // Delete.
-func (p *protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
+func (p *Protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
 	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true
 	}

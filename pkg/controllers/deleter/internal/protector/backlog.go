@@ -1,4 +1,4 @@
-package deleter
+package protector
 
 import (
 	"context"
@@ -41,7 +41,7 @@ func (b *backlog) grown() {
 }
 
 // watchBacklog warns while too many volumes wait for their delete delay, until ctx ends.
-func (p *protector) watchBacklog(ctx context.Context) {
+func (p *Protector) watchBacklog(ctx context.Context) {
 	var recheck <-chan time.Time
 	for {
 		select {
@@ -64,7 +64,7 @@ func (p *protector) watchBacklog(ctx context.Context) {
 	}
 }
 
-func (p *protector) readServerVersion(ctx context.Context) {
+func (p *Protector) readServerVersion(ctx context.Context) {
 	if time.Now().Before(p.backlog.askServerAt) {
 		return
 	}
@@ -85,9 +85,9 @@ func (p *protector) readServerVersion(ctx context.Context) {
 }
 
 // inDelay returns the PersistentVolumes of this driver that wait for their delete delay, also those of other nodes.
-func (p *protector) inDelay() (waiting []*corev1.PersistentVolume) {
+func (p *Protector) inDelay() (waiting []*corev1.PersistentVolume) {
 	for _, name := range p.undeleted() {
-		if pv := p.cache.PV(name); pv != nil && p.settings.OursPV(pv) && p.isInDelay(pv) {
+		if pv := p.cache.PV(name); pv != nil && p.settings.OursPV(pv) && p.IsInDelay(pv) {
 			waiting = append(waiting, pv)
 		}
 	}
@@ -95,27 +95,27 @@ func (p *protector) inDelay() (waiting []*corev1.PersistentVolume) {
 }
 
 // polled returns those of the waiting PersistentVolumes that cost kube-controller-manager requests. It changes waiting.
-func (p *protector) polled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
+func (p *Protector) polled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 	server := p.backlog.server.Load()
 	return slices.DeleteFunc(waiting, func(pv *corev1.PersistentVolume) bool {
 		return !guard.IsPolled(server, p.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name) != nil)
 	})
 }
 
-// countPolled counts for the gauge. In node deployment each node counts its own volumes, so that the sum is right.
-func (p *protector) countPolled() float64 {
+// CountPolled counts for the gauge. In node deployment each node counts its own volumes, so that the sum is right.
+func (p *Protector) CountPolled() float64 {
 	return float64(len(slices.DeleteFunc(p.polled(p.inDelay()), p.reader.OnOtherNode)))
 }
 
 // warnOfBacklog records a warning on each volume beyond the limit that has none yet, and on the pod.
-func (p *protector) warnOfBacklog(ctx context.Context, polled []*corev1.PersistentVolume) {
+func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.PersistentVolume) {
 	if len(polled) <= guard.MaxPolled {
 		p.backlog.warnPodAt = time.Time{}
 		return
 	}
 	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "TooManyDelayedVolumes", FromProvisioner: true,
 		Message: "Too many delayed deletions: " + guard.TooManyPolled(len(polled))}
-	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int { return p.releasedAt(a).Compare(p.releasedAt(b)) })
+	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int { return p.ReleasedAt(a).Compare(p.ReleasedAt(b)) })
 	surplus := slices.DeleteFunc(polled[guard.MaxPolled:], p.reader.OnOtherNode)
 	if len(surplus) > 0 && !time.Now().Before(p.backlog.warnPodAt) {
 		p.backlog.warnPodAt = time.Now().Add(backlogRepeat)
@@ -126,8 +126,8 @@ func (p *protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 	}
 	for _, pv := range surplus {
 		// An old release gets no event, or each restart would cost a request for each volume that waits.
-		if !p.states.get(pv.UID).backlogReported && p.correctedNow(pv).Sub(p.releasedAt(pv)) < eventTTL {
-			p.states.update(pv.UID, pv.Name, func(s *protectorState) { s.backlogReported = true })
+		if !p.states.get(pv.UID).backlogReported && p.correctedNow(pv).Sub(p.ReleasedAt(pv)) < eventTTL {
+			p.states.update(pv.UID, pv.Name, func(s *state) { s.backlogReported = true })
 			p.events.Record(pv, event)
 			p.forgetDeleted(pv)
 		}

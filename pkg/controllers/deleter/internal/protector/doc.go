@@ -1,0 +1,15 @@
+// Package protector prepares PVs for their deletion. It maintains their finalizer, annotates them
+// with the delete delay of their class, and tells the deleter which delay applies. It never calls
+// the driver, and never deletes a PV.
+//
+// The deleter passes on its events (watch.go). A worker decides what a PV lacks (sync.go), and
+// writes that in one request (finalizer.go). The other files are about the delete delay:
+//
+//   - annotations.go decides which annotations a PV gets, and history.go has the earlier delays of
+//     each class for that.
+//   - delay.go says which delay applies, and from when it counts.
+//   - announce.go tells the user when a delay ends, or that it is lost.
+//   - backlog.go warns when too many volumes are waiting.
+//
+// The tests are in package deleter, because most of them check when a volume is deleted.
+package protector

@@ -1,0 +1,91 @@
+package protector
+
+import (
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// OnPV handles a new version of a PersistentVolume of this driver. old is nil if it is the first.
+func (p *Protector) OnPV(old, now *corev1.PersistentVolume) {
+	if old != nil {
+		hasNewDelay := old.Annotations[wellknown.AnnDeleteDelay] != now.Annotations[wellknown.AnnDeleteDelay]
+		if hasNewDelay || old.Status.Phase != corev1.VolumeReleased {
+			p.confirmDelay(now)
+		}
+	}
+	p.review(now, p.classOf(now))
+}
+
+// OnClass handles a class whose delete delay is new, changed or removed.
+func (p *Protector) OnClass(class *storagev1.StorageClass) {
+	isCorrection := p.history.add(class)
+	pvs, ok := p.cache.(pvFinder)
+	if !ok {
+		return
+	}
+	eachPV(pvs, func(pv *corev1.PersistentVolume) {
+		if storagehelpers.GetPersistentVolumeClass(pv) != class.Name || !p.settings.OursPV(pv) {
+			return
+		}
+		if isCorrection {
+			p.confirmDelay(pv)
+		}
+		p.review(pv, class)
+		p.forgetDeleted(pv)
+	})
+}
+
+// OnRelease notes when a PV was released. old is nil if this process has not seen the object before.
+func (p *Protector) OnRelease(old, now *corev1.PersistentVolume) {
+	p.states.update(now.UID, now.Name, func(s *state) {
+		s.release = release{releaseSeen: time.Now(), foundReleased: old == nil}
+	})
+}
+
+// OnDelayed has the delay of a waiting volume recorded in its PersistentVolume, and then announced.
+func (p *Protector) OnDelayed(pv *corev1.PersistentVolume) {
+	p.queue.Add(pv.Name)
+	p.backlog.grown()
+}
+
+// review queues pv if it has to be changed. class is nil if it is gone.
+func (p *Protector) review(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
+	p.warnOfLostDelay(pv, class)
+	missing := p.promise(pv, class)
+	_, hasStaleOptOut := rebind.StaleOptOutPatch(pv)
+	if missing != (annotations{}) || hasStaleOptOut || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
+		p.queue.Add(pv.Name)
+	}
+}
+
+// RetryDenied queues the PersistentVolumes that waited for the permission to change them.
+func (p *Protector) RetryDenied() {
+	for _, name := range p.states.where(func(s state) bool { return s.finalizerDenied }) {
+		p.queue.Add(name)
+	}
+}
+
+// pvFinder is a cache that can iterate over its PersistentVolumes.
+type pvFinder interface {
+	FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume
+}
+
+// It is found by a type assertion, which would fail in silence.
+var _ pvFinder = (*cluster.Informers)(nil)
+
+// eachPV visits the PersistentVolumes one at a time. The cache stores them compactly, so a slice of
+// all those of a large class would take more memory than the cache itself.
+func eachPV(pvs pvFinder, visit func(*corev1.PersistentVolume)) {
+	pvs.FindPVs(func(pv *corev1.PersistentVolume) bool {
+		visit(pv)
+		return false
+	})
+}
