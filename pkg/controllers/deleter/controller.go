@@ -11,7 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/protector"
@@ -21,7 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -131,7 +129,9 @@ func New(cfg Config) (*Controller, error) {
 // deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
 func (c *Controller) Run(stop, work context.Context) error {
 	c.deletions.Start()
-	c.startedAt, c.caughtUpAtStart = time.Now(), c.cache.CaughtUp(cluster.PVs)
+	c.startedAt = time.Now()
+	c.caughtUpAtStart = c.cache.CaughtUp(cluster.PVs)
+
 	_, errClass := c.informers.OnClass(c.onClass)
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
 	_, errPV := c.informers.OnPV(c.onPV)
@@ -142,31 +142,17 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if err := errors.Join(errClass, errAttachment, errPV, errClaim); err != nil {
 		return fmt.Errorf("deleter: %w", err)
 	}
+
 	var workers sync.WaitGroup
 	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
 	workers.Go(func() { c.protector.Run(stop) })
 	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
-	<-stop.Done()
-	lastTry, cancel := context.WithTimeout(work, removalGrace)
-	defer cancel()
-	for _, name := range c.states.where(func(s state) bool { return s.halfDone() && !s.removalDenied }) {
-		workers.Go(func() { loop.GuardFunc(lastTry, "drain", func() { c.finish(lastTry, name) }) })
-	}
-	workers.Wait()
-	for _, name := range c.states.where(state.halfDone) {
-		if pv := c.cache.PV(name); pv != nil {
-			logger := klog.FromContext(pvlog.NewContext(work, pv, c.reader.HandleOf(pv)))
-			logger.Info("The volume is deleted, its PersistentVolume is left to the next process")
-		}
-	}
-	return nil
-}
 
-// finish removes the PersistentVolume with that name if its volume is deleted.
-func (c *Controller) finish(ctx context.Context, name string) {
-	if pv := c.cache.PV(name); pv != nil && c.states.get(pv.UID).halfDone() {
-		c.sync(ctx, name)
-	}
+	<-stop.Done()
+	c.finishRemovals(work)
+	workers.Wait()
+	c.logUnfinished(work)
+	return nil
 }
 
 // afterRecords returns a gate that first holds the queue until the operations of earlier processes are read, because one

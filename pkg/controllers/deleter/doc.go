@@ -1,5 +1,31 @@
-// Package deleter deletes the volumes of released PersistentVolumes, each once, and then the PersistentVolumes. It also adds and removes
-// the protection finalizer of PersistentVolumes, and gives them a copy of their delete delay. Its input are events of PersistentVolumes; it calls DeleteVolume, sends DELETE and PATCH
-// requests, and records events. It never deletes a volume that is in use: immediately before the call it asks the API server whether the decision, which
-// was based on caches, still holds.
+// Package deleter deletes the volume of each released PersistentVolume (PV) once, and then the PV.
+// Package guard decides whether a volume may be deleted. It is asked twice, first about the caches
+// and then about live objects, and the driver is called only if both verdicts are Delete.
+//
+// # An ordinary deletion
+//
+//  1. watch.go queues a PV when it is released.
+//  2. sync.go locks its volume, and leads through the following steps.
+//  3. judge.go asks the guards about the cached objects.
+//  4. call.go builds the request and reads its Secret.
+//  5. live.go reads the PV, its PVC and its class from the API server.
+//  6. delete.go has those objects judged, and calls DeleteVolume.
+//  7. remove.go deletes the PV and removes its finalizer.
+//
+// # Other cases
+//
+// You can skip each of these files until you need it:
+//
+//   - wait.go: a guard holds the volume, for example until it is detached or its delete delay ends.
+//   - twins.go: a twin, which is another volume with the same handle or directory, has the data.
+//     The PV is then removed without a call. live_twins.go reads the twins from the API server.
+//   - mark.go: a recreated PVC could get the volume back, so the PV is marked before the call.
+//   - retry.go: a request or the call has failed.
+//   - stop.go: the process stops between the call and the removal of the PV.
+//
+// # Supporting files
+//
+// config.go and controller.go set up the Controller, state.go remembers how far each deletion has
+// come, and metrics.go counts. provisioner.go has what the deleter asks of the controller that
+// creates volumes. Package internal/protector maintains the finalizer and the delete delay of PVs.
 package deleter
