@@ -60,13 +60,13 @@ func (d Deletion) Request(secrets map[string]string) *csi.DeleteVolumeRequest {
 	return &csi.DeleteVolumeRequest{VolumeId: d.Handle(), Secrets: secrets}
 }
 
-// deletionCheck is a condition for a deletion. apply returns an error if it does not hold, and else sets fields of the deletion.
-type deletionCheck struct {
+// deleteRequestCheck is a condition for a deletion. apply returns an error if it does not hold, and else sets fields of the deletion.
+type deleteRequestCheck struct {
 	Check
 	apply func(f DeletionFacts, s Settings, t Translator, d *Deletion) error
 }
 
-var deletionChecks = []deletionCheck{
+var deleteRequestChecks = []deleteRequestCheck{
 	{Check{"PersistentVolumeTranslated", "the PersistentVolume belongs to the driver, or can be translated to CSI"}, checkPVTranslation},
 	{Check{"VolumeAccessible", "the volume is accessible from this node"}, checkAccessible},
 	{Check{"DriverCapable", "the driver has the required capabilities"}, checkDeletionCapabilities},
@@ -76,19 +76,19 @@ var deletionChecks = []deletionCheck{
 
 // DeletionChecks returns the checks of PlanDeletion in their order.
 func DeletionChecks() []Check {
-	return checksOf(deletionChecks, func(c deletionCheck) Check { return c.Check })
+	return checksOf(deleteRequestChecks, func(c deleteRequestCheck) Check { return c.Check })
 }
 
 // PlanDeletion returns how the volume is deleted, and how many of the DeletionChecks passed before the first error. The outcome of an error is
 // NotOurs if another instance deletes the volume. translator may be nil.
 func PlanDeletion(f DeletionFacts, s Settings, translator Translator) (d Deletion, passed int, err error) {
 	d = Deletion{PV: f.PV, AsCSI: f.PV}
-	for i := range deletionChecks {
-		if err := deletionChecks[i].apply(f, s, translator, &d); err != nil {
+	for i := range deleteRequestChecks {
+		if err := deleteRequestChecks[i].apply(f, s, translator, &d); err != nil {
 			return d, i, err
 		}
 	}
-	return d, len(deletionChecks), nil
+	return d, len(deleteRequestChecks), nil
 }
 
 func checkPVTranslation(f DeletionFacts, s Settings, t Translator, d *Deletion) error {

@@ -23,6 +23,16 @@
 //   - retry.go: a request or the call has failed.
 //   - stop.go: the process stops between the call and the removal of the PV.
 //
+// # Shared directories
+//
+// The provisioner must not create a volume in a directory that the driver is still deleting. The
+// calls of c.deletions tell it when to wait, and matter only for volumes with a known directory:
+//
+//   - Begin and End enclose a DeleteVolume call. If that gets no response, PVCs wait for its repeat.
+//   - Missed says that the repeat isn't coming for now.
+//   - Idle also says that no earlier process can have begun to delete the volume.
+//   - Forget says that the PV is gone, or no longer released.
+//
 // # Supporting files
 //
 // config.go and controller.go set up the Controller, state.go remembers how far each deletion has

@@ -47,12 +47,18 @@ func (c *Controller) judgeCached(v provisioning.Volume) judgement {
 func (c *Controller) judgeLive(live *liveObjects) judgement {
 	caches := c.cachesFor(live.pv)
 	j := c.judge(live.volumeOf(live.pv), guard.Objects{
-		Settings:      c.settings,
-		Volume:        caches.Volume,
+		Settings: c.settings,
+
+		// The twins, the PVC in claimRef and the attachments are live if readLive has read them.
 		Sharing:       live.sharing,
 		Claim:         live.claim,
 		AttachmentsOf: live.attachmentsOf,
-		Asking:        caches.othersAsking,
+
+		// These are always cached. Finding the PVCs that ask for a PV by name would take a list.
+		Volume: caches.Volume,
+		Asking: caches.othersAsking,
+
+		// These come from the memory of this process.
 		Upcoming:      caches.othersUpcoming,
 		Circumstances: c.circumstances,
 		Complete:      c.addMemory,

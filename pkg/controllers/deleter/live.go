@@ -41,7 +41,8 @@ type liveObjects struct {
 	attachments map[string]*storagev1.VolumeAttachment
 }
 
-// readLive reads what the verdict of the caches depends on. What may take long comes first, so that pv is read last.
+// readLive reads what the verdict of the caches depends on. The twins and the attachments may take
+// long, so they come before pv. Only one rare read, which needs the live PVC, comes after it.
 func (c *Controller) readLive(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*liveObjects, error) {
 	live := &liveObjects{
 		reader:      c.reader,

@@ -54,7 +54,8 @@ func (c *Controller) handOver(ctx context.Context, pv *corev1.PersistentVolume, 
 	return next
 }
 
-// removeWithoutVolume removes only the version that was judged: since then a claim may have got the PersistentVolume.
+// removeWithoutVolume deletes the PV only in the version that was judged, because a claim may have
+// got it since. A PV that is already Terminating loses its finalizer in any version.
 func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	ctx, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
