@@ -16,7 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file queues and remembers the claims of classes that rebind or have a delete delay.
+// This file queues the claims of classes that rebind or have a delete delay.
 
 // WaitingClaims is implemented by Informers that also find the claims which name no provisioner yet. With any other, a
 // claim gets its earlier volume only when it is handed over to this driver.
