@@ -33,16 +33,12 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Un
 		c.endForeignRecords(pv)
 		return c.step(ctx, p, provisioning.PVExists{Name: pv.Name})
 	}
+
 	class := c.reader.ServedClass(recorded.Class.Name)
 	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.node)}
 	switch {
 	case in.Standing == provisioning.Orphaned:
-		if end := c.sharing.EndOfOrphan(s.Operation); end != nil {
-			klog.FromContext(ctx).Info("Ending an orphaned operation, because another PVC may use its directory",
-				"volume", recorded.VolumeName())
-			return c.step(ctx, p, end)
-		}
-		if end := c.endOnLostNode(ctx, s.Operation); end != nil {
+		if end := c.endOfOrphan(ctx, s.Operation); end != nil {
 			return c.step(ctx, p, end)
 		}
 		in.Changed = recorded.ClassChanged(class)
@@ -71,6 +67,16 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Un
 		c.noteFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
 	}
 	return c.step(ctx, p, in)
+}
+
+// endOfOrphan returns the input that ends an orphaned operation early, or nil if its request is repeated.
+func (c *Controller) endOfOrphan(ctx context.Context, op provisioning.Operation) provisioning.Input {
+	if end := c.sharing.EndOfOrphan(op); end != nil {
+		klog.FromContext(ctx).Info("Ending an orphaned operation, because another PVC may use its directory",
+			"volume", op.Plan.VolumeName())
+		return end
+	}
+	return c.endOnLostNode(ctx, op)
 }
 
 // replan reads what the living claim of an operation asks for now.

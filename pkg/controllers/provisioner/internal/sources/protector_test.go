@@ -60,6 +60,7 @@ func TestReleaseSnapshot(t *testing.T) {
 		"it is gone by the write": {due: "uid-of-snap", err: apierrors.NewNotFound(snapshots, "snap"), want: loop.Done(), kept: true},
 	} {
 		t.Run(test, func(t *testing.T) {
+			t.Parallel()
 			client := snapfake.NewSimpleClientset(fixture.Snapshot("snap").UID("uid-of-snap").Obj()) //nolint:staticcheck // the module has no other
 			s := newProtector(t, client)
 			plan := &provisioning.Plan{Source: source.Reference{Kind: source.Snapshot, KindName: wellknown.KindSnapshot, Namespace: "default", Name: "snap"}, SourceUID: "uid-of-snap"}
