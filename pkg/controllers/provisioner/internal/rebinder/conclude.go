@@ -147,17 +147,17 @@ func eventRebound(pvName string) provisioning.Event {
 
 // eventKept doesn't say that the data is still there if there is a caution about its node.
 func eventKept(kept []rebind.Volume, caution string) provisioning.Event {
-	event := provisioning.Event{Type: corev1.EventTypeNormal, Reason: "EarlierVolumeKept", FromProvisioner: true, Secondary: true}
-	switch name := kept[0].PV.Name; {
-	case kept[0].IsReserved():
-		event.Type = corev1.EventTypeWarning
-		event.Message = "The PVC did not get PersistentVolume " + name + ", which is reserved for its name. "
-	case caution != "":
-		event.Message = "An earlier PVC of this name left a volume behind. "
-	default:
-		event.Message = "PersistentVolume " + name + " still has the data of an earlier PVC of this name. "
+	advice := caution + rebind.KeptAdvice(kept)
+	if kept[0].IsReserved() {
+		return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "EarlierVolumeKept", FromProvisioner: true, Secondary: true,
+			Message: fmt.Sprintf("The PVC did not get PersistentVolume %s, which is reserved for its name. %s", kept[0].PV.Name, advice)}
 	}
-	event.Message += caution + rebind.KeptAdvice(kept)
+
+	event := provisioning.Event{Type: corev1.EventTypeNormal, Reason: "EarlierVolumeKept", FromProvisioner: true, Secondary: true,
+		Message: fmt.Sprintf("PersistentVolume %s still has the data of an earlier PVC of this name. %s", kept[0].PV.Name, advice)}
+	if caution != "" {
+		event.Message = "An earlier PVC of this name left a volume behind. " + advice
+	}
 	return event
 }
 
