@@ -235,3 +235,23 @@ func TestOnlyInvalidArgumentChangesTheName(t *testing.T) {
 		})
 	}
 }
+
+// Each call would recreate the volume that a slow DeleteVolume has just removed, so neither would ever succeed.
+func TestPausedClaimLeavesTimeForTheDeletionOfItsVolume(t *testing.T) {
+	inWorld(t, withTemplate, func(t *testing.T, w *world) {
+		w.driver.answers(always(cutName(0))...)
+		w.deleteAnswers(always(timedOut)...)
+		w.claim("first")
+		w.pass(0)
+		w.claim("second")
+		w.pass(0)
+		w.releaseFirst()
+
+		w.pass(19 * time.Minute)
+		w.calls(0, 0)
+		w.pass(6 * time.Minute)
+		if calls := w.driver.at(); len(calls) != 3 {
+			t.Errorf("calls at %v, want one retry after the longer pause", calls)
+		}
+	})
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -48,7 +49,7 @@ const metadataPause = 10 * time.Second
 func (p *Pauses) StillBlocked(
 	ctx context.Context, s provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (blocked bool, next loop.Result) {
-	if class == nil || !time.Now().Before(s.Until) {
+	if class == nil || !time.Now().Before(p.endOfPause(s, claim.UID)) {
 		return false, loop.Done()
 	}
 
@@ -77,6 +78,20 @@ func (p *Pauses) StillBlocked(
 		return left > 0, loop.RequeueAfter(left)
 	}
 	return true, loop.Requeue()
+}
+
+// deletionRetries is how many retries of a deletion a paused claim waits for, beyond its usual pause.
+const deletionRetries = 3
+
+// endOfPause returns when the claim is retried if nothing changes. That is later if the driver has
+// returned a volume that is about to be deleted. A deletion that takes longer than its timeout succeeds
+// only if a retry finds the volume gone, and a call for this claim would have recreated it.
+func (p *Pauses) endOfPause(s provisioning.Blocked, claim types.UID) time.Time {
+	holder := p.reader.Cache.PV(p.states.HolderFor(claim))
+	if holder == nil || !volume.ShouldDelete(holder) {
+		return s.Until
+	}
+	return s.Until.Add(deletionRetries * p.retryMax)
 }
 
 // sameMetadata reports whether two versions of a claim have the same labels and annotations. Either may be from the
