@@ -85,7 +85,7 @@ func (q *inquiry) explainClaimOf(ctx context.Context, app waits.Application) (qu
 		j.told = append(j.told, note)
 		return j, err
 	}
-	return nil, errors.Join(err, errors.New(note))
+	return nil, fmt.Errorf("%w\n%s", err, note)
 }
 
 // readApplication returns ErrNoObject if the pod or workload doesn't exist.
