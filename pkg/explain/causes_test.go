@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -140,6 +141,20 @@ func TestAdviceFitsTheCause(t *testing.T) {
 		"disk pressure": {
 			steps:    steps{unscheduled, diskPressure},
 			explains: "node node-a has the taint node.kubernetes.io/disk-pressure:NoSchedule",
+		},
+		"two sidecars that don't name their driver": {
+			steps: steps{unbound, tracksCapacity, func(s *scene) {
+				delete(s.fixedCluster, "leases")
+				delete(s.fixedCluster, "pods")
+				put(s, "csinodes", fixture.CSINode("node-a", "csi.acme.io", nil))
+				put(s, "storageclasses", fixture.Class("acme").Provisioner("csi.acme.io").Obj())
+				for _, name := range []string{"acme-csi", "example-csi"} {
+					d := put(s, "deployments", &appsv1.Deployment{ObjectMeta: inShop(name)})
+					d.Spec.Template.Spec.Containers = []corev1.Container{{Name: "csi-provisioner", Args: []string{"--csi-address=/csi/csi.sock"}}}
+				}
+			}},
+			explains: "might be in Deployment shop/example-csi",
+			stuck:    true,
 		},
 		"a tolerated taint": {
 			steps: steps{unscheduled, diskPressure, func(s *scene) {

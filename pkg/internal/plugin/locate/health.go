@@ -159,6 +159,7 @@ func (inv *Inventory) absent(driver string, l Leadership, now time.Time) Health 
 		return down(ReasonNotInstalled, "no driver %s is installed: check the provisioner of the StorageClass; the installed drivers are %s", driver, names)
 	case installed.Has(driver):
 		isDown := func(d *Deployed) bool { return d.Health(l, "", now).State == Down }
+		strangers = namedLike(driver, strangers)
 		suspect := strangers[max(0, slices.IndexFunc(strangers, isDown))]
 		h.Cause += fmt.Sprintf("; its sidecar might be in %s", suspect)
 		if theirs := suspect.Health(l, "", now); theirs.State == Down {
@@ -308,4 +309,19 @@ func logs(pod *corev1.Pod, fault workload.Fault) string {
 		args += " --previous"
 	}
 	return args
+}
+
+// namedLike returns the workloads whose namespace and name share the most words with the driver's name.
+func namedLike(driver string, all []*Deployed) []*Deployed {
+	words := func(name string) sets.Set[string] {
+		return sets.New(strings.Split(strings.ReplaceAll(name, ".", "-"), "-")...).Delete("csi")
+	}
+	byShared := map[int][]*Deployed{}
+	most := 0
+	for _, d := range all {
+		shared := len(words(driver).Intersection(words(d.Pod.Namespace + "-" + d.Name)))
+		byShared[shared] = append(byShared[shared], d)
+		most = max(most, shared)
+	}
+	return byShared[most]
 }
