@@ -225,6 +225,7 @@ func withStaticAccident(t *testing.T, policy corev1.PersistentVolumeReclaimPolic
 	// On the shared control plane, other tests would find the volume among those without a claimRef.
 	world := sidecar.NewWorld(t, cluster.StartForTest(t, cluster.Options{}), memdriver.Config{})
 	a = &doubleAccident{environment: &environment{t: t, World: world}, claim: "data"}
+	a.createNode("node", map[string]string{corev1.LabelHostname: "node"})
 	pvs := a.Client.CoreV1().PersistentVolumes()
 	apply = func(label string) error {
 		manifest := fmt.Appendf(nil, staticPV, a.Namespace, label, policy)
