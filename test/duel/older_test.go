@@ -83,20 +83,15 @@ type olderStory struct {
 	// rejectOnce has the PersistentVolumes whose next request is rejected all the same. That request may
 	// have been decided while the claim still existed.
 	rejectOnce map[string]bool
-	// ofThisProcess has the PersistentVolumes whose claim has existed during the running process.
-	ofThisProcess map[string]bool
-	// mayErase is set once a PersistentVolume is saved that external-provisioner would save too.
-	mayErase bool
 }
 
 func newOlderStory(t *testing.T, c *cluster.Cluster, seed uint64) *olderStory {
 	s := &olderStory{
-		olderStorage:  olderStorages[seed%uint64(len(olderStorages))],
-		t:             t,
-		dice:          rand.New(rand.NewPCG(seed, 0)),
-		repairDriver:  func() {},
-		rejectOnce:    map[string]bool{},
-		ofThisProcess: map[string]bool{},
+		olderStorage: olderStorages[seed%uint64(len(olderStorages))],
+		t:            t,
+		dice:         rand.New(rand.NewPCG(seed, 0)),
+		repairDriver: func() {},
+		rejectOnce:   map[string]bool{},
 	}
 	s.World = sidecar.NewWorld(t, c, memdriver.Config{Habits: s.habits, Dir: t.TempDir()})
 	s.options = s.Options("--extra-create-metadata", "--timeout=1s")
@@ -124,14 +119,7 @@ func (s *olderStory) play() {
 		return len(pvs) == 0, err
 	})
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	files, err := s.Driver.Files(handle)
-	switch {
-	case files["older"] != "":
-	case s.mayErase:
-		s.t.Log("the reclaim policy has erased the files")
-	default:
+	if files, err := s.Driver.Files(handle); files["older"] == "" {
 		s.t.Errorf("DATA LOST: the older file is gone (%v)", err)
 	}
 }
@@ -156,10 +144,7 @@ func (s *olderStory) playClaim() {
 	}
 	s.pause()
 	s.t.Log("the claim is deleted")
-	s.locked(func() {
-		s.ofThisProcess[pv] = true
-		s.rejectOnce[pv] = policy != 0
-	})
+	s.locked(func() { s.rejectOnce[pv] = policy != 0 })
 	s.DeleteClaim(s.t, "data")
 	awaitClaimGone(s.t, s.World, "data")
 
@@ -190,7 +175,6 @@ func (s *olderStory) disturb() {
 		grace := time.Duration(s.dice.IntN(2)) * await.Patience
 		s.t.Log("the sidecar restarts with a grace period of", grace)
 		s.process.Stop(grace)
-		s.locked(func() { clear(s.ofThisProcess) })
 		s.process = sidecar.Start(s.t, s.options)
 	case 1:
 		s.t.Log("the class is changed")
@@ -211,7 +195,7 @@ func (s *olderStory) locked(change func()) {
 
 var generatedName = regexp.MustCompile(`pvc-[0-9a-f-]{36}`)
 
-// admit imitates the policy, and notes whether a PersistentVolume that it admits may erase the files.
+// admit imitates the policy.
 func (s *olderStory) admit(w http.ResponseWriter, r *http.Request) (handled bool) {
 	if r.Method != http.MethodPost || !strings.HasSuffix(r.URL.Path, "/persistentvolumes") {
 		return false
@@ -231,25 +215,9 @@ func (s *olderStory) admit(w http.ResponseWriter, r *http.Request) (handled bool
 		delete(s.rejectOnce, pv)
 		apiproxy.Fail(w, http.StatusForbidden, metav1.StatusReasonForbidden)
 	default:
-		// If the handle doesn't show that the storage is older, the process may also repeat its own call.
-		isAllowed := !s.wasRepeated(pv) || !s.habits.HandleIsDirectory
-		if isAllowed && s.ofThisProcess[pv] {
-			s.mayErase = true
-		}
 		return false
 	}
 	return true
-}
-
-// wasRepeated reports whether the last call for the volume has certainly continued an operation.
-func (s *olderStory) wasRepeated(pv string) bool {
-	calls := s.createsOf(pv)
-	if len(calls) < 2 {
-		return false
-	}
-	previous := calls[len(calls)-2]
-	response, _ := previous.Answer.(*csi.CreateVolumeResponse)
-	return previous.Code == codes.Unavailable || response.GetVolume().GetCapacityBytes() > tooFewBytes
 }
 
 func (s *olderStory) createsOf(pv string) []memdriver.Call {

@@ -96,34 +96,38 @@ func TestOlderVolumeOfARetainingClassGetsItsPV(t *testing.T) {
 	})
 }
 
-func TestVolumeNamedByItsClassIsStillDeleted(t *testing.T) {
+func TestOlderVolumeOfAFirstCallIsKept(t *testing.T) {
 	t.Parallel()
-	for name, beforeDeletion := range map[string]func(*world){
-		"during the first call": func(w *world) {
-			w.put(pathClass().Obj())
-			w.driver.answers(olderVolume)
-			w.claim("c")
-			w.pass(0)
-		},
-		"after its claim has had it": func(w *world) {
-			w.failFirstCall(pathClass(), olderVolume)
-			w.pass(time.Minute)
-			w.bind("c")
-		},
-	} {
+	for name, lags := range map[string]bool{"the cache shows the deletion": false, "the watch lags": true} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(_ *testing.T, w *world) {
-				beforeDeletion(w)
-				w.remove(w.live("c"))
-				w.pass(time.Minute)
-				w.phase(pvOfC, corev1.VolumeReleased)
-				w.pass(time.Second)
+				w.put(pathClass().Obj())
+				w.driver.answers(olderVolume)
+				claim := w.claim("c")
+				w.pass(0)
 
-				w.deletes(1, false)
-				w.reports(provisioning.ReportShared, 0)
+				w.api.lag(lags)
+				w.remove(claim)
+				w.expectOlderVolumeKept()
 			})
 		})
 	}
+}
+
+func TestVolumeNamedByItsClassIsStillDeleted(t *testing.T) {
+	inWorld(t, nil, func(_ *testing.T, w *world) {
+		w.failFirstCall(pathClass(), olderVolume)
+		w.pass(time.Minute)
+		w.bind("c")
+
+		w.remove(w.live("c"))
+		w.pass(time.Minute)
+		w.phase(pvOfC, corev1.VolumeReleased)
+		w.pass(time.Second)
+
+		w.deletes(1, false)
+		w.reports(provisioning.ReportShared, 0)
+	})
 }
 
 func onHost(name string) []*csi.Topology {

@@ -72,7 +72,7 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Un
 // endOfOrphan returns the input that ends an orphaned operation early, or nil if its request is repeated.
 func (c *Controller) endOfOrphan(ctx context.Context, op provisioning.Operation) provisioning.Input {
 	if end := c.sharing.EndOfOrphan(op); end != nil {
-		klog.FromContext(ctx).Info("Ending an orphaned operation, because another PVC may use its directory",
+		klog.FromContext(ctx).Info("Ending an orphaned operation, because its request can select existing data",
 			"volume", op.Plan.VolumeName())
 		return end
 	}

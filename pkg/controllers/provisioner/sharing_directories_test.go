@@ -264,51 +264,48 @@ func TestUncachedNeighbourKeepsTheDirectory(t *testing.T) {
 	})
 }
 
+// removeClaim deletes the claim, either between two processes or while one is running.
+func (w *world) removeClaim(claim *corev1.PersistentVolumeClaim, duringRestart bool) {
+	if duringRestart {
+		w.die()
+		defer w.start()
+	}
+	w.remove(claim)
+	w.pass(0)
+}
+
 func TestOrphanInAReusedDirectory(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		meanwhile func(*world)
-		ends      bool
-		reports   int
+		hasNeighbor, restarts bool
+		reports               int
 	}{
-		"alone":             {func(*world) {}, false, 0},
-		"after a restart":   {(*world).restart, true, 1},
-		"another operation": {func(w *world) { w.claim("d") }, true, 1},
-		"a claim of its name, for another driver": {func(w *world) {
-			w.put(fixture.Claim("c").UID("again").For(driverName).Class("missing").Obj())
-		}, true, 1},
-		"a PersistentVolume":    {func(w *world) { w.neighbour(corev1.VolumeBound) }, true, 0},
-		"that, after a restart": {func(w *world) { w.die(); w.neighbour(corev1.VolumeBound); w.start() }, true, 0},
+		"alone":                 {reports: 1},
+		"after a restart":       {restarts: true, reports: 1},
+		"a PersistentVolume":    {hasNeighbor: true},
+		"that, after a restart": {hasNeighbor: true, restarts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
-				callsForC := func() (n int) {
-					for _, call := range w.driver.createCalls() {
-						if call.name == pvOfC {
-							n++
-						}
-					}
-					return n
-				}
 				w.shareDirectory()
+				if tc.hasNeighbor {
+					w.neighbour(corev1.VolumeBound)
+				}
 				w.driver.answers(always(timedOut)...)
 				claim := w.claim("c")
 				w.pass(10 * time.Minute)
-				w.remove(claim)
-				w.pass(0)
-				before := callsForC()
-				tc.meanwhile(w)
+				before := w.driver.at()
+
+				w.removeClaim(claim, tc.restarts)
 				w.pass(2 * time.Second)
-				if ended := w.leaseOf("c") == nil; ended != tc.ends {
-					t.Errorf("ended at once: %t", ended)
+				if w.leaseOf("c") != nil {
+					t.Error("the operation has not ended")
 				}
-				if w.pass(time.Hour); (callsForC() == before) != tc.ends {
-					t.Errorf("%d calls before, %d after", before, callsForC())
-				}
+
+				w.pass(time.Hour)
+				w.calls(before...)
 				w.reports(provisioning.ReportShared, tc.reports)
-				if len(w.events.having("other PVCs can have their data in its directory")) != tc.reports {
-					t.Errorf("events %v", w.events.having("Look for it"))
-				}
+				w.wantTold(tc.reports, "other PVCs can have their data in its directory")
 			})
 		})
 	}

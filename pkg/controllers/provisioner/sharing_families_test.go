@@ -59,10 +59,10 @@ func TestOrphanWithoutADirectory(t *testing.T) {
 		restarts         bool
 		reports          int
 	}{
-		"another cluster may own the access point": {"reuseAccessPoint", "true", true, 1},
-		"the same process finishes its request":    {"reuseAccessPoint", "true", false, 0},
-		"the access point is not reused":           {"reuseAccessPoint", "false", true, 0},
-		"subDir is only a parent":                  {"subDir", "volumes", true, 0},
+		"another cluster may own the access point":   {"reuseAccessPoint", "true", true, 1},
+		"also if the same process began the request": {"reuseAccessPoint", "true", false, 1},
+		"the access point is not reused":             {"reuseAccessPoint", "false", true, 0},
+		"subDir is only a parent":                    {"subDir", "volumes", true, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
@@ -70,11 +70,7 @@ func TestOrphanWithoutADirectory(t *testing.T) {
 				w.driver.answers(always(timedOut)...)
 				claim := w.claim("c")
 				w.pass(10 * time.Minute)
-				w.remove(claim)
-				w.pass(0)
-				if tc.restarts {
-					w.restart()
-				}
+				w.removeClaim(claim, tc.restarts)
 				w.driver.answers(answer{})
 				w.pass(time.Hour)
 				w.reports(provisioning.ReportShared, tc.reports)

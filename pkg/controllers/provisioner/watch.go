@@ -25,17 +25,11 @@ func (c *Controller) listen(ctx context.Context) error {
 // onClaim queues claims that may need a volume or that have a state.
 func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	c.sources.OnClaim(old, now)
-	if old != nil {
-		c.states.ClaimChanged(old.UID)
-	}
 	if now == nil {
 		c.onClaimDeleted(old)
 		return
 	}
 
-	if old == nil || old.UID != now.UID {
-		c.sharing.OnClaimAdded(now)
-	}
 	state := c.states.Get(now.UID)
 	if now.Spec.VolumeName != "" {
 		c.forgetEvents(now.UID, state, now)
@@ -89,7 +83,6 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 // onPVAdded ends the operations of the volume, which another process may have saved.
 func (c *Controller) onPVAdded(pv *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
-	c.sharing.OnPVAdded(pv)
 	if pv.Spec.ClaimRef == nil {
 		return
 	}

@@ -258,9 +258,8 @@ func TestEndOfOrphan(t *testing.T) {
 		edit func(*Orphan)
 		want string
 	}{
-		"alone":                              {func(*Orphan) {}, goesOn},
+		"alone":                              {func(*Orphan) {}, reported},
 		"recovered":                          {func(o *Orphan) { o.Operation.Recovered = true }, reported},
-		"a claim has its name":               {func(o *Orphan) { o.HasSuccessor = true }, reported},
 		"another operation":                  {sharing(beingCreated), reported},
 		"a PersistentVolume on another host": {sharing(bound, otherHost), reported},
 		"a static one":                       {sharing(bound, static), reported},

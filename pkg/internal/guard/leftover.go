@@ -59,21 +59,13 @@ const (
 // and the next operation wouldn't be unattended.
 func (l Leftover) Judge() Fate {
 	plan := l.Operation.Plan
-	isFirstCall := !l.Operation.Progress.Open // A recovered operation is open too.
-
 	switch {
 	case l.Kind == Unusable && l.NameMayBeTruncated:
 		return KeepTruncated
 	case plan.MayBeImported(l.Flaw):
 		return KeepImported
-	case l.Kind == Unclaimed && isFirstCall:
-		// external-provisioner saves this PersistentVolume at the same moment, even for an older volume.
-		return Erase
 	case provisioning.MayBeOlder(plan.Request, l.Handle):
 		return KeepOlder
-	case l.Kind == Unclaimed:
-		// Orphan.End has already decided whether the request for a reused directory may be repeated.
-		return Erase
 	case provisioning.ReusingParameter(plan.Request.GetParameters()) != "":
 		return KeepReused
 	}

@@ -3,7 +3,6 @@ package guard
 import (
 	"fmt"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -13,44 +12,28 @@ type Orphan struct {
 	Operation provisioning.Operation
 	// Volume is the one that its request asks for.
 	Volume provisioning.Volume
-	// HasSuccessor reports that another claim has the name of its claim.
-	HasSuccessor bool
-	// Others are the volumes of PersistentVolumes and of other operations that may have the same directory.
+	// Others are the volumes of PersistentVolumes that may have the same directory.
 	Others []provisioning.Volume
 }
 
-// End returns the input that ends the operation because its request must not be repeated; nil if it may be. Some
-// drivers copy the data source again at each call, and so overwrite what another claim has written to the directory.
+// End returns the input that ends the operation because its request must not be repeated; nil if it
+// may be. A repeat can't help to clean up storage that is reused, because Leftover keeps it. And some
+// drivers copy the data source again at each call, which overwrites the files that are there by then.
 func (o Orphan) End() provisioning.Input {
-	parameters := o.Operation.Plan.Request.GetParameters()
-	if o.Operation.Recovered && directory.ReusesAccessPoint(parameters) {
-		return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: "the PVC no longer needs it, and the request of an earlier process is not repeated because with reuseAccessPoint it can " +
-			"return the access point of another cluster"}
-	}
-	parameter := directory.ReusedBy(parameters)
+	parameter := provisioning.ReusingParameter(o.Operation.Plan.Request.GetParameters())
 	if parameter == "" {
 		return nil
 	}
+
 	// Without a report, the operation ends only if it is certain that a PersistentVolume looks after its directory.
 	for _, other := range o.Others {
 		if HoldsDirectory(other, o.Volume) {
 			return provisioning.VolumeInUse{Err: fmt.Errorf("PersistentVolume %s has its directory", other.Name)}
 		}
 	}
-	var why string
-	switch {
-	case o.Operation.Recovered: // a claim may have come and gone while no process was looking
-		why = "it was begun by an earlier process"
-	case o.HasSuccessor:
-		why = "another PVC has the name " + o.Volume.Claim.String()
-	case len(o.Others) > 0:
-		why = "volume " + o.Others[0].Name + " may have its directory"
-	default:
-		return nil
-	}
-	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(
-		"the PVC no longer needs it, and the request is not repeated because PVCs can share a directory with the parameter %s, and %s",
-		parameter, why)}
+
+	const cause = "the PVC no longer needs it, and the request is not repeated because the parameter %s can select existing data"
+	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, parameter)}
 }
 
 // HoldsDirectory reports whether it is certain that the PersistentVolume of holder looks after the

@@ -36,17 +36,6 @@ func (v Volume) withRejected() []Volume {
 	return []Volume{v, *v.rejected}
 }
 
-// isRequestedDirectory reports whether the request reuses its directory, and the driver has not
-// returned the volume yet.
-func (v Volume) isRequestedDirectory() bool {
-	switch v.State.(type) {
-	case provisioning.Beginning, provisioning.Creating, provisioning.Uncertain:
-		return v.Directory.Known
-	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode, provisioning.Saved, provisioning.Unsaved:
-	}
-	return false
-}
-
 // claimVolumes has the volumes of claims, and their indexes. Table.mu guards it.
 type claimVolumes struct {
 	byUID    map[types.UID]Volume
@@ -56,10 +45,6 @@ type claimVolumes struct {
 	savedByName      index[string]
 	returnedByClaim  index[types.NamespacedName] // the states Unsaved and Saved
 	calling          sets.Set[types.UID]
-	// The orphans that request a directory are indexed apart, because a class may give all its claims
-	// the same one. These indexes may also have claims that the cache had merely not seen yet.
-	orphansByPath  index[string]
-	orphansByClaim index[types.NamespacedName]
 
 	// holders and byHolder have what SetHolder was told.
 	holders  map[types.UID]string
@@ -71,7 +56,6 @@ func newClaimVolumes() claimVolumes {
 		byUID:    map[types.UID]Volume{},
 		byHandle: index[string]{}, byPath: index[string]{}, savedByName: index[string]{},
 		returnedByClaim: index[types.NamespacedName]{}, calling: sets.Set[types.UID]{},
-		orphansByPath: index[string]{}, orphansByClaim: index[types.NamespacedName]{},
 		holders: map[types.UID]string{}, byHolder: index[string]{},
 	}
 }
@@ -109,8 +93,6 @@ func (vs *claimVolumes) remove(claim types.UID) {
 	vs.savedByName.remove(v.Name, claim)
 	vs.returnedByClaim.remove(v.Claim, claim)
 	vs.calling.Delete(claim)
-	vs.orphansByPath.remove(v.Directory.Path, claim)
-	vs.orphansByClaim.remove(v.Claim, claim)
 }
 
 // putVolume keeps volumes up to date with the new state of a claim. mu is held.
@@ -144,22 +126,6 @@ func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 	}
 
 	vs.add(now)
-	t.indexOrphan(now)
-}
-
-// ClaimChanged must be called after each change of a cached claim, which may have orphaned its operation.
-func (t *Table) ClaimChanged(claim types.UID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.indexOrphan(t.volumes.byUID[claim])
-}
-
-// indexOrphan adds the volume to the indexes of orphans if it belongs there. mu is held.
-func (t *Table) indexOrphan(v Volume) {
-	if v.isRequestedDirectory() && t.isBoundOrDeleted(v.UID) {
-		t.volumes.orphansByPath.add(v.Directory.Path, v.UID)
-		t.volumes.orphansByClaim.add(v.Claim, v.UID)
-	}
 }
 
 // Sharing returns the volumes of other claims whose data DeleteVolume for v may erase, sorted by name.
@@ -198,32 +164,6 @@ func (t *Table) SavedFor(name types.NamespacedName) (names []string) {
 		names = append(names, t.volumes.byUID[claim].Name)
 	}
 	return names
-}
-
-// HasOrphanedDirectories reports whether OrphansSharing or OrphansNamed may find anything.
-func (t *Table) HasOrphanedDirectories() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.volumes.orphansByPath) > 0
-}
-
-// OrphansSharing returns the claims of the orphaned operations that request the directory of v.
-func (t *Table) OrphansSharing(v provisioning.Volume) (claims []types.UID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for claim := range t.volumes.orphansByPath[v.Directory.Path] {
-		if t.volumes.byUID[claim].SharesData(v) {
-			claims = append(claims, claim)
-		}
-	}
-	return claims
-}
-
-// OrphansNamed returns the claims of that name whose operation is orphaned and reuses a directory.
-func (t *Table) OrphansNamed(name types.NamespacedName) []types.UID {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.volumes.orphansByClaim[name].UnsortedList()
 }
 
 // SetHolder says which PersistentVolume has the volume that the driver has returned for the claim. That is kept while

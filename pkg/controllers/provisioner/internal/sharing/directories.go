@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
@@ -27,7 +26,6 @@ func (c *Checker) MayUseDirectory(ctx context.Context, claim *corev1.PersistentV
 	if !v.Directory.Known {
 		return true
 	}
-	c.wakeOrphans(slices.DeleteFunc(c.states.OrphansSharing(v), func(other types.UID) bool { return other == claim.UID }))
 
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
@@ -66,41 +64,4 @@ func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume)
 	sharing, err := c.reader.CurrentSharing(ctx, v)
 	// Only the last volume of a directory calls the driver. The others hand it over, and hold back no claim.
 	return slices.DeleteFunc(due, func(doomed provisioning.Volume) bool { return !guard.IsLast(doomed, sharing) }), err
-}
-
-// EndOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
-func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
-	claim := op.Plan.Claim
-	v := claimstate.RequestedVolume(op.Plan)
-	if !v.Directory.Known { // Without a directory, the other claims and volumes do not matter.
-		return guard.Orphan{Operation: op, Volume: v}.End()
-	}
-	named := c.reader.Cache.Claim(v.Claim.Namespace, v.Claim.Name)
-	requested := c.volumesSharing(v, claim.UID, func(claimstate.Volume) bool { return true })
-	return guard.Orphan{
-		Operation: op, Volume: v, HasSuccessor: named != nil && named.UID != claim.UID,
-		Others: append(c.reader.Sharing(v), requested...),
-	}.End()
-}
-
-// OnClaimAdded wakes the orphaned operations of earlier claims with the same name.
-func (c *Checker) OnClaimAdded(claim *corev1.PersistentVolumeClaim) {
-	c.wakeOrphans(c.states.OrphansNamed(claimstate.NameOf(claim)))
-}
-
-// OnPVAdded wakes the orphaned operations that request the directory of pv.
-func (c *Checker) OnPVAdded(pv *corev1.PersistentVolume) {
-	if c.states.HasOrphanedDirectories() { // Otherwise a start would parse the directory of each volume.
-		c.wakeOrphans(c.states.OrphansSharing(c.reader.VolumeOf(pv)))
-	}
-}
-
-// wakeOrphans queues orphaned operations whose directory another claim may use. They must end at once: by their next
-// attempt, the other user of the directory may have written its data and be gone again.
-func (c *Checker) wakeOrphans(claims []types.UID) {
-	for _, claim := range claims {
-		if c.states.IsBoundOrDeleted(claim) {
-			c.claims.Add(claim)
-		}
-	}
 }

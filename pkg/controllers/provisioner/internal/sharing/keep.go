@@ -6,6 +6,7 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -119,4 +120,13 @@ func (c *Checker) withholdAndPause(plan *provisioning.Plan, holder string, cause
 func logKept(ctx context.Context, leftover guard.Leftover) {
 	klog.FromContext(ctx).V(2).Info("Keeping a volume that gets no PersistentVolume",
 		"PV", klog.KRef("", leftover.Operation.Plan.VolumeName()), "volumeHandle", leftover.Handle, "reason", leftover.Explain())
+}
+
+// EndOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
+func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
+	orphan := guard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
+	if orphan.Volume.Directory.Known { // Without a directory, the other volumes do not matter.
+		orphan.Others = c.reader.Sharing(orphan.Volume)
+	}
+	return orphan.End()
 }
