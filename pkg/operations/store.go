@@ -287,9 +287,9 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 		return Status{State: Waiting}, deadline
 	}
 
-	obstacle := s.assignSlot(e, now)
-	if obstacle == nil {
-		return s.proceed(e, errLimit), now
+	obstacle, err := s.assignSlot(e, now)
+	if err != nil {
+		return s.proceed(e, err), now
 	}
 	if now.Sub(start) >= recordWait && !s.pace.isLate(now) {
 		s.pace.missed(now)
@@ -305,8 +305,8 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 	return Status{State: Waiting, Err: obstacle.cause(now)}, deadline
 }
 
-// assignSlot gives the operation a slot if it can. It returns the state of the requests that its record depends on now, nil if
-// all Leases are in use. mu is held.
+// assignSlot gives the operation a slot if it can. It returns the state of the requests that its record depends on now,
+// or errLimit if all Leases are in use. mu is held.
 //
 // No slot is given before the first search has succeeded. An earlier process may have left a record of the claim, which
 // must be adopted: a new operation beside it could ask for another volume. Nor is one given while updates fail open,
@@ -318,26 +318,26 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 //
 // While creates fail open no slot is added, so that requests don't grow with the claims. One slot keeps trying, and its
 // success ends the outage (giveUpCreating).
-func (s *Store) assignSlot(e *entry, now time.Time) *outage {
+func (s *Store) assignSlot(e *entry, now time.Time) (*outage, error) {
 	switch {
 	case !s.discovery.done: // the claim may have a record
-		return &s.discovery.failure
+		return &s.discovery.failure, nil
 	case s.writes.failsOpen(now):
-		return &s.writes
+		return &s.writes, nil
 	}
 	if e.slot == nil {
 		switch e.slot = s.slots.choose(e.claim, now); {
 		case e.slot != nil:
 		case s.creates.failsOpen(now):
-			return &s.creates
+			return &s.creates, nil
 		case len(s.slots) >= maxLeases:
-			return nil
+			return nil, errLimit
 		default:
 			e.slot = s.slots.add()
 		}
 		e.slot.entry = e
 	}
-	return s.obstacleOf(e.slot)
+	return s.obstacleOf(e.slot), nil
 }
 
 // obstacleOf returns the state of the requests that the slot depends on. mu is held.
