@@ -35,8 +35,8 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 		return c.planFailed(ctx, p, facts, err)
 	}
 
-	hasTurn := c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{})
-	if !hasTurn {
+	p.awaitsTurn = !c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{})
+	if p.awaitsTurn {
 		return loop.Wait()
 	}
 	c.events.Record(claim, provisioning.EventProvisioning(claim))

@@ -77,7 +77,7 @@ type Controller struct {
 	deletions  *deletions.Tracker
 	claims     *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
 	unsaved    *loop.Loop[types.UID] // claims whose PersistentVolume is not saved
-	saveLimit  saveLimit             // the only Gate of unsaved, which needs neither the driver nor the leader lease
+	saveLimit  saveLimit
 	saveOrder  *saveOrder
 	// busyWorkers limits the workers and the tasks of a stop together to Workers.
 	busyWorkers *semaphore.Weighted
@@ -197,6 +197,9 @@ func (c *Controller) newQueues(cfg Config) error {
 		driver.OnReconnect(c.claims.DriverReconnected)
 	}
 
+	// This queue lacks cfg.Gate, so that PVs are still saved without the driver or the leader lease. It
+	// can reach DeleteVolume in cleanUpUnsaved. The connection itself holds that call back while the
+	// lease is overdue (driver.Config.AwaitCall), and deleteUnused then repeats its checks.
 	c.saveLimit = newSaveLimit()
 	c.saveOrder = newSaveOrder()
 	c.unsaved, err = loop.New(loop.Config[types.UID]{

@@ -32,6 +32,8 @@ type pass struct {
 	next   loop.Result    // for the claim's key, from the last step
 	// awaitsPV is set if forgetSaved has kept the state, and has chosen when to look again.
 	awaitsPV bool
+	// awaitsTurn is set if the claim waits for its turn at its data source, and must keep its place.
+	awaitsTurn bool
 }
 
 // withPass calls f while it holds the lock of the claim's volume. If another worker holds the lock, it returns at once,

@@ -113,7 +113,8 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 	}
 	plan, err := c.withFullTopology(ctx, call.Plan)
 	if err == nil {
-		if !c.sourceLimiter.Acquire(ctx, p.claim, op) {
+		p.awaitsTurn = !c.sourceLimiter.Acquire(ctx, p.claim, op)
+		if p.awaitsTurn {
 			p.next = loop.Wait()
 			return nil
 		}

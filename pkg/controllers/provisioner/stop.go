@@ -59,9 +59,10 @@ func (c *Controller) finish(work context.Context, uid types.UID) {
 			return c.retrySave(work, p)
 		default:
 			if _, hadCall := c.calledAtStop.Load(uid); !hadCall {
-				defer func() { c.sourceLimiter.Release(uid, p.operation(), loop.Done()) }()
+				defer func() { c.sourceLimiter.Release(uid, p.operation()) }()
 				c.calledAtStop.Store(uid, true)
-				if c.sync(work, p) == loop.Wait() { // for the limit of its source
+				c.sync(work, p)
+				if p.awaitsTurn {
 					c.calledAtStop.Delete(uid)
 				}
 			}

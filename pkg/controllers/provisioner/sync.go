@@ -22,11 +22,14 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 	defer c.busyWorkers.Release(1)
 	concluded := c.rebinder.Conclude(ctx, uid)
 
-	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) (next loop.Result) {
-		next = loop.Requeue() // The deferred call sees this result if sync panics.
-		defer func() { c.sourceLimiter.Release(uid, p.operation(), next) }()
+	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) loop.Result {
+		defer func() {
+			if !p.awaitsTurn {
+				c.sourceLimiter.Release(uid, p.operation())
+			}
+		}()
 
-		next = c.sync(ctx, p)
+		next := c.sync(ctx, p)
 		if _, unsaved := p.state.(provisioning.Unsaved); unsaved { // The other queue takes over; see retry_save.go.
 			c.saveOrder.add(p.claim)
 			c.unsaved.Add(uid)

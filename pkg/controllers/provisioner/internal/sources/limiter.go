@@ -49,11 +49,8 @@ func (l *Limiter) Acquire(ctx context.Context, claim *corev1.PersistentVolumeCla
 	return false
 }
 
-// Release undoes Acquire, unless the claim waits for its turn. next is the result of processing the claim.
-func (l *Limiter) Release(claim types.UID, op provisioning.Operation, next loop.Result) {
-	if next == loop.Wait() {
-		return
-	}
+// Release undoes Acquire. A claim that waits for its turn loses its place.
+func (l *Limiter) Release(claim types.UID, op provisioning.Operation) {
 	// An operation counts as busy for at most RetryMax, so that a driver which never finishes it does not block other
 	// claims.
 	busyFor := time.Until(op.BusySince.Add(l.retryMax))
