@@ -49,22 +49,31 @@ func (i Instance) CompareExisting(pv, live *corev1.PersistentVolume, orphaned bo
 	sameClaim := i.Settings.IsVolumeOf(live, pv.Spec.ClaimRef.UID, "", i.Translator)
 	deleted := live.DeletionTimestamp != nil
 	// An in-tree source may not keep the handle as the driver has returned it.
-	sameVolume := liveHandle == handle || sameClaim && (live.Spec.CSI == nil || pv.Spec.CSI == nil)
+	isInTree := live.Spec.CSI == nil || pv.Spec.CSI == nil
+	sameVolume := liveHandle == handle || (sameClaim && isInTree)
+
 	wait := fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted", pv.Name)
 	switch {
-	case liveHandle == "" && !sameClaim: // of another driver
+	case liveHandle == "" && !sameClaim:
+		// Another driver has the name, which says nothing about this volume.
 	case i.onOtherNode(live) && isAccessible(pv, i.Topology):
+		// Each node has its own volume, even if their handles are equal.
 		return VolumeExtra{fmt.Errorf("%w: PersistentVolume %s is on another node", ErrExtraVolume, pv.Name)}
 	case sameVolume && sameClaim && !deleted:
+		// An earlier request or another process has saved this very volume.
 		return PVExists{Name: pv.Name}
 	case sameVolume && sameClaim && !orphaned && isStranded(live):
+		// The claim needs a new PersistentVolume, which can be saved once this one is gone.
 		wait = fmt.Errorf("PersistentVolume %s is being deleted and its volume is not", pv.Name)
 	case sameVolume:
+		// The volume may have somebody's data, so its existing PersistentVolume decides about it.
 		return VolumeInUse{Err: fmt.Errorf("%w: PersistentVolume %s is being deleted or for another PVC", ErrVolumeInUse, pv.Name)}
 	case orphaned:
+		// Without a claim, nothing proves that this volume was never used, so it is only reported.
 		const cause = "its handle is %q, and a PersistentVolume with its name has another volume"
 		return Abandoned{Reason: ReportFailed, Cause: fmt.Sprintf(cause, handle)}
 	case sameClaim && !deleted:
+		// The claim has another volume, so nobody can have written to this one.
 		return VolumeExtra{fmt.Errorf("%w: PersistentVolume %s has the handle %q, not %q", ErrExtraVolume, pv.Name, liveHandle, handle)}
 	}
 	return PVRefused{Err: wait, Orphaned: orphaned}

@@ -171,30 +171,69 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 	s.Progress.WaitingSince = since(s.Progress.WaitingSince, in.Standing == WaitingForNode, now)
 	s.nodeGoneSince = since(s.nodeGoneSince, in.NodeGone, now)
 	s.Operation = s.withTopology(in, spacing, now)
-	abandonsNode := in.NodeGone && !s.mustRepeatRecordedRequest(now)
-	switch {
-	case hasLasted(s.Progress.OrphanedSince, maxIdle, now), hasLasted(s.Progress.WaitingSince, maxIdle, now):
-		return m.abandon(s.Operation, ReportExpired, "the PVC has not needed it here for 24 hours")
-	// The request was probably wrong, and with some drivers each call for it makes other claims fail.
-	case in.Standing == Orphaned && in.Changed &&
-		(!s.Progress.CutOff || hasLasted(s.Progress.OrphanedSince, maxRequestAge, now)):
-		return m.abandon(s.Operation, ReportExpired, "the PVC no longer needs it, and its StorageClass has changed")
-	case in.Standing == WaitingForNode:
+
+	if cause := s.expiry(in, now); cause != "" {
+		return m.abandon(s.Operation, ReportExpired, cause)
+	}
+	if in.Standing == WaitingForNode {
 		s.BusySince = time.Time{}
 		return s, []Action{Requeue{Delay: DelayExactly, After: m.RetryMax}}
-	case in.NodeGone && in.Changed, abandonsNode && hasLasted(s.nodeGoneSince, spacing, now):
-		gone := fmt.Errorf("the selected node %q no longer exists", in.SelectedNode)
-		return s, []Action{RecordEvent{EventFailed(gone)}, UnsetNode{in.SelectedNode}}
-	case abandonsNode: // it may come back
-		return s, []Action{Requeue{Delay: DelayExactly, After: s.nodeGoneSince.Add(spacing).Sub(now)}}
-	case now.Before(s.notBefore):
-		return s, []Action{Requeue{Delay: DelayExactly, After: s.notBefore.Sub(now)}}
-	case in.Standing == Orphaned && now.Before(s.orphanNotBefore):
-		return s, []Action{Requeue{Delay: DelayExactly, After: s.orphanNotBefore.Sub(now)}}
-	case in.Err != nil:
+	}
+	if actions := s.leaveLostNode(in, spacing, now); actions != nil {
+		return s, actions
+	}
+	if delay := s.takeoverDelay(in.Standing, now); delay > 0 {
+		return s, []Action{Requeue{Delay: DelayExactly, After: delay}}
+	}
+
+	if in.Err != nil {
 		return s, []Action{RecordEvent{EventFailed(in.Err)}, Requeue{}}
 	}
 	return s, []Action{s.NextRequest(in.Plan, now)}
+}
+
+// expiry returns why the operation is given up, or "" if it continues.
+func (op Operation) expiry(in Observed, now time.Time) string {
+	progress := op.Progress
+	if hasLasted(progress.OrphanedSince, maxIdle, now) || hasLasted(progress.WaitingSince, maxIdle, now) {
+		return "the PVC has not needed it here for 24 hours"
+	}
+
+	// If the class has changed, the request was probably wrong, and with some drivers each call for it
+	// makes other claims fail. Only a call that was cut off is likely to have created a volume.
+	isWorthRepeating := progress.CutOff && !hasLasted(progress.OrphanedSince, maxRequestAge, now)
+	if in.Standing == Orphaned && in.Changed && !isWorthRepeating {
+		return "the PVC no longer needs it, and its StorageClass has changed"
+	}
+	return ""
+}
+
+// leaveLostNode returns the actions that send the claim back to the scheduler, now or after a wait. It
+// returns nil if the selected node exists, or if the driver may still be creating the volume for it.
+func (op Operation) leaveLostNode(in Observed, spacing time.Duration, now time.Time) []Action {
+	switch {
+	case !in.NodeGone:
+		return nil
+	case in.Changed: // The recorded request is no longer wanted, so there is nothing to wait for.
+	case op.mustRepeatRecordedRequest(now):
+		return nil
+	case !hasLasted(op.nodeGoneSince, spacing, now): // The node may register again.
+		return []Action{Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(spacing).Sub(now)}}
+	}
+
+	gone := fmt.Errorf("the selected node %q no longer exists", in.SelectedNode)
+	return []Action{RecordEvent{EventFailed(gone)}, UnsetNode{in.SelectedNode}}
+}
+
+// takeoverDelay returns how long the first call after a takeover still has to wait; see Machine.recovered.
+func (op Operation) takeoverDelay(standing Standing, now time.Time) time.Duration {
+	switch {
+	case now.Before(op.notBefore):
+		return op.notBefore.Sub(now)
+	case standing == Orphaned && now.Before(op.orphanNotBefore):
+		return op.orphanNotBefore.Sub(now)
+	}
+	return 0
 }
 
 // withTopology returns the operation after a look at the topology of the cluster.
