@@ -31,38 +31,48 @@ var lockHeld = judgement{Verdict: guard.Verdict{
 
 // wait tells the user why a guard holds the volume, and returns when to ask again.
 func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
+	inDelay := c.protector.IsInDelay(pv)
+	standing := standingDuring(j.Verdict, inDelay)
+	next := c.nextLook(pv, j)
+	// The backoff of a volume in its delay must not keep a change of the class from it.
+	backingOff := next == loop.Requeue() && j.Action != guard.AwaitDelay
+
+	c.states.update(pv.UID, pv.Name, func(s *state) {
+		s.standing = standing
+		s.backingOff = backingOff
+	})
 	if !j.MayBeDeleting { // Otherwise a claim would wait for a deletion that no process can have begun.
 		c.deletions.Idle(pv.UID)
 	}
-	inDelay := c.protector.IsInDelay(pv)
 	if inDelay {
 		c.protector.OnDelayed(pv)
 	}
 
-	standing := inProgress
-	switch {
-	case j.Failing:
-		standing = failing
-	case j.Action == guard.AwaitDelay, inDelay:
-		standing = delayed
-	}
-	next := c.nextLook(pv, j)
-	// The backoff of a volume in its delay must not keep a change of the class from it.
-	backingOff := next == loop.Requeue() && j.Action != guard.AwaitDelay
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing, s.backingOff = standing, backingOff })
-	c.reportWait(ctx, pv, j.Verdict)
-	if j.InOwnDelay() && j.facts.Postponement > 0 {
-		klog.FromContext(ctx).V(2).Info("The clock of this node is ahead of the API server's, so the delete delay ends later by the local clock",
-			"by", j.facts.Postponement.Round(time.Second))
-	}
-
-	if twin := j.Twin; twin != nil && twin.PV != nil {
-		c.setAwaited(pv, twin.PV.UID)
-		if c.hasChangedInCache(twin.PV.UID, j.cachedTwins) { // Its event may have come before the line above.
-			c.queue.Add(pv.Name)
-		}
-	}
+	c.reportWait(ctx, pv, j)
+	c.subscribeToTwin(pv, j)
 	return next
+}
+
+// standingDuring returns how the gauges count a volume that waits.
+func standingDuring(wait guard.Verdict, inDelay bool) standing {
+	switch {
+	case wait.Failing:
+		return failing
+	case wait.Action == guard.AwaitDelay, inDelay:
+		return delayed
+	}
+	return inProgress
+}
+
+// subscribeToTwin has pv queued when the twin that holds it changes, if there is one.
+func (c *Controller) subscribeToTwin(pv *corev1.PersistentVolume, j judgement) {
+	if j.Twin == nil || j.Twin.PV == nil {
+		return
+	}
+	c.setAwaited(pv, j.Twin.PV.UID)
+	if c.hasChangedInCache(j.Twin.PV.UID, j.cachedTwins) { // Its event may have come before the line above.
+		c.queue.Add(pv.Name)
+	}
 }
 
 // setAwaited says for which object the deletion waits; empty for none.
@@ -96,7 +106,13 @@ func (c *Controller) hasChangedInCache(uid types.UID, before []*guard.Twin) bool
 }
 
 // reportWait says what the deletion waits for, unless it has said the same before.
-func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume, v guard.Verdict) {
+func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume, j judgement) {
+	v := j.Verdict
+	if v.InOwnDelay() && j.facts.Postponement > 0 {
+		klog.FromContext(ctx).V(2).Info("The clock of this node is ahead of the API server's, so the delete delay ends later by the local clock",
+			"by", j.facts.Postponement.Round(time.Second))
+	}
+
 	event := provisioning.EventDeletionWaits(v.Cause)
 	switch {
 	case v.Warns:
