@@ -8,7 +8,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -29,24 +28,11 @@ type Tracker struct {
 	// started is when this process began to work. No earlier process has called the driver since.
 	started   time.Time
 	deletions map[types.UID]*deletion
-	// idle has the released PersistentVolumes for which no earlier process can have called DeleteVolume.
-	idle map[types.UID]bool
+	// notInherited has the released PersistentVolumes for which no earlier process can have called DeleteVolume.
+	notInherited map[types.UID]bool
 	// waiters are the claims that wait for a deletion, by their UID.
 	waiters map[types.UID]waiter
 	repeat  func(pvName string)
-}
-
-type deletion struct {
-	volume provisioning.Volume
-	// running is set from Begin to End.
-	running bool
-	// settles is when the driver is taken to have finished the calls that it has not answered.
-	settles time.Time
-	// presumed is set while the only such call is one that an earlier process may have made.
-	presumed bool
-	// repeats is set from a call that got no answer until the deleter's next call, or until it cannot make one. A backoff
-	// or a slow API server can make that take longer than the time to settle, so claims wait for it in any case.
-	repeats bool
 }
 
 type waiter struct {
@@ -98,42 +84,35 @@ func (t *Tracker) Begin(uid types.UID, v provisioning.Volume) {
 	if d == nil {
 		d = &deletion{}
 		put(&t.deletions, uid, d)
-		if v.PV != nil && !t.idle[uid] { // What this process deletes, an earlier one may have begun to delete.
-			d.settles, d.presumed = t.settledAfter(t.started), true
+		if v.PV != nil && !t.notInherited[uid] { // What this process deletes, an earlier one may have begun to delete.
+			d.phase = inherited
+			d.settles = t.settledAfter(t.started)
 		}
 	}
-	d.volume, d.running = v, true
+	d.volume = v
+	d.announced = true
 }
 
 // End ends what Begin has announced. sent reports that the call was sent, and err is then its result. Only
 // the first End counts.
 func (t *Tracker) End(uid types.UID, sent bool, err error) {
 	t.change(uid, func(d *deletion) {
-		if !d.running {
+		wasCalled := d.announced && sent
+		d.announced = false
+		if !wasCalled {
 			return
 		}
-		d.running = false
-		if !sent { // The driver has told nothing, so the repeat is still to come.
-			return
-		}
-		d.presumed, d.repeats = false, false
-		// Any other error says nothing about an earlier call, which the driver may still be working on.
-		switch {
-		case err == nil:
-			d.settles = time.Time{}
-			if d.volume.PV != nil {
-				put(&t.idle, uid, true)
-			}
-		case outcome.MayBeRunning(err):
-			d.settles, d.repeats = t.settledAfter(time.Now()), d.volume.PV != nil
+
+		d.callEnded(err, t.settledAfter(time.Now()))
+		if err == nil && d.volume.PV != nil {
+			put(&t.notInherited, uid, true)
 		}
 	})
 }
 
-// Missed says that the repeat of a call does not come: the attempt has failed before Begin, or no other attempt follows.
-func (t *Tracker) Missed(pv types.UID) {
-	t.change(pv, func(d *deletion) { d.repeats = false })
-}
+// Missed says that the deleter has missed the repeat of an unanswered call: its attempt has failed
+// before Begin, or no other attempt follows. Claims then wait only until that call has settled.
+func (t *Tracker) Missed(pv types.UID) { t.change(pv, (*deletion).cancelRepeat) }
 
 // WasSent reports whether a DeleteVolume call with this result has reached the driver, or may have.
 func WasSent(err error) bool {
@@ -145,41 +124,25 @@ func WasSent(err error) bool {
 // process can have. A call of this process that got no answer still counts until it has settled.
 func (t *Tracker) Idle(pv types.UID) {
 	t.mu.Lock()
-	put(&t.idle, pv, true)
+	put(&t.notInherited, pv, true)
 	t.mu.Unlock()
-	t.change(pv, (*deletion).pause)
+	t.change(pv, (*deletion).becomeIdle)
 }
 
 // Forget is Idle for a PersistentVolume that is gone or no longer released, and for a claim whose operation has ended.
 // It also frees their memory.
 func (t *Tracker) Forget(uid types.UID) {
-	t.change(uid, (*deletion).pause)
+	t.change(uid, (*deletion).becomeIdle)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.idle, uid)
+	delete(t.notInherited, uid)
 	delete(t.waiters, uid)
 	for other, d := range t.deletions { // Nothing else drops those that have settled after they were forgotten.
-		if d.isOver() {
+		if d.isOver(time.Now()) {
 			delete(t.deletions, other)
 		}
 	}
 }
-
-func (d *deletion) pause() {
-	d.repeats = false
-	if d.presumed {
-		d.settles = time.Time{}
-	}
-}
-
-// holdsBack reports whether the volume v must not be created while the driver may be working on the deletion.
-func (d *deletion) holdsBack(v provisioning.Volume) bool {
-	// Each access point of a directory gets its own call, so a claim that waited for all of them might wait without end.
-	isNeighbor := v.Directory.Family == directory.AccessPoint && d.volume.Claim != v.Claim
-	return d.volume.Directory.Same(v.Directory) && !isNeighbor
-}
-
-func (d *deletion) isOver() bool { return !d.running && !d.repeats && !time.Now().Before(d.settles) }
 
 // change applies a change to a deletion, if there is one, and wakes the claims whose wait has become shorter.
 func (t *Tracker) change(uid types.UID, apply func(*deletion)) {
@@ -187,11 +150,12 @@ func (t *Tracker) change(uid types.UID, apply func(*deletion)) {
 	t.mu.Lock()
 	if d := t.deletions[uid]; d != nil {
 		apply(d)
-		if d.isOver() {
+		if d.isOver(time.Now()) {
 			delete(t.deletions, uid)
 		}
 		for claim, w := range t.waiters {
-			if w.deletion == uid && !d.running && !d.repeats && d.settles.Before(w.until) {
+			endsSooner := d.phase == finished || d.settles.Before(w.until)
+			if w.deletion == uid && !d.isOpenEnded() && endsSooner {
 				woken = append(woken, func() { w.wake(claim) })
 			}
 		}
@@ -205,9 +169,9 @@ func (t *Tracker) change(uid types.UID, apply func(*deletion)) {
 // Await returns the name of a volume that has the directory of v and that the driver may be deleting; empty for none.
 // v is the volume that the claim asks for. The claim must ask again at until, or when wake is called.
 //
-// inherited are the released volumes of that directory for which an earlier process may have called DeleteVolume.
+// released are the volumes of that directory for which an earlier process may have called DeleteVolume.
 func (t *Tracker) Await(
-	claim types.UID, v provisioning.Volume, inherited []provisioning.Volume, wake func(claim types.UID),
+	claim types.UID, v provisioning.Volume, released []provisioning.Volume, wake func(claim types.UID),
 ) (doomed string, until time.Time) {
 	var repeat func(pvName string)
 	defer func() { // after the lock is released
@@ -217,21 +181,18 @@ func (t *Tracker) Await(
 	}()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.presume(inherited)
+	t.presume(released)
 	now := time.Now()
 	for uid, d := range t.deletions {
 		// The deletion of a claim's own unusable volume is repeated only after its next CreateVolume call.
-		if uid == claim || !d.holdsBack(v) {
+		if uid == claim || !d.holdsBack(v) || d.isOver(now) {
 			continue
 		}
 		until = d.settles
-		if d.running || d.repeats { // The end is not known yet.
+		if d.isOpenEnded() {
 			until = t.settledAfter(now)
 		}
-		if !now.Before(until) {
-			continue
-		}
-		if d.repeats && !d.running && !t.isAwaited(uid) {
+		if d.phase == repeating && !d.announced && !t.isAwaited(uid) {
 			repeat = t.repeat
 		}
 		put(&t.waiters, claim, waiter{uid, until, wake})
@@ -242,10 +203,10 @@ func (t *Tracker) Await(
 }
 
 // presume adds the deletions of which nothing better is known. mu is held.
-func (t *Tracker) presume(inherited []provisioning.Volume) {
-	for _, other := range inherited {
-		if uid := other.PV.UID; !t.idle[uid] && t.deletions[uid] == nil {
-			put(&t.deletions, uid, &deletion{volume: other, settles: t.settledAfter(t.started), presumed: true})
+func (t *Tracker) presume(released []provisioning.Volume) {
+	for _, other := range released {
+		if uid := other.PV.UID; !t.notInherited[uid] && t.deletions[uid] == nil {
+			put(&t.deletions, uid, &deletion{volume: other, settles: t.settledAfter(t.started), phase: inherited})
 		}
 	}
 }
