@@ -40,7 +40,7 @@ var otherFaults = []fault{
 	}},
 	// It creates a volume while the driver deletes its directory.
 	{"CreateBesideDeletion", []suite{{e2e, "^TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply$/within"}, stories}, []shortcut{
-		{sharing, "MayUseDirectory", "true"},
+		{sharing, "MayCreate", "true"},
 	}},
 	// It repeats the request of a deleted claim in a directory that another claim may have.
 	{"OrphanReplayed", []suite{{e2e, "^TestReplayDoesNotOverwriteTheFilesOfANewClaim$"}, stories}, []shortcut{

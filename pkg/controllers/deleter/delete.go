@@ -28,7 +28,7 @@ func (c *Controller) deleteVolume(ctx context.Context, in *intent) loop.Result {
 // objects permit the deletion too, and leaves the result in in.call. Otherwise, next ends the attempt.
 func (c *Controller) callIfConfirmed(ctx context.Context, in *intent) (next loop.Result, called bool) {
 	// The provisioner is told before the guards look at what it is doing. So at least one of the two
-	// sees the other, and no directory is created while it is being deleted.
+	// sees the other, and no volume is given to a claim while it is being deleted.
 	call := in.call
 	c.deletions.Begin(in.pv.UID, in.cached.facts.Volume)
 	defer func() { c.deletions.End(in.pv.UID, call.sent, call.err) }()

@@ -23,10 +23,10 @@
 //   - retry.go: a request or the call has failed.
 //   - stop.go: the process stops between the call and the removal of the PV.
 //
-// # Shared directories
+// # Reused directories and handles
 //
-// The provisioner must not create a volume in a directory that the driver is still deleting. The
-// calls of c.deletions tell it when to wait, and matter only for volumes with a known directory:
+// The provisioner must not give a PVC a volume that the driver is still deleting. The calls of
+// c.deletions tell it when to wait:
 //
 //   - Begin and End enclose a DeleteVolume call. If that gets no response, PVCs wait for its repeat.
 //   - Missed says that the repeat isn't coming for now.

@@ -48,7 +48,7 @@ func (c *Controller) backoff(pv *corev1.PersistentVolume) loop.Result {
 		c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries = 0 })
 		return loop.Requeue()
 	}
-	// A claim waits until the driver says that the directory is deleted, so a long backoff would outlast the deletion.
+	// A claim waits until the driver says that the volume is deleted, so a long backoff would outlast the deletion.
 	// It still grows, or a driver that keeps answering Aborted would be called each second.
 	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries++ })
 	return loop.RequeueAfter(backoff.Delay(c.retryStart, min(c.retryMax, c.deletions.Spacing()), s.awaitedRetries-1))

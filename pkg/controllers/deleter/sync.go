@@ -23,7 +23,7 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	}
 	next := c.attempt(ctx, pv)
 	// The PersistentVolume may have got Retain or a claim during a call that was then cut off. Nothing repeats that call,
-	// so a claim for the same directory must not wait for a repeat.
+	// so a claim for the same data must not wait for a repeat.
 	if next == loop.Done() {
 		c.deletions.Missed(pv.UID)
 	}

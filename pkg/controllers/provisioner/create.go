@@ -10,6 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -36,6 +37,8 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return provisioning.Failed{Err: fmt.Errorf("encode accessibility requirements: %w", err)}
 	}
 
+	creation := deletions.BeginCreation(c.deletions, p.uid)
+	defer creation.End()
 	start := time.Now()
 	resp, err := c.driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, cluster.SecretValues(p.secret)))
 	c.readClaim(p)
@@ -48,17 +51,17 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 	if err != nil {
 		return failedCall(call, c.withSourcePlace(plan, call.Outcome, err))
 	}
+
+	p.handle = resp.GetVolume().GetVolumeId()
+	if err := c.sharing.CheckNotDeleted(ctx, plan, creation, p.handle); err != nil {
+		return failedCall(call, err)
+	}
 	return c.acceptVolume(ctx, p, call, resp)
 }
 
 // acceptVolume checks the volume that the driver has returned, and builds its PersistentVolume.
 func (c *Controller) acceptVolume(ctx context.Context, p *pass, call provisioning.Call, resp *csi.CreateVolumeResponse) provisioning.Input {
 	plan := p.operation().Plan
-	p.handle = resp.GetVolume().GetVolumeId()
-	if err := c.sharing.CheckNotDeleted(plan, p.handle); err != nil {
-		return failedCall(call, err)
-	}
-
 	pv, unusableHandle, err := c.settings.NewPV(plan, resp, c.translator)
 	switch {
 	case unusableHandle != "":

@@ -68,7 +68,7 @@
 //     package app).
 //  3. It waits up to a second if its selected node is one that was just given back (node.go).
 //  4. A clone or restore waits for its turn at the source (internal/sources).
-//  5. The call waits while the driver may still be deleting the same directory (internal/sharing).
+//  5. The call waits while the driver may still be deleting the same directory or handle (internal/sharing).
 //  6. It waits up to five seconds for its record (operations/store.go), whose writes are paced (operations/pace.go).
 //  7. It waits for the leader lease if that has become overdue meanwhile (driver.Config.AwaitCall).
 //

@@ -17,7 +17,7 @@ import (
 
 // record is the last step before each call: it records the operation, unless the call has to wait.
 func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
-	if !c.sharing.MayUseDirectory(ctx, p.claim, p.operation().Plan) {
+	if !c.sharing.MayCreate(ctx, p.claim, p.operation().Plan) {
 		return provisioning.Withdrawn{}
 	}
 	if _, first := p.state.(provisioning.Beginning); first {

@@ -81,7 +81,11 @@ func (d *deletion) isOver(now time.Time) bool { return !d.isOpenEnded() && !d.is
 
 // holdsBack reports whether the volume v must not be created while the driver may be working on the deletion.
 func (d *deletion) holdsBack(v provisioning.Volume) bool {
+	if v.Handle != "" && v.Handle == d.volume.Handle {
+		return true
+	}
+
 	// Each access point of a directory gets its own call, so a claim that waited for all of them might wait without end.
 	isNeighbor := v.Directory.Family == directory.AccessPoint && d.volume.Claim != v.Claim
-	return d.volume.Directory.Same(v.Directory) && !isNeighbor
+	return d.volume.Directory.Known && d.volume.Directory.Same(v.Directory) && !isNeighbor
 }

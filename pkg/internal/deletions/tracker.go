@@ -18,7 +18,7 @@ const (
 	defaultTimeout, maxTimeout = 10 * time.Second, time.Minute
 )
 
-// Tracker knows the DeleteVolume calls for directories that the driver may be working on. A deletion has the UID of its
+// Tracker knows the DeleteVolume calls that the driver may be working on. A deletion has the UID of its
 // PersistentVolume or, if the volume has none, that of its claim. The zero value knows of none. Safe for concurrent use.
 type Tracker struct {
 	// Timeout is that of DeleteVolume. It must not change after Start. Default: ten seconds.
@@ -33,6 +33,10 @@ type Tracker struct {
 	// waiters are the claims that wait for a deletion, by their UID.
 	waiters map[types.UID]waiter
 	repeat  func(pvName string)
+	// creations are the running CreateVolume calls, by the UID of their claim.
+	creations map[types.UID]*Creation
+	// pruned is when the deletions that have settled were last dropped.
+	pruned time.Time
 }
 
 type waiter struct {
@@ -75,9 +79,6 @@ func (t *Tracker) MayInherit() bool {
 // Begin announces a DeleteVolume call for v. The caller then checks that no volume with the same data is being created,
 // and calls End whether or not it sends the call.
 func (t *Tracker) Begin(uid types.UID, v provisioning.Volume) {
-	if !v.Directory.Known { // No claim can wait for it.
-		return
-	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	d := t.deletions[uid]
@@ -103,6 +104,9 @@ func (t *Tracker) End(uid types.UID, sent bool, err error) {
 			return
 		}
 
+		for _, c := range t.creations {
+			c.overlapped = append(c.overlapped, d.volume.Handle)
+		}
 		d.callEnded(err, t.settledAfter(time.Now()))
 		if err == nil && d.volume.PV != nil {
 			put(&t.notInherited, uid, true)
@@ -137,11 +141,29 @@ func (t *Tracker) Forget(uid types.UID) {
 	defer t.mu.Unlock()
 	delete(t.notInherited, uid)
 	delete(t.waiters, uid)
-	for other, d := range t.deletions { // Nothing else drops those that have settled after they were forgotten.
-		if d.isOver(time.Now()) {
-			delete(t.deletions, other)
+
+	// Nothing else drops the deletions that settle after they were forgotten. Thousands can be
+	// unanswered during an outage, so they aren't all visited for each volume.
+	if now := time.Now(); now.Sub(t.pruned) >= t.Spacing() {
+		t.pruned = now
+		for other := range t.deletions {
+			t.dropIfOver(other, now)
 		}
 	}
+}
+
+// dropIfOver frees a deletion that can't concern any claim. mu is held.
+func (t *Tracker) dropIfOver(uid types.UID, now time.Time) {
+	d := t.deletions[uid]
+	if !d.isOver(now) {
+		return
+	}
+	for _, c := range t.creations {
+		if d.isUnsettled(c.began) { // Creation.Overlaps still needs it.
+			return
+		}
+	}
+	delete(t.deletions, uid)
 }
 
 // change applies a change to a deletion, if there is one, and wakes the claims whose wait has become shorter.
@@ -150,9 +172,7 @@ func (t *Tracker) change(uid types.UID, apply func(*deletion)) {
 	t.mu.Lock()
 	if d := t.deletions[uid]; d != nil {
 		apply(d)
-		if d.isOver(time.Now()) {
-			delete(t.deletions, uid)
-		}
+		t.dropIfOver(uid, time.Now())
 		for claim, w := range t.waiters {
 			endsSooner := d.phase == finished || d.settles.Before(w.until)
 			if w.deletion == uid && !d.isOpenEnded() && endsSooner {
@@ -166,10 +186,10 @@ func (t *Tracker) change(uid types.UID, apply func(*deletion)) {
 	}
 }
 
-// Await returns the name of a volume that has the directory of v and that the driver may be deleting; empty for none.
-// v is the volume that the claim asks for. The claim must ask again at until, or when wake is called.
+// Await returns the name of a volume that has the directory or the handle of v and that the driver may be deleting;
+// empty for none. v is the volume that the claim asks for. The claim must ask again at until, or when wake is called.
 //
-// released are the volumes of that directory for which an earlier process may have called DeleteVolume.
+// released are the volumes with that data for which an earlier process may have called DeleteVolume.
 func (t *Tracker) Await(
 	claim types.UID, v provisioning.Volume, released []provisioning.Volume, wake func(claim types.UID),
 ) (doomed string, until time.Time) {
@@ -181,11 +201,15 @@ func (t *Tracker) Await(
 	}()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if v.Handle == "" && !v.Directory.Known { // This spares an ordinary request the search.
+		delete(t.waiters, claim)
+		return "", time.Time{}
+	}
+
 	t.presume(released)
 	now := time.Now()
 	for uid, d := range t.deletions {
-		// The deletion of a claim's own unusable volume is repeated only after its next CreateVolume call.
-		if uid == claim || !d.holdsBack(v) || d.isOver(now) {
+		if !d.holdsBack(v) || d.isOver(now) {
 			continue
 		}
 		until = d.settles

@@ -19,7 +19,7 @@ type Volume struct {
 	provisioning.Volume
 	UID   types.UID // of the claim
 	State provisioning.State
-	// Rank orders the volumes by when the driver returned their handle; zero until then.
+	// Rank orders the volumes by when they became ready to be saved; zero until then.
 	Rank uint64
 	// Removed has the handles whose PersistentVolumes have vanished during the running call; see NoteRemoved.
 	Removed []string
@@ -122,10 +122,23 @@ func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 		now.Volume, now.rejected = RequestedVolume(op.Plan), before.rejected
 		if _, reopened := before.State.(provisioning.Unsaved); reopened {
 			now.rejected = new(before)
+		} else if earlier, found := provisioning.OperationOf(before.State); found && earlier.Plan.ClassDigest == op.Plan.ClassDigest {
+			now.Handle = before.Handle // The next call will probably return the same volume.
 		}
 	}
 
 	vs.add(now)
+}
+
+// SetHandle says which volume the driver has returned for the running call of the claim. That is kept
+// for the further calls of the operation, unless its class changes.
+func (t *Table) SetHandle(claim types.UID, handle string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	v := t.volumes.byUID[claim]
+	t.volumes.remove(claim)
+	v.Handle = handle
+	t.volumes.add(v)
 }
 
 // Sharing returns the volumes of other claims whose data DeleteVolume for v may erase, sorted by name.

@@ -25,8 +25,8 @@ func (c *Checker) Upcoming(v provisioning.Volume, claim types.UID) []provisionin
 // isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is being saved. A claim
 // that itself waits for a deletion must let that go first, also while it looks whether the wait is over.
 func (c *Checker) isUpcoming(other claimstate.Volume) bool {
-	if _, isFirstCall := other.State.(provisioning.Beginning); isFirstCall {
-		return !c.deletions.IsWaiting(other.UID)
+	if isReturned := other.Rank != 0; !isReturned && c.deletions.IsWaiting(other.UID) {
+		return false
 	}
 	open, isOpen := other.State.(provisioning.Uncertain)
 	if !isOpen {
@@ -34,8 +34,7 @@ func (c *Checker) isUpcoming(other claimstate.Volume) bool {
 	}
 	// An open operation may fail until another volume is deleted, so it counts only until its last unanswered call has
 	// settled.
-	mayBeRunning := open.Calls.Wait(time.Now(), c.machine.Spacing(open.Plan)) > 0
-	return mayBeRunning && !c.deletions.IsWaiting(other.UID)
+	return open.Calls.Wait(time.Now(), c.machine.Spacing(open.Plan)) > 0
 }
 
 // volumesSharing returns the volumes of other claims that may have the data of v, that the cache has no
@@ -112,8 +111,11 @@ func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, han
 // holderOf returns the PersistentVolume, saved or about to be, with which another claim has the volume; empty for none.
 func (c *Checker) holderOf(ctx context.Context, plan *provisioning.Plan, handle string) (string, error) {
 	own := c.states.VolumeOf(plan.Claim.UID)
-	// The rank is zero while the call has not ended. Then every volume that is about to be saved came first.
-	cameFirst := func(other claimstate.Volume) bool { return own.Rank == 0 || other.Rank < own.Rank }
+	cameFirst := func(other claimstate.Volume) bool {
+		// A volume has no rank until it is ready to be saved, and so comes after all that have one.
+		isEarlier := own.Rank == 0 || other.Rank < own.Rank
+		return other.Rank != 0 && isEarlier
+	}
 	if unsaved := c.volumesSharing(provisioning.Volume{Handle: handle}, plan.Claim.UID, cameFirst); len(unsaved) > 0 {
 		return unsaved[0].Name, nil
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -56,14 +55,4 @@ func (c *Checker) withholdTruncated(plan *provisioning.Plan, holder string, caus
 		return withhold(err)
 	}
 	return c.withholdAndPause(plan, holder, err)
-}
-
-// CheckNotDeleted returns an error if the driver may have returned another claim's volume, and deleted it before the
-// response arrived. The request must be repeated then.
-func (c *Checker) CheckNotDeleted(plan *provisioning.Plan, handle string) error {
-	if !c.wasRemovedDuringCall(plan, handle) || !c.nameMayCollide(plan) {
-		return nil
-	}
-	return outcome.With(outcome.Background, fmt.Errorf(
-		"volume %q was deleted with another PersistentVolume during the call, so the request is repeated", handle))
 }

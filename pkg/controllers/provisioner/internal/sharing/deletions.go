@@ -1,0 +1,130 @@
+package sharing
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// This file keeps a claim from getting a volume that is being deleted. A request can tell the directory
+// of its volume, but only a response tells the handle. From then on, both are treated alike.
+
+// overlapRetry is the longest wait of a claim whose call has overlapped a deletion. Its backoff may be
+// much longer, and the next call can't overlap one, because the deleter now knows the handle.
+const overlapRetry = time.Second
+
+// MayCreate reports whether the next call of the operation may be sent, because the driver is not
+// known to be deleting its volume. If not, the claim is queued when that may have changed. From here
+// on, the state of the claim keeps the deleter from beginning a deletion.
+func (c *Checker) MayCreate(ctx context.Context, claim *corev1.PersistentVolumeClaim, plan *provisioning.Plan) bool {
+	v := claimstate.RequestedVolume(plan)
+	v.Handle = c.states.VolumeOf(claim.UID).Handle
+
+	reading, cancel := loop.UntilStop(ctx, 0)
+	defer cancel()
+	doomed, err := c.awaitDeletion(reading, plan, v)
+	switch {
+	case err == nil && doomed == "":
+		return true
+	case err == nil:
+		klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same data", "PV", klog.KRef("", doomed))
+		c.events.Record(claim, eventAwaitsDeletion(v, doomed))
+	case reading.Err() == nil:
+		klog.FromContext(ctx).Error(err, "Cannot read whether the volume is being deleted, trying again")
+		c.events.Record(claim, provisioning.EventFailed(err))
+	}
+	return false
+}
+
+// CheckNotDeleted returns an error if the driver may be deleting the volume that it has just returned,
+// or may have deleted it during the call. The request must then be repeated.
+func (c *Checker) CheckNotDeleted(ctx context.Context, plan *provisioning.Plan, call *deletions.Creation, handle string) error {
+	if handle == "" {
+		return nil
+	}
+	// The deleter is shown the handle first, so that at least one of the two sees the other.
+	c.states.SetHandle(plan.Claim.UID, handle)
+	doomed, err := c.awaitDeletion(ctx, plan, provisioning.Volume{Handle: handle})
+
+	switch {
+	case err != nil:
+		err = fmt.Errorf("read whether volume %q is being deleted: %w", handle, err)
+	case doomed != "", call.Overlaps(handle):
+		c.claims.AddAfter(plan.Claim.UID, overlapRetry)
+		err = fmt.Errorf("the driver returned volume %q while it may have been deleting it, so the request is repeated afterwards", handle)
+	case c.wasRemovedDuringCall(plan, handle) && c.nameMayCollide(plan): // Another process may have made that call.
+		err = fmt.Errorf("volume %q was deleted with another PersistentVolume during the call, so the request is repeated", handle)
+	}
+	return outcome.With(outcome.Background, err)
+}
+
+// awaitDeletion returns the name of a volume that has the data of v and may be being deleted, or "".
+// It doesn't block, but has the claim queued when that deletion may be over.
+func (c *Checker) awaitDeletion(ctx context.Context, plan *provisioning.Plan, v provisioning.Volume) (string, error) {
+	inherited, err := c.inheritedDeletions(ctx, plan, v)
+	if err != nil {
+		return "", err
+	}
+
+	doomed, until := c.deletions.Await(plan.Claim.UID, v, inherited, c.claims.Add)
+	if doomed != "" {
+		c.claims.AddAfter(plan.Claim.UID, time.Until(until))
+	}
+	return doomed, nil
+}
+
+// inheritedDeletions returns the volumes with the directory or the handle of v for which an earlier
+// process may have called DeleteVolume, so recently that the driver could still be at it.
+func (c *Checker) inheritedDeletions(ctx context.Context, plan *provisioning.Plan, v provisioning.Volume) ([]provisioning.Volume, error) {
+	if !c.deletions.MayInherit() || !c.mayBeReused(plan, v) {
+		return nil, nil
+	}
+
+	released, err := c.reader.CurrentReleasedSharing(ctx, v)
+	due := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
+		hasSameData := other.Handle == v.Handle || other.Directory.Same(v.Directory)
+		return other.Delayed || !c.reader.Settings.OursPV(other.PV) || !hasSameData
+	})
+	if err != nil || len(due) == 0 {
+		return nil, err
+	}
+
+	sharing, err := c.reader.CurrentSharing(ctx, v)
+	// Only the last volume of a directory calls the driver. The others hand it over, and hold back no claim.
+	return slices.DeleteFunc(due, func(doomed provisioning.Volume) bool { return !guard.IsLast(doomed, sharing) }), err
+}
+
+// mayBeReused reports whether anything suggests that another PersistentVolume has the data of v. After
+// a takeover, finding that one can take a list of all, which an ordinary claim must not wait for.
+func (c *Checker) mayBeReused(plan *provisioning.Plan, v provisioning.Volume) bool {
+	if v.Directory.Known || v.Handle == "" {
+		return v.Directory.Known
+	}
+	return len(c.reader.PVsByHandle(v.Handle)) > 0 || provisioning.MayBeOlder(plan.Request, v.Handle)
+}
+
+func eventAwaitsDeletion(v provisioning.Volume, doomed string) provisioning.Event {
+	shared := "handle"
+	if v.Directory.Known {
+		shared = "directory"
+	}
+
+	var details string
+	if doomed != v.Name { // The claim's own unusable volume has no PersistentVolume to explain.
+		details = ". For details, run: " + hint.Plugin("explain pv/"+doomed)
+	}
+	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForDeletion", Message: fmt.Sprintf(
+		"Waiting until the driver has deleted an earlier volume with the same %s%s", shared, details)}
+}

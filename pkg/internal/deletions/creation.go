@@ -1,0 +1,47 @@
+package deletions
+
+import (
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Creation is a running CreateVolume call. Its handle is unknown until it returns, so it has to learn
+// of every deletion that ends meanwhile.
+type Creation struct {
+	tracker *Tracker
+	claim   types.UID
+	began   time.Time
+	// overlapped has the handles of the DeleteVolume calls that have ended since. tracker.mu guards it.
+	overlapped []string
+}
+
+// BeginCreation must precede the CreateVolume call of a claim. The caller must call End.
+func BeginCreation(t *Tracker, claim types.UID) *Creation {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := &Creation{tracker: t, claim: claim, began: time.Now()}
+	put(&t.creations, claim, c)
+	return c
+}
+
+// Overlaps reports whether the driver may have worked on a deletion of the volume since the creation
+// began. It misses a call that is still running, so ask Tracker.Await first.
+func (c *Creation) Overlaps(handle string) bool {
+	c.tracker.mu.Lock()
+	defer c.tracker.mu.Unlock()
+	for _, d := range c.tracker.deletions {
+		if d.volume.Handle == handle && d.isUnsettled(c.began) {
+			return true
+		}
+	}
+	return slices.Contains(c.overlapped, handle)
+}
+
+// End stops collecting deletions.
+func (c *Creation) End() {
+	c.tracker.mu.Lock()
+	defer c.tracker.mu.Unlock()
+	delete(c.tracker.creations, c.claim)
+}
