@@ -172,5 +172,5 @@ func (r *Reader) CheckVolumeUnused(ctx context.Context, v provisioning.Volume) e
 	if err != nil {
 		return err
 	}
-	return provisioning.CheckUnused(v, sharing)
+	return provisioning.CheckUnused(v, append(sharing, r.Sharing(v)...)) // The cache may be newer by now.
 }

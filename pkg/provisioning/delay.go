@@ -112,6 +112,6 @@ func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
 			d, undelete)}
 	}
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
-		"Delete delay: %s. Deleting the PersistentVolume would keep the volume, because the finalizer cannot be added without "+
-			"permission to patch persistentvolumes. To get the data back, run: %s", d, undelete)}
+		"Delete delay: %s. Deleting the PersistentVolume would keep the volume, because the finalizer cannot be added. "+
+			"To get the data back, run: %s", d, undelete)}
 }

@@ -52,7 +52,7 @@ var otherFaults = []fault{
 	}},
 	// It calls DeleteVolume without the mark, so another process can rebind the volume.
 	{"DeletionNotMarked", []suite{{e2e, "^TestDelayEndsWhileAnotherProcessRebinds$"}, rebindStories}, []shortcut{
-		{"pkg/controllers/deleter", "markDeletion", "nil"},
+		{"pkg/controllers/deleter", "markDeletion", "judged.pv, nil"},
 	}},
 	// It rebinds a volume that is older than its namespace.
 	{"ReboundToAnotherTenant", []suite{{e2e, "^TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain$"}, rebindStories}, []shortcut{

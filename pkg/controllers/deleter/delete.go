@@ -3,6 +3,8 @@ package deleter
 import (
 	"context"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -34,19 +36,35 @@ func (c *Controller) callIfConfirmed(ctx context.Context, in *intent) (next loop
 	defer func() { c.deletions.End(in.pv.UID, call.sent, call.err) }()
 
 	live := c.judgeLive(in.objects)
-	if live.Action == guard.Delete && live.facts.NeedsMark() {
-		if err := c.markDeletion(ctx, in.objects); err != nil {
-			return c.handleVolumeError(ctx, in.pv, err), false
-		}
-		live = c.judgeLive(in.objects) // The caches may have learned of an obstacle during that request.
+	if live.Action != guard.Delete {
+		return c.spareVolume(ctx, in, live), false
 	}
 
-	if live.Action == guard.Delete {
-		call.err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
-		call.sent = deletions.WasSent(call.err)
-		return loop.Done(), true
+	pv := in.objects.pv
+	if live.facts.NeedsMark() {
+		var err error
+		pv, err = c.markDeletion(ctx, in.objects)
+		if err != nil {
+			return c.handleVolumeError(ctx, in.pv, err), false
+		}
 	}
-	return c.spareVolume(ctx, in, live), false
+	cacheHasMark := c.awaitMark(ctx, pv)
+	if !cacheHasMark {
+		return c.wait(ctx, in.pv, cacheLags), false
+	}
+	if !c.cachesStillPermit(in.pv) { // The next attempt starts from what they show now.
+		return loop.RequeueAfter(0), false
+	}
+
+	call.err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
+	call.sent = deletions.WasSent(call.err)
+	return loop.Done(), true
+}
+
+// cachesStillPermit gives the caches the last word, because they can be newer than the live objects by now.
+func (c *Controller) cachesStillPermit(planned *corev1.PersistentVolume) bool {
+	pv := c.reader.CachedPV(planned)
+	return c.sameDeletion(planned, pv) && c.judgeCached(c.reader.VolumeOf(pv)).Action == guard.Delete
 }
 
 // spareVolume handles every pair of verdicts other than Delete and Delete. No case deletes the volume.

@@ -1,6 +1,6 @@
 // Package deleter deletes the volume of each released PersistentVolume (PV) once, and then the PV.
-// Package guard decides whether a volume may be deleted. It is asked twice, first about the caches
-// and then about live objects, and the driver is called only if both verdicts are Delete.
+// Package guard decides whether a volume may be deleted. It is asked about the caches, about live
+// objects, and about the caches again. The driver is called only if every verdict is Delete.
 //
 // # An ordinary deletion
 //

@@ -2,37 +2,102 @@ package deleter
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvpatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
+// markPatience is how long a worker waits for the cache to show a mark. After that, its live objects
+// are too old, and the watch's event starts a new attempt.
+const markPatience = 2 * time.Second
+
+// cacheLags is the wait for that event.
+var cacheLags = judgement{
+	Verdict: guard.Verdict{
+		Action:        guard.AwaitSidecar,
+		MayBeDeleting: true,
+		Cause: errors.New("the deletion waits until the sidecar's watch of PersistentVolumes has caught up, " +
+			"because a new PersistentVolume might use the volume"),
+	},
+	live: true,
+}
+
 // markDeletion says in the judged version of a PersistentVolume that its volume is about to be deleted, so that no
 // process gives it to a claim from now on. The error is errOtherVersion if one may have done so already.
-func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) error {
+// It returns the newest known version, which lacks the mark if a webhook has removed that.
+func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*corev1.PersistentVolume, error) {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	err := shared.PatchPV(ctx, c.client, judged.pv.Name, rebind.MarkPatch(judged.pv))
-	// Rebinding needs the right that is missing, so no claim gets the volume either. An admission policy may refuse only
-	// the mark, which is harmless as long as the class does not rebind.
-	goesUnmarked := apierrors.IsForbidden(err) || (apierr.Refused(err) && !rebind.Enabled(judged.class))
+	marked, err := pvpatch.Apply(ctx, c.client, judged.pv.Name, rebind.MarkPatch(judged.pv))
 	switch {
 	case err == nil:
-		return nil
+		return marked, nil
 	case apierrors.IsConflict(err):
-		return errOtherVersion
+		return nil, errOtherVersion
 	case apierrors.IsNotFound(err), ctx.Err() != nil:
-		return errChanged
-	case goesUnmarked:
-		klog.FromContext(ctx).V(2).Info("Deleting the volume without marking its PersistentVolume", "reason", err.Error())
-		return nil
+		return nil, errChanged
+	}
+
+	// Without the permission, no claim can get the volume either. But an admission policy may refuse
+	// only the mark, also with a 403, and that is harmless only if the class does not rebind.
+	lacksPermission := pvpatch.LacksPermission(ctx, c.pvAccess, err)
+	isHarmless := apierr.Refused(err) && !rebind.Enabled(judged.class)
+	if !lacksPermission && !isHarmless {
+		return nil, fmt.Errorf("record that the deletion begins: %w", err)
+	}
+	klog.FromContext(ctx).V(2).Info("Deleting the volume without marking its PersistentVolume", "reason", err.Error())
+	return judged.pv, nil
+}
+
+// awaitMark waits briefly until the cache has reached the mark of live, if that has one, and reports
+// whether it has. The cache then has every older PersistentVolume too, so a lagging watch can't hide
+// one that has imported the volume during its delay.
+func (c *Controller) awaitMark(ctx context.Context, live *corev1.PersistentVolume) bool {
+	if !rebind.DeletionBegun(live) {
+		return true
+	}
+	changed := make(chan struct{}, 1)
+	c.states.update(live.UID, live.Name, func(s *state) { s.changed = changed })
+	defer c.states.update(live.UID, live.Name, func(s *state) { s.changed = nil })
+
+	ctx, cancel := context.WithTimeout(ctx, markPatience)
+	defer cancel()
+	for isBeforeMark(c.reader.CachedPV(live), live) {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// isBeforeMark reports whether cached, which is nil if it is gone, is older than the mark.
+func isBeforeMark(cached, marked *corev1.PersistentVolume) bool {
+	if cached == nil || rebind.DeletionBegun(cached) {
+		return false
+	}
+	// Another controller may have removed the mark again.
+	order, err := resourceversion.CompareResourceVersion(cached.ResourceVersion, marked.ResourceVersion)
+	return err != nil || order < 0
+}
+
+// notifyWorker wakes the worker that is in awaitMark for the PersistentVolume, if there is one.
+func (c *Controller) notifyWorker(pv types.UID) {
+	select {
+	case c.states.get(pv).changed <- struct{}{}:
 	default:
-		return fmt.Errorf("record that the deletion begins: %w", err)
 	}
 }

@@ -2,12 +2,15 @@ package deleter
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/watch"
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -16,6 +19,7 @@ import (
 
 var (
 	errConflict = apierrors.NewConflict(pvResource.GroupResource(), "pv", errors.New("it has changed"))
+	errWebhook  = apierrors.NewForbidden(pvResource.GroupResource(), "pv", errors.New("a webhook denied the request"))
 	errPolicy   = apierrors.NewBadRequest("a policy allows no new annotations")
 )
 
@@ -53,9 +57,10 @@ func TestNoDeletionWhileTheMarkCannotBeWritten(t *testing.T) {
 		err   error
 		warns bool
 	}{
-		"a conflict":    {errConflict, false},
-		"a policy":      {errPolicy, true},
-		"another error": {errors.New("no connection"), true},
+		"a conflict":      {errConflict, false},
+		"a policy":        {errPolicy, true},
+		"a webhook's 403": {errWebhook, true},
+		"another error":   {errors.New("no connection"), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -102,4 +107,130 @@ func TestHandOverRemovesOnlyTheVersionThatWasJudged(t *testing.T) {
 		}
 		w.wantEvents(0)
 	})
+}
+
+func delayingClass(delay string) *storagev1.StorageClass {
+	return fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, delay).Obj()
+}
+
+func TestMissingPermissionForTheMarkStopsNoDeletion(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.deny("patch")
+		w.add(fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnRebind, "true").Obj(), released("pv").Class("c").Obj())
+		w.start()
+		w.wantCalls(1)
+	})
+}
+
+func TestRefusedDelayAnnotationBlamesNoPermission(t *testing.T) {
+	t.Parallel()
+	for name, err := range map[string]error{"403": errWebhook, "400": errPolicy} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.refuse("patch", "persistentvolumes", err)
+				w.add(delayingClass("1h"), released("pv").Class("c").Obj())
+				w.start()
+				w.pass(time.Minute)
+
+				w.wantEvents(1, "Delete delay", err.Error())
+				w.wantEvents(0, "permission")
+			})
+		})
+	}
+}
+
+// onMark lets react respond to the patch with the mark. apply sends that to the API server.
+func (w *world) onMark(react func(apply func() runtime.Object) (response runtime.Object)) {
+	w.client.PrependReactor("patch", "persistentvolumes", func(action clienttesting.Action) (bool, runtime.Object, error) {
+		if !strings.Contains(string(action.(clienttesting.PatchAction).GetPatch()), wellknown.AnnDeletionBegun) {
+			return false, nil, nil
+		}
+		response := react(func() runtime.Object {
+			_, marked, err := w.client.React(action)
+			w.check(err)
+			return marked
+		})
+		return true, response, nil
+	})
+}
+
+func TestCachesHaveTheLastWordAfterTheMark(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		change    func(*corev1.PersistentVolume)
+		wantCalls int
+	}{
+		"Retain": {func(pv *corev1.PersistentVolume) {
+			pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+		}, 0},
+		"no claimRef":         {func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef = nil }, 0},
+		"the mark is removed": {func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnDeletionBegun) }, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.onMark(func(apply func() runtime.Object) runtime.Object {
+					marked := apply()
+					pv := w.pv("pv")
+					tc.change(pv)
+					w.check(w.client.Tracker().Update(pvResource, pv, ""))
+
+					w.client.Unlock() // The clientset's lock would stop the simulated clock.
+					defer w.client.Lock()
+					time.Sleep(time.Millisecond)
+					return marked
+				})
+				w.add(delayingClass("1s"), released("pv").Class("c").Obj())
+				w.start()
+				w.pass(time.Minute)
+				w.wantCalls(tc.wantCalls)
+			})
+		})
+	}
+}
+
+func TestWebhookThatRemovesTheMarkStopsNoDeletion(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.onMark(func(func() runtime.Object) runtime.Object { return w.pv("pv") })
+		w.add(delayingClass("1s"), released("pv").Class("c").Obj())
+		w.start()
+		w.pass(time.Second)
+		w.wantCalls(1)
+	})
+}
+
+func TestMarkedDeletionWaitsForALaggingWatch(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		lag                   time.Duration
+		isImported            bool
+		wantCalls, wantEvents int
+	}{
+		"a short lag":                {lag: time.Second, wantCalls: 1},
+		"a long lag":                 {lag: 10 * time.Minute, wantCalls: 1, wantEvents: 1},
+		"a short one hides the twin": {lag: time.Second, isImported: true},
+		"a long one hides the twin":  {lag: 10 * time.Minute, isImported: true, wantEvents: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				events := watch.NewRaceFreeFake()
+				w.client.PrependWatchReactor("persistentvolumes", clienttesting.DefaultWatchReactor(events, nil))
+				w.add(delayingClass("1m"), released("pv").Handle("disk").Class("c").Obj())
+				w.start()
+				if tc.isImported {
+					w.add(fixture.PV("static").Driver(driverName).Handle("disk").Policy(corev1.PersistentVolumeReclaimRetain).Obj())
+				}
+				w.pass(time.Minute + tc.lag)
+				w.wantCalls(0)
+
+				if tc.isImported {
+					events.Add(w.pv("static"))
+				}
+				events.Modify(w.pv("pv"))
+				w.pass(0)
+				w.wantCalls(tc.wantCalls)
+				w.wantPV("pv", false)
+				w.wantEvents(tc.wantEvents, "has caught up")
+			})
+		})
+	}
 }

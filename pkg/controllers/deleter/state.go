@@ -21,6 +21,8 @@ type state struct {
 	// backingOff is set while the next attempt waits for its backoff.
 	backingOff bool
 	wakeUps    wakeUps
+	// changed gets a signal at each change of the cached PV; nil unless a worker waits for one.
+	changed chan struct{}
 	release
 
 	// unclaimedVersion is the resource version that the cached PV had when a node found its PVC gone.

@@ -24,6 +24,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 	isResync := old == now
 	if !isResync {
+		c.notifyWorker(cmp.Or(now, old).UID)
 		c.queueWaitingFor(cmp.Or(now, old).UID)
 	}
 	if now == nil {

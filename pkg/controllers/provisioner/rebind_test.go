@@ -434,6 +434,7 @@ func TestRebindWithoutARightHasAWayOut(t *testing.T) {
 		t.Run(right, func(t *testing.T) {
 			withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
 				w.answerWith(apierrors.NewForbidden(corev1.Resource("any"), "", errors.New("no")), right)
+				w.api.denied = map[string]bool{"patch": right == "patch persistentvolumes"}
 				w.apply(returning().For(driverName))
 				w.wantGiven("nothing")
 				w.wantFailure(right, "rebind=false")
@@ -442,6 +443,15 @@ func TestRebindWithoutARightHasAWayOut(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRebindBlamesNoPermissionForAWebhook(t *testing.T) {
+	withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
+		w.answerWith(apierrors.NewForbidden(corev1.Resource("any"), "", errors.New("a webhook says no")), "patch persistentvolumes")
+		w.apply(returning().For(driverName))
+		w.wantFailure("a webhook says no", "rebind=false")
+		w.wantTold(0, "permission")
+	})
 }
 
 func TestRebindIsRepeatedAfterAnError(t *testing.T) {

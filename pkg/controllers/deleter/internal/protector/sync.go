@@ -7,11 +7,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
@@ -82,24 +82,32 @@ func (p *Protector) protectDelayed(
 		missing.delay = delay.InHours(wait.Value)
 	}
 	isAnnotated := missing.delay == "" || isSameDelay(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay)
+
+	var err error
 	if !hasFinalizer || !isAnnotated || missing.directory != "" {
-		var err error
 		next, err = p.changeFinalizer(ctx, pv, volume.AddFinalizer, missing)
 		switch {
 		case err == nil:
 			hasFinalizer, isAnnotated = true, true
-		case !apierrors.IsForbidden(err) && !errors.Is(err, cluster.ErrNotGranted):
+		case !apierr.Refused(err) && !errors.Is(err, cluster.ErrNotGranted):
 			return next
 		}
 	}
 	if wait.Err != nil { // The deleter has warned.
 		return next
 	}
+
 	event := provisioning.EventDelayed(pv.Name, wait, hasFinalizer)
 	event.Message = undo.Caution(pv, p.reader.Unreachable) + event.Message
 	if !isAnnotated {
 		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
-			"the delay cannot be recorded in the PersistentVolume without permission to patch it"
+			"the delay cannot be recorded in the PersistentVolume"
+	}
+	switch {
+	case errors.Is(err, cluster.ErrNotGranted):
+		event.Message += ". The sidecar needs permission to patch persistentvolumes"
+	case err != nil: // RBAC allows the request, so an admission policy has refused it.
+		event.Message += ". The API server returned: " + err.Error()
 	}
 	p.announceDelay(ctx, pv, wait, event)
 	return next

@@ -16,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvpatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -150,9 +151,11 @@ func (r *Rebinder) bindEarlier(ctx context.Context, claim *corev1.PersistentVolu
 	if mayHaveArrived := !apierr.Refused(err) && !apierrors.IsConflict(err); mayHaveArrived {
 		r.memory.update(claim.UID, func(w *watchedClaim) { w.given = pv })
 	}
-	switch {
-	case apierrors.IsForbidden(err):
+	switch lacksPermission := pvpatch.LacksPermission(ctx, r.pvAccess, err); {
+	case lacksPermission:
 		return r.rebindFailed(ctx, claim, errNoPatchRight(claim, pv, err))
+	case apierrors.IsForbidden(err):
+		return r.rebindFailed(ctx, claim, errPatchRejected(claim, pv, err))
 	case err != nil:
 		return r.rebindFailed(ctx, claim, err)
 	}
@@ -273,6 +276,11 @@ func errNoNamespaceRight(f rebind.Facts, err error) error {
 func errNoPatchRight(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) error {
 	return fmt.Errorf("the sidecar needs permission to patch persistentvolumes. Without it, the PVC cannot get its earlier volume %s. "+
 		"%s. %s. The API server returned: %w", pv.Name, printsRights, rebind.FreshVolumeAdvice(claim), err)
+}
+
+func errPatchRejected(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) error {
+	return fmt.Errorf("the PVC cannot get its earlier volume %s while the API server rejects the change of its claimRef. "+
+		"%s. The API server returned: %w", pv.Name, rebind.FreshVolumeAdvice(claim), err)
 }
 
 func eventAwaitsVolume(cause error) provisioning.Event {

@@ -5,6 +5,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
@@ -15,12 +16,13 @@ import (
 
 // Rebinder gives claims their earlier volumes. Safe for concurrent use.
 type Rebinder struct {
-	reader  *lookup.Reader
-	waiting WaitingClaims // nil if the informers don't implement it
-	events  *events.Recorder
-	states  *claimstate.Table
-	claims  *loop.Loop[types.UID]
-	metrics Metrics
+	reader   *lookup.Reader
+	pvAccess *cluster.Access
+	waiting  WaitingClaims // nil if the informers don't implement it
+	events   *events.Recorder
+	states   *claimstate.Table
+	claims   *loop.Loop[types.UID]
+	metrics  Metrics
 
 	memory memory
 }
@@ -37,12 +39,13 @@ func New(
 	parts *shared.Parts, waiting WaitingClaims, states *claimstate.Table, claims *loop.Loop[types.UID], metrics Metrics,
 ) *Rebinder {
 	return &Rebinder{
-		reader:  parts.Reader,
-		waiting: waiting,
-		events:  parts.Events,
-		states:  states,
-		claims:  claims,
-		metrics: metrics,
+		reader:   parts.Reader,
+		pvAccess: parts.PVAccess,
+		waiting:  waiting,
+		events:   parts.Events,
+		states:   states,
+		claims:   claims,
+		metrics:  metrics,
 	}
 }
 
