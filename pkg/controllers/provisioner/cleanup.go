@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -97,7 +98,23 @@ func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.
 	if wouldBeDeleted && leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase {
 		return c.sharing.KeepUnlessSaved(ctx, s)
 	}
+
+	// The next claim of this name would gain nothing from an empty volume, and some drivers remove one
+	// by themselves if it was never bound.
+	if rebind.Enabled(c.cache.Class(s.Plan.Class.Name)) && isEmpty(s) {
+		s.PV = rebind.WithOptOut(s.PV)
+	}
 	return c.createPV(ctx, p, s, provisioning.Orphaned)
+}
+
+// isEmpty reports whether the volume of an orphaned operation is known to have no data.
+func isEmpty(s provisioning.Unsaved) bool {
+	return !mayHoldData(s) && s.Plan.Request.GetVolumeContentSource() == nil
+}
+
+// mayHoldData reports whether somebody may have written to the volume, although it has no PersistentVolume.
+func mayHoldData(s provisioning.Unsaved) bool {
+	return s.Progress.Unattended || leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase
 }
 
 // keepUnusable ends the operation without deleting its volume.

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -467,6 +468,53 @@ func TestRebindIsRepeatedAfterAnError(t *testing.T) {
 				w.api.failing(nil)
 				w.pass(10 * time.Second)
 				w.wantGiven("old")
+			})
+		})
+	}
+}
+
+func TestRebindSkipsAnEmptyVolumeThatWasNeverBound(t *testing.T) {
+	t.Parallel()
+	retaining := rebindingClass().Parameter("path", olderPath).Policy(corev1.PersistentVolumeReclaimRetain)
+	for name, tc := range map[string]struct {
+		class        *fixture.ClassBuilder
+		response     answer
+		isClone      bool
+		downtime     time.Duration
+		wantExcluded bool
+	}{
+		"empty":                     {class: rebindingClass(), wantExcluded: true},
+		"the class does not rebind": {class: plainClass().UID("class-1")},
+		"a clone":                   {class: rebindingClass(), isClone: true},
+		"unattended":                {class: rebindingClass(), downtime: time.Hour},
+		"it may be older":           {class: retaining, response: olderVolume},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.put(tc.class.Obj())
+				w.origin("source")
+				w.driver.answers(away, tc.response)
+				if tc.isClone {
+					w.clone("c", "source")
+				} else {
+					w.claim("c")
+				}
+				w.pass(0)
+
+				w.die()
+				w.remove(w.live("c"))
+				w.pass(tc.downtime)
+				w.start()
+				w.pass(time.Minute)
+
+				pv := w.pv(pvOfC)
+				if got := rebind.Excluded(pv); got != tc.wantExcluded {
+					t.Errorf("the volume is excluded: %t", got)
+				}
+				pv.Spec.ClaimRef.UID = "another"
+				if rebind.Excluded(pv) {
+					t.Error("the volume stays excluded after it was given to another claim")
+				}
 			})
 		})
 	}

@@ -7,7 +7,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -54,8 +53,7 @@ func mustRereadClaim(p *pass, s provisioning.Unsaved) bool {
 	// The cache of a new leader may not have the claim yet.
 	mayBeMissing := !p.caughtUp && p.cached == nil
 	// If the cache shows a claim that is gone, the volume is deleted as soon as it is saved.
-	mayHoldData := s.Progress.Unattended || leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase
-	return mayBeMissing || mayHoldData
+	return mayBeMissing || mayHoldData(s)
 }
 
 // trySave saves the PersistentVolume, unless its volume may be somebody else's.

@@ -2,6 +2,7 @@ package rebind
 
 import (
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
@@ -47,6 +48,15 @@ func OptOutPatch(pv *corev1.PersistentVolume) Patch {
 	return annotate(pv, map[string]*string{
 		wellknown.AnnRebind: new(Never), wellknown.AnnRebindCopiedFor: new(string(pv.Spec.ClaimRef.UID)),
 	})
+}
+
+// WithOptOut returns a copy of pv that has the annotations of OptOutPatch.
+func WithOptOut(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
+	excluded := pv.DeepCopy()
+	for key, value := range OptOutPatch(pv).Metadata.Annotations {
+		metav1.SetMetaDataAnnotation(&excluded.ObjectMeta, key, *value)
+	}
+	return excluded
 }
 
 // StaleOptOutPatch removes what OptOutPatch has written, so that a later opt-out of a user counts. It returns false
