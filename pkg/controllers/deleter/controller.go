@@ -59,9 +59,10 @@ type Controller struct {
 	// claimReads are the reads of the PVCs of twins, by namespace and name.
 	claimReads sharedread.Group[*corev1.PersistentVolumeClaim]
 
-	states  *states
-	holders guard.Holders
-	queue   *loop.Loop[string] // names of PersistentVolumes to delete
+	states      *states
+	unprotected *unprotectedPVs
+	holders     guard.Holders
+	queue       *loop.Loop[string] // names of PersistentVolumes to delete
 }
 
 // New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run
@@ -83,6 +84,7 @@ func New(cfg Config) (*Controller, error) {
 		provisioner:  provisionerOf(cfg),
 		events:       cfg.Events,
 		states:       newStates(),
+		unprotected:  newUnprotectedPVs(),
 		informers:    cfg.Informers,
 		pvAccess:     cfg.PVAccess,
 		driver:       cfg.Driver,
@@ -151,6 +153,9 @@ func (c *Controller) Run(stop, work context.Context) error {
 	<-stop.Done()
 	c.finishRemovals(work)
 	workers.Wait()
+	for _, name := range c.unprotected.vanishedNames() { // No later process would know of them.
+		c.reportVanished(work, name)
+	}
 	c.logUnfinished(work)
 	return nil
 }

@@ -22,6 +22,7 @@ func (c *Controller) deleteVolume(ctx context.Context, in *intent) loop.Result {
 	}
 
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeDeleted })
+	c.unprotected.settle(pv.UID)
 	c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
 	return c.removeDeleted(ctx, pv, in.began)
 }

@@ -21,6 +21,7 @@
 //     The PV is then removed without a call. live_twins.go reads the twins from the API server.
 //   - mark.go: a recreated PVC could get the volume back, so the PV is marked before the call.
 //   - retry.go: a request or the call has failed.
+//   - vanished.go: a PV without the finalizer is removed before its volume, which is then reported.
 //   - stop.go: the process stops between the call and the removal of the PV.
 //
 // # Reused directories and handles

@@ -17,6 +17,7 @@ import (
 
 // sync deletes the volume of the PersistentVolume with that name, once, and then the PersistentVolume.
 func (c *Controller) sync(ctx context.Context, name string) loop.Result {
+	c.reportVanished(ctx, name)
 	pv := c.cache.PV(name)
 	if pv == nil {
 		return loop.Done()

@@ -65,6 +65,7 @@ func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.Persist
 			fmt.Errorf("the volume is kept, and the PersistentVolume cannot be removed yet: %w", err))
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })
+	c.unprotected.settle(pv.UID)
 	return loop.Done()
 }
 

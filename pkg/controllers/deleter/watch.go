@@ -18,6 +18,7 @@ import (
 // onPV queues a PersistentVolume of this driver that has to be deleted or changed, and those that wait for it. In node
 // deployment it skips volumes of other nodes.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
+	c.followUnprotected(old, now)
 	retainedBefore := old != nil && guard.Retains(old)
 	if now != nil && guard.Retains(now) && !retainedBefore {
 		c.onRetained(now)

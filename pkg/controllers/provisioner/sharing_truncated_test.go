@@ -255,3 +255,21 @@ func TestPausedClaimLeavesTimeForTheDeletionOfItsVolume(t *testing.T) {
 		}
 	})
 }
+
+// The first call has created the volume, and the driver names the content source only in that response.
+func TestRepeatedCopyWithoutItsSourceIsReported(t *testing.T) {
+	inWorld(t, withTemplate, func(_ *testing.T, w *world) {
+		w.origin("source")
+		w.driver.answers(timedOut, answer{edit: func(v *csi.Volume) {
+			v.VolumeId = "opaque"
+			v.ContentSource = nil
+		}})
+		w.clone("c", "source")
+		w.pass(time.Minute)
+
+		w.deletes(0, false)
+		w.reports(provisioning.ReportShared, 1)
+		w.wantTold(1, "content source missing", "recreate the PVC")
+		w.wantTold(0, "--volume-name-template")
+	})
+}

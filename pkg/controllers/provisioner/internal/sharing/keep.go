@@ -62,7 +62,14 @@ func (c *Checker) KeepUnusable(
 	warning := unusableWarning(leftover, holder)
 	switch fate {
 	case guard.KeepTruncated:
-		return c.withholdTruncated(plan, holder.pvName, warning, standing), nil
+		// Without a holder, an unanswered call of this operation has probably created the volume.
+		if leftover.Operation.Progress.Open && !holder.certain {
+			report = c.reportKept(leftover)
+		}
+		blamesTruncation := report == nil || c.HasEarlierName(plan)
+		if blamesTruncation {
+			return c.withholdTruncated(plan, holder.pvName, warning, standing), report
+		}
 	case guard.KeepOlder, guard.KeepReused:
 		// This is usual if a claim is deleted and immediately recreated with a larger size.
 		if c.wasRemovedDuringCall(plan, leftover.Handle) {
@@ -70,8 +77,7 @@ func (c *Checker) KeepUnusable(
 			return withhold(fmt.Errorf(format, leftover.Flaw, leftover.Handle)), nil
 		}
 		if !holder.certain {
-			report = new(c.machine.LookFor(plan, provisioning.ReportShared, leftover.Explain()))
-			report.Event.Secondary = true // The Warning is what explains why the claim is Pending.
+			report = c.reportKept(leftover)
 		}
 	case guard.KeepImported, guard.Erase:
 	}
@@ -80,6 +86,12 @@ func (c *Checker) KeepUnusable(
 		return withhold(warning), nil
 	}
 	return c.withholdAndPause(plan, holder.pvName, warning), report
+}
+
+func (c *Checker) reportKept(leftover guard.Leftover) *provisioning.Report {
+	report := c.machine.LookFor(leftover.Operation.Plan, provisioning.ReportShared, leftover.Explain())
+	report.Event.Secondary = true // The Warning is what explains why the claim is Pending.
+	return &report
 }
 
 // unusableWarning tells the owner of a claim why it can't have the volume, and what to do.
@@ -92,7 +104,7 @@ func unusableWarning(leftover guard.Leftover, holder dataHolder) error {
 	var advice string
 	switch leftover.Judge() {
 	case guard.KeepTruncated:
-		advice = "delete it in the storage system only if nobody needs that"
+		advice = "recreate the PVC to request a volume with another name, and delete this one in the storage system only if nobody needs its data"
 	case guard.KeepImported:
 		advice = "recreate the PVC with that capacity, or expand the volume in the storage system"
 	case guard.KeepOlder, guard.KeepReused, guard.Erase:
