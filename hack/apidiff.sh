@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
 # The last release. verify.sh reads this line too.
-baseline=a720eb37a7cd72be7bf8b97bf5484fdf38523104
+baseline=311c330d93bb7b4a12a207c24c5ba67225101c4c
 
 if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; in a shallow clone, run 'git fetch --unshallow', or else see RELEASING.md"
