@@ -75,7 +75,7 @@ func (f ClaimFacts) announced(event *corev1.Event) (Wait, bool) {
 		return w, true
 	}
 	deletion, pending := f.Deletion(match[1])
-	w.Cause = "it gets the directory of PersistentVolume " + match[1] + ", and is waiting for the deletion of that volume"
+	w.Cause = "it gets the directory or handle of PersistentVolume " + match[1] + ", and is waiting for the deletion of that volume"
 	if deletion.Level >= Failing {
 		w.Level, w.Cause, w.HeldBy = Blocked, w.Cause+", which is stuck: "+deletion.Cause, match[1]
 	}
