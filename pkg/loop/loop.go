@@ -10,6 +10,8 @@ import (
 
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/probe"
 )
 
 // Process processes a key. It is never called concurrently for the same key. Its context is the work context of Run;
@@ -166,16 +168,15 @@ func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], w
 	logger := klog.LoggerWithValues(klog.FromContext(work), "key", t.key)
 	waited := time.Since(t.queued)
 	var called atomic.Bool
-	ctx := context.WithValue(klog.NewContext(work, logger), observerKey{}, func(err error) {
+	ctx := context.WithValue(klog.NewContext(work, logger), observerKey{}, func(err error, mayProbe bool) {
 		if !called.Swap(true) && l.cfg.Waited != nil {
 			l.cfg.Waited(t.flow.Class, waited)
 		}
-		if err != nil {
-			l.retries.callFailed(t.key, t.flow.Class, causeOf(err))
-			return
-		}
-		l.wake(l.retries.callSucceeded(t.key, t.flow.Class))
+		l.noteCall(t, err, mayProbe)
 	})
+	if wasWoken && l.retries.hasProbedSinceCall(t.key) {
+		ctx = probe.Woken(ctx)
+	}
 
 	result := Requeue()
 	GuardFunc(ctx, l.cfg.Name, func() { result = process(ctx, t.key) })
@@ -185,6 +186,22 @@ func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], w
 		l.wake(l.retries.passOn(t.key))
 	}
 	l.schedule(t.key, result)
+}
+
+// noteCall remembers a failed call, or wakes the keys that may succeed like this one.
+func (l *Loop[K]) noteCall(t *ticket[K], err error, mayProbe bool) {
+	if err != nil {
+		l.retries.callFailed(t.key, t.flow.Class, causeOf(err))
+		if mayProbe {
+			l.retries.offerProbe(t.key)
+		}
+		return
+	}
+
+	if mayProbe {
+		l.wake(l.retries.chooseProbes(t.key, t.flow.Class, l.flowOf))
+	}
+	l.wake(l.retries.callSucceeded(t.key, t.flow.Class))
 }
 
 // schedule queues the key as the result says.
@@ -222,8 +239,8 @@ type observerKey struct{}
 // When a key succeeds after a failure, the keys of its class that failed with the same code and returned Requeue or
 // RequeueBusy are retried early: gradually, and each at most once in its current delay.
 func ObserveCall(ctx context.Context, err error) {
-	if observe, ok := ctx.Value(observerKey{}).(func(error)); ok {
-		observe(err)
+	if observe, ok := ctx.Value(observerKey{}).(func(error, bool)); ok {
+		observe(err, probe.IsAllowed(ctx))
 	}
 }
 

@@ -58,6 +58,9 @@ type failure[K comparable] struct {
 	connection int
 	// wokenAfterReconnect is set if the key has been woken since that call, and the driver had reconnected by then.
 	wokenAfterReconnect bool
+	// probes is the count of the backend at that call.
+	probes int
+	probe  probeState
 }
 
 type phase int
@@ -76,6 +79,9 @@ type backend[K comparable] struct {
 	// drivers answer Aborted at once while an earlier call hangs.
 	stalled  bool
 	sleepers map[cause]*fifo[K]
+	// wantsProbe is true from a new failure until the next probe, and probes counts those.
+	wantsProbe map[cause]bool
+	probes     int
 }
 
 // wakeUp is a key to queue, and when.
@@ -119,7 +125,7 @@ func (r *retries[K]) callFailed(key K, class string, why cause) {
 	defer r.mu.Unlock()
 	b := r.backends[class]
 	if b == nil {
-		b = &backend[K]{class: class, sleepers: map[cause]*fifo[K]{}}
+		b = &backend[K]{class: class, sleepers: map[cause]*fifo[K]{}, wantsProbe: map[cause]bool{}}
 		r.backends[class] = b
 	}
 	b.failures++ // before forgetCall, which drops a backend without failures
@@ -127,6 +133,7 @@ func (r *retries[K]) callFailed(key K, class string, why cause) {
 	f := r.failureOf(key)
 	r.forgetCall(key, f)
 	f.backend, f.cause, f.connection = b, why, r.connection
+	f.probes = b.probes
 }
 
 // callSucceeded returns the keys to wake: some of those that have failed like this one.

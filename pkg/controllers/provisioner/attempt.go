@@ -78,6 +78,7 @@ func (c *Controller) prepare(
 	secret, err := c.readSecret(ctx, plan)
 	// The secret comes first, so that a claim without one does not hold its source.
 	if err != nil {
+		c.causes.AwaitSecret(plan, nil, err)
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
 	} else if err = c.sources.Protect(ctx, plan, asRead, outstanding); err != nil {
 		err = provisioning.WithReason(provisioning.ReasonSource, err)

@@ -160,11 +160,12 @@ func (c *Controller) newFeatures(cfg Config) (err error) {
 	c.pauses = infeasible.New(cfg.Parts, c.states, c.claims)
 	c.sharing = sharing.New(cfg.Parts, c.states, c.claims, c.deletions, c.machine)
 	c.causes = causes.New(causes.Config{
-		Reader:    cfg.Reader,
-		Snapshots: cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
-		Client:    cfg.Background,
-		Waits:     func(claim types.UID) bool { return !c.states.IsBoundOrDeleted(claim) },
-		Wake:      c.claims.Add,
+		Reader:       cfg.Reader,
+		Snapshots:    cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
+		Client:       cfg.Background,
+		Waits:        func(claim types.UID) bool { return !c.states.IsBoundOrDeleted(claim) },
+		FailingSince: c.metrics.failing.since,
+		Wake:         c.claims.Add,
 	})
 
 	waiting, _ := cfg.Informers.(rebinder.WaitingClaims)

@@ -10,7 +10,9 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/probe"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -47,7 +49,7 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return provisioning.Failed{Err: err}
 	}
 
-	loop.ObserveCall(ctx, err)
+	c.observeCall(ctx, p, err)
 	if err != nil {
 		return failedCall(call, c.withSourcePlace(plan, call.Outcome, err))
 	}
@@ -57,6 +59,17 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return failedCall(call, err)
 	}
 	return c.acceptVolume(ctx, p, call, resp)
+}
+
+// observeCall tells the queue how the driver has responded, so that it can retry other claims early.
+func (c *Controller) observeCall(ctx context.Context, p *pass, err error) {
+	// A copy can fail because of its source, and nobody is waiting for an orphan.
+	isTypical := p.operation().Plan.Request.GetVolumeContentSource() == nil && !claimstate.IsBoundOrDeleted(p.cached)
+	wantsFewerCalls := c.retryStart > backoff.DefaultStart || c.retryMax > backoff.DefaultMax
+	if isTypical && !wantsFewerCalls {
+		ctx = probe.Allow(ctx)
+	}
+	loop.ObserveCall(ctx, err)
 }
 
 // acceptVolume checks the volume that the driver has returned, and builds its PersistentVolume.
@@ -114,6 +127,7 @@ func (c *Controller) createFailed(ctx context.Context, p *pass, result provision
 		if in.Call == nil && p.operation().Recorded && errors.Is(in.Err, outcome.ErrPostponed) {
 			return provisioning.Withdrawn{} // The leader lease is lost, and the next leader has the record.
 		}
+		c.causes.AwaitSecret(p.operation().Plan, p.secret, nil)
 		in.Claim = p.claim
 		in.Deleted = claimstate.IsBoundOrDeleted(p.cached)
 		in.SecretVersion = secretVersion

@@ -44,7 +44,7 @@
 //   - causes (pkg/internal/causes): an object that the request needs is missing.
 //
 // config.go, controller.go and store.go are the wiring, internal/claimstate holds the states, and peers.go
-// answers other controllers. log.go and the metrics files only observe.
+// answers other controllers. log.go and the metrics files observe, and metrics_failing.go also knows whom a repair wakes.
 //
 // # What queues a claim
 //
@@ -52,9 +52,10 @@
 //
 //   - An informer: the claim or the StorageClass that it waits for changes, or its PersistentVolume appears during an open
 //     operation or disappears before the claim is bound.
-//   - Package loop: its backoff or a requested delay ends, or a claim of its class that had failed alike succeeds.
+//   - Package loop: its backoff or a requested delay ends, or a claim of its class succeeds, either after failing alike
+//     or at its first call (pkg/internal/probe).
 //   - The driver reconnects. That wakes only a few failing claims, to spare a driver that keeps crashing.
-//   - Package causes finds the missing topology, data source, ReferenceGrant or VolumeAttributesClass.
+//   - Package causes finds the missing topology, data source, ReferenceGrant or VolumeAttributesClass, or a changed Secret.
 //   - Its operation is recovered, lost or forgotten, is ended by the deleter or the queue of unsaved PersistentVolumes,
 //     or must end because too many are orphaned.
 //   - The lock of its volume is released, or its data source has room for another call.

@@ -1,6 +1,7 @@
 package provisioner
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"time"
@@ -16,8 +17,8 @@ import (
 // the other keeps failing, but one whose pod is gone gets no further attempt that could end its failure.
 const rescheduledFor = 5 * time.Minute
 
-// failing has the claims whose last attempt has failed, for gauges. A claim that never fails has no entry. Safe for
-// concurrent use.
+// failing has the claims whose last attempt has failed, for gauges and for waking them after a repair.
+// A claim that never fails has no entry. Safe for concurrent use.
 type failing struct {
 	claim func(types.UID) *corev1.PersistentVolumeClaim
 	state func(types.UID) provisioning.State
@@ -29,7 +30,7 @@ type failing struct {
 
 type failure struct {
 	class, node string
-	at          time.Time
+	first, at   time.Time
 	unsaved     bool // the volume exists, and its PersistentVolume was refused
 }
 
@@ -43,7 +44,10 @@ func (f *failing) add(claim *corev1.PersistentVolumeClaim, reason provisioning.F
 		f.prune()
 	}
 	f.byUID[claim.UID] = failure{
-		class: volume.ClassName(claim), node: volume.SelectedNode(claim), at: time.Now(),
+		class:   volume.ClassName(claim),
+		node:    volume.SelectedNode(claim),
+		first:   cmp.Or(f.byUID[claim.UID].first, time.Now()),
+		at:      time.Now(),
 		unsaved: reason == provisioning.ReasonNotSaved,
 	}
 }
@@ -52,6 +56,25 @@ func (f *failing) remove(claim types.UID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.byUID, claim)
+}
+
+// since returns when the claim began to fail; zero if it doesn't.
+func (f *failing) since(claim types.UID) time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.byUID[claim].first
+}
+
+// claimsOf returns the failing claims of a class.
+func (f *failing) claimsOf(class string) (claims []types.UID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for uid, last := range f.byUID {
+		if last.class == class && !f.hasEnded(uid, last) {
+			claims = append(claims, uid)
+		}
+	}
+	return claims
 }
 
 // classes returns the class of each claim that fails to get a volume or, with unsaved, its PersistentVolume.

@@ -44,8 +44,9 @@ type moment struct {
 type scripted struct {
 	mu      sync.Mutex
 	begin   time.Time
-	script  []answer // of CreateVolume
-	deletes []answer // of DeleteVolume
+	script  []answer          // of CreateVolume
+	byName  map[string]answer // of CreateVolume, for each call with that name
+	deletes []answer          // of DeleteVolume
 	creates []moment
 	deleted []moment
 	volumes map[string]bool // name → exists
@@ -133,7 +134,7 @@ func (d *scripted) next(script *[]answer, fill func(*moment), record *[]moment) 
 	fill(&m)
 	*record = append(*record, m)
 	if len(*script) == 0 {
-		return answer{}
+		return d.byName[m.name]
 	}
 	next := (*script)[0]
 	*script = (*script)[1:]

@@ -3,9 +3,11 @@ package provisioner
 import (
 	"context"
 	"errors"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
@@ -128,7 +130,15 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 	if old != nil && old.ResourceVersion == now.ResourceVersion {
 		return
 	}
-	for _, uid := range c.states.Where(func(s provisioning.State) bool { return waitsForClass(s, now) }) {
+
+	waiting := c.states.Where(func(s provisioning.State) bool { return waitsForClass(s, now) })
+	// A final error leaves no state. Mere updates don't count for such a claim, because a controller
+	// might change the annotations of the class constantly.
+	if isRecreated := old == nil || old.UID != now.UID; isRecreated {
+		hasState := func(claim types.UID) bool { return c.states.Get(claim) != nil }
+		waiting = append(waiting, slices.DeleteFunc(c.metrics.failing.claimsOf(now.Name), hasState)...)
+	}
+	for _, uid := range waiting {
 		c.claims.Add(uid)
 	}
 }

@@ -24,3 +24,9 @@ const maxPause = 5 * time.Minute
 
 // Pause returns the pause after an infeasible request, given the longest delay of other retries.
 func Pause(retryMax time.Duration) time.Duration { return min(retryMax, maxPause) }
+
+// These are the defaults of --retry-interval-start and --retry-interval-max.
+const (
+	DefaultStart = time.Second
+	DefaultMax   = 5 * time.Minute
+)

@@ -33,10 +33,12 @@ type Config struct {
 	Reader *lookup.Reader
 	// Snapshots reads snapshots. Its rate limit paces the polls, and should not be that of provisioning.
 	Snapshots snapclientset.Interface
-	// Client reads VolumeAttributesClasses. The same holds for its rate limit.
+	// Client reads VolumeAttributesClasses and Secrets. The same holds for its rate limit.
 	Client kubernetes.Interface
 	// Waits reports whether a claim still waits for a volume. Others are forgotten.
 	Waits func(claim types.UID) bool
+	// FailingSince returns when a claim began to fail; zero if it doesn't.
+	FailingSince func(claim types.UID) time.Time
 	// Wake queues a claim.
 	Wake func(claim types.UID)
 }
@@ -51,22 +53,26 @@ type CachedTopologies interface {
 type Waker struct {
 	cfg Config
 	// Causes in the caches have their own poller, so that they never wait for a request.
-	cached, snapshots, attributes *poller
+	cached, snapshots, attributes, secrets *poller
 }
 
 // New returns a Waker. It wakes no claim before Run.
 func New(cfg Config) *Waker {
 	return &Waker{
-		cfg: cfg, cached: newPoller(cfg, cachePace), snapshots: newPoller(cfg, requestPace), attributes: newPoller(cfg, requestPace),
+		cfg:        cfg,
+		cached:     newPoller(cfg, cachePace),
+		snapshots:  newPoller(cfg, requestPace),
+		attributes: newPoller(cfg, requestPace),
+		secrets:    newSecretPoller(cfg),
 	}
 }
 
 // Run polls until ctx ends.
 func (w *Waker) Run(ctx context.Context) {
 	var running sync.WaitGroup
-	running.Go(func() { loop.Restart(ctx, "causes", w.cached.run) })
-	running.Go(func() { loop.Restart(ctx, "causes", w.snapshots.run) })
-	running.Go(func() { loop.Restart(ctx, "causes", w.attributes.run) })
+	for _, p := range []*poller{w.cached, w.snapshots, w.attributes, w.secrets} {
+		running.Go(func() { loop.Restart(ctx, "causes", p.run) })
+	}
 	running.Wait()
 }
 

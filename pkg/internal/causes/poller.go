@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
@@ -21,6 +22,8 @@ type pace struct {
 	pause time.Duration
 	// old is the shortest time between two polls of an old cause.
 	old time.Duration
+	// newest, if not zero, limits a round to that many causes: those that have last gained a claim.
+	newest int
 }
 
 var (
@@ -35,6 +38,9 @@ type key struct {
 	grantee string
 	// These identify a topology requirement; class alone a VolumeAttributesClass.
 	node, class, classVersion string
+	// secret is expected to get other data than that with the digest.
+	secret corev1.SecretReference
+	digest secretDigest
 }
 
 // cause is a condition with the claims that wait for it.
@@ -64,7 +70,7 @@ func newPoller(cfg Config, pace pace) *poller {
 	}
 }
 
-// await wakes the claim once, when ready returns true. The claim must not wait for another cause.
+// await wakes the claim once, when ready returns true. That replaces what the claim has waited for.
 func (p *poller) await(claim types.UID, k key, ready func(context.Context) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,6 +79,11 @@ func (p *poller) await(claim types.UID, k key, ready func(context.Context) bool)
 		c = &cause{ready: ready, claims: sets.New[types.UID](), since: time.Now()}
 		p.causes[k] = c
 	}
+	if p.pace.newest > 0 && !c.claims.Has(claim) {
+		c.since = time.Now()
+	}
+
+	p.forgetLocked(claim)
 	c.claims.Insert(claim)
 	p.byClaim[claim] = c
 	p.requestRound()
@@ -146,6 +157,9 @@ func (p *poller) beginRound(now time.Time) []*cause {
 		p.requestRound()
 	}
 	slices.SortFunc(due, func(a, b *cause) int { return b.since.Compare(a.since) })
+	if p.pace.newest > 0 {
+		return due[:min(len(due), p.pace.newest)]
+	}
 	return due
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
 // Work configures concurrency, timeouts and retries.
@@ -33,9 +34,9 @@ func (w *Work) addFlags(fs *pflag.FlagSet) {
 		"Timeout for CreateVolume from a snapshot. 0 means --timeout.")
 	fs.DurationVar(&w.Timeouts.Clone, "clone-timeout", 0, "Timeout for CreateVolume for a clone. 0 means --timeout.")
 	fs.DurationVar(&w.Timeouts.Delete, "delete-timeout", 0, "Timeout for DeleteVolume. 0 means --timeout.")
-	fs.DurationVar(&w.RetryStart, "retry-interval-start", time.Second,
+	fs.DurationVar(&w.RetryStart, "retry-interval-start", backoff.DefaultStart,
 		"Initial backoff after a failure. It doubles with each consecutive failure.")
-	fs.DurationVar(&w.RetryMax, "retry-interval-max", 5*time.Minute, "Maximum backoff after a failure.")
+	fs.DurationVar(&w.RetryMax, "retry-interval-max", backoff.DefaultMax, "Maximum backoff after a failure.")
 	countVar(fs, &w.Workers, "worker-threads", 100,
 		"Concurrent workers for PVCs and, separately, for PersistentVolumes. 0 disables both.")
 	countVar(fs, &w.CreateWorkers, "create-threads", 0, "Concurrent workers for PVCs. 0 means --worker-threads.")

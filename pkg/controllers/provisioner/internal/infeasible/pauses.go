@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/probe"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -49,17 +50,18 @@ const metadataPause = 10 * time.Second
 func (p *Pauses) StillBlocked(
 	ctx context.Context, s provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (blocked bool, next loop.Result) {
-	if class == nil || !time.Now().Before(p.endOfPause(s, claim.UID)) {
+	remaining := time.Until(p.endOfPause(s, claim.UID))
+	if class == nil || remaining <= 0 {
 		return false, loop.Done()
 	}
 
-	// A restarted driver may accept the request. Only the claims that the queue has woken try that,
-	// or each restart would cost a call for every paused claim.
-	driverRestarted := p.claims.WokenAfterReconnect(claim.UID)
+	// A driver that has restarted, or has served a new claim, may accept the request. Only the claims
+	// that the queue has woken try that, or each restart would cost a call for every paused claim.
+	mayBeRepaired := p.claims.WokenAfterReconnect(claim.UID) || probe.IsWoken(ctx)
 	requestChanged := !claimstate.SameClassVersion(class, s.Plan.Class) || !claimstate.SameRequest(claim, s.Plan.Claim)
 	holder := p.states.HolderFor(claim.UID)
 	holderIsGone := holder != "" && p.reader.Cache.PV(holder) == nil
-	if driverRestarted || requestChanged || holderIsGone {
+	if mayBeRepaired || requestChanged || holderIsGone {
 		return false, loop.Done()
 	}
 
@@ -77,6 +79,9 @@ func (p *Pauses) StillBlocked(
 		left := min(pause, metadataPause) - time.Since(refused)
 		return left > 0, loop.RequeueAfter(left)
 	}
+
+	// The backoff alone could end just before the pause does, and would then last a second time.
+	p.claims.AddAfter(claim.UID, remaining)
 	return true, loop.Requeue()
 }
 

@@ -1,0 +1,90 @@
+package loop
+
+import (
+	"time"
+
+	"google.golang.org/grpc/codes"
+)
+
+// This file retries a failing key early when a new key of its class succeeds; see package probe.
+
+// minProbeGain is how much earlier than its next retry a probe must be to be worth a call.
+const minProbeGain = 30 * time.Second
+
+// probeState says whether a failing key can be a probe. Each is one at most once, because a hopeless
+// key would otherwise be retried for as long as others succeed.
+type probeState int
+
+const (
+	probeUnsuitable probeState = iota
+	probeAvailable
+	probeSpent
+)
+
+// offerProbe follows callFailed for a key that can be a probe. Only a new failure asks for one.
+func (r *retries[K]) offerProbe(key K) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := r.keys[key]
+	if f == nil || f.backend == nil || f.probe == probeSpent {
+		return
+	}
+	if f.cause.connectionLost { // The call may have crashed the driver, and could do so again.
+		return
+	}
+
+	_, isKnownCause := f.backend.wantsProbe[f.cause]
+	if f.probe == probeUnsuitable || !isKnownCause {
+		f.backend.wantsProbe[f.cause] = true
+	}
+	f.probe = probeAvailable
+}
+
+// chooseProbes precedes callSucceeded. If that was the key's first call, it returns one key of the
+// class to wake for each cause that wants a probe.
+func (r *retries[K]) chooseProbes(key K, class string, flowOf func(K) Flow) (wakeUps []wakeUp[K]) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	b := r.backends[class]
+	isRetry := r.keys[key] != nil && r.keys[key].backend != nil
+	if b == nil || isRetry {
+		return nil
+	}
+
+	now := time.Now()
+	for why, sleepers := range b.sleepers {
+		if !b.wantsProbe[why] {
+			continue
+		}
+		for candidate := range sleepers.all {
+			f := r.keys[candidate]
+			if !f.isWorthProbing(now) || flowOf(candidate).Background {
+				continue
+			}
+
+			sleepers.remove(candidate)
+			f.phase = woken
+			f.probe = probeSpent
+			b.wantsProbe[why] = false
+			b.probes++
+			wakeUps = append(wakeUps, wakeUp[K]{candidate, f.earliest})
+			break
+		}
+	}
+	return wakeUps
+}
+
+func (f *failure[K]) isWorthProbing(now time.Time) bool {
+	// After InvalidArgument a claim pauses, so the end of its delay may not bring a call.
+	isPaused := f.cause.code == codes.InvalidArgument
+	callsLate := isPaused || f.due.Sub(now) > minProbeGain
+	return f.probe == probeAvailable && callsLate
+}
+
+// hasProbedSinceCall reports whether the class of the key has had a probe since its last call.
+func (r *retries[K]) hasProbedSinceCall(key K) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := r.keys[key]
+	return f != nil && f.backend != nil && f.probes != f.backend.probes
+}
