@@ -81,8 +81,10 @@ func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time
 	matches := func(about subject) bool { return about.claim == claim && (volume == "" || about.volume == volume) }
 	switch e := s.entries[claim]; {
 	case !s.discovery.done:
-		answered := s.discovery.askAgain(now)
-		return later(answered, s.discovery.failure.deadline(since, now, maxWait))
+		// The deletion doesn't wait for this search. Under a role without Leases, each of its retries
+		// would look as if a record held it.
+		s.discovery.askAgain(now)
+		return s.discovery.failure.deadline(since, now, maxWait)
 	case e != nil && matches(e.subject):
 		return now.Add(maxWait)
 	}

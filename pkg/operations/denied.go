@@ -34,7 +34,7 @@ func (d *discovery) pauseIfDenied(err error, now time.Time) bool {
 }
 
 // askAgain starts a search if the last refusal is older than it could be without the pause. It returns
-// until when the caller waits for that search, which wakes it; zero if there is none.
+// until when a claim waits for that search, which wakes it; zero if there is none.
 func (d *discovery) askAgain(now time.Time) time.Time {
 	if !d.failure.paused || now.Sub(d.failure.last) < retryMax {
 		return time.Time{}

@@ -2,7 +2,6 @@ package operations
 
 import (
 	"maps"
-	"slices"
 	"testing"
 	"time"
 )
@@ -45,15 +44,13 @@ func TestWorkWithoutRoleWaitsForOneSearch(t *testing.T) {
 		}
 
 		pass(2 * time.Minute)
-		if p.Ended("deleted") {
-			t.Error("the deletion relies on an old refusal")
+		a.counts()
+		if !p.Ended("deleted") {
+			t.Error("the deletion waits for the search")
 		}
 		pass(2 * time.Millisecond)
-		if !slices.Contains(p.changed(), "deleted") {
-			t.Error("the deletion isn't woken")
-		}
-		if !p.Ended("deleted") {
-			t.Error("the deletion still waits after a new refusal")
+		if lists := a.counts()["list"]; lists != 1 {
+			t.Errorf("%d searches for a deletion, want one", lists)
 		}
 	})
 }
