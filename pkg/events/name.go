@@ -32,7 +32,7 @@ func eventName(event *corev1.Event, detail string) string {
 // high so that the events of external-provisioner and of earlier releases sort before ours.
 func rankOf(reason string) string {
 	switch {
-	case reason == "Provisioning":
+	case reason == reasonProvisioning:
 		return "dd"
 	case isSuccess(reason):
 		return "ff"

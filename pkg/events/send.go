@@ -28,6 +28,8 @@ const (
 	// reasonSucceeded is that of the last event of a claim. The correlator would keep a kilobyte for each, and push out
 	// the events that do repeat.
 	reasonSucceeded = "ProvisioningSucceeded"
+	// reasonProvisioning is that of the event with which each attempt begins.
+	reasonProvisioning = "Provisioning"
 )
 
 // sender turns an event into requests to the API server. It may be used concurrently.

@@ -122,7 +122,7 @@ func (w *Writer) work(ctx context.Context, queue workqueue.TypedRateLimitingInte
 		if shutDown || ctx.Err() != nil {
 			return
 		}
-		if err := w.writeOldest(ctx, queue, key); !isOutage(err) {
+		if err := w.takeTurn(ctx, queue, key); !isOutage(err) {
 			failures = 0
 			continue
 		}
@@ -134,25 +134,35 @@ func (w *Writer) work(ctx context.Context, queue workqueue.TypedRateLimitingInte
 	}
 }
 
-// writeOldest makes one attempt for the oldest event of an object, and queues the object again if it has events left.
-func (w *Writer) writeOldest(
+// takeTurn makes one attempt for the oldest event of an object, and queues the object again if it has events left.
+func (w *Writer) takeTurn(
 	ctx context.Context, queue workqueue.TypedRateLimitingInterface[objectKey], key objectKey,
 ) error {
 	defer queue.Done(key)
-	p := w.backlog.oldest(key)
-	err := loop.Guard(ctx, "events", func() error { return w.sender.write(ctx, p) })
-	if !isOutage(err) {
-		w.responses.Add(1)
+	for {
+		p := w.backlog.oldest(key)
+		err := loop.Guard(ctx, "events", func() error { return w.sender.write(ctx, p) })
+		if !isOutage(err) {
+			w.responses.Add(1)
+		}
+		if err != nil && (ctx.Err() != nil || w.shouldRetry(p, err)) {
+			queue.AddRateLimited(key)
+			return err
+		}
+
+		queue.Forget(key)
+		left := w.backlog.removeOldest(key)
+		if left == 0 {
+			return err
+		}
+		// The result of a claim's first attempt shares this turn. In a mass failure, it would otherwise
+		// wait until every other claim has been told that its attempt has begun.
+		resultFollows := err == nil && p.isFirst && p.event.Reason == reasonProvisioning
+		if !resultFollows {
+			queue.Add(key)
+			return err
+		}
 	}
-	if err != nil && (ctx.Err() != nil || w.shouldRetry(p, err)) {
-		queue.AddRateLimited(key)
-		return err
-	}
-	queue.Forget(key)
-	if left := w.backlog.removeOldest(key); left > 0 {
-		queue.Add(key)
-	}
-	return err
 }
 
 // shouldRetry counts and logs a failed attempt. It counts only if the API server has responded to it, or to another one

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -542,6 +543,30 @@ func TestEventMessagesAreTruncated(t *testing.T) {
 			if len(message) > text.MaxEventBytes || !utf8.ValidString(message) || (message != "patch" && !cutInMiddle) {
 				b.Errorf("%d bytes: %.40q", len(message), message)
 			}
+		}
+	})
+}
+
+func TestResultSharesTheTurnOfTheFirstAttempt(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		client := fake.NewClientset()
+		requests := &written{}
+		client.PrependReactor("*", "events", requests.react)
+		ctx, _ := logged(t)
+		events := NewWriter(ctx, client)
+		for i := range 10 * workers {
+			claim := eventClaim(fmt.Sprint("c", i))
+			events.Recorder("driver").Event(claim, corev1.EventTypeNormal, "Provisioning", "begun")
+			events.Recorder("driver").Event(claim, corev1.EventTypeWarning, "ProvisioningFailed", "failed")
+		}
+
+		go func() { _ = events.Run(ctx) }() // Flush reports the events that are left.
+		if err := events.Flush(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if before := slices.Index(requests.got(), "create failed"); before < 1 || before > workers {
+			t.Errorf("%d events precede the first Warning, want at most one for each worker", before)
 		}
 	})
 }
