@@ -8,9 +8,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
@@ -77,5 +79,17 @@ func TestConflictOnDelete(t *testing.T) {
 		w.pass(time.Minute)
 		w.wantCalls(1)
 		w.wantPV("pv", false)
+	})
+}
+
+func TestRefusedRemovalOfTheFinalizerGetsAWarning(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.refuse("patch", "persistentvolumes", errWebhook)
+		pv := released("pv").Policy(retain).Obj()
+		pv.Finalizers = []string{wellknown.FinalizerPV}
+		pv.DeletionTimestamp = new(metav1.Now())
+		w.add(pv)
+		w.start()
+		w.wantEvents(1, "Warning VolumeFailedDelete", "finalizer", "webhook")
 	})
 }

@@ -42,8 +42,9 @@ type release struct {
 	waitingSince time.Time
 	// awaitedRetries counts the retries since a claim began to wait for the deletion.
 	awaitedRetries int
-	// reportedWait is the message of the last event about a wait.
+	// reportedWait is the message of the last event about a wait, and reportedAt its time.
 	reportedWait string
+	reportedAt   time.Time
 }
 
 // standing is how the gauges count a released PersistentVolume.

@@ -21,6 +21,8 @@ const (
 	quietWait = 5 * time.Second
 	// pollInterval is how often such a deletion looks in the caches whether that work has ended.
 	pollInterval = time.Second
+	// remindEvery is how often the event of a wait that needs a repair is repeated. Events expire after an hour.
+	remindEvery = 30 * time.Minute
 )
 
 // lockHeld is the wait for the lock of the volume, whose release queues the PersistentVolume.
@@ -105,7 +107,7 @@ func (c *Controller) hasChangedInCache(uid types.UID, before []*guard.Twin) bool
 	})
 }
 
-// reportWait says what the deletion waits for, unless it has said the same before.
+// reportWait says what the deletion waits for, unless it has said the same before and no reminder is due.
 func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume, j judgement) {
 	v := j.Verdict
 	if v.InOwnDelay() && j.facts.Postponement > 0 {
@@ -122,11 +124,20 @@ func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume
 	case v.Action == guard.AwaitSidecar && c.isShortWait(pv):
 		return
 	}
-	var isNew bool
-	c.states.update(pv.UID, pv.Name, func(s *state) { isNew, s.reportedWait = s.reportedWait != event.Message, event.Message })
-	if isNew {
+
+	s := c.states.get(pv.UID)
+	needsRepair := v.Action == guard.AwaitCluster || v.Failing
+	isReminderDue := needsRepair && time.Since(s.reportedAt) >= remindEvery
+	if s.reportedWait != event.Message || isReminderDue {
+		s = c.states.update(pv.UID, pv.Name, func(s *state) {
+			s.reportedWait = event.Message
+			s.reportedAt = time.Now()
+		})
 		c.events.Record(pv, event)
 		klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
+	}
+	if needsRepair { // The backoff may be longer.
+		c.queue.AddAfter(pv.Name, time.Until(s.reportedAt.Add(remindEvery)))
 	}
 }
 

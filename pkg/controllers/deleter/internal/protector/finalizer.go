@@ -11,6 +11,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -51,6 +52,9 @@ func (p *Protector) changeFinalizer(
 		return loop.Requeue(), err
 	case err != nil:
 		logger.Error(err, "Cannot change the finalizer, trying again")
+		if deleted && apierr.Answered(err) { // Nothing else would tell why the PV stays Terminating.
+			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
+		}
 		return loop.Requeue(), err
 	}
 	if p.states.get(pv.UID).finalizerDenied {
