@@ -133,6 +133,8 @@ type entry struct {
 	renewAfter time.Duration
 	// confirmedAt is when the Lease was last known to have the operation, from a write or a read.
 	confirmedAt time.Time
+	// encoded is the latest operation that fits into a Lease; nil for none.
+	encoded *encoding
 	// tooLarge is why the latest request cannot be recorded.
 	tooLarge error
 	since    time.Time
@@ -216,7 +218,7 @@ func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
 // put sets the operation of a claim. The first request of an operation replaces no other.
 func (s *Store) put(op Operation, first bool) (e *entry, added bool) {
 	op.Driver, op.Node = s.cfg.Driver, s.cfg.Node
-	text, err := Encode(op, placeholderUID)
+	encoded, err := s.lastEncoding(op.Claim.UID).update(op)
 	s.mu.Lock()
 	defer s.unlock()
 	if e := s.entries[op.Claim.UID]; e != nil && first {
@@ -224,7 +226,8 @@ func (s *Store) put(op Operation, first bool) (e *entry, added bool) {
 	}
 	e = s.entryOf(&op)
 	if e.tooLarge = err; err == nil {
-		e.content = content{operation: text, status: statusOf(&op)}
+		e.encoded = encoded
+		e.content = content{operation: encoded.text, status: statusOf(&op)}
 	}
 	return e, first
 }

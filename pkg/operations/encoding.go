@@ -1,0 +1,41 @@
+package operations
+
+import (
+	"reflect"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// encoding is an operation with its text. Encoding the same request again would take almost half of
+// the CPU time of each retry. It is read-only.
+type encoding struct {
+	op   Operation
+	text string
+}
+
+// lastEncoding returns that of the claim's operation; nil for none.
+func (s *Store) lastEncoding(claim types.UID) *encoding {
+	s.mu.Lock()
+	defer s.unlock()
+	if e := s.entries[claim]; e != nil {
+		return e.encoded
+	}
+	return nil
+}
+
+// update returns the encoding of op, which is e itself if nothing has changed. e may be nil.
+func (e *encoding) update(op Operation) (*encoding, error) {
+	op.Progress = provisioning.Progress{} // It isn't part of the text.
+	// Requests are never modified, so one that is repeated needs no deep comparison.
+	if e != nil && e.op.Request == op.Request && reflect.DeepEqual(&e.op, &op) {
+		return e, nil
+	}
+
+	text, err := Encode(op, placeholderUID)
+	if err != nil {
+		return nil, err
+	}
+	return &encoding{op: op, text: text}, nil
+}
