@@ -62,11 +62,12 @@ func playOutage(code codes.Code, parameters map[string]string) func(context.Cont
 			return err
 		}
 		s.note("outage: length, s", ended.at.Sub(began.at).Seconds())
+		s.note("outage: writes", writesIn(ended.traffic))
 		s.note("outage: into etcd, MiB", mebibytes(ended.etcdBytes-began.etcdBytes))
 		s.note("outage: calls per claim", float64(ended.calls-began.calls)/float64(size))
 		s.note("outage: CPU per call, ms", ended.cpuPerCall(began))
 
-		return s.repair(ctx, calls, crowd, ended)
+		return errors.Join(s.repair(ctx, calls, crowd, ended), s.noteFirstWarnings(ctx, crowd, began.at))
 	}
 }
 
@@ -142,20 +143,28 @@ func (s *stage) measureWrites(ctx context.Context, calls *callLog) (meters, erro
 	}
 
 	seconds, traffic := to.at.Sub(from.at).Seconds(), since(from.traffic, to.traffic)
-	all, byResource := 0.0, map[string]float64{}
+	byResource := map[string]float64{}
 	for op, a := range traffic {
 		if op.isWrite() {
-			all += float64(a.Requests)
 			byResource[op.Resource] += float64(a.Requests)
 		}
 	}
-	s.note("last quarter: writes a second", all/seconds)
+	s.note("last quarter: writes a second", writesIn(traffic)/seconds)
 	s.note("last quarter: Lease writes a second", byResource["leases"]/seconds)
 	s.note("last quarter: event writes a second", byResource["events"]/seconds)
 	// Unless this is zero, the first events were still being written, and the rates will fall.
 	s.note("last quarter: new events a second", float64(traffic[operation{"create", "events"}].Requests)/seconds)
 	s.note("last quarter: into etcd, KiB a second", float64(to.etcdBytes-from.etcdBytes)/1024/seconds)
 	return to, nil
+}
+
+func writesIn(traffic map[operation]amount) (writes float64) {
+	for op, a := range traffic {
+		if op.isWrite() {
+			writes += float64(a.Requests)
+		}
+	}
+	return writes
 }
 
 // repair ends the outage, and measures until the last claim of the crowd has its volume.

@@ -102,7 +102,10 @@ func playBurst(ctx context.Context, s *stage, size int) error {
 	if err := s.warmUp(ctx, highLimits...); err != nil {
 		return err
 	}
-	return s.measure(ctx, crowdOf(size))
+	if err := s.measure(ctx, crowdOf(size)); err != nil {
+		return err
+	}
+	return s.awaitEvents(ctx)
 }
 
 // playHung measures a healthy class after the first calls for another one have run into their deadline.
