@@ -1,6 +1,7 @@
 package nodecleanup
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -485,4 +487,22 @@ func TestPanicOfACandidate(t *testing.T) {
 			s.Errorf("%d PersistentVolumes were deleted, want 1", got)
 		}
 	}, objects...)
+}
+
+func TestFinalizerIsRemovedWithUpdateIfPatchIsDenied(t *testing.T) {
+	pv := leftover(1, "lost")
+	pv.DeletionTimestamp = new(metav1.Now())
+	inScene(t, func(s *scene) {
+		s.fails("patch", "persistentvolumes", apierrors.NewForbidden(corev1.Resource("persistentvolumes"), pv.Name, errors.New("no rule")))
+		s.react("create", "selfsubjectaccessreviews", func(action clienttesting.Action) (bool, runtime.Object, error) {
+			review := action.(clienttesting.CreateAction).GetObject().(*authorizationv1.SelfSubjectAccessReview)
+			review.Status.Allowed = review.Spec.ResourceAttributes.Verb != "patch"
+			return true, review, nil
+		})
+		s.pass(2*defaultInterval + defaultVolumeGrace)
+
+		if got := s.count("update persistentvolumes"); got != 1 {
+			s.Errorf("%d updates, want one", got)
+		}
+	}, pv)
 }

@@ -32,6 +32,8 @@ type round struct {
 	now time.Time
 	// nodes is shared by all candidates. A new reader must confirm its result before each write.
 	nodes *nodeReader
+	// finalizers remembers a missing permission only for this round, so that the next one notices a grant.
+	finalizers *cluster.PVFinalizers
 	// writes is the number of objects of one kind that may still be written.
 	writes int
 }
@@ -41,6 +43,7 @@ type round struct {
 func (c *Controller) round(stop, work context.Context) {
 	defer c.histories.end()
 	r := &round{Controller: c, now: time.Now(), nodes: c.newNodeReader()}
+	r.finalizers = cluster.NewPVFinalizers(cluster.NewAccess(c.cfg.Client, cluster.PVResource(), metav1.NamespaceAll))
 	var failures loop.Failures
 	// The order is random, so that objects that cannot be written do not block the others.
 	r.writes = maxPerRound
@@ -152,18 +155,18 @@ func (r *round) pv(ctx context.Context, found releasedPV) error {
 }
 
 // removePV deletes a PersistentVolume without deleting its volume, and records an event.
-func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, seen time.Time) error {
-	volumes := c.cfg.Client.CoreV1().PersistentVolumes()
+func (r *round) removePV(ctx context.Context, pv *corev1.PersistentVolume, seen time.Time) error {
+	volumes := r.cfg.Client.CoreV1().PersistentVolumes()
 	live, err := volumes.Get(ctx, pv.Name, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil
 	case err != nil:
 		return fmt.Errorf("read PersistentVolume: %w", err)
-	case live.UID != pv.UID || !needsNode(live, c.names):
+	case live.UID != pv.UID || !needsNode(live, r.names):
 		return nil
 	}
-	if allowed, err := c.mayRemove(ctx, releasedPV{live, seen}); !allowed {
+	if allowed, err := r.mayRemove(ctx, releasedPV{live, seen}); !allowed {
 		return err
 	}
 	if live.DeletionTimestamp == nil {
@@ -173,12 +176,12 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 			return fmt.Errorf("delete PersistentVolume: %w", err)
 		}
 	}
-	c.cfg.Recorder.Eventf(pv, corev1.EventTypeWarning, reasonNodeGone,
-		"All nodes that can access this volume of driver %s are gone. The PersistentVolume is removed, but the data of volume %q is not deleted", c.cfg.Driver, handleOf(pv))
-	if err := cluster.PatchPVFinalizer(ctx, c.cfg.Client, cluster.FinalizerPatch{PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true}); err != nil {
+	r.cfg.Recorder.Eventf(pv, corev1.EventTypeWarning, reasonNodeGone,
+		"All nodes that can access this volume of driver %s are gone. The PersistentVolume is removed, but the data of volume %q is not deleted", r.cfg.Driver, handleOf(pv))
+	if err := r.finalizers.Write(ctx, r.cfg.Client, cluster.FinalizerPatch{PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true}); err != nil {
 		return err
 	}
-	klog.FromContext(ctx).V(2).Info("Removed the PersistentVolume of nodes that are gone")
+	klog.FromContext(ctx).Info("Removed the PersistentVolume of nodes that are gone")
 	return nil
 }
 
