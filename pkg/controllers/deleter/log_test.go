@@ -34,7 +34,7 @@ func TestLogSaysWhoseVolumeWasDeletedOrKept(t *testing.T) {
 	} {
 		t.Run(message, func(t *testing.T) {
 			inWorld(t, func(w *world) {
-				w.logger = new(ktesting.NewLogger(w, ktesting.NewConfig(ktesting.BufferLogs(true), ktesting.Verbosity(2))))
+				w.logger = new(ktesting.NewLogger(w, ktesting.NewConfig(ktesting.BufferLogs(true), ktesting.Verbosity(0))))
 				pv := inBucket("pv").Obj()
 				prepare(w, pv)
 				w.add(pv)

@@ -35,7 +35,7 @@ func (c *Controller) removeDeleted(ctx context.Context, pv *corev1.PersistentVol
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })
 	c.metrics.deleted(pv, time.Since(start))
-	klog.FromContext(ctx).V(2).Info("Deleted volume and PersistentVolume")
+	klog.FromContext(ctx).Info("Deleted volume and PersistentVolume")
 	return loop.Done()
 }
 

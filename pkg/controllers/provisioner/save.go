@@ -27,7 +27,7 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 		return c.saveFailed(ctx, s, in)
 	}
 
-	volumeLogger(ctx, s.PV.Name, s.Handle).V(2).Info("Saved PersistentVolume")
+	volumeLogger(ctx, s.PV.Name, s.Handle).Info("Saved PersistentVolume")
 	c.readClaim(p)
 	saved := c.saved(p, s)
 	saved.Orphaned = standing == provisioning.Orphaned

@@ -395,3 +395,16 @@ func TestFailedReadKeepsVolume(t *testing.T) {
 		})
 	}
 }
+
+func TestCreationIsLoggedAtTheDefaultVerbosity(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.verbosity = 0
+		w.restart()
+		w.claim("c")
+		w.pass(0)
+
+		if !w.inLog("Saved PersistentVolume", `PVC="default/c"`, "volumeHandle=") {
+			t.Error("the log doesn't say which volume the claim has got")
+		}
+	})
+}

@@ -83,6 +83,8 @@ type world struct {
 	started int
 	// silent discards the log of the instances that start from now on.
 	silent bool
+	// verbosity is that of their log otherwise.
+	verbosity int
 }
 
 // leaseNamespace is the namespace of the driver.
@@ -93,7 +95,7 @@ func inWorld(t *testing.T, edit func(*setup), test func(t *testing.T, w *world))
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, api: newAPIServer(), events: &recorder{}}
+		w := &world{T: t, api: newAPIServer(), events: &recorder{}, verbosity: 4}
 		w.driver = &scripted{begin: time.Now(), volumes: map[string]bool{}}
 		w.cfg = newSetup(w.api)
 		w.cfg.Driver, w.cfg.Recorder = w.driver, w.events
@@ -132,7 +134,7 @@ func (w *world) start() {
 	if w.c, w.deleter, err = build(cfg, w.api); err != nil {
 		w.Fatal(err)
 	}
-	w.logger = ktesting.NewLogger(w, ktesting.NewConfig(ktesting.Verbosity(4), ktesting.BufferLogs(true)))
+	w.logger = ktesting.NewLogger(w, ktesting.NewConfig(ktesting.Verbosity(w.verbosity), ktesting.BufferLogs(true)))
 	if w.silent {
 		w.logger = klog.Logger{}
 	}
