@@ -83,7 +83,7 @@ func TestDelayFollowsTheClass(t *testing.T) {
 		w.add(class, releasedAgo(released("pv").Class("c").Annotation(wellknown.AnnDeleteDelay, "30h"), 0))
 		w.start()
 		w.pass(day)
-		w.wantEvents(1, "Warning", "not a duration")
+		w.wantEvents(1+48, "Warning", "not a duration") // It is repeated every half hour.
 		w.wantGauges(0, 1)
 
 		class.Annotations[wellknown.AnnDeleteDelay] = "100h"
@@ -209,7 +209,7 @@ func TestRestoredClaimHoldsItsVolume(t *testing.T) {
 				w.wantEvents(1, "Normal VolumeDelete", "kubectl patch pv pv ")
 				w.pass(2 * day)
 				w.wantCalls(0)
-				w.wantEvents(1, "kubectl patch")
+				w.wantEvents(1+96, "kubectl patch") // It is repeated every half hour.
 				w.check(w.client.CoreV1().PersistentVolumeClaims("default").Delete(w.Context(), "pv", metav1.DeleteOptions{}))
 				w.pass(0)
 				w.wantCalls(1)

@@ -117,7 +117,7 @@ func TestWithdrawnMistakeDeletesNoWaitingVolume(t *testing.T) {
 		w.playDelay(noAnnotation)
 		w.pass(time.Hour)
 		w.wantCalls(0)
-		w.wantEvents(1, "Warning", `PersistentVolume pv is "72"`)
+		w.wantEvents(1+2, "Warning", `PersistentVolume pv is "72"`) // It is repeated every half hour.
 	})
 }
 
