@@ -66,7 +66,7 @@ func TestPauseBeginsAgainIfTheRestartDidNotHelp(t *testing.T) {
 		w.pass(10 * time.Second)
 		w.driver.reconnect()
 		w.pass(10 * time.Minute)
-		w.calls(0, 1, 10, 511)
+		w.calls(0, 1, 10, 310)
 	})
 }
 

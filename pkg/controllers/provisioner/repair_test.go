@@ -96,9 +96,8 @@ func TestRepairIsFollowedByACall(t *testing.T) {
 	}
 }
 
-// Without jitter, the backoff alone gives this many calls in a day: nine in 255 seconds, and then from
-// 511 seconds on one every five minutes.
-const callsInADay = 9 + (24*60*60-511)/300 + 1
+// callsInADay is what the backoff without jitter (296) and the resyncs (96) add up to.
+const callsInADay = 392
 
 func TestHopelessClaimGetsNoBlindRetries(t *testing.T) {
 	t.Parallel()
@@ -154,10 +153,11 @@ func TestWhichClaimsANewSuccessWakes(t *testing.T) {
 				} else {
 					w.claim("c")
 				}
-				w.pass(10*time.Minute + tc.wait)
+				w.pass(0)
 				if tc.isOrphan {
 					w.removeClaim(w.live("c"), false)
 				}
+				w.pass(10*time.Minute + tc.wait)
 
 				before := len(w.callsForC())
 				w.claim("new")

@@ -103,9 +103,9 @@ func TestSlowRetry(t *testing.T) {
 		meanwhile func(w *world) // at 4.5s
 		want      []int
 	}{
-		"the window is five minutes, looked at with back-off": {nil, func(*world) {}, []int{0, 511}},
-		"a longer --retry-interval-max does not extend it":    {withLongBackoff, func(*world) {}, []int{0, 511}},
-		"--retry-interval-max bounds the window":              {window, func(*world) {}, []int{0, 31}},
+		"the window is five minutes":                       {nil, func(*world) {}, []int{0, 300}},
+		"a longer --retry-interval-max does not extend it": {withLongBackoff, func(*world) {}, []int{0, 300}},
+		"--retry-interval-max bounds the window":           {window, func(*world) {}, []int{0, 30}},
 		"a change of the spec ends it at once": {window, func(w *world) {
 			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Spec.VolumeAttributesClassName = nil })
 		}, []int{0, 5}},
@@ -144,10 +144,10 @@ func TestSlowRetry(t *testing.T) {
 		}, []int{0, 7}},
 		"a label on the node or anything else does not": {window, func(w *world) {
 			w.put(fixture.Class("other").Provisioner(driverName).Obj())
-		}, []int{0, 31}},
-		"the phase of the claim does not, each look makes the next one later": {window, func(w *world) {
+		}, []int{0, 30}},
+		"the phase of the claim does not": {window, func(w *world) {
 			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Status.Phase = corev1.ClaimPending })
-		}, []int{0, 53}},
+		}, []int{0, 30}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(cfg *setup) {

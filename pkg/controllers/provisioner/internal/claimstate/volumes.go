@@ -179,8 +179,8 @@ func (t *Table) SavedFor(name types.NamespacedName) (names []string) {
 	return names
 }
 
-// SetHolder says which PersistentVolume has the volume that the driver has returned for the claim. That is kept while
-// the claim is Blocked.
+// SetHolder says which PersistentVolume has the volume that the driver has returned for the claim; empty for none.
+// That is kept while the claim is Blocked.
 func (t *Table) SetHolder(claim types.UID, pvName string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -199,6 +199,14 @@ func (t *Table) HolderFor(claim types.UID) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.volumes.holders[claim]
+}
+
+// IsWithheld reports whether SetHolder was called: the claim is Blocked although the driver has returned a volume.
+func (t *Table) IsWithheld(claim types.UID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, found := t.volumes.holders[claim]
+	return found
 }
 
 // NoteRemoved tells the running calls that a PersistentVolume has vanished, and returns the claims that wait for that.

@@ -81,7 +81,10 @@ func (p *Pauses) StillBlocked(
 	}
 
 	// The backoff alone could end just before the pause does, and would then last a second time.
-	p.claims.AddAfter(claim.UID, remaining)
+	// That is welcome only for a volume that is withheld, because each call repeats its report.
+	if !p.states.IsWithheld(claim.UID) {
+		p.claims.AddAfter(claim.UID, remaining)
+	}
 	return true, loop.Requeue()
 }
 

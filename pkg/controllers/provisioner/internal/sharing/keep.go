@@ -123,9 +123,7 @@ func withhold(cause error) provisioning.VolumeInUse {
 // withholdAndPause is withhold for a claim that pauses before it is retried. If holder names a
 // PersistentVolume, the pause ends as soon as that is gone.
 func (c *Checker) withholdAndPause(plan *provisioning.Plan, holder string, cause error) provisioning.VolumeInUse {
-	if holder != "" {
-		c.states.SetHolder(plan.Claim.UID, holder)
-	}
+	c.states.SetHolder(plan.Claim.UID, holder)
 	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, cause)}
 }
 
