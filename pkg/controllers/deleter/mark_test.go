@@ -220,7 +220,9 @@ func TestMarkedDeletionWaitsForALaggingWatch(t *testing.T) {
 					w.add(fixture.PV("static").Driver(driverName).Handle("disk").Policy(corev1.PersistentVolumeReclaimRetain).Obj())
 				}
 				w.pass(time.Minute + tc.lag)
-				w.wantCalls(0)
+				if calls := w.called(); len(calls) > 0 {
+					w.Fatalf("%v is deleted before the cache shows the mark", calls)
+				}
 
 				if tc.isImported {
 					events.Add(w.pv("static"))

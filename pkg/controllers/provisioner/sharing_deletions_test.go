@@ -127,3 +127,20 @@ func TestOneOfTwoWaitingClaimsGetsATruncatedName(t *testing.T) {
 		w.wantTold(1, "ProvisioningSucceeded")
 	})
 }
+
+func TestRecreatedClaimIsServedSoonAfterASlowDeletion(t *testing.T) {
+	withJitter(t, 10, nil, func(w *world) {
+		cutOff := answer{after: 10 * time.Second, code: codes.DeadlineExceeded, cutOff: true}
+		w.deleteAnswers(append([]answer{cutOff}, always(aborted)...)...)
+		w.putOldWithReusedHandle(corev1.VolumeReleased)
+		w.driver.answers(always(reusedHandle(0))...)
+		w.claim("c")
+		w.pass(25 * time.Second)
+		w.calls(0)
+		w.wantTold(0, "ProvisioningSucceeded")
+
+		w.deleteAnswers()
+		w.pass(10 * time.Second)
+		w.wantTold(1, "ProvisioningSucceeded")
+	})
+}
