@@ -51,27 +51,37 @@ func (r *retries[K]) chooseProbes(key K, class string, flowOf func(K) Flow) (wak
 		return nil
 	}
 
-	now := time.Now()
 	for why, sleepers := range b.sleepers {
 		if !b.wantsProbe[why] {
 			continue
 		}
-		for candidate := range sleepers.all {
-			f := r.keys[candidate]
-			if !f.isWorthProbing(now) || flowOf(candidate).Background {
-				continue
-			}
-
-			sleepers.remove(candidate)
-			f.phase = woken
-			f.probe = probeSpent
+		chosen, found := r.wakeProbe(sleepers, flowOf)
+		if found {
 			b.wantsProbe[why] = false
 			b.probes++
-			wakeUps = append(wakeUps, wakeUp[K]{candidate, f.earliest})
-			break
+			wakeUps = append(wakeUps, chosen)
 		}
 	}
 	return wakeUps
+}
+
+// wakeProbe wakes the first of the sleepers that is worth a probe. mu is held.
+func (r *retries[K]) wakeProbe(sleepers *fifo[K], flowOf func(K) Flow) (_ wakeUp[K], found bool) {
+	now := time.Now()
+	for key := range sleepers.all {
+		f := r.keys[key]
+		if !f.isWorthProbing(now) {
+			continue
+		}
+
+		f.probe = probeSpent
+		if !flowOf(key).Background { // The claim may have been deleted since it was offered.
+			sleepers.remove(key)
+			f.phase = woken
+			return wakeUp[K]{key, f.earliest}, true
+		}
+	}
+	return wakeUp[K]{}, false
 }
 
 func (f *failure[K]) isWorthProbing(now time.Time) bool {

@@ -141,6 +141,6 @@ func (c *Controller) reportVanished(ctx context.Context, name string) {
 
 func eventVanished(v provisioning.Volume) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume was removed before this sidecar had deleted volume %q. Look for it in the storage system, "+
-			"and delete it there only if no PersistentVolume uses its data and nobody needs it", v.Handle)}
+		"The PersistentVolume was removed before this sidecar had deleted volume %q. Unless another instance has deleted it, "+
+			"it is still in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it", v.Handle)}
 }

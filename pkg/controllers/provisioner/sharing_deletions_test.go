@@ -84,17 +84,22 @@ func TestRequestIsRepeatedIfADeletionSettlesDuringItsCall(t *testing.T) {
 
 // The new leader's cache doesn't show the release, so its deleter makes no call of its own.
 func TestClaimWaitsForAHandleThatAnEarlierProcessMayBeDeleting(t *testing.T) {
-	inWorld(t, nil, func(_ *testing.T, w *world) {
-		w.putOldWithReusedHandle(corev1.VolumeBound)
-		w.die()
-		w.claim("c")
-		w.api.fallBehind()
-		w.phase("old", corev1.VolumeReleased)
+	t.Parallel()
+	for firstCallTakes, secondCallAt := range map[time.Duration]int{0: 30, 40 * time.Second: 41} {
+		t.Run(firstCallTakes.String(), func(t *testing.T) {
+			inWorld(t, nil, func(_ *testing.T, w *world) {
+				w.putOldWithReusedHandle(corev1.VolumeBound)
+				w.die()
+				w.claim("c")
+				w.api.fallBehind()
+				w.phase("old", corev1.VolumeReleased)
 
-		w.driver.answers(always(reusedHandle(0))...)
-		w.start()
-		w.expectServedAfter(0, 30)
-	})
+				w.driver.answers(reusedHandle(firstCallTakes), reusedHandle(0))
+				w.start()
+				w.expectServedAfter(0, secondCallAt)
+			})
+		})
+	}
 }
 
 func TestClaimWaitsForItsOwnUnansweredCleanup(t *testing.T) {

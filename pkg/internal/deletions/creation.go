@@ -26,13 +26,16 @@ func BeginCreation(t *Tracker, claim types.UID) *Creation {
 	return c
 }
 
+// MayInherit is Tracker.MayInherit for the time at which the creation began.
+func (c *Creation) MayInherit() bool { return c.tracker.mayInheritAt(c.began) }
+
 // Overlaps reports whether the driver may have worked on a deletion of the volume since the creation
 // began. It misses a call that is still running, so ask Tracker.Await first.
 func (c *Creation) Overlaps(handle string) bool {
 	c.tracker.mu.Lock()
 	defer c.tracker.mu.Unlock()
-	for _, d := range c.tracker.deletions {
-		if d.volume.Handle == handle && d.isUnsettled(c.began) {
+	for _, d := range c.tracker.byHandle[handle] {
+		if d.isUnsettled(c.began) {
 			return true
 		}
 	}

@@ -28,6 +28,8 @@ type Tracker struct {
 	// started is when this process began to work. No earlier process has called the driver since.
 	started   time.Time
 	deletions map[types.UID]*deletion
+	// byHandle has the same deletions, so that an ordinary volume needs no search among those of an outage.
+	byHandle map[string]map[types.UID]*deletion
 	// notInherited has the released PersistentVolumes for which no earlier process can have called DeleteVolume.
 	notInherited map[types.UID]bool
 	// waiters are the claims that wait for a deletion, by their UID.
@@ -70,10 +72,12 @@ func (t *Tracker) settledAfter(call time.Time) time.Time {
 }
 
 // MayInherit reports whether the driver may still be working on a call of an earlier process.
-func (t *Tracker) MayInherit() bool {
+func (t *Tracker) MayInherit() bool { return t.mayInheritAt(time.Now()) }
+
+func (t *Tracker) mayInheritAt(at time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Now().Before(t.settledAfter(t.started))
+	return at.Before(t.settledAfter(t.started))
 }
 
 // Begin announces a DeleteVolume call for v. The caller then checks that no volume with the same data is being created,
@@ -84,14 +88,33 @@ func (t *Tracker) Begin(uid types.UID, v provisioning.Volume) {
 	d := t.deletions[uid]
 	if d == nil {
 		d = &deletion{}
-		put(&t.deletions, uid, d)
 		if v.PV != nil && !t.notInherited[uid] { // What this process deletes, an earlier one may have begun to delete.
 			d.phase = inherited
 			d.settles = t.settledAfter(t.started)
 		}
 	}
+
+	t.remove(uid, d) // The cleanup of a claim may be about another volume by now.
 	d.volume = v
 	d.announced = true
+	t.add(uid, d)
+}
+
+// add stores a deletion. mu is held.
+func (t *Tracker) add(uid types.UID, d *deletion) {
+	sameHandle := t.byHandle[d.volume.Handle]
+	put(&sameHandle, uid, d)
+	put(&t.byHandle, d.volume.Handle, sameHandle)
+	put(&t.deletions, uid, d)
+}
+
+// remove undoes add. mu is held.
+func (t *Tracker) remove(uid types.UID, d *deletion) {
+	delete(t.deletions, uid)
+	delete(t.byHandle[d.volume.Handle], uid)
+	if len(t.byHandle[d.volume.Handle]) == 0 {
+		delete(t.byHandle, d.volume.Handle)
+	}
 }
 
 // End ends what Begin has announced. sent reports that the call was sent, and err is then its result. Only
@@ -163,7 +186,7 @@ func (t *Tracker) dropIfOver(uid types.UID, now time.Time) {
 			return
 		}
 	}
-	delete(t.deletions, uid)
+	t.remove(uid, d)
 }
 
 // change applies a change to a deletion, if there is one, and wakes the claims whose wait has become shorter.
@@ -201,14 +224,15 @@ func (t *Tracker) Await(
 	}()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if v.Handle == "" && !v.Directory.Known { // This spares an ordinary request the search.
-		delete(t.waiters, claim)
-		return "", time.Time{}
-	}
 
 	t.presume(released)
+	candidates := t.byHandle[v.Handle]
+	if v.Directory.Known {
+		candidates = t.deletions
+	}
+
 	now := time.Now()
-	for uid, d := range t.deletions {
+	for uid, d := range candidates {
 		if !d.holdsBack(v) || d.isOver(now) {
 			continue
 		}
@@ -230,7 +254,7 @@ func (t *Tracker) Await(
 func (t *Tracker) presume(released []provisioning.Volume) {
 	for _, other := range released {
 		if uid := other.PV.UID; !t.notInherited[uid] && t.deletions[uid] == nil {
-			put(&t.deletions, uid, &deletion{volume: other, settles: t.settledAfter(t.started), phase: inherited})
+			t.add(uid, &deletion{volume: other, settles: t.settledAfter(t.started), phase: inherited})
 		}
 	}
 }
@@ -260,9 +284,9 @@ func (t *Tracker) isAwaited(pv types.UID) bool {
 	return false
 }
 
-func put[V any](m *map[types.UID]V, uid types.UID, value V) {
+func put[K comparable, V any](m *map[K]V, key K, value V) {
 	if *m == nil {
-		*m = map[types.UID]V{}
+		*m = map[K]V{}
 	}
-	(*m)[uid] = value
+	(*m)[key] = value
 }

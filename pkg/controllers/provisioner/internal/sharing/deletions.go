@@ -34,13 +34,13 @@ func (c *Checker) MayCreate(ctx context.Context, claim *corev1.PersistentVolumeC
 
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	doomed, err := c.awaitDeletion(reading, plan, v)
+	doomed, err := c.awaitDeletion(reading, plan, v, c.deletions.MayInherit())
 	switch {
 	case err == nil && doomed == "":
 		return true
 	case err == nil:
 		klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same data", "PV", klog.KRef("", doomed))
-		c.events.Record(claim, eventAwaitsDeletion(v, doomed))
+		c.events.Record(claim, eventAwaitsDeletion(c.reader.Cache.PV(doomed)))
 	case reading.Err() == nil:
 		klog.FromContext(ctx).Error(err, "Cannot read whether the volume is being deleted, trying again")
 		c.events.Record(claim, provisioning.EventFailed(err))
@@ -56,7 +56,7 @@ func (c *Checker) CheckNotDeleted(ctx context.Context, plan *provisioning.Plan, 
 	}
 	// The deleter is shown the handle first, so that at least one of the two sees the other.
 	c.states.SetHandle(plan.Claim.UID, handle)
-	doomed, err := c.awaitDeletion(ctx, plan, provisioning.Volume{Handle: handle})
+	doomed, err := c.awaitDeletion(ctx, plan, provisioning.Volume{Handle: handle}, call.MayInherit())
 
 	switch {
 	case err != nil:
@@ -72,10 +72,15 @@ func (c *Checker) CheckNotDeleted(ctx context.Context, plan *provisioning.Plan, 
 
 // awaitDeletion returns the name of a volume that has the data of v and may be being deleted, or "".
 // It doesn't block, but has the claim queued when that deletion may be over.
-func (c *Checker) awaitDeletion(ctx context.Context, plan *provisioning.Plan, v provisioning.Volume) (string, error) {
-	inherited, err := c.inheritedDeletions(ctx, plan, v)
-	if err != nil {
-		return "", err
+func (c *Checker) awaitDeletion(
+	ctx context.Context, plan *provisioning.Plan, v provisioning.Volume, mayInherit bool,
+) (_ string, err error) {
+	var inherited []provisioning.Volume
+	if mayInherit && c.mayBeReused(plan, v) {
+		inherited, err = c.inheritedDeletions(ctx, v)
+		if err != nil {
+			return "", err
+		}
 	}
 
 	doomed, until := c.deletions.Await(plan.Claim.UID, v, inherited, c.claims.Add)
@@ -86,12 +91,8 @@ func (c *Checker) awaitDeletion(ctx context.Context, plan *provisioning.Plan, v 
 }
 
 // inheritedDeletions returns the volumes with the directory or the handle of v for which an earlier
-// process may have called DeleteVolume, so recently that the driver could still be at it.
-func (c *Checker) inheritedDeletions(ctx context.Context, plan *provisioning.Plan, v provisioning.Volume) ([]provisioning.Volume, error) {
-	if !c.deletions.MayInherit() || !c.mayBeReused(plan, v) {
-		return nil, nil
-	}
-
+// process may have called DeleteVolume.
+func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
 	released, err := c.reader.CurrentReleasedSharing(ctx, v)
 	due := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
 		hasSameData := other.Handle == v.Handle || other.Directory.Same(v.Directory)
@@ -115,16 +116,15 @@ func (c *Checker) mayBeReused(plan *provisioning.Plan, v provisioning.Volume) bo
 	return len(c.reader.PVsByHandle(v.Handle)) > 0 || provisioning.MayBeOlder(plan.Request, v.Handle)
 }
 
-func eventAwaitsDeletion(v provisioning.Volume, doomed string) provisioning.Event {
-	shared := "handle"
-	if v.Directory.Known {
-		shared = "directory"
+// eventAwaitsDeletion names doomed unless that is nil, as it is for a volume of the provisioner's cleanup.
+func eventAwaitsDeletion(doomed *corev1.PersistentVolume) provisioning.Event {
+	event := provisioning.Event{
+		Type:    corev1.EventTypeNormal,
+		Reason:  "WaitForDeletion",
+		Message: "Waiting until the driver has deleted an earlier volume with the same directory or handle",
 	}
-
-	var details string
-	if doomed != v.Name { // The claim's own unusable volume has no PersistentVolume to explain.
-		details = ". For details, run: " + hint.Plugin("explain pv/"+doomed)
+	if doomed != nil {
+		event.Message += ". For details, run: " + hint.Plugin("explain pv/"+doomed.Name)
 	}
-	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForDeletion", Message: fmt.Sprintf(
-		"Waiting until the driver has deleted an earlier volume with the same %s%s", shared, details)}
+	return event
 }

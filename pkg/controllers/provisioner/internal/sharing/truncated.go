@@ -12,7 +12,7 @@ import (
 // Some drivers keep only the first characters of a name, and return the volume that they have under it. A template puts
 // the claim's UID at the end, so that several claims can then get one volume. This file lets only the first keep it.
 
-const cutNameAdvice = "The driver probably keeps only the first characters of the name %q: " +
+const cutNameAdvice = "driver probably keeps only the first characters of the name %q: " +
 	"shorten or remove --volume-name-template, or lower --volume-name-max-length to what the driver keeps"
 
 // HasEarlierName reports whether the flags would give the volume another name than the recorded one.
@@ -49,7 +49,10 @@ func (c *Checker) NameMayBeTruncated(plan *provisioning.Plan, handle string) boo
 
 // withholdTruncated returns the input that ends an operation without its volume. holder has that volume; empty if that is unknown.
 func (c *Checker) withholdTruncated(plan *provisioning.Plan, holder string, cause error, standing provisioning.Standing) provisioning.VolumeInUse {
-	err := fmt.Errorf("%w. "+cutNameAdvice, cause, plan.VolumeName())
+	err := fmt.Errorf("%w. The "+cutNameAdvice, cause, plan.VolumeName())
+	if holder == "" { // An earlier call for this claim may just as well have created the volume.
+		err = fmt.Errorf("%w. If a new PVC gets this volume too, the "+cutNameAdvice, cause, plan.VolumeName())
+	}
 	// A deleted claim is not tried again, and one with an outdated name gets the new name at once. Neither has to wait.
 	if standing == provisioning.Orphaned || c.HasEarlierName(plan) {
 		return withhold(err)
