@@ -4,7 +4,6 @@ import (
 	"context"
 
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
@@ -20,14 +19,6 @@ func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) {
 	})
 	i.claims.filterBy(&corev1.PersistentVolumeClaim{}, func(obj runtime.Object) bool {
 		return scope.NeedsClaim(as[*corev1.PersistentVolumeClaim](obj))
-	})
-
-	// A handler would learn of a class only after the controllers can read it.
-	i.classes.trim = i.classes.guardTrim(func(obj any) (any, error) {
-		if class, ok := obj.(*storagev1.StorageClass); ok {
-			scope.NoteClass(class)
-		}
-		return trimClass(obj)
 	})
 }
 

@@ -111,22 +111,6 @@ func TestWhichClaimsANodeStores(t *testing.T) {
 	})
 }
 
-// An orphaned operation must see the successor of its PVC, also after its class is gone.
-func TestSharedDirectoriesKeepAllClaims(t *testing.T) {
-	t.Parallel()
-	withBothLists(t, func(t *testing.T, w *world) {
-		v := w.start("a", true)
-		w.classes.put(class("shares").Parameter("server", "nfs").Parameter("share", "/").Parameter("subDir", "all").Obj())
-		w.classes.delete("shares")
-		synctest.Wait()
-		w.claims.put(boundClaim("successor", "b").Obj())
-		synctest.Wait()
-		if v.Cache.Claim(namespace, "successor") == nil {
-			t.Error("the PVC was dropped")
-		}
-	})
-}
-
 func TestShortNamesKeepThePVsThatCanTakeThem(t *testing.T) {
 	t.Parallel()
 	withBothLists(t, func(t *testing.T, w *world) {

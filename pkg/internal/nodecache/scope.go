@@ -2,14 +2,12 @@ package nodecache
 
 import (
 	"slices"
-	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/intree"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -25,10 +23,6 @@ const uniqueDigits = 16
 type Scope struct {
 	instance provisioning.Instance
 	caches   Caches
-
-	// sharesDirectories is set for good once a class has let two PVCs get the same directory,
-	// because an operation can outlast its class.
-	sharesDirectories atomic.Bool
 }
 
 // Caches are the lookups that the rules need. They return nothing for an object that isn't stored.
@@ -60,13 +54,6 @@ func Of(clientOrCache any) *Scope {
 
 // Attach connects the scope to the caches that it filters. It must be called before they run.
 func (s *Scope) Attach(caches Caches) { s.caches = caches }
-
-// NoteClass must see each version of a StorageClass before the cache stores it.
-func (s *Scope) NoteClass(class *storagev1.StorageClass) {
-	if s.instance.Settings.Serves(class.Provisioner) && directory.ReusedBy(class.Parameters) != "" {
-		s.sharesDirectories.Store(true)
-	}
-}
 
 // NeedsPV reports whether the node stores a PV. The cache of classes must have synced.
 func (s *Scope) NeedsPV(pv *corev1.PersistentVolume) bool {
@@ -117,10 +104,6 @@ func (s *Scope) isLocal(pv *corev1.PersistentVolume) bool {
 func (s *Scope) NeedsClaim(claim *corev1.PersistentVolumeClaim) bool {
 	isInUse := rebind.IsBound(claim) && claim.DeletionTimestamp == nil
 	if !isInUse || hasFormerMarker(claim) || s.selectsNode(claim) {
-		return true
-	}
-	// An orphaned operation must not repeat its request once another PVC has the same name.
-	if s.sharesDirectories.Load() {
 		return true
 	}
 
