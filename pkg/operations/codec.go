@@ -74,7 +74,7 @@ func Encode(op Operation, lease types.UID) (string, error) {
 	if isLong(requirement) {
 		requirement, op.TopologyReduced = firstTerm(requirement), true
 	}
-	request, err := marshalRequest(op.Request, requirement)
+	request, err := marshalQuickly(op.Request, requirement)
 	if err != nil {
 		return "", fmt.Errorf("encode the CreateVolume request: %w", err)
 	}
@@ -191,7 +191,7 @@ var compressors sync.Pool
 func compress(text []byte) ([]byte, error) {
 	w, reused := compressors.Get().(*gzip.Writer)
 	if !reused {
-		w = gzip.NewWriter(nil)
+		w, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // Only an invalid level is an error.
 	}
 	defer compressors.Put(w)
 
@@ -233,6 +233,22 @@ func marshalRequest(req *csi.CreateVolumeRequest, requirement *csi.TopologyRequi
 		return nil, err
 	}
 	return json.Marshal(json.RawMessage(text)) // protojson varies its white space on purpose
+}
+
+// marshalQuickly returns the same text as marshalRequest. The requirement is most of a request, and
+// encoding/json is several times as fast for it as protojson.
+func marshalQuickly(req *csi.CreateVolumeRequest, requirement *csi.TopologyRequirement) ([]byte, error) {
+	isLastOfSeveralFields := requirement != nil && req.GetName() != "" && len(req.GetMutableParameters()) == 0
+	if !isLastOfSeveralFields {
+		return marshalRequest(req, requirement)
+	}
+
+	rest, errRest := marshalRequest(req, nil)
+	topology, errTopology := json.Marshal(requirement)
+	if err := errors.Join(errRest, errTopology); err != nil {
+		return nil, err
+	}
+	return fmt.Appendf(bytes.TrimSuffix(rest, []byte("}")), `,"accessibilityRequirements":%s}`, topology), nil
 }
 
 // unmarshalRequest is the reverse of MarshalRequest. It returns an error for unknown fields.

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"bytes"
 	"errors"
 	"testing"
 	"time"
@@ -35,6 +36,26 @@ func TestOnlyAnUnchangedOperationKeepsItsText(t *testing.T) {
 		}
 		if second.text != want {
 			t.Errorf("after a change of %s, the text is %s, want %s", name, second.text, want)
+		}
+	}
+}
+
+func TestQuickEncodingGivesTheSameText(t *testing.T) {
+	t.Parallel()
+	terms := []*csi.Topology{{Segments: map[string]string{"zone": `<ä> & "b"`, "example.com/host": ""}}, {}}
+	for _, requirement := range []*csi.TopologyRequirement{nil, {}, {Requisite: terms}, {Requisite: terms, Preferred: terms[:1]}} {
+		for _, mutable := range []map[string]string{nil, {"iops": "1"}} {
+			request := full().Request
+			request.MutableParameters = mutable
+			got, errGot := marshalQuickly(request, requirement)
+			want, errWant := marshalRequest(request, requirement)
+			if err := errors.Join(errGot, errWant); err != nil {
+				t.Fatal(err)
+			}
+
+			if !bytes.Equal(got, want) {
+				t.Errorf("got %s, want %s", got, want)
+			}
 		}
 	}
 }
