@@ -4,4 +4,6 @@
 // preconditions and finalizers, also in JSON, merge and strategic merge patches. It has no defaults, admission or
 // server-side apply, does not keep the status apart, and lets a new object bring its UID and timestamps.
 // For those, and for the controllers of Kubernetes, use test/util/cluster.
+//
+// Transport serves the same store over HTTP, for tests that run the real clients.
 package fakeapi

@@ -8,7 +8,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/kubernetes/scheme"
 	clienttesting "k8s.io/client-go/testing"
 )
 
@@ -21,11 +20,13 @@ type Store struct {
 	mu      sync.Mutex
 	tracker clienttesting.ObjectTracker
 	writes  map[schema.GroupVersionResource]int
+	// history is set only behind a Transport, whose versions are one sequence for all resources.
+	history *history
 }
 
-// ResourceOf returns the resource of a built-in type, and panics for others.
+// ResourceOf returns the resource of a built-in or snapshot type, and panics for others.
 func ResourceOf(object runtime.Object) schema.GroupVersionResource {
-	kinds, _, err := scheme.Scheme.ObjectKinds(object)
+	kinds, _, err := servedTypes().ObjectKinds(object)
 	if err != nil {
 		panic(fmt.Sprintf("fakeapi: %v", err))
 	}
@@ -84,11 +85,14 @@ func (s *Store) write(resource schema.GroupVersionResource, object Object, save 
 	// The versions agree with those of the tracker's lists, which count for each resource and are 1 before any write.
 	const first = 2
 	object.SetResourceVersion(strconv.Itoa(first + s.writes[resource]))
+	if s.history != nil {
+		object.SetResourceVersion(strconv.Itoa(s.history.version() + 1))
+	}
 	if err := save(); err != nil {
 		return err
 	}
 	s.writes[resource]++
-	s.notify(object, false)
+	s.notify(resource, object, false)
 	return nil
 }
 
@@ -96,11 +100,14 @@ func (s *Store) remove(resource schema.GroupVersionResource, object Object) erro
 	if err := s.tracker.Delete(resource, object.GetNamespace(), object.GetName()); err != nil {
 		return err
 	}
-	s.notify(object, true)
+	s.notify(resource, object, true)
 	return nil
 }
 
-func (s *Store) notify(object Object, removed bool) {
+func (s *Store) notify(resource schema.GroupVersionResource, object Object, removed bool) {
+	if s.history != nil {
+		s.history.record(resource.Resource, object, removed)
+	}
 	if s.OnChange != nil {
 		s.OnChange(Clone(object), removed)
 	}
