@@ -72,7 +72,7 @@ linters:
       rules:
         leaf:
           list-mode: strict
-          files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff,internal/hint}/*.go", "!$test"]
+          files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff,internal/hint,internal/host}/*.go", "!$test"]
           allow:
             - $gostd
             - google.golang.org/grpc/codes$
@@ -150,6 +150,7 @@ linters:
             - k8s.io/component-base/metrics$
             - k8s.io/klog/v2$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/host$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$

@@ -19,11 +19,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
-	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
@@ -41,7 +41,7 @@ type builder struct {
 	informers *cluster.Informers
 	reader    *lookup.Reader
 	settings  provisioning.Settings
-	holder    election.Holder // identifies this process in leases
+	holder    host.Holder // identifies this process in leases
 	// background tasks run on a standby too. They start before the controllers and end after them.
 	background []task
 }
@@ -52,19 +52,27 @@ type task struct {
 	run  func(context.Context)
 }
 
-func newBuilder(ctx context.Context, s *sidecar, d *driver.Driver, c *caches.Caches) *builder {
+// newHolder returns the identity of this process, and takes the process lock if it can.
+func (s *sidecar) newHolder(ctx context.Context, d *driver.Driver) host.Holder {
+	if simulation := host.Simulated(ctx); simulation != nil {
+		return simulation.Holder
+	}
 	holder, err := s.options.Holder(d.Identity().Name)
 	if err != nil {
 		klog.FromContext(ctx).V(2).Info("Leases of an earlier process of this pod can be taken over only after they expire",
 			"reason", err.Error())
 	}
+	return holder
+}
+
+func newBuilder(ctx context.Context, s *sidecar, d *driver.Driver, c *caches.Caches) *builder {
 	return &builder{
 		sidecar:    s,
 		driver:     d,
 		informers:  c.Informers,
 		reader:     c.Reader,
 		settings:   c.Reader.Settings,
-		holder:     holder,
+		holder:     s.newHolder(ctx, d),
 		background: []task{{"caches", c.Run}},
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/grpclog"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
 
@@ -98,6 +99,9 @@ func setUpProcs(logger klog.Logger, env options.Environment, follow bool) {
 
 // settleRuntime gives back what only startup needs, unless ctx ends first. Call it when the caches have synced.
 func settleRuntime(ctx context.Context, reduceProcs bool) {
+	if host.Simulated(ctx) != nil {
+		return
+	}
 	for range maxSettleDelays {
 		before := allocatedBytes()
 		select {

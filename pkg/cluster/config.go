@@ -12,6 +12,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
 )
 
 // Address locates the API server. The zero value means the in-cluster configuration.
@@ -29,6 +31,10 @@ type Address struct {
 // RESTConfig returns the client configuration: from the kubeconfig, else from Master alone, else from the pod's service
 // account. It reads files and sends no request. NewClients sets rate limits and user agent on copies of the result.
 func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
+	if simulation := host.Simulated(ctx); simulation != nil {
+		return &rest.Config{Host: "http://simulation.invalid", Transport: simulation.API}, nil
+	}
+
 	kubeconfig, path := from.kubeconfig(ctx)
 	if path == "" && from.Context != "" {
 		return nil, fmt.Errorf("context %q: there is no kubeconfig, set --kubeconfig", from.Context)

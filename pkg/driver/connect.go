@@ -14,6 +14,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
 )
 
 // probeInterval is the interval of Probe calls while the driver is not ready.
@@ -48,6 +49,9 @@ func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 }
 
 func dialUnix(ctx context.Context, path string) (net.Conn, error) {
+	if simulation := host.Simulated(ctx); simulation != nil {
+		return simulation.DialDriver(ctx)
+	}
 	return (&net.Dialer{}).DialContext(ctx, "unix", path)
 }
 

@@ -30,7 +30,7 @@ type undeleter struct {
 	// progress prints a line immediately, before the report.
 	progress func(line string)
 	// holdSignals is the function of that name.
-	holdSignals func() (release func())
+	holdSignals func(context.Context) (release func())
 	// retained and recreated have the names of the PersistentVolumes on which this command has set Retain, and that it has recreated.
 	retained, recreated sets.Set[string]
 	// doubts say, by PersistentVolume, why a write of this command may have come too late.

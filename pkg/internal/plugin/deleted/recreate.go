@@ -91,7 +91,7 @@ func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
 		v.pv = v.pv.DeepCopy()
 		v.pv.DeletionTimestamp = nil
 	default:
-		release := u.holdSignals()
+		release := u.holdSignals(ctx)
 		defer release()
 		if err := u.swap(ctx, v.pv); err != nil {
 			u.progress(fmt.Sprintf("pv/%s: %v", v.pv.Name, err)) // A signal that was held back ends the command before its report.

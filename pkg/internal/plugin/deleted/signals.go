@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
 )
 
 // ignoreClosedPipe lets the command finish its work even if nobody reads its output anymore.
@@ -13,13 +15,19 @@ func ignoreClosedPipe() { signal.Ignore(syscall.SIGPIPE) }
 // untilInterrupted returns a context that the first SIGINT or SIGTERM ends, so that the command can still say how to go
 // on. The second signal ends the process.
 func untilInterrupted(ctx context.Context) (context.Context, context.CancelFunc) {
+	if host.Simulated(ctx) != nil {
+		return context.WithCancel(ctx)
+	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	return ctx, stop
 }
 
 // holdSignals postpones the signals that would end the process until release is called.
-func holdSignals() (release func()) {
+func holdSignals(ctx context.Context) (release func()) {
+	if host.Simulated(ctx) != nil {
+		return func() {}
+	}
 	held := make(chan os.Signal, 1)
 	signal.Notify(held, os.Interrupt, syscall.SIGHUP, syscall.SIGTERM)
 	return func() {
