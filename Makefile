@@ -148,6 +148,7 @@ test-long test-race: build cluster-binaries $(GOTESTSUM)
 	@{ status=0; long=($(TEST_SUITES) MODE=-shuffle=on); \
 		$(PHASE) '$@: end-to-end, upgrade, parity' "$${long[@]}" $(E2E_MODE) AGAINST= UPDATE= race-compile long-e2e test-parity || status=1; \
 		$(PHASE) '$@: race detector, release, benchmarks' "$${long[@]}" $(RACE_MODE) race-cluster race-unit test-release test-benchmarks || status=1; \
+		$(PHASE) '$@: sweep' "$${long[@]}" RACE= ONE_IN=5 test-sweep || status=1; \
 		$(PHASE) '$@: chaos' "$${long[@]}" RACE=-race test-chaos || status=1; \
 		$(SLOWEST); exit $$status; \
 	} $(LOG_AND_SUMMARIZE)
@@ -164,6 +165,12 @@ race-cluster: build cluster-binaries
 	@$(TEST) -p=1 -parallel=4 $(TESTARGS) $(INTEGRATION) $(BESIDE_E2E)
 race-unit:
 	@$(TEST) -p=1 -skip="^($$(tr ' ' '|' <<<'$(RACE_EXEMPT_TESTS)'))\$$" $(TESTARGS) $(RACE_UNIT)
+
+.PHONY: test-sweep
+test-sweep: ONE_IN = 1
+test-sweep: ## a fault or a user's action at every request, in simulated time; MATCH=<pattern> selects cases, CASE=<name> traces one
+	@$(call GO_TEST,pkg/internal/sweep) -v -timeout=0 -run='^Test$(if $(CASE),Replay,Sweep)$$' \
+		-sweep.one-in=$(ONE_IN) -sweep.match='$(value MATCH)' -sweep.case='$(CASE)'
 
 .PHONY: test-parity
 test-parity: cluster-binaries ## scenarios against the recorded outcomes of external-provisioner; AGAINST=<binary> runs that instead, UPDATE=1 records from it

@@ -1,0 +1,23 @@
+// Package sweep tests every window between two requests. It plays a short story once to list its
+// points, and then again for each point, with a fault, a user's action or both exactly there.
+// The whole sidecar runs in simulated time. The package has only tests; test/README.md has the commands.
+//
+// A case is named story/point/fault/action:
+//   - stories_test.go, faults_test.go and actions_test.go are the tables.
+//   - users_test.go and undelete_test.go have what users do in stories and actions.
+//   - world_test.go plays one case.
+//
+// These files surround the sidecar:
+//   - process_test.go starts and ends processes, and requests_test.go connects them to fakeapi.
+//   - driver_test.go is the CSI driver with its storage.
+//   - kubernetes_test.go is the binder and the two protection controllers.
+//   - objects_test.go reads and writes objects for all but the sidecar.
+//
+// These judge a case:
+//   - protections_test.go follows which files users expect to keep.
+//   - rules_test.go has the four rules, and exceptions_test.go the documented limits.
+//
+// These run many cases:
+//   - sweep_test.go has the tests, and cases_test.go chooses their cases.
+//   - workers_test.go plays cases in child processes, and summary_test.go counts the results.
+package sweep

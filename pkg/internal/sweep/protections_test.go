@@ -1,0 +1,154 @@
+package sweep
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
+)
+
+// expectations follow from what users did. Nothing in them comes from the sidecar's own decisions.
+type expectations struct {
+	// delay is what the class last said, and delayChanged the version at which a user changed it.
+	delay        time.Duration
+	delayChanged int
+	// retainedSince and boundSince have the version at which each PV got that state.
+	retainedSince, boundSince map[string]int
+	// lastPV has the PV of each place that was written or removed last.
+	lastPV map[string]*pv
+	// handBound has the PVs whose claimRef a user has written.
+	handBound map[string]bool
+	// leftAt has the version at which each PVC stopped waiting for a volume.
+	leftAt map[types.UID]int
+	// rescued is the place that undelete has promised to keep.
+	rescued string
+	// deletions counts the PVCs and PVs that users have deleted.
+	deletions int
+}
+
+func newExpectations(s story) expectations {
+	return expectations{
+		delay:         s.delay,
+		retainedSince: map[string]int{},
+		boundSince:    map[string]int{},
+		lastPV:        map[string]*pv{},
+		handBound:     map[string]bool{},
+		leftAt:        map[types.UID]int{},
+	}
+}
+
+func (w *world) notePV(v *pv, removed bool) {
+	follow := func(since map[string]int, holds bool) {
+		if holds {
+			since[v.Name] = cmp.Or(since[v.Name], versionOf(v))
+		} else {
+			delete(since, v.Name)
+		}
+	}
+	follow(w.retainedSince, isRetained(v))
+	follow(w.boundSince, !removed && v.Status.Phase == corev1.VolumeBound)
+	w.lastPV[placeOf(v)] = v
+}
+
+func (w *world) notePVC(c *pvc, removed bool) {
+	if removed || !isWaiting(c) {
+		w.leftAt[c.UID] = cmp.Or(w.leftAt[c.UID], w.api.Version())
+	}
+}
+
+func isWaiting(c *pvc) bool { return c.Spec.VolumeName == "" && c.DeletionTimestamp == nil }
+
+// noteSave is called when the sidecar sends a new PV. It could have known that the PVC has left if
+// that was before CreateVolume returned, or before a read or an event of the watch.
+func (w *world) noteSave(p *process, r *fakeapi.Request) {
+	object, err := r.Object()
+	utilruntime.Must(err)
+	v := object.(*pv)
+	if stored := w.storage[placeOf(v)]; stored != nil && v.Spec.ClaimRef != nil {
+		left := w.leftAt[v.Spec.ClaimRef.UID]
+		stored.unavoidablyReleased = left == 0 || left > max(p.answered[v.Name], p.knowledge()[string(pvcs)])
+	}
+}
+
+// noteRescue takes a successful undelete at its word.
+func (w *world) noteRescue(output string) {
+	v := pvs.get(w, w.mainPV)
+	if v == nil || !strings.Contains(output, v.Name) {
+		return
+	}
+	w.rescued = placeOf(v)
+	if w.storage[w.rescued] == nil {
+		w.violate(erasedRescued, v, "undelete has succeeded for a volume that is gone")
+	}
+}
+
+// giveUpRescue notes that a user has deleted something, which ends the promise of undelete.
+func (w *world) giveUpRescue() bool {
+	w.deletions++
+	w.rescued = ""
+	return true
+}
+
+// protection is a reason to keep the files of a volume.
+type protection struct {
+	rule rule
+	pv   *pv
+	// unknowable is set if it arose too late for the process that sent DeleteVolume.
+	unknowable bool
+}
+
+func (w *world) protections(place string, known knowledge) (all []protection) {
+	for _, v := range pvs.all(w) {
+		if placeOf(v) == place {
+			all = append(all, w.protectionsBy(v, known)...)
+		}
+	}
+
+	// Retain still counts after the last PV of a volume is gone.
+	last := w.lastPV[place]
+	if last != nil && isRetained(last) && !w.hasPV(place) {
+		all = append(all, w.protectionsBy(last, known)...)
+	}
+	if w.rescued == place {
+		all = append(all, protection{erasedRescued, last, false})
+	}
+	if stored := w.storage[place]; slices.Contains(stored.files, olderFile) && !stored.wasBound {
+		all = append(all, protection{erasedOlder, last, stored.unavoidablyReleased})
+	}
+	return all
+}
+
+func (w *world) protectionsBy(v *pv, known knowledge) (all []protection) {
+	if isRetained(v) {
+		all = append(all, protection{erasedRetained, v, w.retainedSince[v.Name] > known[string(pvs)]})
+	}
+
+	// The sidecar needs no read to know about a binding that it has brought about itself.
+	if claim := w.claimOf(v); claim != nil && claim.Spec.VolumeName == v.Name && claim.Status.Phase == corev1.ClaimBound {
+		all = append(all, protection{erasedBound, v, w.handBound[v.Name] && w.boundSince[v.Name] > known[string(pvs)]})
+	}
+
+	if delayLeft(v, w.delay) > 0 {
+		onlyByChange := delayLeft(v, w.story.delay) <= 0
+		all = append(all, protection{erasedDelayed, v, onlyByChange && w.delayChanged > known[string(classes)]})
+	}
+	return all
+}
+
+// delayLeft returns how much longer a delay keeps the volume. Deleting the PV ends it.
+func delayLeft(v *pv, d time.Duration) time.Duration {
+	if v.Status.Phase != corev1.VolumeReleased || v.DeletionTimestamp != nil || !isReclaimed(v) {
+		return 0
+	}
+	return time.Until(v.Status.LastPhaseTransitionTime.Add(d))
+}
+
+func (w *world) hasPV(place string) bool {
+	return pvs.find(w, func(v *pv) bool { return placeOf(v) == place }) != nil
+}

@@ -1,0 +1,135 @@
+package sweep
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"os"
+	"regexp"
+	"runtime/debug"
+	"slices"
+	"testing"
+
+	"github.com/go-logr/logr"
+	gocmp "github.com/google/go-cmp/cmp"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+	"k8s.io/klog/v2"
+)
+
+var (
+	oneIn   = flag.Uint64("sweep.one-in", 0, "Play one in this many single cases, and their pairs. 1 is the full sweep.")
+	pattern = flag.String("sweep.match", "", "Play all singles and all pairs whose name matches this regular expression.")
+	replay  = flag.String("sweep.case", "", "Play the case of this name, and print its trace.")
+)
+
+// faultsPerAction is the number of faults that are paired with each action at each point.
+const faultsPerAction = 2
+
+func TestMain(m *testing.M) {
+	// The default handlers share a rate limit, whose clock would jump back with each case.
+	utilruntime.ErrorHandlers = nil
+	klog.SetLogger(logr.Discard())
+	os.Exit(m.Run())
+}
+
+// TestKnownWindows plays cases that each depend on one safeguard of the sidecar.
+func TestKnownWindows(t *testing.T) {
+	for safeguard, name := range map[string]string{
+		"OlderBoundByHand":   "older-directory-outage/step.2/none/bind-by-hand",
+		"OlderAtSIGTERM":     "older-directory/step.2/sigterm/none",
+		"OlderRereadsPVC":    "older-disk/before-CreateVolume.2/freeze-pvcs/delete-pvc",
+		"HandleBeingDeleted": "reapply-handle/step.2/none/none",
+		"CachesHaveLastWord": "delay/after-patch-pv.1/none/retain",
+		"CacheShowsMark":     "delay/step.2/freeze-pvs/import",
+		"VanishedPVReported": "retain-to-delete-and-remove/step.1/none/none",
+	} {
+		t.Run(safeguard, func(t *testing.T) {
+			c, err := parseCase(name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			want := result{Case: c, Reached: true, Applied: true}
+			if diff := gocmp.Diff([]result{want}, playInChild(t.Context(), []testCase{c})); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
+	}
+}
+
+func TestSweep(t *testing.T) {
+	s := newSummary()
+	var cases []testCase
+	for _, story := range s.play(t.Context(), "Stories", undisturbed()) {
+		cases = append(cases, singles(story)...)
+	}
+
+	if *pattern != "" {
+		s.play(t.Context(), "Matches", matching(t, cases))
+	} else {
+		s.playShare(t.Context(), cases, cmp.Or(*oneIn, defaultShare()))
+	}
+
+	s.logCounts(t)
+	s.expectNoFailures(t)
+	for _, e := range exceptions {
+		if *oneIn == 1 && *pattern == "" && s.excepted[e.name] == 0 {
+			t.Errorf("No case needs the exception %q", e.name)
+		}
+	}
+}
+
+// defaultShare is tiny under the race detector, which makes a case many times as expensive.
+func defaultShare() uint64 {
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		return 4000
+	}
+	return 80
+}
+
+// playShare plays a fixed share of the single cases, and then pairs for the actions that applied.
+func (s *summary) playShare(ctx context.Context, cases []testCase, share uint64) {
+	cases = slices.DeleteFunc(cases, func(c testCase) bool { return c.rank()%share != 0 })
+	var pairs []testCase
+	for _, single := range s.play(ctx, "Singles", byRank(cases)) {
+		if single.Applied {
+			pairs = append(pairs, single.Case.pairs(faultsPerAction)...)
+		}
+	}
+	s.play(ctx, "Pairs", byRank(pairs))
+}
+
+func matching(t *testing.T, singles []testCase) (cases []testCase) {
+	t.Helper()
+	selected, err := regexp.Compile(*pattern)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, single := range singles {
+		for _, c := range append(single.pairs(len(faults)), single) {
+			if selected.MatchString(c.String()) {
+				cases = append(cases, c)
+			}
+		}
+	}
+	if len(cases) == 0 {
+		t.Fatalf("No case matches %q", *pattern)
+	}
+	return byRank(cases)
+}
+
+func TestReplay(t *testing.T) {
+	if *replay == "" {
+		t.Skip("it needs -sweep.case")
+	}
+	c, err := parseCase(*replay)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	s := newSummary()
+	s.add(play(t, c, os.Stdout))
+	s.expectNoFailures(t)
+	if s.played == 0 {
+		t.Error("The point wasn't reached, or the action didn't apply")
+	}
+}

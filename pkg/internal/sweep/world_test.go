@@ -1,0 +1,262 @@
+package sweep
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+)
+
+const (
+	// moment is long enough for Kubernetes and the watches to react.
+	moment = 50 * time.Millisecond
+	// pause follows each step. It is uneven, so that steps don't coincide with the sidecar's timers.
+	pause = 2130 * time.Millisecond
+	// patience is longer than the sidecar's longest backoff and the longest delay.
+	patience = 20 * time.Minute
+
+	// In a node deployment, these are also the names of the nodes.
+	firstPod  = "alpha"
+	secondPod = "beta"
+)
+
+// troubles are how a story makes the driver or the API server misbehave.
+type troubles struct {
+	createTime, deleteTime                time.Duration
+	refusesDeletion, tooSmall, rejectsPVs bool
+}
+
+var healthy = troubles{createTime: 200 * time.Millisecond, deleteTime: 200 * time.Millisecond}
+
+// world is the cluster and the storage system of one case.
+type world struct {
+	// mu is held by all code of the sweep, except while it waits.
+	mu      sync.Mutex
+	ctx     context.Context
+	running sync.WaitGroup
+	trace   io.Writer
+	story   story
+	result  result
+
+	// counts has the number of requests of each kind. It is nil outside of the story's steps.
+	counts            map[string]int
+	versionBeforeStep int
+	disturbing        bool
+	repaired          chan struct{}
+	troubles
+
+	api           fakeapi.Transport
+	changed       chan struct{}
+	binderResumes time.Time
+	processes     []*process
+	submitted     int
+	mainPV        string
+
+	storage  map[string]*volume
+	deleting map[string]int
+	reports  string
+	expectations
+}
+
+// play runs one case in simulated time. trace may be nil.
+func play(t *testing.T, c testCase, trace io.Writer) (r result) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		w := &world{
+			ctx:          ctx,
+			trace:        trace,
+			story:        stories[c.Story],
+			result:       result{Case: c},
+			repaired:     make(chan struct{}),
+			troubles:     healthy,
+			api:          fakeapi.NewTransport(),
+			changed:      make(chan struct{}, 1),
+			storage:      map[string]*volume{},
+			deleting:     map[string]int{},
+			expectations: newExpectations(stories[c.Story]),
+		}
+		w.mu.Lock()
+		w.setUp()
+		w.tellStory()
+		if w.result.Applied || c.Point == none {
+			w.finish()
+		}
+		r = w.result
+
+		for _, p := range w.processes {
+			p.kill()
+		}
+		cancel()
+		w.mu.Unlock()
+		w.running.Wait()
+		time.Sleep(time.Minute) // The clock stops with this function, so all timeouts must pass first.
+	})
+	return r
+}
+
+func (w *world) setUp() {
+	w.api.Tracker().OnChange = w.observe
+	w.running.Go(w.runKubernetes)
+	w.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})
+	w.create(&storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}})
+	for _, node := range []string{firstPod, secondPod} {
+		w.create(fixture.Node(node, map[string]string{topologyKey: node}))
+	}
+	createClass(w)
+	if w.story.older != "" {
+		w.storage[w.story.older] = &volume{files: []string{olderFile}}
+	}
+
+	w.startSidecar(firstPod)
+	w.sleep(pause)
+	if w.story.onNodes || w.result.Case.Fault == "failover" {
+		w.startSidecar(secondPod)
+	}
+	w.sleep(pause)
+	for _, do := range w.story.given {
+		do(w)
+		w.sleep(pause)
+	}
+}
+
+func (w *world) tellStory() {
+	w.logf("=== The story begins")
+	w.counts = map[string]int{}
+	w.versionBeforeStep = w.api.Version()
+	between := func() { w.reach("", w.number(w.sidecar(), "step"), w.sidecar()) }
+	for _, do := range w.story.steps {
+		between()
+		w.versionBeforeStep = w.api.Version()
+		do(w)
+		w.sleep(pause)
+	}
+	w.sleep(lag)
+	between()
+
+	w.counts = nil
+	w.await(func() bool { return !w.disturbing })
+	w.sleep(2 * pause)
+}
+
+// finish repairs everything, deletes all PVCs, and checks what is left.
+func (w *world) finish() {
+	w.logf("=== Everything is repaired")
+	close(w.repaired)
+	heal(w)
+	createClass(w)
+	attachments.removeAll(w)
+	pods.removeAll(w)
+	w.sleep(pause)
+	if w.rescued != "" {
+		w.sleep(w.delay) // A rescue has to outlast the delay.
+	}
+	w.expectToEnd(w.unansweredClaim)
+
+	w.logf("=== All PVCs are deleted")
+	w.giveUpRescue()
+	pvcs.removeAll(w)
+	w.sleep(pause)
+	w.expectToEnd(w.unfinishedWork)
+	w.checkLeaks()
+}
+
+// number names a request by its kind and count, or returns "" if it has no points.
+func (w *world) number(p *process, name string) string {
+	if w.counts == nil || p.silent {
+		return ""
+	}
+	w.counts[name]++
+	return name + "." + strconv.Itoa(w.counts[name])
+}
+
+// reach disturbs the story if this is the point of the case.
+func (w *world) reach(side, request string, p *process) delivery {
+	c := w.result.Case
+	if request == "" || w.counts == nil {
+		return delivered
+	}
+	if c.Point == none {
+		w.result.Points = append(w.result.Points, side+request)
+	}
+	if c.Point != side+request {
+		return delivered
+	}
+
+	w.logf("=== At %s: fault %s, action %s", c.Point, c.Fault, c.Action)
+	w.result.Reached = true
+	w.disturbing = true
+	f := faults[c.Fault]
+	if f.strike != nil {
+		f.strike(p)
+	}
+	w.result.Applied = actions[c.Action](w)
+	w.sleep(moment)
+	w.disturbing = false
+	return f.delivery
+}
+
+// observe is called during each write.
+func (w *world) observe(object fakeapi.Object, removed bool) {
+	if w.trace != nil && object.GetName() != leaderLease {
+		w.logf("  %s removed=%t", describe(object), removed)
+	}
+	switch o := object.(type) {
+	case *corev1.Event, *coordinationv1.Lease:
+		return
+	case *pv:
+		w.mainPV = cmp.Or(w.mainPV, o.Name)
+		w.notePV(o, removed)
+	case *pvc:
+		w.notePVC(o, removed)
+	}
+	select {
+	case w.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (w *world) unlocked(wait func()) {
+	w.mu.Unlock()
+	defer w.mu.Lock()
+	wait()
+}
+
+func (w *world) sleep(d time.Duration) { w.unlocked(func() { time.Sleep(d) }) }
+
+// after does something later, unless the case has ended by then.
+func (w *world) after(d time.Duration, do func()) {
+	time.AfterFunc(d, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.ctx.Err() == nil {
+			do()
+		}
+	})
+}
+
+func (w *world) await(done func() bool) bool {
+	for start := time.Now(); !done() && time.Since(start) < patience; {
+		w.sleep(pause)
+	}
+	return done()
+}
+
+func (w *world) logf(format string, args ...any) {
+	if w.trace != nil {
+		fmt.Fprintln(w.trace, time.Now().UTC().Format("04:05.000"), fmt.Sprintf(format, args...))
+	}
+}
