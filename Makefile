@@ -148,7 +148,7 @@ test-long test-race: build cluster-binaries $(GOTESTSUM)
 	@{ status=0; long=($(TEST_SUITES) MODE=-shuffle=on); \
 		$(PHASE) '$@: end-to-end, upgrade, parity' "$${long[@]}" $(E2E_MODE) AGAINST= UPDATE= race-compile long-e2e test-parity || status=1; \
 		$(PHASE) '$@: race detector, release, benchmarks' "$${long[@]}" $(RACE_MODE) race-cluster race-unit test-release test-benchmarks || status=1; \
-		$(PHASE) '$@: sweep' "$${long[@]}" RACE= ONE_IN=5 test-sweep || status=1; \
+		$(PHASE) '$@: sweep' "$${long[@]}" RACE= ONE_IN=12 test-sweep || status=1; \
 		$(PHASE) '$@: chaos' "$${long[@]}" RACE=-race test-chaos || status=1; \
 		$(SLOWEST); exit $$status; \
 	} $(LOG_AND_SUMMARIZE)

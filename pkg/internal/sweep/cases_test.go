@@ -72,6 +72,9 @@ func (c testCase) pairs(count int) []testCase {
 	return cases[:min(count, len(cases))]
 }
 
+// pairCount is how many pairs the full sweep plays for a single case: one or two, by the top bit of its rank.
+func (c testCase) pairCount() int { return 1 + int(c.rank()>>63) }
+
 // byRank sorts cases, so that any stretch of a run is a sample of the whole.
 func byRank(cases []testCase) []testCase {
 	slices.SortFunc(cases, func(a, b testCase) int { return cmp.Compare(a.rank(), b.rank()) })

@@ -224,6 +224,6 @@ var stories = map[string]story{
 	},
 	"undelete-terminating": {
 		given: []step{create, startPod, remove, deletePV},
-		steps: []step{undelete(), pods.removeAll, create},
+		steps: []step{undelete("--reserve-now"), pods.removeAll, create},
 	},
 }

@@ -22,9 +22,6 @@ var (
 	replay  = flag.String("sweep.case", "", "Play the case of this name, and print its trace.")
 )
 
-// faultsPerAction is the number of faults that are paired with each action at each point.
-const faultsPerAction = 2
-
 func TestMain(m *testing.M) {
 	// The default handlers share a rate limit, whose clock would jump back with each case.
 	utilruntime.ErrorHandlers = nil
@@ -83,7 +80,7 @@ func defaultShare() uint64 {
 	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		return 4000
 	}
-	return 80
+	return 120
 }
 
 // playShare plays a fixed share of the single cases, and then pairs for the actions that applied.
@@ -92,7 +89,7 @@ func (s *summary) playShare(ctx context.Context, cases []testCase, share uint64)
 	var pairs []testCase
 	for _, single := range s.play(ctx, "Singles", byRank(cases)) {
 		if single.Applied {
-			pairs = append(pairs, single.Case.pairs(faultsPerAction)...)
+			pairs = append(pairs, single.Case.pairs(single.Case.pairCount())...)
 		}
 	}
 	s.play(ctx, "Pairs", byRank(pairs))

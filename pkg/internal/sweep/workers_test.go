@@ -81,7 +81,7 @@ func playInChild(ctx context.Context, cases []testCase) (results []result) {
 	for _, c := range cases {
 		var r result
 		if decoder.Decode(&r) != nil {
-			crash := violation{Rule: crashed, Detail: fmt.Sprintf("%v: %.3000s", err, stderr.String())}
+			crash := violation{Rule: crashed, Detail: fmt.Sprintf("%v: %.1500s", err, stderr.String())}
 			return append(results, result{Case: c, Reached: true, Applied: true, Violations: []violation{crash}})
 		}
 		results = append(results, r)
