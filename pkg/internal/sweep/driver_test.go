@@ -153,6 +153,7 @@ func (d driver) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 	defer w.mu.Unlock()
 
 	place := placeOfHandle(request.VolumeId)
+	w.deleter[place] = d.process
 	known := d.knowledge()
 	refused := w.refusesDeletion
 	onOtherNode := w.story.onNodes && !strings.HasPrefix(place, d.pod)

@@ -19,7 +19,17 @@ var exceptions = []exception{
 		manual: "docs/design/deletion.md#limits",
 		rules:  []rule{erasedBound, erasedRetained},
 		matches: func(w *world, _ testCase, v *pv) bool {
-			return strings.HasPrefix(v.Name, "static-") && w.delay == 0 && w.sidecar().frozen[string(pvs)] != nil
+			return strings.HasPrefix(v.Name, "static-") && w.delay == 0 && w.deleter[placeOf(v)].frozen[string(pvs)] != nil
+		},
+	},
+	{
+		name:   "a restart forgets a running DeleteVolume whose PV is no longer due",
+		manual: "docs/design/deletion.md#limits",
+		rules:  []rule{boundToNothing, erasedBound},
+		matches: func(w *world, c testCase, v *pv) bool {
+			holdsPV := []string{"retain", "clear-claimref", "repoint-claimref", "import", "ask-by-name", "attach", "lengthen-delay", "undelete"}
+			deleter := w.deleter[placeOf(v)]
+			return deleter != nil && deleter.dead && v.Name != w.mainPV && !w.handBound[v.Name] && slices.Contains(holdsPV, c.Action)
 		},
 	},
 }

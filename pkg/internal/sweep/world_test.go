@@ -68,7 +68,9 @@ type world struct {
 
 	storage  map[string]*volume
 	deleting map[string]int
-	reports  string
+	// deleter has the process that last sent DeleteVolume for each place.
+	deleter map[string]*process
+	reports string
 	expectations
 }
 
@@ -89,6 +91,7 @@ func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 			changed:      make(chan struct{}, 1),
 			storage:      map[string]*volume{},
 			deleting:     map[string]int{},
+			deleter:      map[string]*process{},
 			expectations: newExpectations(stories[c.Story]),
 		}
 		w.mu.Lock()
