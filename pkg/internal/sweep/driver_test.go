@@ -4,6 +4,7 @@ import (
 	"context"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 )
@@ -19,8 +20,20 @@ type volume struct {
 	files    []string
 	names    []string // These are the names under which a report could mention it.
 	wasBound bool
+	// retainedBy is a PV that had Retain when it was removed.
+	retainedBy *pv
 	// unavoidablyReleased is set if it got a PV before the sidecar could know that the PVC was gone.
 	unavoidablyReleased bool
+}
+
+// deletion is one call of DeleteVolume.
+type deletion struct {
+	sender *process
+	sent   time.Time
+	// isCleanup is set if the volume had no PV.
+	isCleanup bool
+	// overtaken is set if the driver has carried out a later call first.
+	overtaken bool
 }
 
 // placeOfHandle returns the directory in an NFS handle. Any other handle is a place itself.
@@ -153,7 +166,7 @@ func (d driver) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 	defer w.mu.Unlock()
 
 	place := placeOfHandle(request.VolumeId)
-	w.deleter[place] = d.process
+	call := &deletion{sender: d.process, sent: time.Now(), isCleanup: !w.hasPV(place)}
 	known := d.knowledge()
 	refused := w.refusesDeletion
 	onOtherNode := w.story.onNodes && !strings.HasPrefix(place, d.pod)
@@ -161,6 +174,8 @@ func (d driver) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 		if refused || onOtherNode {
 			return
 		}
+		call.overtaken = w.erasing[place] != nil && w.erasing[place].sent.After(call.sent)
+		w.erasing[place] = call
 		w.checkErasure(place, known)
 		w.deleting[place]++
 		w.sleep(w.deleteTime)

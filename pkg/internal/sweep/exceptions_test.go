@@ -19,7 +19,7 @@ var exceptions = []exception{
 		manual: "docs/design/deletion.md#limits",
 		rules:  []rule{erasedBound, erasedRetained},
 		matches: func(w *world, _ testCase, v *pv) bool {
-			return strings.HasPrefix(v.Name, "static-") && w.delay == 0 && w.deleter[placeOf(v)].frozen[string(pvs)] != nil
+			return strings.HasPrefix(v.Name, "static-") && w.delay == 0 && w.erasing[placeOf(v)].sender.frozen[string(pvs)] != nil
 		},
 	},
 	{
@@ -28,15 +28,66 @@ var exceptions = []exception{
 		rules:  []rule{boundToNothing, erasedBound},
 		matches: func(w *world, c testCase, v *pv) bool {
 			holdsPV := []string{"retain", "clear-claimref", "repoint-claimref", "import", "ask-by-name", "attach", "lengthen-delay", "undelete"}
-			deleter := w.deleter[placeOf(v)]
-			return deleter != nil && deleter.dead && v.Name != w.mainPV && !w.handBound[v.Name] && slices.Contains(holdsPV, c.Action)
+			call := w.erasing[placeOf(v)]
+			return call != nil && call.sender.dead && v.Name != w.mainPV && !w.handBound[v.Name] && slices.Contains(holdsPV, c.Action)
+		},
+	},
+	{
+		name:   "a restart forgets a running DeleteVolume of the provisioner's cleanup",
+		manual: "docs/design/deletion.md#limits",
+		rules:  []rule{boundToNothing, erasedBound},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			call := w.erasing[placeOf(v)]
+			return call != nil && call.isCleanup && call.sender.dead
+		},
+	},
+	{
+		name:   "the driver carries out a DeleteVolume after its retry",
+		manual: "docs/design/deletion.md#limits",
+		rules:  []rule{boundToNothing, erasedBound},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			call := w.erasing[placeOf(v)]
+			return call != nil && call.overtaken
+		},
+	},
+	{
+		name:   "Retain comes after the PV was deleted to leave its data to a twin",
+		manual: "docs/design/deletion.md#limits",
+		rules:  []rule{erasedRetained},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			return w.retainedLate[v.Name] && !w.deletedPV && pvs.get(w, v.Name) == nil
+		},
+	},
+	{
+		name:   "a PV with an nfs source is no twin of a PV that was saved for a waiting PVC",
+		manual: "docs/design/deletion.md#limits",
+		rules:  []rule{erasedBound, erasedRetained},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			return v.Spec.NFS != nil && w.storage[placeOf(v)].unavoidablyReleased
+		},
+	},
+	{
+		name:   "a PV without our finalizer vanishes during a restart or a relist",
+		manual: "docs/design/deletion.md#limits",
+		rules:  []rule{leaked},
+		matches: func(w *world, c testCase, _ *pv) bool {
+			missed := w.processes[0].dead || c.Fault == "relist"
+			return missed && w.deletedPV && strings.HasPrefix(c.Story, "retain-to-delete")
+		},
+	},
+	{
+		name:   "a record is written after the next process has searched",
+		manual: "docs/crash-safety.md#limits",
+		rules:  []rule{recordLeft},
+		matches: func(_ *world, c testCase, _ *pv) bool {
+			return c.Fault == "kill-late" && strings.Contains(c.Point, "-lease.")
 		},
 	},
 }
 
 func (w *world) exceptionFor(r rule, v *pv) string {
 	for _, e := range exceptions {
-		if v != nil && slices.Contains(e.rules, r) && e.matches(w, w.result.Case, v) {
+		if slices.Contains(e.rules, r) && e.matches(w, w.result.Case, v) {
 			return e.name
 		}
 	}

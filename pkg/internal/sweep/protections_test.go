@@ -30,6 +30,10 @@ type expectations struct {
 	rescued string
 	// deletions counts the PVCs and PVs that users have deleted.
 	deletions int
+	// deletedPV is set once a user has deleted the first PV.
+	deletedPV bool
+	// retainedLate has the PVs that were already terminating when they got Retain.
+	retainedLate map[string]bool
 }
 
 func newExpectations(s story) expectations {
@@ -39,11 +43,19 @@ func newExpectations(s story) expectations {
 		boundSince:    map[string]int{},
 		lastPV:        map[string]*pv{},
 		handBound:     map[string]bool{},
+		retainedLate:  map[string]bool{},
 		leftAt:        map[types.UID]int{},
 	}
 }
 
 func (w *world) notePV(v *pv, removed bool) {
+	if isRetained(v) && w.retainedSince[v.Name] == 0 {
+		w.retainedLate[v.Name] = v.DeletionTimestamp != nil
+	}
+	if stored := w.storage[placeOf(v)]; stored != nil && removed && isRetained(v) {
+		stored.retainedBy = v
+	}
+
 	follow := func(since map[string]int, holds bool) {
 		if holds {
 			since[v.Name] = cmp.Or(since[v.Name], versionOf(v))
@@ -110,15 +122,18 @@ func (w *world) protections(place string, known knowledge) (all []protection) {
 		}
 	}
 
-	// Retain still counts after the last PV of a volume is gone.
-	last := w.lastPV[place]
-	if last != nil && isRetained(last) && !w.hasPV(place) {
-		all = append(all, w.protectionsBy(last, known)...)
+	// Retain still counts after its PV is gone, unless a user has left the volume to another PV.
+	stored := w.storage[place]
+	leftToTwin := w.deletedPV && w.hasPV(place)
+	if stored.retainedBy != nil && !leftToTwin {
+		all = append(all, w.protectionsBy(stored.retainedBy, known)...)
 	}
+
+	last := w.lastPV[place]
 	if w.rescued == place {
 		all = append(all, protection{erasedRescued, last, false})
 	}
-	if stored := w.storage[place]; slices.Contains(stored.files, olderFile) && !stored.wasBound {
+	if slices.Contains(stored.files, olderFile) && !stored.wasBound {
 		all = append(all, protection{erasedOlder, last, stored.unavoidablyReleased})
 	}
 	return all

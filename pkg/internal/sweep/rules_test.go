@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
@@ -26,6 +27,7 @@ const (
 	leaked rule = "leaked without a report"
 	// Every PVC gets a volume or a Warning, and every operation and deletion ends.
 	unfinished rule = "never finished"
+	recordLeft rule = "left the record of an operation"
 
 	crashed rule = "hung or crashed"
 )
@@ -94,9 +96,9 @@ func (w *world) checkLeaks() {
 // leaks leaves out the volumes that users know about, because they have made or retained them.
 func (w *world) leaks() (places []string) {
 	for place, stored := range w.storage {
-		last := w.lastPV[place]
-		retained := last != nil && isRetained(last)
-		reported := slices.ContainsFunc(stored.names, func(name string) bool { return strings.Contains(w.reports, name) })
+		retained := stored.retainedBy != nil
+		names := append([]string{`volume \"` + place + `\"`}, stored.names...) // The log escapes quotes.
+		reported := slices.ContainsFunc(names, func(name string) bool { return strings.Contains(w.reports, name) })
 		if !w.hasPV(place) && !reported && !retained && !slices.Contains(stored.files, olderFile) {
 			places = append(places, place)
 		}
@@ -107,8 +109,11 @@ func (w *world) leaks() (places []string) {
 // expectToEnd waits until pending finds no more object.
 func (w *world) expectToEnd(pending func() fakeapi.Object) {
 	if !w.await(func() bool { return pending() == nil }) {
-		v, _ := pending().(*pv)
-		w.violate(unfinished, v, describe(pending()))
+		broken := unfinished
+		if _, isRecord := pending().(*coordinationv1.Lease); isRecord {
+			broken = recordLeft
+		}
+		w.violate(broken, nil, describe(pending()))
 	}
 }
 
@@ -127,7 +132,9 @@ func (w *world) unfinishedWork() fakeapi.Object {
 		return left[0]
 	}
 	for _, v := range pvs.all(w) {
-		isDue := isReclaimed(v) && v.Status.Phase != corev1.VolumeAvailable
+		// A user has offered such a volume to the next PVC, so its twins rightly wait too.
+		offers := func(twin *pv) bool { return placeOf(twin) == placeOf(v) && twin.Status.Phase == corev1.VolumeAvailable }
+		isDue := isReclaimed(v) && pvs.find(w, offers) == nil
 		if isDue || v.DeletionTimestamp != nil {
 			return v
 		}

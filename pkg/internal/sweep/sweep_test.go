@@ -80,7 +80,7 @@ func defaultShare() uint64 {
 	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		return 4000
 	}
-	return 120
+	return 150
 }
 
 // playShare plays a fixed share of the single cases, and then pairs for the actions that applied.

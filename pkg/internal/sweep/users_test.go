@@ -107,7 +107,13 @@ func askForPV(name string) step {
 	}
 }
 
-func deletePV(w *world) bool { return pvs.remove(w, w.mainPV) && w.giveUpRescue() }
+func deletePV(w *world) bool {
+	if !pvs.remove(w, w.mainPV) {
+		return false
+	}
+	w.deletedPV = true
+	return w.giveUpRescue()
+}
 
 func setPolicy(policy corev1.PersistentVolumeReclaimPolicy) step {
 	return func(w *world) bool {

@@ -68,8 +68,8 @@ type world struct {
 
 	storage  map[string]*volume
 	deleting map[string]int
-	// deleter has the process that last sent DeleteVolume for each place.
-	deleter map[string]*process
+	// erasing has the DeleteVolume that the driver has last worked on for each place.
+	erasing map[string]*deletion
 	reports string
 	expectations
 }
@@ -91,7 +91,7 @@ func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 			changed:      make(chan struct{}, 1),
 			storage:      map[string]*volume{},
 			deleting:     map[string]int{},
-			deleter:      map[string]*process{},
+			erasing:      map[string]*deletion{},
 			expectations: newExpectations(stories[c.Story]),
 		}
 		w.mu.Lock()
