@@ -17,6 +17,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -77,6 +78,7 @@ type world struct {
 // play runs one case in simulated time. trace may be nil.
 func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 	t.Helper()
+	jitter.Seed(c.rank())
 	defer ignoreLingeringGoroutines()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
