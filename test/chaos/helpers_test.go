@@ -116,7 +116,6 @@ func TestProxyInjectsFaults(t *testing.T) {
 		"an error":        {fate: fault{status: http.StatusConflict, reason: metav1.StatusReasonConflict}, wantStatus: http.StatusConflict},
 		"a lost request":  {fate: fault{loseRequest: true}},
 		"a lost response": {fate: fault{loseResponse: true}, wantForwarded: true},
-		"a callback":      {fate: fault{afterResponse: func() {}}, wantStatus: http.StatusTeapot, wantForwarded: true},
 	}
 	for name, tc := range tests {
 		t.Run(name, func(t *testing.T) {

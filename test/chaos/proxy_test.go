@@ -1,7 +1,6 @@
 package chaos
 
 import (
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -16,8 +15,6 @@ type fault struct {
 	// status, if not zero, is returned with this reason, and the request is not forwarded.
 	status int
 	reason metav1.StatusReason
-	// afterResponse, if not nil, is called between the API server's response and that to the client.
-	afterResponse func()
 	// loseRequest closes the connection without forwarding the request, loseResponse after the API server has responded.
 	loseRequest, loseResponse bool
 }
@@ -48,18 +45,9 @@ func (p *proxy) serve(w http.ResponseWriter, r *http.Request, forward http.Handl
 			w.Header().Set("Retry-After", "1")
 		}
 		apiproxy.Fail(w, f.status, f.reason)
-	case f.loseResponse || f.afterResponse != nil:
-		response := httptest.NewRecorder()
-		forward.ServeHTTP(response, r)
-		if f.afterResponse != nil {
-			f.afterResponse()
-		}
-		if f.loseResponse {
-			panic(http.ErrAbortHandler)
-		}
-		maps.Copy(w.Header(), response.Header())
-		w.WriteHeader(response.Code)
-		_, _ = response.Body.WriteTo(w) // The client may have disconnected.
+	case f.loseResponse:
+		forward.ServeHTTP(httptest.NewRecorder(), r)
+		panic(http.ErrAbortHandler)
 	default:
 		forward.ServeHTTP(w, r)
 	}

@@ -27,5 +27,3 @@ func resourceOf(r *http.Request) string {
 	}
 	return words[0]
 }
-
-func describe(r *http.Request) string { return r.Method + " " + resourceOf(r) }

@@ -33,6 +33,9 @@ func only(pkg, test string) suite {
 
 func scenario(name string) suite { return only("test/parity", "TestParity/"+name) }
 
+// window returns the suite of one case of the sweep.
+func window(name string) suite { return only("pkg/internal/sweep", "TestKnownWindows/"+name) }
+
 var leftovers = only(provisioner, "TestUnusableVolumeThatMayHoldDataIsKept")
 
 var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
@@ -40,6 +43,13 @@ var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 var wholeCaches = only("pkg/internal/caches", "TestFilteredCachesDecideLikeWholeOnes")
 
 var coreFaults = []coreFault{
+	// The safeguards for the windows between two requests that need more than a shortcut.
+	{
+		"UnclaimedStorageErased", window("OlderAtSIGTERM"), judge,
+		"plan := l.Operation.Plan", "$ANCHOR; if $ON && l.Kind == Unclaimed { return Erase }",
+	},
+	{"ClaimNotReread", window("OlderRereadsPVC"), provisioner + "/save.go", "mayHoldData(s)", unmet},
+
 	// The reasons to keep a volume that was never bound.
 	{"TruncatedNameErased", leftovers, judge, "l.NameMayBeTruncated", unmet},
 	{"ImportedVolumeErased", leftovers, judge, "plan.MayBeImported(l.Flaw)", unmet},

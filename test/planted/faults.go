@@ -22,6 +22,7 @@ const (
 
 	e2e         = "test/e2e"
 	provisioner = "pkg/controllers/provisioner"
+	deleter     = "pkg/controllers/deleter"
 	sharing     = provisioner + "/internal/sharing"
 	guardTable  = "pkg/internal/guard"
 )
@@ -31,13 +32,15 @@ var (
 	rebindStories = suite{"test/duel", "^TestRebindStories$"}
 )
 
+var noRecord = []shortcut{
+	{provisioner, "recordOperation", "provisioning.Recorded{}"},
+	{provisioner, "recordChanges", "provisioning.Recorded{}"},
+}
+
 // otherFaults are those beside the deletion guards. Each begins with the cheapest test that is meant to catch it.
 var otherFaults = []fault{
 	// The sidecar writes no operation to a Lease.
-	{"NoRecord", []suite{{e2e, "^TestRecordOfABoundVolumeIsShownAsFinished$"}, stories}, []shortcut{
-		{provisioner, "recordOperation", "provisioning.Recorded{}"},
-		{provisioner, "recordChanges", "provisioning.Recorded{}"},
-	}},
+	{"NoRecord", []suite{{e2e, "^TestRecordOfABoundVolumeIsShownAsFinished$"}, stories}, noRecord},
 	// It creates a volume while the driver deletes its directory.
 	{"CreateBesideDeletion", []suite{{e2e, "^TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply$/within"}, stories}, []shortcut{
 		{sharing, "MayCreate", "true"},
@@ -52,7 +55,7 @@ var otherFaults = []fault{
 	}},
 	// It calls DeleteVolume without the mark, so another process can rebind the volume.
 	{"DeletionNotMarked", []suite{{e2e, "^TestDelayEndsWhileAnotherProcessRebinds$"}, rebindStories}, []shortcut{
-		{"pkg/controllers/deleter", "markDeletion", "judged.pv, nil"},
+		{deleter, "markDeletion", "judged.pv, nil"},
 	}},
 	// It rebinds a volume that is older than its namespace.
 	{"ReboundToAnotherTenant", []suite{{e2e, "^TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain$"}, rebindStories}, []shortcut{
@@ -82,6 +85,13 @@ var otherFaults = []fault{
 	{"TakenVolumeSaved", []suite{{e2e, "^TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames$"}, stories}, []shortcut{
 		{sharing, "WithholdIfTaken", "nil"},
 	}},
+
+	// The sweep must notice each of these.
+	{"NoRecordAtAKill", []suite{window("RecordSurvivesKill")}, noRecord},
+	{"DeletedHandleSaved", []suite{window("HandleBeingDeleted")}, []shortcut{{sharing, "CheckNotDeleted", "nil"}}},
+	{"CachesNotAskedAgain", []suite{window("CachesHaveLastWord")}, []shortcut{{deleter, "cachesStillPermit", "true"}}},
+	{"MarkNotAwaited", []suite{window("CacheShowsMark")}, []shortcut{{deleter, "awaitMark", "true"}}},
+	{"VanishedPVNotReported", []suite{window("VanishedPVReported")}, []shortcut{{deleter, "reportVanished", ""}}},
 
 	inRestart("HeldVolumeNotRetained", "retainHeld", "step{}"),
 	inRestart("InterimNotRetained", "retainInterim", "step{}"),
@@ -136,7 +146,7 @@ func guardOff(name string) fault {
 	return fault{name: name, suites: []suite{
 		{e2e, "^TestGuardKeepsTheVolume$/^" + name + "$"},
 		// Some states last only an instant on a real control plane.
-		{"pkg/controllers/deleter", "."},
+		{deleter, "."},
 		{guardTable, "."},
 		stories,
 	}}

@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 func TestKnownWindows(t *testing.T) {
 	for safeguard, name := range map[string]string{
 		"OlderBoundByHand":   "older-directory-outage/step.2/none/bind-by-hand",
+		"RecordSurvivesKill": "create/after-CreateVolume.1/kill/delete-pvc",
 		"OlderAtSIGTERM":     "older-directory/step.2/sigterm/none",
 		"OlderRereadsPVC":    "older-disk/before-CreateVolume.2/freeze-pvcs/delete-pvc",
 		"HandleBeingDeleted": "reapply-handle/step.2/none/none",
