@@ -18,11 +18,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// A released PV whose policy is changed from Retain to Delete lacks our finalizer, so it can vanish
+// An unbound PV whose policy is changed from Retain to Delete lacks our finalizer, so it can vanish
 // before its volume is deleted. This file reports that volume. It never calls the driver, because
 // administrators also remove a PV in order to keep its volume.
 
-// unprotectedPVs follows the released PVs that lack the finalizer. It is apart from their states,
+// unprotectedPVs follows the unbound PVs that lack the finalizer. It is apart from their states,
 // which are dropped as soon as a PV leaves the cache. It is safe for concurrent use.
 type unprotectedPVs struct {
 	mu sync.Mutex
@@ -97,7 +97,7 @@ func (c *Controller) followUnprotected(old, now *corev1.PersistentVolume) {
 
 func isUnprotected(pv *corev1.PersistentVolume) bool {
 	deletes := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
-	return deletes && pv.Status.Phase == corev1.VolumeReleased && !slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
+	return deletes && pv.Status.Phase != corev1.VolumeBound && !slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
 }
 
 // becomesUnprotected reports whether now is the first version that asks for a deletion without the finalizer.
@@ -105,6 +105,8 @@ func (c *Controller) becomesUnprotected(old, now *corev1.PersistentVolume) bool 
 	switch {
 	case old != nil && guard.Retains(old):
 		return true
+	case now.Status.Phase != corev1.VolumeReleased: // Nobody expects a static PV that was never bound to be reclaimed.
+		return false
 	case c.pvFinalizers.Denied():
 		// No PV has the finalizer then, so each deletion by another replica would look like a leak.
 		return false
@@ -112,7 +114,7 @@ func (c *Controller) becomesUnprotected(old, now *corev1.PersistentVolume) bool 
 		// An earlier process removes the finalizer from a Terminating PV after deleting its volume.
 		return now.DeletionTimestamp == nil
 	}
-	return !isUnprotected(old) && !slices.Contains(old.Finalizers, wellknown.FinalizerPV)
+	return old.Status.Phase != corev1.VolumeReleased && !slices.Contains(old.Finalizers, wellknown.FinalizerPV)
 }
 
 // isResponsibleFor reports whether this process is the one that should delete the volume of pv.

@@ -63,6 +63,7 @@ func (s *summary) add(r result) {
 	}
 	if i := slices.IndexFunc(r.Violations, func(v violation) bool { return v.Exception == "" }); i >= 0 {
 		s.failed++
+		fmt.Printf("Failed: %s: %s\n", r.Case, r.Violations[i].Rule) // The summary may be half an hour away.
 		group := fmt.Sprintf("%s, in %s", r.Violations[i].Rule, r.Case.Story)
 		s.failures[group] = append(s.failures[group], r.Case.String()+": "+r.Violations[i].Detail)
 	}

@@ -32,14 +32,15 @@ func TestMain(m *testing.M) {
 // TestKnownWindows plays cases that each depend on one safeguard of the sidecar.
 func TestKnownWindows(t *testing.T) {
 	for safeguard, name := range map[string]string{
-		"OlderBoundByHand":   "older-directory-outage/step.2/none/bind-by-hand",
-		"RecordSurvivesKill": "create/after-CreateVolume.1/kill/delete-pvc",
-		"OlderAtSIGTERM":     "older-directory/step.2/sigterm/none",
-		"OlderRereadsPVC":    "older-disk/before-CreateVolume.2/freeze-pvcs/delete-pvc",
-		"HandleBeingDeleted": "reapply-handle/step.2/none/none",
-		"CachesHaveLastWord": "delay/after-patch-pv.1/none/retain",
-		"CacheShowsMark":     "delay/step.2/freeze-pvs/import",
-		"VanishedPVReported": "retain-to-delete-and-remove/step.1/none/none",
+		"OlderBoundByHand":    "older-directory-outage/step.2/none/bind-by-hand",
+		"RecordSurvivesKill":  "create/after-CreateVolume.1/kill/delete-pvc",
+		"OlderAtSIGTERM":      "older-directory/step.2/sigterm/none",
+		"OlderRereadsPVC":     "older-disk/before-CreateVolume.2/freeze-pvcs/delete-pvc",
+		"HandleBeingDeleted":  "reapply-handle/step.2/none/none",
+		"CachesHaveLastWord":  "delay/after-patch-pv.1/none/retain",
+		"CacheShowsMark":      "delay/step.2/freeze-pvs/import",
+		"AvailablePVReported": "retain-to-delete-and-remove/step.1/none/clear-claimref",
+		"VanishedPVReported":  "retain-to-delete-and-remove/step.1/none/none",
 	} {
 		t.Run(safeguard, func(t *testing.T) {
 			c, err := parseCase(name)
