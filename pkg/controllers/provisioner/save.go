@@ -36,15 +36,25 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 }
 
 // standingOf returns Living if the claim still needs the volume, and otherwise Orphaned.
-func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Unsaved) (_ provisioning.Standing, err error) {
-	claim := p.cached
+func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Unsaved) (provisioning.Standing, error) {
+	isOrphaned := s.IsOrphaned(p.cached)
 	if mustRereadClaim(p, s) {
-		claim, err = c.liveClaim(ctx, p)
+		live, err := c.liveClaim(ctx, p)
+		if err != nil {
+			return provisioning.Orphaned, err
+		}
+
+		// The cache can be newer than that read by now, and neither a deletion nor a binding is ever undone.
+		wasCached := p.cached != nil
+		c.readClaim(p)
+		isOrphanedInCache := wasCached && s.IsOrphaned(p.cached)
+		isOrphaned = s.IsOrphaned(live) || isOrphanedInCache
 	}
-	if s.IsOrphaned(claim) {
-		return provisioning.Orphaned, err
+
+	if isOrphaned {
+		return provisioning.Orphaned, nil
 	}
-	return provisioning.Living, err
+	return provisioning.Living, nil
 }
 
 // mustRereadClaim reports whether the cache isn't good enough to say if the claim needs the volume. For

@@ -36,6 +36,7 @@ func TestKnownWindows(t *testing.T) {
 		"RecordSurvivesKill":  "create/after-CreateVolume.1/kill/delete-pvc",
 		"OlderAtSIGTERM":      "older-directory/step.2/sigterm/none",
 		"OlderRereadsPVC":     "older-disk/before-CreateVolume.2/freeze-pvcs/delete-pvc",
+		"OlderAsksCacheAgain": "older-directory-outage/after-get-pvc.1/none/delete-pvc",
 		"HandleBeingDeleted":  "reapply-handle/step.2/none/none",
 		"CachesHaveLastWord":  "delay/after-patch-pv.1/none/retain",
 		"CacheShowsMark":      "delay/step.2/freeze-pvs/import",
