@@ -183,6 +183,7 @@ func (d driver) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 		w.checkErasure(place, known)
 		w.logf("storage: %s is erased", place)
 		delete(w.storage, place)
+		w.noteErasure(place)
 	})
 	if refused {
 		err = errFailed

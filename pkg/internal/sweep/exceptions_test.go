@@ -76,6 +76,16 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name:   "a user deletes a PV or gives it away before its PVC is bound",
+		manual: "docs/design/deletion.md#limits",
+		rules:  []rule{unfinished},
+		matches: func(w *world, _ testCase, _ *pv) bool {
+			claim := w.unansweredClaim()
+			isItsPV := claim != nil && w.mainPV == "pvc-"+string(claim.GetUID())
+			return isItsPV && pvs.get(w, w.mainPV) != nil && (w.deletedPV || w.handBound[w.mainPV])
+		},
+	},
+	{
 		name:   "a record is written after the next process has searched",
 		manual: "docs/crash-safety.md#limits",
 		rules:  []rule{recordLeft},

@@ -34,6 +34,8 @@ type expectations struct {
 	deletedPV bool
 	// retainedLate has the PVs that were already terminating when they got Retain.
 	retainedLate map[string]bool
+	// emptied has the PVs whose files were erased. A later volume in the same place isn't theirs.
+	emptied map[string]bool
 }
 
 func newExpectations(s story) expectations {
@@ -43,6 +45,7 @@ func newExpectations(s story) expectations {
 		boundSince:    map[string]int{},
 		lastPV:        map[string]*pv{},
 		handBound:     map[string]bool{},
+		emptied:       map[string]bool{},
 		retainedLate:  map[string]bool{},
 		leftAt:        map[types.UID]int{},
 	}
@@ -88,6 +91,14 @@ func (w *world) noteSave(p *process, r *fakeapi.Request) {
 	}
 }
 
+func (w *world) noteErasure(place string) {
+	for _, v := range pvs.all(w) {
+		if placeOf(v) == place {
+			w.emptied[v.Name] = true
+		}
+	}
+}
+
 // noteRescue takes a successful undelete at its word.
 func (w *world) noteRescue(output string) {
 	v := pvs.get(w, w.mainPV)
@@ -125,7 +136,7 @@ func (w *world) protections(place string, known knowledge) (all []protection) {
 	// Retain still counts after its PV is gone, unless a user has left the volume to another PV.
 	stored := w.storage[place]
 	leftToTwin := w.deletedPV && w.hasPV(place)
-	if stored.retainedBy != nil && !leftToTwin {
+	if stored.retainedBy != nil && !leftToTwin && !w.emptied[stored.retainedBy.Name] {
 		all = append(all, w.protectionsBy(stored.retainedBy, known)...)
 	}
 
