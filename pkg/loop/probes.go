@@ -85,10 +85,13 @@ func (r *retries[K]) wakeProbe(sleepers *fifo[K], flowOf func(K) Flow) (_ wakeUp
 }
 
 func (f *failure[K]) isWorthProbing(now time.Time) bool {
-	// After InvalidArgument a claim pauses, so the end of its delay may not bring a call.
-	isPaused := f.cause.code == codes.InvalidArgument
-	callsLate := isPaused || f.due.Sub(now) > minProbeGain
-	return f.probe == probeAvailable && callsLate
+	gain := f.due.Sub(now)
+	// After InvalidArgument a claim pauses, so the end of its delay may not bring a call. The length of
+	// that delay still keeps the only probe from being spent before anybody could repair anything.
+	if f.cause.code == codes.InvalidArgument {
+		gain = f.due.Sub(f.earliest)
+	}
+	return f.probe == probeAvailable && gain > minProbeGain
 }
 
 // hasProbedSinceCall reports whether the class of the key has had a probe since its last call.

@@ -216,3 +216,14 @@ func TestPollsOfSecretsAreBounded(t *testing.T) {
 		})
 	}
 }
+
+func TestNewSuccessEndsNoPauseThatHasJustBegun(t *testing.T) {
+	inWorld(t, nil, func(_ *testing.T, w *world) {
+		w.failAlways(answer{code: codes.InvalidArgument}, "c")
+		w.claim("c")
+		w.pass(5 * time.Second)
+		w.claim("new")
+		w.pass(time.Minute)
+		w.calls(0, 5)
+	})
+}
