@@ -119,7 +119,7 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         engine:
           list-mode: strict
-          files: ["**/pkg/{features,loop,readbatch,internal/jitter}/*.go", "!$test"]
+          files: ["**/pkg/{features,loop,readbatch,internal/jitter,internal/probe}/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/prometheus/client_golang/prometheus$
@@ -131,6 +131,7 @@ linters:
             - k8s.io/utils/clock$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/jitter$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/probe$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
         # The half of the edge that speaks gRPC. It has no client of the API server.

@@ -32,15 +32,13 @@ var (
 	rebindStories = suite{"test/duel", "^TestRebindStories$"}
 )
 
-var noRecord = []shortcut{
-	{provisioner, "recordOperation", "provisioning.Recorded{}"},
-	{provisioner, "recordChanges", "provisioning.Recorded{}"},
-}
-
 // otherFaults are those beside the deletion guards. Each begins with the cheapest test that is meant to catch it.
 var otherFaults = []fault{
 	// The sidecar writes no operation to a Lease.
-	{"NoRecord", []suite{{e2e, "^TestRecordOfABoundVolumeIsShownAsFinished$"}, stories}, noRecord},
+	{"NoRecord", []suite{window("RecordSurvivesKill"), {e2e, "^TestRecordOfABoundVolumeIsShownAsFinished$"}, stories}, []shortcut{
+	{provisioner, "recordOperation", "provisioning.Recorded{}"},
+	{provisioner, "recordChanges", "provisioning.Recorded{}"},
+}},
 	// It creates a volume while the driver deletes its directory.
 	{"CreateBesideDeletion", []suite{{e2e, "^TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply$/within"}, stories}, []shortcut{
 		{sharing, "MayCreate", "true"},
@@ -87,7 +85,6 @@ var otherFaults = []fault{
 	}},
 
 	// The sweep must notice each of these.
-	{"NoRecordAtAKill", []suite{window("RecordSurvivesKill")}, noRecord},
 	{"DeletedHandleSaved", []suite{window("HandleBeingDeleted")}, []shortcut{{sharing, "CheckNotDeleted", "nil"}}},
 	{"CachesNotAskedAgain", []suite{window("CachesHaveLastWord")}, []shortcut{{deleter, "cachesStillPermit", "true"}}},
 	{"MarkNotAwaited", []suite{window("CacheShowsMark")}, []shortcut{{deleter, "awaitMark", "true"}}},

@@ -19,15 +19,14 @@ type deletion struct {
 }
 
 // phase says what the driver may still be doing about the calls that have ended. A call that wasn't
-// sent leaves it unchanged, like the empty cells below.
+// sent leaves it unchanged, and so does whatever this table omits.
 //
-//	Event                        finished   inherited  repeating  settling
-//	a call succeeds                         finished   finished   finished
-//	a call gets no answer        repeating  repeating             repeating
-//	the same, without a PV       settling
-//	a call fails otherwise                  settling   settling
-//	no repeat follows (Missed)                         settling
-//	Idle or Forget                          finished   settling
+//	Event                       From                    To
+//	a call succeeds             any                     finished
+//	a call gets no answer       any                     repeating, or settling without a PV
+//	a call fails otherwise      inherited or repeating  settling
+//	Missed, Idle or Forget      repeating               settling
+//	Idle or Forget              inherited               finished
 type phase int
 
 const (

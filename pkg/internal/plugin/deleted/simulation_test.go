@@ -2,6 +2,7 @@ package deleted
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
