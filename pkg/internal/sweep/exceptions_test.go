@@ -86,6 +86,15 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name:   "the driver carries out a CreateVolume after responding to it and to its retry",
+		manual: "docs/crash-safety.md#limits",
+		rules:  []rule{leaked},
+		matches: func(w *world, c testCase, v *pv) bool {
+			wasDeletedOnce := v != nil && w.emptied[v.Name]
+			return wasDeletedOnce && c.Fault == "late" && strings.Contains(c.Point, "CreateVolume")
+		},
+	},
+	{
 		name:   "a record is written after the next process has searched",
 		manual: "docs/crash-safety.md#limits",
 		rules:  []rule{recordLeft},
