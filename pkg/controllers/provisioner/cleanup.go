@@ -89,7 +89,7 @@ func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.
 	others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
 	switch {
 	case len(others) > 0:
-		return provisioning.VolumeInUse{Err: provisioning.InUseBy(others[0].Name, s.Handle)}
+		return c.sharing.LeaveTo(others[0].Name, s.Handle)
 	case err != nil:
 		return provisioning.PVRefused{Err: err, Orphaned: orphaned}
 	}

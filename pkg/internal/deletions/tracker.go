@@ -32,6 +32,8 @@ type Tracker struct {
 	byHandle map[string]map[types.UID]*deletion
 	// notInherited has the released PersistentVolumes for which no earlier process can have called DeleteVolume.
 	notInherited map[types.UID]bool
+	// erased has those of them whose volume this process has deleted.
+	erased map[types.UID]bool
 	// waiters are the claims that wait for a deletion, by their UID.
 	waiters map[types.UID]waiter
 	repeat  func(pvName string)
@@ -133,8 +135,16 @@ func (t *Tracker) End(uid types.UID, sent bool, err error) {
 		d.callEnded(err, t.settledAfter(time.Now()))
 		if err == nil && d.volume.PV != nil {
 			put(&t.notInherited, uid, true)
+			put(&t.erased, uid, true)
 		}
 	})
+}
+
+// HasErased reports whether DeleteVolume has succeeded for a PersistentVolume that isn't forgotten yet.
+func HasErased(t *Tracker, pv types.UID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.erased[pv]
 }
 
 // Missed says that the deleter has missed the repeat of an unanswered call: its attempt has failed
@@ -163,6 +173,7 @@ func (t *Tracker) Forget(uid types.UID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.notInherited, uid)
+	delete(t.erased, uid)
 	delete(t.waiters, uid)
 
 	// Nothing else drops the deletions that settle after they were forgotten. Thousands can be

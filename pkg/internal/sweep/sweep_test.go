@@ -41,6 +41,7 @@ func TestKnownWindows(t *testing.T) {
 		"CachesHaveLastWord":  "delay/after-patch-pv.1/none/retain",
 		"CacheShowsMark":      "delay/step.2/freeze-pvs/import",
 		"AvailablePVReported": "retain-to-delete-and-remove/step.1/none/clear-claimref",
+		"RecreationReported":  "reapply-handle/after-DeleteVolume.1/binder-lags/recreate-pvc",
 		"VanishedPVReported":  "retain-to-delete-and-remove/step.1/none/none",
 	} {
 		t.Run(safeguard, func(t *testing.T) {

@@ -3,10 +3,12 @@ package sharing
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -22,12 +24,29 @@ func (c *Checker) KeepUnneeded(ctx context.Context, leftover guard.Leftover) pro
 	logKept(ctx, leftover)
 
 	if holder := c.holderOfData(ctx, plan, leftover.Handle); holder.certain {
-		return provisioning.VolumeInUse{Err: provisioning.InUseBy(holder.pvName, leftover.Handle)}
+		return c.LeaveTo(holder.pvName, leftover.Handle)
 	}
 	return provisioning.Abandoned{
 		Reason: provisioning.ReportShared,
 		Cause:  "the PVC no longer needs it, but " + leftover.Explain(),
 	}
+}
+
+// LeaveTo ends an operation whose claim doesn't need the volume, and whose data that PersistentVolume has.
+func (c *Checker) LeaveTo(pvName, handle string) provisioning.Input {
+	if !c.isSpent(pvName) {
+		return provisioning.VolumeInUse{Err: provisioning.InUseBy(pvName, handle)}
+	}
+
+	const cause = "the PVC no longer needs it, and PersistentVolume %s is being removed and won't delete volume %q"
+	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, pvName, handle)}
+}
+
+// isSpent reports whether a PersistentVolume only awaits its removal. If a call has recreated its
+// volume, nothing would ever delete that, so it can't take the place of a report.
+func (c *Checker) isSpent(pvName string) bool {
+	pv := c.reader.Cache.PV(pvName)
+	return pv != nil && (deletions.HasErased(c.deletions, pv.UID) || guard.HasGivenUp(pv))
 }
 
 // KeepUnlessSaved is KeepUnneeded for an orphaned operation that was about to save its
@@ -136,7 +155,8 @@ func logKept(ctx context.Context, leftover guard.Leftover) {
 func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
 	orphan := guard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
 	if orphan.Volume.Directory.Known { // Without a directory, the other volumes do not matter.
-		orphan.Others = c.reader.Sharing(orphan.Volume)
+		isSpent := func(other provisioning.Volume) bool { return c.isSpent(other.Name) }
+		orphan.Others = slices.DeleteFunc(c.reader.Sharing(orphan.Volume), isSpent)
 	}
 	return orphan.End()
 }

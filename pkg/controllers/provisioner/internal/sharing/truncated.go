@@ -38,6 +38,8 @@ func (c *Checker) WithholdIfTaken(ctx context.Context, s provisioning.Unsaved, s
 		return provisioning.PVRefused{Err: err, Orphaned: standing == provisioning.Orphaned}
 	case holder == "":
 		return nil
+	case standing == provisioning.Orphaned && c.isSpent(holder):
+		return c.LeaveTo(holder, s.Handle)
 	}
 	return c.withholdTruncated(s.Plan, holder, provisioning.InUseBy(holder, s.Handle), standing)
 }
