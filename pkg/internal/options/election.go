@@ -38,7 +38,7 @@ func (e *Election) addFlags(fs *pflag.FlagSet) {
 			"Must be greater than 1.2 times --leader-election-retry-period.")
 	fs.DurationVar(&e.RetryPeriod, "leader-election-retry-period", 5*time.Second,
 		"Interval between attempts to acquire or renew the leader lease.")
-	fs.Var((*labels)(&e.Labels), "leader-election-labels", "Labels to add to the leader Lease.")
+	fs.Var((*labels)(&e.Labels), "leader-election-labels", "Labels to add to the leader Lease and to the operation Leases.")
 }
 
 func (e *Election) validate(_ Environment, f *Findings) {
