@@ -52,6 +52,10 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [csidrivers]
   verbs: [list]
+# To tell why a Job has no pod.
+- apiGroups: [batch]
+  resources: [jobs]
+  verbs: [get, list]
 # To ask which permissions a sidecar lacks. A review stores nothing.
 - apiGroups: [authorization.k8s.io]
   resources: [subjectaccessreviews]

@@ -115,7 +115,7 @@ func readApplication(ctx context.Context, client kubernetes.Interface, namespace
 	switch {
 	case apierrors.IsNotFound(err):
 		return app, ErrNoObject
-	case apierrors.IsForbidden(err) && len(app.Pods) > 0: // The plugin's ClusterRole has no rule for Jobs.
+	case apierrors.IsForbidden(err) && len(app.Pods) > 0: // The ClusterRole of an earlier release has no rule for Jobs.
 		app.Object = &metav1.ObjectMeta{Namespace: namespace, Name: ref.Name}
 		return app, nil
 	}

@@ -121,6 +121,10 @@ func TestQuestionsAboutApplications(t *testing.T) {
 			args:     "pod/nobody -n shop",
 			explains: "^Pod shop/nobody: not found$",
 		},
+		"a CronJob without a namespace": {
+			args:     "cronjob/backup",
+			explains: "not found.*one of its pods",
+		},
 		"the bare name of a pod": {
 			args:     "app -n shop",
 			explains: "^PVC shop/app: not found.*explain pod/app -n shop",

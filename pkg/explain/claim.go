@@ -38,10 +38,11 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 		return nil, err
 	}
 	x.observeClaim(ctx, e)
-	x.observeSidecar(&e.Explanation, e.record)
+	x.observeSidecar(&e.Explanation, x.health(e.node, e.record), e.record)
 	if e.Plan != nil && e.Answer != AnswerRefuse && e.Answer != AnswerNoDriver {
 		x.noteCall(e)
 	}
+	e.tellClaimRetry(x.RetryMax)
 	x.conclude(&e.Explanation)
 	if s := x.Surroundings; s != nil && s.OthersErr != nil { // the status does not depend on them
 		e.doubt("NoOperation", s.OthersErr.Error())

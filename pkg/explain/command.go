@@ -57,7 +57,7 @@ type command struct {
 func NewCommand(o *options.Options) query.Command {
 	e := &command{
 		Base: query.NewBase(o, 30*time.Second, "explain",
-			"Show why a PVC is pending or a PersistentVolume is not deleted", explainHelp),
+			"Show what a PVC, pod, workload or PersistentVolume is waiting for", explainHelp),
 	}
 	e.Own.StringVarP(&e.namespace, "namespace", "n", "",
 		"The `namespace` of the object. Defaults to the namespace of the current context.")
@@ -100,6 +100,11 @@ func (o *command) ValidateArgs(f *options.Findings) {
 // apiGroup matches what kubectl accepts after the name of a kind.
 var apiGroup = regexp.MustCompile(`(\.v1)?\.(apps|batch)?$`)
 
+// otherWorkload matches the built-in kinds that have pods, but that explain doesn't take.
+var otherWorkload = regexp.MustCompile(`^(cj|cronjobs?|rs|replicasets?|rc|replicationcontrollers?)$`)
+
+const nameAPod = "name one of its pods instead, as pod/NAME"
+
 // parseArgs sets the object that the arguments name, as NAME, NAMESPACE/NAME, KIND/NAME or KIND NAME.
 func (o *command) parseArgs() error {
 	arg := strings.Join(o.Args, "/")
@@ -111,18 +116,22 @@ func (o *command) parseArgs() error {
 		ref.Kind = kindJob
 	}
 
+	mayBeNamespace := len(o.Args) == 1 && prefix == kind && cmp.Or(o.namespace, prefix) == prefix
 	switch {
 	case err == nil:
 		o.app = ref
 		o.appNamespace = o.namespace
-		mayBeNamespace := len(o.Args) == 1 && prefix == kind && cmp.Or(o.namespace, prefix) == prefix
 		if !mayBeNamespace {
 			return nil
 		}
 	case hasPrefix && query.IsKind(kind):
 		arg = kind + "/" + name
+	case hasPrefix && otherWorkload.MatchString(kind) && !mayBeNamespace:
+		return fmt.Errorf("cannot explain %q: %s", arg, nameAPod)
 	case len(o.Args) > 1:
 		return fmt.Errorf("explain one PVC at a time, not %q", o.Args)
+	case hasPrefix && cmp.Or(o.namespace, prefix) != prefix:
+		return fmt.Errorf("if %q is a workload, %s; if it is a PVC, remove one of its two namespaces", arg, nameAPod)
 	}
 
 	object, err := query.ParseObject(arg, o.namespace)

@@ -66,6 +66,8 @@ type Surroundings struct {
 	// health wins over Running and Cause: it has the state of the pods, in node deployment of the one on that node. Nil
 	// if they were not read.
 	health func(node string) locate.Health
+	// workloads are those of a driver that has no leader.
+	workloads []*locate.Deployed
 	// original means that external-provisioner serves the driver.
 	original bool
 	// ours means that this program is seen to. delayFlag is its --delete-delay; nil if that is unknown.

@@ -137,6 +137,7 @@ func (q *inquiry) observePods(ctx context.Context, s *Surroundings, search locat
 		_ = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, q.api.Caches.CoreV1().PersistentVolumes().List, inventory.NoteVolume)
 	}
 	s.health = func(node string) locate.Health { return inventory.Health(name, l, node, q.clock.Now()) }
+	s.workloads = sidecars
 	s.original, s.Pod = l.RunsOriginal(sidecars...), l.PodAmong(sidecars...)
 	s.ours, s.delayFlag = l.RunsOurs(sidecars...), l.DeleteDelay(q.Options, sidecars...)
 	if len(sidecars) != 1 {
@@ -152,8 +153,10 @@ func (q *inquiry) optionsOf(deployed *locate.Deployed, err error, s *Surrounding
 		err = deployed.OptionsErr
 	}
 	if deployed != nil && deployed.Options != nil {
-		opts = deployed.Options.Options
-		opts.Node.Enabled, opts.Environment.NodeName = q.Node.Enabled, q.Environment.NodeName // the caller selects a node
+		// The caller selects the node of the checks. The workload's own options still decide which pod is judged.
+		opts = new(*deployed.Options.Options)
+		opts.Node.Enabled = q.Node.Enabled
+		opts.Environment.NodeName = q.Environment.NodeName
 	}
 	if err != nil {
 		s.Assumed = append(s.Assumed, fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err))

@@ -88,6 +88,9 @@ func (q *inquiry) explainNamed(ctx context.Context) (query.Answer, error) {
 		return q.explainLimited(ctx, err)
 	}
 	if errors.Is(err, ErrNoObject) && q.claim != "" {
+		if otherWorkload.MatchString(q.namespace) {
+			err = fmt.Errorf("%w\nIf you mean a workload, %s", err, nameAPod)
+		}
 		return nil, q.withEarlier(ctx, err)
 	}
 	return answer, err
@@ -147,6 +150,7 @@ func (q *inquiry) explain(ctx context.Context, v *driverView, namespace, name st
 		if err != nil {
 			return reportJSON{}, err
 		}
+		q.tellReplacement(ctx, &e.Explanation, e.PV)
 		return v.report.withVolume(e)
 	}
 	if err := q.list(ctx); err != nil {

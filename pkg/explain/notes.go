@@ -3,11 +3,15 @@ package explain
 import (
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -22,6 +26,28 @@ func forgetCommand(record *operations.Record) string {
 // backoff says when a failed attempt is repeated.
 func (x *Explainer) backoff() string {
 	return fmt.Sprintf("after %s, then with exponential backoff of up to %s", x.RetryStart, x.RetryMax)
+}
+
+// tellRetry says how to end the backoff of the object, if it has one. Any change of the object does
+// that, also with external-provisioner, so the value has to differ each time the command runs.
+func (e *Explanation) tellRetry(longest time.Duration, goal, object string) {
+	isIdle := slices.Contains([]Answer{AnswerNothing, AnswerWait, AnswerNoDriver}, e.Answer)
+	if !e.LastFailure.ofAttempt() || isIdle || e.failed("SidecarRunning") {
+		return
+	}
+
+	limit := delay.Format(longest)
+	if longest == options.New(options.Environment{}).Work.RetryMax { // The sidecar's arguments may be unknown.
+		limit += " by default"
+	}
+	e.tellf("Failures are retried with a backoff of at most %s (--retry-interval-max). To %s, run %s",
+		limit, goal, hint.Command("kubectl annotate "+object+" --overwrite retry-requested=$(date +%s.%N)"))
+}
+
+func (e *ClaimExplanation) tellClaimRetry(longest time.Duration) {
+	if !provisioning.IsOrphaned(e.Claim) {
+		e.tellRetry(longest, "retry now", "pvc "+e.Claim.Name+" -n "+e.Claim.Namespace)
+	}
 }
 
 // noteNotNeeded adds when a claim that needs no volume now is evaluated again.

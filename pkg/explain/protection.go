@@ -15,6 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/deleted"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
@@ -80,6 +81,9 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 	if e.fate != nil && !rescue.Terminating {
 		e.tellFate(s)
 	}
+	if !waits.ClaimWaits(claim) && !rescue.Terminating {
+		q.tellReplacement(ctx, &e.Explanation, pv)
+	}
 	for _, paragraph := range rescue.Paragraphs {
 		e.tellf("%s", paragraph)
 	}
@@ -98,6 +102,17 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 		for _, unknown := range waits.Unknowns(q.followed.Err) {
 			e.tellf("The cause may be incomplete: %s.", unknown)
 		}
+	}
+}
+
+// tellReplacement adds the way out if pv, which may be nil, was deleted under its PVC. That takes
+// requests for each PersistentVolume, so -A leaves it out.
+func (q *inquiry) tellReplacement(ctx context.Context, e *Explanation, pv *corev1.PersistentVolume) {
+	if q.all || !waits.IsDeletedInUse(pv) {
+		return
+	}
+	if step := follow.New(ctx, q.api.Caches, pv.Spec.ClaimRef.Namespace).Replacement(pv); step != "" {
+		e.tellf("%s", step)
 	}
 }
 
@@ -155,8 +170,8 @@ func (x *Explainer) setFate(ctx context.Context, e *ClaimExplanation, pv *corev1
 
 func (e *ClaimExplanation) tellFate(s *Surroundings) {
 	e.tellf("When the PVC is deleted, its volume is %s.", e.fate.Text)
-	if !s.ours && !s.original {
-		e.tellf("But %s.", retention.NoPromise)
+	if e.fate.NeedsOurs() && !s.ours && !s.original {
+		e.tellf("Note that %s.", retention.NoPromise)
 	}
 }
 

@@ -32,7 +32,7 @@ const (
 
 // observeSidecar adds whether a sidecar and its driver are there to act on the answer. record is the operation of the
 // object, nil for none.
-func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
+func (x *Explainer) observeSidecar(e *Explanation, h locate.Health, record *operations.Record) {
 	s := x.Surroundings
 	if s == nil || e.Answer == AnswerNothing {
 		return
@@ -42,7 +42,6 @@ func (x *Explainer) observeSidecar(e *Explanation, record *operations.Record) {
 		e.addObserved("DriverConnected", "the driver is connected", CheckFailed, s.DriverErr.Error())
 		e.doubt("DriverCapable", "the driver cannot be asked for its capabilities")
 	}
-	h := x.health(e.node, record)
 	e.addObserved("SidecarRunning", "a sidecar of the driver is active", results[h.State], h.Cause)
 	if h.Kubectl != "" {
 		e.tellf("Next, run %s", hint.Command("kubectl "+h.Kubectl))
@@ -118,9 +117,6 @@ func (x *Explainer) conclude(e *Explanation) {
 		e.Status, e.Cause = StatusUnknown, cmp.Or(e.causeOf("SidecarRunning"), unknown)
 	default:
 		e.Status = StatusInProgress
-	}
-	if e.LastFailure.ofAttempt() && e.Answer != AnswerNothing && e.Answer != AnswerWait {
-		e.notef("Failures are retried with exponential backoff: the next attempt comes at most %s after the last.", x.RetryMax)
 	}
 	if e.Status == StatusInProgress && e.wait.Stuck(x.clock.Now()) {
 		e.tellf("It has been waiting since %s, so it counts as stuck: check the sidecar's log.", waits.Time(e.wait.Since))

@@ -529,8 +529,8 @@ func TestAnswersThatInviteADeletion(t *testing.T) {
 		"a deleted Bound PV": {
 			steps:     steps{pvDeleted},
 			args:      "pv/pv-data",
-			explains:  "stays while PVC shop/data exists; once that PVC is gone, the data is erased immediately.*undelete pv/pv-data",
-			shows:     "stays while PVC shop/data exists; once that PVC is gone, the data is erased immediately.*undelete pv/pv-data",
+			explains:  "stays while PVC shop/data exists; once that PVC is gone, the data is erased immediately.*kubectl patch pv pv-data",
+			shows:     "stays while PVC shop/data exists; once that PVC is gone, the data is erased immediately.*kubectl patch pv pv-data",
 			neverSays: "will be released",
 			stuck:     true,
 		},
@@ -546,7 +546,7 @@ func TestAnswersThatInviteADeletion(t *testing.T) {
 			}},
 			args:      "pv/pv-data",
 			explains:  "stays while PVC shop/data exists.*the data stays",
-			neverSays: "is erased|policy is|undelete",
+			neverSays: "is erased|policy is",
 			stuck:     true,
 		},
 		"a Terminating namespace": {

@@ -8,6 +8,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
@@ -65,7 +67,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 		e.Status = StatusUnknown // another driver's
 	case !waits.VolumeWaits(pv):
 		e.Status = StatusIdle
-	case verdict.Action != guard.Delete && e.failed(verdict.Guard.Type):
+	case verdict.Action != guard.Delete && e.failed(verdict.Guard.Type), w.Reason == waits.ReasonNodeCleanup:
 		e.adopt(w)
 	}
 	needsNoRepair := w.Level == waits.Intended || verdict.Operation
@@ -77,7 +79,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	if verdict.InOwnDelay() || isAskedFor {
 		return e, x.addUndo(ctx, e, facts, verdict.Claim) // No sidecar is needed for now.
 	}
-	x.observeSidecar(&e.Explanation, record)
+	x.observeSidecar(&e.Explanation, f.Sidecar, record)
 	switch {
 	case verdict.Operation:
 		e.tellf("You can end the wait, which deletes the volume with its data. A call that is still running may then leak the volume. "+
@@ -85,6 +87,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	case record != nil:
 		e.tellf("The operation has finished, but %s.", waits.OfFinished(*record, f.Now).Cause)
 	}
+	e.tellRetry(x.RetryMax, "retry the deletion now, which erases the data", "pv "+pv.Name)
 	x.conclude(&e.Explanation)
 	return e, nil
 }
@@ -117,7 +120,7 @@ func (x *Explainer) volumeFacts(ctx context.Context, e *VolumeExplanation) (f wa
 		record = &found
 	}
 	events, err := x.observeEvents(ctx, &e.Explanation, e.PV)
-	f.Attempts = waits.Attempts{Sidecar: x.health("", record), Failure: waits.LastFailure(events), EventsErr: err}
+	f.Attempts = waits.Attempts{Sidecar: x.deleterOf(ctx, e.PV, record), Failure: waits.LastFailure(events), EventsErr: err}
 	e.LastFailure = (*Failure)(f.Failure)
 	// The cache does not keep the status of VolumeAttachments, and the sidecar's role may only list them.
 	for _, cached := range reader.Cache.AttachmentsOf(e.PV.Name) {
@@ -130,6 +133,11 @@ func (x *Explainer) volumeFacts(ctx context.Context, e *VolumeExplanation) (f wa
 		f.Attachments = append(f.Attachments, live...)
 	}
 	return f, record, unseen
+}
+
+func (x *Explainer) deleterOf(ctx context.Context, pv *corev1.PersistentVolume, record *operations.Record) locate.Health {
+	workloads := ptr.Deref(x.Surroundings, Surroundings{}).workloads
+	return x.follow(ctx, metav1.NamespaceAll).DeleterOf(pv, workloads, func(node string) locate.Health { return x.health(node, record) })
 }
 
 func (x *Explainer) runsOriginal() bool { return x.Surroundings != nil && x.Surroundings.original }

@@ -98,7 +98,7 @@ func TestEverydayTroubles(t *testing.T) {
 		"nobody attaches the volume":       (*everyday).lackAttacher,
 		"a quota refuses a PVC and a pod":  (*everyday).exceedQuota,
 		"a static PV is too small":         (*everyday).missPV,
-		"a Bound PV is deleted":            (*everyday).deleteBoundPV,
+		"a Job has no pod":                 (*everyday).lackJobPod,
 		"many pods cannot be scheduled":    (*everyday).crowd,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -170,14 +170,14 @@ func (e *everyday) missPV() {
 	e.expectExplain("data", "is not bound: PersistentVolume "+pv.Name+" is Available, but it has 1G, and the PVC requests 1Gi")
 }
 
-func (e *everyday) deleteBoundPV() {
-	pv := "pv/" + e.provisionInZoneA().Name
-	e.kubectl("delete --wait=false " + pv)
-	advice := "kubectl csi-provisioner undelete " + pv
-	e.expectExplain(pv, "once that PVC is gone, the data is erased immediately.*"+advice)
+func (e *everyday) lackJobPod() {
+	e.ws.Write("job.yaml", `---
+{apiVersion: batch/v1, kind: Job, metadata: {name: backup}, spec: {template: {spec: {restartPolicy: Never,
+  containers: [{name: a, image: none}], volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}}}`)
+	e.kubectl("create -f job.yaml") // This control plane has no Job controller.
 
-	e.ws.Obey(advice)
-	e.expectExplain("data", "once that PVC is gone, .* the data stays")
+	e.ws.Kubeconfig = createLimitedAccount(e.t, e.World, shippedRights(e.t, explainRights))
+	e.expectExplain("job/backup", "Job backup has not created a pod")
 }
 
 func (e *everyday) crowd() {

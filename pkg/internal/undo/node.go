@@ -47,8 +47,11 @@ func Among(nodes []*corev1.Node) NodeCheck {
 }
 
 // MayBeLocal reports whether Loss depends on the nodes, so that they are worth reading.
-func MayBeLocal(pv *corev1.PersistentVolume) bool {
-	return NodeCheck(func(_, _ string) bool { return true }).lostNodes(pv) != ""
+func MayBeLocal(pv *corev1.PersistentVolume) bool { return PossibleNode(pv) != "" }
+
+// PossibleNode returns what may be the name of a node in the volume's node affinity, or "".
+func PossibleNode(pv *corev1.PersistentVolume) string {
+	return NodeCheck(func(_, _ string) bool { return true }).lostNodes(pv)
 }
 
 // Loss says that the volume is local to a node that no longer exists, or returns "".

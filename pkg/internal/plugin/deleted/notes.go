@@ -8,6 +8,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
@@ -36,14 +37,21 @@ func (s *snapshot) volumeNotes(namespace string, reported ...string) (notes []st
 		case v == nil, v.state != inUse, v.pv.DeletionTimestamp == nil:
 		case v.mayBeCollected():
 			notes = append(notes, v.collectorWarning()+".")
-		case guard.Retains(v.pv):
-			notes = append(notes, fmt.Sprintf("PVC %s is healthy, but its PersistentVolume %s is Terminating, and disappears with the PVC. "+
-				"Retain then keeps the data in the storage system.", key, v.pv.Name))
 		default:
-			notes = append(notes, fmt.Sprintf("PVC %s is healthy, but its PersistentVolume is Terminating, so its data is erased with the PVC. "+
-				"To keep the data, run: %s", key, hint.Command(undo.Retain("kubectl", v.pv.Name))))
+			notes = append(notes, v.deletedInUseNote())
 		}
 	}
 	slices.Sort(notes)
 	return notes
+}
+
+// deletedInUseNote is about a Terminating PersistentVolume whose claim was not deleted.
+func (v *volume) deletedInUseNote() string {
+	fate := "The data is erased with the PVC. To keep the data, run: " + hint.Command(undo.Retain("kubectl", v.pv.Name))
+	if guard.Retains(v.pv) {
+		fate = "The PersistentVolume disappears with the PVC, and Retain then keeps the data in the storage system."
+	}
+	// The last step is no command to paste, because the PVC may have nothing to do with the rescue at hand.
+	return fmt.Sprintf("PersistentVolume %s of PVC %s is Terminating. %s. %s The command explain pv/%[1]s shows how to replace the PersistentVolume.",
+		v.pv.Name, v.claim, waits.NoAttach, fate)
 }

@@ -102,7 +102,7 @@ func (r *Reader) workloads(ctx context.Context) (waits.Workloads, error) {
 		return all, err
 	}
 
-	// The owner of a namespace can list its Jobs, but the plugin's ClusterRole doesn't allow it.
+	// The ClusterRole of an earlier release has no rule for Jobs.
 	jobsErr := locate.Each(ctx, paged("jobs", ""), r.client.BatchV1().Jobs(r.namespace).List, func(o *batchv1.Job) { all.Add(o) })
 	if apierrors.IsForbidden(jobsErr) {
 		return all, err

@@ -18,7 +18,8 @@ func (d *driver) deletions() (all []waiter, polled int) {
 		return nil, 0
 	}
 	opts := options.New(options.Environment{})
-	if sidecars := d.SidecarsOf(d.name); len(sidecars) > 0 && sidecars[0].Options != nil {
+	sidecars := d.SidecarsOf(d.name)
+	if len(sidecars) > 0 && sidecars[0].Options != nil {
 		opts = sidecars[0].Options.Options
 	}
 	lists := waits.Lists{Driver: d.name, Volumes: d.volumes, Claims: d.claims, Classes: d.Classes, Attachments: d.attachments}
@@ -33,6 +34,7 @@ func (d *driver) deletions() (all []waiter, polled int) {
 			// A class that cannot be read would be taken for one that is gone, which gives another delay.
 			IgnoreDelays: d.original || d.ClassesErr != nil,
 		}
+		f.Sidecar = d.followed.DeleterOf(pv, sidecars, d.health)
 		w, facts, verdict := waits.OfVolume(f)
 		if verdict.InOwnDelay() && guard.IsPolled(server, facts.Claim != nil) {
 			polled++

@@ -53,7 +53,7 @@ func (c *Cluster) troubledPods(a Application) []*corev1.Pod {
 	if slices.ContainsFunc(a.Pods, func(pod *corev1.Pod) bool { return pod.Status.Phase != corev1.PodFailed }) {
 		return filter(a.Pods, c.isFollowed)
 	}
-	return a.Pods
+	return filter(a.Pods, func(pod *corev1.Pod) bool { return isDone(pod) || c.isFollowed(pod) })
 }
 
 // WithoutClaims describes an application that has no PVC, in a clause without a subject.
@@ -116,11 +116,12 @@ func (c *Cluster) suspicionOf(key types.NamespacedName) suspicion {
 	}
 
 	rank := healthy
-	if slices.ContainsFunc(c.ofBound(claim, nil), func(f Finding) bool { return f.Level > Intended }) {
+	pv := c.PVs[claim.Spec.VolumeName]
+	if IsDeletedInUse(pv) || slices.ContainsFunc(c.ofBound(claim, nil), func(f Finding) bool { return f.Level > Intended }) {
 		rank = changing
 	}
 	for _, pod := range pods {
-		rank = max(rank, use{Cluster: c, pod: pod, pvc: claim, pv: c.PVs[claim.Spec.VolumeName]}.suspicion())
+		rank = max(rank, use{Cluster: c, pod: pod, pvc: claim, pv: pv}.suspicion())
 	}
 	return rank
 }

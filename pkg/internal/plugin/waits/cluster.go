@@ -141,6 +141,7 @@ func trimPod(pod *corev1.Pod) *corev1.Pod {
 		return short
 	}
 
+	short.DeletionGracePeriodSeconds = pod.DeletionGracePeriodSeconds
 	short.Spec.NodeSelector = pod.Spec.NodeSelector
 	short.Spec.Affinity = pod.Spec.Affinity
 	short.Spec.Tolerations = pod.Spec.Tolerations
@@ -152,12 +153,18 @@ func trimPod(pod *corev1.Pod) *corev1.Pod {
 	return short
 }
 
-// IsTroubled reports whether the pod has not ended, but is not working either. Its phase doesn't
+// IsTroubled reports whether the pod is not done, but is not working either. Its phase doesn't
 // tell, because that stays Running through a crash loop or a reboot of its node.
 func IsTroubled(pod *corev1.Pod) bool {
 	isReady := cmp.Or(podCondition(pod, corev1.PodReady).Status, corev1.ConditionTrue) == corev1.ConditionTrue
 	works := isReady && pod.Status.Phase == corev1.PodRunning && pod.DeletionTimestamp == nil
-	return !works && !workload.HasEnded(pod)
+	return !works && !isDone(pod)
+}
+
+// isDone reports whether nobody waits for the pod. A deleted pod is never done, because the kubelet
+// marks it Succeeded or Failed before it unmounts the volumes.
+func isDone(pod *corev1.Pod) bool {
+	return workload.HasEnded(pod) && pod.DeletionTimestamp == nil
 }
 
 func awaitsStart(pod *corev1.Pod) bool {

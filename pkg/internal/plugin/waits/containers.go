@@ -15,6 +15,10 @@ func containerStatuses(pod *corev1.Pod) []corev1.ContainerStatus {
 	return slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
 }
 
+func hasRunningContainer(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(containerStatuses(pod), func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
+}
+
 // followsMount reports whether a container gets this reason only after the volumes are mounted. The
 // others are those of a new pod, and of a pod whose node has rebooted.
 func followsMount(reason string) bool {
@@ -22,7 +26,7 @@ func followsMount(reason string) bool {
 }
 
 // mountedAt reports whether the pod's status shows that the kubelet has got past its volumes. The
-// time is that of the latest start of a container, or zero if the status has none.
+// time is that of the latest start of a container that has exited, or zero if the status has none.
 func mountedAt(pod *corev1.Pod) (at time.Time, isMounted bool) {
 	sandbox := podCondition(pod, corev1.PodReadyToStartContainers).Status
 	isMounted = sandbox == corev1.ConditionTrue && awaitsStart(pod)
@@ -31,7 +35,6 @@ func mountedAt(pod *corev1.Pod) (at time.Time, isMounted bool) {
 		switch state := status.State; {
 		case state.Running != nil:
 			isMounted = true
-			starts = append(starts, state.Running.StartedAt.Time)
 		case state.Waiting != nil && state.Waiting.Reason != "" && followsMount(state.Waiting.Reason):
 			isMounted = true
 		case state.Terminated != nil && followsMount(state.Terminated.Reason) && sandbox != corev1.ConditionFalse:

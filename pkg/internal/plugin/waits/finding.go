@@ -49,9 +49,9 @@ func (c *Cluster) OfBound(claim *corev1.PersistentVolumeClaim) ([]Finding, error
 	}
 	// Survey doesn't read the events for a pod without a node, whose condition has the cause.
 	if len(all) > 0 && all[0].Pod != nil && all[0].Pod.Spec.NodeName == "" {
-		all[0].Detail = clauses(all[0].Detail, c.warnings(all[0].Pod))
+		all[0].Detail = use{Cluster: c, pod: all[0].Pod, pvc: claim}.withWarnings(all[0].Detail)
 	}
-	if pv := c.PVs[claim.Spec.VolumeName]; pv != nil && IsDeletedInUse(pv) {
+	if pv := c.PVs[claim.Spec.VolumeName]; IsDeletedInUse(pv) {
 		cause := "its PersistentVolume " + pv.Name + " " + deletedInUse(pv)
 		all = append(all, Finding{Wait: wait(Intended, "", cause), Claim: KeyOf(claim)})
 	}

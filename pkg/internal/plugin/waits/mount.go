@@ -14,26 +14,37 @@ import (
 func (u use) onNode() Wait {
 	node := u.pod.Spec.NodeName
 	lead := fmt.Sprintf("pod %s %s on node %s", u.pod.Name, symptom(u.pod), node)
-	warnings := u.warnings(u.pod)
 	if u.pod.DeletionTimestamp != nil {
-		return wait(Transient, "", lead+": "+cmp.Or(clauses(u.lingering(u.pod), warnings), noWarning))
+		return wait(Transient, "", lead+": "+u.termination())
 	}
 	if fault := u.nodeFault(node); fault != "" && !awaitsStart(u.pod) { // Nobody updates the state of its containers.
-		return wait(Transient, "", lead+": "+clauses(fault, warnings))
+		return wait(Transient, "", lead+": "+u.withWarnings(fault))
 	}
 
 	state, logs := containerState(u.pod)
 	_, hasPassedVolumes := mountedAt(u.pod)
 	if u.pod.Status.Phase == corev1.PodFailed {
-		return wait(Intended, "", clauses(lead, Quote(u.pod.Status.Message), state, warnings, logs))
+		return wait(Intended, "", clauses(lead, u.withWarnings(clauses(Quote(u.pod.Status.Message), state)), logs))
 	}
 	if why := u.unreachable(u.pod, u.pv); why != "" && awaitsStart(u.pod) && !hasPassedVolumes {
 		return wait(Transient, ReasonNoNodeForVolume, lead+": the volume "+why)
 	}
 	if u.isMounted(u.pod) {
-		return wait(Intended, "", clauses(lead+", although its volumes are mounted", state, warnings, logs))
+		return wait(Intended, "", clauses(lead+", although its volumes are mounted", u.withWarnings(state), logs))
 	}
-	return wait(Transient, "", lead+": "+cmp.Or(clauses(u.volumeState(), u.nodeFault(node), warnings), noWarning))
+	return wait(Transient, "", lead+": "+cmp.Or(u.withWarnings(clauses(u.volumeState(), u.nodeFault(node))), noWarning))
+}
+
+// termination says why the deleted pod is still there.
+func (u use) termination() string {
+	state := u.lingering(u.pod)
+	if state == failingUnmount { // A drain may have evicted the node plugin first.
+		state = clauses(state, u.missingPlugin())
+	}
+	if hasRunningContainer(u.pod) {
+		return cmp.Or(u.withWarnings(state), "its containers have not stopped")
+	}
+	return cmp.Or(u.withWarnings(state), failingUnmount)
 }
 
 const noWarning = "it has no current Warning"

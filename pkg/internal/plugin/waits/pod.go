@@ -7,6 +7,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
@@ -74,7 +75,7 @@ func (c *Cluster) otherClaim(pod *corev1.Pod, own string) string {
 func (u use) holders(prefix string) string {
 	var names []string
 	for _, pod := range u.Pods.seen().using(u.pvc) {
-		if node := pod.Spec.NodeName; node != "" && node != u.pod.Spec.NodeName && !workload.HasEnded(pod) {
+		if node := pod.Spec.NodeName; node != "" && node != u.pod.Spec.NodeName && !isDone(pod) {
 			names = append(names, u.describeHolder(pod))
 		}
 	}
@@ -99,31 +100,65 @@ func (c *Cluster) describeHolder(pod *corev1.Pod) string {
 	return name
 }
 
+// failingUnmount is only a guess, because the kubelet records no event when an unmount fails.
+const failingUnmount = "an unmount may be failing: look for UnmountVolume or UnmapVolume in the kubelet's log there"
+
 // lingering says what may keep a Terminating pod from ending, or returns "".
 func (c *Cluster) lingering(pod *corev1.Pod) string {
 	fault := c.nodeFault(pod.Spec.NodeName)
-	if len(pod.Finalizers) == 0 {
-		return fault
+	switch {
+	case len(pod.Finalizers) > 0:
+		return clauses(fault, "finalizers "+Enumerate(pod.Finalizers, ", "))
+	case fault == "" && workload.HasEnded(pod) && c.isOverdue(pod):
+		return failingUnmount
 	}
-	return clauses(fault, "finalizers "+Enumerate(pod.Finalizers, ", "))
+	return fault
+}
+
+// teardownTime is more than a kubelet usually needs to remove a pod whose containers have stopped.
+const teardownTime = 15 * time.Second
+
+// isOverdue reports whether the Terminating pod should be gone by now.
+func (c *Cluster) isOverdue(pod *corev1.Pod) bool { return c.Now.Sub(stoppedAt(pod)) > teardownTime }
+
+// stoppedAt returns when the containers of a Terminating pod have stopped, or else when they have to.
+func stoppedAt(pod *corev1.Pod) time.Time {
+	deadline := pod.DeletionTimestamp.Time
+	if !workload.HasEnded(pod) {
+		return deadline
+	}
+
+	// The grace period of a database can last for an hour after its containers have stopped.
+	grace := time.Duration(ptr.Deref(pod.DeletionGracePeriodSeconds, 0)) * time.Second
+	times := []time.Time{deadline.Add(-grace)}
+	for _, status := range containerStatuses(pod) {
+		if exit := lastExit(status); exit != nil {
+			times = append(times, exit.FinishedAt.Time)
+		}
+	}
+	return slices.MaxFunc(times, time.Time.Compare)
 }
 
 // isFollowed is like IsTroubled, but leaves out a pod that is stopping normally.
 func (c *Cluster) isFollowed(pod *corev1.Pod) bool {
-	if pod.DeletionTimestamp == nil || !IsTroubled(pod) {
+	if pod.DeletionTimestamp == nil {
 		return IsTroubled(pod)
 	}
-	isStuck := pod.DeletionTimestamp.Time.Before(c.Now) || c.nodeFault(pod.Spec.NodeName) != ""
+	isStuck := c.isOverdue(pod) || c.nodeFault(pod.Spec.NodeName) != ""
 	return isStuck && pod.Spec.NodeName != ""
 }
 
 // waitingSince returns when the pod's present trouble began.
 func waitingSince(pod *corev1.Pod) time.Time {
+	if pod.DeletionTimestamp != nil {
+		return stoppedAt(pod)
+	}
+
 	condition := corev1.PodReady
 	if awaitsStart(pod) {
 		condition = corev1.PodScheduled
 	}
-	return cmp.Or(timeOf(pod.DeletionTimestamp), podCondition(pod, condition).LastTransitionTime.Time, pod.CreationTimestamp.Time)
+	return cmp.Or(podCondition(pod, condition).LastTransitionTime.Time, pod.CreationTimestamp.Time)
 }
 
 // podCondition returns the condition of that type, or the zero value.

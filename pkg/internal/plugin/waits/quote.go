@@ -43,6 +43,7 @@ var (
 // times, and IDs such as those of requests.
 func Pattern(text string, own []string) string {
 	const digitsOfID = 4
+	text = preamble.ReplaceAllString(text, "") // Only the other PVCs of a pod quote it.
 	return word.ReplaceAllStringFunc(instance.ReplaceAllString(text, "$1"), func(w string) string {
 		digits := len(digit.FindAllStringIndex(w, -1))
 		if digits >= digitsOfID || digits == len(w) || slices.Contains(own, w) {

@@ -1,7 +1,6 @@
 package waits
 
 import (
-	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -10,10 +9,8 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -141,25 +138,6 @@ func (f *VolumeFacts) describe(delay provisioning.DeletionDelay, v guard.Verdict
 
 // reasonTerminating is the Reason of a deleted PersistentVolume that waits for others than the sidecar.
 const reasonTerminating = "Terminating"
-
-// IsDeletedInUse reports whether the PersistentVolume was deleted while a PVC is bound to it.
-func IsDeletedInUse(pv *corev1.PersistentVolume) bool {
-	return pv.DeletionTimestamp != nil && pv.Status.Phase == corev1.VolumeBound && pv.Spec.ClaimRef != nil
-}
-
-// deletedInUse describes such a PersistentVolume in a clause without a subject. The obvious way to
-// end its wait is to delete the PVC, so the consequence is in the same sentence.
-func deletedInUse(pv *corev1.PersistentVolume) string {
-	fate := onRelease(pv)
-	cause := fmt.Sprintf("was deleted, and stays while PVC %s exists; once that PVC is gone, %s", Quote(guard.ClaimOf(pv).String()), fate.Text)
-	switch {
-	case fate.NeedsCopy:
-		return cause + ". " + retention.CollectorWarning
-	case guard.Retains(pv):
-		return cause
-	}
-	return cause + ". To keep the data, first follow the instructions of " + hint.Command(undo.Undelete(hint.PluginName, pv.Name))
-}
 
 // onRelease says what happens to the data when the PVC is gone, as far as the PersistentVolume tells.
 func onRelease(pv *corev1.PersistentVolume) retention.PodExit {

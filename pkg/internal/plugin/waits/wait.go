@@ -54,7 +54,9 @@ const ReasonUnknown = "Unknown"
 // NeedsWholeCause reports whether the cause of such a wait must not be shortened. It could lose what
 // it says about the data, the zone that a pod needs, or the way out.
 func NeedsWholeCause(reason string) bool {
-	return slices.Contains([]string{ReasonVolumesConflict, ReasonNoNodeForVolume, reasonTerminating, reasonLost, reasonOrphaned}, reason)
+	return slices.Contains([]string{
+		ReasonVolumesConflict, ReasonNoNodeForVolume, ReasonNodeCleanup, reasonNodeGone, reasonTerminating, reasonLost, reasonOrphaned,
+	}, reason)
 }
 
 // patience is how long a wait may take that should end by itself.
@@ -106,6 +108,9 @@ type Attempts struct {
 
 // trouble returns what is wrong with the attempts, false for nothing that is known.
 func (a Attempts) trouble() (Wait, bool) {
+	if a.Sidecar.Reason == ReasonNodeCleanup {
+		return wait(Transient, a.Sidecar.Reason, a.Sidecar.Cause), true
+	}
 	if a.Sidecar.State == locate.Down {
 		return wait(Blocked, a.Sidecar.Reason, a.Sidecar.Cause), true
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
+	"unicode"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -13,33 +15,68 @@ import (
 // maxWarnings limits how many Warnings of one pod are quoted.
 const maxWarnings = 5
 
-// warnings quotes the pod's current Warnings, whatever they are about, or says that they are unknown.
-func (c *Cluster) warnings(pod *corev1.Pod) string {
-	if _, err := c.Events["Pod"].in(pod.Namespace); err != nil {
-		return "its Warnings are unknown: " + Unreadable("list events", err)
+// withWarnings returns the state, which may be empty, and then the pod's current Warnings that add
+// to it, whatever they are about.
+func (u use) withWarnings(state string) string {
+	if _, err := u.Events["Pod"].in(u.pod.Namespace); err != nil {
+		return clauses(state, "its Warnings are unknown: "+Unreadable("list events", err))
 	}
 
 	var quotes []string
 	seen := sets.New[string]()
-	for _, event := range c.currentWarnings(pod) {
+	for _, event := range u.currentWarnings(u.pod) {
+		shown := *event
+		volume := volumeIn(event)
+		if volume == "" || volume == u.pvc.Spec.VolumeName {
+			shown.Message = preamble.ReplaceAllString(event.Message, "")
+			if repeats(shown.Message, state) {
+				continue
+			}
+		}
+
 		// The kubelet repeats a message with its volumes in another order, and a driver with another ID.
-		words := slices.Sorted(slices.Values(word.FindAllString(Pattern(event.Message, nil), -1)))
-		if key := fmt.Sprint(volumeIn(event), words); !seen.Has(key) {
+		if key := fmt.Sprint(volume, sets.List(wordsOf(event.Message))); !seen.Has(key) {
 			seen.Insert(key)
-			quotes = append(quotes, QuoteEvent(event, c.Now))
+			quotes = append(quotes, QuoteEvent(&shown, u.Now))
 		}
 	}
+
 	if len(quotes) > maxWarnings {
 		quotes = append(quotes[:maxWarnings], fmt.Sprintf("and %d more", len(quotes)-maxWarnings))
 	}
-	return clauses(quotes...)
+	return clauses(state, clauses(quotes...))
+}
+
+// paraphrases maps the wording of a state to that of the Warning with which Kubernetes says the same.
+var paraphrases = map[string]string{
+	"is in CrashLoopBackOff":            "Back-off restarting failed container",
+	"is still attached to node":         "Multi-Attach error",
+	"has not answered VolumeAttachment": "timed out waiting for external-attacher",
+	"is not registered on node":         "not found in the list of registered CSI drivers",
+	"but the pod lists it under":        "but is specified in volume",
+}
+
+// repeats reports whether the message of a Warning says no more than the state.
+func repeats(message, state string) bool {
+	for ours, theirs := range paraphrases {
+		if strings.Contains(state, ours) && strings.Contains(message, theirs) {
+			return true
+		}
+	}
+	return state != "" && wordsOf(state).Insert("error").IsSuperset(wordsOf(message))
+}
+
+func wordsOf(text string) sets.Set[string] {
+	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+	return sets.New(strings.FieldsFunc(Pattern(strings.ToLower(text), nil), isSeparator)...)
 }
 
 // recentEvents leaves out those from when the pod was still working. A probe fails for a while
 // before the pod stops being ready, so there is a margin.
 func (c *Cluster) recentEvents(pod *corev1.Pod) []*corev1.Event {
+	mayHaveWorked := pod.Status.Phase == corev1.PodRunning || pod.DeletionTimestamp != nil
 	return filter(c.Events["Pod"].seen()[pod.UID], func(e *corev1.Event) bool {
-		return pod.Status.Phase != corev1.PodRunning || lastSeen(e).Add(patience).After(waitingSince(pod))
+		return !mayHaveWorked || lastSeen(e).Add(patience).After(waitingSince(pod))
 	})
 }
 
@@ -65,6 +102,11 @@ func (c *Cluster) currentWarnings(pod *corev1.Pod) []*corev1.Event {
 
 // isMounted reports whether the pod's status or its events show that all its volumes are mounted.
 func (c *Cluster) isMounted(pod *corev1.Pod) bool {
+	// No Warning outweighs this, because a restarted kubelet warns about volumes that have stayed mounted.
+	if hasRunningContainer(pod) || pod.Status.Phase == corev1.PodSucceeded {
+		return true
+	}
+
 	events := c.recentEvents(pod)
 	failure := mounting.failure(events)
 	at, isMounted := mountedAt(pod)
@@ -95,7 +137,11 @@ func (c *Cluster) isAttached(pod *corev1.Pod, pv string) bool {
 	})
 }
 
-var namedVolume = regexp.MustCompile(`for volume "([^"]+)"`)
+var (
+	namedVolume = regexp.MustCompile(`for volume "([^"]+)"`)
+	// preamble matches what Kubernetes puts before the error of an attach or a mount.
+	preamble = regexp.MustCompile(`\S+ failed for volume "[^"]+" : `)
+)
 
 // volumeIn returns the volume that an event of a pod names, or "". For a PVC, that is its PersistentVolume.
 func volumeIn(event *corev1.Event) string {

@@ -1,0 +1,107 @@
+package explain
+
+import (
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+func retained(s *scene) {
+	s.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+}
+
+func sidecarGone(s *scene) {
+	delete(s.fixedCluster, "leases")
+	s.fixedCluster["pods"] = []metav1.Object{s.pod}
+}
+
+// released removes the PVC and its pod, so that the volume is due for deletion.
+func released(s *scene) {
+	unused(s)
+	delete(s.fixedCluster, "persistentvolumeclaims")
+	s.pv.Status = corev1.PersistentVolumeStatus{Phase: corev1.VolumeReleased, LastPhaseTransitionTime: new(metav1.Now())}
+}
+
+func TestWayOutOfADeletedBoundPV(t *testing.T) {
+	t.Parallel()
+	const (
+		offer    = "while pod app holds it. Retain keeps the data: .*kubectl delete pvc data -n shop --wait=false .*--restart.*undelete pv/pv-data"
+		needsPod = "only while a pod holds the PVC"
+	)
+	ownedByOperator := func(s *scene) { s.claim.OwnerReferences = []metav1.OwnerReference{{Kind: "Cluster", Name: "db"}} }
+	troubles := map[string]trouble{}
+	for name, tc := range map[string]struct {
+		steps steps
+		want  string
+	}{
+		"without Retain":              {nil, "kubectl patch pv pv-data.*explain pv/pv-data"},
+		"a running pod":               {steps{retained}, offer},
+		"a pod that cannot attach it": {steps{retained, starting, attachError("PersistentVolume is marked for deletion")}, offer},
+		"no pod":                      {steps{retained, unused}, needsPod},
+		"a pod without a node":        {steps{retained, unscheduled}, needsPod},
+		"a pod that is stopping":      {steps{retained, podDeleted(0, time.Minute)}, needsPod},
+		"a finished pod":              {steps{retained, ended(corev1.PodSucceeded, 0)}, needsPod},
+		"the PVC of an operator":      {steps{retained, ownedByOperator}, "belongs to Cluster db"},
+		"a deleted PVC":               {steps{func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }}, "csi-provisioner undelete"},
+	} {
+		for _, args := range []string{"shop/data", "pv/pv-data"} {
+			one := trouble{
+				steps:    append(steps{pvDeleted}, tc.steps...),
+				args:     args,
+				explains: tc.want,
+				shows:    "Running pods keep working, but .* the next attach fails",
+				stuck:    true,
+			}
+			if tc.want != offer {
+				one.neverSays = "kubectl delete|delete the PVC"
+			}
+			troubles[name+"/"+args] = one
+		}
+	}
+	troubles["a pod with two PVCs"] = trouble{steps: steps{pvDeleted, retained, withCache}, args: "pod/app -n shop", explains: offer, stuck: true}
+	expectAnswers(t, troubles)
+}
+
+func TestOnlyAPromiseIsDoubted(t *testing.T) {
+	t.Parallel()
+	withDelay := func(delay string) func(*scene) {
+		return func(s *scene) { s.class.Annotations = map[string]string{wellknown.AnnDeleteDelay: delay} }
+	}
+	const doubt = "might not be enforced"
+	expectAnswers(t, map[string]trouble{
+		"no delay": {steps: steps{sidecarGone, withDelay("0")}, explains: "deleted immediately", neverSays: doubt},
+		"Retain":   {steps: steps{sidecarGone, retained}, explains: "is retained", neverSays: doubt},
+		"a delay":  {steps: steps{sidecarGone, withDelay("72h")}, explains: "kept for 72h.*" + doubt},
+	})
+}
+
+func TestRetryAdvice(t *testing.T) {
+	t.Parallel()
+	const ofClaim = "at most 5m by default.*kubectl annotate pvc data -n shop --overwrite"
+	withFlag := func(flag string) func(*scene) {
+		return func(s *scene) {
+			sidecar := &s.fixedCluster["pods"][0].(*corev1.Pod).Spec.Containers[0]
+			sidecar.Args = append(sidecar.Args, flag)
+		}
+	}
+	deletionFails := func(s *scene) {
+		s.event("PersistentVolume", s.pv.Name, "VolumeFailedDelete", "busy").InvolvedObject.UID = s.pv.UID
+	}
+	expectAnswers(t, map[string]trouble{
+		"a PVC":            {steps: steps{unbound, driverFails}, explains: ofClaim, stuck: true},
+		"a tenant's PVC":   {steps: steps{unbound, driverFails}, args: "shop/data --as=tenant", explains: ofClaim, stuck: true},
+		"a longer backoff": {steps: steps{unbound, driverFails, withFlag("--retry-interval-max=30m")}, explains: `at most 30m \(`, stuck: true},
+		"a deletion": {
+			steps:    steps{released, deletionFails},
+			args:     "pv/pv-data",
+			explains: "erases the data, run kubectl annotate pv pv-data --overwrite",
+			stuck:    true,
+		},
+		"a sidecar that is down":   {steps: steps{unbound, driverFails, withFlag("--worker-threads=0")}, neverSays: "annotate", stuck: true},
+		"a PVC that has succeeded": {steps: steps{driverFails}, neverSays: "annotate"},
+	})
+}
