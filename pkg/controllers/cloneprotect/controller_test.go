@@ -15,13 +15,13 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -95,7 +95,7 @@ func granted(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
 }
 
 // writes counts the updates that reached the API server, and what became of the finalizers.
-func writes(client *fake.Clientset) (count int, finalizers []string) {
+func writes(client *fakeapi.Server) (count int, finalizers []string) {
 	for _, action := range client.Actions() {
 		if update, ok := action.(clienttesting.UpdateAction); ok {
 			count++
@@ -223,7 +223,7 @@ func TestProcess(t *testing.T) {
 					live = tc.origin.DeepCopy()
 				}
 			}
-			client := fake.NewClientset(live)
+			client := fakeapi.New(live)
 			if tc.err != nil {
 				client.PrependReactor("update", "*", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, tc.err })
 			}
@@ -251,7 +251,7 @@ func TestProcess(t *testing.T) {
 func TestCloneThatBeginsDuringTheReleaseKeepsItsSource(t *testing.T) {
 	t.Parallel()
 	going := origin().Terminating().Obj()
-	cached, client := newCache(going), fake.NewClientset(going)
+	cached, client := newCache(going), fakeapi.New(going)
 	client.PrependReactor("get", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 		cached.claims["default/c"] = clone("c").Obj()
 		return false, nil, nil
@@ -308,7 +308,7 @@ func TestChanged(t *testing.T) {
 			if tc.origin == nil {
 				tc.origin = going
 			}
-			c := newController(t, Config{Claims: newCache(tc.origin), Client: fake.NewClientset()})
+			c := newController(t, Config{Claims: newCache(tc.origin), Client: fakeapi.New()})
 			c.changed(tc.before, tc.after)
 			if got := c.loop.Len(); got != tc.want {
 				t.Errorf("%d keys are queued, want %d", got, tc.want)
@@ -322,7 +322,7 @@ func TestSpread(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		going := origin().Terminating().Obj()
-		client := fake.NewClientset(going)
+		client := fakeapi.New(going)
 		c := newController(t, Config{Claims: newCache(going), Client: client, Threads: 1, Spread: 10 * time.Second})
 		stop, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -348,9 +348,9 @@ func TestSpread(t *testing.T) {
 func TestNewChecksItsConfig(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]Config{
-		"no cache":    {Client: fake.NewClientset(), RetryStart: 1, RetryMax: 1},
+		"no cache":    {Client: fakeapi.New(), RetryStart: 1, RetryMax: 1},
 		"no client":   {Claims: newCache(), RetryStart: 1, RetryMax: 1},
-		"no back-off": {Claims: newCache(), Client: fake.NewClientset()},
+		"no back-off": {Claims: newCache(), Client: fakeapi.New()},
 	} {
 		if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), "cloneprotect") {
 			t.Errorf("%s: error %v", name, err)
@@ -372,7 +372,7 @@ func TestUncachedPVIsReadBeforeTheRelease(t *testing.T) {
 		"unreadable":        {"own", context.DeadlineExceeded, 0, "requeue"},
 	} {
 		going := origin().Bound("pv").Terminating().Obj()
-		client := fake.NewClientset(going, fixture.PV("pv").Driver(tc.driver).Obj())
+		client := fakeapi.New(going, fixture.PV("pv").Driver(tc.driver).Obj())
 		client.PrependReactor("get", "persistentvolumes", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return tc.err != nil, nil, tc.err
 		})

@@ -3,7 +3,6 @@ package nodecleanup
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,12 +15,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -325,7 +322,12 @@ func TestOutdatedCache(t *testing.T) {
 			s.attached = []*storagev1.VolumeAttachment{fixture.Attachment("a", "attacher", "pv-001", "n")}
 		},
 		"the volume changes in this moment": func(s *scene) {
-			s.fails("delete", "persistentvolumes", apierrors.NewConflict(schema.GroupResource{Resource: "persistentvolumes"}, "pv-001", fmt.Errorf("changed")))
+			s.react("delete", "persistentvolumes", func(clienttesting.Action) (bool, runtime.Object, error) {
+				pv := leftover(1, "lost")
+				pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+				s.update(pv)
+				return false, nil, nil
+			})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -343,10 +345,11 @@ func TestOutdatedCache(t *testing.T) {
 	}
 }
 
+// update replaces the stored PersistentVolume, even with one that has another UID.
 func (s *scene) update(pv *corev1.PersistentVolume) {
 	s.Helper()
-	if _, err := s.client.CoreV1().PersistentVolumes().Update(s.Context(), pv, metav1.UpdateOptions{}); err != nil {
-		s.Fatal(err)
+	if err := s.client.Tracker().Update(fakeapi.ResourceOf(pv), pv, ""); err != nil {
+		s.Error(err)
 	}
 }
 
@@ -369,21 +372,19 @@ func TestOutdatedSelectedNode(t *testing.T) {
 // If the finalizer cannot be removed, the next round tries again. The object is deleted once.
 func TestFinalizerIsRetried(t *testing.T) {
 	inScene(t, func(s *scene) {
-		s.react("delete", "persistentvolumes", func(clienttesting.Action) (bool, runtime.Object, error) {
-			pv := leftover(1, "lost") // the API server keeps it for its finalizer
-			pv.DeletionTimestamp = &metav1.Time{Time: time.Now()}
-			return true, nil, s.client.Tracker().Update(corev1.SchemeGroupVersion.WithResource("persistentvolumes"), pv, "")
-		})
 		heal := s.fails("patch", "persistentvolumes", apierrors.NewInternalError(fmt.Errorf("away")))
 		s.pass(2*defaultInterval + defaultVolumeGrace)
+		if !s.hasPV("pv-001") {
+			s.Fatal("the finalizer has not kept the PersistentVolume")
+		}
+
 		heal()
 		s.pass(2 * defaultInterval)
 		if got := s.count("delete persistentvolumes"); got != 1 {
 			s.Errorf("deleted %d times", got)
 		}
-		pv, err := s.client.CoreV1().PersistentVolumes().Get(s.Context(), "pv-001", metav1.GetOptions{})
-		if err != nil || slices.Contains(pv.Finalizers, wellknown.FinalizerPV) {
-			s.Errorf("the finalizer is still there: %v, %v", pv, err)
+		if s.hasPV("pv-001") {
+			s.Error("the PersistentVolume is still there")
 		}
 		if told := s.told(); !strings.Contains(told, "Warning NodeGone") || !strings.Contains(told, "handle-pv-001") {
 			s.Errorf("told: %s", told)
@@ -395,7 +396,7 @@ func TestFinalizerIsRetried(t *testing.T) {
 func TestRunStartsAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &scene{T: t, client: fake.NewClientset(waiting(1, "lost")), recorder: record.NewFakeRecorder(10)}
+		s := &scene{T: t, client: fakeapi.New(waiting(1, "lost")), recorder: record.NewFakeRecorder(10)}
 		var err error
 		if s.c, err = New(Config{Cache: s, Client: s.client, Recorder: s.recorder, Driver: testDriver}); err != nil {
 			t.Fatal(err)
@@ -420,7 +421,7 @@ func TestRunStartsAgain(t *testing.T) {
 
 func TestNewChecksItsConfig(t *testing.T) {
 	t.Parallel()
-	good := Config{Cache: &scene{}, Client: fake.NewClientset(), Recorder: record.NewFakeRecorder(1), Driver: testDriver}
+	good := Config{Cache: &scene{}, Client: fakeapi.New(), Recorder: record.NewFakeRecorder(1), Driver: testDriver}
 	for name, edit := range map[string]func(*Config){
 		"no cache":         func(c *Config) { c.Cache = nil },
 		"no client":        func(c *Config) { c.Client = nil },
@@ -503,6 +504,9 @@ func TestFinalizerIsRemovedWithUpdateIfPatchIsDenied(t *testing.T) {
 
 		if got := s.count("update persistentvolumes"); got != 1 {
 			s.Errorf("%d updates, want one", got)
+		}
+		if s.hasPV(pv.Name) {
+			s.Error("the PersistentVolume is still there")
 		}
 	}, pv)
 }

@@ -15,7 +15,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
@@ -24,13 +23,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // scene is a cluster in a bubble where time is ours, with a controller.
 type scene struct {
 	*testing.T
-	client   *fake.Clientset
+	client   *fakeapi.Server
 	clock    serverclock.Clock
 	recorder *record.FakeRecorder
 	logger   klog.Logger
@@ -92,7 +92,7 @@ func inScene(t *testing.T, test func(s *scene), objects ...runtime.Object) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &scene{T: t, client: fake.NewClientset(objects...), recorder: record.NewFakeRecorder(1000)}
+		s := &scene{T: t, client: fakeapi.New(objects...), recorder: record.NewFakeRecorder(1000)}
 		s.logger = ktesting.NewLogger(t, ktesting.NewConfig(ktesting.BufferLogs(true), ktesting.Verbosity(2)))
 		s.client.PrependReactor("*", "*", s.reactTo)
 		var err error

@@ -66,7 +66,7 @@ func unsaved(claim *corev1.PersistentVolumeClaim, pvName, handle string) provisi
 	return provisioning.Unsaved{Operation: op, PV: fixture.PV(pvName).Obj(), Handle: handle}
 }
 
-// TestMain makes the times of retries exact. The tests of package loop cover the jitter.
+// TestMain makes the times of retries exact. A test of how long a claim waits must use withJitter.
 func TestMain(m *testing.M) {
 	jitter.Disable()
 	m.Run()

@@ -17,12 +17,12 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	fakediscovery "k8s.io/client-go/discovery/fake"
-	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -79,14 +79,15 @@ type world struct {
 	creates   creates
 	grants    source.Grants
 
-	client *fake.Clientset
+	client *fakeapi.Server
 	snap   *snapfake.Clientset
 	disc   *fakediscovery.FakeDiscovery
 }
 
 func (w *world) controller(t *testing.T) *Controller {
 	t.Helper()
-	w.client, w.snap = fake.NewClientset(), snapfake.NewSimpleClientset(w.snapshots...) //nolint:staticcheck // the module has no other
+	w.client = fakeapi.New()
+	w.snap = fakeapi.NewSnapshots(w.snapshots...)
 	for _, claim := range w.live {
 		if err := w.client.Tracker().Add(claim); err != nil {
 			t.Fatal(err)

@@ -3,6 +3,7 @@ package fakeapi
 import (
 	"fmt"
 
+	snapfake "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned/fake"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -27,14 +28,27 @@ type Server struct {
 // New returns a server that has the objects. Like the fake clientset, it panics if it cannot store one.
 func New(objects ...runtime.Object) *Server {
 	client := fake.NewSimpleClientset() //nolint:staticcheck // NewClientset takes long, for server-side apply
-	s := &Server{Clientset: client, store: &Store{tracker: client.Tracker(), writes: map[schema.GroupVersionResource]int{}}}
+	s := &Server{Clientset: client, store: newStore(client.Tracker(), objects)}
 	client.PrependReactor("*", "*", s.React)
+	return s
+}
+
+// NewSnapshots is like New, but returns a client of the snapshot API.
+func NewSnapshots(objects ...runtime.Object) *snapfake.Clientset {
+	client := snapfake.NewSimpleClientset() //nolint:staticcheck // the module has no other
+	s := &Server{store: newStore(client.Tracker(), objects)}
+	client.PrependReactor("*", "*", s.React)
+	return client
+}
+
+func newStore(tracker clienttesting.ObjectTracker, objects []runtime.Object) *Store {
+	store := &Store{tracker: tracker, writes: map[schema.GroupVersionResource]int{}}
 	for _, object := range objects {
-		if err := s.store.Add(object); err != nil {
+		if err := store.Add(object); err != nil {
 			panic(err)
 		}
 	}
-	return s
+	return store
 }
 
 // Tracker returns the stored objects, for a test to read and change without a request.
