@@ -88,13 +88,7 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 		e.tellf("%s", paragraph)
 	}
 	e.addMistakes(q.classes[volume.ClassName(claim)], s.delayFlag)
-
-	shortage := waits.Shortage(e.wait, (*waits.Failure)(e.LastFailure))
-	if claim.Spec.VolumeName == "" && shortage != "" && !s.original {
-		if held := waits.HeldSpace(shortage, x.Reader.Settings, q.pvs, q.classes, q.clock.Now()); held != "" {
-			e.tellf("A possible cause: %s.", held)
-		}
-	}
+	q.tellHeldSpace(x, e)
 
 	e.leadWithNearMisses(&q.followed.Cluster)
 	hasCause := e.Status != StatusIdle || e.boundBut
@@ -102,6 +96,17 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 		for _, unknown := range waits.Unknowns(q.followed.Err) {
 			e.tellf("The cause may be incomplete: %s.", unknown)
 		}
+	}
+}
+
+// tellHeldSpace adds the released volumes that take up space, if the PVC lacks that.
+func (q *inquiry) tellHeldSpace(x *Explainer, e *ClaimExplanation) {
+	shortage := waits.Shortage(e.wait, (*waits.Failure)(e.LastFailure))
+	if e.Claim.Spec.VolumeName != "" || shortage == "" || x.runsOriginal() {
+		return
+	}
+	if held := waits.HeldSpace(shortage, x.Reader.Settings, q.pvs, q.classes, q.clock.Now()); held != "" {
+		e.tellf("A possible cause: %s.", held)
 	}
 }
 
