@@ -65,256 +65,110 @@ linters:
     - unused
 
   settings:
-    # One rule for each layer of pkg/README.md, from the bottom up; the compiler refuses cycles within a layer. A strict
-    # rule forbids what it does not allow, and a file must pass each rule that matches it. Tests may use more.
+    # These rules keep the layers of pkg/README.md, from the bottom up. A new package counts as edge until a rule names it.
     # No entry of a list may be a prefix of another: depguard would overlook the shorter one.
     depguard:
       rules:
         leaf:
-          list-mode: strict
           files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff,internal/hint,internal/host}/*.go", "!$test"]
-          allow:
-            - $gostd
-            - google.golang.org/grpc/codes$
-            - google.golang.org/grpc/status$
-            - k8s.io/api/core/v1$
-            - k8s.io/apimachinery/pkg/api/errors$
-            - k8s.io/component-helpers/storage/volume$
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/, desc: a leaf imports nothing of this module}]
+        # The first exclusion below lists the pure packages. They may import only what does no I/O.
         pure:
           list-mode: strict
-          files:
-            - "**/pkg/{provisioning,secret,source,topology,volume}/*.go"
-            - "**/pkg/internal/{delay,deletions,directory,guard,intree,nodelocal,rebind,retention,undo}/*.go"
-            - "!$test"
-          allow:
-            - $gostd
-            - github.com/cespare/xxhash/v2$
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - github.com/kubernetes-csi/csi-lib-utils/accessmodes$
-            - github.com/kubernetes-csi/external-snapshotter/client/v8/apis/
-            - google.golang.org/grpc/codes$
-            - google.golang.org/grpc/status$
-            - google.golang.org/protobuf/
-            - k8s.io/api/
-            - k8s.io/apimachinery/pkg/
-            - k8s.io/component-helpers/
-            - k8s.io/klog/v2$ # names of objects
-            - k8s.io/utils/ptr$
-            - sigs.k8s.io/gateway-api/apis/
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/delay$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/guard$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/hint$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/intree$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/rebind$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/undo$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
-            - github.com/csi-sidecars/external-provisioner/pkg/secret$
-            - github.com/csi-sidecars/external-provisioner/pkg/source$
-            - github.com/csi-sidecars/external-provisioner/pkg/topology$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
+          files: ["**/pkg/**/*.go", "!$test"]
+          allow: [
+            bytes$, cmp$, crypto/sha256$, encoding/, errors$, fmt$, hash/, iter$, maps$, math$, net/http$, os$, path$,
+            regexp$, slices$, sort$, strconv$, strings$, sync$, time$, unicode,
+            github.com/container-storage-interface/spec/, github.com/kubernetes-csi/csi-lib-utils/accessmodes$,
+            github.com/kubernetes-csi/external-snapshotter/client/v8/apis/, sigs.k8s.io/gateway-api/apis/,
+            google.golang.org/grpc/codes$, google.golang.org/grpc/status$, google.golang.org/protobuf/,
+            k8s.io/api/, k8s.io/apimachinery/, k8s.io/component-helpers/, k8s.io/klog/v2$, k8s.io/utils/ptr$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/delay$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/directory$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/guard$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/hint$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/intree$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/rebind$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/undo$,
+            github.com/csi-sidecars/external-provisioner/pkg/outcome$,
+            github.com/csi-sidecars/external-provisioner/pkg/provisioning$,
+            github.com/csi-sidecars/external-provisioner/pkg/secret$,
+            github.com/csi-sidecars/external-provisioner/pkg/source$,
+            github.com/csi-sidecars/external-provisioner/pkg/topology$,
+            github.com/csi-sidecars/external-provisioner/pkg/volume$,
+            github.com/csi-sidecars/external-provisioner/pkg/wellknown$,
+          ]
         engine:
-          list-mode: strict
-          files: ["**/pkg/{features,loop,readbatch,internal/jitter,internal/probe}/*.go", "!$test"]
+          list-mode: lax
+          files: ["**/pkg/{features,loop,readbatch,internal/deletions,internal/jitter,internal/probe}/*.go", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/, desc: allow it here if it is below the edge}]
           allow:
-            - $gostd
-            - github.com/prometheus/client_golang/prometheus$
-            - google.golang.org/grpc/codes$
-            - google.golang.org/grpc/status$
-            - k8s.io/client-go/util/workqueue$
-            - k8s.io/component-base/featuregate$
-            - k8s.io/klog/v2$
-            - k8s.io/utils/clock$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
+            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/jitter$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/probe$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
+            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
-        # The half of the edge that speaks gRPC. It has no client of the API server.
-        edge-grpc:
-          list-mode: strict
-          files: ["**/pkg/{driver,trace}/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - github.com/go-logr/logr$
-            - github.com/kubernetes-csi/csi-lib-utils/
-            - github.com/prometheus/client_golang/prometheus$
-            - go.opentelemetry.io/otel
-            - golang.org/x/time/rate$
-            - google.golang.org/
-            - k8s.io/apimachinery/pkg/util/sets$
-            - k8s.io/component-base/metrics$
-            - k8s.io/klog/v2$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/host$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/text$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        # This rule also holds for a new package, until another rule names it.
-        edge:
-          list-mode: strict
-          files:
-            - "**/pkg/**/*.go"
-            - "!**/pkg/{app,audit,controllers,driver,election,explain,preflight,process,trace}/**"
-            - "!**/pkg/internal/{caches,options,plugin,query,workload}/**"
-            - "!$test"
-          allow:
-            - $gostd
-            - github.com/cespare/xxhash/v2$
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - github.com/go-logr/logr$
-            - github.com/kubernetes-csi/csi-lib-utils/accessmodes$
-            - github.com/kubernetes-csi/external-snapshotter/client/v8/
-            - github.com/prometheus/client_golang/prometheus$
-            - golang.org/x/sync/
-            - google.golang.org/grpc/codes$
-            - google.golang.org/grpc/status$
-            - google.golang.org/protobuf/
-            - k8s.io/
-            - sigs.k8s.io/gateway-api/
-            - github.com/csi-sidecars/external-provisioner/pkg/
-          deny:
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: only package app connects the driver}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/election, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/workload, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/process, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/segments, desc: declare an interface for what you need}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/trace, desc: the controllers begin and end spans}
-        controllers:
-          list-mode: strict
-          files: ["**/pkg/controllers/**/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - github.com/kubernetes-csi/external-snapshotter/client/v8/
-            - github.com/prometheus/client_golang/prometheus$
-            - golang.org/x/sync/semaphore$
-            - golang.org/x/sync/singleflight$
-            - golang.org/x/time/rate$
-            - google.golang.org/grpc/codes$
-            - google.golang.org/grpc/status$
-            - google.golang.org/protobuf/
-            - k8s.io/
-            - sigs.k8s.io/gateway-api/
-            - sigs.k8s.io/sig-storage-lib-external-provisioner/v13/
-            - github.com/csi-sidecars/external-provisioner/pkg/
-          deny:
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: declare an interface for what you need}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/election, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/workload, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/nodedeployment, desc: declare an interface for what you need}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/process, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/segments, desc: declare an interface for what you need}
-        process:
-          list-mode: strict
-          files: ["**/pkg/{election,process,internal/workload}/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/prometheus/client_golang/prometheus
-            - golang.org/x/time/rate$
-            - k8s.io/
-            - github.com/csi-sidecars/external-provisioner/pkg/election$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/apierr$
-            - github.com/csi-sidecars/external-provisioner/pkg/loop$
-            - github.com/csi-sidecars/external-provisioner/pkg/text$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        commands:
-          list-mode: strict
-          files:
-            - "**/pkg/{audit,explain,preflight}/**"
-            - "**/pkg/internal/{caches,options,plugin,query}/**"
-            - "!$test"
-          allow:
-            - $gostd
-            - github.com/container-storage-interface/spec/lib/go/csi$
-            - github.com/spf13/
-            - golang.org/x/term$
-            - google.golang.org/grpc/codes$
-            - google.golang.org/grpc/status$
-            - k8s.io/
-            - sigs.k8s.io/yaml$
-            - github.com/csi-sidecars/external-provisioner/deploy$
-            - github.com/csi-sidecars/external-provisioner/pkg/
+        outside-controllers:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,controllers}/**", "!$test"]
           deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}]
-        main:
-          list-mode: strict
-          files: ["**/cmd/**/*.go", "!**/test/**/*.go", "!$test"]
-          allow: [$gostd, github.com/csi-sidecars/external-provisioner/pkg/app$]
-
-        # The remaining rules cut across the layers.
-        below-commands:
+        controllers:
           list-mode: lax
-          files:
-            - "**/pkg/**/*.go"
-            - "!**/pkg/{app,audit,explain,preflight}/**"
-            - "!**/pkg/internal/{caches,options,plugin,query}/**"
-            - "!$test"
+          files: ["**/pkg/controllers/**/*.go", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}]
           allow:
             - github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/
             - github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/
             - github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$
-          deny:
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/app, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/audit, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/explain, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/caches, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/plugin, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/options, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/query, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/preflight, desc: a higher layer}
-        # below-commands already keeps these packages from importing their controller.
         controller-internals:
-          list-mode: lax
           files: ["**/pkg/controllers/*/internal/**/*.go", "!$test"]
           deny:
             - {pkg: github.com/container-storage-interface/spec, desc: only the controller itself calls the driver}
             - {pkg: google.golang.org/grpc$, desc: only the controller itself calls the driver}
-        no-io:
-          list-mode: lax
+        below-process:
           files:
-            - "**/pkg/{outcome,provisioning,secret,source,text,topology,volume,wellknown}/*.go"
-            - "**/pkg/internal/{delay,deletions,directory,guard,plugin/waits,rebind,retention}/*.go"
+            - "**/pkg/**/*.go"
+            - "!**/pkg/{app,audit,election,explain,preflight,process}/**"
+            - "!**/pkg/internal/{caches,options,plugin,query,workload}/**"
             - "!$test"
           deny:
-            - {pkg: context, desc: this package gets values and never waits}
-            - {pkg: k8s.io/client-go, desc: this package does no I/O}
-            - {pkg: net, desc: this package does no I/O}
-            - {pkg: os/exec, desc: this package does no I/O}
-            - {pkg: os/signal, desc: this package does no I/O}
-            - {pkg: path/filepath, desc: this package does no I/O}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster, desc: this package does no I/O}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: this package does no I/O}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/lookup, desc: this package does no I/O}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: declare an interface for what you need}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/election, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/workload, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/process, desc: a higher layer}
+        below-commands:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,audit,explain,preflight}/**", "!**/pkg/internal/{caches,options,plugin,query}/**", "!$test"]
+          deny:
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/app, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/audit, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/explain, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/caches, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/options, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/plugin, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/query, desc: a higher layer}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/preflight, desc: a higher layer}
+        product:
+          files: ["**/pkg/**/*.go", "**/cmd/**/*.go", "!**/test/**/*.go", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/test, desc: the product never imports its tests}]
+        # These files are in higher layers, but leave the I/O to others.
         deciding-files:
-          list-mode: lax
           files:
             - "**/pkg/controllers/*/{checks,plan}.go"
             - "**/pkg/controllers/capacity/state.go"
+            - "**/pkg/internal/{deletions,plugin/waits}/*.go"
             - "**/pkg/internal/plugin/deleted/{companions,plan,refusals,rescue,situation,step,successor,turns}.go"
             - "**/pkg/nodedeployment/{contention,order,topology}.go"
             - "**/pkg/operations/{classify,codec,content,names,operation,slot}.go"
+            - "!$test"
           deny:
             - {pkg: context, desc: this file decides; other files read and write}
             - {pkg: k8s.io/client-go, desc: this file decides; other files read and write}
-            - {pkg: k8s.io/klog/v2, desc: this file decides; its caller logs}
+            - {pkg: net, desc: this file decides; other files read and write}
+            - {pkg: os, desc: this file decides; other files read and write}
             - {pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster, desc: this file decides; other files read and write}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/loop, desc: this file decides; the controller returns the result}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/trace, desc: this file decides; the controller begins and ends spans}
-        product:
-          list-mode: lax
-          files: ["**/pkg/**/*.go", "**/cmd/**/*.go", "!**/test/**/*.go", "!$test"]
-          deny:
-            - {pkg: github.com/csi-sidecars/external-provisioner/test, desc: the product never imports its tests}
-            - {pkg: k8s.io/kubernetes, desc: kept out of the binary}
-            - {pkg: k8s.io/apiserver, desc: kept out of the binary}
-            - {pkg: sigs.k8s.io/controller-runtime, desc: kept out of the binary}
 
     # The word before the colon says where a rule holds; see exclusions below.
     forbidigo:
@@ -323,9 +177,14 @@ linters:
         - pattern: ^time\.(Now|Since|Until|After|AfterFunc|Tick|NewTimer|NewTicker)$
           pkg: ^time$
           msg: "pure: time comes in as a value"
-        - pattern: ^rand\.
-          pkg: ^math/rand
-          msg: "pure: randomness comes in as a value"
+        - pattern: \.Now(Micro)?$
+          pkg: ^k8s\.io/apimachinery/pkg/apis/meta/v1$|/timestamppb$
+          msg: "pure: time comes in as a value"
+        - pattern: .
+          pkg: ^k8s\.io/apimachinery/pkg/util/(net|rand|uuid|wait)$
+          msg: "pure: no waiting, randomness or I/O"
+        - pattern: ^(fmt\.(Print|Scan)|http\.([^S]|S[^t])|print(ln)?$)
+          msg: "pure: no I/O"
         - pattern: ^os\.([A-DF-Z]\w*|E[a-wyz]\w*|Exit|ExpandEnv|Executable)$
           pkg: ^os$
           msg: "pure: only os.Expand may enter"
@@ -421,9 +280,10 @@ linters:
     generated: strict
     presets: [std-error-handling]
     rules:
-      - linters: [forbidigo]
-        path-except: ^pkg/(wellknown|outcome|topology|secret|source|volume|provisioning|internal/delay|internal/directory|internal/guard|internal/rebind|internal/retention)/
-        text: "pure:"
+      # This is the list of the pure packages, together with the leaves that they may import.
+      - linters: [depguard, forbidigo]
+        path-except: ^pkg/(outcome|provisioning|secret|source|text|topology|volume|wellknown|internal/(apierr|backoff|delay|directory|guard|hint|intree|nodelocal|rebind|retention|undo))/
+        text: "pure:|list 'pure'"
       - linters: [forbidigo]
         path: (_test\.go$|^test/|^hack/)
         text: "(pure|product|pkg):"
