@@ -70,10 +70,8 @@ INTEGRATION := ./test/integration/... ./test/util/cluster/...
 # `make test-long` repeats all unit tests with the race detector, except those that are listed here.
 # These packages share no state between goroutines.
 RACE_EXEMPT := cmd/csi-provisioner hack/refdoc hack/shorttests hack/testsummary test/deploy test/util/golden \
-	$(addprefix pkg/,features outcome provisioning secret source text volume) \
-	$(addprefix pkg/internal/,apierr backoff delay directory options rebind retention workload)
-# These serve only the commands that don't write to the cluster.
-RACE_EXEMPT += pkg/audit pkg/explain pkg/preflight pkg/internal/plugin/status pkg/internal/plugin/waits
+	$(addprefix pkg/,audit features outcome provisioning secret source text volume) \
+	$(addprefix pkg/internal/,apierr backoff delay directory options plugin/waits rebind retention workload)
 # These are tests of scale, which the race detector makes very slow.
 RACE_EXEMPT_TESTS := TestServedVolumesAreSmall TestEventSpamFilterOfManyObjects TestEncoderEvictsLongLists \
 	TestYoungOrphansDoNotEndForTheirNumber TestRestartInRandomNamespaces TestAdviceInRandomNamespaces

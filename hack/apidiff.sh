@@ -10,7 +10,10 @@ source hack/build-flags.sh
 # The last release. verify.sh reads this line too.
 baseline=311c330d93bb7b4a12a207c24c5ba67225101c4c
 
-if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
+# Unlike -e, --batch-check tells a missing commit from an error of git.
+found=missing
+[[ ! -e .git ]] || found=$(git cat-file --batch-check <<<"$baseline")
+if [[ $found == *missing ]]; then
   echo "THE GO API IS NOT CHECKED: the history lacks the commit $baseline; in a shallow clone, run 'git fetch --unshallow', or else see RELEASING.md"
   exit 77
 fi
@@ -51,7 +54,8 @@ if [[ -n $incompatible ]]; then
   status=1
 fi
 
-unlisted=$(section 'Compatible changes:' | sed 's/: added$//' | sort -u | comm -23 - <(sort -u hack/api-additions.txt))
+listed=$(sort -u hack/api-additions.txt)
+unlisted=$(section 'Compatible changes:' | sed 's/: added$//' | sort -u | comm -23 - <(echo "$listed"))
 if [[ -n $unlisted ]]; then
   echo "$unlisted"
   echo "new since ${baseline:0:7}: unexport it or move it to pkg/internal; if other programs need it, list it in hack/api-additions.txt"

@@ -24,18 +24,12 @@ check() { # check NAME COMMAND...
   fi
 }
 
-skip() { # skip NAME REASON
-  echo "=== $1"
-  echo "--- SKIPPED: $1: $2"
-  skipped+=("$1 ($2)")
-}
-
 tidy() {
   local status=0 modules=(. hack/tools hack/release) baseline
-  baseline=$(sed -n 's/^baseline=//p' hack/apidiff.sh)
+  baseline=$(sed -n 's/^baseline=//p' hack/apidiff.sh) || return 1
   # Tidying these two downloads all of Kubernetes, which no other check needs.
   for dir in hack/cluster hack/node; do
-    if git diff --quiet "$baseline" -- "$dir" 2>/dev/null; then
+    if git diff --quiet "$baseline" -- "$dir"; then
       echo "$dir hasn't changed since the last release"
     else
       modules+=("$dir")
@@ -52,8 +46,10 @@ tidy() {
 }
 
 formatted() {
-  local diff
-  diff=$(go tool -modfile=hack/tools/go.mod golangci-lint fmt --diff 2>&1) && [[ -z $diff ]] && return
+  local linter diff
+  linter=$(go tool -modfile=hack/tools/go.mod -n golangci-lint) || return 1
+  # A file that cannot be parsed causes only a warning.
+  diff=$("$linter" fmt --diff 2>&1) && [[ -z $diff ]] && return
   echo "$diff"
   echo "run 'make fmt'"
   return 1
@@ -66,25 +62,34 @@ unwanted() {
   local large='^(k8s\.io/kubernetes|k8s\.io/apiserver|sigs\.k8s\.io/controller-runtime|html/template)(/|$)'
   # These import the informers of all API groups, which adds over a hundred packages to a build.
   local slow='^k8s\.io/client-go/(informers|tools/leaderelection)$'
-  local packages found
+  local packages package status=0
   packages=$(go list -deps ./cmd/...) || return 1
-  found=$(grep -E -e "$large" -e "$slow" <<<"$packages")
-  if [[ -n $found ]]; then
-    echo "csi-provisioner must not link:"
-    echo "$found"
-    return 1
+  for package in $packages; do
+    if [[ $package =~ $large || $package =~ $slow ]]; then
+      echo "csi-provisioner must not link $package"
+      status=1
+    fi
+  done
+  return $status
+}
+
+sources() { # It reads the index, which is what the next commit will have.
+  if [[ ! -e .git ]]; then
+    echo "this is not a git checkout"
+    return 77
   fi
+  # Each line becomes "SIZE STAGE<tab>KINDS<tab>PATH", and git calls the kind of a binary file "-text".
+  git ls-files --stage --eol | cut -d' ' -f2- | git cat-file --batch-check='%(objectsize) %(rest)' |
+    awk -F'\t' '$1 + 0 > 1024 * 1024 || $2 ~ /^i\/-text/ { print "binary, or larger than 1 MiB: " $3; found = 1 } END { exit found }'
 }
 
-sources() { # No file of the tree is a program that somebody built.
-  local large
-  large=$(git ls-files -z | xargs -0 -r find 2>/dev/null -maxdepth 0 -size +1024k)
-  [[ -z $large ]] && return
-  echo "larger than 1 MiB, so hardly a source: $large"
-  return 1
+rules() {
+  if ! command -v promtool >/dev/null; then
+    echo "promtool is not installed; run 'make tools'"
+    return 77
+  fi
+  promtool check rules --lint-fatal deploy/monitoring/*.rules.yaml
 }
-
-rules() { promtool check rules deploy/monitoring/*.rules.yaml; }
 
 check "only sources are committed" sources
 check "modules are tidy" tidy
@@ -93,14 +98,7 @@ check "lint" hack/lint.sh
 check "derived files are up to date" generated
 check "the Go API and the stored formats are compatible" hack/apidiff.sh
 check "no unwanted module is linked" unwanted
-if ! compgen -G 'deploy/monitoring/*.rules.yaml' >/dev/null; then
-  skip "alert rules" "there are none"
-elif command -v promtool >/dev/null; then
-  check "alert rules" rules
-else
-  skip "alert rules" "promtool is not installed; run 'make tools'"
-fi
-skip "known vulnerabilities" "the vulnerability database is not asked here; run 'govulncheck ./...' where it can be reached"
+check "alert rules" rules
 
 echo
 [[ ${#skipped[@]} -eq 0 ]] || printf 'SKIPPED: %s\n' "${skipped[@]}"
