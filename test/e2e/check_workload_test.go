@@ -258,7 +258,7 @@ func TestCheckInThePod(t *testing.T) {
 	c := newOnCall(t, memdriver.Config{})
 	c.startDeployment("--operation-leases=false")
 	c.mustServe(false)
-	output := c.run(docCommand{"reference/commands.md", "kubectl exec .* check"}, "", "-o", "wide")
+	output := c.run(docCommand{"reference/commands.md", "kubectl exec deploy/.* check"}, "", "-o", "wide")
 	for _, want := range []string{
 		c.Driver.Name() + " has", "another replica takes over",
 		"Is it set up to work? Yes", "Will it be crash-safe? No: --operation-leases=false",

@@ -38,7 +38,7 @@ var (
 	explainVolumeDoc = docCommand{"troubleshooting.md", "csi-provisioner explain pv/VOLUME"}
 	explainAllDoc    = docCommand{"troubleshooting.md", "csi-provisioner explain -A"}
 	explainTrialDoc  = docCommand{"reference/commands.md", "csi-provisioner explain --driver"}
-	explainInPodDoc  = docCommand{"troubleshooting.md", "kubectl exec .* explain"}
+	explainInPodDoc  = docCommand{"reference/commands.md", "kubectl exec .* explain"}
 )
 
 // onCall runs the commands of the docs, on a workstation with explain-rights.yaml or in the container of a sidecar with

@@ -101,9 +101,9 @@ func TestInstallAndDiagnose(t *testing.T) {
 			return len(records) == 0, err
 		})
 		shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), preflight.Yes, preflight.Yes)
-		shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.Yes, preflight.Yes)
+		shell.Check(shell.Command("reference/commands.md", "kubectl exec deploy/.* check"), preflight.Yes, preflight.Yes)
 		for _, tc := range []struct{ page, command, want string }{
-			{"troubleshooting.md", "kubectl exec .* explain", "/data is not waiting for anything"},
+			{"reference/commands.md", "kubectl exec .* explain", "/data is not waiting for anything"},
 			{"troubleshooting.md", "kubectl exec .* audit", "1 volume, 1 PersistentVolume,"},
 			{"reference/commands.md", "kubectl exec .* operations", i.Driver.Name()},
 		} {
@@ -147,7 +147,7 @@ func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 		}), err
 	})
 	outside := shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), preflight.No, preflight.Yes)
-	inside := shell.Check(shell.Command("reference/commands.md", "kubectl exec .* check"), preflight.No, preflight.Undecided)
+	inside := shell.Check(shell.Command("reference/commands.md", "kubectl exec deploy/.* check"), preflight.No, preflight.Undecided)
 	if !strings.Contains(outside, "is running but not ready") || !strings.Contains(inside, "permission denied") {
 		t.Error("check does not name the cause")
 	}
