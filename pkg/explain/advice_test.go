@@ -46,6 +46,8 @@ func TestWayOutOfADeletedBoundPV(t *testing.T) {
 		"a pod that is stopping":      {steps{retained, podDeleted(0, time.Minute)}, needsPod},
 		"a finished pod":              {steps{retained, ended(corev1.PodSucceeded, 0)}, needsPod},
 		"the PVC of an operator":      {steps{retained, ownedByOperator}, "belongs to Cluster db"},
+		"the same without Retain":     {steps{ownedByOperator}, "belongs to Cluster db"},
+		"an unknown finalizer":        {steps{retained, func(s *scene) { s.pv.Finalizers = []string{"example.com/backup"} }}, "finalizer example.com/backup"},
 		"a deleted PVC":               {steps{func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }}, "csi-provisioner undelete"},
 	} {
 		for _, args := range []string{"shop/data", "pv/pv-data"} {
@@ -63,6 +65,14 @@ func TestWayOutOfADeletedBoundPV(t *testing.T) {
 		}
 	}
 	troubles["a pod with two PVCs"] = trouble{steps: steps{pvDeleted, retained, withCache}, args: "pod/app -n shop", explains: offer, stuck: true}
+	troubles["both PVs of a pod"] = trouble{
+		steps: steps{pvDeleted, retained, withCache, func(s *scene) {
+			s.fixedCluster["persistentvolumes"][1].SetDeletionTimestamp(s.pv.DeletionTimestamp)
+		}},
+		args:     "pv/pv-data",
+		explains: "PVC cache was deleted too.*" + offer,
+		stuck:    true,
+	}
 	expectAnswers(t, troubles)
 }
 
@@ -100,6 +110,14 @@ func TestRetryAdvice(t *testing.T) {
 			args:     "pv/pv-data",
 			explains: "erases the data, run kubectl annotate pv pv-data --overwrite",
 			stuck:    true,
+		},
+		"a tenant's PVC that has gone back to the scheduler": {
+			steps: steps{awaitingPod, driverFails, func(s *scene) {
+				s.event(wellknown.KindClaim, "data", "WaitForPodScheduled", "waiting").Type = corev1.EventTypeNormal
+			}},
+			args:      "shop/data --as=tenant",
+			neverSays: "annotate",
+			stuck:     true,
 		},
 		"a sidecar that is down":   {steps: steps{unbound, driverFails, withFlag("--worker-threads=0")}, neverSays: "annotate", stuck: true},
 		"a PVC that has succeeded": {steps: steps{driverFails}, neverSays: "annotate"},

@@ -126,6 +126,9 @@ type ClaimExplanation struct {
 	rebind       rebind.Decision
 	namespaceErr error // why that decision is not final
 
+	// awaitsPod means that nothing is retried until the scheduler selects a node.
+	awaitsPod bool
+
 	fate *retention.Fate // nil unless the claim is bound
 }
 

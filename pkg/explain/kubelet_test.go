@@ -154,6 +154,10 @@ func TestTheCauseIsSaidOnce(t *testing.T) {
 			explains:  "cannot be attached: no free slot",
 			neverSays: "FailedAttachVolume",
 		},
+		"an aggregated event": {
+			steps:     steps{starting, attachError("no free slot"), warned("FailedAttachVolume", "(combined from similar events): "+attach+"no free slot")},
+			neverSays: "FailedAttachVolume",
+		},
 		"an earlier, different attach error": {
 			steps:    steps{starting, attachError("timed out"), warned("FailedAttachVolume", attach+"磁盘已满")},
 			explains: "timed out; FailedAttachVolume.*磁盘已满",

@@ -97,6 +97,13 @@ func TestTheSidecarOfTheOwnNodeIsJudged(t *testing.T) {
 			status:    StatusBlocked,
 			stuck:     true,
 		},
+		"no sidecar is left for the cleanup": {
+			steps:     steps{func(s *scene) { s.fixedCluster["nodes"] = s.fixedCluster["nodes"][:1] }, perNode("--node-deployment-cleanup"), released, localTo("retired")},
+			args:      pv,
+			explains:  crash,
+			neverSays: "cleanup",
+			stuck:     true,
+		},
 		"the grace period of the cleanup": {
 			steps:    steps{perNode("--node-deployment-cleanup"), released, localTo("retired")},
 			args:     pv,

@@ -45,7 +45,7 @@ func (e *Explanation) tellRetry(longest time.Duration, goal, object string) {
 }
 
 func (e *ClaimExplanation) tellClaimRetry(longest time.Duration) {
-	if !provisioning.IsOrphaned(e.Claim) {
+	if !provisioning.IsOrphaned(e.Claim) && !e.awaitsPod {
 		e.tellRetry(longest, "retry now", "pvc "+e.Claim.Name+" -n "+e.Claim.Namespace)
 	}
 }

@@ -75,6 +75,7 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 		return false
 	}
 	awaitsPod := e.Claim.DeletionTimestamp == nil && e.Claim.Spec.VolumeName == "" && f.AwaitsPod()
+	e.awaitsPod = awaitsPod
 	if awaitsPod || e.Claim.DeletionTimestamp != nil || f.ClassErr != nil {
 		f.Pods, f.PodsErr = f.Cluster.PodsOf(e.Claim)
 	}

@@ -116,7 +116,14 @@ func (q *inquiry) tellReplacement(ctx context.Context, e *Explanation, pv *corev
 	if q.all || !waits.IsDeletedInUse(pv) {
 		return
 	}
-	if step := follow.New(ctx, q.api.Caches, pv.Spec.ClaimRef.Namespace).Replacement(pv); step != "" {
+	if err := q.list(ctx); err != nil {
+		e.tellf("It is unknown whether the PersistentVolume can be replaced: %v.", err)
+		return
+	}
+
+	around := follow.New(ctx, q.api.Caches, pv.Spec.ClaimRef.Namespace)
+	around.PVs = q.pvs
+	if step := around.Replacement(pv); step != "" {
 		e.tellf("%s", step)
 	}
 }

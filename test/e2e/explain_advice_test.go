@@ -57,6 +57,19 @@ func TestAdviceForADeletedBoundPV(t *testing.T) {
 		})
 	}
 
+	t.Run("the pod has begun to stop", func(t *testing.T) {
+		t.Parallel()
+		v := newVictim(t, c, fixture.Class("c"))
+		done := v.followSteps("data-db-1", deletion)
+		command := manual.Suggested(v.ws.Run(done[deletion-1]))[0]
+
+		v.stopSlowly("delete --wait=false pod db-0 db-1")
+		code, _ := v.ws.Try(command)
+		expect(t, code != 0, "the deletion to be refused")
+		v.letPodsExit()
+		v.wantAllData()
+	})
+
 	for limit := 1; limit < steps; limit++ {
 		t.Run(fmt.Sprint("the pod goes after step ", limit), func(t *testing.T) {
 			t.Parallel()

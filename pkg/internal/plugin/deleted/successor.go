@@ -7,21 +7,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-const finalizerPVInUse = "kubernetes.io/pv-protection"
-
-func isAttacherFinalizer(name string) bool { return strings.HasPrefix(name, "external-attacher/") }
 
 // isVanishing reports whether the PersistentVolume of a deleted claim is Terminating, and its data is certain to be intact.
 func (v *volume) isVanishing() bool {
@@ -48,7 +43,9 @@ func (v *volume) unknownFate() error {
 // PersistentVolume. The sidecar removes that finalizer from a volume with Retain.
 func (v *volume) vanishesWithRetain() bool {
 	// Without a claim, Kubernetes is about to remove its own finalizers.
-	lasting := filter(v.pv.Finalizers, func(name string) bool { return name != finalizerPVInUse && name != metav1.FinalizerDeleteDependents })
+	lasting := filter(v.pv.Finalizers, func(name string) bool {
+		return name != undo.FinalizerPVInUse && name != metav1.FinalizerDeleteDependents
+	})
 	return v.isVanishing() && v.heldBy == nil && slices.Equal(lasting, []string{wellknown.FinalizerPV})
 }
 
@@ -68,9 +65,7 @@ func checkRemovable(pv *corev1.PersistentVolume) error {
 	if !guard.Retains(pv) { // Some provisioners erase a volume whose PersistentVolume disappears with Delete.
 		return errors.New("its reclaim policy is no longer Retain")
 	}
-	known := []string{finalizerPVInUse, storagehelpers.PVDeletionInTreeProtectionFinalizer, metav1.FinalizerDeleteDependents, wellknown.FinalizerPV}
-	foreign := filter(pv.Finalizers, func(name string) bool { return !slices.Contains(known, name) && !isAttacherFinalizer(name) })
-	if len(foreign) > 0 {
+	if foreign := undo.UnknownFinalizers(pv); len(foreign) > 0 {
 		return errors.New(naming("it has the unknown finalizer[|s] %s, which you should remove only if [its|their] controller allows that", foreign))
 	}
 	return nil
@@ -83,7 +78,7 @@ func successorOf(old *corev1.PersistentVolume) *corev1.PersistentVolume {
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolume"},
 		ObjectMeta: metav1.ObjectMeta{
 			Name: old.Name, Labels: maps.Clone(old.Labels), Annotations: maps.Clone(old.Annotations),
-			Finalizers: filter(old.Finalizers, func(name string) bool { return name == finalizerPVInUse || isAttacherFinalizer(name) }),
+			Finalizers: filter(old.Finalizers, func(name string) bool { return name == undo.FinalizerPVInUse || undo.IsAttacherFinalizer(name) }),
 		},
 		Spec: *old.Spec.DeepCopy(),
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -18,9 +19,9 @@ func TestRestartLetsNoVolumeVanish(t *testing.T) {
 		wantRetain bool
 	}{
 		"our finalizer is the last":    {all(forcedOut, ours), false},
-		"PV protection is about to go": {all(forcedOut, ours, pvFinalizer(finalizerPVInUse)), false},
+		"PV protection is about to go": {all(forcedOut, ours, pvFinalizer(undo.FinalizerPVInUse)), false},
 		"the attacher holds it":        {all(forcedOut, ours, pvFinalizer(attacher)), true},
-		"the PVC holds it":             {all(bothDeleted, ours, pvFinalizer(finalizerPVInUse)), true},
+		"the PVC holds it":             {all(bothDeleted, ours, pvFinalizer(undo.FinalizerPVInUse)), true},
 	} {
 		s := simulate(t, tc.world)
 		if _, output := s.undelete("data --restart"); guard.Retains(s.pv("old-data")) != tc.wantRetain {

@@ -249,7 +249,7 @@ func (v *volume) awaitsDetach() bool {
 		return false
 	}
 	isOurs := v.driver.ours && !v.driver.original && v.driver.objects.Settings.OursPV(v.pv)
-	return isOurs || slices.ContainsFunc(v.pv.Finalizers, isAttacherFinalizer)
+	return isOurs || slices.ContainsFunc(v.pv.Finalizers, undo.IsAttacherFinalizer)
 }
 
 // mayAwaitDetach reports whether awaitsDetach is unknown, because the attachments cannot be read.

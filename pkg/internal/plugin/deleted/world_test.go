@@ -17,6 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -160,7 +161,7 @@ func retained(w *world) {
 	w.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 }
 func pvDeleted(w *world) {
-	w.pv.DeletionTimestamp, w.pv.Finalizers = &metav1.Time{Time: noon}, append(w.pv.Finalizers, finalizerPVInUse)
+	w.pv.DeletionTimestamp, w.pv.Finalizers = &metav1.Time{Time: noon}, append(w.pv.Finalizers, undo.FinalizerPVInUse)
 }
 func noReleaseTime(w *world) { w.pv.Status.LastPhaseTransitionTime = nil }
 func noDelay(w *world)       { delete(w.class.Annotations, wellknown.AnnDeleteDelay) }

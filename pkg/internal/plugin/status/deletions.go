@@ -34,7 +34,9 @@ func (d *driver) deletions() (all []waiter, polled int) {
 			// A class that cannot be read would be taken for one that is gone, which gives another delay.
 			IgnoreDelays: d.original || d.ClassesErr != nil,
 		}
-		f.Sidecar = d.followed.DeleterOf(pv, sidecars, d.health)
+		if !v.Delayed || f.IgnoreDelays { // A delay needs no sidecar, so it is not worth a list of the nodes.
+			f.Sidecar = d.followed.DeleterOf(pv, sidecars, d.health)
+		}
 		w, facts, verdict := waits.OfVolume(f)
 		if verdict.InOwnDelay() && guard.IsPolled(server, facts.Claim != nil) {
 			polled++

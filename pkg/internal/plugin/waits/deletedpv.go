@@ -3,8 +3,10 @@ package waits
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
@@ -51,30 +53,49 @@ func (c *Cluster) Replacement(pv *corev1.PersistentVolume) string {
 		return "It is unknown whether the PersistentVolume can be replaced: " + Unreadable("list PVCs and pods", err) + "."
 	case claim == nil, claim.UID != pv.Spec.ClaimRef.UID, claim.DeletionTimestamp != nil, c.namespaceDeletion(claim).Cause != "":
 		return "The PVC was deleted too. Before its pods stop, follow the instructions of " + undelete
-	case !guard.Retains(pv):
-		return "With Retain, the PersistentVolume can be replaced. For the next step, then run " + hint.Plugin("explain pv/"+pv.Name)
-	}
-	for _, owner := range claim.OwnerReferences {
-		if owner.Kind != string(workload.StatefulSet) {
-			return "The PVC belongs to " + Quote(owner.Kind+" "+owner.Name) + ", which might not accept a new one. " +
-				"Move the data to another volume in the application's own way."
-		}
 	}
 
-	for _, pod := range pods.using(claim) {
-		if pod.Spec.NodeName != "" && pod.DeletionTimestamp == nil && !workload.HasEnded(pod) {
-			return fmt.Sprintf("To replace the PersistentVolume, delete the PVC while pod %s holds it. Retain keeps the data: %s "+
-				"Before that pod stops, run this command, and then the --restart that it prints: %s",
-				pod.Name, hint.Command(deleteWhileHeld(pv, pod)), undelete)
+	// The deletion of the PVC cannot be withdrawn, so it is offered only if undelete can go on from there.
+	owners := filter(claim.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind != string(workload.StatefulSet) })
+	finalizers := undo.UnknownFinalizers(pv)
+	holders := filter(pods.using(claim), func(pod *corev1.Pod) bool {
+		return pod.Spec.NodeName != "" && pod.DeletionTimestamp == nil && !workload.HasEnded(pod)
+	})
+	switch {
+	case len(owners) > 0:
+		return "The PVC belongs to " + Quote(owners[0].Kind+" "+owners[0].Name) + ", so undelete cannot replace it. " +
+			"Copy the data while a pod still has it, and let the owner create a new, empty volume."
+	case len(finalizers) > 0:
+		return "The PersistentVolume cannot be replaced while it has the finalizer " + Enumerate(finalizers, ", ") +
+			". Remove that only if its controller allows it, and run this command again."
+	case !guard.Retains(pv):
+		return "With Retain, the PersistentVolume can be replaced. For the next step, then run " + hint.Plugin("explain pv/"+pv.Name)
+	case len(holders) == 0:
+		return "The PersistentVolume can be replaced only while a pod holds the PVC. " +
+			"Start the application, wait until its pod has a node, and run this command again."
+	}
+	return fmt.Sprintf("%sTo replace the PersistentVolume, delete the PVC while pod %s holds it. Retain keeps the data: %s "+
+		"Before that pod stops, run this command, and then the --restart that it prints: %s",
+		c.deletedToo(holders[0], pv), holders[0].Name, hint.Command(deleteWhileHeld(pv, holders[0])), undelete)
+}
+
+// deletedToo warns if another volume of the pod could not be attached after its restart, or returns "".
+func (c *Cluster) deletedToo(pod *corev1.Pod, pv *corev1.PersistentVolume) string {
+	for _, name := range claimNames(pod) {
+		claim, _ := c.claim(pod.Namespace, name)
+		if claim != nil && claim.Spec.VolumeName != pv.Name && IsDeletedInUse(c.PVs[claim.Spec.VolumeName]) {
+			return "The PersistentVolume of PVC " + name + " was deleted too, so run explain for that PVC before any --restart. "
 		}
 	}
-	return "The PersistentVolume can be replaced only while a pod holds the PVC. " +
-		"Create one, wait until it has a node, even if it cannot start, and run this command again."
+	return ""
 }
 
 // deleteWhileHeld returns the command that deletes the PVC. It may be pasted late, twice or on another
-// cluster, so it first makes sure that this very pod still exists, and that the policy is still Retain.
+// cluster, so it first makes sure that this very pod is not deleted, and that the policy is still Retain.
 func deleteWhileHeld(pv *corev1.PersistentVolume, pod *corev1.Pod) string {
-	return fmt.Sprintf("kubectl wait pod/%s -n %s --for=jsonpath='{.metadata.uid}'=%s --timeout=0 && %s && kubectl delete pvc %s -n %[2]s --wait=false",
-		pod.Name, pod.Namespace, pod.UID, undo.Retain("kubectl", pv.Name), pv.Spec.ClaimRef.Name)
+	return strings.Join([]string{
+		fmt.Sprintf("kubectl get pod %s -n %s -o jsonpath='{.metadata.uid}{.metadata.deletionTimestamp}' | grep -qx %s", pod.Name, pod.Namespace, pod.UID),
+		undo.Retain("kubectl", pv.Name),
+		fmt.Sprintf("kubectl delete pvc %s -n %s --wait=false", pv.Spec.ClaimRef.Name, pod.Namespace),
+	}, " && ")
 }

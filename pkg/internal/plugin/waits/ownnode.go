@@ -34,6 +34,9 @@ func (c *Cluster) DeleterOf(pv *corev1.PersistentVolume, workloads []*locate.Dep
 	if h.State != locate.Down || isOnlyPod {
 		return h
 	}
+	if best := health(""); best.State == locate.Down {
+		return best
+	}
 
 	nodes, err := c.Nodes.in(metav1.NamespaceAll)
 	if err != nil {
@@ -43,7 +46,7 @@ func (c *Cluster) DeleterOf(pv *corev1.PersistentVolume, workloads []*locate.Dep
 	able := slices.Concat(matching(nodes, affinityOf(pv)), filter(nodes, func(n *corev1.Node) bool { return n.Name == own }))
 	if len(able) == 0 {
 		cleansUp := slices.ContainsFunc(perNode, func(d *locate.Deployed) bool { return d.Options.Node.Cleanup })
-		return withoutNode(pv, cleansUp && health("").State != locate.Down)
+		return withoutNode(pv, cleansUp)
 	}
 	working := slices.IndexFunc(able, func(n *corev1.Node) bool { return health(n.Name).State != locate.Down })
 	return health(able[max(0, working)].Name)
@@ -52,10 +55,12 @@ func (c *Cluster) DeleterOf(pv *corev1.PersistentVolume, workloads []*locate.Dep
 func withoutNode(pv *corev1.PersistentVolume, cleansUp bool) locate.Health {
 	cause := "its node (" + describeTerms(affinityOf(pv)) + ") no longer exists"
 	if cleansUp {
-		cause += ": the PersistentVolume will be removed after about five minutes, without deleting the data"
+		cause += ": the PersistentVolume will be removed about five minutes after the node, without deleting the data; " +
+			"if it stays, read the log of the sidecar that holds the cleanup Lease"
 		return locate.Health{State: locate.Down, Reason: ReasonNodeCleanup, Cause: cause}
 	}
 	cause += ", and no other node can delete the volume: bring it back, which erases the data, " +
-		"or run the sidecars with --node-deployment-cleanup, which removes only the PersistentVolume"
+		"or, only if the storage disappears with its node, let --node-deployment-cleanup remove the PersistentVolume " +
+		"(external-provisioner lacks that flag)"
 	return locate.Health{State: locate.Down, Reason: reasonNodeGone, Cause: cause}
 }

@@ -26,16 +26,17 @@ func (u use) withWarnings(state string) string {
 	seen := sets.New[string]()
 	for _, event := range u.currentWarnings(u.pod) {
 		shown := *event
+		shown.Message = strings.TrimPrefix(event.Message, "(combined from similar events): ")
 		volume := volumeIn(event)
 		if volume == "" || volume == u.pvc.Spec.VolumeName {
-			shown.Message = preamble.ReplaceAllString(event.Message, "")
+			shown.Message = preamble.ReplaceAllString(shown.Message, "")
 			if repeats(shown.Message, state) {
 				continue
 			}
 		}
 
 		// The kubelet repeats a message with its volumes in another order, and a driver with another ID.
-		if key := fmt.Sprint(volume, sets.List(wordsOf(event.Message))); !seen.Has(key) {
+		if key := fmt.Sprint(volume, sets.List(wordsOf(shown.Message))); !seen.Has(key) {
 			seen.Insert(key)
 			quotes = append(quotes, QuoteEvent(&shown, u.Now))
 		}
