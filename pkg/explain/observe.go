@@ -74,12 +74,11 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 		x.observeBound(e, f.Cluster)
 		return false
 	}
-	awaitsPod := e.Claim.DeletionTimestamp == nil && e.Claim.Spec.VolumeName == "" && f.AwaitsPod()
-	e.awaitsPod = awaitsPod
-	if awaitsPod || e.Claim.DeletionTimestamp != nil || f.ClassErr != nil {
+	e.awaitsPod = e.Claim.DeletionTimestamp == nil && e.Claim.Spec.VolumeName == "" && f.AwaitsPod()
+	if e.awaitsPod || e.Claim.DeletionTimestamp != nil || f.ClassErr != nil {
 		f.Pods, f.PodsErr = f.Cluster.PodsOf(e.Claim)
 	}
-	if awaitsPod && f.PodsErr != nil {
+	if e.awaitsPod && f.PodsErr != nil {
 		e.addObserved("PodScheduled", "a pod that uses the PVC can be scheduled", CheckUnknown, waits.Unreadable("list pods", f.PodsErr))
 	}
 	if !x.callerDescribesDeletion {
