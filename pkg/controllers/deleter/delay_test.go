@@ -217,3 +217,14 @@ func TestRestoredClaimHoldsItsVolume(t *testing.T) {
 		})
 	}
 }
+
+func TestDelayIsAnnouncedOnceIfTheClassIsHandledFirst(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.pvHandlerLag = time.Second
+		w.add(delayingClass("1h"), released("pv").Class("c").Obj())
+		w.start()
+		w.pass(time.Minute)
+
+		w.wantEvents(1, "Delete delay")
+	})
+}

@@ -60,6 +60,8 @@ type world struct {
 	recordsTake time.Duration
 	// creations, if set before start, takes the place of the world as the Creations.
 	creations Creations
+	// pvHandlerLag, if set before start, is how long each event of a PersistentVolume takes from the cache to the Controller.
+	pvHandlerLag time.Duration
 	// logger, if set before start, gets the log.
 	logger *klog.Logger
 
@@ -188,7 +190,7 @@ func (w *world) start() {
 		w.configure(&setup)
 	}
 	c, err := New(Config{
-		Parts: setup.Parts(), Informers: w.informers, Driver: w, Creations: cmp.Or[Creations](w.creations, w), Workers: 10,
+		Parts: setup.Parts(), Informers: laggingHandlers{w.informers, w.pvHandlerLag}, Driver: w, Creations: cmp.Or[Creations](w.creations, w), Workers: 10,
 		Pod: &corev1.ObjectReference{Name: "sidecar"},
 	})
 	w.check(err)
@@ -207,6 +209,18 @@ func (w *world) start() {
 	})
 	w.Cleanup(w.stop)
 	synctest.Wait()
+}
+
+type laggingHandlers struct {
+	*cluster.Informers
+	lag time.Duration
+}
+
+func (l laggingHandlers) OnPV(handle cluster.Handler[*corev1.PersistentVolume]) (func() bool, error) {
+	return l.Informers.OnPV(func(old, now *corev1.PersistentVolume) {
+		time.Sleep(l.lag)
+		handle(old, now)
+	})
 }
 
 func (w *world) pass(d time.Duration) {

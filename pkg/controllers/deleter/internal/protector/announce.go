@@ -30,7 +30,9 @@ func (p *Protector) announceDelay(
 	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, event provisioning.Event,
 ) {
 	s := p.states.get(pv.UID)
-	if s.announced == event.Message {
+	// The handler of the class can queue the PV before OnRelease has run, which would forget the
+	// announcement. OnDelayed queues it again after that.
+	if s.releaseSeen.IsZero() || s.announced == event.Message {
 		return
 	}
 	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
