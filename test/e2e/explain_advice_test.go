@@ -14,7 +14,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/manual"
-	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
 // followSteps deletes the PV of a claim, and runs at most limit of the commands that follow from
@@ -112,7 +111,7 @@ func TestPrintedRetryCommandWorksTwice(t *testing.T) {
 				cluster.Long(t, "each pause lasts for ten seconds")
 			}
 			s := &environment{t: t, World: newWorld(t)}
-			s.sidecar = sidecar.Start(t, s.Options("--retry-interval-start=1h", "--retry-interval-max=1h"))
+			s.startLeader(controllerPod, "--retry-interval-start=1h", "--retry-interval-max=1h")
 			class := s.Class(t, fixture.Class("c"))
 			s.Claim(t, fixture.Claim("old").Class(class))
 			_, pv := s.Bound(t, "old")

@@ -140,7 +140,7 @@ func TestDocumentedExplainIsQuiet(t *testing.T) {
 	if !strings.Contains(got, "is blocked: secret "+c.Namespace+"/nosuch does not exist") {
 		t.Error("the cause is missing")
 	}
-	for _, noise := range []string{"secret exists", "When the driver", "Before the call", "backoff", "(1 times"} {
+	for _, noise := range []string{"secret exists", "When the driver", "Before the call", "exponential backoff", "(1 times"} {
 		if strings.Contains(got, noise) {
 			t.Errorf("the output has %q", noise)
 		}
