@@ -9,6 +9,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -144,6 +145,7 @@ func attachError(message string) func(*scene) {
 func TestTheCauseIsSaidOnce(t *testing.T) {
 	t.Parallel()
 	const attach = `AttachVolume.Attach failed for volume "pv-data" : `
+	delayLost := func(s *scene) { s.event(wellknown.KindClaim, "data", "DeleteDelayLost", "its data will be deleted") }
 	cannotCreate := func(s *scene) {
 		waiting := &corev1.ContainerStateWaiting{Reason: "CreateContainerConfigError", Message: `secret "db" not found`}
 		s.unready(corev1.ContainerStatus{State: corev1.ContainerState{Waiting: waiting}})
@@ -166,6 +168,17 @@ func TestTheCauseIsSaidOnce(t *testing.T) {
 			steps:     steps{cannotCreate, warned("Failed", `Error: secret "db" not found`)},
 			explains:  `secret "db" not found`,
 			neverSays: "not found.*not found",
+		},
+		"a lost delay that Retain has made harmless": {
+			steps:     steps{pvDeleted, retained, delayLost},
+			neverSays: "DeleteDelayLost",
+			stuck:     true,
+		},
+		"a tenant cannot see that PV": {
+			steps:    steps{pvDeleted, delayLost},
+			args:     "shop/data --as=tenant",
+			explains: "DeleteDelayLost",
+			stuck:    true,
 		},
 		"a crash loop": {
 			steps:     steps{crashing, warned("BackOff", "Back-off restarting failed container main in pod app_shop(app)")},

@@ -121,8 +121,9 @@ func (x *Explainer) observeEvents(ctx context.Context, e *Explanation, object me
 		if claim, ok := object.(*corev1.PersistentVolumeClaim); ok && waits.IsSuperseded(event, claim) {
 			continue
 		}
-		// Mistaken settings are judged anew, because their event outlives the correction.
-		if waits.IsForeign(event) && event.Reason != settingwatch.Reason {
+		// Mistaken settings and a deleted PersistentVolume are judged anew, because their events outlive the correction.
+		repeatsPV := event.Reason == "DeleteDelayLost" && x.follow(ctx, object.GetNamespace()).PVs != nil
+		if waits.IsForeign(event) && event.Reason != settingwatch.Reason && !repeatsPV {
 			e.tellf("Another component warned: %s", waits.QuoteEvent(event, x.clock.Now()))
 			break
 		}

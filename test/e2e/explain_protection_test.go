@@ -92,8 +92,14 @@ func TestProtectionIsPromisedOnlyWhileOurSidecarServes(t *testing.T) {
 	}
 	ws.Run("kubectl delete --wait=false pv " + pv.Name)
 	c.explains("data", "deleted immediately, because its PersistentVolume is being deleted")
+
+	c.Claim(t, fixture.Claim("kept").Class(class))
+	c.Bound(t, "kept")
 	c.pod.Stop(await.Patience)
-	c.prints(explainClaimDoc, "data", "might not be enforced")
+	c.prints(explainClaimDoc, "kept", "might not be enforced")
+	if got := c.run(explainClaimDoc, "data"); strings.Contains(got, "might not be enforced") {
+		t.Errorf("an immediate deletion is doubted: %q", got)
+	}
 }
 
 func TestExplainNamesEarlierVolumesAndTheSpaceThatTheyHold(t *testing.T) {
