@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
 # The last release. verify.sh reads this line too.
-baseline=311c330d93bb7b4a12a207c24c5ba67225101c4c
+baseline=6aa932fe4b16746390fde54ceacdd3819bdf699b
 
 # Unlike -e, --batch-check tells a missing commit from an error of git.
 found=missing
