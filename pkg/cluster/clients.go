@@ -47,7 +47,7 @@ type Clients struct {
 	Lease kubernetes.Interface
 	// Operations is for the Leases of operations.
 	Operations kubernetes.Interface
-	// Deletion is for the reads that confirm a deletion.
+	// Deletion is for the reads that confirm a deletion, or that keep a new PersistentVolume from causing one.
 	Deletion kubernetes.Interface
 	// Caches lists and watches. It needs no rate limit: a cache sends one request at a time, and backs off after errors.
 	Caches kubernetes.Interface

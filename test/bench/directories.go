@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -30,13 +31,53 @@ func playDirectory(ctx context.Context, s *stage, size int) error {
 	return s.workOffBacklog(ctx, size, highLimits...)
 }
 
-// playReuse compares the CPU time of a create in a class that reuses directories with that in a plain one, beside
-// many volumes. The classes take turns.
-func playReuse(ctx context.Context, s *stage, size int) error {
-	const reusing, turns, claims = "reusing", 2, 150
+// reusing is the name of the class with subDirOfClaim.
+const reusing = "reusing"
+
+func (s *stage) createReusingClass(ctx context.Context) error {
 	class := fixture.Class(reusing).Provisioner(driverName).Parameters(subDirOfClaim)
 	if _, err := s.cluster.Client().StorageV1().StorageClasses().Create(ctx, class.Obj(), metav1.CreateOptions{}); err != nil {
 		return fmt.Errorf("create the class: %w", err)
+	}
+	return nil
+}
+
+// playLimitedBursts compares a burst in a class that reuses directories with one in a plain class,
+// at the default rate limit of external-provisioner.
+func playLimitedBursts(ctx context.Context, s *stage, size int) error {
+	if err := s.createReusingClass(ctx); err != nil {
+		return err
+	}
+	if err := s.warmUp(ctx, "--extra-create-metadata", "--kube-api-qps=5", "--kube-api-burst=10"); err != nil {
+		return err
+	}
+
+	last := map[string]float64{}
+	for _, class := range []string{className, reusing} {
+		time.Sleep(2 * time.Second) // Each burst starts with all ten tokens of the rate limiter.
+		t := &tenant{namespace: "burst-" + class, class: class, claims: size}
+		if err := s.submit(ctx, t); err != nil {
+			return err
+		}
+		waits, err := s.waitsOf(ctx, t)
+		if err != nil {
+			return err
+		}
+		last[class] = slices.Max(waits).Seconds()
+	}
+
+	s.note("longest wait without subDir, s", last[className])
+	s.note("longest wait with subDir, s", last[reusing])
+	s.note("ratio of the two", last[reusing]/last[className])
+	return nil
+}
+
+// playReuse compares the CPU time of a create in a class that reuses directories with that in a plain one, beside
+// many volumes. The classes take turns.
+func playReuse(ctx context.Context, s *stage, size int) error {
+	const turns, claims = 2, 150
+	if err := s.createReusingClass(ctx); err != nil {
+		return err
 	}
 	if err := s.growOwn(ctx, size); err != nil {
 		return err

@@ -39,16 +39,19 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Unsaved) (provisioning.Standing, error) {
 	isOrphaned := s.IsOrphaned(p.cached)
 	if mustRereadClaim(p, s) {
-		live, err := c.liveClaim(ctx, p)
+		// This read uses the deletion client. On the client that saves the PersistentVolumes, it would
+		// take half of their rate limit.
+		live, err := c.reader.Claimant(ctx, s.PV)
 		if err != nil {
 			return provisioning.Orphaned, err
 		}
+		isGone := live == nil || live.UID != p.uid
 
 		// The cache can be newer than that read by now, and neither a deletion nor a binding is ever undone.
 		wasCached := p.cached != nil
 		c.readClaim(p)
 		isOrphanedInCache := wasCached && s.IsOrphaned(p.cached)
-		isOrphaned = s.IsOrphaned(live) || isOrphanedInCache
+		isOrphaned = isGone || s.IsOrphaned(live) || isOrphanedInCache
 	}
 
 	if isOrphaned {

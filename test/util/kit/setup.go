@@ -32,6 +32,8 @@ type Setup struct {
 	Translator               provisioning.Translator
 	VACEnabled               func() bool
 	Node                     *Node
+	// DeletionClient is for the reads that confirm a deletion. Default: Client.
+	DeletionClient kubernetes.Interface
 	// Observer is nil for none.
 	Observer shared.Observer
 	// Recorder gets all events.
@@ -70,6 +72,7 @@ type Node struct {
 func (s Setup) Parts() *shared.Parts {
 	reader := &lookup.Reader{
 		Client: s.Client, Snapshots: s.Snapshots, Cache: s.Cache, Settings: s.Settings, Topologies: s.Topologies, Translator: s.Translator, VACEnabled: s.VACEnabled,
+		DeletionClient: s.DeletionClient,
 	}
 	if s.Node != nil {
 		reader.Node, reader.NodeTopology = s.Node.Name, s.Node.Topology
