@@ -174,3 +174,53 @@ func TestTemplateLetsClaimsShareThePathOfTheirClass(t *testing.T) {
 		w.wantTold(2, "ProvisioningSucceeded")
 	})
 }
+
+func TestClaimOfAnOlderVolumeIsReadWithTheDeletionClient(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.end()
+		deletionClient := w.api.client(func() bool { return false })
+		w.cfg.DeletionClient = deletionClient
+		w.start()
+
+		w.put(pathClass().Obj())
+		w.driver.answers(olderVolume)
+		w.claim("c")
+		w.pass(time.Minute)
+
+		w.wantTold(1, "ProvisioningSucceeded")
+		if got := deletionClient.Actions(); len(got) != 1 || !got[0].Matches("get", "persistentvolumeclaims") {
+			t.Errorf("the deletion client has sent %v, want one read of the PVC", got)
+		}
+	})
+}
+
+func TestOlderVolumeIsNotSavedForANamesakeOfItsClaim(t *testing.T) {
+	inWorld(t, nil, func(_ *testing.T, w *world) {
+		w.put(pathClass().Obj())
+		w.driver.answers(olderVolume)
+		claim := w.claim("c")
+		w.pass(0)
+
+		w.api.lag(true)
+		w.remove(claim)
+		w.put(fixture.Claim("c").UID("namesake").Obj())
+		w.expectOlderVolumeKept()
+	})
+}
+
+func TestReportSaysThatAKeptVolumeIsInherited(t *testing.T) {
+	t.Parallel()
+	for wayOut, class := range map[string]*fixture.ClassBuilder{
+		"only if no PersistentVolume uses its data": pathClass(),
+		"gives each volume its own directory":       plainClass().UID("class-1").Parameter("server", "nas").Parameter("subDir", "team"),
+	} {
+		t.Run(wayOut, func(t *testing.T) {
+			inWorld(t, nil, func(_ *testing.T, w *world) {
+				w.failFirstCall(class, olderVolume)
+				w.remove(w.live("c"))
+				w.pass(time.Minute)
+				w.wantTold(1, "A later PVC, such as the next one of this name, can inherit its files", wayOut)
+			})
+		})
+	}
+}

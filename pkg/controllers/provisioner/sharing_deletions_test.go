@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -148,4 +149,36 @@ func TestRecreatedClaimIsServedSoonAfterASlowDeletion(t *testing.T) {
 		w.pass(10 * time.Second)
 		w.wantTold(1, "ProvisioningSucceeded")
 	})
+}
+
+func TestOrphanRecreatesADeletedVolumeOnlyIfItCanDeleteIt(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		diskName    string
+		wantCalls   []int
+		wantReports int
+	}{
+		"the volume would be kept":    {"reused", []int{0}, 1},
+		"the volume would be deleted": {"other", []int{0, 9}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.put(plainClass().UID("class-1").Parameter("diskName", tc.diskName).Obj())
+				w.deleteAnswers(answer{after: 9 * time.Second})
+				w.putOldWithReusedHandle(corev1.VolumeReleased)
+				w.driver.answers(always(reusedHandle(time.Second))...)
+				claim := w.claim("c")
+				w.pass(5 * time.Second)
+
+				w.remove(claim)
+				w.pass(time.Hour)
+
+				w.calls(tc.wantCalls...)
+				w.reports(provisioning.ReportShared, tc.wantReports)
+				if w.leaseOf("c") != nil {
+					t.Error("the operation has not ended")
+				}
+			})
+		})
+	}
 }

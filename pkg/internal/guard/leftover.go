@@ -90,3 +90,14 @@ func (l Leftover) Explain() string {
 	}
 	return fmt.Sprintf("volume %q is kept, because %s", l.Handle, why)
 }
+
+// Inheritance tells a user what a kept volume means for later claims, without a final period.
+func (l Leftover) Inheritance() string {
+	const inherited = "A later PVC, such as the next one of this name, can inherit its files, even those of an unfinished copy"
+	if provisioning.ReusingParameter(l.Operation.Plan.Request.GetParameters()) != "" {
+		// Other PVCs can use the directory under other handles, so nobody is told to remove it.
+		return inherited + ". To start empty, use a StorageClass that gives each volume its own directory"
+	}
+	return inherited + ", and a larger PVC can stay Pending. " +
+		"To start empty, remove the volume in the storage system, but only if no PersistentVolume uses its data and nobody needs it"
+}

@@ -10,7 +10,7 @@ import (
 // Orphan is an open operation whose claim does not need the volume any more.
 type Orphan struct {
 	Operation provisioning.Operation
-	// Volume is the one that its request asks for.
+	// Volume is the one that its request asks for. It has a handle if a call has returned one.
 	Volume provisioning.Volume
 	// Others are the volumes of PersistentVolumes that may have the same directory.
 	Others []provisioning.Volume
@@ -22,7 +22,7 @@ type Orphan struct {
 func (o Orphan) End() provisioning.Input {
 	parameter := provisioning.ReusingParameter(o.Operation.Plan.Request.GetParameters())
 	if parameter == "" {
-		return nil
+		return o.endIfKept()
 	}
 
 	// Without a report, the operation ends only if it is certain that a PersistentVolume looks after its directory.
@@ -32,8 +32,25 @@ func (o Orphan) End() provisioning.Input {
 		}
 	}
 
-	const cause = "the PVC no longer needs it, and the request is not repeated because the parameter %s can select existing data"
-	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, parameter)}
+	const cause = "the PVC no longer needs it, and the request is not repeated because the parameter %s can select existing data. %s"
+	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, parameter, o.leftover().Inheritance())}
+}
+
+// endIfKept ends an operation whose handle shows that its volume would be kept. Such an operation is
+// open because its call overlapped the deletion of that handle, so a repeat would create the volume
+// again, only to leak it. The first call may have done that already, which is why there is a report.
+func (o Orphan) endIfKept() provisioning.Input {
+	leftover := o.leftover()
+	if leftover.Handle == "" || leftover.Judge() == Erase {
+		return nil
+	}
+
+	const cause = "the PVC no longer needs it, and the request is not repeated. Unless it was deleted with an earlier PVC, %s. %s"
+	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, leftover.Explain(), leftover.Inheritance())}
+}
+
+func (o Orphan) leftover() Leftover {
+	return Leftover{Kind: Unclaimed, Operation: o.Operation, Handle: o.Volume.Handle}
 }
 
 // HoldsDirectory reports whether it is certain that the PersistentVolume of holder looks after the

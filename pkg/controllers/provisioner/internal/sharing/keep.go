@@ -28,7 +28,7 @@ func (c *Checker) KeepUnneeded(ctx context.Context, leftover guard.Leftover) pro
 	}
 	return provisioning.Abandoned{
 		Reason: provisioning.ReportShared,
-		Cause:  "the PVC no longer needs it, but " + leftover.Explain(),
+		Cause:  "the PVC no longer needs it, but " + leftover.Explain() + ". " + leftover.Inheritance(),
 	}
 }
 
@@ -154,6 +154,7 @@ func logKept(ctx context.Context, leftover guard.Leftover) {
 // EndOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
 func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
 	orphan := guard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
+	orphan.Volume.Handle = c.states.VolumeOf(op.Plan.Claim.UID).Handle
 	if orphan.Volume.Directory.Known { // Without a directory, the other volumes do not matter.
 		isSpent := func(other provisioning.Volume) bool { return c.isSpent(other.Name) }
 		orphan.Others = slices.DeleteFunc(c.reader.Sharing(orphan.Volume), isSpent)
