@@ -82,9 +82,17 @@ func pvsByHandle(handleOf func(*corev1.PersistentVolume) string) index {
 }
 
 // Most drivers have no entry in pvsByPath and releasedPVsByPath.
-var pvsByPath = pvIndex("path",
-	func(pv *corev1.PersistentVolume) string { return directory.OfPV(pv).Path },
-	func(b *boundPV) string { return b.path })
+var pvsByPath = index{"path", func(obj any) string {
+	switch pv := obj.(type) {
+	case *corev1.PersistentVolume:
+		return directory.OfPV(pv).Path
+	case *boundPV:
+		return pv.path
+	case *staticNFSPV:
+		return pv.path
+	}
+	return ""
+}}
 
 var releasedPVsByPath = pvIndex("releasedPath",
 	func(pv *corev1.PersistentVolume) string {

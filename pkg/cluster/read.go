@@ -60,7 +60,8 @@ func (i *Informers) UnboundClaims() []*corev1.PersistentVolumeClaim {
 }
 
 // PV returns a PersistentVolume, nil if the cache does not have it. One of this driver has only the fields that its deletion
-// needs, one of another driver only name, UID, phase, driver and claimRef.
+// needs, one of another driver only name, UID, phase, driver and claimRef. A hand-written one with an nfs
+// source also has its server, path and reclaim policy.
 func (i *Informers) PV(name string) *corev1.PersistentVolume { return asPV(get(i.pvs, name)) }
 
 // PVsByHandle returns the PersistentVolumes with this volume handle (InformersConfig.Handle), sorted by name, with the
@@ -75,7 +76,7 @@ func sortedByName(pvs []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 }
 
 // PVsByPath is PVsByHandle for the PersistentVolumes whose directory has this path, on any host. They are in no order:
-// all volumes of a class may have one directory.
+// all volumes of a class may have one directory. They include hand-written ones with an nfs source.
 func (i *Informers) PVsByPath(path string) []*corev1.PersistentVolume {
 	return find(i.pvs, pvsByPath, path, asPV)
 }

@@ -20,6 +20,9 @@ func (t *trimmer) pv(obj any) (any, error) {
 		return obj, nil
 	}
 	if !t.ownPV(pv) {
+		if directory.IsStaticNFS(pv) {
+			return t.staticNFSPV(pv), nil
+		}
 		return t.foreignPV(pv), nil
 	}
 
@@ -111,6 +114,8 @@ func asPV(obj any) *corev1.PersistentVolume {
 		return obj.pv()
 	case *foreignPV:
 		return obj.pv()
+	case *staticNFSPV:
+		return obj.pv()
 	}
 	return nil
 }
@@ -124,6 +129,9 @@ func asOwnPV(obj any) *corev1.PersistentVolume {
 }
 
 func isForeignPV(obj any) bool {
-	_, foreign := obj.(*foreignPV)
-	return foreign
+	switch obj.(type) {
+	case *foreignPV, *staticNFSPV:
+		return true
+	}
+	return false
 }

@@ -14,9 +14,9 @@ import (
 // trimmer has the transform functions of the caches. Objects that a controller may have to work on
 // keep their API type. All others get a compact form, because a cluster may have tens of thousands:
 //
-//	PersistentVolumeClaim  shortClaim          read with asClaim
-//	PersistentVolume       boundPV, foreignPV  read with asPV
-//	VolumeAttachment       shortAttachment     read with asAttachment
+//	PersistentVolumeClaim  shortClaim                       read with asClaim
+//	PersistentVolume       boundPV, foreignPV, staticNFSPV  read with asPV
+//	VolumeAttachment       shortAttachment                  read with asAttachment
 //
 // A streaming list passes each result to the transform a second time. That result may be an entry
 // which readers already have (see Cache.reuse), so a transform must never write to it.

@@ -100,7 +100,7 @@ func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 			return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 		}
 		// No guard looks at the volumes of other nodes, and a node's cache lacks them, so all would be copied.
-		if r.HandleOf(pv) == "" || r.OnOtherNode(pv) {
+		if !r.MayShareData(pv) {
 			continue
 		}
 

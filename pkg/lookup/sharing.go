@@ -10,6 +10,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -73,11 +74,19 @@ func (r *Reader) releasedSharing(v provisioning.Volume, pvs []*corev1.Persistent
 	return r.volumesOf(released, func(other provisioning.Volume) bool { return other.SharesData(v) })
 }
 
-// volumesOf returns the volumes of this driver and node that match, each once and sorted by name. It changes pvs.
+// MayShareData reports whether pv can have the data of a volume that this process deletes.
+func (r *Reader) MayShareData(pv *corev1.PersistentVolume) bool {
+	if directory.IsStaticNFS(pv) {
+		return r.Node == "" // It would cost memory on every node.
+	}
+	return r.HandleOf(pv) != "" && !r.OnOtherNode(pv)
+}
+
+// volumesOf returns the volumes that may share data and that match, each once and sorted by name. It changes pvs.
 func (r *Reader) volumesOf(pvs []*corev1.PersistentVolume, matches func(provisioning.Volume) bool) (found []provisioning.Volume) {
 	slices.SortFunc(pvs, func(a, b *corev1.PersistentVolume) int { return strings.Compare(a.Name, b.Name) })
 	for _, pv := range slices.CompactFunc(pvs, func(a, b *corev1.PersistentVolume) bool { return a.Name == b.Name }) {
-		if other := r.VolumeOf(pv); other.Handle != "" && matches(other) && !r.OnOtherNode(pv) {
+		if other := r.VolumeOf(pv); matches(other) && r.MayShareData(pv) {
 			found = append(found, other)
 		}
 	}

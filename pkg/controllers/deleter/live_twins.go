@@ -73,10 +73,10 @@ func (live *liveObjects) sharing(v provisioning.Volume) (sharing []provisioning.
 		})
 	}
 	for _, pv := range live.twins {
-		if pv == nil || live.reader.OnOtherNode(pv) {
+		if pv == nil || !live.reader.MayShareData(pv) {
 			continue
 		}
-		if twin := live.volumeOf(pv); twin.Handle != "" && v.SharesData(twin) {
+		if twin := live.volumeOf(pv); v.SharesData(twin) {
 			sharing = append(sharing, twin)
 		}
 	}

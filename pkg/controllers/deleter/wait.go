@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -85,7 +86,9 @@ func (c *Controller) setAwaited(pv *corev1.PersistentVolume, object types.UID) {
 // nextLook returns when a volume that waits is judged again, unless an event comes first.
 func (c *Controller) nextLook(pv *corev1.PersistentVolume, j judgement) loop.Result {
 	// No event tells the deleter that other work of this process has ended, or that a pending claim has gone or is passed over.
-	endsWithoutEvent := j.Action == guard.AwaitSidecar || j.Reason == guard.ReasonRebind
+	// Nor does it get the events of a PersistentVolume that doesn't belong to its driver.
+	hasForeignTwin := j.Twin != nil && j.Twin.Directory.Family == directory.StaticNFS
+	endsWithoutEvent := j.Action == guard.AwaitSidecar || j.Reason == guard.ReasonRebind || hasForeignTwin
 	switch {
 	case !j.Until.IsZero():
 		return loop.RequeueAfter(time.Until(j.Until))

@@ -39,6 +39,7 @@ func TestWhichPVsANodeStores(t *testing.T) {
 		boundPV("dropped-with-a-delay", "b", ofClass("delays")),
 		boundPV("dropped-without-a-class", "b", ofClass("")),
 		boundPV("dropped-other-driver", "a", ofOtherDriver, inPhase(corev1.VolumeReleased)),
+		fixture.PV("dropped-static-nfs").NFS("nas", "/export/team").Obj(),
 		boundPV("kept-local", "a"),
 		boundPV("kept-without-affinity", ""),
 		boundPV("kept-made-here", "b", func(pv *corev1.PersistentVolume) {

@@ -18,6 +18,9 @@ const (
 	Filer
 	// NamedVolume is CubeFS. DeleteVolume erases the volume that the PersistentVolume's attributes name.
 	NamedVolume
+	// StaticNFS is a hand-written PersistentVolume with an nfs source. It belongs to no driver, but
+	// administrators use one to mount the directory of a FileServer volume that waits for its delay.
+	StaticNFS
 )
 
 // Directory is where a volume has its data. The zero value is none.
@@ -34,6 +37,10 @@ type Directory struct {
 	Known bool
 	// Archives reports that DeleteVolume renames the directory instead of erasing it, and Retains that it leaves it alone.
 	Archives, Retains bool
+	// AfterDelay reports that the volume is about to be deleted at the end of a delete delay. Only then
+	// does a StaticNFS volume count. Earlier, its usual Retain would end the delay. And without a delay,
+	// a forgotten one would keep the old files for a recreated PVC.
+	AfterDelay bool
 }
 
 // Keeps ranks how much of the directory DeleteVolume leaves: nothing, an archive, or the directory itself.
@@ -58,6 +65,9 @@ func matches(a, b string) bool { return a == b || a == "" || b == "" }
 // MayErase reports whether DeleteVolume for a volume in d may erase the other directory. Beside the same directory, that
 // is the same path on another file server or under another Secret: either may be a second name for the same host.
 func (d Directory) MayErase(other Directory) bool {
+	if other.Family == StaticNFS && d.AfterDelay {
+		other.Family = FileServer
+	}
 	hostIsAddress := d.Family == FileServer || d.Family == NamedVolume
 	mayBeSameHost := hostIsAddress || matches(d.Host, other.Host)
 	return d.Known && mayBeSameHost && d.samePath(other)

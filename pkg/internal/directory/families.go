@@ -80,6 +80,9 @@ func OfPV(pv *corev1.PersistentVolume) Directory {
 	if source := pv.Spec.AzureFile; source != nil {
 		return azureShare(pv, accountOfSecret(source.SecretName), source.ShareName)
 	}
+	if IsStaticNFS(pv) {
+		return at(StaticNFS, pv.Spec.NFS.Server, pv.Spec.NFS.Path, false)
+	}
 	if pv.Spec.CSI == nil {
 		return Directory{}
 	}
@@ -89,6 +92,11 @@ func OfPV(pv *corev1.PersistentVolume) Directory {
 		}
 	}
 	return Directory{}
+}
+
+// IsStaticNFS reports whether a PersistentVolume has an nfs source, and no provisioner has created it.
+func IsStaticNFS(pv *corev1.PersistentVolume) bool {
+	return pv.Spec.NFS != nil && pv.Annotations[wellknown.AnnProvisionedBy] == ""
 }
 
 // OfRequest returns the directory that the parameters of a CreateVolume request name, if other claims can get it too.

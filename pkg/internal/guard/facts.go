@@ -62,11 +62,16 @@ func (f *Facts) HadDelay() bool {
 	return isSet(applying) || isSet(copied)
 }
 
+func (f *Facts) isInDelay() bool { return f.Delay.Holds(f.Now.Add(-f.Postponement)) }
+
 // Sought returns the volume as its twins are looked up.
 func (f *Facts) Sought() provisioning.Volume {
 	v := f.Volume
 	if v.Directory.Family == directory.AccessPoint && !f.HadDelay() { // The twins of its directory are doubtful, and cannot hold it.
 		v.Directory = directory.Directory{}
+	}
+	if v.Directory.Family == directory.FileServer {
+		v.Directory.AfterDelay = !f.isInDelay() && f.HadDelay()
 	}
 	return v
 }

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -108,7 +109,12 @@ func (o Objects) twins(v provisioning.Volume, now time.Time) (twins []*Twin) {
 	return twins
 }
 
-func (o Objects) twin(v provisioning.Volume, now time.Time) *Twin { return NewTwin(o.ownFacts(v, now)) }
+func (o Objects) twin(v provisioning.Volume, now time.Time) *Twin {
+	if v.Directory.Family == directory.StaticNFS { // No driver deletes its volume, so it is never due.
+		return &Twin{Volume: v, held: Verdict{Action: Ignore}}
+	}
+	return NewTwin(o.ownFacts(v, now))
+}
 
 // Index finds the volumes that share data, for a caller that has a list of PersistentVolumes and no cache.
 type Index map[indexKey][]*corev1.PersistentVolume

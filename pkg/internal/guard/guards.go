@@ -184,7 +184,7 @@ func claimDeleted(f *Facts) Verdict {
 }
 
 func delayOver(f *Facts) Verdict {
-	if !f.Delay.Holds(f.Now.Add(-f.Postponement)) {
+	if !f.isInDelay() {
 		return Verdict{}
 	}
 	// If a twin retains the data, the volume stays in any case, and after the delay that twin might be gone. But a claim

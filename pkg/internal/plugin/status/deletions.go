@@ -1,6 +1,9 @@
 package status
 
 import (
+	"maps"
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/version"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
@@ -23,6 +26,7 @@ func (d *driver) deletions() (all []waiter, polled int) {
 		opts = sidecars[0].Options.Options
 	}
 	lists := waits.Lists{Driver: d.name, Volumes: d.volumes, Claims: d.claims, Classes: d.Classes, Attachments: d.attachments}
+	lists.All = slices.Collect(maps.Values(d.pvs))
 	objects := lists.Objects(d.settings(), opts.Node.Enabled, d.now)
 	objects.Circumstances = d.circumstancesOf
 	server, _ := version.ParseGeneric(d.serverVersion) // nil if it is unknown

@@ -10,6 +10,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 	csitranslation "k8s.io/csi-translation-lib"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -17,11 +18,11 @@ import (
 
 // Lists are the objects that a command has listed.
 type Lists struct {
-	// Volumes are those of Driver.
-	Driver  string
-	Volumes []*corev1.PersistentVolume
-	Claims  map[types.NamespacedName]*corev1.PersistentVolumeClaim
-	Classes locate.Classes
+	// Volumes are those of Driver, and All those of the whole cluster.
+	Driver       string
+	Volumes, All []*corev1.PersistentVolume
+	Claims       map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	Classes      locate.Classes
 	// Attachments are by PersistentVolume.
 	Attachments map[string][]*storagev1.VolumeAttachment
 }
@@ -35,7 +36,8 @@ func (l Lists) Objects(settings provisioning.Settings, perNode bool, now time.Ti
 		return guard.VolumeOf(settings, pv, provisioning.CSIHandle(pv), l.Classes[storagehelpers.GetPersistentVolumeClass(pv)], now)
 	}
 	index, byName := guard.Index{}, make(map[string]*corev1.PersistentVolume, len(l.Volumes))
-	for _, pv := range l.Volumes {
+	mayShareData := func(pv *corev1.PersistentVolume) bool { return !perNode && directory.IsStaticNFS(pv) }
+	for _, pv := range append(filter(l.All, mayShareData), l.Volumes...) {
 		byName[pv.Name] = pv
 		index.Add(volumeOf(pv))
 	}
