@@ -5,6 +5,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -29,51 +30,71 @@ func released(s *scene) {
 func TestWayOutOfADeletedBoundPV(t *testing.T) {
 	t.Parallel()
 	const (
-		offer    = "while pod app holds it. Retain keeps the data: .*kubectl delete pvc data -n shop --wait=false .*--restart.*undelete pv/pv-data"
-		needsPod = "only while a pod holds the PVC"
+		retain     = "kubectl patch pv pv-data.*"
+		repair     = "briefly Lost, so first pause any operator.*undelete pv/pv-data"
+		onlyRetain = retain + "Retain is all that it needs"
 	)
 	ownedByOperator := func(s *scene) { s.claim.OwnerReferences = []metav1.OwnerReference{{Kind: "Cluster", Name: "db"}} }
+	claimDeleted := func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }
 	troubles := map[string]trouble{}
 	for name, tc := range map[string]struct {
 		steps steps
 		want  string
 	}{
-		"without Retain":              {nil, "kubectl patch pv pv-data.*explain pv/pv-data"},
-		"a running pod":               {steps{retained}, offer},
-		"a pod that cannot attach it": {steps{retained, starting, attachError("PersistentVolume is marked for deletion")}, offer},
-		"no pod":                      {steps{retained, unused}, needsPod},
-		"a pod without a node":        {steps{retained, unscheduled}, needsPod},
-		"a pod that is stopping":      {steps{retained, podDeleted(0, time.Minute)}, needsPod},
-		"a finished pod":              {steps{retained, ended(corev1.PodSucceeded, 0)}, needsPod},
-		"the PVC of an operator":      {steps{retained, ownedByOperator}, "belongs to Cluster db"},
-		"the same without Retain":     {steps{ownedByOperator}, "belongs to Cluster db"},
-		"an unknown finalizer":        {steps{retained, func(s *scene) { s.pv.Finalizers = []string{"example.com/backup"} }}, "finalizer example.com/backup"},
-		"a deleted PVC":               {steps{func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }}, "csi-provisioner undelete"},
+		"without Retain":              {nil, retain + repair},
+		"with Retain":                 {steps{retained}, repair},
+		"a pod that cannot attach it": {steps{starting, attachError("PersistentVolume is marked for deletion")}, retain + repair},
+		"no pod":                      {steps{unused}, repair},
+		"a pod that is stopping":      {steps{podDeleted(0, time.Minute)}, repair},
+		"the PVC of an operator":      {steps{ownedByOperator}, repair},
+		"a driver that attaches":      {steps{attachRequired(true)}, repair},
+		"a driver that doesn't":       {steps{attachRequired(false)}, onlyRetain},
+		"an unknown finalizer":        {steps{func(s *scene) { s.pv.Finalizers = []string{"example.com/backup"} }}, "finalizer example.com/backup"},
+		"a deleted PVC":               {steps{claimDeleted, attachRequired(false)}, "csi-provisioner undelete"},
 	} {
 		for _, args := range []string{"shop/data", "pv/pv-data"} {
 			one := trouble{
-				steps:    append(steps{pvDeleted}, tc.steps...),
-				args:     args,
-				explains: tc.want,
-				shows:    "Running pods keep working, but .* the next attach fails",
-				stuck:    true,
+				steps:     append(steps{pvDeleted}, tc.steps...),
+				args:      args,
+				explains:  tc.want,
+				shows:     "Running pods keep working, but .* the next attach fails",
+				neverSays: "kubectl delete|delete the PVC",
+				stuck:     true,
 			}
-			if tc.want != offer {
-				one.neverSays = "kubectl delete|delete the PVC"
+			if tc.want == onlyRetain {
+				one.neverSays += "|undelete"
 			}
 			troubles[name+"/"+args] = one
 		}
 	}
-	troubles["a pod with two PVCs"] = trouble{steps: steps{pvDeleted, retained, withCache}, args: "pod/app -n shop", explains: offer, stuck: true}
-	troubles["both PVs of a pod"] = trouble{
-		steps: steps{pvDeleted, retained, withCache, func(s *scene) {
-			s.fixedCluster["persistentvolumes"][1].SetDeletionTimestamp(s.pv.DeletionTimestamp)
-		}},
-		args:     "pv/pv-data",
-		explains: "PVC cache was deleted too.*" + offer,
-		stuck:    true,
+	troubles["a pod with two PVCs"] = trouble{steps: steps{pvDeleted, withCache}, args: "pod/app -n shop", explains: repair, stuck: true}
+	ofCarina := func(s *scene) { s.pv.Spec.CSI.Driver = "carina.storage.io" }
+	troubles["Carina, and a deleted PVC"] = trouble{steps: steps{pvDeleted, ofCarina, claimDeleted}, args: "pv/pv-data", explains: "undelete pv/pv-data", stuck: true}
+	troubles["Carina"] = trouble{
+		steps:     steps{pvDeleted, ofCarina},
+		args:      "pv/pv-data",
+		explains:  "Carina erases.*Copy the files",
+		neverSays: "undelete|kubectl patch",
+		stuck:     true,
+	}
+	for name, source := range map[string]corev1.PersistentVolumeSource{
+		"local":    {Local: &corev1.LocalVolumeSource{}},
+		"hostPath": {HostPath: &corev1.HostPathVolumeSource{}},
+		"NFS":      {NFS: &corev1.NFSVolumeSource{}},
+	} {
+		withSource := func(s *scene) {
+			s.pv.Spec.PersistentVolumeSource = source
+			s.pv.Annotations = nil
+		}
+		troubles[name] = trouble{steps: steps{pvDeleted, withSource}, explains: onlyRetain, neverSays: "undelete"}
 	}
 	expectAnswers(t, troubles)
+}
+
+func attachRequired(required bool) func(*scene) {
+	return func(s *scene) {
+		put(s, "csidrivers", &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}, Spec: storagev1.CSIDriverSpec{AttachRequired: &required}})
+	}
 }
 
 func TestOnlyAPromiseIsDoubted(t *testing.T) {

@@ -150,7 +150,7 @@ func (q *inquiry) explain(ctx context.Context, v *driverView, namespace, name st
 		if err != nil {
 			return reportJSON{}, err
 		}
-		q.tellReplacement(ctx, &e.Explanation, e.PV)
+		q.tellRepair(ctx, &e.Explanation, e.PV)
 		return v.report.withVolume(e)
 	}
 	if err := q.list(ctx); err != nil {

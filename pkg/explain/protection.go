@@ -82,7 +82,7 @@ func (q *inquiry) complete(ctx context.Context, x *Explainer, e *ClaimExplanatio
 		e.tellFate(s)
 	}
 	if !waits.ClaimWaits(claim) && !rescue.Terminating {
-		q.tellReplacement(ctx, &e.Explanation, pv)
+		q.tellRepair(ctx, &e.Explanation, pv)
 	}
 	for _, paragraph := range rescue.Paragraphs {
 		e.tellf("%s", paragraph)
@@ -110,20 +110,13 @@ func (q *inquiry) tellHeldSpace(x *Explainer, e *ClaimExplanation) {
 	}
 }
 
-// tellReplacement adds the way out if pv, which may be nil, was deleted under its PVC. That takes
+// tellRepair adds the way out if pv, which may be nil, was deleted under its PVC. That takes
 // requests for each PersistentVolume, so -A leaves it out.
-func (q *inquiry) tellReplacement(ctx context.Context, e *Explanation, pv *corev1.PersistentVolume) {
+func (q *inquiry) tellRepair(ctx context.Context, e *Explanation, pv *corev1.PersistentVolume) {
 	if q.all || !waits.IsDeletedInUse(pv) {
 		return
 	}
-	if err := q.list(ctx); err != nil {
-		e.tellf("It is unknown whether the PersistentVolume can be replaced: %v.", err)
-		return
-	}
-
-	around := follow.New(ctx, q.api.Caches, pv.Spec.ClaimRef.Namespace)
-	around.PVs = q.pvs
-	if step := around.Replacement(pv); step != "" {
+	if step := follow.New(ctx, q.api.Caches, pv.Spec.ClaimRef.Namespace).Repair(pv); step != "" {
 		e.tellf("%s", step)
 	}
 }

@@ -94,7 +94,7 @@ func (e *Explanation) adopt(w waits.Wait) {
 		e.Status = StatusFailing
 	}
 	if w.HeldBy != "" {
-		e.tellf("Next, run %s", hint.Plugin("explain pv/"+w.HeldBy))
+		e.tellf("If that deletion never ends, see docs/data-loss.md#a-deletion-never-ends in the manual. Next, run %s", hint.Plugin("explain pv/"+w.HeldBy))
 	}
 }
 

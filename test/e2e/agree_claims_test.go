@@ -91,6 +91,7 @@ func TestCommandsLinkAClaimToTheDeletionOfItsDirectory(t *testing.T) {
 	driver, cause := s.agreeOn(s.Namespace+"/data", "WaitForDeletion", true)
 	expect(t, strings.Contains(cause.Cause, old) && strings.Contains(cause.Cause, hold.Message), "the volume and its failure", cause)
 	expect(t, strings.Contains(driver.Next, "explain pv/"+old), "the volume as the next thing to explain", driver.Next)
+	s.wantAnswer(s.Cluster.Kubeconfig(), "explain data", 0, "docs/data-loss.md#a-deletion-never-ends")
 
 	// The event outlives the wait.
 	repaired.Store(true)

@@ -41,26 +41,38 @@ func (a *doubleAccident) livePV() *corev1.PersistentVolume {
 
 // undeleteWith runs undelete, and returns its output. between gets the nth attempt to create the PersistentVolume, and may answer it.
 func (a *doubleAccident) undeleteWith(between func(n int32, p *os.Process, w http.ResponseWriter) bool) string {
+	return a.interruptUndelete(a.claim, createsPV, between)
+}
+
+func createsPV(r *http.Request) bool {
+	return r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/persistentvolumes") && !r.URL.Query().Has("dryRun")
+}
+
+// interruptUndelete runs undelete, and returns its output. between gets the nth request that
+// matches and isn't a dry run, and may answer it.
+func (s *environment) interruptUndelete(
+	argument string, matches func(*http.Request) bool, between func(n int32, p *os.Process, w http.ResponseWriter) bool,
+) string {
 	var process atomic.Pointer[os.Process]
 	var requests atomic.Int32
 	started := make(chan struct{})
-	kubeconfig := interceptAPI(a.t, a.Cluster.Kubeconfig(), func(w http.ResponseWriter, r *http.Request) bool {
-		isCreate := r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/persistentvolumes") && !r.URL.Query().Has("dryRun")
-		if <-started; !isCreate {
+	kubeconfig := interceptAPI(s.t, s.Cluster.Kubeconfig(), func(w http.ResponseWriter, r *http.Request) bool {
+		<-started
+		if !matches(r) || r.URL.Query().Has("dryRun") {
 			return false
 		}
 		return between(requests.Add(1), process.Load(), w)
 	})
 	var output bytes.Buffer
-	command := exec.CommandContext(a.t.Context(), sidecar.Binary(a.t), "undelete", a.claim, "-n", a.Namespace, "--kubeconfig="+kubeconfig)
+	command := exec.CommandContext(s.t.Context(), sidecar.Binary(s.t), "undelete", argument, "-n", s.Namespace, "--kubeconfig="+kubeconfig)
 	command.Stdout, command.Stderr = &output, &output
 	if err := command.Start(); err != nil {
-		a.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	process.Store(command.Process)
 	close(started)
-	_ = command.Wait() // Even a success exits with 1, because a pod still has the PVC.
-	a.t.Logf("%s(%s)", &output, command.ProcessState)
+	_ = command.Wait() // Even a success exits with 1 if a pod still has a deleted PVC.
+	s.t.Logf("%s(%s)", &output, command.ProcessState)
 	return output.String()
 }
 

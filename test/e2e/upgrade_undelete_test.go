@@ -1,12 +1,18 @@
 package e2e
 
 import (
+	"fmt"
 	"net/http"
 	"os/exec"
 	"path"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
 func TestUpgradeKeepsReservationsAndReceipts(t *testing.T) {
@@ -74,4 +80,35 @@ func TestUpgradeFinishesTheRestartOfAnEarlierRelease(t *testing.T) {
 	s.wantAnswer(admin, "undelete data --restart", 0, "pvc/data created")
 	s.wantBackIn("data", data)
 	s.wantIntact(interim)
+}
+
+func TestUpgradeRepairsOnlyAPVThatIsNamed(t *testing.T) {
+	t.Parallel()
+	earlier := earlierRelease(t, lastRelease)
+	// On the shared control plane, the volumes of other tests could appear in the output.
+	s := &environment{t: t, World: sidecar.NewWorld(t, cluster.StartForTest(t, cluster.Options{}), memdriver.Config{Dir: t.TempDir()})}
+	s.startInPod()
+	d := s.deleteBoundPV("data", s.Class(t, fixture.Class("c")))
+	readOnly := interceptAPI(t, d.Cluster.Kubeconfig(), func(_ http.ResponseWriter, r *http.Request) bool {
+		expect(t, r.Method == http.MethodGet, "no write", r.Method, r.URL)
+		return false
+	})
+	undelete := func(binary, argument string) string {
+		out, err := exec.CommandContext(t.Context(), binary, "undelete", argument, "-ojson", "-n", d.Namespace, "--kubeconfig="+readOnly).Output()
+		return fmt.Sprintf("%s%v", out, err)
+	}
+	expectSameAnswers := func() {
+		t.Helper()
+		for _, argument := range []string{"--all", "data"} {
+			got := undelete(sidecar.Binary(t), argument)
+			wantOutput(t, got, "exit status 1")
+			if diff := cmp.Diff(undelete(earlier, argument), got); diff != "" {
+				t.Errorf("undelete %s (-earlier +now):\n%s", argument, diff)
+			}
+		}
+	}
+
+	expectSameAnswers()
+	d.expectRepair(d.Cluster.Kubeconfig())
+	expectSameAnswers()
 }

@@ -12,6 +12,8 @@ const (
 	mayastor = "io.openebs.csi-mayastor"
 	// collectorOff must be explicit, because older releases collect without any flag.
 	collectorOff = "--enable-orphan-vol-gc=false"
+	// carina deletes the volumes that have no PersistentVolume. That is known from its source.
+	carina = "carina.storage.io"
 )
 
 // CollectorWarning is what all commands say about a volume that MayBeCollected. It has no final period.
@@ -25,6 +27,19 @@ func MayBeCollected(pv *corev1.PersistentVolume, driverPods []*corev1.Pod) bool 
 		return false
 	}
 	return len(driverPods) == 0 || slices.ContainsFunc(driverPods, mayCollect)
+}
+
+// RepairHazard says why a Terminating PersistentVolume must not be recreated under its living PVC,
+// without a final period, or returns "". Once the PVC is deleted too, only MayBeCollected counts:
+// Carina's PersistentVolume is then about to vanish anyway, so recreating it can only help.
+func RepairHazard(pv *corev1.PersistentVolume, driverPods []*corev1.Pod) string {
+	switch {
+	case MayBeCollected(pv, driverPods):
+		return CollectorWarning
+	case pv.DeletionTimestamp != nil && pv.Spec.CSI != nil && pv.Spec.CSI.Driver == carina:
+		return "Carina erases a volume whose PersistentVolume is missing, even with Retain. Copy the files before any pod that uses them stops"
+	}
+	return ""
 }
 
 func mayCollect(pod *corev1.Pod) bool {

@@ -74,9 +74,9 @@ func ofData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *ti
 	own, err := delay.Parse(pv.Annotations[wellknown.AnnDeleteDelay])
 	overridden := err == nil && f.delay.Err == nil && own > f.delay.Duration
 	terminating := pv.DeletionTimestamp != nil
-	switch {
-	case MayBeCollected(pv, nil): // The driver's pods are unknown here, so the text names the exception.
-		f = Fate{Outcome: Unknown, Text: "at risk, because " + CollectorWarning, mayBeCollected: true}
+	switch hazard := RepairHazard(pv, nil); {
+	case hazard != "": // The driver's pods are unknown here, so the text names the exception.
+		f = Fate{Outcome: Unknown, Text: "at risk, because " + hazard, mayBeCollected: true}
 	case f.Outcome == Retained && terminating:
 		f.Text += ", but only in the storage system: its PersistentVolume is being deleted"
 	case f.Outcome == Retained:

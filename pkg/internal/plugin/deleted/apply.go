@@ -35,6 +35,8 @@ type undeleter struct {
 	retained, recreated sets.Set[string]
 	// doubts say, by PersistentVolume, why a write of this command may have come too late.
 	doubts map[string]string
+	// leftMissing reports that this command may have removed a PersistentVolume without creating it again.
+	leftMissing bool
 }
 
 func (o *undeleteCommand) newUndeleter(s *snapshot, c *connection) *undeleter {
@@ -68,12 +70,12 @@ func (u *undeleter) retry(ctx context.Context, attempt func() error) error {
 
 // undelete serves the requests. explicit reports that the user has named them, which can make them contradict each other.
 func (u *undeleter) undelete(ctx context.Context, requests []request, explicit bool) (results []*result) {
-	// Any pod can stop at any moment, so all volumes are protected before anything else happens.
-	unsaved := u.protect(ctx, requests)
 	conflicts := map[request]error{}
 	if explicit {
 		conflicts = u.conflicts(requests)
 	}
+	// Any pod can stop at any moment, so all volumes are protected before anything else happens.
+	unsaved := u.protect(ctx, requests, conflicts)
 	for _, r := range requests {
 		if errors.Is(unsaved[r], errNameTaken) { // What has the name now must not pass for the rescued volume.
 			done := u.newResult(plan{request: r})
@@ -92,7 +94,7 @@ func (u *undeleter) undelete(ctx context.Context, requests []request, explicit b
 		}
 		done.conclude(err)
 		u.describeRelated(done, r, u.retained)
-		if u.recreated.Has(done.Volume) {
+		if u.recreated.Has(done.Volume) && !r.repairs(u.named(done.Volume)) {
 			done.notes = append(done.notes, "PersistentVolume "+done.Volume+" was Terminating too, and has been recreated for the same volume.")
 		}
 		results = append(results, done)
@@ -148,8 +150,12 @@ func (u *undeleter) attempt(ctx context.Context, r request, unsaved, conflict er
 	case err != nil:
 		done.Outcome = outcomeRefused
 		return done, err
-	case p.situation == volumeTerminating:
+	case p.situation == volumeTerminating, r.recreates(p.volume) && !u.recreated.Has(p.pv.Name):
 		return done, fmt.Errorf("%w, because it changed while the command ran", errNotRecreated)
+	case r.repairs(p.volume): // finishRepairs waits for the PVC.
+		done.plan = p
+		done.Outcome = outcomeBound
+		return done, nil
 	case p.onlyRetains != nil:
 		done.plan, done.Outcome = p, outcomeRetained
 		return done, p.onlyRetains

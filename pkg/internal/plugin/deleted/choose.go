@@ -104,10 +104,11 @@ func (s *snapshot) isPassedOver(v *volume, r request) bool {
 	return (r.all && s.claims[v.claim] != nil) || slices.ContainsFunc(s.byClaim[v.claim], isSuccessor)
 }
 
-// endangered returns the volumes of the requested name that need Retain before their pods stop, and
-// that it does not harm.
+// endangered returns the volumes of the requested name that need Retain before their pods stop or
+// before a repair, and that it does not harm.
 func (s *snapshot) endangered(r request) []*volume {
-	return slices.DeleteFunc(filter(s.related(r), s.isEndangered), (*volume).mayBeCollected)
+	needsRetain := func(v *volume) bool { return s.isEndangered(v) || (r.recreates(v) && !guard.Retains(v.pv)) }
+	return slices.DeleteFunc(filter(s.related(r), needsRetain), (*volume).mayBeCollected)
 }
 
 // chosenEarlier returns the volume that an earlier run of the same request chose, or nil. A repeated run must not take

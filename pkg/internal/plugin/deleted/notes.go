@@ -35,7 +35,7 @@ func (s *snapshot) volumeNotes(namespace string, reported ...string) (notes []st
 		case isBroken && s.lacksPV(claim) && !slices.Contains(reported, key.Name):
 			notes = append(notes, fmt.Sprintf("PersistentVolume %s of PVC %s is missing. %s.", claim.Spec.VolumeName, key, ifRecreatedEarlier))
 		case v == nil, v.state != inUse, v.pv.DeletionTimestamp == nil:
-		case v.mayBeCollected():
+		case v.repairHazard() != "":
 			notes = append(notes, v.collectorWarning()+".")
 		default:
 			notes = append(notes, v.deletedInUseNote())

@@ -65,7 +65,7 @@ func (s *snapshot) decide(r request) (plan, error) {
 	}
 	// Kubernetes binds the claim that a restart has created, so there is nothing left to check or write.
 	isComingBack := r.restart && p.target == v.claim && (v.isRescued() || (p.begun() != nil && p.binds()))
-	if p.situation == volumeTerminating || isComingBack {
+	if p.situation == volumeTerminating || isComingBack || r.repairs(v) {
 		return p, p.checkNode()
 	}
 	if err := cmp.Or(s.checkVolume(p), p.checkNode()); err != nil || v.state == inUse {

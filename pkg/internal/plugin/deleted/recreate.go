@@ -36,11 +36,11 @@ var (
 
 // protect sets Retain on all endangered volumes of the requests, and then recreates their Terminating PersistentVolumes.
 // It returns, by request, why one of those is not saved.
-func (u *undeleter) protect(ctx context.Context, requests []request) map[request]error {
+func (u *undeleter) protect(ctx context.Context, requests []request, conflicts map[request]error) map[request]error {
 	// Such a PersistentVolume can disappear at any moment, so this copy outlives the snapshot in which it was seen.
 	vanishing, requestOf := map[string]*volume{}, map[string]request{}
 	remember := func(r request) {
-		for _, v := range slices.DeleteFunc(filter(u.related(r), (*volume).isVanishing), (*volume).mayBeCollected) {
+		for _, v := range slices.DeleteFunc(filter(u.related(r), r.recreates), (*volume).mayBeCollected) {
 			vanishing[v.pv.Name], requestOf[v.pv.Name] = v, r
 		}
 	}
@@ -55,7 +55,10 @@ func (u *undeleter) protect(ctx context.Context, requests []request) map[request
 	}
 	failures := map[request]error{}
 	for _, name := range slices.Sorted(maps.Keys(vanishing)) {
-		if v, r := vanishing[name], requestOf[name]; guard.Retains(v.pv) && failures[r] == nil {
+		v := vanishing[name]
+		r := requestOf[name]
+		isRefusedRepair := r.repairs(v) && conflicts[r] != nil
+		if guard.Retains(v.pv) && failures[r] == nil && !isRefusedRepair {
 			failures[r] = u.recreate(ctx, v, r)
 		}
 	}
@@ -72,10 +75,14 @@ func (u *undeleter) protect(ctx context.Context, requests []request) map[request
 // recreate replaces the Terminating PersistentVolume with one of the same name. Under another name, the old one would stay
 // Terminating, and a later deletion would leak the volume.
 func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
+	v.pv = withPendingExpansion(v.pv, v.boundTo)
 	if u.dryRun == dryRunNone {
 		u.printManifest(v.pv)
 	}
 	err := u.checkRecreatable(v, r)
+	if u.leftMissing && r.PV != "" {
+		err = errors.New("another one could not be created again")
+	}
 	if err == nil && u.dryRun != dryRunClient {
 		// The name is checked last, so AlreadyExists means that all else has passed.
 		if err = u.createVolume(ctx, v.pv, dryRunServer); apierrors.IsAlreadyExists(err) {
@@ -90,10 +97,11 @@ func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
 	case u.dryRun != dryRunNone: // The rest of the dry run describes what follows a real one.
 		v.pv = v.pv.DeepCopy()
 		v.pv.DeletionTimestamp = nil
+		v.pv.Annotations = successorOf(v.pv).Annotations
 	default:
 		release := u.holdSignals(ctx)
 		defer release()
-		if err := u.swap(ctx, v.pv); err != nil {
+		if err := u.swap(ctx, v); err != nil {
 			u.progress(fmt.Sprintf("pv/%s: %v", v.pv.Name, err)) // A signal that was held back ends the command before its report.
 			return err
 		}
@@ -112,10 +120,10 @@ func (u *undeleter) printManifest(old *corev1.PersistentVolume) {
 
 // swap removes the finalizers of the PersistentVolume, and creates its successor. Nothing ends it early, because the
 // PersistentVolume is missing between those two writes.
-func (u *undeleter) swap(ctx context.Context, old *corev1.PersistentVolume) error {
+func (u *undeleter) swap(ctx context.Context, v *volume) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), swapPatience)
 	defer cancel()
-	s := swapping{undeleter: u, old: old}
+	s := swapping{undeleter: u, old: v.pv, boundTo: v.boundTo}
 	for round := 0; ; round++ {
 		err := s.attempt(ctx)
 		if err == nil {
@@ -126,6 +134,7 @@ func (u *undeleter) swap(ctx context.Context, old *corev1.PersistentVolume) erro
 			return err
 		}
 		if pause(ctx, round); ctx.Err() != nil {
+			u.leftMissing = true
 			return fmt.Errorf("%w: %w. If it is, create it from the printed manifest", errLeftMissing, err)
 		}
 	}
@@ -136,6 +145,8 @@ type swapping struct {
 	undeleter *undeleter
 	// old is the latest version that has been checked.
 	old *corev1.PersistentVolume
+	// boundTo is nil unless this is a repair.
+	boundTo *corev1.PersistentVolumeClaim
 	// mayBeGone reports that a removal of the finalizers may have arrived.
 	mayBeGone bool
 }
@@ -168,7 +179,7 @@ func (s *swapping) attempt(ctx context.Context) error {
 	if err := checkRemovable(live); err != nil {
 		return fmt.Errorf("%w: %w", errNotRecreated, err)
 	}
-	s.old = live
+	s.old = withPendingExpansion(live, s.boundTo)
 	return errOldOneStays
 }
 
@@ -202,6 +213,9 @@ func (s *swapping) adopt(ctx context.Context, newcomer *corev1.PersistentVolume)
 		return fmt.Errorf("%w, and refers to a different volume", errNameTaken)
 	}
 
+	if s.boundTo != nil && guard.ClaimOf(newcomer) == keyOf(s.boundTo) && newcomer.Spec.ClaimRef.UID == "" {
+		newcomer.Spec.ClaimRef = nil // It gets the old claimRef, because without the UID the PVC would stay Lost.
+	}
 	if patch := adoptionPatch(s.old, newcomer); patch != nil {
 		pvs := s.undeleter.client.CoreV1().PersistentVolumes()
 		if _, err := pvs.Patch(ctx, newcomer.Name, types.MergePatchType, patch, metav1.PatchOptions{}); isLasting(err) {

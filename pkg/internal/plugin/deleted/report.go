@@ -21,6 +21,7 @@ import (
 func (u *undeleter) run(ctx context.Context, requests []request, a adviser) undeleteReport {
 	results := u.undelete(ctx, requests, !a.request.all)
 	if u.dryRun == dryRunNone {
+		u.finishRepairs(ctx, results)
 		u.awaitBinder(ctx, requests, results)
 	}
 	report := u.newReport(a.request, results)

@@ -126,7 +126,7 @@ func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[st
 		}
 		done.Retained = done.Retained || retained.Has(v.pv.Name)
 		if retained.Has(v.pv.Name) || v.mayHaveBeenRetained() {
-			done.noteRetain(v)
+			done.noteRetain(v, r)
 		}
 		if namedByUser := chosen && (r.asClaim != "" || r.Claim == v.formerName()); !namedByUser {
 			done.notes = append(done.notes, v.renameNote())
@@ -160,8 +160,11 @@ func (v *volume) mayHaveBeenRetained() bool {
 const hasRetainAdvice = " has the reclaim policy Retain, which keeps its data. Restore Delete only once the new PVC is Bound to it."
 
 // noteRetain records that a volume of the requested name has Retain. The report has one note for all chosen volumes.
-func (r *result) noteRetain(v *volume) {
+func (r *result) noteRetain(v *volume, asked request) {
 	switch {
+	case asked.repairs(v):
+		r.notes = append(r.notes, "A repaired PersistentVolume keeps the reclaim policy Retain. If it had Delete, set its "+
+			"spec.persistentVolumeReclaimPolicy to that only once the repair has succeeded. Deleting the PVC then erases the data.")
 	case v.pv.Name == r.Volume:
 		r.keepsRetain = true
 	case v.heldBy != nil:

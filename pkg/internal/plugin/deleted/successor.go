@@ -53,7 +53,7 @@ func (v *volume) vanishesWithRetain() bool {
 func (s *snapshot) checkRecreatable(v *volume, r request) error {
 	// Rebinding compares the ages of volume and namespace, so it would take the new PersistentVolume for this tenant's.
 	// A namespace that has yet to be created is newer than that one too.
-	mayBeAnotherTenant := !s.namespaces[v.claim.Namespace].missing && v.heldBy == nil && !r.trustNamespace
+	mayBeAnotherTenant := !s.namespaces[v.claim.Namespace].missing && v.heldBy == nil && v.boundTo == nil && !r.trustNamespace
 	if distrust := s.distrust(v); distrust != "" && mayBeAnotherTenant {
 		return fmt.Errorf("%s. If that is acceptable, add --trust-namespace", distrust)
 	}

@@ -23,8 +23,9 @@ import (
 const undeleteHelp = `Rescue the volume of a deleted PVC, and print the next steps. The volume is
 reserved for the next PVC with the same name and namespace. If the PVC is still
 Terminating, its volume first gets the reclaim policy Retain, which needs no
-delete delay. If the PersistentVolume is Terminating too, it is recreated. You
-can run the command again at any time.
+delete delay. If the PersistentVolume is Terminating too, it is recreated. If
+only the PersistentVolume was deleted, name it as pv/VOLUME to recreate it under
+its PVC, which is briefly Lost. You can run the command again at any time.
 
 Only --restart deletes a PVC or a pod. It replaces a Terminating or recreated
 PVC with one that has the old volume, and restarts its pods. It keeps both

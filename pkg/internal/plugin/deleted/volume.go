@@ -68,6 +68,8 @@ type volume struct {
 	driver *driver
 	// heldBy is the deleted claim that still has the volume, even if that is reserved by now; nil for none.
 	heldBy *corev1.PersistentVolumeClaim
+	// boundTo is the living claim that has the volume, even if it is Lost; nil for none.
+	boundTo *corev1.PersistentVolumeClaim
 	// With attachmentsErr, attachments may lack some.
 	attachments    []*storagev1.VolumeAttachment
 	attachmentsErr error
@@ -77,11 +79,11 @@ type volume struct {
 	loss string
 }
 
-func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
+// newVolume takes the claim with the name in the claimRef of pv, or nil.
+func (s *snapshot) newVolume(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim, d *driver) *volume {
 	v := &volume{pv: pv, claim: guard.ClaimOf(pv), driver: d, class: s.inventory.Classes[storagehelpers.GetPersistentVolumeClass(pv)]}
 	v.attachments, v.attachmentsErr, v.lastReceipt = s.attachments[pv.Name], s.attachmentsErr, receiptOf(pv)
 	v.loss = s.nodes.Loss(pv)
-	claim := s.claims[v.claim]
 	switch v.state = stateOf(pv, claim); {
 	case !s.isDeleted(claim), v.state == released:
 	case pv.Spec.ClaimRef.UID == "":
@@ -93,6 +95,9 @@ func (s *snapshot) newVolume(pv *corev1.PersistentVolume, d *driver) *volume {
 		v.state = released
 	default:
 		v.state, v.heldBy = terminating, claim
+	}
+	if v.state == inUse && claim.UID == pv.Spec.ClaimRef.UID && claim.Spec.VolumeName == pv.Name {
+		v.boundTo = claim
 	}
 	return v
 }
@@ -166,7 +171,7 @@ func (s *snapshot) indexClaims() {
 	s.byClaim = map[types.NamespacedName][]*volume{}
 	for _, pv := range s.pvs {
 		if s.covers(pv) {
-			v := s.newVolume(pv, s.drivers[locate.VolumeDriver(pv)])
+			v := s.newVolume(pv, s.claims[guard.ClaimOf(pv)], s.drivers[locate.VolumeDriver(pv)])
 			s.byClaim[v.claim] = append(s.byClaim[v.claim], v)
 		}
 	}
@@ -183,7 +188,7 @@ func (s *snapshot) findSidecar(name string, d *driver) {
 	}
 	settings, flag := opts.Provisioning.Settings, leadership.DeleteDelay(s.caller, sidecars...)
 	settings.DeleteDelay, d.flagSeen = ptr.Deref(flag, 0), flag != nil
-	lists := waits.Lists{Driver: name, Volumes: d.volumes, Claims: s.claims, Classes: s.inventory.Classes, Attachments: s.attachments}
+	lists := waits.Lists{Driver: name, Volumes: d.volumes, All: s.pvs, Claims: s.claims, Classes: s.inventory.Classes, Attachments: s.attachments}
 	d.objects = lists.Objects(settings, opts.Node.Enabled, s.now)
 	d.objects.Circumstances = func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
 		return rebind.Circumstances{NamespaceCreated: s.namespaces[claim.Namespace].created}
@@ -237,9 +242,9 @@ func (v *volume) mayBeCollected() bool { return retention.MayBeCollected(v.pv, v
 // needsCopy reports whether the data of a deleted claim is intact, but only a copy can save it.
 func (v *volume) needsCopy() bool { return v.isVanishing() && v.mayBeCollected() }
 
-// collectorWarning is the text about a volume that mayBeCollected, without the final period.
+// collectorWarning is the text about a volume that has a repairHazard, without the final period.
 func (v *volume) collectorWarning() string {
-	return "PersistentVolume " + v.pv.Name + " of PVC " + v.claim.String() + " is being deleted. " + retention.CollectorWarning
+	return "PersistentVolume " + v.pv.Name + " of PVC " + v.claim.String() + " is being deleted. " + v.repairHazard()
 }
 
 // awaitsDetach reports whether the volume has lost its claim, but its deletion cannot have begun because it is still

@@ -1,18 +1,15 @@
 package waits
 
 import (
-	"cmp"
 	"fmt"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // NoAttach says what a Terminating PersistentVolume means for its application, without a final period.
@@ -26,76 +23,44 @@ func IsDeletedInUse(pv *corev1.PersistentVolume) bool {
 // deletedInUse describes such a PersistentVolume in a clause without a subject. The obvious way to
 // end its wait is to delete the PVC, so the consequence is in the same sentence.
 func deletedInUse(pv *corev1.PersistentVolume) string {
-	fate := onRelease(pv)
-	cause := fmt.Sprintf("was deleted, and stays while PVC %s exists; once that PVC is gone, %s. %s",
-		Quote(guard.ClaimOf(pv).String()), fate.Text, NoAttach)
-	switch {
-	case fate.NeedsCopy:
-		return cause + ". " + retention.CollectorWarning
-	case guard.Retains(pv):
+	cause := fmt.Sprintf("was deleted, and stays while PVC %s exists", Quote(guard.ClaimOf(pv).String()))
+	if hazard := retention.RepairHazard(pv, nil); hazard != "" {
+		return cause + ". " + NoAttach + ". " + hazard
+	}
+	cause += "; once that PVC is gone, " + onRelease(pv).Text + ". " + NoAttach
+	if guard.Retains(pv) {
 		return cause
 	}
 	return cause + ". To keep the data, first run " + hint.Command(undo.Retain("kubectl", pv.Name))
 }
 
-// Replacement returns the next step toward replacing such a PersistentVolume, or "" if there is none.
-func (c *Cluster) Replacement(pv *corev1.PersistentVolume) string {
-	key := guard.ClaimOf(pv)
-	claims, claimsErr := c.Claims.in(key.Namespace)
-	pods, podsErr := c.Pods.in(key.Namespace)
-	claim := claims[key]
+// Repair returns the step that follows Retain for such a PersistentVolume, or "" if there is none.
+func (c *Cluster) Repair(pv *corev1.PersistentVolume) string {
+	claim, isMissing := c.claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 	undelete := hint.Command(undo.Undelete(hint.PluginName, pv.Name))
-
-	switch err := cmp.Or(claimsErr, podsErr); {
-	case onRelease(pv).NeedsCopy:
+	switch finalizers := undo.UnknownFinalizers(pv); {
+	case onRelease(pv).NeedsCopy, c.Loss(pv) != "":
 		return ""
-	case err != nil:
-		return "It is unknown whether the PersistentVolume can be replaced: " + Unreadable("list PVCs and pods", err) + "."
-	case claim == nil, claim.UID != pv.Spec.ClaimRef.UID, claim.DeletionTimestamp != nil, c.namespaceDeletion(claim).Cause != "":
+	case claim == nil && !isMissing:
+		return "The next step is unknown, because the PVC cannot be read."
+	case isMissing, claim.UID != pv.Spec.ClaimRef.UID, claim.DeletionTimestamp != nil, c.namespaceDeletion(claim).Cause != "":
 		return "The PVC was deleted too. Before its pods stop, follow the instructions of " + undelete
-	}
-
-	// The deletion of the PVC cannot be withdrawn, so it is offered only if undelete can go on from there.
-	owners := filter(claim.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind != string(workload.StatefulSet) })
-	finalizers := undo.UnknownFinalizers(pv)
-	holders := filter(pods.using(claim), func(pod *corev1.Pod) bool {
-		return pod.Spec.NodeName != "" && pod.DeletionTimestamp == nil && !workload.HasEnded(pod)
-	})
-	switch {
-	case len(owners) > 0:
-		return "The PVC belongs to " + Quote(owners[0].Kind+" "+owners[0].Name) + ", so undelete cannot replace it. " +
-			"Copy the data while a pod still has it, and let the owner create a new, empty volume."
+	case retention.RepairHazard(pv, nil) != "":
+		return ""
+	case c.neverAttaches(pv):
+		return "This volume is never attached, so new pods can use it too, and Retain is all that it needs."
 	case len(finalizers) > 0:
-		return "The PersistentVolume cannot be replaced while it has the finalizer " + Enumerate(finalizers, ", ") +
+		return "The PersistentVolume cannot be recreated while it has the finalizer " + Enumerate(finalizers, ", ") +
 			". Remove that only if its controller allows it, and run this command again."
-	case !guard.Retains(pv):
-		return "With Retain, the PersistentVolume can be replaced. For the next step, then run " + hint.Plugin("explain pv/"+pv.Name)
-	case len(holders) == 0:
-		return "The PersistentVolume can be replaced only while a pod holds the PVC. " +
-			"Start the application, wait until its pod has a node, and run this command again."
 	}
-	return fmt.Sprintf("%sTo replace the PersistentVolume, delete the PVC while pod %s holds it. Retain keeps the data: %s "+
-		"Before that pod stops, run this command, and then the --restart that it prints: %s",
-		c.deletedToo(holders[0], pv), holders[0].Name, hint.Command(deleteWhileHeld(pv, holders[0])), undelete)
+	return "The PersistentVolume can be recreated without a restart. The PVC is then briefly Lost, " +
+		"so first pause any operator that replaces Lost PVCs. Then run " + undelete
 }
 
-// deletedToo warns if another volume of the pod could not be attached after its restart, or returns "".
-func (c *Cluster) deletedToo(pod *corev1.Pod, pv *corev1.PersistentVolume) string {
-	for _, name := range claimNames(pod) {
-		claim, _ := c.claim(pod.Namespace, name)
-		if claim != nil && claim.Spec.VolumeName != pv.Name && IsDeletedInUse(c.PVs[claim.Spec.VolumeName]) {
-			return "The PersistentVolume of PVC " + name + " was deleted too, so run explain for that PVC before any --restart. "
-		}
+func (c *Cluster) neverAttaches(pv *corev1.PersistentVolume) bool {
+	if pv.Spec.CSI == nil {
+		return pv.Spec.Local != nil || pv.Spec.HostPath != nil || pv.Spec.NFS != nil
 	}
-	return ""
-}
-
-// deleteWhileHeld returns the command that deletes the PVC. It may be pasted late, twice or on another
-// cluster, so it first makes sure that this very pod is not deleted, and that the policy is still Retain.
-func deleteWhileHeld(pv *corev1.PersistentVolume, pod *corev1.Pod) string {
-	return strings.Join([]string{
-		fmt.Sprintf("kubectl get pod %s -n %s -o jsonpath='{.metadata.uid}{.metadata.deletionTimestamp}' | grep -qx %s", pod.Name, pod.Namespace, pod.UID),
-		undo.Retain("kubectl", pv.Name),
-		fmt.Sprintf("kubectl delete pvc %s -n %s --wait=false", pv.Spec.ClaimRef.Name, pod.Namespace),
-	}, " && ")
+	driver := c.CSIDrivers.seen()[pv.Spec.CSI.Driver]
+	return driver != nil && !ptr.Deref(driver.Spec.AttachRequired, true)
 }
