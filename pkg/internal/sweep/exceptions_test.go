@@ -16,7 +16,7 @@ type exception struct {
 var exceptions = []exception{
 	{
 		name:   "a frozen watch hides a static twin of a volume without a delay",
-		manual: "docs/design/deletion.md#limits",
+		manual: "docs/data-loss.md#rare-races",
 		rules:  []rule{erasedBound, erasedRetained},
 		matches: func(w *world, _ testCase, v *pv) bool {
 			return strings.HasPrefix(v.Name, "static-") && w.delay == 0 && w.erasing[placeOf(v)].sender.frozen[string(pvs)] != nil
@@ -24,7 +24,7 @@ var exceptions = []exception{
 	},
 	{
 		name:   "a restart forgets a running DeleteVolume whose PV is no longer due",
-		manual: "docs/design/deletion.md#limits",
+		manual: "docs/data-loss.md#rare-races",
 		rules:  []rule{boundToNothing, erasedBound},
 		matches: func(w *world, c testCase, v *pv) bool {
 			holdsPV := []string{"retain", "clear-claimref", "repoint-claimref", "import", "ask-by-name", "attach", "lengthen-delay", "undelete"}
@@ -34,7 +34,7 @@ var exceptions = []exception{
 	},
 	{
 		name:   "a restart forgets a running DeleteVolume of the provisioner's cleanup",
-		manual: "docs/design/deletion.md#limits",
+		manual: "docs/data-loss.md#rare-races",
 		rules:  []rule{boundToNothing, erasedBound},
 		matches: func(w *world, _ testCase, v *pv) bool {
 			call := w.erasing[placeOf(v)]
@@ -43,7 +43,7 @@ var exceptions = []exception{
 	},
 	{
 		name:   "the driver carries out a DeleteVolume after its retry",
-		manual: "docs/design/deletion.md#limits",
+		manual: "docs/data-loss.md#rare-races",
 		rules:  []rule{boundToNothing, erasedBound},
 		matches: func(w *world, _ testCase, v *pv) bool {
 			call := w.erasing[placeOf(v)]
@@ -52,7 +52,7 @@ var exceptions = []exception{
 	},
 	{
 		name:   "Retain comes after the PV was deleted to leave its data to a twin",
-		manual: "docs/design/deletion.md#limits",
+		manual: "docs/data-loss.md#rare-races",
 		rules:  []rule{erasedRetained},
 		matches: func(w *world, _ testCase, v *pv) bool {
 			return w.retainedLate[v.Name] && !w.deletedPV && pvs.get(w, v.Name) == nil
@@ -60,7 +60,7 @@ var exceptions = []exception{
 	},
 	{
 		name:   "a PV with an nfs source is no twin of a PV that was saved for a waiting PVC",
-		manual: "docs/design/deletion.md#limits",
+		manual: "docs/data-loss.md#another-pv-uses-the-data",
 		rules:  []rule{erasedBound, erasedRetained},
 		matches: func(w *world, _ testCase, v *pv) bool {
 			return v.Spec.NFS != nil && w.storage[placeOf(v)].unavoidablyReleased
