@@ -171,7 +171,7 @@ func (a adviser) lastStep(p plan) string {
 	case p.request.restart && p.situation == claimBound:
 		return naming("Not Ready yet: pod[|s] %s.", podNames(a.rescue.starting()))
 	case p.request.repairs(p.volume):
-		return "PersistentVolume " + p.pv.Name + " is repaired, and no pod needs a restart."
+		return "PersistentVolume " + p.pv.Name + " is repaired."
 	case p.loss != "":
 		return "The PVC can be used only if the node returns with its disk. Deleting the PVC releases its volume again."
 	case p.binds(), p.creates():

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
@@ -99,7 +100,7 @@ func (s *snapshot) isPassedOver(v *volume, r request) bool {
 		return false
 	}
 	isSuccessor := func(other *volume) bool {
-		return !other.driver.notCSI && !createdAt(other.pv).Before(createdAt(v.pv))
+		return !other.driver.notCSI && !waits.CreatedAt(other.pv).Before(waits.CreatedAt(v.pv))
 	}
 	return (r.all && s.claims[v.claim] != nil) || slices.ContainsFunc(s.byClaim[v.claim], isSuccessor)
 }

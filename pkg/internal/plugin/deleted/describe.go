@@ -13,6 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
@@ -112,7 +113,7 @@ func (s *snapshot) describe(name types.NamespacedName) (d Description) {
 
 func (s *snapshot) describeVolume(v *volume) string {
 	deletion, cause, _ := v.deletion(s.now)
-	pv := fmt.Sprintf("PersistentVolume %s (%s, created %s)", v.pv.Name, v.pv.Spec.Capacity.Storage(), timeCell(createdAt(v.pv)))
+	pv := fmt.Sprintf("PersistentVolume %s (%s, created %s)", v.pv.Name, v.pv.Spec.Capacity.Storage(), timeCell(waits.CreatedAt(v.pv)))
 	undelete := hint.Plugin("undelete " + v.claim.Name + " -n " + v.claim.Namespace)
 	earlier := "An earlier PVC of this name left behind " + pv + ": " + cause + "."
 	claim := s.claims[v.claim]

@@ -65,7 +65,7 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 		e := entry{
 			Namespace: v.claim.Namespace, Claim: v.claim.Name, Volume: v.pv.Name, Driver: v.driver.name,
 			Class: storagehelpers.GetPersistentVolumeClass(v.pv), Size: v.pv.Spec.Capacity.Storage().String(),
-			Created: createdAt(v.pv), Released: v.releasedAt(s.now), Rebinds: s.rebinds(v),
+			Created: waits.CreatedAt(v.pv), Released: v.releasedAt(s.now), Rebinds: s.rebinds(v),
 			isUrgent:       v.state == terminating || v.isVanishing() || s.isEndangered(v) || s.mayBeEndangered(v),
 			isBeyondRescue: v.needsCopy() || v.loss != "",
 		}

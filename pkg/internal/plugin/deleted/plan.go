@@ -190,7 +190,7 @@ func (s *snapshot) distrust(v *volume) string {
 		return fmt.Sprintf("namespace %s may be newer than the volume (%s), and anyone who can create PVCs or pods there could get the data",
 			name, waits.Unreadable("get namespaces", namespace.err))
 	case v.state == terminating: // A claim of this namespace has the data already.
-	case createdAt(v.pv).Before(namespace.created):
+	case waits.CreatedAt(v.pv).Before(namespace.created):
 		return "namespace " + name + " is newer than the volume, and anyone who can create PVCs or pods there now could get the data"
 	}
 	return ""

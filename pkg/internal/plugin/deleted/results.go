@@ -79,7 +79,7 @@ func (s *snapshot) newResult(p plan) *result {
 	if p.volume == nil {
 		return done
 	}
-	done.Claim, done.Volume, done.Created = cmp.Or(p.request.Claim, p.claim.Name), p.pv.Name, createdAt(p.pv)
+	done.Claim, done.Volume, done.Created = cmp.Or(p.request.Claim, p.claim.Name), p.pv.Name, waits.CreatedAt(p.pv)
 	_, _, done.DeleteAt = p.deletion(s.now)
 	if p.state == released {
 		done.Released = p.releasedAt(s.now)

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -42,7 +43,7 @@ func TestStoredFormatsAreStillRead(t *testing.T) {
 	})
 	decodeStored(t, "testdata/recreated-pv*.json", func(pv *corev1.PersistentVolume, text string) {
 		pv.CreationTimestamp.Time = noon // The API server sets it.
-		if got := createdAt(pv).Format(time.RFC3339); got != pv.Annotations[wellknown.AnnFirstCreated] {
+		if got := waits.CreatedAt(pv).Format(time.RFC3339); got != pv.Annotations[wellknown.AnnFirstCreated] {
 			t.Errorf("the first creation time is read as %s from %s", got, text)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -82,7 +83,7 @@ func successorOf(old *corev1.PersistentVolume) *corev1.PersistentVolume {
 		},
 		Spec: *old.Spec.DeepCopy(),
 	}
-	metav1.SetMetaDataAnnotation(&pv.ObjectMeta, wellknown.AnnFirstCreated, createdAt(old).Format(time.RFC3339))
+	metav1.SetMetaDataAnnotation(&pv.ObjectMeta, wellknown.AnnFirstCreated, waits.CreatedAt(old).Format(time.RFC3339))
 	return pv
 }
 
@@ -99,24 +100,14 @@ func isSameVolume(a, b *corev1.PersistentVolume) bool {
 // is for the version that was read, because the binder can give it to any PVC meanwhile. Even
 // then it needs Retain, or deleting that PVC would erase the data.
 func adoptionPatch(old, newcomer *corev1.PersistentVolume) []byte {
-	if guard.Retains(newcomer) && newcomer.Spec.ClaimRef != nil && createdAt(newcomer).Equal(createdAt(old)) {
+	if guard.Retains(newcomer) && newcomer.Spec.ClaimRef != nil && waits.CreatedAt(newcomer).Equal(waits.CreatedAt(old)) {
 		return nil
 	}
 	var patch corev1.PersistentVolume
 	patch.ResourceVersion = newcomer.ResourceVersion
-	patch.Annotations = map[string]string{wellknown.AnnFirstCreated: createdAt(old).Format(time.RFC3339)}
+	patch.Annotations = map[string]string{wellknown.AnnFirstCreated: waits.CreatedAt(old).Format(time.RFC3339)}
 	patch.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	patch.Spec.ClaimRef = cmp.Or(newcomer.Spec.ClaimRef, old.Spec.ClaimRef)
 	body, _ := json.Marshal(patch) // It has only strings.
 	return body
-}
-
-// createdAt returns when the volume got its first PersistentVolume. Users take the newest volume for the empty one, so a
-// recreated PersistentVolume must not look new.
-func createdAt(pv *corev1.PersistentVolume) time.Time {
-	first, err := time.Parse(time.RFC3339, pv.Annotations[wellknown.AnnFirstCreated])
-	if err == nil && first.Before(pv.CreationTimestamp.Time) {
-		return first.UTC()
-	}
-	return pv.CreationTimestamp.UTC()
 }

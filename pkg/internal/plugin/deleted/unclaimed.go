@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -48,7 +49,7 @@ func (s *snapshot) unclaimed() (found []unclaimed) {
 		if s.namespace == "" || namespace == "" || namespace == s.namespace {
 			found = append(found, unclaimed{
 				Volume: pv.Name, Driver: locate.VolumeDriver(pv), Class: storagehelpers.GetPersistentVolumeClass(pv),
-				Size: pv.Spec.Capacity.Storage().String(), Created: createdAt(pv),
+				Size: pv.Spec.Capacity.Storage().String(), Created: waits.CreatedAt(pv),
 			})
 		}
 	}

@@ -43,7 +43,7 @@ var (
 	deletingCommand = regexp.MustCompile(`kubectl.* delete `)
 	prohibition     = regexp.MustCompile(`Don't [^.:]*(yet|any pod)`)
 	// nextStep matches something that the user can do, or the statement that nothing is left.
-	nextStep = regexp.MustCompile(`(?i)(\brun\b|redeploy|name (all|only|it)|write pv/|add --|ask an admin|copy the files|--as-claim|nothing to undo|the data is gone|only the storage system)`)
+	nextStep = regexp.MustCompile(`(?i)(\brun\b|redeploy|name (all|only|it)|write pv/|add --|ask an admin|(copy|check) the files|--as-claim|nothing to undo|the data is gone|only the storage system)`)
 )
 
 // undelete runs the command in simulated time, and returns all that it prints.

@@ -288,7 +288,7 @@ func (v *volume) releasedAt(now time.Time) time.Time {
 // has the earliest possible one.
 func (v *volume) asReleased(now time.Time) *corev1.PersistentVolume {
 	pv := delay.AsReleased(v.pv)
-	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: cmp.Or(v.releasedAt(now), createdAt(v.pv))}
+	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: cmp.Or(v.releasedAt(now), waits.CreatedAt(v.pv))}
 	// The claim that was removed from claimRef may have been the temporary one.
 	if uid := v.pv.Annotations[wellknown.AnnTemporary]; uid != "" && v.state == reserved {
 		pv.Spec.ClaimRef = &corev1.ObjectReference{UID: types.UID(uid)}

@@ -38,14 +38,11 @@ func (f ClaimFacts) deferral(a Attempts) (Wait, bool) {
 
 // LastDeferral returns the event in which the sidecar has put off the claim, and its wait; nil if none applies any more.
 func (f ClaimFacts) LastDeferral(failure *Failure) (Wait, *corev1.Event) {
-	var last *corev1.Event
-	for _, event := range f.Events {
-		awaitsNode := event.Reason == ReasonWaitForSourceNode && MayAwaitSourceNode(f.Claim)
-		applies := awaitsNode || event.Reason == ReasonWaitForDeletion
-		if applies && (last == nil || !lastSeen(event).Before(lastSeen(last))) {
-			last = event
-		}
+	reasons := []string{ReasonWaitForDeletion}
+	if MayAwaitSourceNode(f.Claim) {
+		reasons = append(reasons, ReasonWaitForSourceNode)
 	}
+	last := newestOf(f.Events, reasons...)
 	if last == nil || f.attemptedSince(lastSeen(last), failure) {
 		return Wait{}, nil
 	}

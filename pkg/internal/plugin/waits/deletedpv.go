@@ -2,6 +2,7 @@ package waits
 
 import (
 	"fmt"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
@@ -10,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // NoAttach says what a Terminating PersistentVolume means for its application, without a final period.
@@ -63,4 +65,14 @@ func (c *Cluster) neverAttaches(pv *corev1.PersistentVolume) bool {
 	}
 	driver := c.CSIDrivers.seen()[pv.Spec.CSI.Driver]
 	return driver != nil && !ptr.Deref(driver.Spec.AttachRequired, true)
+}
+
+// CreatedAt returns when the volume got its first PersistentVolume. Users take the newest volume for the empty one, so a
+// recreated PersistentVolume must not look new.
+func CreatedAt(pv *corev1.PersistentVolume) time.Time {
+	first, err := time.Parse(time.RFC3339, pv.Annotations[wellknown.AnnFirstCreated])
+	if err == nil && first.Before(pv.CreationTimestamp.Time) {
+		return first.UTC()
+	}
+	return pv.CreationTimestamp.UTC()
 }

@@ -10,7 +10,6 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
@@ -36,15 +35,6 @@ type Conflict struct {
 	Pod *corev1.Pod
 	// Older and Newer are named by the age of their volumes.
 	Older, Newer Mount
-}
-
-// PodFacts are the objects that the volumes of pods are looked up in.
-type PodFacts struct {
-	Claims  map[types.NamespacedName]*corev1.PersistentVolumeClaim
-	PVs     map[string]*corev1.PersistentVolume
-	Classes locate.Classes
-	// Nodes is called only if two node affinities alone do not tell.
-	Nodes func() ([]*corev1.Node, error)
 }
 
 // allConflicts returns those that Survey covers, and all pods that have one.
@@ -78,33 +68,25 @@ func (c *Cluster) ConflictsOf(claim *corev1.PersistentVolumeClaim) ([]Conflict, 
 	return filter(all, involves), cmp.Or(podsErr, err)
 }
 
-func (c *Cluster) conflicts(pods []*corev1.Pod) ([]Conflict, error) {
-	if len(pods) == 0 {
-		return nil, nil
-	}
-	nodes := func() ([]*corev1.Node, error) { return c.Nodes.in(metav1.NamespaceAll) }
-	return PodFacts{Claims: c.Claims.seen(), PVs: c.PVs, Classes: c.Classes, Nodes: nodes}.Conflicts(pods)
-}
-
 // mayConflict reports whether the pod waits for a node, and has several claims.
 func mayConflict(pod *corev1.Pod) bool {
 	return pod.Spec.NodeName == "" && awaitsStart(pod) && len(claimNames(pod)) > 1
 }
 
-// Conflicts returns those of pods for which mayConflict holds. They arise if the scheduler selects a node before one
+// conflicts returns those of pods for which mayConflict holds. They arise if the scheduler selects a node before one
 // claim gets its earlier volume back, and another claim is provisioned on that node. With the error of Nodes, some may
 // be missing.
-func (f PodFacts) Conflicts(pods []*corev1.Pod) (all []Conflict, nodesErr error) {
+func (c *Cluster) conflicts(pods []*corev1.Pod) (all []Conflict, nodesErr error) {
 	for _, pod := range pods {
-		mounts := f.confinedMounts(pod)
+		mounts := c.confinedMounts(pod)
 		for i, older := range mounts {
 			for _, newer := range mounts[i+1:] {
-				level, excluded, err := f.exclude(older, newer)
+				level, excluded, err := c.exclude(older, newer)
 				nodesErr = cmp.Or(nodesErr, err)
 				if excluded {
-					c := Conflict{Pod: pod, Older: older, Newer: newer}
-					c.Wait = wait(level, ReasonVolumesConflict, c.cause()).notBefore(pod.CreationTimestamp.Time, newer.PV.CreationTimestamp.Time)
-					all = append(all, c)
+					found := Conflict{Pod: pod, Older: older, Newer: newer}
+					found.Wait = wait(level, ReasonVolumesConflict, found.cause()).notBefore(pod.CreationTimestamp.Time, newer.PV.CreationTimestamp.Time)
+					all = append(all, found)
 				}
 			}
 		}
@@ -112,47 +94,43 @@ func (f PodFacts) Conflicts(pods []*corev1.Pod) (all []Conflict, nodesErr error)
 	return all, nodesErr
 }
 
-// exclude reports whether no node reaches both volumes.
-func (f PodFacts) exclude(a, b Mount) (_ Level, excluded bool, _ error) {
+// exclude reports whether no node reaches both volumes. It reads the nodes only if the affinities do not tell.
+func (c *Cluster) exclude(a, b Mount) (_ Level, excluded bool, _ error) {
 	switch {
-	case equality.Semantic.DeepEqual(a.terms(), b.terms()):
+	case equality.Semantic.DeepEqual(affinityOf(a.PV), affinityOf(b.PV)):
 		return Intended, false, nil
-	case contradict(a.terms(), b.terms()):
+	case contradict(affinityOf(a.PV), affinityOf(b.PV)):
 		return Blocked, true, nil
 	}
 	// This is less certain, because a node may yet get the labels of both.
-	nodes, err := f.Nodes()
+	nodes, err := c.Nodes.in(metav1.NamespaceAll)
 	return Transient, err == nil && onDifferentNodes(a.PV, b.PV, nodes), err
 }
 
 // confinedMounts returns those that have a node affinity, the oldest volume first.
-func (f PodFacts) confinedMounts(pod *corev1.Pod) (mounts []Mount) {
+func (c *Cluster) confinedMounts(pod *corev1.Pod) (mounts []Mount) {
 	for i := range pod.Spec.Volumes {
-		claim := f.Claims[types.NamespacedName{Namespace: pod.Namespace, Name: ClaimName(pod, &pod.Spec.Volumes[i])}]
+		claim, _ := c.claim(pod.Namespace, ClaimName(pod, &pod.Spec.Volumes[i]))
 		if claim == nil || ClaimWaits(claim) {
 			continue
 		}
-		if pv := f.PVs[claim.Spec.VolumeName]; len(affinityOf(pv)) > 0 {
-			mounts = append(mounts, Mount{Claim: claim, PV: pv, Class: f.Classes[storagehelpers.GetPersistentVolumeClass(pv)]})
+		if pv := c.PVs[claim.Spec.VolumeName]; len(affinityOf(pv)) > 0 {
+			mounts = append(mounts, Mount{Claim: claim, PV: pv, Class: c.Classes[storagehelpers.GetPersistentVolumeClass(pv)]})
 		}
 	}
-	slices.SortStableFunc(mounts, func(a, b Mount) int { return a.PV.CreationTimestamp.Compare(b.PV.CreationTimestamp.Time) })
+	slices.SortStableFunc(mounts, func(a, b Mount) int { return CreatedAt(a.PV).Compare(CreatedAt(b.PV)) })
 	return mounts
-}
-
-func (m Mount) terms() []corev1.NodeSelectorTerm {
-	return m.PV.Spec.NodeAffinity.Required.NodeSelectorTerms
 }
 
 // isNewBeside reports whether the volume was made for its claim after the other claim had come for an existing volume.
 // Any other volume is likely to have data.
 func (m Mount) isNewBeside(other Mount) bool {
-	return m.isMadeForClaim() && !other.isMadeForClaim() && !m.PV.CreationTimestamp.Before(&other.Claim.CreationTimestamp)
+	return m.isMadeForClaim() && !other.isMadeForClaim() && !CreatedAt(m.PV).Before(other.Claim.CreationTimestamp.Time)
 }
 
 func (m Mount) isMadeForClaim() bool {
 	// A name need not have the UID. A static volume may be younger than its claim, but has no provisioner.
-	provisionedLater := m.PV.Annotations[wellknown.AnnProvisionedBy] != "" && m.Claim.CreationTimestamp.Before(&m.PV.CreationTimestamp)
+	provisionedLater := m.PV.Annotations[wellknown.AnnProvisionedBy] != "" && CreatedAt(m.PV).After(m.Claim.CreationTimestamp.Time)
 	return volume.NamedAfter(m.PV.Name, m.Claim.UID) || provisionedLater
 }
 
@@ -201,15 +179,9 @@ func termsContradict(first, second corev1.NodeSelectorTerm) bool {
 
 // onDifferentNodes reports whether each volume has a node, and none has both. Two drivers rarely use the same keys.
 func onDifferentNodes(a, b *corev1.PersistentVolume, nodes []*corev1.Node) bool {
-	var hasA, hasB bool
-	for _, node := range nodes {
-		reachesA, reachesB := storagehelpers.CheckNodeAffinity(a, node.Labels) == nil, storagehelpers.CheckNodeAffinity(b, node.Labels) == nil
-		if reachesA && reachesB {
-			return false
-		}
-		hasA, hasB = hasA || reachesA, hasB || reachesB
-	}
-	return hasA && hasB
+	ofA := matching(nodes, affinityOf(a))
+	ofB := matching(nodes, affinityOf(b))
+	return len(ofA) > 0 && len(ofB) > 0 && len(matching(ofA, affinityOf(b))) == 0
 }
 
 // mountOf returns the newer of the two mounts that has this driver; "" prefers any CSI driver.

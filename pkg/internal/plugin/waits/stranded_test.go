@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -26,10 +27,12 @@ func TestConflicts(t *testing.T) {
 		fixture.Node("1", map[string]string{"zone": "a", "host": "1"}), fixture.Node("2", map[string]string{"zone": "b", "host": "2"}),
 	}
 	for name, tc := range map[string]struct {
-		logs     mount
-		nodesErr error
-		level    Level
-		want     string
+		logs mount
+		// repairedAt is when the PV of logs was recreated, or zero.
+		repairedAt int64
+		nodesErr   error
+		level      Level
+		want       string
 	}{
 		"the same zone":                 {logs: mount{"zone", "a", "", 100, 101}},
 		"a regional volume":             {logs: mount{"zone", "b a", "", 100, 101}},
@@ -39,13 +42,16 @@ func TestConflicts(t *testing.T) {
 		"another zone":                  {logs: mount{"zone", "b", "", 100, 101}, level: Blocked, want: "If the new PVC logs is still empty"},
 		"a node of another zone":        {logs: mount{"host", "2", "", 100, 101}, level: Transient, want: "Keep PVC data"},
 		"a claim that was there before": {logs: mount{"zone", "b", "", 50, 51}, level: Blocked, want: "Both may contain data"},
+		"the same after a repair":       {logs: mount{"zone", "b", "", 50, 51}, repairedAt: 200, level: Blocked, want: "Both may contain data"},
 		"two rebound claims":            {logs: mount{"zone", "b", "", 100, 2}, level: Blocked, want: "Both may contain data"},
 		"a new claim that would rebind": {logs: mount{"zone", "b", "rebinds", 100, 101}, level: Blocked, want: "annotate PersistentVolume logs"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := PodFacts{
-				Claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, PVs: map[string]*corev1.PersistentVolume{},
+			claims := Claims{}
+			f := Cluster{
+				Claims:  Known(claims, nil),
+				PVs:     map[string]*corev1.PersistentVolume{},
 				Classes: locate.Classes{"rebinds": fixture.Class("rebinds").Annotation(wellknown.AnnRebind, "true").Obj()},
 				Nodes:   func() ([]*corev1.Node, error) { return nodes, tc.nodesErr },
 			}
@@ -56,12 +62,16 @@ func TestConflicts(t *testing.T) {
 				pv.Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
 					MatchExpressions: []corev1.NodeSelectorRequirement{{Key: m.key, Operator: corev1.NodeSelectorOpIn, Values: strings.Fields(m.values)}},
 				}}}}
-				f.Claims[types.NamespacedName{Namespace: pod.Namespace, Name: name}], f.PVs[name] = claim, pv
+				claims[types.NamespacedName{Namespace: pod.Namespace, Name: name}], f.PVs[name] = claim, pv
 				pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{VolumeSource: corev1.VolumeSource{
 					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
 				}})
 			}
-			got, err := f.Conflicts([]*corev1.Pod{pod})
+			if pv := f.PVs["logs"]; tc.repairedAt > 0 {
+				pv.Annotations[wellknown.AnnFirstCreated] = pv.CreationTimestamp.Format(time.RFC3339)
+				pv.CreationTimestamp = metav1.Unix(tc.repairedAt, 0)
+			}
+			got, err := f.conflicts([]*corev1.Pod{pod})
 			if !errors.Is(err, tc.nodesErr) || len(got) != min(len(tc.want), 1) {
 				t.Fatalf("got %d conflicts and error %v", len(got), err)
 			}
