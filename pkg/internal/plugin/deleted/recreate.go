@@ -62,11 +62,13 @@ func (u *undeleter) protect(ctx context.Context, requests []request, conflicts m
 			failures[r] = u.recreate(ctx, v, r)
 		}
 	}
-	if len(vanishing) > 0 && u.dryRun == dryRunNone {
-		if err := u.readAgain(ctx); err != nil {
-			for _, r := range requestOf {
-				failures[r] = cmp.Or(failures[r], fmt.Errorf("%w. Run the command again", err))
-			}
+	if len(vanishing) == 0 || u.dryRun != dryRunNone {
+		return failures
+	}
+
+	if err := u.readAgain(ctx); err != nil {
+		for _, r := range requestOf {
+			failures[r] = cmp.Or(failures[r], fmt.Errorf("%w. Run the command again", err))
 		}
 	}
 	return failures

@@ -111,7 +111,7 @@ func (u *undeleter) awaitBinding(ctx context.Context, p plan) error {
 			u.removeAnnotations(ctx, v)
 			return true, nil
 		}
-		return false, nil
+		return false, nil //nolint:nilerr // A failed read is retried.
 	})
 	if wait.Interrupted(err) {
 		return cmp.Or(readErr, errNotBound)
