@@ -98,6 +98,7 @@ func (l Leftover) Inheritance() string {
 		// Other PVCs can use the directory under other handles, so nobody is told to remove it.
 		return inherited + ". To start empty, use a StorageClass that gives each volume its own directory"
 	}
+	// The condition comes before the advice, because long events are truncated.
 	return inherited + ", and a larger PVC can stay Pending. " +
-		"To start empty, remove the volume in the storage system, but only if no PersistentVolume uses its data and nobody needs it"
+		"To start empty, and only if no PersistentVolume uses its data and nobody needs it, remove the volume in the storage system"
 }

@@ -108,7 +108,10 @@ func (s *snapshot) isPassedOver(v *volume, r request) bool {
 // endangered returns the volumes of the requested name that need Retain before their pods stop or
 // before a repair, and that it does not harm.
 func (s *snapshot) endangered(r request) []*volume {
-	needsRetain := func(v *volume) bool { return s.isEndangered(v) || (r.recreates(v) && !guard.Retains(v.pv)) }
+	needsRetain := func(v *volume) bool {
+		isAtRisk := s.isEndangered(v) || r.recreates(v)
+		return isAtRisk && !guard.Retains(v.pv)
+	}
 	return slices.DeleteFunc(filter(s.related(r), needsRetain), (*volume).mayBeCollected)
 }
 

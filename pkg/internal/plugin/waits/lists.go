@@ -19,10 +19,11 @@ import (
 // Lists are the objects that a command has listed.
 type Lists struct {
 	// Volumes are those of Driver, and All those of the whole cluster.
-	Driver       string
-	Volumes, All []*corev1.PersistentVolume
-	Claims       map[types.NamespacedName]*corev1.PersistentVolumeClaim
-	Classes      locate.Classes
+	Driver  string
+	Volumes []*corev1.PersistentVolume
+	All     []*corev1.PersistentVolume
+	Claims  map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	Classes locate.Classes
 	// Attachments are by PersistentVolume.
 	Attachments map[string][]*storagev1.VolumeAttachment
 }
