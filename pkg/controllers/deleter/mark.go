@@ -20,8 +20,9 @@ import (
 )
 
 // markPatience is how long a worker waits for the cache to show a mark. After that, its live objects
-// are too old, and the watch's event starts a new attempt.
-const markPatience = 2 * time.Second
+// are too old, and the watch's event starts a new attempt. It is short, because a lagging cache that
+// reaches the mark can still lack what followed, such as the end of another sidecar's deletion.
+const markPatience = 200 * time.Millisecond
 
 // cacheLags is the wait for that event.
 var cacheLags = judgement{

@@ -236,3 +236,44 @@ func TestMarkedDeletionWaitsForALaggingWatch(t *testing.T) {
 		})
 	}
 }
+
+// A watch that has stalled delivers the mark before the later changes. Meanwhile, another active
+// sidecar has finished the deletion, and may have given the directory to a new PVC.
+func TestPVIsReadAgainAfterAWaitForTheMark(t *testing.T) {
+	inWorld(t, func(w *world) {
+		events := watch.NewRaceFreeFake()
+		w.client.PrependWatchReactor("persistentvolumes", clienttesting.DefaultWatchReactor(events, nil))
+		w.add(delayingClass("1m"), released("pv").Class("c").Obj())
+		w.start()
+		w.pass(time.Minute + 300*time.Millisecond)
+
+		marked := w.pv("pv")
+		if marked.Annotations[wellknown.AnnDeletionBegun] == "" {
+			w.Fatal("the PV has no mark")
+		}
+		w.remove("pv")
+		events.Modify(marked)
+		w.pass(time.Minute)
+		w.wantCalls(0)
+	})
+}
+
+// Another process gives the volume to a PVC after this one has read the PV. The cache shows that
+// change, but the verdict is about the version before it.
+func TestOnlyTheVersionThatWasJudgedIsMarked(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.add(delayingClass("1h"), released("pv").Class("c").Obj())
+		w.start()
+		judged := &liveObjects{pv: w.pv("pv")}
+		rebound := w.pv("pv")
+		rebound.Spec.ClaimRef.UID = "recreated"
+		w.update(rebound)
+
+		if _, err := w.controller.markDeletion(w.Context(), judged); !errors.Is(err, errOtherVersion) {
+			w.Errorf("got the error %v, want %v", err, errOtherVersion)
+		}
+		if mark := w.pv("pv").Annotations[wellknown.AnnDeletionBegun]; mark != "" {
+			w.Errorf("the rebound PV has the mark %q", mark)
+		}
+	})
+}
