@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -122,7 +122,7 @@ func (c *Controller) changed(before, after *corev1.PersistentVolumeClaim) {
 }
 
 func (c *Controller) enqueue(name types.NamespacedName) {
-	c.loop.AddAfter(name, rand.N(c.cfg.Spread+1)) //nolint:gosec // spreading writes needs no secrecy
+	c.loop.AddAfter(name, jitter.Between(0, c.cfg.Spread))
 }
 
 // process removes the finalizer of one source if no clone needs the source. The event of the last clone adds the source to the queue again;

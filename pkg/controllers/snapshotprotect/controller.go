@@ -3,7 +3,6 @@ package snapshotprotect
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
@@ -16,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -26,8 +26,8 @@ const (
 	component = "snapshotprotection"
 	// groupVersion is the only version of the API that is used.
 	groupVersion = wellknown.GroupSnapshot + "/v1"
-	// jitter is the largest random part of Interval that is added to each pause.
-	jitter = 0.1
+	// jitterFactor is the largest random part of Interval that is added to each pause.
+	jitterFactor = 0.1
 )
 
 // Claims is the cache of claims. It is implemented by *cluster.Informers.
@@ -105,14 +105,14 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if c.cfg.Spread > 0 {
 		select {
 		case <-stop.Done():
-		case <-time.After(rand.N(c.cfg.Spread)): //nolint:gosec // spreading sweeps needs no secrecy
+		case <-time.After(jitter.Between(0, c.cfg.Spread)):
 		}
 	}
 	wait.JitterUntilWithContext(stop, func(context.Context) {
 		if err := loop.Guard(work, component, func() error { return c.sweep(stop, work) }); err != nil && stop.Err() == nil {
 			logger.Error(err, "Some snapshots could not be swept, the next sweep tries again", "after", c.cfg.Interval)
 		}
-	}, c.cfg.Interval, jitter, true)
+	}, c.cfg.Interval, jitterFactor, true)
 	return nil
 }
 

@@ -30,11 +30,16 @@ func Seed(seed uint64) (restore func()) {
 
 // Around returns a random delay from shortest to longest. After Disable it returns exact.
 func Around(exact, shortest, longest time.Duration) time.Duration {
+	if disabled.Load() && seeded.Load() == nil {
+		return exact
+	}
+	return Between(shortest, longest)
+}
+
+// Between returns a random delay from shortest to longest, even after Disable. It spreads work over time.
+func Between(shortest, longest time.Duration) time.Duration {
 	if below := seeded.Load(); below != nil {
 		return shortest + time.Duration((*below)(int64(longest-shortest+1)))
-	}
-	if disabled.Load() {
-		return exact
 	}
 	return shortest + rand.N(longest-shortest+1) //nolint:gosec // jitter needs no secure random numbers
 }
