@@ -8,6 +8,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
@@ -146,13 +147,16 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 	if !b.driver.Identity().Controller.Has(csi.ControllerServiceCapability_RPC_GET_CAPACITY) {
 		klog.FromContext(ctx).Info("Warning about storage capacity: the driver lacks the capability GET_CAPACITY, calling GetCapacity anyway")
 	}
-	owner, err := cluster.Owner(ctx, cluster.OwnerConfig{
-		Metadata:  b.clients.Metadata,
-		Discovery: b.clients.Capacity.Discovery(),
-		Namespace: env.Namespace,
-		Pod:       env.PodName,
-		Level:     o.OwnerLevel,
-	})
+	findOwner := func(ctx context.Context) (*metav1.OwnerReference, error) {
+		return cluster.Owner(ctx, cluster.OwnerConfig{
+			Metadata:  b.clients.Metadata,
+			Discovery: b.clients.Core.Discovery(), // The writes for a dead owner can use up the capacity client's rate.
+			Namespace: env.Namespace,
+			Pod:       env.PodName,
+			Level:     o.OwnerLevel,
+		})
+	}
+	owner, err := findOwner(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("storage capacity: %w", err)
 	}
@@ -177,10 +181,12 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 		Classes:                  b.informers,
 		Objects:                  objects,
 		Owner:                    owner,
+		FindOwner:                findOwner,
 		PollInterval:             o.PollInterval,
 		Threads:                  o.Workers,
 		ForImmediateBinding:      o.ImmediateBinding,
 		RespectAllowedTopologies: o.RespectAllowedTopologies,
+		TopologyOptional:         b.settings.TopologyOptional,
 		RetryStart:               b.options.Work.RetryStart,
 		RetryMax:                 b.options.Work.RetryMax,
 		Gate:                     b.gate,

@@ -57,6 +57,8 @@ type Config struct {
 	Objects *Objects
 	// Owner becomes the controlling owner of each object. Nil: owner references are not changed.
 	Owner *metav1.OwnerReference
+	// FindOwner looks Owner up again, because a pod can outlive its workload. If it is nil, Owner never changes.
+	FindOwner func(ctx context.Context) (*metav1.OwnerReference, error)
 	// PollInterval is the time after which the capacity of a pair is read again (--capacity-poll-interval). Required,
 	// above zero.
 	PollInterval time.Duration
@@ -67,6 +69,8 @@ type Config struct {
 	// RespectAllowedTopologies leaves out the pairs that the class's allowedTopologies exclude
 	// (--capacity-respect-allowed-topologies).
 	RespectAllowedTopologies bool
+	// TopologyOptional publishes the segment without keys even if there are others (--topology-optional).
+	TopologyOptional bool
 	// RetryStart and RetryMax bound the back-off of a failing pair (--retry-interval-start, -max). Required. PollInterval
 	// is an upper bound too.
 	RetryStart, RetryMax time.Duration
@@ -110,9 +114,11 @@ func New(cfg Config) (*Controller, error) {
 		client: cfg.Objects.client,
 		state:  newState(cfg.PollInterval),
 		warned: expiring.NewExpiring(),
-		id: identity{driver: objects.DriverName, managedBy: objects.ManagedBy, namespace: objects.Namespace,
-			owner: cfg.Owner},
+		id:     identity{driver: objects.DriverName, managedBy: objects.ManagedBy, namespace: objects.Namespace},
 	}
+	c.state.topologyOptional = cfg.TopologyOptional
+	c.state.owner = ownerLookup{last: cfg.Owner, began: time.Now(), succeeded: true}
+
 	var err error
 	c.loop, err = loop.New(loop.Config[Key]{
 		Name: queueName, Workers: cfg.Threads, Gate: cfg.Gate, RetryStart: cfg.RetryStart,
@@ -181,7 +187,13 @@ func (c *Controller) Run(stop, work context.Context) error {
 		return nil
 	}
 	var found counts
-	c.change(func(s *state) { found = s.counts })
+	c.change(func(s *state) {
+		found = s.counts
+		// An object doesn't say which class it was published for, so assume that it was the current one.
+		for key := range s.pairs {
+			s.recordClass(key, c.cfg.Classes.Class(key.Class))
+		}
+	})
 	klog.FromContext(stop).Info("Publishing storage capacity", "driver", c.id.driver, "namespace", c.id.namespace,
 		"desired", found.goal, "present", found.current, "obsolete", found.obsolete)
 	c.loop.Run(stop, work, c.process)
@@ -192,7 +204,10 @@ func (c *Controller) Run(stop, work context.Context) error {
 func (c *Controller) classChanged(was, class *storagev1.StorageClass) {
 	switch {
 	case class == nil:
-		c.change(func(s *state) { s.removeClass(was.Name) })
+		c.change(func(s *state) {
+			s.removeClass(was.Name)
+			s.awaitReplacement(was.Name, time.Now())
+		})
 	case was != nil && was.ResourceVersion == class.ResourceVersion:
 		// A resync changes nothing.
 	case !eligible(class, c.id.driver, c.cfg.ForImmediateBinding):

@@ -1,4 +1,10 @@
 // Package capacity publishes a CSIStorageCapacity object for each pair of topology segment and eligible StorageClass, so that
 // the scheduler knows where the driver has capacity. Its input is the segments, the classes and the driver's answers to
 // GetCapacity. It changes only objects that have both of its labels, and writes an object only if it differs.
+//
+//   - controller.go feeds the events of the watches into the one state, which state.go keeps.
+//   - sync.go brings one pair up to date, and plan.go decides what it writes.
+//   - owner.go follows the owner of the objects, and refusal.go handles a class that the driver refuses.
+//   - objects.go is the cache of the objects, and metrics.go counts them.
+//   - sweep.go deletes the objects of lost nodes.
 package capacity

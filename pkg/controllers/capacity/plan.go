@@ -78,6 +78,8 @@ type identity struct {
 type view struct {
 	key     Key
 	desired bool
+	// classUID identifies the StorageClass that the objects describe.
+	classUID types.UID
 	// object is the object to keep; nil if there is none, or the pair is not desired.
 	object *storagev1.CSIStorageCapacity
 	// surplus are the objects to delete.

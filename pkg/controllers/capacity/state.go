@@ -1,7 +1,6 @@
 package capacity
 
 import (
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
@@ -21,11 +21,18 @@ const ownWriteTTL = 3 * time.Minute
 // more CPU than a call of GetCapacity, so the polls of one tick share a wake-up.
 const ticksPerInterval = 60
 
+// replacementGrace is how long the objects of a deleted class stay. The parameters of a class are
+// immutable, so tools change them by deleting and recreating it, which should leave no gap.
+const replacementGrace = 250 * time.Millisecond
+
 // state holds the desired pairs (segments × eligible classes), the published objects, and when each pair is due. It does no I/O
 // and is not safe for concurrent use.
 type state struct {
 	// interval is the poll interval.
 	interval time.Duration
+	// topologyOptional means that nodes without topology keys can get volumes.
+	topologyOptional bool
+	owner            ownerLookup
 	// firstTick is when the first pair was polled. The ticks of the instances on different nodes thus differ.
 	firstTick time.Time
 	segments  map[topology.Segment]struct{}
@@ -48,6 +55,14 @@ type pair struct {
 	desired bool
 	// objects are those for the pair. More than one are duplicates.
 	objects []object
+	// classUID identifies the StorageClass that the objects describe. After a class is recreated, it
+	// differs from that class's UID until the driver has reported the new capacity.
+	classUID types.UID
+	// deleted has the objects that have been deleted since the work on the pair last began, so that
+	// the late response to a write doesn't bring one back.
+	deleted []types.UID
+	// keepUntil is when the objects may be deleted if the pair isn't desired.
+	keepUntil time.Time
 	// next is when the pair is due.
 	next time.Time
 	// refresh: an event has made the pair due since the work on it began.
@@ -77,25 +92,41 @@ func newState(interval time.Duration) *state {
 
 // changeSegments adds and removes segments.
 func (s *state) changeSegments(added, removed []topology.Segment) {
+	var keyless topology.Segment
+	publishedKeyless := s.publishes(keyless)
 	for _, segment := range removed {
 		delete(s.segments, segment)
-		for class := range s.classes {
-			s.setDesired(Key{Class: class, Segment: segment}, false)
-		}
 	}
 	for _, segment := range added {
 		s.segments[segment] = struct{}{}
+	}
+
+	affected := slices.Concat(removed, added)
+	if s.publishes(keyless) != publishedKeyless {
+		affected = append(affected, keyless)
+	}
+	for _, segment := range affected {
 		for class, terms := range s.classes {
-			s.setDesired(Key{Class: class, Segment: segment}, allowed(terms, segment))
+			s.setDesired(Key{Class: class, Segment: segment}, s.publishes(segment) && allowed(terms, segment))
 		}
 	}
+}
+
+// publishes reports whether a segment gets objects.
+func (s *state) publishes(segment topology.Segment) bool {
+	// The segment without keys matches every node, so its objects would hide that other nodes are full.
+	if segment.IsEmpty() && len(s.segments) > 1 && !s.topologyOptional {
+		return false
+	}
+	_, exists := s.segments[segment]
+	return exists
 }
 
 // setClass adds or updates an eligible class and makes all its pairs due.
 func (s *state) setClass(class string, terms []corev1.TopologySelectorTerm) {
 	s.classes[class] = terms
 	for segment := range s.segments {
-		s.setDesired(Key{Class: class, Segment: segment}, allowed(terms, segment))
+		s.setDesired(Key{Class: class, Segment: segment}, s.publishes(segment) && allowed(terms, segment))
 	}
 }
 
@@ -104,6 +135,22 @@ func (s *state) removeClass(class string) {
 	delete(s.classes, class)
 	for segment := range s.segments {
 		s.setDesired(Key{Class: class, Segment: segment}, false)
+	}
+}
+
+// awaitReplacement postpones the deletion of the objects of a class that has just been deleted.
+func (s *state) awaitReplacement(class string, now time.Time) {
+	for segment := range s.segments {
+		if p := s.pairs[Key{Class: class, Segment: segment}]; p != nil {
+			p.keepUntil = now.Add(replacementGrace)
+		}
+	}
+}
+
+// recordClass notes which class the objects of a pair describe. The class may be nil.
+func (s *state) recordClass(key Key, class *storagev1.StorageClass) {
+	if p := s.pairs[key]; p != nil && class != nil {
+		p.classUID = class.UID
 	}
 }
 
@@ -203,6 +250,13 @@ func (s *state) observe(observed *storagev1.CSIStorageCapacity, expires time.Tim
 	s.replace(observed, expires)
 }
 
+// observeWrite stores the response to a write, unless the watch has already shown the object's deletion.
+func (s *state) observeWrite(written *storagev1.CSIStorageCapacity, now time.Time) {
+	if p := s.pairs[keyOf(written)]; p == nil || !slices.Contains(p.deleted, written.UID) {
+		s.observe(written, now.Add(ownWriteTTL))
+	}
+}
+
 // observeUpdate stores an object that has replaced before in the cache. A watch only shows growing versions, so any other
 // is from a new list. That one counts whatever is known: after a restore of etcd, the higher versions do not exist.
 func (s *state) observeUpdate(before, observed *storagev1.CSIStorageCapacity) {
@@ -218,8 +272,11 @@ func (s *state) replace(observed *storagev1.CSIStorageCapacity, expires time.Tim
 	key := keyOf(observed)
 	if p := s.byUID[observed.UID]; p != nil {
 		if p.key == key {
+			hadObject := p.current() != nil
 			p.objects[p.indexOf(observed.UID)] = object{observed, expires}
-			s.changed(p, len(p.surplus()) > 0)
+			// A deletion in the foreground begins with an update, and the object counts as missing from then on.
+			lost := hadObject && p.current() == nil
+			s.changed(p, lost || len(p.surplus()) > 0)
 			return
 		}
 		s.forget(observed.UID)
@@ -239,6 +296,7 @@ func (s *state) forget(uid types.UID) {
 	at, current := p.indexOf(uid), p.current()
 	lost := current != nil && current.UID == uid
 	p.objects = slices.Delete(p.objects, at, at+1)
+	p.deleted = append(p.deleted, uid)
 	delete(s.byUID, uid)
 	s.changed(p, lost)
 }
@@ -254,7 +312,7 @@ func (s *state) view(key Key, now time.Time) view {
 			s.forget(o.UID)
 		}
 	}
-	return view{key: key, desired: p.desired, object: p.current(), surplus: p.surplus()}
+	return view{key: key, desired: p.desired, classUID: p.classUID, object: p.current(), surplus: p.surplus()}
 }
 
 // begin begins the work on a pair that is due; wait is then zero. needed is false if the pair needs no work now or later.
@@ -263,10 +321,14 @@ func (s *state) begin(key Key, now time.Time) (wait time.Duration, needed bool) 
 	if p == nil || !p.desired && len(p.surplus()) == 0 {
 		return 0, false
 	}
+	if wait := p.keepUntil.Sub(now); wait > 0 && !p.desired {
+		return wait, true
+	}
 	if wait := p.next.Sub(now); wait > 0 {
 		return wait, true
 	}
 	p.refresh = false
+	p.deleted = nil
 	return 0, true
 }
 
@@ -280,7 +342,7 @@ func (s *state) end(key Key, begun time.Time) {
 	p.next = begun.Add(s.interval)
 	if !p.polled {
 		p.polled = true
-		p.next = begun.Add(s.interval/10 + rand.N(s.interval-s.interval/10)) //nolint:gosec // spreading calls needs no secrecy
+		p.next = begun.Add(jitter.Between(s.interval/10, s.interval-1))
 	}
 	if s.firstTick.IsZero() {
 		s.firstTick = begun

@@ -88,7 +88,12 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	answer, err := c.cfg.Driver.GetCapacity(asking, &csi.GetCapacityRequest{
 		Parameters: class.Parameters, AccessibleTopology: key.Segment.CSI(),
 	})
-	c.warnIfRefused(class, err)
+	if isRefusal(err) {
+		c.warnOfRefusal(class, err)
+		if err := c.deleteIfOfEarlierClass(writing, key, class); err != nil {
+			return err
+		}
+	}
 	if outcome.Code(err) == codes.Unimplemented {
 		c.unimplemented.Do(func() {
 			klog.FromContext(asking).Info("The driver does not implement GetCapacity: no capacity is published, existing objects are kept, and the call is retried at each poll",
@@ -106,11 +111,17 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	if err != nil {
 		return fmt.Errorf("capacity of class %q in segment %q: %w", key.Class, key.Segment, err)
 	}
+
 	// The pair may have changed during the call.
-	if v := c.view(key); v.desired {
-		return c.write(writing, v, plan(v, c.id, a))
+	v := c.view(key)
+	if !v.desired {
+		return nil
 	}
-	return nil
+	id := c.id
+	id.owner = c.ownerFor(asking, v.object)
+	err = c.write(writing, v, plan(v, id, a))
+	c.change(func(s *state) { s.recordClass(key, class) }) // Even a write that has failed may have taken effect.
+	return err
 }
 
 // write creates or updates the object of a pair, as plan returned it.
@@ -124,14 +135,14 @@ func (c *Controller) write(ctx context.Context, v view, object *storagev1.CSISto
 		if err != nil {
 			return fmt.Errorf("create the capacity object of class %q in segment %q: %w", v.key.Class, v.key.Segment, err)
 		}
-		c.change(func(s *state) { s.observe(created, time.Now().Add(ownWriteTTL)) })
+		c.change(func(s *state) { s.observeWrite(created, time.Now()) })
 		logger.V(2).Info("Created capacity object", "CSIStorageCapacity", klog.KObj(created), "capacity", created.Capacity)
 		return nil
 	}
-	if !owned(v.object, c.id.owner) && len(v.object.OwnerReferences) > 0 {
+	if owner := metav1.GetControllerOfNoCopy(object); !owned(v.object, owner) && len(v.object.OwnerReferences) > 0 {
 		c.otherOwner.Do(func() {
 			logger.Info("Replacing the controlling owner of the capacity objects",
-				"CSIStorageCapacity", klog.KObj(object), "owner", c.id.owner.Kind+"/"+c.id.owner.Name)
+				"CSIStorageCapacity", klog.KObj(object), "owner", owner.Kind+"/"+owner.Name)
 		})
 	}
 	updated, err := c.client.Update(ctx, object, metav1.UpdateOptions{})
@@ -141,11 +152,7 @@ func (c *Controller) write(ctx context.Context, v view, object *storagev1.CSISto
 		}
 		return fmt.Errorf("update capacity object %q: %w", object.Name, err)
 	}
-	c.change(func(s *state) {
-		if s.byUID[updated.UID] != nil { // else the watch has shown its deletion
-			s.observe(updated, time.Now().Add(ownWriteTTL))
-		}
-	})
+	c.change(func(s *state) { s.observeWrite(updated, time.Now()) })
 	logger.V(2).Info("Updated capacity object", "CSIStorageCapacity", klog.KObj(updated), "capacity", updated.Capacity)
 	return nil
 }

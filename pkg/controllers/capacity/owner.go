@@ -1,0 +1,66 @@
+package capacity
+
+import (
+	"context"
+	"time"
+
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/klog/v2"
+)
+
+const (
+	// ownerInterval is the shortest time between two lookups of the owner.
+	ownerInterval = 10 * time.Second
+	// ownerTimeout is how long a lookup may hold up a worker.
+	ownerTimeout = 3 * time.Second
+)
+
+// ownerLookup is what is known about the owner of the objects.
+type ownerLookup struct {
+	// last is the owner that was found last. It is nil if the objects have none.
+	last *metav1.OwnerReference
+	// began and succeeded describe the latest lookup.
+	began     time.Time
+	succeeded bool
+}
+
+// ownerFor returns the owner that an object should have, or nil to leave its owners alone. The object
+// is nil if it has yet to be created.
+//
+// After `kubectl delete --cascade=orphan`, the pod outlives its owner, and the garbage collector would
+// delete every object that we give to that owner. So the owner is looked up again before it is set.
+func (c *Controller) ownerFor(ctx context.Context, object *storagev1.CSIStorageCapacity) *metav1.OwnerReference {
+	var known ownerLookup
+	var isDue bool
+	c.change(func(s *state) {
+		needsOwner := object == nil || !owned(object, s.owner.last)
+		isDue = needsOwner && c.cfg.FindOwner != nil && time.Since(s.owner.began) >= ownerInterval
+		if isDue {
+			s.owner = ownerLookup{last: s.owner.last, began: time.Now()}
+		}
+		known = s.owner
+	})
+	if isDue {
+		known = c.lookUpOwner(ctx, known)
+		c.change(func(s *state) { s.owner = known })
+	}
+
+	// A new object gets the last owner in any case. Without one, it would outlast an uninstallation.
+	if known.succeeded || object == nil {
+		return known.last
+	}
+	return nil
+}
+
+// lookUpOwner completes a lookup that has begun.
+func (c *Controller) lookUpOwner(ctx context.Context, lookup ownerLookup) ownerLookup {
+	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
+	defer cancel()
+	owner, err := c.cfg.FindOwner(ctx)
+	if err != nil {
+		klog.FromContext(ctx).Info("Cannot look up the owner of the capacity objects, leaving the owners of existing ones unchanged", "err", err)
+		return lookup
+	}
+	return ownerLookup{last: owner, began: lookup.began, succeeded: true}
+}
