@@ -32,10 +32,5 @@
 //   - SHARED: A claim of another name or namespace gets an empty volume, and so does one that is restored or temporary.
 //   - LEAKED: The volume of a temporary claim does not wait for the delay.
 //
-// In those of TestOlderStorageStories, the driver returns storage with older files, and no claim gets it:
-//
-//   - DATA LOST: The files go only with a PersistentVolume that external-provisioner would save too. If the handle shows
-//     that the storage is older, that must be the result of a first call.
-//
 // A seed always gives the same story. DUEL_SEEDS chooses them, such as 7 or 100-400.
 package duel

@@ -16,6 +16,7 @@ const (
 	appElection    = "pkg/app/election.go"
 	appSidecar     = "pkg/app/sidecar.go"
 	caches         = "pkg/internal/caches/caches.go"
+	capacityState  = capacity + "/state.go"
 	judge          = guardTable + "/leftover.go"
 	outage         = "pkg/cluster/outage.go"
 	settings       = "pkg/internal/options/settings.go"
@@ -49,12 +50,29 @@ var coreFaults = []coreFault{
 		"plan := l.Operation.Plan", "$ANCHOR; if $ON && l.Kind == Unclaimed { return Erase }",
 	},
 	{"ClaimNotReread", window("OlderRereadsPVC"), provisioner + "/save.go", "mayHoldData(s)", unmet},
+	{
+		"PVFromCache", window("PVIsRead"), deleter + "/live.go",
+		"live.pv, errPV = c.reader.LivePV(ctx, pv)", "if $ON { live.pv = c.reader.CachedPV(pv) } else { $ANCHOR }",
+	},
+	{
+		"PVCFromCache", window("OwnPVCIsRead"), deleter + "/live.go",
+		"live.claims[guard.ClaimOf(pv)], err = c.reader.Claimant(ctx, pv)", skipped,
+	},
+	{"ReservedVolumeErased", window("ClaimRefHolds"), "pkg/volume/deletion.go", `pv.Spec.ClaimRef.UID != ""`, "($ANCHOR || $ON)"},
+	{
+		"NewerVersionMarked", only(deleter, "TestOnlyTheVersionThatWasJudgedIsMarked"), deleter + "/mark.go",
+		"marked, err := pvpatch.Apply(", "if $ON { judged.pv = c.reader.CachedPV(judged.pv) }; $ANCHOR",
+	},
+	{
+		"HungDeletionForgotten", window("HungDeletionHolds"), "pkg/internal/deletions/deletion.go",
+		"outcome.MayBeRunning(err)", unmet,
+	},
 
 	// The reasons to keep a volume that was never bound.
 	{"TruncatedNameErased", leftovers, judge, "l.NameMayBeTruncated", unmet},
 	{"ImportedVolumeErased", leftovers, judge, "plan.MayBeImported(l.Flaw)", unmet},
-	{"OlderStorageErased", leftovers, judge, "provisioning.MayBeOlder(plan.Request, l.Handle)", unmet},
-	{"ReusedDirectoryErased", leftovers, judge, `provisioning.ReusingParameter(plan.Request.GetParameters()) != ""`, unmet},
+	{"OlderStorageErased", window("OlderPVRejected"), judge, "provisioning.MayBeOlder(plan.Request, l.Handle)", unmet},
+	{"ReusedDirectoryErased", window("AccessPointKept"), judge, `provisioning.ReusingParameter(plan.Request.GetParameters()) != ""`, unmet},
 
 	// Leader election and the start.
 	{
@@ -128,6 +146,12 @@ var coreFaults = []coreFault{
 	},
 
 	// Storage capacity.
+	{"KeylessHidesFullNodes", window("KeylessLeftOut"), capacityState, "len(s.segments) > 1", unmet},
+	{"KeylessNodeHasNoRoom", window("KeylessIfOptional"), appControllers, "b.settings.TopologyOptional", unmet},
+	{"TerminatingObjectCounts", window("ForegroundDeletion"), capacityState, "lost := hadObject", unmet},
+	{"DeletedObjectRevived", window("DeletionBeforeResponse"), capacityState, "p.deleted = append(p.deleted, uid)", skipped},
+	{"LostZoneStays", window("ZoneGoes"), capacityState, "delete(s.segments, segment)", skipped},
+	{"UnconfirmedOwnerSet", window("ReplacedOwner"), capacity + "/owner.go", "known.succeeded", "$ANCHOR || $ON"},
 	{
 		"NoEarlyRefresh", scenario("capacity/capacity-after-create"),
 		appControllers, "parts.Observer = observer", skipped,

@@ -20,11 +20,13 @@ type suite struct{ pkg, tests string }
 const (
 	faultVariable = "PLANTED_FAULT"
 
-	e2e         = "test/e2e"
-	provisioner = "pkg/controllers/provisioner"
-	deleter     = "pkg/controllers/deleter"
-	sharing     = provisioner + "/internal/sharing"
-	guardTable  = "pkg/internal/guard"
+	e2e          = "test/e2e"
+	provisioner  = "pkg/controllers/provisioner"
+	deleter      = "pkg/controllers/deleter"
+	capacity     = "pkg/controllers/capacity"
+	cloneProtect = "pkg/controllers/cloneprotect"
+	sharing      = provisioner + "/internal/sharing"
+	guardTable   = "pkg/internal/guard"
 )
 
 var (
@@ -89,6 +91,28 @@ var otherFaults = []fault{
 	{"CachesNotAskedAgain", []suite{window("CachesHaveLastWord")}, []shortcut{{deleter, "cachesStillPermit", "true"}}},
 	{"MarkNotAwaited", []suite{window("CacheShowsMark")}, []shortcut{{deleter, "awaitMark", "true"}}},
 	{"VanishedPVNotReported", []suite{window("VanishedPVReported")}, []shortcut{{deleter, "reportVanished", ""}}},
+	inSweep("ClassFromCache", "ClassIsRead", shortcut{deleter + "/internal/protector", "LiveClass", "p.cache.Class(pv.Spec.StorageClassName), nil"}),
+	inSweep("NoCatchingUp", "NewProcessCatchesUp", shortcut{"pkg/cluster", "CaughtUp", "true"}),
+	inSweep("AttachedVolumeErased", "AttachmentHolds", shortcut{guardTable, "detached", "Verdict{}"}),
+	inSweep("NamedVolumeErased", "NamingPVCHolds", shortcut{deleter, "othersAsking", "nil"}),
+	inSweep("MountedDirectoryErased", "NFSVolumeHolds", shortcut{guardTable, "noDoubtfulTwin", "Verdict{}"}),
+	inSweep("FailedCallNotRetried", "FailedCallIsRetried", shortcut{provisioner, "requeue", "loop.Done()"}),
+	inSweep("RebindingOff", "Rebinds", shortcut{"pkg/internal/rebind", "Enabled", "false"}),
+
+	inSweep("OldClassStays", "RefusedClass", shortcut{capacity, "deleteIfOfEarlierClass", "nil"}),
+	inSweep("ReplacementLeavesGap", "ReplacedClass", shortcut{capacity, "awaitReplacement", ""}),
+	inSweep("RefusalLeavesGap", "FailingDriver", shortcut{capacity, "recordClass", ""}),
+	inSweep("DeadOwnerSet", "ReplacedOwner", shortcut{capacity, "ownerFor", "c.cfg.Owner"}),
+	inSweep("DuplicateStays", "DuplicateObject", shortcut{capacity, "surplus", "nil"}),
+	inSweep("VolumeAwaitsPoll", "VolumeShows", shortcut{capacity, "refreshReachable", ""}),
+	inSweep("EachPollWrites", "PollFindsChange", shortcut{capacity, "equal", "false"}),
+
+	inSweep("SourceNotProtected", "CloneHoldsSource", shortcut{provisioner + "/internal/sources", "protectClaim", "nil"}),
+	inSweep("SourceReleasedEarly", "CloneHoldsSource", shortcut{cloneProtect, "isHeld", "false, loop.Done()"}),
+	inSweep("SourceNeverReleased", "CloneHoldsSource", shortcut{cloneProtect, "enqueue", ""}),
+	inSweep("CopiedVolumeErased", "CloneHoldsVolume", shortcut{guardTable, "clonesFinished", "Verdict{}"}),
+	inSweep("SecondRestoreUnseen", "RestoreHoldsSnapshot", shortcut{"pkg/internal/protection", "Hold", "Hold{}, nil"}),
+	inSweep("SnapshotNeverReleased", "RestoreHoldsSnapshot", shortcut{"pkg/internal/protection", "ReleaseSnapshot", "Hold{}, nil"}),
 
 	inRestart("HeldVolumeNotRetained", "retainHeld", "step{}"),
 	inRestart("InterimNotRetained", "retainInterim", "step{}"),
@@ -130,6 +154,11 @@ var otherFaults = []fault{
 	},
 	inRestart("UnreadableAttachmentsIgnored", "mayAwaitDetach", "false"),
 	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/internal/plugin/deleted", "holdSignals", "func() {}"}}},
+}
+
+// inSweep returns a fault that one of the sweep's known cases must catch.
+func inSweep(name, safeguard string, s shortcut) fault {
+	return fault{name, []suite{window(safeguard)}, []shortcut{s}}
 }
 
 // inRestart returns a fault in the decision of undelete --restart. The property test gets the first chance to catch it.

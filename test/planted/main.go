@@ -27,7 +27,7 @@ func run(chosen []string) error {
 	}
 	b := build{dir}
 	fmt.Println("The logs of the tests are in", dir)
-	defer os.Remove(b.binary())
+	defer os.RemoveAll(b.programs())
 	faults, err := b.plant()
 	if err != nil {
 		return fmt.Errorf("cannot plant the faults: %w", err)

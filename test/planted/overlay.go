@@ -15,8 +15,9 @@ import (
 // build is the directory of the overlay, the binary with the faults, and the logs.
 type build struct{ dir string }
 
-func (b build) binary() string  { return filepath.Join(b.dir, "csi-provisioner") }
-func (b build) overlay() string { return filepath.Join(b.dir, "overlay.json") }
+func (b build) programs() string { return filepath.Join(b.dir, "bin") }
+func (b build) binary() string   { return filepath.Join(b.programs(), "csi-provisioner") }
+func (b build) overlay() string  { return filepath.Join(b.dir, "overlay.json") }
 
 // plant builds the binary and returns its faults.
 func (b build) plant() ([]fault, error) {

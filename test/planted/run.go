@@ -46,6 +46,8 @@ var failure = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+)`)
 // suite that could not run.
 func (b build) failingTest(faultName string, s suite) (string, error) {
 	args := []string{"test", "-vet=off", "-short", "-count=1", "-failfast", "-parallel=12", "-run=" + s.tests}
+	// With a lasting output file, go links the tests of a package only once.
+	args = append(args, "-o="+filepath.Join(b.programs(), filepath.Base(s.pkg)+".test"))
 	if strings.HasPrefix(s.pkg, "pkg/") { // The other tests get the fault from the binary alone.
 		args = append(args, "-overlay="+b.overlay())
 	}

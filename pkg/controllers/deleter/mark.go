@@ -21,7 +21,8 @@ import (
 
 // markPatience is how long a worker waits for the cache to show a mark. After that, its live objects
 // are too old, and the watch's event starts a new attempt. It is short, because a lagging cache that
-// reaches the mark can still lack what followed, such as the end of another sidecar's deletion.
+// reaches the mark can still lack later changes. Another sidecar may have finished the deletion and
+// given the directory to a new PVC, whose files a second call would erase.
 const markPatience = 200 * time.Millisecond
 
 // cacheLags is the wait for that event.

@@ -4,9 +4,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// actions are what a user may do at any point. They concern the story's first PVC and first PV.
-var actions = map[string]step{
-	none:               func(*world) bool { return true },
+// volumeActions are what a user may do at any point. They concern the story's first PVC and first PV.
+var volumeActions = map[string]step{
+	none:               nothing,
 	"retain":           setPolicy(corev1.PersistentVolumeReclaimRetain),
 	"clear-claimref":   setClaimRef(nil),
 	"repoint-claimref": both(setClaimRef(claimRef("heir", "")), askForPV("heir")),
@@ -14,7 +14,7 @@ var actions = map[string]step{
 	"ask-by-name":      askForPV("asker"),
 	"attach":           attach,
 	"delete-pvc":       deletePVC(mainPVC),
-	"recreate-pvc":     recreatePVC,
+	"recreate-pvc":     recreate(remove, create),
 	"bind-by-hand":     bindByHand,
 	"another-pvc":      createPVC("another"),
 	"delete-pv":        deletePV,

@@ -21,7 +21,7 @@ func parseCase(name string) (testCase, error) {
 		return testCase{}, fmt.Errorf("%q is not story/point/fault/action", name)
 	}
 	c := testCase{parts[0], parts[1], parts[2], parts[3]}
-	if _, isFault := faults[c.Fault]; !isFault || stories[c.Story].steps == nil || actions[c.Action] == nil {
+	if _, isFault := faults[c.Fault]; !isFault || stories[c.Story].steps == nil || stories[c.Story].family.actions[c.Action] == nil {
 		return c, fmt.Errorf("%q has an unknown story, fault or action", name)
 	}
 	return c, nil
@@ -41,7 +41,7 @@ func undisturbed() (cases []testCase) {
 // singles returns each fault and each action alone, at each point of an undisturbed story.
 func singles(story result) (cases []testCase) {
 	for _, point := range story.Points {
-		for action := range actions {
+		for action := range stories[story.Case.Story].family.actions {
 			c := testCase{story.Case.Story, point, none, action}
 			if action == none {
 				cases = append(cases, c.withFaults()...)
@@ -56,7 +56,8 @@ func singles(story result) (cases []testCase) {
 // withFaults combines the case with each fault that is possible at its point.
 func (c testCase) withFaults() (cases []testCase) {
 	for name, f := range faults {
-		if name != none && strings.HasPrefix(c.Point, f.side) {
+		concernsStory := f.watch == "" || slices.Contains(stories[c.Story].family.watches, f.watch)
+		if name != none && concernsStory && strings.HasPrefix(c.Point, f.side) {
 			cases = append(cases, testCase{c.Story, c.Point, name, c.Action})
 		}
 	}

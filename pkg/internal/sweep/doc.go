@@ -3,19 +3,24 @@
 // The whole sidecar runs in simulated time. The package has only tests; test/README.md has the commands.
 //
 // A case is named story/point/fault/action:
-//   - stories_test.go, faults_test.go and actions_test.go are the tables.
+//   - families_test.go lists the three families of stories, and faults_test.go the faults.
+//   - stories_test.go and actions_test.go are the tables for volumes.
+//   - capacity_stories_test.go and copy_stories_test.go have those of the other two families.
 //   - users_test.go and undelete_test.go have what users do in stories and actions.
 //   - world_test.go plays one case.
 //
 // These files surround the sidecar:
 //   - process_test.go starts and ends processes, and requests_test.go connects them to fakeapi.
+//   - watches_test.go stalls their watches, and says what a process could have known.
 //   - driver_test.go is the CSI driver with its storage.
-//   - kubernetes_test.go is the binder and the two protection controllers.
+//   - kubernetes_test.go is the binder, the garbage collector and the two protection controllers.
 //   - objects_test.go reads and writes objects for all but the sidecar.
 //
 // These judge a case:
 //   - protections_test.go follows which files users expect to keep.
-//   - rules_test.go has the four rules, and exceptions_test.go the documented limits.
+//   - rules_test.go has the rules for every story.
+//   - capacity_rules_test.go and copy_rules_test.go add those of their families.
+//   - exceptions_test.go has the documented limits.
 //
 // These run many cases:
 //   - sweep_test.go has the tests, and cases_test.go chooses their cases.

@@ -1,16 +1,22 @@
 package sweep
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"path"
 	"strings"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 const (
 	driverName  = "sweep.example.com"
+	otherDriver = "other.example.com"
 	topologyKey = driverName + "/node"
 	olderFile   = "older"
 )
@@ -22,14 +28,17 @@ type volume struct {
 	wasBound bool
 	// retainedBy is a PV that had Retain when it was removed.
 	retainedBy *pv
-	// unavoidablyReleased is set if it got a PV before the sidecar could know that the PVC was gone.
-	unavoidablyReleased bool
+	// savedForWaitingPVC is set if it got a PV before the sidecar could know that the PVC was gone.
+	savedForWaitingPVC bool
+	// seemedTaken is set if it was last returned to a process whose old cache had a removed PV for it.
+	seemedTaken bool
 }
 
 // deletion is one call of DeleteVolume.
 type deletion struct {
 	sender *process
 	sent   time.Time
+	known  knowledge
 	// isCleanup is set if the volume had no PV.
 	isCleanup bool
 	// overtaken is set if the driver has carried out a later call first.
@@ -70,7 +79,7 @@ func (driver) GetPluginInfo(context.Context, *csi.GetPluginInfoRequest) (*csi.Ge
 
 func (d driver) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilitiesRequest) (*csi.GetPluginCapabilitiesResponse, error) {
 	services := []csi.PluginCapability_Service_Type{csi.PluginCapability_Service_CONTROLLER_SERVICE}
-	if d.w.story.onNodes {
+	if d.w.story.onNodes || d.w.story.family.publishesCapacity {
 		services = append(services, csi.PluginCapability_Service_VOLUME_ACCESSIBILITY_CONSTRAINTS)
 	}
 	response := &csi.GetPluginCapabilitiesResponse{}
@@ -89,6 +98,7 @@ func (driver) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapab
 		csi.ControllerServiceCapability_RPC_PUBLISH_UNPUBLISH_VOLUME,
 		csi.ControllerServiceCapability_RPC_CREATE_DELETE_SNAPSHOT,
 		csi.ControllerServiceCapability_RPC_CLONE_VOLUME,
+		csi.ControllerServiceCapability_RPC_GET_CAPACITY,
 	} {
 		response.Capabilities = append(response.Capabilities, &csi.ControllerServiceCapability{
 			Type: &csi.ControllerServiceCapability_Rpc{Rpc: &csi.ControllerServiceCapability_RPC{Type: rpc}},
@@ -97,16 +107,37 @@ func (driver) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapab
 	return response, nil
 }
 
-func (driver) GetCapacity(context.Context, *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
-	return &csi.GetCapacityResponse{AvailableCapacity: 1 << 40}, nil
+func (d driver) GetCapacity(_ context.Context, request *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
+	w := d.w
+	if !w.story.family.publishesCapacity { // A node asks before it takes a PVC.
+		return &csi.GetCapacityResponse{AvailableCapacity: 1 << 40}, nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	d.firstPoll = cmp.Or(d.firstPoll, time.Now())
+	zone := request.GetAccessibleTopology().GetSegments()[topologyKey]
+	var room int64
+	err := d.exchange("GetCapacity", zone, func() { room = w.room(request.Parameters, zone) })
+	switch {
+	case hasTypo(request.Parameters):
+		err = errTypo
+		d.refusals = append(d.refusals, time.Now())
+	case w.refusesCapacity:
+		err = errFailed
+	}
+	if errors.Is(err, errFailed) {
+		w.noteDriverFailure()
+	}
+	return &csi.GetCapacityResponse{AvailableCapacity: room, MaximumVolumeSize: wrapperspb.Int64(room / 2)}, err
 }
 
 func (d driver) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
-	return &csi.NodeGetInfoResponse{NodeId: d.pod, AccessibleTopology: d.topology()}, nil
+	return &csi.NodeGetInfoResponse{NodeId: d.pod, AccessibleTopology: topologyOf(d.pod)}, nil
 }
 
-func (d driver) topology() *csi.Topology {
-	return &csi.Topology{Segments: map[string]string{topologyKey: d.pod}}
+func topologyOf(zone string) *csi.Topology {
+	return &csi.Topology{Segments: map[string]string{topologyKey: zone}}
 }
 
 func (d driver) CreateVolume(_ context.Context, request *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
@@ -116,15 +147,22 @@ func (d driver) CreateVolume(_ context.Context, request *csi.CreateVolumeRequest
 
 	created := d.volumeFor(request)
 	place := placeOfHandle(created.VolumeId)
+	var refusal error
 	err := d.exchange("CreateVolume", created.VolumeId, func() {
 		if w.storage[place] == nil {
+			refusal = w.beginCopy(request)
+			if refusal != nil {
+				return
+			}
 			w.storage[place] = &volume{}
 		}
 		w.storage[place].names = append(w.storage[place].names, request.Name)
+		w.storage[place].seemedTaken = d.cachesRemovedPV(place)
 		w.sleep(w.createTime)
+		w.endCopy(request)
 	})
 	d.answered[request.Name] = w.api.Version()
-	return &csi.CreateVolumeResponse{Volume: created}, err
+	return &csi.CreateVolumeResponse{Volume: created}, cmp.Or(err, refusal)
 }
 
 // volumeFor names the volume as the NFS driver does for subDir, as SeaweedFS does for path, and as
@@ -153,12 +191,20 @@ func (d driver) volumeFor(request *csi.CreateVolumeRequest) *csi.Volume {
 		v.VolumeId = parameters["diskName"]
 	case parameters["usePvcName"] != "":
 		v.VolumeId = claim
+	case parameters["reuseAccessPoint"] != "":
+		v.VolumeId = accessPointOf(claim)
+	case d.w.story.family.publishesCapacity: // These stories always select the first node.
+		v.AccessibleTopology = []*csi.Topology{topologyOf(firstPod)}
+		v.VolumeId = firstPod + "-" + request.Name
 	case d.w.story.onNodes:
 		v.VolumeId = d.pod + "-" + request.Name
-		v.AccessibleTopology = []*csi.Topology{d.topology()}
+		v.AccessibleTopology = []*csi.Topology{topologyOf(d.pod)}
 	}
 	return v
 }
+
+// accessPointOf returns a handle that depends on the PVC's name without showing it, as with EFS.
+func accessPointOf(claim string) string { return fmt.Sprintf("fsap-%x", xxhash.Sum64String(claim)) }
 
 func (d driver) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
 	w := d.w
@@ -166,27 +212,29 @@ func (d driver) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 	defer w.mu.Unlock()
 
 	place := placeOfHandle(request.VolumeId)
-	call := &deletion{sender: d.process, sent: time.Now(), isCleanup: !w.hasPV(place)}
-	known := d.knowledge()
-	refused := w.refusesDeletion
+	call := &deletion{sender: d.process, sent: time.Now(), known: d.knowledge(), isCleanup: !w.hasPV(place)}
+	var refusal error
+	if w.refusesDeletion {
+		refusal = errFailed
+	}
 	onOtherNode := w.story.onNodes && !strings.HasPrefix(place, d.pod)
 	err := d.exchange("DeleteVolume", request.VolumeId, func() {
-		if refused || onOtherNode {
+		if w.abortsRepeats && w.deleting[place] > 0 {
+			refusal = errRunning
+		}
+		if refusal != nil || onOtherNode {
 			return
 		}
 		call.overtaken = w.erasing[place] != nil && w.erasing[place].sent.After(call.sent)
 		w.erasing[place] = call
-		w.checkErasure(place, known)
+		w.checkErasure(place, call.known)
 		w.deleting[place]++
 		w.sleep(w.deleteTime)
 		w.deleting[place]--
-		w.checkErasure(place, known)
+		w.checkErasure(place, call.known)
 		w.logf("storage: %s is erased", place)
 		delete(w.storage, place)
 		w.noteErasure(place)
 	})
-	if refused {
-		err = errFailed
-	}
-	return &csi.DeleteVolumeResponse{}, err
+	return &csi.DeleteVolumeResponse{}, cmp.Or(refusal, err)
 }

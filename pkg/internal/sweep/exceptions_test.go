@@ -13,23 +13,25 @@ type exception struct {
 	matches func(w *world, c testCase, v *pv) bool
 }
 
+var protectionsOfStaticPV = []rule{erasedBound, erasedRetained, erasedOffered, erasedNamed}
+
 var exceptions = []exception{
 	{
 		name:   "a frozen watch hides a static twin of a volume without a delay",
 		manual: "docs/data-loss.md#rare-races",
-		rules:  []rule{erasedBound, erasedRetained},
+		rules:  protectionsOfStaticPV,
 		matches: func(w *world, _ testCase, v *pv) bool {
-			return strings.HasPrefix(v.Name, "static-") && w.delay == 0 && w.erasing[placeOf(v)].sender.frozen[string(pvs)] != nil
+			wasHidden := w.createdAt[v.UID] > w.erasing[placeOf(v)].known.otherPVs
+			return strings.HasPrefix(v.Name, "static-") && w.delay == 0 && wasHidden
 		},
 	},
 	{
 		name:   "a restart forgets a running DeleteVolume whose PV is no longer due",
 		manual: "docs/data-loss.md#rare-races",
 		rules:  []rule{boundToNothing, erasedBound},
-		matches: func(w *world, c testCase, v *pv) bool {
-			holdsPV := []string{"retain", "clear-claimref", "repoint-claimref", "import", "ask-by-name", "attach", "lengthen-delay", "undelete"}
+		matches: func(w *world, _ testCase, v *pv) bool {
 			call := w.erasing[placeOf(v)]
-			return call != nil && call.sender.dead && v.Name != w.mainPV && !w.handBound[v.Name] && slices.Contains(holdsPV, c.Action)
+			return call != nil && call.sender.dead && v.Name != w.mainPV && !w.handBound[v.Name] && w.isFirstPVHeld()
 		},
 	},
 	{
@@ -59,11 +61,11 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name:   "a PV with an nfs source is no twin of a PV that was saved for a waiting PVC",
+		name:   "a PV with an nfs source is no twin of a volume without a delay",
 		manual: "docs/data-loss.md#another-pv-uses-the-data",
-		rules:  []rule{erasedBound, erasedRetained},
+		rules:  protectionsOfStaticPV,
 		matches: func(w *world, _ testCase, v *pv) bool {
-			return v.Spec.NFS != nil && w.storage[placeOf(v)].unavoidablyReleased
+			return v.Spec.NFS != nil && w.delay == 0 && w.storage[placeOf(v)].savedForWaitingPVC
 		},
 	},
 	{
@@ -78,9 +80,9 @@ var exceptions = []exception{
 	{
 		name:   "a user deletes a PV or gives it away before its PVC is bound",
 		manual: "docs/design/deletion.md#limits",
-		rules:  []rule{unfinished},
+		rules:  []rule{unserved},
 		matches: func(w *world, _ testCase, _ *pv) bool {
-			claim := w.unansweredClaim()
+			claim := w.unservedClaim()
 			isItsPV := claim != nil && w.mainPV == "pvc-"+string(claim.GetUID())
 			return isItsPV && pvs.get(w, w.mainPV) != nil && (w.deletedPV || w.handBound[w.mainPV])
 		},
@@ -95,6 +97,14 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name:   "after a crash, an old cache shows a removed PV for the empty volume of a PVC that has left",
+		manual: "docs/crash-safety.md#limits",
+		rules:  []rule{leaked},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			return v != nil && w.storage[placeOf(v)].seemedTaken && len(w.storage[placeOf(v)].files) == 0
+		},
+	},
+	{
 		name:   "a record is written after the next process has searched",
 		manual: "docs/crash-safety.md#limits",
 		rules:  []rule{recordLeft},
@@ -102,6 +112,41 @@ var exceptions = []exception{
 			return c.Fault == "kill-late" && strings.Contains(c.Point, "-lease.")
 		},
 	},
+	{
+		name:   "a restart comes between a class's recreation and the driver's refusal",
+		manual: "docs/topology-and-capacity.md#storage-capacity",
+		rules:  []rule{capacityOfOldClass},
+		matches: func(w *world, _ testCase, _ *pv) bool {
+			isSuccessor := func(p *process) bool { return !p.firstPoll.Before(w.classReplaced) }
+			hadTime := func(p *process) bool {
+				return !isSuccessor(p) && len(p.refusals) > 0 && p.refusals[len(p.refusals)-1].Sub(p.refusals[0]) > pause
+			}
+			// In a node deployment, the other node's sidecar says nothing about this object.
+			wasTooLate := w.story.onNodes || !slices.ContainsFunc(w.processes, hadTime)
+			return wasTooLate && slices.ContainsFunc(w.processes, isSuccessor)
+		},
+	},
+	{
+		name:   "a copy begins while its source's finalizer is being removed, or an old cache hides it",
+		manual: "docs/volumes.md#clones-and-restores",
+		rules:  []rule{sourceReleased},
+		matches: func(w *world, _ testCase, _ *pv) bool {
+			job := w.copyWithoutSource()
+			removal := w.finalizerRemovals[job.source]
+			return removal.known < w.createdAt[job.claim] && w.createdAt[job.claim] < removal.done
+		},
+	},
+}
+
+// rarePairs are always played, because the sample of pairs could miss the few cases of their exception.
+var rarePairs = []testCase{{"reapply-handle", "after-CreateVolume.2", "stale-restart", "delete-pvc"}}
+
+// isFirstPVHeld reports whether a user has made sure that the volume of the first PV is no longer to be deleted.
+func (w *world) isFirstPVHeld() bool {
+	return slices.ContainsFunc(pvs.all(w), func(v *pv) bool {
+		isFirstOrStatic := v.Name == w.mainPV || w.handBound[v.Name]
+		return isFirstOrStatic && len(w.protectionsBy(v, knowledge{})) > 0 // It doesn't matter who knew about them.
+	})
 }
 
 func (w *world) exceptionFor(r rule, v *pv) string {

@@ -16,10 +16,33 @@ const (
 
 type fault struct {
 	// side is the prefix of the points at which the fault makes sense.
-	side     string
+	side string
+	// watch is set if the fault makes sense only in the families that depend on that watch.
+	watch    string
 	delivery delivery
 	// strike gets the sender of the request, or the sidecar at a point between two steps.
 	strike func(*process)
+	// effect must show in at least one case of the full sweep, or the fault tests nothing.
+	effect effect
+}
+
+// effect is something that a sidecar has really met because of a fault.
+type effect int
+
+const (
+	requestFailed effect = iota + 1
+	otherProcessWorked
+	oldListServed
+	changeWithheld
+	watchExpired
+	bindingDelayed
+)
+
+// noteEffect is called wherever an effect arises, whatever the fault of the case is.
+func (w *world) noteEffect(e effect) {
+	if w.result.Reached && e == w.fault.effect {
+		w.result.FaultMattered = true
+	}
 }
 
 const (
@@ -30,21 +53,26 @@ const (
 
 var faults = map[string]fault{
 	none:                 {},
-	"kill":               {strike: (*process).restart},
-	"sigterm":            {strike: (*process).terminate},
-	"failover":           {strike: failOver},
-	"stale-restart":      {strike: restartStale},
-	"fail":               {side: "before-", delivery: failed},
-	"lose-response":      {side: "after-", delivery: responseLost},
-	"late":               {side: "before-", delivery: doneLate},
-	"kill-late":          {side: "before-", delivery: doneLate, strike: (*process).restart},
-	"freeze-pvs":         {strike: pvs.freeze},
-	"freeze-pvcs":        {strike: pvcs.freeze},
-	"freeze-classes":     {strike: classes.freeze},
-	"freeze-attachments": {strike: attachments.freeze},
-	"relist":             {strike: relist},
-	"binder-lags":        {strike: func(p *process) { p.w.binderResumes = time.Now().Add(lag) }},
+	"kill":               {strike: (*process).restart, effect: otherProcessWorked},
+	"sigterm":            {strike: (*process).terminate, effect: otherProcessWorked},
+	"failover":           {strike: failOver, effect: otherProcessWorked},
+	"stale-restart":      {strike: restartStale, effect: oldListServed},
+	"fail":               {side: "before-", delivery: failed, effect: requestFailed},
+	"lose-response":      {side: "after-", delivery: responseLost, effect: requestFailed},
+	"late":               {side: "before-", delivery: doneLate, effect: requestFailed},
+	"kill-late":          {side: "before-", delivery: doneLate, strike: (*process).restart, effect: otherProcessWorked},
+	"freeze-pvs":         pvs.freeze(),
+	"freeze-pvcs":        pvcs.freeze(),
+	"freeze-classes":     classes.freeze(),
+	"freeze-attachments": attachments.freeze(),
+	"freeze-capacities":  capacities.freeze(),
+	"freeze-nodes":       nodes.freeze(),
+	"freeze-csinodes":    csiNodes.freeze(),
+	"relist":             {strike: relist, effect: watchExpired},
+	"binder-lags":        {watch: string(pvcs), strike: delayBinder, effect: bindingDelayed},
 }
+
+func delayBinder(p *process) { p.w.binderResumes = time.Now().Add(lag) }
 
 // sidecar returns the process itself, unless it is a command.
 func (p *process) sidecar() *process {
@@ -64,12 +92,18 @@ func failOver(p *process) {
 }
 
 // freeze stops a watch for the rest of the story.
-func (k kind[T]) freeze(p *process) { p.sidecar().frozen[string(k)] = p.w.repaired }
+func (k kind[T]) freeze() fault {
+	return fault{
+		watch:  string(k),
+		strike: func(p *process) { p.sidecar().stall(string(k), p.w.repaired) },
+		effect: changeWithheld,
+	}
+}
 
 func (p *process) delayWatches() {
 	thawed := make(chan struct{})
 	for resource := range shortNames {
-		p.frozen[resource] = thawed
+		p.stall(resource, thawed)
 	}
 	p.w.after(lag, func() { close(thawed) })
 }
@@ -78,8 +112,8 @@ func (p *process) delayWatches() {
 func relist(p *process) {
 	p = p.sidecar()
 	p.delayWatches()
-	for resource := range shortNames {
-		p.expired[resource] = true
+	for _, s := range p.stalls {
+		s.expired = true
 	}
 }
 
@@ -89,5 +123,6 @@ func restartStale(p *process) {
 	p.sidecar().restartAnd(func(next *process) {
 		next.cachedVersion = version
 		next.delayWatches()
+		p.w.after(lag, func() { next.cachedVersion = 0 })
 	})
 }

@@ -25,10 +25,22 @@ func (w *world) runKubernetes() {
 		}
 		w.mu.Lock()
 		w.sleep(time.Millisecond)
-		w.sleep(time.Until(w.binderResumes))
-		_ = slices.ContainsFunc(pvs.all(w), w.syncPV) || slices.ContainsFunc(pvcs.all(w), w.syncPVC)
+		lagging := time.Until(w.binderResumes)
+		w.sleep(lagging)
+		wrote := slices.ContainsFunc(pvs.all(w), w.syncPV) ||
+			slices.ContainsFunc(pvcs.all(w), w.syncPVC) ||
+			slices.ContainsFunc(capacities.all(w), w.collectGarbage)
+		if wrote && lagging > 0 {
+			w.noteEffect(bindingDelayed)
+		}
 		w.mu.Unlock()
 	}
+}
+
+// collectGarbage deletes an object whose owner is gone.
+func (w *world) collectGarbage(object *capacity) bool {
+	_, isOwnerGone := w.ownersDeleted[ownerOf(object)]
+	return isOwnerGone && capacities.remove(w, object.Name)
 }
 
 // protect adds a protection finalizer, or removes it from a deleted object that isn't in use.

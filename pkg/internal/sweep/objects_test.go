@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -16,21 +17,27 @@ import (
 )
 
 type (
-	pv  = corev1.PersistentVolume
-	pvc = corev1.PersistentVolumeClaim
+	pv       = corev1.PersistentVolume
+	pvc      = corev1.PersistentVolumeClaim
+	capacity = storagev1.CSIStorageCapacity
 )
 
 // kind is the name of the resource whose objects have the type T.
 type kind[T fakeapi.Object] string
 
 const (
-	pvs         kind[*pv]                         = "persistentvolumes"
-	pvcs        kind[*pvc]                        = "persistentvolumeclaims"
-	pods        kind[*corev1.Pod]                 = "pods"
-	events      kind[*corev1.Event]               = "events"
-	leases      kind[*coordinationv1.Lease]       = "leases"
-	classes     kind[*storagev1.StorageClass]     = "storageclasses"
-	attachments kind[*storagev1.VolumeAttachment] = "volumeattachments"
+	pvs         kind[*pv]                           = "persistentvolumes"
+	pvcs        kind[*pvc]                          = "persistentvolumeclaims"
+	pods        kind[*corev1.Pod]                   = "pods"
+	events      kind[*corev1.Event]                 = "events"
+	leases      kind[*coordinationv1.Lease]         = "leases"
+	classes     kind[*storagev1.StorageClass]       = "storageclasses"
+	attachments kind[*storagev1.VolumeAttachment]   = "volumeattachments"
+	capacities  kind[*capacity]                     = "csistoragecapacities"
+	nodes       kind[*corev1.Node]                  = "nodes"
+	csiNodes    kind[*storagev1.CSINode]            = "csinodes"
+	snapshots   kind[*snapv1.VolumeSnapshot]        = "volumesnapshots"
+	contents    kind[*snapv1.VolumeSnapshotContent] = "volumesnapshotcontents"
 )
 
 // all returns the stored objects themselves. Use edit to change one.
@@ -109,6 +116,10 @@ func describe(object fakeapi.Object) string {
 		return fmt.Sprintf("PV %s %s %s claim=%s/%s", common, o.Status.Phase, o.Spec.PersistentVolumeReclaimPolicy, ref.Name, ref.UID)
 	case *pvc:
 		return fmt.Sprintf("PVC %s %s volume=%s", common, o.Status.Phase, o.Spec.VolumeName)
+	case *snapv1.VolumeSnapshot:
+		return "snapshot " + common
+	case *capacity:
+		return fmt.Sprintf("capacity %s %v %s owner=%s", common, pairOf(o), o.Capacity, ownerOf(o))
 	case *corev1.Event:
 		return fmt.Sprintf("event %s %s on %s: %s", o.Type, o.Reason, o.InvolvedObject.Name, o.Message)
 	}

@@ -28,16 +28,21 @@ type process struct {
 	// silent is set if its requests are no points.
 	silent bool
 	dead   bool
-	cancel context.CancelCauseFunc
+	// isReplaced is set if another pod takes over, so that this one isn't restarted.
+	isReplaced bool
+	cancel     context.CancelCauseFunc
 
-	// frozen has the resources whose watch delivers nothing until the channel is closed.
-	frozen map[string]chan struct{}
-	// expired has the resources that must be listed again.
-	expired map[string]bool
+	// stalls has the watches that a fault has stopped, by resource.
+	stalls map[string]*stall
 	// cachedVersion, if set, is the version of the lists that may come from a cache.
 	cachedVersion int
 
-	sightings []sighting
+	// reads has the last get of each resource.
+	reads map[string]reading
+	// firstPoll is when it first called GetCapacity.
+	firstPoll time.Time
+	// refusals has the times at which the driver has refused a misspelled class.
+	refusals []time.Time
 	// answered has the version of the API server when CreateVolume last returned for each name.
 	answered map[string]int
 }
@@ -58,8 +63,8 @@ func (w *world) newProcess(pod string, socket *bufconn.Listener) (context.Contex
 		pod:      pod,
 		number:   len(w.processes),
 		cancel:   cancel,
-		frozen:   map[string]chan struct{}{},
-		expired:  map[string]bool{},
+		stalls:   map[string]*stall{},
+		reads:    map[string]reading{},
 		answered: map[string]int{},
 	}
 	w.processes = append(w.processes, p)
@@ -118,6 +123,9 @@ func (w *world) sidecarOptions(pod string) *app.Options {
 	if w.story.onNodes {
 		args = "--node-deployment --node-deployment-base-delay=1s"
 	}
+	if w.story.family.publishesCapacity {
+		args += fmt.Sprintf(" --enable-capacity --capacity-poll-interval=%s --topology-optional=%t", pollInterval, w.story.topologyOptional)
+	}
 	flags := pflag.NewFlagSet(pod, pflag.PanicOnError)
 	o.AddFlags(flags)
 	_ = flags.Parse(strings.Fields(args + " --extra-create-metadata --worker-threads=4 --leader-election-namespace=" + namespace))
@@ -136,7 +144,7 @@ func (p *process) restart() { p.restartAnd(func(*process) {}) }
 
 // restartAnd kills the process, and prepares its successor. Nobody restarts a command.
 func (p *process) restartAnd(prepare func(*process)) {
-	if !p.dead && p.pod != pluginPod {
+	if !p.dead && p.pod != pluginPod && !p.isReplaced {
 		p.w.after(time.Second, func() { prepare(p.w.startSidecar(p.pod)) })
 	}
 	p.kill()

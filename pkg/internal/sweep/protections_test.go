@@ -18,8 +18,12 @@ type expectations struct {
 	// delay is what the class last said, and delayChanged the version at which a user changed it.
 	delay        time.Duration
 	delayChanged int
-	// retainedSince and boundSince have the version at which each PV got that state.
-	retainedSince, boundSince map[string]int
+	// These have the version at which each PV got Retain, was bound, and was offered to another PVC.
+	retainedSince, boundSince, offeredSince map[string]int
+	// createdAt has the version at which each PV and PVC was created.
+	createdAt map[types.UID]int
+	// earlierPV has the PV that each recreated PVC should get back.
+	earlierPV map[types.UID]string
 	// lastPV has the PV of each place that was written or removed last.
 	lastPV map[string]*pv
 	// handBound has the PVs whose claimRef a user has written.
@@ -43,6 +47,9 @@ func newExpectations(s story) expectations {
 		delay:         s.delay,
 		retainedSince: map[string]int{},
 		boundSince:    map[string]int{},
+		offeredSince:  map[string]int{},
+		createdAt:     map[types.UID]int{},
+		earlierPV:     map[types.UID]string{},
 		lastPV:        map[string]*pv{},
 		handBound:     map[string]bool{},
 		emptied:       map[string]bool{},
@@ -68,12 +75,31 @@ func (w *world) notePV(v *pv, removed bool) {
 	}
 	follow(w.retainedSince, isRetained(v))
 	follow(w.boundSince, !removed && v.Status.Phase == corev1.VolumeBound)
+	isOffered := v.Spec.ClaimRef == nil || v.Spec.ClaimRef.UID == ""
+	follow(w.offeredSince, !removed && isOffered)
 	w.lastPV[placeOf(v)] = v
+	w.createdAt[v.UID] = cmp.Or(w.createdAt[v.UID], versionOf(v))
 }
 
 func (w *world) notePVC(c *pvc, removed bool) {
+	if w.createdAt[c.UID] == 0 {
+		w.createdAt[c.UID] = versionOf(c)
+		w.noteRecreation(c)
+	}
 	if removed || !isWaiting(c) {
 		w.leftAt[c.UID] = cmp.Or(w.leftAt[c.UID], w.api.Version())
+	}
+}
+
+// noteRecreation notes whether a new PVC is in time to get the first PV back.
+func (w *world) noteRecreation(c *pvc) {
+	v := pvs.get(w, w.mainPV)
+	if !w.story.rebinds || c.Name != mainPVC || v == nil {
+		return
+	}
+	awaitsRelease := v.Status.Phase == corev1.VolumeBound
+	if awaitsRelease || delayLeft(v, w.story.delay) > 0 {
+		w.earlierPV[c.UID] = v.Name
 	}
 }
 
@@ -85,9 +111,9 @@ func (w *world) noteSave(p *process, r *fakeapi.Request) {
 	object, err := r.Object()
 	utilruntime.Must(err)
 	v := object.(*pv)
-	if stored := w.storage[placeOf(v)]; stored != nil && v.Spec.ClaimRef != nil {
+	if stored := w.storage[placeOf(v)]; stored != nil && v.Spec.ClaimRef != nil && w.rejectsPVs == nil {
 		left := w.leftAt[v.Spec.ClaimRef.UID]
-		stored.unavoidablyReleased = left == 0 || left > max(p.answered[v.Name], p.knowledge()[string(pvcs)])
+		stored.savedForWaitingPVC = left == 0 || left > max(p.answered[v.Name], p.reads[string(pvcs)].version, p.watched(string(pvcs)))
 	}
 }
 
@@ -141,28 +167,61 @@ func (w *world) protections(place string, known knowledge) (all []protection) {
 	}
 
 	last := w.lastPV[place]
+	if w.story.retains {
+		all = append(all, protection{erasedRetained, last, false})
+	}
+	if w.isBeingCopied(place) {
+		all = append(all, protection{erasedSource, last, false})
+	}
 	if w.rescued == place {
 		all = append(all, protection{erasedRescued, last, false})
 	}
 	if slices.Contains(stored.files, olderFile) && !stored.wasBound {
-		all = append(all, protection{erasedOlder, last, stored.unavoidablyReleased})
+		all = append(all, protection{erasedOlder, last, stored.savedForWaitingPVC && !w.erasing[place].isCleanup})
 	}
 	return all
 }
 
 func (w *world) protectionsBy(v *pv, known knowledge) (all []protection) {
 	if isRetained(v) {
-		all = append(all, protection{erasedRetained, v, w.retainedSince[v.Name] > known[string(pvs)]})
+		all = append(all, protection{erasedRetained, v, w.retainedSince[v.Name] > known.pv})
 	}
 
 	// The sidecar needs no read to know about a binding that it has brought about itself.
 	if claim := w.claimOf(v); claim != nil && claim.Spec.VolumeName == v.Name && claim.Status.Phase == corev1.ClaimBound {
-		all = append(all, protection{erasedBound, v, w.handBound[v.Name] && w.boundSince[v.Name] > known[string(pvs)]})
+		all = append(all, protection{erasedBound, v, w.handBound[v.Name] && w.boundSince[v.Name] > known.pv})
 	}
 
 	if delayLeft(v, w.delay) > 0 {
 		onlyByChange := delayLeft(v, w.story.delay) <= 0
-		all = append(all, protection{erasedDelayed, v, onlyByChange && w.delayChanged > known[string(classes)]})
+		all = append(all, protection{erasedDelayed, v, onlyByChange && w.delayChanged > known.class})
+	}
+	if since := w.offeredSince[v.Name]; since > 0 {
+		all = append(all, protection{erasedOffered, v, since > known.pv})
+	}
+	return append(all, w.referencesTo(v, known)...)
+}
+
+// referencesTo returns the protections by attachments, and by PVCs that wait for the PV by its name.
+func (w *world) referencesTo(v *pv, known knowledge) (all []protection) {
+	if pvs.get(w, v.Name) == nil {
+		return nil
+	}
+	for _, a := range attachments.all(w) {
+		if *a.Spec.Source.PersistentVolumeName == v.Name {
+			all = append(all, protection{erasedAttached, v, versionOf(a) > known.attachments})
+		}
+	}
+
+	for _, c := range pvcs.all(w) {
+		if c.Spec.VolumeName != v.Name || w.claimOf(v) == c {
+			continue
+		}
+		version := known.otherPVCs
+		if v.Spec.ClaimRef != nil && v.Spec.ClaimRef.Name == c.Name {
+			version = min(known.ownPVC, known.pv) // Only the PV says which PVC to read.
+		}
+		all = append(all, protection{erasedNamed, v, w.createdAt[c.UID] > version})
 	}
 	return all
 }

@@ -10,7 +10,9 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
@@ -20,23 +22,42 @@ var (
 	errDead     = status.Error(codes.Unavailable, "the process is dead")
 	errFailed   = status.Error(codes.Internal, "the request has failed")
 	errNoAnswer = status.Error(codes.DeadlineExceeded, "no response has arrived")
+	errRunning  = status.Error(codes.Aborted, "an earlier call is still running")
+	errNoSource = status.Error(codes.NotFound, "the source doesn't exist")
+	errTypo     = status.Error(codes.InvalidArgument, "a parameter is unknown")
+
+	errWebhook = apierrors.NewForbidden(corev1.Resource(string(pvs)), "", errors.New("an admission webhook denied the request"))
+	errPolicy  = apierrors.NewInvalid(schema.GroupKind{Kind: "PersistentVolume"}, "", nil)
 )
 
+// shortNames has the resources that the sidecar watches, with their names in points.
 var shortNames = map[string]string{
 	string(pvs):         "pv",
 	string(pvcs):        "pvc",
 	string(classes):     "class",
 	string(attachments): "attachment",
+	string(capacities):  "capacity",
+	string(nodes):       "node",
+	string(csiNodes):    "csinode",
 }
 
 // exchange does the work of a request or a call between its two points, as far as the fault lets it.
-func (p *process) exchange(name, subject string, work func()) error {
+func (p *process) exchange(name, subject string, work func()) (err error) {
 	if p.dead {
 		return errDead
 	}
 	w := p.w
+	defer func() {
+		if err != nil {
+			w.noteEffect(requestFailed)
+		}
+	}()
 	point := w.number(p, name)
 	w.logf("%s sends %s %s", p.pod, cmp.Or(point, name), subject)
+	w.sent[name]++
+	if p != w.struck && p.pod != pluginPod {
+		w.noteEffect(otherProcessWorked)
+	}
 
 	outcome := w.reach("before-", point, p)
 	switch {
@@ -67,6 +88,10 @@ func (p *process) RoundTrip(raw *http.Request) (*http.Response, error) {
 	if p.dead {
 		return nil, errDead
 	}
+	// A streaming list is always up to date, so only an API server without them can serve an old state.
+	if p.cachedVersion != 0 && r.IsStreamingList() {
+		return r.Refuse(apierrors.NewBadRequest("streaming lists are turned off")), nil
+	}
 	if isRoutine(r) {
 		return w.api.Serve(raw.Context(), r, p), nil
 	}
@@ -76,9 +101,7 @@ func (p *process) RoundTrip(raw *http.Request) (*http.Response, error) {
 	if p.pod == pluginPod {
 		name = pluginPod + "-" + name
 	}
-	if name == "create-pv" {
-		w.noteSave(p, r)
-	}
+	w.noteRequest(p, name, r)
 
 	var response *http.Response
 	err = p.exchange(name, r.Name, func() { response = p.serve(raw.Context(), r) })
@@ -93,6 +116,16 @@ func (p *process) RoundTrip(raw *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
+// noteRequest shows the judges a request at the moment when it is sent.
+func (w *world) noteRequest(p *process, name string, r *fakeapi.Request) {
+	switch name {
+	case "create-pv":
+		w.noteSave(p, r)
+	case "update-pvc", "update-volumesnapshot":
+		w.noteSourceUpdate(p, r)
+	}
+}
+
 // isRoutine reports whether a request is no point, because it has nothing to do with the story.
 func isRoutine(r *fakeapi.Request) bool {
 	isReview := strings.HasSuffix(r.Resource.Resource, "reviews")
@@ -103,62 +136,14 @@ var leaderLease = election.LeaseName(driverName)
 
 func (p *process) serve(ctx context.Context, r *fakeapi.Request) *http.Response {
 	resource := r.Resource.Resource
-	if p.w.rejectsPVs && r.Verb == "create" && resource == string(pvs) {
-		return r.Refuse(apierrors.NewForbidden(r.Resource.GroupResource(), "", errors.New("an admission webhook denied the request")))
+	if p.w.rejectsPVs != nil && r.Verb == "create" && resource == string(pvs) {
+		return r.Refuse(p.w.rejectsPVs)
 	}
 	if r.Verb == "get" {
-		p.sightings = append(p.sightings, sighting{resource: resource, version: p.w.api.Version()})
+		p.reads[resource] = reading{version: p.w.api.Version(), at: time.Now()}
 	}
 	if p.pod == pluginPod && r.Verb == "patch" {
 		p.w.handBound[r.Name] = true
 	}
 	return p.w.api.Serve(ctx, r, p)
-}
-
-// Cached needs no lock, because the version is set before the process sends anything.
-func (p *process) Cached(current int) int { return cmp.Or(p.cachedVersion, current) }
-
-func (p *process) Await(ctx context.Context, resource string) error {
-	p.w.mu.Lock()
-	defer p.w.mu.Unlock()
-	if thawed := p.frozen[resource]; thawed != nil {
-		p.w.unlocked(func() {
-			select {
-			case <-thawed:
-			case <-ctx.Done():
-			}
-		})
-	}
-	if p.expired[resource] {
-		delete(p.expired, resource)
-		return errors.New("too old resource version")
-	}
-	return ctx.Err()
-}
-
-func (p *process) Shown(resource string, version int) {
-	p.w.mu.Lock()
-	defer p.w.mu.Unlock()
-	p.sightings = append(p.sightings, sighting{resource: resource, version: version, delivered: time.Now()})
-}
-
-// sighting says that a read or a watch could have told a process about a resource at some version.
-type sighting struct {
-	resource  string
-	version   int
-	delivered time.Time // It is zero for a read.
-}
-
-// knowledge has, for each resource, the latest version that a process has read or been shown.
-type knowledge map[string]int
-
-// knowledge leaves out what a watch delivers at this very instant, which may not be in the cache yet.
-func (p *process) knowledge() knowledge {
-	known := knowledge{}
-	for _, s := range p.sightings {
-		if s.delivered.Before(time.Now()) {
-			known[s.resource] = max(known[s.resource], s.version)
-		}
-	}
-	return known
 }

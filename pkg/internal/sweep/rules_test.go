@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -21,13 +22,24 @@ const (
 	erasedDelayed  rule = "erased during a delay"
 	erasedRescued  rule = "erased despite undelete"
 	erasedOlder    rule = "erased older files"
+	erasedAttached rule = "erased while attached"
+	erasedNamed    rule = "erased while a PVC names it"
+	erasedOffered  rule = "erased although its claimRef was changed"
+	erasedSource   rule = "erased while it is copied"
+	// A PVC that is recreated in time gets its files, or a Warning that says why not.
+	notRebound rule = "got an empty volume without a Warning"
 	// No PVC is bound to a volume that is gone or is being deleted.
 	boundToNothing rule = "bound to a deleted volume"
+	// A PVC gets what it has asked for: an empty volume, a finished copy, or its own earlier files.
+	wrongContent rule = "bound to a volume with the wrong content"
 	// Every volume that is left has a PV or a report.
 	leaked rule = "leaked without a report"
-	// Every PVC gets a volume or a Warning, and every operation and deletion ends.
+	// Every PVC that can be served is Bound, any other has a Warning, and every operation and deletion ends.
+	unserved   rule = "never served"
 	unfinished rule = "never finished"
 	recordLeft rule = "left the record of an operation"
+	// A sidecar without work sends only its polls.
+	restless rule = "never came to rest"
 
 	crashed rule = "hung or crashed"
 )
@@ -73,6 +85,7 @@ func (w *world) useVolume(v *pv, c *pvc) {
 	place := placeOf(v)
 	stored := w.storage[place]
 	if stored != nil {
+		w.checkContent(v, c, stored)
 		stored.wasBound = true
 		stored.files = append(stored.files, c.Name+"-"+string(c.UID))
 	}
@@ -83,6 +96,27 @@ func (w *world) useVolume(v *pv, c *pvc) {
 		w.loseUnavoidably(boundToNothing)
 	default:
 		w.violate(boundToNothing, v, "PVC "+c.Name+" got "+place)
+	}
+}
+
+func (w *world) checkContent(v *pv, c *pvc, stored *volume) {
+	sharesStorage := w.story.parameters != nil
+	if sharesStorage || w.handBound[v.Name] {
+		return
+	}
+
+	own := c.Name + "-"
+	if !w.story.rebinds {
+		own += string(c.UID)
+	}
+	isImported := w.handBound["static-importer"]
+	if !isImported && slices.ContainsFunc(stored.files, func(file string) bool { return !strings.HasPrefix(file, own) }) {
+		w.violate(wrongContent, v, fmt.Sprintf("PVC %s got the files %v", c.Name, stored.files))
+	}
+
+	isCopied := slices.ContainsFunc(w.copies, func(job *copyJob) bool { return job.claim == c.UID && !job.isRunning })
+	if c.Spec.DataSource != nil && !isCopied {
+		w.violate(wrongContent, v, "PVC "+c.Name+" got no finished copy")
 	}
 }
 
@@ -107,9 +141,8 @@ func (w *world) leaks() (places []string) {
 }
 
 // expectToEnd waits until pending finds no more object.
-func (w *world) expectToEnd(pending func() fakeapi.Object) {
+func (w *world) expectToEnd(broken rule, pending func() fakeapi.Object) {
 	if !w.await(func() bool { return pending() == nil }) {
-		broken := unfinished
 		if _, isRecord := pending().(*coordinationv1.Lease); isRecord {
 			broken = recordLeft
 		}
@@ -117,14 +150,68 @@ func (w *world) expectToEnd(pending func() fakeapi.Object) {
 	}
 }
 
-func (w *world) unansweredClaim() fakeapi.Object {
+func (w *world) unservedClaim() fakeapi.Object {
 	for _, c := range pvcs.all(w) {
-		warns := func(e *corev1.Event) bool { return e.InvolvedObject.UID == c.UID && e.Type == corev1.EventTypeWarning }
-		if isWaiting(c) && events.find(w, warns) == nil {
+		if !isWaiting(c) || classes.get(w, className) == nil { // Kubernetes itself reports a missing class.
+			continue
+		}
+		if w.canBeServed(c) || !w.hasWarning(c, "") {
 			return c
 		}
 	}
 	return nil
+}
+
+// canBeServed reports whether a PVC can get a volume without a user's help.
+func (w *world) canBeServed(c *pvc) bool {
+	if c.Spec.DataSource != nil {
+		return w.canBeCopied(c)
+	}
+
+	// If a class rebinds, the user has to choose among several earlier volumes.
+	earlier := slices.DeleteFunc(pvs.all(w), func(v *pv) bool { return v.Spec.ClaimRef == nil || v.Spec.ClaimRef.Name != c.Name })
+	return !w.story.rebinds || len(earlier) < 2
+}
+
+// hasWarning reports whether an object has a Warning that contains the text.
+func (w *world) hasWarning(object fakeapi.Object, text string) bool {
+	return slices.ContainsFunc(events.all(w), func(e *corev1.Event) bool {
+		return e.InvolvedObject.UID == object.GetUID() && e.Type == corev1.EventTypeWarning && strings.Contains(e.Message, text)
+	})
+}
+
+func (w *world) checkRebinding() {
+	for _, c := range pvcs.all(w) {
+		earlier := w.earlierPV[c.UID]
+		gotAnother := earlier != "" && !isWaiting(c) && c.Spec.VolumeName != earlier
+		userIntervened := w.deletedPV || w.delay == 0 || w.handBound[earlier] || w.handBound[c.Spec.VolumeName]
+		if gotAnother && !userIntervened && !w.hasWarning(c, earlier) {
+			w.violate(notRebound, nil, describe(c))
+		}
+	}
+}
+
+// expectRest waits, and allows the sidecars only their polls meanwhile. calls limits GetCapacity.
+func (w *world) expectRest(d time.Duration, calls int) {
+	w.logf("=== The sidecar should be at rest")
+	clear(w.sent)
+	spareLeases := len(leases.all(w))
+	w.sleep(d)
+
+	for name, count := range w.sent {
+		allowed := 0
+		switch {
+		case name == "GetCapacity":
+			allowed = calls
+		case name == "delete-lease": // The Lease of a finished operation is kept for reuse for a while.
+			allowed = spareLeases
+		case strings.HasPrefix(name, "list-"): // Two sidecars check their caches, and look for abandoned finalizers.
+			allowed = 2 * (1 + int(d/time.Minute))
+		}
+		if count > allowed {
+			w.violate(restless, nil, fmt.Sprintf("%d times %s in %s", count, name, d))
+		}
+	}
 }
 
 func (w *world) unfinishedWork() fakeapi.Object {

@@ -7,14 +7,18 @@ import (
 )
 
 type story struct {
-	// parameters, delay and rebinds describe the class.
+	family *family
+	// parameters, delay, rebinds and retains describe the class.
 	parameters map[string]string
 	delay      time.Duration
 	rebinds    bool
+	retains    bool
 	// older is the place of a volume that has files before the story.
 	older string
 	// onNodes runs two instances of a node deployment.
 	onNodes bool
+	// topologyOptional sets the flag of that name.
+	topologyOptional bool
 	// given leads to the start of the story, and has no points.
 	given []step
 	steps []step
@@ -30,6 +34,7 @@ var (
 	oneHandle      = map[string]string{"diskName": "shared"}
 	onePath        = map[string]string{"path": "/buckets/shared"}
 	handleOfPVC    = map[string]string{"usePvcName": "true"}
+	accessPoint    = map[string]string{"reuseAccessPoint": "true"}
 )
 
 var (
@@ -47,13 +52,17 @@ var (
 	slowCreation    = always(func(w *world) { w.createTime = 5 * time.Second })
 	slowDeletion    = always(func(w *world) { w.deleteTime = 5 * time.Second })
 	hangingCreation = always(func(w *world) { w.createTime = 12 * time.Second })
+	hangingDeletion = always(func(w *world) { w.deleteTime = 15 * time.Second })
+	quickDeletion   = always(func(w *world) { w.deleteTime = healthy.deleteTime })
+	abortRepeats    = always(func(w *world) { w.abortsRepeats = true })
 	refuseDeletion  = always(func(w *world) { w.refusesDeletion = true })
-	rejectPVs       = always(func(w *world) { w.rejectsPVs = true })
+	rejectPVs       = always(func(w *world) { w.rejectsPVs = errWebhook })
+	invalidatePVs   = always(func(w *world) { w.rejectsPVs = errPolicy })
 	shrinkVolumes   = always(func(w *world) { w.tooSmall = true })
 	heal            = always(func(w *world) { w.troubles = healthy })
 )
 
-var stories = map[string]story{
+var volumeStories = map[string]story{
 	"create": {
 		steps: []step{create},
 	},
@@ -76,6 +85,23 @@ var stories = map[string]story{
 	"attached": {
 		given: []step{create, attach},
 		steps: []step{remove, attachments.removeAll},
+	},
+	"reserved-by-hand": {
+		given: []step{create, attach, remove},
+		steps: []step{setClaimRef(claimRef("heir", "")), attachments.removeAll},
+	},
+	"saved-pvc-returns": {
+		given: []step{create, attach, remove},
+		steps: []step{askForPV(mainPVC), attachments.removeAll},
+	},
+	"other-driver": {
+		given: []step{create},
+		steps: []step{releaseForeignPV},
+	},
+	"retaining-class": {
+		retains: true,
+		given:   []step{create},
+		steps:   []step{remove},
 	},
 	"retain-to-delete": {
 		given: []step{create, retain, remove},
@@ -119,6 +145,16 @@ var stories = map[string]story{
 		given:      []step{create, slowDeletion},
 		steps:      []step{remove, create},
 	},
+	"reapply-during-hang": {
+		parameters: directoryOfPVC,
+		given:      []step{create, hangingDeletion, abortRepeats},
+		steps:      []step{remove, both(quickDeletion, create), wait(lag)},
+	},
+	"handle-during-deletion": {
+		parameters: oneHandle,
+		given:      []step{create, slowCreation},
+		steps:      []step{createTwin, remove},
+	},
 	"delay": {
 		delay: delay,
 		given: []step{create},
@@ -129,6 +165,12 @@ var stories = map[string]story{
 		delay:      delay,
 		given:      []step{create, createTwin},
 		steps:      []step{remove, removeTwin, wait(delay)},
+	},
+	"delay-mounted-by-hand": {
+		parameters: directoryOfPVC,
+		delay:      delay,
+		given:      []step{create, remove},
+		steps:      []step{mountByHand, wait(delay)},
 	},
 	"rebind": {
 		delay:   delay,
@@ -144,10 +186,10 @@ var stories = map[string]story{
 	},
 	"clone": {
 		given: []step{create, slowCreation},
-		steps: []step{clonePVC, remove},
+		steps: []step{clonePVC(mainPVC, "clone"), remove},
 	},
 	"restore": {
-		steps: []step{restoreSnapshot, remove},
+		steps: []step{both(createSnapshot, restoreSnapshot(mainPVC)), remove},
 	},
 	"orphan": {
 		given: []step{hangingCreation},
@@ -202,6 +244,18 @@ var stories = map[string]story{
 		older:      mainPVC,
 		given:      []step{shrinkVolumes},
 		steps:      []step{create, remove},
+	},
+	"older-invalid-pv": {
+		parameters: onePath,
+		older:      "/buckets/shared",
+		given:      []step{invalidatePVs, create, wait(lag)},
+		steps:      []step{remove},
+	},
+	"older-access-point": {
+		parameters: accessPoint,
+		older:      accessPointOf(mainPVC),
+		given:      []step{rejectPVs, create, wait(lag)},
+		steps:      []step{remove},
 	},
 	"nodes": {
 		onNodes: true,

@@ -15,7 +15,9 @@ type result struct {
 	// Points is set only for an undisturbed story.
 	Points                        []string
 	Reached, Applied, Unavoidable bool
-	Violations                    []violation
+	// FaultMattered is set if the fault has had its effect.
+	FaultMattered bool
+	Violations    []violation
 }
 
 type summary struct {
@@ -23,10 +25,17 @@ type summary struct {
 	// excepted counts cases by exception, and failures lists them by rule and story.
 	excepted map[string]int
 	failures map[string][]string
+	// byFamily counts the cases that were played, and mattered those in which each fault had its effect.
+	byFamily, mattered map[string]int
 }
 
 func newSummary() *summary {
-	return &summary{excepted: map[string]int{}, failures: map[string][]string{}}
+	return &summary{
+		excepted: map[string]int{},
+		failures: map[string][]string{},
+		byFamily: map[string]int{},
+		mattered: map[string]int{},
+	}
 }
 
 // play adds the results of the cases, and returns them.
@@ -47,10 +56,14 @@ func (s *summary) add(r result) {
 	switch {
 	case r.Applied || r.Case.Point == none:
 		s.played++
+		s.byFamily[stories[r.Case.Story].family.name]++
 	case r.Reached:
 		s.inapplicable++
 	default:
 		s.unreached++
+	}
+	if r.FaultMattered {
+		s.mattered[r.Case.Fault]++
 	}
 	if r.Unavoidable {
 		s.unavoidable++
@@ -72,10 +85,29 @@ func (s *summary) add(r result) {
 func (s *summary) logCounts(t *testing.T) {
 	t.Helper()
 	t.Logf("%d stories, %d points, %d cases played, %d failed", len(stories), s.points, s.played, s.failed)
+	for _, f := range families {
+		t.Logf("Family %s: %d stories, %d cases", f.name, len(f.stories), s.byFamily[f.name])
+	}
 	t.Logf("Not played: %d whose point wasn't reached, %d whose action didn't apply", s.unreached, s.inapplicable)
+	t.Logf("Cases in which each fault had an effect: %v", s.mattered)
 	t.Logf("Unavoidable losses: %d", s.unavoidable)
 	for _, e := range exceptions {
 		t.Logf("Exception in %d cases: %s (%s)", s.excepted[e.name], e.name, e.manual)
+	}
+}
+
+// expectNothingIdle is for the full sweep, in which every exception and every fault must play a part.
+func (s *summary) expectNothingIdle(t *testing.T) {
+	t.Helper()
+	for _, e := range exceptions {
+		if s.excepted[e.name] == 0 {
+			t.Errorf("No case needs the exception %q", e.name)
+		}
+	}
+	for name := range faults {
+		if name != none && s.mattered[name] == 0 {
+			t.Errorf("The fault %q has changed nothing in any case", name)
+		}
 	}
 }
 

@@ -43,13 +43,45 @@ func TestKnownWindows(t *testing.T) {
 		"AvailablePVReported": "retain-to-delete-and-remove/step.1/none/clear-claimref",
 		"RecreationReported":  "reapply-handle/after-DeleteVolume.1/binder-lags/recreate-pvc",
 		"VanishedPVReported":  "retain-to-delete-and-remove/step.1/none/none",
+
+		"PVIsRead":            "attached/step.2/freeze-pvs/retain",
+		"ClassIsRead":         "delete/step.1/freeze-classes/lengthen-delay",
+		"NewProcessCatchesUp": "attached/before-get-pv.1/stale-restart/import",
+		"AttachmentHolds":     "attached/step.1/none/none",
+		"NamingPVCHolds":      "delete/step.1/none/ask-by-name",
+		"ClaimRefHolds":       "reserved-by-hand/step.1/binder-lags/none",
+		"OwnPVCIsRead":        "saved-pvc-returns/step.1/freeze-pvcs/none",
+		"NFSVolumeHolds":      "delay-mounted-by-hand/step.1/none/none",
+		"HungDeletionHolds":   "reapply-during-hang/step.1/none/none",
+		"Rebinds":             "rebind/step.1/none/none",
+		"FailedCallIsRetried": "create/before-CreateVolume.1/fail/none",
+		"OlderPVRejected":     "older-invalid-pv/step.1/none/none",
+		"AccessPointKept":     "older-access-point/step.1/none/none",
+
+		"KeylessLeftOut":         "capacity-keyless/step.1/none/none",
+		"KeylessIfOptional":      "capacity-keyless-optional/step.1/none/none",
+		"RefusedClass":           "capacity-class-typo/step.1/none/none",
+		"ReplacedClass":          "capacity-class-replaced/step.1/none/none",
+		"FailingDriver":          "capacity-driver-fails/step.1/none/none",
+		"ForegroundDeletion":     "capacity-relabel/step.2/none/delete-foreground",
+		"DeletionBeforeResponse": "capacity-class-comes/after-create-capacity.1/none/delete-object",
+		"ReplacedOwner":          "capacity-owner-replaced/step.1/none/none",
+		"DuplicateObject":        "capacity-relabel/step.2/none/duplicate-object",
+		"VolumeShows":            "capacity-nodes-volume/step.1/none/none",
+		"ZoneGoes":               "capacity-zones/step.1/none/none",
+		"PollFindsChange":        "capacity-space-changes/step.1/none/none",
+
+		"CloneHoldsSource":     "copy-clone/step.1/none/none",
+		"CloneHoldsVolume":     "copy-on-nodes/step.1/none/delete-all",
+		"RestoreHoldsSnapshot": "copy-two-restores/step.1/none/none",
+		"BegunCopyContinues":   "copy-timeout/step.1/none/none",
 	} {
 		t.Run(safeguard, func(t *testing.T) {
 			c, err := parseCase(name)
 			if err != nil {
 				t.Fatal(err)
 			}
-			want := result{Case: c, Reached: true, Applied: true}
+			want := result{Case: c, Reached: true, Applied: true, FaultMattered: c.Fault != none}
 			if diff := gocmp.Diff([]result{want}, playInChild(t.Context(), []testCase{c})); diff != "" {
 				t.Errorf("%s (-want +got):\n%s", name, diff)
 			}
@@ -72,10 +104,8 @@ func TestSweep(t *testing.T) {
 
 	s.logCounts(t)
 	s.expectNoFailures(t)
-	for _, e := range exceptions {
-		if *oneIn == 1 && *pattern == "" && s.excepted[e.name] == 0 {
-			t.Errorf("No case needs the exception %q", e.name)
-		}
+	if *oneIn == 1 && *pattern == "" {
+		s.expectNothingIdle(t)
 	}
 }
 
@@ -90,13 +120,13 @@ func defaultShare() uint64 {
 // playShare plays a fixed share of the single cases, and then pairs for the actions that applied.
 func (s *summary) playShare(ctx context.Context, cases []testCase, share uint64) {
 	cases = slices.DeleteFunc(cases, func(c testCase) bool { return c.rank()%share != 0 })
-	var pairs []testCase
+	pairs := slices.Clone(rarePairs)
 	for _, single := range s.play(ctx, "Singles", byRank(cases)) {
 		if single.Applied {
 			pairs = append(pairs, single.Case.pairs(single.Case.pairCount())...)
 		}
 	}
-	s.play(ctx, "Pairs", byRank(pairs))
+	s.play(ctx, "Pairs", slices.Compact(byRank(pairs)))
 }
 
 func matching(t *testing.T, singles []testCase) (cases []testCase) {

@@ -34,6 +34,8 @@ func always(do func(*world)) step {
 	}
 }
 
+func nothing(*world) bool { return true }
+
 func wait(d time.Duration) step { return always(func(w *world) { w.sleep(d) }) }
 
 func createClass(w *world) bool {
@@ -43,6 +45,12 @@ func createClass(w *world) bool {
 	}
 	if w.story.rebinds {
 		class.Annotation(wellknown.AnnRebind, "true")
+	}
+	if w.story.retains {
+		class.Policy(corev1.PersistentVolumeReclaimRetain)
+	}
+	if w.story.family.publishesCapacity {
+		class.WaitForFirstConsumer()
 	}
 	return w.create(class.Obj())
 }
@@ -86,19 +94,13 @@ func deletePVC(name string) step {
 	return func(w *world) bool { return pvcs.remove(w, name) && w.giveUpRescue() }
 }
 
-func recreatePVC(w *world) bool {
-	deleted := deletePVC(mainPVC)(w)
-	w.sleep(moment)
-	return createPVC(mainPVC)(w) || deleted
-}
-
-func clonePVC(w *world) bool { return w.submit(fixture.BareClaim("clone").FromClaim(mainPVC)) }
-
-func restoreSnapshot(w *world) bool {
-	snapshot := fixture.Snapshot("backup").UID("backup").Ready("content", "1Gi").Obj()
-	w.create(snapshot)
-	w.create(fixture.Content("content").Driver(driverName).For(snapshot).Handle("backup").Obj())
-	return w.submit(fixture.BareClaim(mainPVC).FromSnapshot(snapshot.Name))
+// recreate applies if either step does. An object that finalizers hold is only deleted.
+func recreate(deleteIt, createIt step) step {
+	return func(w *world) bool {
+		deleted := deleteIt(w)
+		w.sleep(moment)
+		return createIt(w) || deleted
+	}
 }
 
 func askForPV(name string) step {
@@ -158,12 +160,30 @@ func bindByHand(w *world) bool {
 	case w.story.older == "":
 		w.storage[placeOf(v)] = &volume{files: []string{olderFile}}
 	case w.story.parameters["subDir"] != "":
-		v.Spec.CSI = nil
-		v.Spec.NFS = &corev1.NFSVolumeSource{Server: "filer", Path: "/export/" + w.story.older}
+		v.Spec.PersistentVolumeSource = nfsSource(w.story.older)
 	default:
 		v.Spec.CSI.VolumeHandle = w.story.older
 	}
 	return w.create(v)
+}
+
+// releaseForeignPV adds a volume that is due, but that another driver has to delete.
+func releaseForeignPV(w *world) bool {
+	v := fixture.PV("foreign").ProvisionedBy(otherDriver).Policy(corev1.PersistentVolumeReclaimDelete).Obj()
+	v.Spec.ClaimRef = claimRef("foreign", "gone")
+	w.storage[placeOf(v)] = &volume{files: []string{olderFile}}
+	return w.create(v)
+}
+
+// mountByHand gives a new PVC the directory of the first PVC, through a PV with an nfs source.
+func mountByHand(w *world) bool {
+	v := w.staticPV("visitor")
+	v.Spec.PersistentVolumeSource = nfsSource(mainPVC)
+	return w.create(v) && w.submit(fixture.BareClaim("visitor").Volume(v.Name))
+}
+
+func nfsSource(directory string) corev1.PersistentVolumeSource {
+	return corev1.PersistentVolumeSource{NFS: &corev1.NFSVolumeSource{Server: "filer", Path: "/export/" + directory}}
 }
 
 func attach(w *world) bool {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -27,6 +28,8 @@ const (
 	moment = 50 * time.Millisecond
 	// pause follows each step. It is uneven, so that steps don't coincide with the sidecar's timers.
 	pause = 2130 * time.Millisecond
+	// settleTime is how long a sidecar may take to tidy up after its work.
+	settleTime = 2 * time.Minute
 	// patience is longer than the sidecar's longest backoff and the longest delay.
 	patience = 20 * time.Minute
 
@@ -37,8 +40,11 @@ const (
 
 // troubles are how a story makes the driver or the API server misbehave.
 type troubles struct {
-	createTime, deleteTime                time.Duration
-	refusesDeletion, tooSmall, rejectsPVs bool
+	createTime, deleteTime                     time.Duration
+	refusesDeletion, refusesCapacity, tooSmall bool
+	// abortsRepeats refuses DeleteVolume while an earlier call is still running.
+	abortsRepeats bool
+	rejectsPVs    error
 }
 
 var healthy = troubles{createTime: 200 * time.Millisecond, deleteTime: 200 * time.Millisecond}
@@ -51,14 +57,20 @@ type world struct {
 	running sync.WaitGroup
 	trace   io.Writer
 	story   story
+	fault   fault
 	result  result
 
 	// counts has the number of requests of each kind. It is nil outside of the story's steps.
 	counts            map[string]int
 	versionBeforeStep int
 	disturbing        bool
-	repaired          chan struct{}
+	// struck is the process at the point of the case, and heldUp how long the disturbance took.
+	struck   *process
+	heldUp   time.Duration
+	repaired chan struct{}
 	troubles
+	// sent counts requests and calls by their kind.
+	sent map[string]int
 
 	api           fakeapi.Transport
 	changed       chan struct{}
@@ -66,6 +78,10 @@ type world struct {
 	processes     []*process
 	submitted     int
 	mainPV        string
+	// lastWrites has the latest version of each resource.
+	lastWrites map[string]int
+	// beforeInstant has the time of the latest write, and the version before any write at that time.
+	beforeInstant reading
 
 	storage  map[string]*volume
 	deleting map[string]int
@@ -73,6 +89,8 @@ type world struct {
 	erasing map[string]*deletion
 	reports string
 	expectations
+	capacityFacts
+	copyFacts
 }
 
 // play runs one case in simulated time. trace may be nil.
@@ -83,18 +101,23 @@ func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &world{
-			ctx:          ctx,
-			trace:        trace,
-			story:        stories[c.Story],
-			result:       result{Case: c},
-			repaired:     make(chan struct{}),
-			troubles:     healthy,
-			api:          fakeapi.NewTransport(),
-			changed:      make(chan struct{}, 1),
-			storage:      map[string]*volume{},
-			deleting:     map[string]int{},
-			erasing:      map[string]*deletion{},
-			expectations: newExpectations(stories[c.Story]),
+			ctx:           ctx,
+			trace:         trace,
+			story:         stories[c.Story],
+			fault:         faults[c.Fault],
+			result:        result{Case: c},
+			repaired:      make(chan struct{}),
+			troubles:      healthy,
+			sent:          map[string]int{},
+			lastWrites:    map[string]int{},
+			api:           fakeapi.NewTransport(),
+			changed:       make(chan struct{}, 1),
+			storage:       map[string]*volume{},
+			deleting:      map[string]int{},
+			erasing:       map[string]*deletion{},
+			expectations:  newExpectations(stories[c.Story]),
+			capacityFacts: newCapacityFacts(),
+			copyFacts:     newCopyFacts(),
 		}
 		w.mu.Lock()
 		w.setUp()
@@ -132,6 +155,9 @@ func (w *world) setUp() {
 		w.create(fixture.Node(node, map[string]string{topologyKey: node}))
 	}
 	createClass(w)
+	if w.story.family.publishesCapacity {
+		w.installForCapacity()
+	}
 	if w.story.older != "" {
 		w.storage[w.story.older] = &volume{files: []string{olderFile}}
 	}
@@ -143,7 +169,7 @@ func (w *world) setUp() {
 	}
 	w.sleep(pause)
 	for _, do := range w.story.given {
-		do(w)
+		w.take(do)
 		w.sleep(pause)
 	}
 }
@@ -151,6 +177,9 @@ func (w *world) setUp() {
 func (w *world) tellStory() {
 	w.logf("=== The story begins")
 	w.counts = map[string]int{}
+	for p := range w.wantedPairs() {
+		w.steady[p] = true
+	}
 	w.versionBeforeStep = w.api.Version()
 	between := func() { w.reach("", w.number(w.sidecar(), "step"), w.sidecar()) }
 	for _, do := range w.story.steps {
@@ -159,7 +188,7 @@ func (w *world) tellStory() {
 			return
 		}
 		w.versionBeforeStep = w.api.Version()
-		do(w)
+		w.take(do)
 		w.sleep(pause)
 	}
 	w.sleep(lag)
@@ -173,31 +202,41 @@ func (w *world) tellStory() {
 	w.sleep(2 * pause)
 }
 
+// take takes a step of the story, or the action of the case.
+func (w *world) take(do step) (applied bool) {
+	defer w.noteWantedPairs()
+	return do(w)
+}
+
 // finish repairs everything, deletes all PVCs, and checks what is left.
 func (w *world) finish() {
 	w.logf("=== Everything is repaired")
 	close(w.repaired)
 	heal(w)
-	createClass(w)
+	if !w.story.family.publishesCapacity { // There, a missing class is a state to judge.
+		createClass(w)
+	}
 	attachments.removeAll(w)
-	pods.removeAll(w)
+	pods.remove(w, mainPVC)
 	w.sleep(pause)
 	if w.rescued != "" {
 		w.sleep(w.delay) // A rescue has to outlast the delay.
 	}
-	w.expectToEnd(w.unansweredClaim)
+	w.expectToEnd(unserved, w.unservedClaim)
+	w.story.family.check(w)
 
 	w.logf("=== All PVCs are deleted")
 	w.giveUpRescue()
 	pvcs.removeAll(w)
 	w.sleep(pause)
-	w.expectToEnd(w.unfinishedWork)
+	w.expectToEnd(unfinished, w.unfinishedWork)
 	w.checkLeaks()
 }
 
 // number names a request by its kind and count, or returns "" if it has no points.
 func (w *world) number(p *process, name string) string {
-	if w.counts == nil || p.silent {
+	onlyCountsAnEvent := name == "patch-event"
+	if w.counts == nil || p.silent || onlyCountsAnEvent {
 		return ""
 	}
 	w.counts[name]++
@@ -220,14 +259,16 @@ func (w *world) reach(side, request string, p *process) delivery {
 	w.logf("=== At %s: fault %s, action %s", c.Point, c.Fault, c.Action)
 	w.result.Reached = true
 	w.disturbing = true
-	f := faults[c.Fault]
-	if f.strike != nil {
-		f.strike(p)
+	w.struck = p
+	began := time.Now()
+	if w.fault.strike != nil {
+		w.fault.strike(p)
 	}
-	w.result.Applied = actions[c.Action](w)
+	w.result.Applied = w.take(w.story.family.actions[c.Action])
 	w.sleep(moment)
+	w.heldUp = time.Since(began)
 	w.disturbing = false
-	return f.delivery
+	return w.fault.delivery
 }
 
 // observe is called during each write.
@@ -235,6 +276,7 @@ func (w *world) observe(object fakeapi.Object, removed bool) {
 	if w.trace != nil && object.GetName() != leaderLease {
 		w.logf("  %s removed=%t", describe(object), removed)
 	}
+	w.noteWrite(fakeapi.ResourceOf(object).Resource)
 	switch o := object.(type) {
 	case *corev1.Event, *coordinationv1.Lease:
 		return
@@ -243,6 +285,11 @@ func (w *world) observe(object fakeapi.Object, removed bool) {
 		w.notePV(o, removed)
 	case *pvc:
 		w.notePVC(o, removed)
+		w.noteSource(o)
+	case *snapv1.VolumeSnapshot:
+		w.noteSource(o)
+	case *capacity:
+		w.checkCapacityWrite(o, removed)
 	}
 	select {
 	case w.changed <- struct{}{}:

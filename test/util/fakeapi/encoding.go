@@ -12,6 +12,7 @@ import (
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
@@ -22,7 +23,7 @@ import (
 // servedTypes has the built-in types and those of snapshots.
 var servedTypes = sync.OnceValue(func() *runtime.Scheme {
 	s := runtime.NewScheme()
-	utilruntime.Must(errors.Join(scheme.AddToScheme(s), snapv1.AddToScheme(s)))
+	utilruntime.Must(errors.Join(scheme.AddToScheme(s), snapv1.AddToScheme(s), metav1.AddMetaToScheme(s)))
 	return s
 })
 
@@ -42,7 +43,7 @@ func (r *Request) newObject(suffix string) (runtime.Object, error) {
 	return servedTypes().New(r.Resource.GroupVersion().WithKind(servedKinds()[r.Resource].Kind + suffix))
 }
 
-// format is protobuf if the client prefers it. Clients of metadata can read whole objects as JSON.
+// format is protobuf if the client prefers it. Clients of metadata can read lists of whole objects as JSON.
 func (r *Request) format() runtime.SerializerInfo {
 	mediaType := runtime.ContentTypeJSON
 	if preferred, _, _ := strings.Cut(r.header.Get("Accept"), ","); preferred == runtime.ContentTypeProtobuf {
@@ -54,6 +55,9 @@ func (r *Request) format() runtime.SerializerInfo {
 
 // encode sets the kind of the object, so the caller must own it.
 func (r *Request) encode(object runtime.Object) []byte {
+	if whole, ok := object.(Object); ok && strings.Contains(r.header.Get("Accept"), "as=PartialObjectMetadata;") {
+		object = meta.AsPartialObjectMetadata(whole)
+	}
 	kinds, _, err := servedTypes().ObjectKinds(object)
 	utilruntime.Must(err)
 	object.GetObjectKind().SetGroupVersionKind(kinds[0])

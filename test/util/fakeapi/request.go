@@ -76,6 +76,9 @@ func (r *Request) parsePath(path string) {
 	}
 }
 
+// IsStreamingList reports whether the request is a watch that takes the place of a list.
+func (r *Request) IsStreamingList() bool { return r.query.Get("sendInitialEvents") == "true" }
+
 // Object decodes the body of a create or an update.
 func (r *Request) Object() (Object, error) {
 	object, _, err := codecs().UniversalDeserializer().Decode(r.Body, nil, nil)

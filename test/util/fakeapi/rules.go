@@ -31,6 +31,9 @@ type rules struct {
 func (r rules) Create(resource schema.GroupVersionResource, o runtime.Object, namespace string, _ ...metav1.CreateOptions) error {
 	object := asObject(o)
 	object.SetNamespace(namespace)
+	if object.GetName() == "" && object.GetGenerateName() != "" {
+		object.SetName(fmt.Sprintf("%s%05d", object.GetGenerateName(), r.store.writes[resource]))
+	}
 	object.SetUID(cmp.Or(object.GetUID(), types.UID(fmt.Sprintf("uid-%s-%d", resource.Resource, r.store.writes[resource]))))
 	if object.GetCreationTimestamp().Time.IsZero() {
 		object.SetCreationTimestamp(metav1.Now().Rfc3339Copy())

@@ -20,11 +20,11 @@ type Transport struct{ *Server }
 // View decides how far the caches of one client lag behind, and learns what they are told.
 type View interface {
 	// Cached returns the version of a list that accepts any, given the current one.
-	Cached(current int) int
+	Cached(resource string, current int) int
 	// Await blocks while the watch of a resource is frozen. An error ends the watch as expired.
 	Await(ctx context.Context, resource string) error
-	// Shown notes that a watch has delivered all changes up to a version.
-	Shown(resource string, version int)
+	// Shown notes that a watch has delivered all changes so far.
+	Shown(resource string)
 }
 
 // NewTransport returns a server without objects.
@@ -80,7 +80,7 @@ func discover(r *Request) *metav1.APIResourceList {
 
 func (t Transport) listVersion(r *Request, view View) int {
 	if r.query.Get("resourceVersion") == "0" {
-		return view.Cached(t.Version())
+		return view.Cached(r.Resource.Resource, t.Version())
 	}
 	return t.Version()
 }

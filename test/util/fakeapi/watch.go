@@ -35,12 +35,13 @@ func (t Transport) watch(ctx context.Context, r *Request, view View) *http.Respo
 		encoder: streaming.NewEncoder(format.NewFrameWriter(writer), format.Serializer),
 	}
 	w.version, _ = strconv.Atoi(r.query.Get("resourceVersion"))
+	initial := t.listVersion(r, view)
 
 	go func() {
 		defer writer.Close()
 		defer context.AfterFunc(ctx, func() { writer.CloseWithError(ctx.Err()) })()
-		if w.version == 0 || r.query.Get("sendInitialEvents") == "true" {
-			w.sendState(t.listVersion(r, view))
+		if w.version == 0 || r.IsStreamingList() {
+			w.sendState(initial)
 		}
 		w.follow(ctx)
 	}()
@@ -52,7 +53,7 @@ func (w *watcher) sendState(version int) {
 	for _, object := range w.history.at(w.request.Resource.Resource, version) {
 		w.sendChange(change{after: object})
 	}
-	if w.request.query.Get("sendInitialEvents") == "true" {
+	if w.request.IsStreamingList() {
 		w.sendBookmark(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 	}
 }
@@ -75,7 +76,7 @@ func (w *watcher) follow(ctx context.Context) {
 			}
 		}
 		w.version += len(changes)
-		w.view.Shown(resource, w.version)
+		w.view.Shown(resource)
 		if timedOut {
 			w.sendBookmark(nil)
 			return
