@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -29,6 +30,8 @@ const (
 	pollInterval = 10 * time.Minute
 	// ownerLookupAge is how long the sidecar may go on setting an owner that is gone.
 	ownerLookupAge = 15 * time.Second
+	// fewMinutes is how long the sidecar may believe in an object that its watch has never shown.
+	fewMinutes = 3 * time.Minute
 
 	volumeSize = 1 << 30
 	zoneSize   = 100 * volumeSize
@@ -67,6 +70,8 @@ type capacityFacts struct {
 	zoneSizes map[string]int64
 	// steady has the pairs that should have had an object ever since the story began.
 	steady map[pair]bool
+	// skipped has the pairs of objects that came and went while a watch was waiting for a relist.
+	skipped map[pair]bool
 	// wantedKeyless is set once the segment without keys has needed an object.
 	wantedKeyless bool
 	// needsPoll is set after a change that the sidecar may leave to its next poll.
@@ -79,6 +84,7 @@ func newCapacityFacts() capacityFacts {
 	return capacityFacts{
 		zoneSizes:     map[string]int64{"": 10 * zoneSize},
 		steady:        map[pair]bool{},
+		skipped:       map[pair]bool{},
 		ownersDeleted: map[types.UID]time.Time{},
 	}
 }
@@ -149,7 +155,9 @@ func (w *world) noteDriverFailure() {
 
 // checkCapacityWrite is called whenever an object is written or removed.
 func (w *world) checkCapacityWrite(object *capacity, removed bool) {
+	w.createdAt[object.UID] = cmp.Or(w.createdAt[object.UID], versionOf(object))
 	if removed {
+		w.noteSkippedLife(object)
 		w.checkGap(object)
 		return
 	}
@@ -161,6 +169,14 @@ func (w *world) checkCapacityWrite(object *capacity, removed bool) {
 	isNeededAnyway := selector.Empty() && w.wantedKeyless
 	if reachesZone && object.Capacity.Value() > zoneSize && !isNeededAnyway {
 		w.violate(capacityInvented, nil, describe(object))
+	}
+}
+
+func (w *world) noteSkippedLife(removed *capacity) {
+	for _, p := range w.processes {
+		if s := p.stalls[string(capacities)]; s.lasts() && w.fault.effect == watchExpired && w.createdAt[removed.UID] > s.version {
+			w.skipped[pairOf(removed)] = true
+		}
 	}
 }
 
@@ -184,6 +200,10 @@ func (w *world) checkCapacity() {
 		if calls := w.sent["GetCapacity"] - before; calls > retries*len(w.wantedSegments()) {
 			w.violate(restless, nil, fmt.Sprint(calls, " calls in a minute for a refused class"))
 		}
+	}
+	if len(w.skipped) > 0 { // From here on, the exception for such objects no longer applies.
+		w.sleep(fewMinutes + pollInterval)
+		clear(w.skipped)
 	}
 	if w.needsPoll {
 		w.sleep(pollInterval)
@@ -209,20 +229,28 @@ func (w *world) published() []*capacity {
 
 // checkPairs expects one object for each wanted pair, and no other.
 func (w *world) checkPairs() {
-	missing := w.wantedPairs()
+	unmatched := w.wantedPairs()
 	for _, object := range w.published() {
-		_, isWanted := missing[pairOf(object)]
+		_, isWanted := unmatched[pairOf(object)]
 		switch {
 		case w.isMisspelled(object.StorageClassName):
 			w.violate(capacityOfOldClass, nil, describe(object))
 		case !isWanted:
 			w.violate(capacitySurplus, nil, describe(object))
 		}
-		delete(missing, pairOf(object))
+		delete(unmatched, pairOf(object))
 	}
-	for p := range missing {
+	for _, p := range w.missingPairs() {
 		w.violate(capacityMissing, nil, fmt.Sprint(p))
 	}
+}
+
+func (w *world) missingPairs() []pair {
+	missing := w.wantedPairs()
+	for _, object := range w.published() {
+		delete(missing, pairOf(object))
+	}
+	return slices.Collect(maps.Keys(missing))
 }
 
 // checkContents expects each object to have the true capacity, and the owner of a running sidecar.

@@ -30,7 +30,7 @@ type volume struct {
 	retainedBy *pv
 	// savedForWaitingPVC is set if it got a PV before the sidecar could know that the PVC was gone.
 	savedForWaitingPVC bool
-	// seemedTaken is set if it was last returned to a process whose old cache had a removed PV for it.
+	// seemedTaken is set if a process worked on an operation while its old cache had a removed PV for this volume.
 	seemedTaken bool
 }
 
@@ -157,7 +157,6 @@ func (d driver) CreateVolume(_ context.Context, request *csi.CreateVolumeRequest
 			w.storage[place] = &volume{}
 		}
 		w.storage[place].names = append(w.storage[place].names, request.Name)
-		w.storage[place].seemedTaken = d.cachesRemovedPV(place)
 		w.sleep(w.createTime)
 		w.endCopy(request)
 	})

@@ -61,6 +61,14 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name:   "a PVC or an attachment refers to a PV that was deleted to leave its data to a twin",
+		manual: "docs/data-loss.md#rare-races",
+		rules:  []rule{erasedOffered, erasedNamed, erasedAttached},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			return v.DeletionTimestamp != nil && !w.deletedPV && w.story.parameters != nil
+		},
+	},
+	{
 		name:   "a PV with an nfs source is no twin of a volume without a delay",
 		manual: "docs/data-loss.md#another-pv-uses-the-data",
 		rules:  protectionsOfStaticPV,
@@ -127,6 +135,14 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name:   "a relist skips the whole life of a capacity object",
+		manual: "docs/topology-and-capacity.md#storage-capacity",
+		rules:  []rule{capacityMissing},
+		matches: func(w *world, _ testCase, _ *pv) bool {
+			return !slices.ContainsFunc(w.missingPairs(), func(p pair) bool { return !w.skipped[p] })
+		},
+	},
+	{
 		name:   "a copy begins while its source's finalizer is being removed, or an old cache hides it",
 		manual: "docs/volumes.md#clones-and-restores",
 		rules:  []rule{sourceReleased},
@@ -139,7 +155,10 @@ var exceptions = []exception{
 }
 
 // rarePairs are always played, because the sample of pairs could miss the few cases of their exception.
-var rarePairs = []testCase{{"reapply-handle", "after-CreateVolume.2", "stale-restart", "delete-pvc"}}
+var rarePairs = []testCase{
+	{"reapply-handle", "after-CreateVolume.2", "stale-restart", "delete-pvc"},
+	{"capacity-zones", "before-create-capacity.1", "relist", "replace-owner"},
+}
 
 // isFirstPVHeld reports whether a user has made sure that the volume of the first PV is no longer to be deleted.
 func (w *world) isFirstPVHeld() bool {

@@ -20,7 +20,7 @@ type expectations struct {
 	delayChanged int
 	// These have the version at which each PV got Retain, was bound, and was offered to another PVC.
 	retainedSince, boundSince, offeredSince map[string]int
-	// createdAt has the version at which each PV and PVC was created.
+	// createdAt has the version at which each PV, PVC and capacity object was created.
 	createdAt map[types.UID]int
 	// earlierPV has the PV that each recreated PVC should get back.
 	earlierPV map[types.UID]string

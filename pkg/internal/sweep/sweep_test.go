@@ -119,14 +119,17 @@ func defaultShare() uint64 {
 
 // playShare plays a fixed share of the single cases, and then pairs for the actions that applied.
 func (s *summary) playShare(ctx context.Context, cases []testCase, share uint64) {
-	cases = slices.DeleteFunc(cases, func(c testCase) bool { return c.rank()%share != 0 })
-	pairs := slices.Clone(rarePairs)
-	for _, single := range s.play(ctx, "Singles", byRank(cases)) {
-		if single.Applied {
-			pairs = append(pairs, single.Case.pairs(single.Case.pairCount())...)
+	s.play(ctx, "Rare pairs", rarePairs)
+	for _, f := range slices.Backward(families) { // The small ones come first, so that their failures show early.
+		isLeftOut := func(c testCase) bool { return stories[c.Story].family != f || c.rank()%share != 0 }
+		var pairs []testCase
+		for _, single := range s.play(ctx, "Singles of "+f.name, byRank(slices.DeleteFunc(slices.Clone(cases), isLeftOut))) {
+			if single.Applied {
+				pairs = append(pairs, single.Case.pairs(single.Case.pairCount())...)
+			}
 		}
+		s.play(ctx, "Pairs of "+f.name, byRank(pairs))
 	}
-	s.play(ctx, "Pairs", slices.Compact(byRank(pairs)))
 }
 
 func matching(t *testing.T, singles []testCase) (cases []testCase) {
