@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -209,6 +210,10 @@ func (w *world) checkCapacity() {
 		w.sleep(pollInterval)
 	}
 	w.checkContents()
+	if w.hasUnpolledLateWrite() { // The exception for that ends with a poll.
+		w.needsPoll = true
+		w.sleep(pollInterval)
+	}
 
 	// There is no rest while calls for a misspelled class, or PVCs of a missing one, are retried.
 	if w.isMisspelled(className) {
@@ -220,6 +225,12 @@ func (w *world) checkCapacity() {
 	w.expectRest(pollInterval, pollsPerInterval*len(w.wantedPairs()))
 	w.checkPairs()
 	w.checkContents()
+}
+
+// hasUnpolledLateWrite reports whether the API server has carried out a write of capacity late, and
+// the case hasn't waited for a poll since.
+func (w *world) hasUnpolledLateWrite() bool {
+	return w.fault.delivery == doneLate && strings.Contains(w.result.Case.Point, "update-capacity") && !w.needsPoll
 }
 
 // published leaves out the objects that are being deleted.

@@ -143,6 +143,12 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name:    "an update of capacity takes effect after the sidecar has given up on it",
+		manual:  "docs/topology-and-capacity.md#storage-capacity",
+		rules:   []rule{capacityOutdated},
+		matches: func(w *world, _ testCase, _ *pv) bool { return w.hasUnpolledLateWrite() },
+	},
+	{
 		name:   "a copy begins while its source's finalizer is being removed, or an old cache hides it",
 		manual: "docs/volumes.md#clones-and-restores",
 		rules:  []rule{sourceReleased},

@@ -167,6 +167,9 @@ func (w *world) canBeServed(c *pvc) bool {
 	if c.Spec.DataSource != nil {
 		return w.canBeCopied(c)
 	}
+	if w.story.family.publishesCapacity { // The sweep has no scheduler that would select another node.
+		return nodes.get(w, firstPod) != nil
+	}
 
 	// If a class rebinds, the user has to choose among several earlier volumes.
 	earlier := slices.DeleteFunc(pvs.all(w), func(v *pv) bool { return v.Spec.ClaimRef == nil || v.Spec.ClaimRef.Name != c.Name })

@@ -120,7 +120,7 @@ func defaultShare() uint64 {
 // playShare plays a fixed share of the single cases, and then pairs for the actions that applied.
 func (s *summary) playShare(ctx context.Context, cases []testCase, share uint64) {
 	s.play(ctx, "Rare pairs", rarePairs)
-	for _, f := range slices.Backward(families) { // The small ones come first, so that their failures show early.
+	for _, f := range families {
 		isLeftOut := func(c testCase) bool { return stories[c.Story].family != f || c.rank()%share != 0 }
 		var pairs []testCase
 		for _, single := range s.play(ctx, "Singles of "+f.name, byRank(slices.DeleteFunc(slices.Clone(cases), isLeftOut))) {
