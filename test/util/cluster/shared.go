@@ -70,12 +70,27 @@ func startShared(opts Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.InstallCRDs(ctx); err != nil {
+	err = c.InstallCRDs(ctx)
+	if err == nil && !testing.Short() {
+		err = c.prepareOpenAPI(ctx)
+	}
+	if err != nil {
 		c.Stop()
 		return nil, err
 	}
 	c.isShared = true
 	return c, nil
+}
+
+// prepareOpenAPI makes the API server build the OpenAPI v2 document, with which kubectl validates a List.
+// It does so at the first request. Beside the long tests, that can take longer than kubectl waits.
+func (c *Cluster) prepareOpenAPI(ctx context.Context) error {
+	const protobuf = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
+	request := c.clientset.CoreV1().RESTClient().Get().AbsPath("/openapi/v2").SetHeader("Accept", protobuf)
+	if _, err := request.DoRaw(ctx); err != nil {
+		return fmt.Errorf("read the OpenAPI document: %w", err)
+	}
+	return nil
 }
 
 // StartForTest starts a control plane for one test, for example for a test that restarts the API server. It is stopped
