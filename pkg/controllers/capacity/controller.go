@@ -78,7 +78,7 @@ type Config struct {
 	Gate func(ctx context.Context) error
 	// Metrics show the state. Nil: none.
 	Metrics *Metrics
-	// Recorder records a Warning on a class for which the driver refuses GetCapacity. Nil: none.
+	// Recorder records a Warning on a class whose capacity can't be published. Nil: none.
 	Recorder record.EventRecorder
 }
 
@@ -96,7 +96,7 @@ type Controller struct {
 	mu    sync.Mutex
 	state *state // guarded by mu
 
-	// warned has the UIDs of the classes that have a recent Warning about a refusal.
+	// warned has a key of type warning for each recent Warning.
 	warned *expiring.Expiring // guarded by mu
 
 	// Each is logged once.
@@ -183,7 +183,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if err != nil {
 		return fmt.Errorf("watch capacity objects: %w", err)
 	}
-	if !cache.WaitForCacheSync(stop.Done(), watching.HasSynced) {
+	if !c.awaitObjects(stop, watching.HasSynced) {
 		return nil
 	}
 	var found counts

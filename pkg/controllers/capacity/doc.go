@@ -4,7 +4,7 @@
 //
 //   - controller.go feeds the events of the watches into the one state, which state.go keeps.
 //   - sync.go brings one pair up to date, and plan.go decides what it writes.
-//   - owner.go follows the owner of the objects, and refusal.go handles a class that the driver refuses.
+//   - owner.go follows the owner of the objects, and failure.go handles a class whose capacity can't be published.
 //   - objects.go is the cache of the objects, and metrics.go counts them.
 //   - sweep.go deletes the objects of lost nodes.
 package capacity

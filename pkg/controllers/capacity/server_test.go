@@ -36,6 +36,8 @@ type server struct {
 	fail     func(verb, name string) error // nil: nothing fails
 	watchers []chan timedEvent
 	writes   map[string]int // verb → calls that succeeded
+	// listErr, if set, is the response to every list.
+	listErr error
 }
 
 // asObjects is the client and cache of a controller.
@@ -192,6 +194,9 @@ func (s *server) add(object *storagev1.CSIStorageCapacity) {
 func (s *server) list(context.Context, metav1.ListOptions) (runtime.Object, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.listErr != nil {
+		return nil, s.listErr
+	}
 	list := &storagev1.CSIStorageCapacityList{ListMeta: metav1.ListMeta{ResourceVersion: fmt.Sprint(s.version)}}
 	for _, object := range s.objects {
 		if !ours(object) {

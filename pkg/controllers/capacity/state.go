@@ -63,6 +63,8 @@ type pair struct {
 	deleted []types.UID
 	// keepUntil is when the objects may be deleted if the pair isn't desired.
 	keepUntil time.Time
+	// failingSince is when the work on the pair began to fail, or zero if it last succeeded.
+	failingSince time.Time
 	// next is when the pair is due.
 	next time.Time
 	// refresh: an event has made the pair due since the work on it began.
@@ -332,13 +334,30 @@ func (s *state) begin(key Key, now time.Time) (wait time.Duration, needed bool) 
 	return 0, true
 }
 
+// fail notes that the work on a pair has failed, and returns for how long it has been failing.
+func (s *state) fail(key Key, now time.Time) time.Duration {
+	p := s.pairs[key]
+	if p == nil {
+		return 0
+	}
+	if p.failingSince.IsZero() {
+		p.failingSince = now
+	}
+	return now.Sub(p.failingSince)
+}
+
 // end ends the work that began at begun and succeeded. The pair is due again after the poll interval; the first time after a
 // random part of it, so that the pairs published at a start are spread over the interval.
 func (s *state) end(key Key, begun time.Time) {
 	p := s.pairs[key]
-	if p == nil || p.refresh {
+	if p == nil {
 		return
 	}
+	p.failingSince = time.Time{}
+	if p.refresh {
+		return
+	}
+
 	p.next = begun.Add(s.interval)
 	if !p.polled {
 		p.polled = true

@@ -89,7 +89,7 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 		Parameters: class.Parameters, AccessibleTopology: key.Segment.CSI(),
 	})
 	if isRefusal(err) {
-		c.warnOfRefusal(class, err)
+		c.warn(class, fmt.Errorf("GetCapacity: %w", err))
 		if err := c.deleteIfOfEarlierClass(writing, key, class); err != nil {
 			return err
 		}
@@ -105,10 +105,11 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	if err == nil {
 		a, err = amountOf(answer)
 	}
-	if err == nil {
-		err = context.Cause(asking)
+	if asking.Err() != nil {
+		return context.Cause(asking)
 	}
 	if err != nil {
+		c.warnIfLasting(key, class, fmt.Errorf("GetCapacity: %w", err))
 		return fmt.Errorf("capacity of class %q in segment %q: %w", key.Class, key.Segment, err)
 	}
 
@@ -121,6 +122,10 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	id.owner = c.ownerFor(asking, v.object)
 	err = c.write(writing, v, plan(v, id, a))
 	c.change(func(s *state) { s.recordClass(key, class) }) // Even a write that has failed may have taken effect.
+	// Without a response from the API server, the Warning would arrive only after the outage.
+	if response, isAnswered := errors.AsType[*apierrors.StatusError](err); isAnswered {
+		c.warnIfLasting(key, class, response)
+	}
 	return err
 }
 

@@ -1,0 +1,93 @@
+package capacity
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+)
+
+const (
+	// warnAfter is how long an error that is usually temporary must last to get a Warning.
+	warnAfter = 30 * time.Second
+	// warnAgainAfter keeps the Warning alive while the failures last. The API server drops an event after an hour.
+	warnAgainAfter = 30 * time.Minute
+)
+
+// warning identifies the Warnings that say the same. An error with another code gets its own, or a
+// cause that has been cured would still be blamed.
+type warning struct {
+	class types.UID
+	code  string
+}
+
+// warn records one Warning on a class whose capacity can't be published. The scheduler tells a pod
+// only that no node has enough storage, and without a selected node the claim gets no event of ours.
+//
+// The message names no segment, so that the instances of all nodes share one event. The log has each segment.
+func (c *Controller) warn(class *storagev1.StorageClass, err error) {
+	if c.cfg.Recorder == nil || class == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := warning{class: class.UID, code: outcome.CodeName(err)}
+	if _, recent := c.warned.Get(key); recent {
+		return
+	}
+
+	c.warned.Set(key, struct{}{}, warnAgainAfter)
+	// The plugin quotes what follows "might not be scheduled: ".
+	c.cfg.Recorder.Eventf(class, corev1.EventTypeWarning, "CapacityUnknown",
+		"The capacity of driver %s for this StorageClass is missing or outdated, so pods might not be scheduled: %v", c.id.driver, err)
+}
+
+// warnIfLasting is warn for an error that the next retry may not have.
+func (c *Controller) warnIfLasting(key Key, class *storagev1.StorageClass, err error) {
+	var lasted time.Duration
+	c.change(func(s *state) { lasted = s.fail(key, time.Now()) })
+	if lasted >= warnAfter {
+		c.warn(class, err)
+	}
+}
+
+// awaitObjects waits until the cache has the objects, and returns false if stop ends first. Nothing
+// is published until then, so all classes get a Warning if the API server refuses the list.
+func (c *Controller) awaitObjects(stop context.Context, hasSynced cache.InformerSynced) bool {
+	for {
+		patience, cancel := context.WithTimeout(stop, warnAfter)
+		isSynced := cache.WaitForCacheSync(patience.Done(), hasSynced)
+		cancel()
+		if isSynced || stop.Err() != nil {
+			return isSynced
+		}
+
+		if err := c.cfg.Objects.LastError(); apierr.Refused(err) {
+			var classes []string
+			c.change(func(s *state) { classes = slices.Sorted(maps.Keys(s.classes)) })
+			for _, name := range classes {
+				c.warn(c.cfg.Classes.Class(name), err)
+			}
+		}
+	}
+}
+
+// deleteIfOfEarlierClass deletes the object of a pair if it was published for an earlier class of the
+// same name. The driver has refused the new class, so that object would otherwise stay forever.
+func (c *Controller) deleteIfOfEarlierClass(ctx context.Context, key Key, refused *storagev1.StorageClass) error {
+	if v := c.view(key); v.object != nil && v.classUID != refused.UID {
+		return c.delete(ctx, v.object)
+	}
+	return nil
+}
+
+// isRefusal reports whether the driver has answered with a final error. A busy or absent driver is no fault of the class.
+func isRefusal(err error) bool { return outcome.OfCreate(err, false) == outcome.Failed }
