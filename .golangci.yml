@@ -70,7 +70,7 @@ linters:
     depguard:
       rules:
         leaf:
-          files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff,internal/hint,internal/host}/*.go", "!$test"]
+          files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff,internal/hint,internal/host,internal/notice}/*.go", "!$test"]
           deny: [{pkg: github.com/csi-sidecars/external-provisioner/, desc: a leaf imports nothing of this module}]
         # The first exclusion below lists the pure packages. They may import only what does no I/O.
         pure:

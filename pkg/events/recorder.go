@@ -18,7 +18,7 @@ import (
 // progressAfter is the delay of the event that a claim is still being provisioned.
 const progressAfter = time.Minute
 
-// Object is a claim or a PersistentVolume.
+// Object is a claim, a PersistentVolume or the Lease of an operation.
 type Object interface {
 	runtime.Object
 	GetUID() types.UID

@@ -29,8 +29,8 @@ const (
 	maxKinds = 16
 )
 
-// repeats passes the first event of each kind on a claim or PersistentVolume on to the backlog, and
-// holds back the repeats that exceed a shared rate. It may be used concurrently.
+// repeats passes the first event of each kind on a claim, PersistentVolume or Lease on to the backlog,
+// and holds back the repeats that exceed a shared rate. It may be used concurrently.
 type repeats struct {
 	// enqueue adds an event to the backlog, and reports whether that had room for it.
 	enqueue func(*pending) bool
@@ -95,9 +95,7 @@ func (r *repeats) hashOf(event *corev1.Event) uint64 {
 // add enqueues the event, or holds it.
 func (r *repeats) add(event *corev1.Event) {
 	p := &pending{event: event}
-	// Other objects are few. Their events, such as the reports on the sidecar's pod, can be about
-	// different volumes even if they differ only in digits.
-	if of := event.InvolvedObject.Kind; of != "PersistentVolumeClaim" && of != "PersistentVolume" {
+	if !isOfRetriedObject(event) {
 		r.enqueue(p)
 		return
 	}
@@ -124,6 +122,19 @@ func (r *repeats) add(event *corev1.Event) {
 		p.isFirst = len(kinds) < maxKinds
 		r.enqueueAs(key, &kind{hash: hash}, p)
 	}
+}
+
+// isOfRetriedObject reports whether thousands of objects may repeat such an event in an outage. Other
+// events, such as the reports on the sidecar's pod, can be about different volumes even if they differ
+// only in digits.
+func isOfRetriedObject(event *corev1.Event) bool {
+	switch event.InvolvedObject.Kind {
+	case "PersistentVolumeClaim", "PersistentVolume":
+		return true
+	case "Lease":
+		return slices.Contains(errorReasons, event.Reason) && !isReportOnLease(event)
+	}
+	return false
 }
 
 // addRepeat enqueues the repeat if the rate allows it, and otherwise holds it. mu is held.

@@ -17,6 +17,8 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/flowcontrol"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
 )
 
 // eventStore is an API server that stores events and, like a real one, expires them after an hour.
@@ -308,6 +310,38 @@ func TestNewCausePassesTheSpamFilter(t *testing.T) {
 		}
 		if writes := s.writesDuring(time.Second); writes != maxKinds-2 {
 			t.Errorf("%d writes of errors that always differ, want %d", writes, maxKinds-2)
+		}
+	})
+}
+
+func (s *eventStore) warnOnLease(name, message string) {
+	s.recorder.Event(&corev1.ObjectReference{Kind: "Lease", Namespace: "ns", Name: name}, corev1.EventTypeWarning, "ProvisioningFailed", message)
+}
+
+func TestFailuresOnLeasesShareTheRateOfRepeats(t *testing.T) {
+	withEventStore(t, withoutRepeats, func(t *testing.T, s *eventStore) {
+		for range 10 {
+			s.warnOnLease("op-0", notice.Failure("pvc-1", "timed out"))
+		}
+		if writes := s.writesDuring(time.Minute); writes != 1 {
+			t.Errorf("got %d writes, want only the first", writes)
+		}
+	})
+}
+
+func TestReusedLeaseKeepsEveryReport(t *testing.T) {
+	withEventStore(t, nil, func(t *testing.T, s *eventStore) {
+		const operations = 2 * spamBurst
+		for i := range operations {
+			volume := fmt.Sprint("pvc-", i)
+			s.warnOnLease("op-0", notice.Failure(volume, "timed out"))
+			s.warnOnLease("op-0", notice.Report{Reason: "failed", Volume: volume, Driver: "d"}.String())
+		}
+		s.writesDuring(time.Minute)
+
+		reports := slices.DeleteFunc(s.unexpired()["op-0"], func(e *corev1.Event) bool { return !strings.HasPrefix(e.Message, "Report") })
+		if len(reports) != operations {
+			t.Errorf("got %d reports, want %d", len(reports), operations)
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/utils/clock"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
@@ -73,7 +74,7 @@ func hashed(key string) string {
 
 // write sends the event, unless the spam filter drops it because its object has too many.
 func (s sender) write(ctx context.Context, p *pending) error {
-	if p.event.Reason == reasonSucceeded {
+	if p.event.Reason == reasonSucceeded || isReportOnLease(p.event) {
 		_, err := s.send(ctx, &record.EventCorrelateResult{Event: p.event}, 0)
 		return err
 	}
@@ -88,6 +89,16 @@ func (s sender) write(ctx context.Context, p *pending) error {
 		s.correlator.UpdateState(written)
 	}
 	return err
+}
+
+// isReportOnLease reports whether the event must be neither combined nor taken for spam. A Lease serves
+// one operation after another, whose failures and reports would otherwise replace this report.
+func isReportOnLease(event *corev1.Event) bool {
+	if event.InvolvedObject.Kind != "Lease" {
+		return false
+	}
+	_, isReport := notice.ParseReport(event.Message)
+	return isReport
 }
 
 // correlate counts the event, combines it with similar ones, and decides whether it is skipped as spam.

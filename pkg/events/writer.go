@@ -32,8 +32,8 @@ const (
 
 // Writer writes events in the background, those of one object in order. Events are queued while the API server is
 // unavailable, and dropped after twelve failed attempts or if the queue is full. Repetitions, similar events and too
-// many events of one object are handled as in client-go, except on claims and PersistentVolumes: there
-// the first event of a kind is never taken for spam, and all repeats share five writes a second. It may
+// many events of one object are handled as in client-go, except on claims, PersistentVolumes and the Leases of operations:
+// there the first event of a kind is never taken for spam, and all repeats share five writes a second. It may
 // be used concurrently.
 //
 // The broadcaster of client-go is not used, because one event that cannot be written blocks all others there.

@@ -129,6 +129,9 @@ func setContentSource(f Facts, s Settings, p *Plan) error {
 		if f.SourceClaim != nil {
 			p.SourceUID = f.SourceClaim.UID
 		}
+		if f.SourcePV != nil {
+			p.SourceBytes = f.SourcePV.Spec.Capacity.Storage().Value()
+		}
 		content, err = source.CheckClone(source.CloneFacts{
 			Claim: f.Claim, DriverName: driver, Reference: f.Source, Source: f.SourceClaim, SourcePV: f.SourcePV,
 			ReadErr: f.ContentErr, GrowToSourceSize: s.GrowToSourceSize,

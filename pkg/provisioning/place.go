@@ -2,10 +2,15 @@ package provisioning
 
 import (
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -55,11 +60,24 @@ func (p *Plan) SourceNote() string {
 }
 
 // WithSourceNote returns the error of the driver, with SourceNote if the selected node cannot reach the data source.
+// It also says if the error may be due to a clone that is smaller than its source.
 func (p *Plan) WithSourceNote(err error) error {
+	if p.mayBeTooSmall(err) {
+		err = fmt.Errorf("%w; if the driver cannot make a clone that is smaller than its source, %s", err, hint.RecreateWith(p.SourceBytes))
+	}
 	if !p.SourcePlace.OutOfReach {
 		return err
 	}
 	return fmt.Errorf("%w; %s", err, p.SourceNote())
+}
+
+// mayBeTooSmall reports whether the driver may have refused a clone because it had rounded up its source.
+func (p *Plan) mayBeTooSmall(err error) bool {
+	if err == nil || p.Request.GetCapacityRange().GetRequiredBytes() >= p.SourceBytes {
+		return false
+	}
+	code := outcome.Code(err)
+	return code == codes.OutOfRange || code == codes.InvalidArgument || strings.Contains(err.Error(), strconv.FormatInt(p.SourceBytes, 10))
 }
 
 // EventWaitsForSourceNode is for a claim that the node of its data source has not taken, in node deployment. Its

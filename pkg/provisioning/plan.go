@@ -32,6 +32,8 @@ type Plan struct {
 	SourceUID types.UID
 	// SourcePlace says where the data source is. It is not recorded.
 	SourcePlace SourcePlace
+	// SourceBytes is the capacity of the volume to clone, or zero. It is not recorded.
+	SourceBytes int64
 	// FSType and VACName are those of the PersistentVolume; empty for none.
 	FSType, VACName string
 	// Labels and Annotations are copied to the PersistentVolume: those of the claim, and the delete delay of the class.

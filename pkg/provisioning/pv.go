@@ -158,12 +158,17 @@ func (s Settings) csiSource(plan *Plan, vol *csi.Volume) *corev1.CSIPersistentVo
 	return source
 }
 
+// erasedError says why a volume was unusable that has since been deleted.
+type erasedError struct{ error }
+
+func (e erasedError) Unwrap() error { return e.error }
+
 // AfterCleanup returns the error of a CreateVolume call after the deletion of its unusable volume. unusable is the error of NewPV, and err that
 // of the deletion. The outcome is Failed if the volume is deleted or belongs to another PersistentVolume, else Background.
 func AfterCleanup(volumeName string, unusable, err error) error {
 	switch {
 	case err == nil:
-		return unusable
+		return erasedError{unusable}
 	case errors.Is(err, ErrUnattended):
 		return failed("%w; if nobody needs its data, delete the volume in the storage system unless a PersistentVolume has it: %w", unusable, err)
 	case errors.Is(err, ErrVolumeInUse):

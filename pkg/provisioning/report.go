@@ -33,6 +33,8 @@ const (
 	// ReportKept: a PersistentVolume without a claim is deleted and its volume is kept, or a volume that is too small
 	// is kept because its class says Retain.
 	ReportKept ReportReason = "kept"
+	// ReportNoSecret: DeleteVolume has succeeded without the volume's Secret. Some drivers then delete nothing.
+	ReportNoSecret ReportReason = "no_secret"
 )
 
 // ErrUnattended is why an unattended operation does not delete a volume.
@@ -46,12 +48,21 @@ func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
 		advice = adviceToKeep
 	}
 
-	return Report{Plan: plan, Reason: reason, Event: Event{
+	return Report{Plan: plan, Reason: reasonFor(plan, reason), Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"Driver %s may have a volume %q without a PersistentVolume. %s. Its operation has ended: %s",
 			m.Driver, plan.VolumeName(), adviceFor(plan, advice), cause),
 	}}
+}
+
+// reasonFor returns ReportShared if a later claim can get the storage of the plan under another handle.
+// For the usual reason, the runbook would have it deleted because no PersistentVolume seems to have it.
+func reasonFor(plan *Plan, usual ReportReason) ReportReason {
+	if ReusingParameter(plan.Request.GetParameters()) != "" {
+		return ReportShared
+	}
+	return usual
 }
 
 const (
@@ -110,13 +121,13 @@ func (m Machine) reportRetained(plan *Plan, handle string) Report {
 }
 
 func (m Machine) reportTooSmall(plan *Plan, cause error) Report {
-	return Report{Plan: plan, Reason: ReportKept, Event: Event{
+	return Report{Plan: plan, Reason: reasonFor(plan, ReportKept), Event: Event{
 		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"Driver %s has returned a volume for %q that is too small. It is kept without a PersistentVolume, "+
-				"because its StorageClass specifies Retain and it may be an imported one. Look for it in the storage system, "+
-				"and delete it only if nobody needs its data: %v",
-			m.Driver, plan.VolumeName(), cause),
+				"because its StorageClass specifies Retain and it may be an imported one. %s: %v",
+			m.Driver, plan.VolumeName(),
+			adviceFor(plan, "Look for it in the storage system, and delete it only if nobody needs its data"), cause),
 	}}
 }
 

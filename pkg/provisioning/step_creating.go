@@ -1,6 +1,7 @@
 package provisioning
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -55,7 +56,7 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	case op.returnsToRejected(in, m.Spacing(op.Plan)):
 		return op.returnToRejected(in.Err)
 	case in.Deleted && op.Calls.settledBy(*in.Call, m.Spacing(op.Plan)):
-		return m.abandon(op, ReportFailed, fmt.Sprintf("the PVC no longer needs it, and the last call failed: %v", in.Err))
+		return m.endOrphan(op, in.Err)
 	case in.Deleted:
 	case in.Call.Outcome == outcome.Reschedule:
 		next = UnsetNode{op.Plan.SelectedNode}
@@ -71,6 +72,15 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 		next = Requeue{Delay: delayAfter(in.Err)}
 	}
 	return Uncertain{op}, []Action{RecordEvent{event}, next}
+}
+
+// endOrphan ends an orphaned operation whose last call has failed for good.
+func (m Machine) endOrphan(op Operation, err error) (State, []Action) {
+	// The driver has only one volume for a request, so nothing is left once that has been deleted.
+	if _, isErased := errors.AsType[erasedError](err); isErased && !op.Progress.Replaced {
+		return nil, []Action{EndOperation{}, ReleaseSource{op.Plan}}
+	}
+	return m.abandon(op, ReportFailed, fmt.Sprintf("the PVC no longer needs it, and the last call failed: %v", err))
 }
 
 // failed handles a failure after which no call is running and no volume needs tracking.

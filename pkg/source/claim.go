@@ -7,6 +7,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -65,8 +66,8 @@ func checkClone(f CloneFacts) error {
 	case f.Claim.Spec.StorageClassName == nil:
 		return fmt.Errorf("the requested PVC (%s) storageclass cannot be empty: spec.storageClassName is not set", f.Claim.Name)
 	case !f.GrowToSourceSize && requested < inBytes(source.Spec.Resources.Requests.Storage()):
-		return fmt.Errorf("new PVC request must be greater than or equal in size to the specified PVC data source, requested %d but source is %d",
-			requested, inBytes(source.Spec.Resources.Requests.Storage()))
+		return fmt.Errorf("new PVC request must be greater than or equal in size to the specified PVC data source, requested %d but source is %d: %s",
+			requested, inBytes(source.Spec.Resources.Requests.Storage()), hint.RecreateWith(f.sourceBytes()))
 	case source.Spec.VolumeName == "":
 		return fmt.Errorf("volume name is empty in source PVC %s", source.Name)
 	}
@@ -77,6 +78,15 @@ func checkClone(f CloneFacts) error {
 		return fmt.Errorf("the source PVC %s has volume mode %s, which must be the same as the requested volume mode %s", source.Name, from, to)
 	}
 	return nil
+}
+
+// sourceBytes returns the size that a clone needs. The driver may have rounded up the source's request.
+func (f CloneFacts) sourceBytes() int64 {
+	requested, _ := RequestBytes(f.Source)
+	if f.SourcePV == nil {
+		return requested
+	}
+	return max(requested, inBytes(f.SourcePV.Spec.Capacity.Storage()))
 }
 
 // checkSourceVolume returns an error if the volume of the source cannot be cloned.

@@ -111,7 +111,7 @@ func TestCheckClone(t *testing.T) {
 			wantErr: []string{"being deleted"},
 		},
 		"exactly the size": {facts: func(f *CloneFacts) { sized(f.Claim, "1Gi") }, want: 1 << 30},
-		"one byte short":   {facts: func(f *CloneFacts) { sized(f.Claim, "1073741823") }, wantErr: []string{"1073741823", "1073741824"}},
+		"one byte short":   {facts: func(f *CloneFacts) { sized(f.Claim, "1073741823") }, wantErr: []string{"1073741823", "1073741824", "recreate the PVC with at least 3Gi"}},
 		"the size of the source's volume does not count": {facts: func(f *CloneFacts) { f.Source.Status.Capacity = f.SourcePV.Spec.Capacity }},
 		"a source without a request":                     {facts: func(f *CloneFacts) { f.Source.Spec.Resources.Requests = nil; sized(f.Claim, "1") }, want: 1},
 		"a claim without a request":                      {facts: func(f *CloneFacts) { f.Claim.Spec.Resources.Requests = nil }, wantErr: []string{"requested 0"}},

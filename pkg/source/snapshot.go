@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -77,7 +78,8 @@ func checkSnapshot(f SnapshotFacts) error {
 		case !ok:
 			return fmt.Errorf("PVC %s/%s requests no capacity", f.Claim.Namespace, f.Claim.Name)
 		case !f.GrowToSourceSize && requested < inBytes(size):
-			return fmt.Errorf("requested volume size %d is less than the size %d for the source snapshot %s", requested, inBytes(size), snapshot.Name)
+			return fmt.Errorf("requested volume size %d is less than the size %d for the source snapshot %s: %s",
+				requested, inBytes(size), snapshot.Name, hint.RecreateWith(inBytes(size)))
 		}
 	}
 	return checkMode(f)

@@ -195,6 +195,14 @@ func TestCheckSnapshot(t *testing.T) {
 		"an unknown size needs no request": {
 			facts: func(f *SnapshotFacts) { f.Snapshot.Status.RestoreSize, f.Claim.Spec.Resources.Requests = nil, nil }, want: -1,
 		},
+		"the driver has rounded up the source": {
+			facts:   func(f *SnapshotFacts) { f.Snapshot.Status.RestoreSize = new(resource.MustParse("10008Mi")) },
+			wantErr: []string{"recreate the PVC with at least 10008Mi"},
+		},
+		"a decimal size": {
+			facts:   func(f *SnapshotFacts) { f.Snapshot.Status.RestoreSize = new(resource.MustParse("20000000000")) },
+			wantErr: []string{"recreate the PVC with at least 20G"},
+		},
 		"a size that no int64 holds is not 0": {
 			facts: func(f *SnapshotFacts) { f.Snapshot.Status.RestoreSize = new(resource.MustParse("1e30")) }, wantErr: []string{"9223372036854775807"},
 		},

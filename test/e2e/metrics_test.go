@@ -23,7 +23,7 @@ var foreignMetrics = []string{
 }
 
 // rarelyServed are metrics that are served only after events that this test does not cause.
-var rarelyServed = []string{"leader_election_slowpath_total", "controller_panics_recovered_total"}
+var rarelyServed = []string{"leader_election_slowpath_total", "controller_panics_recovered_total", "controller_volume_reported_timestamp_seconds"}
 
 var (
 	typeLine   = regexp.MustCompile(`(?m)^# TYPE ([a-zA-Z_:][\w:]*) (\w+)$`)

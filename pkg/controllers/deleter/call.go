@@ -74,21 +74,27 @@ func (c *Controller) checkResult(ctx context.Context, call *call) error {
 	}
 	switch {
 	case call.err == nil:
-		c.warnOfMissingSecret(ctx, call)
+		c.reportMissingSecret(ctx, call)
 	case call.sent && call.Note != "": // The missing secret is the likely cause.
 		return fmt.Errorf("%w (%s)", call.err, call.Note)
 	}
 	return call.err
 }
 
-// warnOfMissingSecret is called after a successful call. Without its secret, the SMB driver answers OK and deletes nothing.
-func (c *Controller) warnOfMissingSecret(ctx context.Context, call *call) {
-	if call.Secret == nil || call.Note == "" {
+// reportMissingSecret is called after a successful call. Without its secret, the SMB driver answers OK and deletes nothing.
+func (c *Controller) reportMissingSecret(ctx context.Context, call *call) {
+	var name string
+	switch {
+	case call.Secret != nil && call.Note != "":
+		name = fmt.Sprintf(", which cannot be read: %s/%s", call.Secret.Namespace, call.Secret.Name)
+	case call.Warning != nil: // An earlier event has said why the secret isn't used.
+	default: // The call had its secret, or the volume isn't known to have one.
 		return
 	}
+
 	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Secondary: true, Message: fmt.Sprintf(
-		"DeleteVolume has succeeded without its secret, which cannot be read: %s/%s. Some drivers then delete nothing, "+
-			"so look for volume %q of PersistentVolume %s in the storage system", call.Secret.Namespace, call.Secret.Name, call.Handle(), call.PV.Name)}
-	klog.FromContext(ctx).Error(nil, "DeleteVolume has succeeded without its secret, the volume may still exist")
-	c.events.Record(call.PV, event)
+		"DeleteVolume has succeeded without its secret%s. Some drivers then delete nothing, "+
+			"so look for volume %q in the storage system. Delete it there only if no PersistentVolume uses its data", name, call.Handle())}
+	event.Message += guard.ReuseWarning(c.reader.VolumeOf(call.PV))
+	c.provisioner.ReportPV(ctx, call.PV, provisioning.ReportNoSecret, event)
 }

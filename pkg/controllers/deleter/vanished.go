@@ -88,7 +88,7 @@ func (c *Controller) followUnprotected(old, now *corev1.PersistentVolume) {
 		if isPending { // The queue first lets a running attempt end, which may yet delete the volume.
 			c.queue.Add(old.Name)
 		}
-	case !isUnprotected(now):
+	case !isUnprotected(now), c.states.isErased(now.UID):
 		c.unprotected.settle(now.UID)
 	case c.becomesUnprotected(old, now) && c.isResponsibleFor(now):
 		c.unprotected.add(now.UID)
@@ -131,11 +131,9 @@ func (c *Controller) isResponsibleFor(pv *corev1.PersistentVolume) bool {
 func (c *Controller) reportVanished(ctx context.Context, name string) {
 	for _, pv := range c.unprotected.take(name) {
 		v := c.reader.VolumeOf(pv)
-		looksAfterIt := func(other provisioning.Volume) bool {
-			return other.Handle == v.Handle || guard.HoldsDirectory(other, v)
-		}
+		looksAfterIt := func(other provisioning.Volume) bool { return guard.HoldsData(other, v) }
 		if !slices.ContainsFunc(c.reader.Sharing(v), looksAfterIt) {
-			c.provisioner.ReportPV(pvlog.NewContext(ctx, pv, v.Handle), pv, provisioning.ReportKept, eventVanished(v))
+			c.provisioner.ReportPV(pvlog.NewContext(ctx, pv, v.Handle), pv, guard.ReasonForKept(v), eventVanished(v))
 			c.events.Forget(pv.UID)
 		}
 	}
@@ -144,5 +142,6 @@ func (c *Controller) reportVanished(ctx context.Context, name string) {
 func eventVanished(v provisioning.Volume) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
 		"The PersistentVolume was removed before this sidecar had deleted volume %q. Unless another instance has deleted it, "+
-			"it is still in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it", v.Handle)}
+			"it is still in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it%s",
+		v.Handle, guard.ReuseWarning(v))}
 }

@@ -265,9 +265,9 @@ func (w *world) AwaitRecords(ctx context.Context) {
 	}
 }
 
-func (w *world) ReportPV(ctx context.Context, pv *corev1.PersistentVolume, _ provisioning.ReportReason, event provisioning.Event) {
-	klog.FromContext(ctx).Info("Reported")
-	w.recorder.Event(pv, event.Type, event.Reason, event.Message)
+func (w *world) ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event) {
+	klog.FromContext(ctx).Info("Reported: " + event.Message)
+	w.recorder.Event(pv, event.Type, event.Reason, event.Message+" (reported as "+string(reason)+")")
 }
 
 // reply is what the driver answers to a call, and when.

@@ -160,7 +160,8 @@ func TestReportAboutAPVNamesTheNodeOfItsVolume(t *testing.T) {
 	inWorld(t, onNode, func(t *testing.T, w *world) {
 		pv := olderPVOfOtherNode(fixture.Claim("c").Obj())
 		w.c.ReportPV(t.Context(), pv, provisioning.ReportKept, provisioning.EventUnboundPVDeleted(olderPath))
-		w.wantTold(1, "VolumeKept On node there")
+		w.wantTold(1, "VolumeKept", ": On node there")
+		w.expectNamedReports(reportLabels(provisioning.ReportKept, pv.Name, pv.Spec.StorageClassName, ""))
 	})
 }
 

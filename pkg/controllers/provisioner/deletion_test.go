@@ -157,7 +157,11 @@ func TestDeletionSecretsFromAnnotations(t *testing.T) {
 					t.Errorf("DeleteVolume calls %v", calls)
 				}
 				warnings := w.events.having("Warning VolumeFailedDelete", tc.event)
-				if all := w.events.having("Warning"); (tc.event != "") != (len(warnings) == 1) || len(all) != len(warnings) {
+				reports := w.events.having("Report (no_secret)")
+				if lacksSecret := tc.deleted && tc.wantKeys == 0; lacksSecret != (len(reports) == 1) {
+					t.Errorf("reports %v", reports)
+				}
+				if all := w.events.having("Warning"); (tc.event != "") != (len(warnings) == 1) || len(all) != len(warnings)+len(reports) {
 					t.Errorf("warnings %v", all)
 				}
 			})

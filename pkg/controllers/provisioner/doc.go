@@ -28,7 +28,7 @@
 //   - retry_create.go continues an open operation.
 //   - retry_save.go retries a PersistentVolume, in the order and at the rate of retry_save_queue.go.
 //   - cleanup.go has every way in which this controller gets a volume deleted.
-//   - report.go tells the administrator about a volume that may be left behind.
+//   - report.go tells the administrator about a volume that may be left behind, and why an orphan fails.
 //   - node.go handles a selected node that is full, gone, or that of another instance.
 //   - resume.go takes over the operations of an earlier process, and resume_marker.go those of a pre-release.
 //   - stop.go finishes operations during a shutdown.

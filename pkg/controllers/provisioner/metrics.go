@@ -28,6 +28,7 @@ type metrics struct {
 	saveFailed     prometheus.Counter
 	extraVolumes   prometheus.Counter
 	reported       *prometheus.CounterVec
+	latestReports  *latestReports
 	endToEnd       *prometheus.HistogramVec
 	attemptsFailed *prometheus.CounterVec
 	claimsIgnored  *prometheus.CounterVec
@@ -50,7 +51,8 @@ func newMetrics(cfg Config, states *claimstate.Table) (*metrics, error) {
 			Subsystem: "controller", Name: "extra_volumes_deleted_total",
 			Help: "Volumes that were deleted because another process had created one for the PVC meanwhile.",
 		}),
-		reported: newReported(),
+		reported:      newReported(),
+		latestReports: newLatestReports(cfg.Reader.Settings.Driver),
 		endToEnd: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Subsystem: "controller", Name: "persistentvolumeclaim_end_to_end_seconds", Buckets: endToEndBuckets,
 			Help: "Time from the creation of a PVC, or from the selection of its node, until its PersistentVolume was saved, " +
@@ -83,7 +85,7 @@ func newMetrics(cfg Config, states *claimstate.Table) (*metrics, error) {
 	for _, collector := range append(m.gauges(states),
 		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal,
 		m.PersistentVolumeClaimProvisionDurationSeconds,
-		m.saveFailed, m.extraVolumes, m.reported, m.endToEnd, m.attemptsFailed, m.claimsIgnored, m.rebinds,
+		m.saveFailed, m.extraVolumes, m.reported, m.latestReports.gauge, m.endToEnd, m.attemptsFailed, m.claimsIgnored, m.rebinds,
 	) {
 		if err := cfg.Registerer.Register(collector); err != nil {
 			return nil, err
@@ -121,7 +123,7 @@ func newReported() *prometheus.CounterVec {
 	for _, reason := range []provisioning.ReportReason{
 		provisioning.ReportReplaced, provisioning.ReportFailed, provisioning.ReportExpired,
 		provisioning.ReportUnattended, provisioning.ReportUnrecorded,
-		provisioning.ReportRetained, provisioning.ReportShared, provisioning.ReportKept,
+		provisioning.ReportRetained, provisioning.ReportShared, provisioning.ReportKept, provisioning.ReportNoSecret,
 	} {
 		reported.WithLabelValues(string(reason)) // exported with value 0
 	}

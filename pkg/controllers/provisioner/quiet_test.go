@@ -3,6 +3,7 @@ package provisioner
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -249,6 +250,7 @@ func TestQuietEventsOfPersistentVolume(t *testing.T) {
 		want := []string{
 			failed + "secret elsewhere/s is not read: its namespace is not among --deletion-secret-namespaces; deleting without a secret",
 			failed + toldAs(codes.Internal), failed + toldAs(codes.FailedPrecondition), failed + toldAs(codes.Internal),
+			strings.Join(w.events.having(failed+"Report (no_secret)"), "\n"),
 			failed + "The volume is deleted, and the PersistentVolume cannot be removed yet: delete PersistentVolume: no",
 		}
 		if diff := cmp.Diff(want, w.events.having()); diff != "" {

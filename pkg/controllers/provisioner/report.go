@@ -7,25 +7,32 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// report tells the administrator to look for a volume. The event is on the Lease if the claim is gone, whose namespace
-// may be gone too.
+// report tells the administrator to look for the volume of an operation.
 func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report) {
-	claim := r.Plan.Claim
+	v := reportedVolume{name: r.Plan.VolumeName(), class: r.Plan.Class.Name, node: c.node}
 	r.Event.Message = withNode(r.Event.Message, c.node)
-	logger := volumeLogger(ctx, r.Plan.VolumeName(), p.handle)
-	c.logReport(logger, r, r.Plan.VolumeName(), r.Plan.Class.Name, r.Plan.SelectedNode)
-	if lease := c.operations.LeaseOf(claim.UID); lease != nil && p.cached == nil {
-		c.leaseEvents.Event(lease, r.Event.Type, r.Event.Reason, text.Cut(r.Event.Message, text.MaxEventBytes))
+	event := c.logReport(volumeLogger(ctx, v.name, p.handle), r, v, r.Plan.SelectedNode)
+
+	lease := c.operations.LeaseOf(p.uid)
+	if lease != nil && mayRejectEvents(p.cached) {
+		c.recordReport(lease, event)
 		return
 	}
-	c.events.Record(claim, r.Event)
+
+	c.events.Record(r.Plan.Claim, event)
+	if c.pod != nil && mayRejectEvents(p.cached) {
+		c.recordReport(c.pod, event)
+	}
 }
 
 // ReportPV tells the administrator to look for the volume of a PersistentVolume that is removed without it. Safe for
@@ -33,13 +40,51 @@ func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report)
 func (c *Controller) ReportPV(
 	ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event,
 ) {
-	event.Message = withNode(event.Message, c.nodeOf(pv))
-	c.logReport(klog.FromContext(ctx), provisioning.Report{Reason: reason, Event: event}, pv.Name, pv.Spec.StorageClassName, "")
-	c.events.Record(pv, event)
-	if c.pod != nil { // pv is about to vanish, and kubectl describe with it
-		message := "PersistentVolume " + pv.Name + ": " + event.Message
-		c.leaseEvents.Event(c.pod, event.Type, event.Reason, text.Cut(message, text.MaxEventBytes))
+	v := reportedVolume{name: pv.Name, class: pv.Spec.StorageClassName}
+	node := c.nodeOf(pv)
+	if node == c.node { // Otherwise the label would lead to another node's volume of the same name.
+		v.node = c.node
 	}
+	event.Message = withNode(event.Message, node)
+	event = c.logReport(klog.FromContext(ctx), provisioning.Report{Reason: reason, Event: event}, v, "")
+
+	c.events.Record(pv, event)
+	// The PV is about to vanish, and kubectl describe with it. But a driver that needs no Secret can
+	// cause a report for every volume, and those would crowd out the pod's other events.
+	if c.pod != nil && reason != provisioning.ReportNoSecret {
+		c.recordReport(c.pod, event)
+	}
+}
+
+func (c *Controller) recordReport(object runtime.Object, event provisioning.Event) {
+	c.leaseEvents.Event(object, event.Type, event.Reason, text.Cut(event.Message, text.MaxEventBytes))
+}
+
+// recordEvent records an event on the claim. The failure of an operation whose claim is deleted goes
+// on its Lease too.
+func (c *Controller) recordEvent(p *pass, event provisioning.Event) {
+	c.events.Record(p.claim, event)
+	if event.Type != corev1.EventTypeWarning || !mayRejectEvents(p.cached) || !provisioning.Outstanding(p.state) {
+		return
+	}
+
+	if lease := c.operations.LeaseOf(p.uid); lease != nil {
+		event.Message = notice.Failure(p.operation().Plan.VolumeName(), event.Message)
+		c.events.Record(lease, event)
+	}
+}
+
+// forgetLeaseEvents frees what --quiet-events remembers about the Lease of an operation that ends.
+func (c *Controller) forgetLeaseEvents(claim types.UID) {
+	if lease := c.operations.LeaseOf(claim); lease != nil {
+		c.events.Forget(lease.UID)
+	}
+}
+
+// mayRejectEvents reports whether the claim, which is nil if it is gone, may have been deleted along
+// with its namespace. Such a namespace accepts no new event.
+func mayRejectEvents(claim *corev1.PersistentVolumeClaim) bool {
+	return claim == nil || claim.DeletionTimestamp != nil
 }
 
 // withNode says in a report where to look, unless node is empty. It comes first, because long
@@ -60,9 +105,13 @@ func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
 	return nodelocal.ProvisionedOn(pv, c.settings.Driver)
 }
 
-// logReport logs and counts a report.
-func (c *Controller) logReport(logger klog.Logger, r provisioning.Report, volume, class, selectedNode string) {
+// logReport logs and counts a report, and returns the event that the caller must record.
+func (c *Controller) logReport(logger klog.Logger, r provisioning.Report, v reportedVolume, selectedNode string) provisioning.Event {
 	logger.Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
-		"driver", c.settings.Driver, "volume", volume, "class", class, "node", cmp.Or(c.node, selectedNode), "reason", r.Reason)
+		"driver", c.settings.Driver, "volume", v.name, "class", v.class, "node", cmp.Or(c.node, selectedNode), "reason", r.Reason)
+	c.metrics.latestReports.add(r.Reason, v)
 	c.metrics.reported.WithLabelValues(string(r.Reason)).Inc()
+
+	r.Event.Message = notice.Report{Reason: string(r.Reason), Volume: v.name, Driver: c.settings.Driver, Text: r.Event.Message}.String()
+	return r.Event
 }

@@ -235,7 +235,7 @@ func TestChangedSecretsStopOperation(t *testing.T) {
 				w.remove(claim)
 				w.start()
 				w.pass(11*time.Minute - 100*time.Millisecond)
-				if got := w.events.having("Warning ProvisioningFailed", driverName, `"pvc-uid-of-c"`, tc.why, "operations forget"); len(got) != 3 {
+				if got := w.events.having("Warning ProvisioningFailed CreateVolume", driverName, `"pvc-uid-of-c"`, tc.why, "operations forget"); len(got) != 3 {
 					t.Errorf("%d events in eleven minutes, want 3: %v", len(got), w.events.having())
 				}
 				if !w.recorded("c") {

@@ -530,3 +530,30 @@ func TestUnusedSourceIsNotProtected(t *testing.T) {
 		})
 	})
 }
+
+func TestRefusedCloneIsToldTheSizeOfItsSource(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		size string
+		code codes.Code
+		want int
+	}{
+		"a source that was rounded up": {"1032Mi", codes.OutOfRange, 1},
+		"a source of the same size":    {"1Gi", codes.OutOfRange, 0},
+		"another error":                {"1032Mi", codes.Unavailable, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(_ *testing.T, w *world) {
+				w.origin("origin")
+				pv := w.pv("pv-of-origin")
+				pv.Spec.Capacity = fixture.PV("").Size(tc.size).Obj().Spec.Capacity
+				w.put(pv)
+				w.driver.answers(answer{code: tc.code})
+				w.clone("c", "origin")
+				w.pass(time.Minute)
+
+				w.wantTold(tc.want, "recreate the PVC with at least "+tc.size)
+			})
+		})
+	}
+}

@@ -69,12 +69,13 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 	case provisioning.WithdrawOperation:
 		c.operations.Withdraw(p.uid)
 	case provisioning.EndOperation:
+		c.forgetLeaseEvents(p.uid)
 		c.operations.EndAt(p.uid, action.HoldUntil)
 		c.deletions.Forget(p.uid)
 	case provisioning.ReleaseSource:
 		c.sources.Release(ctx, action.Plan)
 	case provisioning.RecordEvent:
-		c.events.Record(p.claim, action.Event)
+		c.recordEvent(p, action.Event)
 	case provisioning.Report:
 		c.report(ctx, p, action)
 	case provisioning.Requeue:

@@ -35,12 +35,15 @@ const driverName = "driver.example.com"
 type recorder struct {
 	mu    sync.Mutex
 	lines []string
+	// objects has the object of each line.
+	objects []runtime.Object
 }
 
-func (r *recorder) Event(_ runtime.Object, kind, reason, text string) {
+func (r *recorder) Event(object runtime.Object, kind, reason, text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lines = append(r.lines, kind+" "+reason+" "+text)
+	r.objects = append(r.objects, object)
 }
 
 func (r *recorder) Eventf(o runtime.Object, kind, reason, format string, args ...any) {

@@ -3,5 +3,5 @@
 // caller describes the cluster as Objects, asks for the Verdict, and acts on it. The package does no I/O.
 //
 // For a volume that has no PersistentVolume, Leftover decides whether the provisioner may erase it, and
-// Orphan whether it may repeat the request.
+// Orphan whether it may repeat the request. report.go decides how a volume that stays is reported.
 package guard

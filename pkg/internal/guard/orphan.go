@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // Orphan is an open operation whose claim does not need the volume any more.
@@ -12,7 +11,7 @@ type Orphan struct {
 	Operation provisioning.Operation
 	// Volume is the one that its request asks for. It has a handle if a call has returned one.
 	Volume provisioning.Volume
-	// Others are the volumes of PersistentVolumes that may have the same directory.
+	// Others are the volumes of PersistentVolumes that may have the same handle or directory.
 	Others []provisioning.Volume
 }
 
@@ -44,6 +43,9 @@ func (o Orphan) endIfKept() provisioning.Input {
 	if leftover.Handle == "" || leftover.Judge() == Erase {
 		return nil
 	}
+	if holder, found := BoundHolder(o.Volume, o.Others); found {
+		return provisioning.VolumeInUse{Err: provisioning.InUseBy(holder.Name, leftover.Handle)}
+	}
 
 	const cause = "the PVC no longer needs it, and the request is not repeated. Unless it was deleted with an earlier PVC, %s. %s"
 	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, leftover.Explain(), leftover.Inheritance())}
@@ -51,16 +53,4 @@ func (o Orphan) endIfKept() provisioning.Input {
 
 func (o Orphan) leftover() Leftover {
 	return Leftover{Kind: Unclaimed, Operation: o.Operation, Handle: o.Volume.Handle}
-}
-
-// HoldsDirectory reports whether it is certain that the PersistentVolume of holder looks after the
-// directory of v, so that v needs no report.
-func HoldsDirectory(holder, v provisioning.Volume) bool {
-	isCertain := v.Directory.Host != "" && v.Directory.Erases(holder.Directory)
-	return isCertain && holder.PV != nil && looksAfterDirectory(holder)
-}
-
-// looksAfterDirectory reports whether the PersistentVolume of v deletes its directory in the end, or retains it.
-func looksAfterDirectory(v provisioning.Volume) bool {
-	return Retains(v.PV) || (v.Directory.Known && !volume.DeletedWithoutVolume(v.PV))
 }

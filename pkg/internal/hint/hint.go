@@ -1,5 +1,6 @@
 // Package hint formats the shell commands that events, errors and the plugin suggest. They are all marked in the same way,
-// so that the plugin can find them in a message and print each on a line of its own.
+// so that the plugin can find them in a message and print each on a line of its own. It also has the advice
+// that the plugin must recognize in an event.
 package hint
 
 import (

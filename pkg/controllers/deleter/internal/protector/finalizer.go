@@ -12,6 +12,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -34,6 +35,7 @@ func (p *Protector) changeFinalizer(
 	if missing != (annotations{}) { // Until they are written, a restart can lose them, so they take the faster client.
 		client = p.client
 	}
+	isErased := p.isErased(pv.UID) // The deleter forgets that as soon as the write has removed the PV.
 	err := p.pvFinalizers.Write(ctx, client, patch)
 	deleted := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
 	switch {
@@ -61,8 +63,8 @@ func (p *Protector) changeFinalizer(
 		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied = false })
 	}
 	logger.V(2).Info("Changed the finalizer")
-	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
-		p.provisioner.ReportPV(ctx, pv, provisioning.ReportKept, eventUnbound(p.reader.VolumeOf(pv)))
+	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && !isErased {
+		p.reportUnbound(ctx, pv)
 	}
 	return loop.Done(), nil
 }
@@ -86,11 +88,18 @@ func (p *Protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolum
 	return false
 }
 
-// eventUnbound reports a volume whose PersistentVolume is deleted without a claim.
-func eventUnbound(v provisioning.Volume) provisioning.Event {
+// reportUnbound reports a volume whose PersistentVolume is deleted without a claim.
+func (p *Protector) reportUnbound(ctx context.Context, pv *corev1.PersistentVolume) {
+	v := p.reader.VolumeOf(pv)
+	if holder, found := guard.BoundHolder(v, p.reader.Sharing(v)); found {
+		klog.FromContext(ctx).Info("Removed the PersistentVolume without its volume", "reason", "PersistentVolume "+holder.Name+" has its data")
+		return
+	}
+
 	event := provisioning.EventUnboundPVDeleted(v.Handle)
 	if v.Directory.Known {
 		event.Message += fmt.Sprintf(" or its directory, %q", v.Directory)
 	}
-	return event
+	event.Message += guard.ReuseWarning(v)
+	p.provisioner.ReportPV(ctx, pv, guard.ReasonForKept(v), event)
 }

@@ -35,6 +35,8 @@ type Config struct {
 	Provisioner Provisioner
 	// Undeleted returns the names of the released PVs whose volume still exists. It may include others.
 	Undeleted func() []string
+	// IsErased reports whether this process has deleted the volume of a PV.
+	IsErased func(pv types.UID) bool
 	// Pod is that of this process. It gets a warning while too many volumes wait for their delete delay.
 	Pod *corev1.ObjectReference
 }
@@ -51,6 +53,7 @@ type Protector struct {
 	events       *events.Recorder
 	provisioner  Provisioner
 	undeleted    func() []string
+	isErased     func(pv types.UID) bool
 	pod          *corev1.ObjectReference // nil if it is not known
 
 	queue         *loop.Loop[string] // names of PersistentVolumes
@@ -73,6 +76,7 @@ func New(cfg Config) (p *Protector, err error) {
 		events:       cfg.Events,
 		provisioner:  cfg.Provisioner,
 		undeleted:    cfg.Undeleted,
+		isErased:     cfg.IsErased,
 		pod:          cfg.Pod,
 		states:       states{byUID: map[types.UID]state{}},
 		backlog:      backlog{changed: make(chan struct{}, 1)},

@@ -100,7 +100,7 @@ func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, han
 	others, _ := c.reader.CurrentSharing(ctx, v)
 	var doubtful dataHolder
 	for _, other := range others {
-		if other.Handle == handle || guard.HoldsDirectory(other, v) {
+		if guard.HoldsData(other, v) {
 			return dataHolder{pvName: other.Name, certain: true}
 		}
 		doubtful.pvName = other.Name

@@ -155,7 +155,7 @@ func logKept(ctx context.Context, leftover guard.Leftover) {
 func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
 	orphan := guard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
 	orphan.Volume.Handle = c.states.VolumeOf(op.Plan.Claim.UID).Handle
-	if orphan.Volume.Directory.Known { // Without a directory, the other volumes do not matter.
+	if orphan.Volume.Directory.Known || orphan.Volume.Handle != "" {
 		isSpent := func(other provisioning.Volume) bool { return c.isSpent(other.Name) }
 		orphan.Others = slices.DeleteFunc(c.reader.Sharing(orphan.Volume), isSpent)
 	}

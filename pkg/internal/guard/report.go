@@ -1,0 +1,67 @@
+package guard
+
+import (
+	"fmt"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// This file decides whether a volume that stays in the storage system is reported, and how.
+
+// HoldsData reports whether it is certain that holder has the handle of v, or looks after its directory.
+func HoldsData(holder, v provisioning.Volume) bool {
+	return holder.Handle == v.Handle || HoldsDirectory(holder, v)
+}
+
+// BoundHolder returns one of the others whose Bound PersistentVolume has the data of v. An Available
+// one doesn't count, because it can vanish without a report.
+func BoundHolder(v provisioning.Volume, others []provisioning.Volume) (_ provisioning.Volume, found bool) {
+	for _, other := range others {
+		isBound := other.PV != nil && other.PV.Status.Phase == corev1.VolumeBound
+		if isBound && !volume.DeletedWithoutVolume(other.PV) && HoldsData(other, v) {
+			return other, true
+		}
+	}
+	return provisioning.Volume{}, false
+}
+
+// HoldsDirectory reports whether it is certain that the PersistentVolume of holder looks after the
+// directory of v, so that v needs no report.
+func HoldsDirectory(holder, v provisioning.Volume) bool {
+	isCertain := v.Directory.Host != "" && v.Directory.Erases(holder.Directory)
+	return isCertain && holder.PV != nil && looksAfterDirectory(holder)
+}
+
+// looksAfterDirectory reports whether the PersistentVolume of v deletes its directory in the end, or retains it.
+func looksAfterDirectory(v provisioning.Volume) bool {
+	return Retains(v.PV) || (v.Directory.Known && !volume.DeletedWithoutVolume(v.PV))
+}
+
+// ReasonForKept returns the reason of the report for a volume whose PersistentVolume is removed without it.
+func ReasonForKept(v provisioning.Volume) provisioning.ReportReason {
+	if mayBeReused(v) {
+		return provisioning.ReportShared
+	}
+	return provisioning.ReportKept
+}
+
+// ReuseWarning returns the sentence to append to the report for a PersistentVolume, or "" if it needs none.
+func ReuseWarning(v provisioning.Volume) string {
+	if !mayBeReused(v) {
+		return ""
+	}
+	return fmt.Sprintf(". A later PVC can get its directory, %q, under another handle, so keep it until you know whose data it holds", v.Directory)
+}
+
+// mayBeReused reports whether a later claim can get the directory of a PersistentVolume. It doesn't
+// ask the StorageClass, which may have been deleted or replaced.
+func mayBeReused(v provisioning.Volume) bool {
+	hasGeneratedName := v.PV.Annotations[wellknown.AnnProvisionedBy] != ""
+	isUnique := hasGeneratedName && strings.Contains(v.Directory.Path, v.Name)
+	return v.Directory.Known && !isUnique
+}
