@@ -110,15 +110,40 @@ func TestOnlyAPromiseIsDoubted(t *testing.T) {
 	})
 }
 
+func withFlag(flag string) func(*scene) {
+	return func(s *scene) {
+		sidecar := &s.fixedCluster["pods"][0].(*corev1.Pod).Spec.Containers[0]
+		sidecar.Args = append(sidecar.Args, flag)
+	}
+}
+
+func cloneOf(source string) func(*scene) {
+	return func(s *scene) {
+		s.claim.Spec.DataSource = &corev1.TypedLocalObjectReference{Kind: wellknown.KindClaim, Name: source}
+	}
+}
+
+func TestLostPVCIsNotSaidToHaveLostItsData(t *testing.T) {
+	t.Parallel()
+	lost := func(s *scene) {
+		delete(s.fixedCluster, "persistentvolumes")
+		s.claim.Status.Phase = corev1.ClaimLost
+		s.event(wellknown.KindClaim, "data", "ClaimLost", "Data on the volume is lost!")
+	}
+	expectAnswers(t, map[string]trouble{
+		"an administrator": {steps: steps{lost}, explains: "recreate it if the volume still exists", neverSays: "is lost!", stuck: true},
+		"a tenant":         {steps: steps{lost}, args: "shop/data --as=tenant", explains: "data may still exist", neverSays: "is lost!", stuck: true},
+	})
+}
+
 func TestRetryAdvice(t *testing.T) {
 	t.Parallel()
 	const ofClaim = "at most 5m by default.*kubectl annotate pvc data -n shop --overwrite"
-	withFlag := func(flag string) func(*scene) {
-		return func(s *scene) {
-			sidecar := &s.fixedCluster["pods"][0].(*corev1.Pod).Spec.Containers[0]
-			sidecar.Args = append(sidecar.Args, flag)
-		}
+	failsWith := func(message string) func(*scene) {
+		return func(s *scene) { s.event(wellknown.KindClaim, "data", "ProvisioningFailed", message) }
 	}
+	sourceIsGone := steps{unbound, cloneOf("origin"), failsWith("error getting handle for DataSource Type PersistentVolumeClaim by Name origin: " +
+		"get PVC origin in namespace shop: not found (PersistentVolumeClaim shop/origin)")}
 	deletionFails := func(s *scene) {
 		s.event("PersistentVolume", s.pv.Name, "VolumeFailedDelete", "busy").InvolvedObject.UID = s.pv.UID
 	}
@@ -140,7 +165,11 @@ func TestRetryAdvice(t *testing.T) {
 			neverSays: "annotate",
 			stuck:     true,
 		},
-		"a sidecar that is down":   {steps: steps{unbound, driverFails, withFlag("--worker-threads=0")}, neverSays: "annotate", stuck: true},
-		"a PVC that has succeeded": {steps: steps{driverFails}, neverSays: "annotate"},
+		"a source that is gone":     {steps: sourceIsGone, explains: "not found", neverSays: "annotate", stuck: true},
+		"a tenant's source":         {steps: sourceIsGone, args: "shop/data --as=tenant", explains: "not found", neverSays: "annotate", stuck: true},
+		"a source that is back":     {steps: append(sourceIsGone, func(s *scene) { s.addBound("origin") }), explains: ofClaim, stuck: true},
+		"a clone that is too small": {steps: steps{unbound, failsWith("recreate the PVC with at least 108Mi")}, neverSays: "annotate", stuck: true},
+		"a sidecar that is down":    {steps: steps{unbound, driverFails, withFlag("--worker-threads=0")}, neverSays: "annotate", stuck: true},
+		"a PVC that has succeeded":  {steps: steps{driverFails}, neverSays: "annotate"},
 	})
 }

@@ -145,3 +145,26 @@ func TestNamespacesWithTheNameOfAKind(t *testing.T) {
 		s.run(t, NewCommand, namespace+"/gone").expect(t, "PVC "+namespace+"/gone: not found")
 	}
 }
+
+func TestNameOfAnEphemeralVolumeIsTaken(t *testing.T) {
+	t.Parallel()
+	const pod, clash = "pod/app -n shop", "pod app needs the PVC's name for an ephemeral volume, and does not own the PVC"
+	taken := func(s *scene) {
+		unscheduled(s)
+		s.claim, s.pv = s.addBound("app-scratch")
+		ephemeral := corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}
+		s.pod.Spec.Volumes = append(s.pod.Spec.Volumes, corev1.Volume{Name: "scratch", VolumeSource: ephemeral})
+	}
+	owned := func(s *scene) {
+		s.claim.OwnerReferences = []metav1.OwnerReference{{UID: s.pod.UID, Controller: new(true)}}
+	}
+	deleted := func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }
+	expectAnswers(t, map[string]trouble{
+		"by a Bound PVC":       {steps: steps{taken}, args: pod, explains: "^PVC shop/app-scratch is bound, but " + clash, shows: clash, status: StatusIdle},
+		"a tenant asks":        {steps: steps{taken}, args: pod + " --as=tenant", explains: clash},
+		"by a Pending PVC":     {steps: steps{taken, awaitingPod}, args: pod, explains: clash, shows: clash},
+		"by a Terminating PVC": {steps: steps{taken, deleted}, args: pod, explains: clash, neverSays: "rename", stuck: true},
+		"the pod's other PVC":  {steps: steps{taken}, explains: "also needs PVC app-scratch, which it does not own"},
+		"by the pod's own PVC": {steps: steps{taken, owned}, args: pod, neverSays: "not own"},
+	})
+}

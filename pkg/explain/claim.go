@@ -42,8 +42,8 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 	if e.Plan != nil && e.Answer != AnswerRefuse && e.Answer != AnswerNoDriver {
 		x.noteCall(e)
 	}
-	e.tellClaimRetry(x.RetryMax)
 	x.conclude(&e.Explanation)
+	e.tellClaimRetry(x.RetryMax)
 	if s := x.Surroundings; s != nil && s.OthersErr != nil { // the status does not depend on them
 		e.doubt("NoOperation", s.OthersErr.Error())
 	}
@@ -235,7 +235,7 @@ func (x *Explainer) nextPlan(ctx context.Context, e *ClaimExplanation, op operat
 		e.Cause = "the driver is not called until a node that this sidecar serves is selected for the PVC"
 		return nil
 	case standing == provisioning.Orphaned:
-		e.tellf("The PVC no longer needs the volume. The call is repeated so that no volume is leaked. If the StorageClass has changed, "+
+		e.tellf("The PVC no longer needs the volume, which can leak unless a retry succeeds. If the StorageClass has changed, "+
 			"the operation ends with a report. %s.", waits.OrphanWayOut)
 		return recorded.Plan
 	case class == nil, op.Node != x.Reader.Node:

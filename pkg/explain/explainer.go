@@ -38,6 +38,8 @@ type Explainer struct {
 	// clock is nil if the local time counts.
 	clock               *serverclock.Clock
 	maxCreatesPerSource int
+	// publishesCapacity reports that the sidecar is known to run with --enable-capacity.
+	publishesCapacity bool
 	// callerDescribesDeletion means that the caller adds the answer of the command deleted for a Terminating claim.
 	callerDescribesDeletion bool
 	// followed is shared by the objects of one command. If it is nil, each call reads anew.

@@ -167,7 +167,8 @@ func (q *inquiry) explain(ctx context.Context, v *driverView, namespace, name st
 // open finds the sidecar of a driver and fills the caches as the sidecar does.
 func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
 	surroundings, opts := q.sidecarOf(ctx, name)
-	opts.Capacity.Enabled = false // it does not affect the answer, and needs further caches
+	publishesCapacity := opts.Capacity.Enabled
+	opts.Capacity.Enabled = false // It would need further caches.
 	identity := q.identity
 	view := &driverView{report: newReport(ptr.Deref(identity, driver.Identity{Name: name}), opts.NodeName())}
 	if identity == nil {
@@ -186,6 +187,7 @@ func (q *inquiry) open(ctx context.Context, name string) (*driverView, error) {
 		return nil, err
 	}
 	view.explainer.Surroundings = surroundings
+	view.explainer.publishesCapacity = publishesCapacity
 
 	running, stop := context.WithCancel(ctx)
 	var filling sync.WaitGroup

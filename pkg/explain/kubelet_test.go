@@ -96,6 +96,18 @@ func TestDeletedPods(t *testing.T) {
 			explains:  "containers have not stopped",
 			neverSays: "unmount",
 		},
+		"a preStop hook hangs": {
+			steps:     steps{runningUnready, podDeleted(6*time.Minute, time.Hour)},
+			explains:  "pod app is still Terminating.*preStop hook, and its grace period ends in 5.m",
+			shows:     "Warning: .*still Terminating",
+			neverSays: "unmount",
+			status:    StatusIdle,
+		},
+		"a preStop hook takes four minutes": {
+			steps:     steps{runningUnready, podDeleted(4*time.Minute, time.Hour)},
+			args:      pod,
+			neverSays: nothing,
+		},
 		"a finished Job": {
 			steps:     steps{ended(corev1.PodSucceeded, time.Hour)},
 			args:      pod,

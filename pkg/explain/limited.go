@@ -46,7 +46,9 @@ func (q *inquiry) explainLimited(ctx context.Context, refusal error) (query.Answ
 		e.Status, e.Cause = StatusUnknown, e.wait.Cause
 	default:
 		e.adopt(e.wait)
-		e.tellClaimRetry(q.Work.RetryMax)
+		if !(*waits.Failure)(e.LastFailure).NeedsChange() {
+			e.tellClaimRetry(q.Work.RetryMax)
+		}
 	}
 	if claim.Status.Phase == corev1.ClaimBound {
 		e.tellf("To see what deleting the PVC does, you need the ClusterRole of explain-rights.yaml.")

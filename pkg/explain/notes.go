@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -44,8 +45,11 @@ func (e *Explanation) tellRetry(longest time.Duration, goal, object string) {
 		limit, goal, hint.Command("kubectl annotate "+object+" --overwrite retry-requested=$(date +%s.%N)"))
 }
 
+// tellClaimRetry must be called after the Status is set.
 func (e *ClaimExplanation) tellClaimRetry(longest time.Duration) {
-	if !provisioning.IsOrphaned(e.Claim) && !e.awaitsPod {
+	isTooSmall := e.LastFailure != nil && strings.Contains(e.LastFailure.Message, hint.RecreateLarger)
+	wouldFailAgain := e.Status == StatusBlocked || isTooSmall
+	if !provisioning.IsOrphaned(e.Claim) && !e.awaitsPod && !wouldFailAgain {
 		e.tellRetry(longest, "retry now", "pvc "+e.Claim.Name+" -n "+e.Claim.Namespace)
 	}
 }

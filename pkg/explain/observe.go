@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -31,6 +32,7 @@ func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
 		Claim: claim, Driver: x.Reader.Settings.Driver, Sidecar: x.health(e.node, e.record),
 		Class: x.Reader.Cache.Class(volume.ClassName(claim)), PV: x.Reader.ExistingPV(claim),
 		MaxCreatesPerSource: x.maxCreatesPerSource,
+		PublishesCapacity:   x.publishesCapacity,
 		Deletion: func(name string) (waits.Wait, bool) {
 			deletion, err := x.PersistentVolume(ctx, name)
 			if err != nil {
@@ -85,6 +87,9 @@ func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f wait
 		e.warnIfDeleted()
 	}
 	e.wait, sidecarsTurn = waits.OfClaim(f)
+	if clash := f.Cluster.NameClash(e.Claim).Cause; !strings.Contains(e.wait.Cause, clash) {
+		e.tellf("Also, %s.", clash)
+	}
 	// The event has the next command. It is shown also if the sidecar seems down, which then is the cause.
 	if _, event := f.LastDeferral(f.LastFailure()); event != nil && e.wait.HeldBy == "" && e.wait.Cause != event.Message {
 		e.tellf("The sidecar reports: %s", event.Message)

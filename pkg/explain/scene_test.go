@@ -190,6 +190,8 @@ func available(pv *fixture.PVBuilder) func(*scene) {
 }
 
 func tracksCapacity(s *scene) {
+	put(s, "csinodes", fixture.CSINode("node-a", driverName, nil))
+	put(s, "csinodes", fixture.CSINode("node-b", driverName, nil))
 	put(s, "csidrivers", &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}, Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)}})
 }
 

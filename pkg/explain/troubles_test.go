@@ -615,6 +615,13 @@ func TestRequestsDoNotGrowWithThePods(t *testing.T) {
 	for name, step := range map[string]func(*scene){
 		"a full zone":  func(*scene) {},
 		"unbound PVCs": awaitingPod,
+		"no capacity": func(s *scene) {
+			awaitingPod(s)
+			if s.fixedCluster["csidrivers"] == nil {
+				tracksCapacity(s)
+				capacityFails(s)
+			}
+		},
 		"failed mounts": func(s *scene) {
 			rebooted(s)
 			s.event("Pod", s.pod.Name, "FailedMount", "timed out")

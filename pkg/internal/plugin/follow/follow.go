@@ -48,8 +48,9 @@ func New(ctx context.Context, client kubernetes.Interface, namespace string) *Re
 		Capacities:   lazy(ctx, r, r.capacities),
 	}
 	for _, kind := range []string{wellknown.KindClaim, "Pod", "StatefulSet", "DaemonSet", "Job"} {
-		r.Events[kind] = lazy(ctx, r, r.events(kind))
+		r.Events[kind] = lazy(ctx, r, r.events(kind, namespace))
 	}
+	r.Events[waits.KindClass] = lazy(ctx, r, r.events(waits.KindClass, metav1.NamespaceDefault))
 	return r
 }
 
@@ -110,10 +111,10 @@ func (r *Reader) workloads(ctx context.Context) (waits.Workloads, error) {
 	return all, errors.Join(err, jobsErr)
 }
 
-func (r *Reader) events(kind string) func(context.Context) (waits.Events, error) {
+func (r *Reader) events(kind, namespace string) func(context.Context) (waits.Events, error) {
 	return func(ctx context.Context) (waits.Events, error) {
 		all := waits.Events{}
-		list := r.client.CoreV1().Events(r.namespace).List
+		list := r.client.CoreV1().Events(namespace).List
 		return all, locate.Each(ctx, paged("events", "involvedObject.kind="+kind), list, func(event *corev1.Event) {
 			if uid := event.InvolvedObject.UID; r.NeedsEvent(event) {
 				event.ObjectMeta = metav1.ObjectMeta{}

@@ -125,10 +125,10 @@ func addOperations(ctx context.Context, report *operationsReport, clients *clust
 				fmt.Sprintf("The PersistentVolumes cannot be read, so some of these operations may have finished: %v.", unseen))
 		}
 		if op := record.Operation; op != nil && r.State != operationFinished {
-			failure, err := failed.last(ctx, op.Claim)
+			failure, err := failed.last(ctx, record)
 			r.LastAnswerUnknown = err != nil
 			hasOrphan = hasOrphan || !op.Progress.OrphanedSince.IsZero()
-			if answer := followed.OnNode(failure.Of(record), op.SelectedNode); answer != nil {
+			if answer := followed.OnNode(failure, op.SelectedNode); answer != nil {
 				r.LastAnswer = answer.Message
 			}
 		}

@@ -2,6 +2,7 @@ package inflight
 
 import (
 	"context"
+	"errors"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -24,20 +25,35 @@ type warnings struct {
 	err      error
 }
 
-// last returns the last failure of the claim; nil for none.
-func (f failures) last(ctx context.Context, claim operations.Object) (*waits.Failure, error) {
-	w, known := f.byNamespace[claim.Namespace]
-	if !known {
-		w.byObject = map[types.UID][]*corev1.Event{}
-		warningsOnly := locate.Query{Resource: "events", Fields: "type=" + corev1.EventTypeWarning}
-		w.err = locate.Each(ctx, warningsOnly, f.client.CoreV1().Events(claim.Namespace).List, func(event *corev1.Event) {
-			w.byObject[event.InvolvedObject.UID] = append(w.byObject[event.InvolvedObject.UID], event)
-		})
-		f.byNamespace[claim.Namespace] = w
+// last returns the last failure of the record's operation; nil for none.
+func (f failures) last(ctx context.Context, record operations.Record) (*waits.Failure, error) {
+	op := record.Operation
+	ofClaims := f.in(ctx, op.Claim.Namespace)
+	var ofLeases warnings
+	if !op.Progress.OrphanedSince.IsZero() { // No other operation has its failures on its Lease.
+		ofLeases = f.in(ctx, record.Lease.Namespace)
 	}
 
-	if w.err != nil {
-		return nil, w.err
+	failure := waits.LastFailure(waits.OperationEvents(record, ofClaims.byObject[op.Claim.UID], ofLeases.byObject[record.Lease.UID]))
+	if failure.Of(record) == nil {
+		return nil, errors.Join(ofClaims.err, ofLeases.err)
 	}
-	return waits.LastFailure(w.byObject[claim.UID]), nil
+	return failure, nil
+}
+
+func (f failures) in(ctx context.Context, namespace string) warnings {
+	if w, known := f.byNamespace[namespace]; known {
+		return w
+	}
+
+	w := warnings{byObject: map[types.UID][]*corev1.Event{}}
+	warningsOnly := locate.Query{Resource: "events", Fields: "type=" + corev1.EventTypeWarning}
+	err := locate.Each(ctx, warningsOnly, f.client.CoreV1().Events(namespace).List, func(event *corev1.Event) {
+		w.byObject[event.InvolvedObject.UID] = append(w.byObject[event.InvolvedObject.UID], event)
+	})
+	if err != nil { // The newest event may be among those that weren't read.
+		w = warnings{err: err}
+	}
+	f.byNamespace[namespace] = w
+	return w
 }

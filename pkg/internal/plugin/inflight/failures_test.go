@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -30,7 +31,8 @@ func TestFailuresOfANamespaceAreListedOnce(t *testing.T) {
 	client := fake.NewClientset(events...)
 	f := failures{client: client, byNamespace: map[string]warnings{}}
 	for _, claim := range claims {
-		if got, err := f.last(t.Context(), claim); err != nil || got == nil || got.Message != string(claim.UID) {
+		record := operations.Record{Lease: &coordinationv1.Lease{}, Operation: &operations.Operation{Claim: claim}}
+		if got, err := f.last(t.Context(), record); err != nil || got == nil || got.Message != string(claim.UID) {
 			t.Errorf("claim %s: %+v, %v", claim.UID, got, err)
 		}
 	}

@@ -46,7 +46,7 @@ type operationReport struct {
 	ClaimUID   string `json:"claimUID,omitempty"`
 	Volume     string `json:"volume,omitempty"`
 	Node       string `json:"node,omitempty"`
-	// LastAnswer is the message of the claim's event about the last failure of the operation.
+	// LastAnswer is the message of the event about the last failure of the operation.
 	LastAnswer string `json:"lastAnswer,omitempty"`
 	// LastAnswerUnknown is set if the events cannot be read.
 	LastAnswerUnknown bool `json:"lastAnswerUnknown,omitempty"`

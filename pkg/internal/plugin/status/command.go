@@ -17,6 +17,7 @@ const statusHelp = `csi-provisioner status shows, for each CSI driver, whether i
 is working, what is waiting and why, and which command to run next. It includes
 drivers that use external-provisioner. For each StorageClass, it shows what
 happens when a PVC is deleted, and warns about misspelled or misplaced settings.
+It also lists the volumes that were recently reported as possibly left behind.
 
 It changes nothing and reads no Secrets. Attach its -o yaml output to bug
 reports.

@@ -206,7 +206,8 @@ func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
 		Class: d.Classes[volume.ClassName(claim)], ClassErr: d.ClassesErr, PV: d.provisioned[claim.UID], PVErr: d.pvsErr,
 		Deletion: d.deletionOf, MaxCreatesPerSource: d.maxCreatesPerSource(),
 		Rebind: d.rebindOf(claim), NamespaceErr: d.namespaces[claim.Namespace].err,
-		Cluster: &d.followed.Cluster,
+		PublishesCapacity: d.publishesCapacity(),
+		Cluster:           &d.followed.Cluster,
 		Users: waits.Users{
 			Clones:     d.clones[source.ClaimKey(claim.Namespace, claim.Name)],
 			Records:    d.recorded,
@@ -242,6 +243,10 @@ func (d *driver) maxCreatesPerSource() int {
 	return 0
 }
 
+func (d *driver) publishesCapacity() bool {
+	return slices.ContainsFunc(d.SidecarsOf(d.name), func(s *locate.Deployed) bool { return s.Options != nil && s.Options.Capacity.Enabled })
+}
+
 // operations returns those that have not finished.
 func (d *driver) operations() []waiter {
 	var all []waiter
@@ -253,7 +258,8 @@ func (d *driver) operations() []waiter {
 		}
 		key := types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}
 		f := waits.OperationFacts{Record: record, Attempts: d.attempts(op.Claim.UID, op.Node), ClaimErr: d.claimsErr}
-		f.Failure = d.followed.OnNode(f.Failure, op.SelectedNode)
+		events := waits.OperationEvents(record, d.events[op.Claim.UID], d.events[record.Lease.UID])
+		f.Failure = d.followed.OnNode(waits.LastFailure(events), op.SelectedNode)
 		if claim := d.claims[key]; claim != nil && claim.UID == op.Claim.UID {
 			f.Claim = claim
 		}

@@ -60,6 +60,7 @@ func judge(s *snapshot, v view) report {
 	}
 	r.Drivers = append(r.Drivers, strangerReports(s, r.Drivers, v, warned)...)
 	slices.SortStableFunc(r.Drivers, func(a, b driverReport) int { return stuckFirst(a.isStuck(), b.isStuck()) })
+	r.Reports = s.reportedVolumes(v)
 	r.addClasses(drivers, s, v)
 
 	// Some lists are read on demand, so their errors are known only now.

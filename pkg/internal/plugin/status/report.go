@@ -30,6 +30,8 @@ type (
 		Namespace string `json:"namespace,omitempty"`
 		// Warnings are about what harms all drivers, and about PVCs whose problem doesn't count as stuck.
 		Warnings []string `json:"warnings,omitempty"`
+		// Reports are about volumes that may be left in the storage system, the newest first.
+		Reports []volumeReport `json:"reports,omitempty"`
 		// Classes are those of CSI drivers. Mistakes are the unknown, misplaced and invalid settings of them and their claims.
 		Classes  []classReport `json:"classes,omitempty"`
 		Mistakes []string      `json:"mistakes,omitempty"`

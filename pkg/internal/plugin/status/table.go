@@ -29,6 +29,7 @@ func (r report) WriteTable(p *query.Page, wide bool) {
 	for _, d := range r.Drivers {
 		d.write(p, wide)
 	}
+	r.writeReports(p, wide)
 	r.writeClasses(p, wide)
 	if r.ClaimsNotCSI > 0 {
 		p.Blank()

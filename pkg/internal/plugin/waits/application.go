@@ -111,6 +111,8 @@ func (c *Cluster) suspicionOf(key types.NamespacedName) suspicion {
 		return hasCause
 	case claim == nil:
 		return notNeededYet
+	case slices.ContainsFunc(pods, func(pod *corev1.Pod) bool { return isKeptOutBy(pod, claim) }):
+		return hasCause
 	case ClaimWaits(claim):
 		return c.suspicionOfWaiting(claim, pods)
 	}
@@ -137,7 +139,8 @@ func (c *Cluster) suspicionOfWaiting(claim *corev1.PersistentVolumeClaim, pods [
 	case len(pods) == 0:
 		return notNeededYet
 	}
-	if obstacle, _ := c.classObstacle(pods[0], claim, class); obstacle != "" {
+	f.Cluster = c
+	if f.classObstacle(pods[0]).cause != "" {
 		return hasCause
 	}
 	return awaitsNode

@@ -45,6 +45,8 @@ type ClaimFacts struct {
 	Deletion func(pv string) (Wait, bool)
 	// MaxCreatesPerSource is that flag of the sidecar, 0 if it is not set or unknown.
 	MaxCreatesPerSource int
+	// PublishesCapacity reports that the sidecar is known to run with --enable-capacity.
+	PublishesCapacity bool
 	// Rebind is the decision about the volumes of earlier claims of its name, and NamespaceErr why that is not final.
 	Rebind       rebind.Decision
 	NamespaceErr error
@@ -64,8 +66,7 @@ func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
 	case f.Claim.DeletionTimestamp != nil:
 		w = f.Cluster.finalizers(f.Claim, f.Users)
 	case f.Claim.Spec.VolumeName != "" && f.PVErr != nil:
-		w = waitf(Unknown, ReasonUnknown, "it is not bound to PersistentVolume %s, which spec.volumeName names: %s",
-			f.Claim.Spec.VolumeName, Unreadable("read PersistentVolumes", f.PVErr))
+		w = f.withoutPV()
 	case f.Rebind.Action != rebind.Provision:
 		w, sidecarsTurn = f.rebinding(a)
 	case f.Claim.Spec.VolumeName != "":
@@ -123,6 +124,15 @@ func (f ClaimFacts) withoutClass(a Attempts) Wait {
 		return a.outlook()
 	}
 	return wait(Intended, ReasonUnknown, "its StorageClass may be waiting for the first pod: "+Unreadable("list storageclasses", f.ClassErr))
+}
+
+// withoutPV returns the wait of a claim whose PersistentVolume cannot be read.
+func (f ClaimFacts) withoutPV() Wait {
+	state := "it is not bound to PersistentVolume " + f.Claim.Spec.VolumeName + ", which spec.volumeName names"
+	if f.Claim.Status.Phase == corev1.ClaimLost {
+		state = "it has lost PersistentVolume " + f.Claim.Spec.VolumeName + ", whose data may still exist"
+	}
+	return wait(Unknown, ReasonUnknown, state+": "+Unreadable("read PersistentVolumes", f.PVErr))
 }
 
 // need returns the wait of a claim that no pod or PersistentVolume holds up.

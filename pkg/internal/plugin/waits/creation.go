@@ -31,6 +31,29 @@ func (c *Cluster) OfMissing(claim types.NamespacedName) Wait {
 	return join(all)
 }
 
+// NameClash returns the wait of the pods whose ephemeral volume can't be created because the PVC has
+// its name, or the zero value.
+func (c *Cluster) NameClash(claim *corev1.PersistentVolumeClaim) Wait {
+	advice := "rename the pod or that volume"
+	if claim.DeletionTimestamp != nil {
+		advice = "it waits until the PVC is gone"
+	}
+
+	var all []Wait
+	for _, pod := range c.TroubledPods.seen()[KeyOf(claim)] {
+		if isKeptOutBy(pod, claim) {
+			w := waitf(Transient, "", "pod %s needs the PVC's name for an ephemeral volume, and does not own the PVC: %s", pod.Name, advice)
+			all = append(all, w.notBefore(pod.CreationTimestamp.Time))
+		}
+	}
+	return join(all)
+}
+
+// isKeptOutBy reports whether a pod that has a volume of the PVC's name can't start because it isn't the owner.
+func isKeptOutBy(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
+	return awaitsStart(pod) && !Uses(pod, claim)
+}
+
 // creation returns why workloads haven't created the PVC or a pod that uses it, or the zero value.
 func (c *Cluster) creation(claim types.NamespacedName) Wait {
 	var all []Wait

@@ -70,7 +70,7 @@ func (c *Cluster) ofBound(claim *corev1.PersistentVolumeClaim, waiting []*corev1
 		w.Since = waitingSince(pod)
 		all = append(all, Finding{Wait: w, Claim: key, Pod: pod})
 	}
-	for _, w := range []Wait{c.expansion(claim), modification(claim)} {
+	for _, w := range []Wait{c.NameClash(claim), c.expansion(claim), modification(claim)} {
 		if w.Cause != "" {
 			all = append(all, Finding{Wait: w, Claim: key})
 		}
@@ -173,7 +173,7 @@ func (c *Cluster) findings(namespace, driver string) []Finding {
 			all = append(all, Finding{Wait: c.OfMissing(key), Claim: key})
 		case claim == nil:
 		case ClaimWaits(claim):
-			all = append(all, Finding{Wait: c.creation(key), Claim: key})
+			all = append(all, Finding{Wait: c.creation(key), Claim: key}, Finding{Wait: c.NameClash(claim), Claim: key})
 		default:
 			all = append(all, c.ofBound(claim, filter(c.TroubledPods.seen().using(claim), isSuspect))...)
 		}

@@ -7,7 +7,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // onNode returns why a pod that has a node isn't working: first the state, and then its Warnings.
@@ -40,6 +43,10 @@ func (u use) termination() string {
 	state := u.lingering(u.pod)
 	if state == failingUnmount { // A drain may have evicted the node plugin first.
 		state = clauses(state, u.missingPlugin())
+	}
+	if left := u.pod.DeletionTimestamp.Sub(u.Now); left > 0 && !workload.HasEnded(u.pod) && u.nodeFault(u.pod.Spec.NodeName) == "" {
+		stopping := "its containers have not stopped, for example because of a preStop hook, and its grace period ends in "
+		return u.withWarnings(clauses(stopping+duration.HumanDuration(left), state))
 	}
 	if hasRunningContainer(u.pod) {
 		return cmp.Or(u.withWarnings(state), "its containers have not stopped")
@@ -124,7 +131,7 @@ func (u use) missingPlugin() string {
 	}
 	driver := u.pv.Spec.CSI.Driver
 	node := u.CSINodes.seen()[u.pod.Spec.NodeName]
-	if node == nil || slices.ContainsFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver }) {
+	if node == nil || hasDriver(node, driver) {
 		return ""
 	}
 	return fmt.Sprintf("driver %s is not registered on node %s: check the driver's node plugin there", driver, node.Name)

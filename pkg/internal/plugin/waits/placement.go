@@ -7,10 +7,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -22,7 +18,7 @@ func (f ClaimFacts) placement() Wait {
 	c := f.Cluster
 	w := scheduling(f.Users)
 	if w.Reason == reasonNoPod {
-		w.Cause = cmp.Or(c.creation(KeyOf(f.Claim)).Cause, clauses(w.Cause, c.misspellings(f.Claim)))
+		w.Cause = cmp.Or(c.NameClash(f.Claim).Cause, c.creation(KeyOf(f.Claim)).Cause, clauses(w.Cause, c.misspellings(f.Claim)))
 		return w
 	}
 
@@ -34,23 +30,35 @@ func (f ClaimFacts) placement() Wait {
 	}
 
 	pod := f.Pods[i]
-	obstacle := c.otherClaim(pod, f.Claim.Name)
-	if obstacle == "" {
-		obstacle, w.LacksSpace = c.classObstacle(pod, f.Claim, f.Class)
+	o := obstacle{cause: c.otherClaim(pod, f.Claim.Name)}
+	if o.cause == "" {
+		o = f.classObstacle(pod)
 	}
-	w.Cause = clauses(obstacle, w.Cause)
+	w.LacksSpace = o.lacksSpace
+	if o.endsWithError { // A shortened cause keeps its end, and the scheduler would only repeat the symptom.
+		w.Cause = o.cause
+		return w
+	}
+	w.Cause = clauses(o.cause, w.Cause)
 	return w
 }
 
-// classObstacle says why the class, which may be nil, offers no volume on the pod's nodes, or returns "".
-func (c *Cluster) classObstacle(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (cause string, lacksSpace bool) {
-	if class == nil || c.hasFittingPV(claim) {
-		return "", false
+// obstacle is why the scheduler finds no node for a PVC. In the zero value, none is known.
+type obstacle struct {
+	cause         string
+	lacksSpace    bool
+	endsWithError bool
+}
+
+// classObstacle says why the PVC's class offers no volume on the pod's nodes.
+func (f ClaimFacts) classObstacle(pod *corev1.Pod) obstacle {
+	if f.Class == nil || f.Cluster.hasFittingPV(f.Claim) {
+		return obstacle{}
 	}
-	if why := c.excludes(pod, allowedTerms(class)); why != "" {
-		return fmt.Sprintf("because of the allowedTopologies of StorageClass %s, it %s", class.Name, why), false
+	if why := f.Cluster.excludes(pod, allowedTerms(f.Class)); why != "" {
+		return obstacle{cause: fmt.Sprintf("because of the allowedTopologies of StorageClass %s, it %s", f.Class.Name, why)}
 	}
-	return c.capacity(pod, claim, class)
+	return f.capacity(pod)
 }
 
 // mayAwaitPod reports whether an unbound PVC may be waiting for its pod, instead of holding it up.
@@ -72,35 +80,4 @@ func allowedTerms(class *storagev1.StorageClass) []corev1.NodeSelectorTerm {
 		}
 	}
 	return terms
-}
-
-// capacity says if the published capacity rules out all nodes that the pod selects.
-func (c *Cluster) capacity(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (cause string, lacksSpace bool) {
-	driver := c.CSIDrivers.seen()[class.Provisioner]
-	if driver == nil || !ptr.Deref(driver.Spec.StorageCapacity, false) {
-		return "", false
-	}
-	published, err := c.Capacities.in(metav1.NamespaceAll)
-	if err != nil {
-		return "", false
-	}
-	if len(published[class.Name]) == 0 {
-		return fmt.Sprintf("no capacity is published for StorageClass %s: check that the sidecar runs with --enable-capacity, "+
-			"which the storageCapacity of CSIDriver %s requires", class.Name, driver.Name), false
-	}
-
-	nodes, err := c.Nodes.in(metav1.NamespaceAll)
-	nodes = filter(nodes, selectedBy(pod))
-	request := claim.Spec.Resources.Requests.Storage()
-	hasRoom := func(p *storagev1.CSIStorageCapacity) bool {
-		if cmp.Or(p.MaximumVolumeSize, p.Capacity, &resource.Quantity{}).Cmp(*request) < 0 {
-			return false
-		}
-		selector, err := metav1.LabelSelectorAsSelector(p.NodeTopology)
-		return err == nil && slices.ContainsFunc(nodes, func(node *corev1.Node) bool { return selector.Matches(labels.Set(node.Labels)) })
-	}
-	if err != nil || len(nodes) == 0 || slices.ContainsFunc(published[class.Name], hasRoom) {
-		return "", false
-	}
-	return fmt.Sprintf("no CSIStorageCapacity of StorageClass %s has room for %s on the nodes that the pod selects", class.Name, request), true
 }

@@ -58,6 +58,8 @@ func (c *Cluster) otherClaim(pod *corev1.Pod, own string) string {
 		case isMissing:
 			return needs + "which does not exist"
 		case claim == nil:
+		case isKeptOutBy(pod, claim):
+			return needs + "which it does not own"
 		case claim.DeletionTimestamp != nil:
 			return needs + "which is being deleted"
 		case !ClaimWaits(claim):
@@ -123,14 +125,12 @@ func (c *Cluster) isOverdue(pod *corev1.Pod) bool { return c.Now.Sub(stoppedAt(p
 
 // stoppedAt returns when the containers of a Terminating pod have stopped, or else when they have to.
 func stoppedAt(pod *corev1.Pod) time.Time {
-	deadline := pod.DeletionTimestamp.Time
 	if !workload.HasEnded(pod) {
-		return deadline
+		return pod.DeletionTimestamp.Time
 	}
 
 	// The grace period of a database can last for an hour after its containers have stopped.
-	grace := time.Duration(ptr.Deref(pod.DeletionGracePeriodSeconds, 0)) * time.Second
-	times := []time.Time{deadline.Add(-grace)}
+	times := []time.Time{deletedAt(pod)}
 	for _, status := range containerStatuses(pod) {
 		if exit := lastExit(status); exit != nil {
 			times = append(times, exit.FinishedAt.Time)
@@ -139,19 +139,30 @@ func stoppedAt(pod *corev1.Pod) time.Time {
 	return slices.MaxFunc(times, time.Time.Compare)
 }
 
+// deletedAt returns when the grace period of a Terminating pod began.
+func deletedAt(pod *corev1.Pod) time.Time {
+	grace := time.Duration(ptr.Deref(pod.DeletionGracePeriodSeconds, 0)) * time.Second
+	return pod.DeletionTimestamp.Add(-grace)
+}
+
 // isFollowed is like IsTroubled, but leaves out a pod that is stopping normally.
 func (c *Cluster) isFollowed(pod *corev1.Pod) bool {
 	if pod.DeletionTimestamp == nil {
 		return IsTroubled(pod)
 	}
-	isStuck := c.isOverdue(pod) || c.nodeFault(pod.Spec.NodeName) != ""
+	isSlow := c.Now.Sub(waitingSince(pod)) >= patience // A grace period can last for hours.
+	isStuck := isSlow || c.isOverdue(pod) || c.nodeFault(pod.Spec.NodeName) != ""
 	return isStuck && pod.Spec.NodeName != ""
 }
 
 // waitingSince returns when the pod's present trouble began.
 func waitingSince(pod *corev1.Pod) time.Time {
-	if pod.DeletionTimestamp != nil {
+	switch {
+	case pod.DeletionTimestamp == nil:
+	case workload.HasEnded(pod):
 		return stoppedAt(pod)
+	default:
+		return deletedAt(pod)
 	}
 
 	condition := corev1.PodReady

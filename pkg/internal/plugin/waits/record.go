@@ -2,10 +2,12 @@ package waits
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -54,6 +56,20 @@ type OperationFacts struct {
 	ClaimErr error
 }
 
+// OperationEvents returns the events that can tell why an operation fails: those of its claim, and
+// those of its Lease that are about it, without their heading.
+func OperationEvents(record operations.Record, ofClaim, ofLease []*corev1.Event) []*corev1.Event {
+	all := slices.Clone(ofClaim)
+	for _, event := range ofLease {
+		if cause, isOwn := notice.ParseFailure(locate.Described(record).VolumeName, event.Message); isOwn {
+			plain := *event
+			plain.Message = cause
+			all = append(all, &plain)
+		}
+	}
+	return all
+}
+
 // OfOperation returns why an operation has not finished.
 func OfOperation(f OperationFacts, now time.Time) Wait {
 	return f.cause(now).notBefore(cmp.Or(f.Record.Since(), f.Record.Lease.CreationTimestamp.Time))
@@ -72,7 +88,7 @@ func (f OperationFacts) cause(now time.Time) Wait {
 	case !f.Record.Held(now):
 		return wait(Transient, "Left", "no sidecar has taken it over")
 	case f.ClaimErr == nil && provisioning.IsOrphaned(f.Claim):
-		w.Cause = "its PVC no longer needs the volume, and the call is repeated so that none is leaked: " + w.Cause + ". " + OrphanWayOut
+		w.Cause = "its PVC no longer needs the volume, which can leak unless a retry succeeds: " + w.Cause + ". " + OrphanWayOut
 		w.Reason = reasonOrphaned
 	case w.Level != Failing && !f.Record.Operation.Progress.Open: // The record does not tell whether the driver has answered.
 		return wait(Transient, "InProgress", "the volume is being created")

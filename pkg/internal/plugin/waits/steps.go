@@ -48,8 +48,8 @@ func (c *Cluster) NeedsEvent(event *corev1.Event) bool {
 func IsSuperseded(event *corev1.Event, claim *corev1.PersistentVolumeClaim) bool {
 	isAboutResize := event.Reason == resizeRequested || slices.Contains(resizing.failed, event.Reason)
 	isBinderDone := event.Source.Component == pvController && claim.Status.Phase == corev1.ClaimBound
-	// Kubernetes warns of lost data even if the PVC has never had a volume.
-	isFalseAlarm := event.Reason == "ClaimLost" && claim.Spec.VolumeName == ""
+	// Kubernetes warns of lost data even if only the PersistentVolume is gone, or the PVC has never had one.
+	isFalseAlarm := event.Reason == "ClaimLost"
 	return isAboutResize || isBinderDone || isFalseAlarm
 }
 
