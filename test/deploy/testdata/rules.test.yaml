@@ -240,7 +240,7 @@ tests:
     eval_time: 30m
     exp_samples: []
 
-- name: a replaced request is for information, other reports warn
+- name: an earlier build only counts its reports, of which some are for information
   interval: 1m
   input_series:
   - {series: 'up{job="csi-provisioner", namespace="n"}', values: '1+0x130'}
@@ -252,7 +252,7 @@ tests:
     eval_time: 10m
     exp_samples:
     - {labels: '{alertname="CSIProvisionerRequestReplaced", reason="replaced", severity="info"}', value: 1}
-    - {labels: '{alertname="CSIProvisionerVolumesReported", reason="retained", severity="warning"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerVolumesMayRemain", reason="retained", severity="info"}', value: 1}
     - {labels: '{alertname="CSIProvisionerVolumesReported", reason="shared", severity="warning"}', value: 1}
   - expr: count by (alertname) (ALERTS{alertstate="firing"})
     eval_time: 70m
@@ -327,3 +327,72 @@ tests:
     eval_time: 40m
     exp_samples:
     - {labels: '{alertname="CSIProvisionerDriverTimesOut"}', value: 1}
+
+- name: one PVC times out for three minutes and is deleted, and its call is repeated
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="a"}', values: '1x400'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="a", name="claims"}', values: '0x400'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="a", driver_name="d"}', values: '1x400'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="a"}', values: '1x400'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", namespace="n", instance="a", class="c"}', values: '1 1 1 stale'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="a", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0+1x400'}
+  promql_expr_test:
+  - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing", severity!="info"}[6h]) <= 60)
+    eval_time: 6h
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerDriverFails"}', value: 1}
+  - expr: count by (alertname, severity) (count_over_time(ALERTS{alertstate="firing"}[295m]))
+    eval_time: 6h
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerUnansweredCreates", severity="info"}', value: 1}
+
+- name: outages last, beside a driver that has only an orphan
+  interval: 1m
+  input_series:
+  # Each PVC of the driver "hourly" lives for three minutes of an hour.
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="a"}', values: '1x400'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="a", name="claims"}', values: '0x400'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="a", driver_name="hourly"}', values: '1x400'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="a"}', values: '1x400'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", namespace="n", instance="a", class="c"}', values: '1 1 1 stale _x56 1 1 1 stale _x56 1 1 1 stale _x56 1 1 1 stale _x56 1 1 1 stale _x56 1 1 1 stale _x56 1 1 1 stale _x56'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="a", driver_name="hourly", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0+1x400'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="b"}', values: '1x400'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="b", name="claims"}', values: '0x400'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="b", driver_name="orphan"}', values: '1x400'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="b"}', values: '1x400'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", namespace="n", instance="b", class="c"}', values: '0x400'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="b", driver_name="orphan", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0+1x400'}
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="c"}', values: '1x400'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="c", name="claims"}', values: '0x400'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="c", driver_name="deletions"}', values: '1x400'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="c"}', values: '1x400'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", namespace="n", instance="c", class="c"}', values: '0x400'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="c", driver_name="deletions", method_name="/csi.v1.Controller/DeleteVolume", grpc_status_code="DeadlineExceeded"}', values: '0+1x400'}
+  promql_expr_test:
+  - expr: count by (driver_name) (count_over_time(ALERTS{alertname=~"CSIProvisionerDriver(Fails|TimesOut)", alertstate="firing"}[5h]) >= 300)
+    eval_time: 360m30s
+    exp_samples:
+    - {labels: '{driver_name="hourly"}', value: 2}
+    - {labels: '{driver_name="deletions"}', value: 2}
+  - expr: count_over_time(ALERTS{driver_name="orphan"}[6h])
+    eval_time: 6h
+    exp_samples: []
+
+- name: the alert names each reported volume for an hour, even if its pod is replaced
+  interval: 1m
+  input_series:
+  - {series: 'up{job="csi-provisioner", namespace="n", instance="a"}', values: '1x200'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", instance="a", reason="failed"}', values: '0 0 1 1 stale'}
+  - {series: 'controller_volume_reported_timestamp_seconds{job="csi-provisioner", namespace="n", instance="a", reason="failed", driver_name="d", volume="pvc-1", class="c"}', values: '_ _ 100 100 stale'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", instance="b", reason="no_secret"}', values: '0x9 1x190'}
+  - {series: 'controller_volume_reported_timestamp_seconds{job="csi-provisioner", namespace="n", instance="b", reason="no_secret", driver_name="d", volume="pvc-2", class="c"}', values: '_x10 590x190'}
+  promql_expr_test:
+  - expr: count by (alertname, severity, volume) (ALERTS{alertstate="firing"})
+    eval_time: 60m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerVolumesReported", severity="warning", volume="pvc-1"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerVolumesMayRemain", severity="info", volume="pvc-2"}', value: 1}
+  - expr: count_over_time(ALERTS{volume=""}[3h]) or count_over_time(ALERTS[109m])
+    eval_time: 3h
+    exp_samples: []
