@@ -166,6 +166,3 @@ func (s *states) where(match func(state) bool) (pvNames []string) {
 func (s *states) undeleted() []string {
 	return s.where(func(found state) bool { return found.volume == volumeExists })
 }
-
-// isErased reports whether DeleteVolume has succeeded for a PV.
-func (s *states) isErased(pv types.UID) bool { return s.get(pv).volume == volumeDeleted }

@@ -57,8 +57,11 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 	switch {
 	case !volume.ShouldDelete(now):
 		if wasReleased { // It has a claim again, or Retain, so its twins can count on it.
-			c.deletions.Forget(now.UID)
 			c.states.update(now.UID, now.Name, func(s *state) { s.keptFor = nil })
+		}
+		// If a claim creates an erased volume again, the provisioner must still know that this PV won't delete it.
+		if wasReleased && !c.isErased(now.UID) {
+			c.deletions.Forget(now.UID)
 		}
 		return
 	case wasReleased && old.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID:
