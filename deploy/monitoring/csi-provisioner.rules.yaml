@@ -184,7 +184,7 @@ groups:
     # Each of the latest volumes has an alert for an hour, even if its sidecar is gone. The second term is for earlier
     # builds, which only count their reports, and may do so before they are first scraped.
     expr: |
-      topk by (namespace, job, reason) (20,
+      topk by (namespace, job, driver_name, reason) (20,
         max by (namespace, job, reason, driver_name, volume, class, node) (
           max_over_time(controller_volume_reported_timestamp_seconds{reason!~"replaced|retained|no_secret"}[1h]) > time() - 3600
         )
@@ -208,7 +208,7 @@ groups:
   - alert: CSIProvisionerVolumesMayRemain
     # This is CSIProvisionerVolumesReported for the reasons that often need no action.
     expr: |
-      topk by (namespace, job, reason) (20,
+      topk by (namespace, job, driver_name, reason) (20,
         max by (namespace, job, reason, driver_name, volume, class, node) (
           max_over_time(controller_volume_reported_timestamp_seconds{reason=~"retained|no_secret"}[1h]) > time() - 3600
         )
@@ -227,12 +227,12 @@ groups:
     annotations:
       summary: A volume was deleted without its Secret, which some drivers need, or was retained although its PVC never used it.
       description: '{{ with $labels.volume }}Volume {{ . }} of driver {{ $labels.driver_name }}{{ else }}A volume{{ end }} was reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. With the reason `no_secret`, look for one of the volumes in the storage system. If it is gone, the driver needs no Secret, and you can silence this reason for that driver. If not, delete the volume unless a PersistentVolume has it or its directory, which a later PVC can get under another handle. With `retained`, the PersistentVolume exists, and you can leave it. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
+      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. With the reason `no_secret`, look for one of the volumes in the storage system. If it is gone, the driver needs no Secret, and you can silence this reason for that driver. If not, delete the volume unless a PersistentVolume has it or its directory, or somebody needs its data. A later PVC can get a directory under another handle, and some drivers are configured to keep or archive the data. With `retained`, the PersistentVolume exists, and you can leave it. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesmayremain
   - alert: CSIProvisionerRequestReplaced
     # This is CSIProvisionerVolumesReported for the reason `replaced`.
     expr: |
-      topk by (namespace, job, reason) (20,
+      topk by (namespace, job, driver_name, reason) (20,
         max by (namespace, job, reason, driver_name, volume, class, node) (
           max_over_time(controller_volume_reported_timestamp_seconds{reason="replaced"}[1h]) > time() - 3600
         )

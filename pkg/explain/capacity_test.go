@@ -34,7 +34,7 @@ func TestWhyThereIsNoCapacity(t *testing.T) {
 	}{
 		"the driver fails everywhere": {nil, failure, "room"},
 		"only for the pod's node":     {steps{publishesIn("b", "9Gi"), selecting("zone", "a")}, failure, "room"},
-		"the other node is full":      {steps{publishesIn("b", "1Mi")}, "has room.*node-a: " + failure, "registered"},
+		"the other node is full":      {steps{publishesIn("b", "1Mi")}, "has room.*node-a, possibly because of " + failure, "registered"},
 		"cured, and full":             {steps{publishesIn("a", "1Mi"), publishesIn("b", "0")}, "has room for 1Gi", "array"},
 		"cured, and not full":         {steps{publishesIn("a", "9Gi")}, "Insufficient cpu", "array"},
 		"cured where the driver runs": {steps{publishesIn("a", "1Mi"), registeredOn(1)}, "has room for 1Gi", "array"},

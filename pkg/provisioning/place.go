@@ -2,6 +2,7 @@ package provisioning
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -71,13 +72,16 @@ func (p *Plan) WithSourceNote(err error) error {
 	return fmt.Errorf("%w; %s", err, p.SourceNote())
 }
 
+var aboutSize = regexp.MustCompile(`(?i)\b(size|capacity|smaller)\b`)
+
 // mayBeTooSmall reports whether the driver may have refused a clone because it had rounded up its source.
 func (p *Plan) mayBeTooSmall(err error) bool {
 	if err == nil || p.Request.GetCapacityRange().GetRequiredBytes() >= p.SourceBytes {
 		return false
 	}
 	code := outcome.Code(err)
-	return code == codes.OutOfRange || code == codes.InvalidArgument || strings.Contains(err.Error(), strconv.FormatInt(p.SourceBytes, 10))
+	isInvalidSize := code == codes.InvalidArgument && aboutSize.MatchString(err.Error())
+	return code == codes.OutOfRange || isInvalidSize || strings.Contains(err.Error(), strconv.FormatInt(p.SourceBytes, 10))
 }
 
 // EventWaitsForSourceNode is for a claim that the node of its data source has not taken, in node deployment. Its

@@ -212,3 +212,23 @@ func TestPodMonitorSelectsEachWorkload(t *testing.T) {
 		}
 	}
 }
+
+func TestBurstOfReportsDoesNotHideAnotherDriver(t *testing.T) {
+	t.Parallel()
+	const report = `  - {series: 'controller_volume_reported_timestamp_seconds{reason="kept", driver_name="%s", volume="%d"}', values: '%[2]d'}` + "\n"
+	cases := fmt.Sprintf(`rule_files: [%q]
+tests:
+- interval: 1m
+  promql_expr_test:
+  - expr: count by (driver_name) (ALERTS{alertname="CSIProvisionerVolumesReported"})
+    eval_time: 1m
+    exp_samples: [{labels: '{driver_name="quiet"}', value: 1}, {labels: '{driver_name="busy"}', value: 20}]
+  input_series:
+`, deploy.Path(t, "monitoring", deploy.RulesFile))
+
+	all := fmt.Appendf([]byte(cases), report, "quiet", 0)
+	for i := range 30 {
+		all = fmt.Appendf(all, report, "busy", i+1)
+	}
+	runCases(t, all)
+}

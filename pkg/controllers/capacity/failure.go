@@ -1,6 +1,7 @@
 package capacity
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
@@ -22,10 +24,11 @@ const (
 	warnAgainAfter = 30 * time.Minute
 )
 
-// warning identifies the Warnings that say the same. An error with another code gets its own, or a
+// warning identifies the Warnings that say the same. Another step or code gets its own, or a
 // cause that has been cured would still be blamed.
 type warning struct {
 	class types.UID
+	step  string
 	code  string
 }
 
@@ -33,13 +36,13 @@ type warning struct {
 // only that no node has enough storage, and without a selected node the claim gets no event of ours.
 //
 // The message names no segment, so that the instances of all nodes share one event. The log has each segment.
-func (c *Controller) warn(class *storagev1.StorageClass, err error) {
+func (c *Controller) warn(class *storagev1.StorageClass, step string, err error) {
 	if c.cfg.Recorder == nil || class == nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := warning{class: class.UID, code: outcome.CodeName(err)}
+	key := warning{class: class.UID, step: step, code: cmp.Or(string(apierrors.ReasonForError(err)), outcome.CodeName(err))}
 	if _, recent := c.warned.Get(key); recent {
 		return
 	}
@@ -47,15 +50,15 @@ func (c *Controller) warn(class *storagev1.StorageClass, err error) {
 	c.warned.Set(key, struct{}{}, warnAgainAfter)
 	// The plugin quotes what follows "might not be scheduled: ".
 	c.cfg.Recorder.Eventf(class, corev1.EventTypeWarning, "CapacityUnknown",
-		"The capacity of driver %s for this StorageClass is missing or outdated, so pods might not be scheduled: %v", c.id.driver, err)
+		"The capacity of driver %s for this StorageClass is missing or outdated, so pods might not be scheduled: %s: %v", c.id.driver, step, err)
 }
 
 // warnIfLasting is warn for an error that the next retry may not have.
-func (c *Controller) warnIfLasting(key Key, class *storagev1.StorageClass, err error) {
+func (c *Controller) warnIfLasting(key Key, class *storagev1.StorageClass, step string, err error) {
 	var lasted time.Duration
 	c.change(func(s *state) { lasted = s.fail(key, time.Now()) })
 	if lasted >= warnAfter {
-		c.warn(class, err)
+		c.warn(class, step, err)
 	}
 }
 
@@ -74,7 +77,7 @@ func (c *Controller) awaitObjects(stop context.Context, hasSynced cache.Informer
 			var classes []string
 			c.change(func(s *state) { classes = slices.Sorted(maps.Keys(s.classes)) })
 			for _, name := range classes {
-				c.warn(c.cfg.Classes.Class(name), err)
+				c.warn(c.cfg.Classes.Class(name), "list", err)
 			}
 		}
 	}

@@ -92,14 +92,12 @@ func TestForbiddenListGivesAWarning(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		expectWarnings(t, recorder, "no such rule")
 
+		s.server.failing("create", errForbidden)
 		s.server.mu.Lock()
 		s.server.listErr = nil
 		s.server.mu.Unlock()
-		time.Sleep(time.Hour)
-		expectWarnings(t, recorder)
-		if len(s.server.get()) == 0 {
-			t.Error("nothing is published after the repair")
-		}
+		time.Sleep(5 * time.Minute)
+		expectWarnings(t, recorder, "write: ")
 	})
 }
 

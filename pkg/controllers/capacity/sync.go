@@ -89,7 +89,7 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 		Parameters: class.Parameters, AccessibleTopology: key.Segment.CSI(),
 	})
 	if isRefusal(err) {
-		c.warn(class, fmt.Errorf("GetCapacity: %w", err))
+		c.warn(class, "GetCapacity", err)
 		if err := c.deleteIfOfEarlierClass(writing, key, class); err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 		return context.Cause(asking)
 	}
 	if err != nil {
-		c.warnIfLasting(key, class, fmt.Errorf("GetCapacity: %w", err))
+		c.warnIfLasting(key, class, "GetCapacity", err)
 		return fmt.Errorf("capacity of class %q in segment %q: %w", key.Class, key.Segment, err)
 	}
 
@@ -124,7 +124,7 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	c.change(func(s *state) { s.recordClass(key, class) }) // Even a write that has failed may have taken effect.
 	// Without a response from the API server, the Warning would arrive only after the outage.
 	if response, isAnswered := errors.AsType[*apierrors.StatusError](err); isAnswered {
-		c.warnIfLasting(key, class, response)
+		c.warnIfLasting(key, class, "write", response)
 	}
 	return err
 }

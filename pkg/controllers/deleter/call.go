@@ -94,7 +94,8 @@ func (c *Controller) reportMissingSecret(ctx context.Context, call *call) {
 
 	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Secondary: true, Message: fmt.Sprintf(
 		"DeleteVolume has succeeded without its secret%s. Some drivers then delete nothing, "+
-			"so look for volume %q in the storage system. Delete it there only if no PersistentVolume uses its data", name, call.Handle())}
+			"so look for volume %q in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it",
+		name, call.Handle())}
 	event.Message += guard.ReuseWarning(c.reader.VolumeOf(call.PV))
 	c.provisioner.ReportPV(ctx, call.PV, provisioning.ReportNoSecret, event)
 }

@@ -135,7 +135,10 @@ func (c *Controller) isResponsibleFor(pv *corev1.PersistentVolume) bool {
 func (c *Controller) reportVanished(ctx context.Context, name string) {
 	for _, pv := range c.unprotected.take(name) {
 		v := c.reader.VolumeOf(pv)
-		looksAfterIt := func(other provisioning.Volume) bool { return guard.HoldsData(other, v) }
+		looksAfterIt := func(other provisioning.Volume) bool {
+			mayVanishUnreported := other.PV.Status.Phase == corev1.VolumeAvailable && !guard.Retains(other.PV)
+			return guard.HoldsData(other, v) && !mayVanishUnreported
+		}
 		if !slices.ContainsFunc(c.reader.Sharing(v), looksAfterIt) {
 			c.provisioner.ReportPV(pvlog.NewContext(ctx, pv, v.Handle), pv, guard.ReasonForKept(v), eventVanished(v))
 			c.events.Forget(pv.UID)

@@ -36,6 +36,10 @@ func TestVolumeOfAVanishedPVIsReportedAndKept(t *testing.T) {
 		"another PV has the handle": {func(w *world) {
 			w.add(fixture.PV("static").Driver(driverName).Handle("disk").Obj())
 		}, 0, 0},
+		"an Available PV has the handle": {func(w *world) {
+			static := fixture.PV("static").Driver(driverName).Handle("disk").Policy(corev1.PersistentVolumeReclaimDelete)
+			w.add(static.Phase(corev1.VolumeAvailable).Obj())
+		}, 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -540,7 +540,7 @@ func TestRefusedCloneIsToldTheSizeOfItsSource(t *testing.T) {
 	}{
 		"a source that was rounded up": {"1032Mi", codes.OutOfRange, 1},
 		"a source of the same size":    {"1Gi", codes.OutOfRange, 0},
-		"another error":                {"1032Mi", codes.Unavailable, 0},
+		"another error":                {"1032Mi", codes.InvalidArgument, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(_ *testing.T, w *world) {

@@ -29,9 +29,9 @@ type warnings struct {
 func (f failures) last(ctx context.Context, record operations.Record) (*waits.Failure, error) {
 	op := record.Operation
 	ofClaims := f.in(ctx, op.Claim.Namespace)
-	var ofLeases warnings
-	if !op.Progress.OrphanedSince.IsZero() { // No other operation has its failures on its Lease.
-		ofLeases = f.in(ctx, record.Lease.Namespace)
+	ofLeases := f.in(ctx, record.Lease.Namespace)
+	if op.Progress.OrphanedSince.IsZero() { // The events of a living claim are enough.
+		ofLeases.err = nil
 	}
 
 	failure := waits.LastFailure(waits.OperationEvents(record, ofClaims.byObject[op.Claim.UID], ofLeases.byObject[record.Lease.UID]))

@@ -31,12 +31,12 @@ func TestFailuresOfANamespaceAreListedOnce(t *testing.T) {
 	client := fake.NewClientset(events...)
 	f := failures{client: client, byNamespace: map[string]warnings{}}
 	for _, claim := range claims {
-		record := operations.Record{Lease: &coordinationv1.Lease{}, Operation: &operations.Operation{Claim: claim}}
+		record := operations.Record{Lease: &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "csi"}}, Operation: &operations.Operation{Claim: claim}}
 		if got, err := f.last(t.Context(), record); err != nil || got == nil || got.Message != string(claim.UID) {
 			t.Errorf("claim %s: %+v, %v", claim.UID, got, err)
 		}
 	}
-	if lists := len(client.Actions()); lists != 2 {
-		t.Errorf("%d requests for two namespaces", lists)
+	if lists := len(client.Actions()); lists != 3 {
+		t.Errorf("%d requests for three namespaces", lists)
 	}
 }

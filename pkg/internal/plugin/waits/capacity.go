@@ -17,6 +17,9 @@ import (
 // KindClass is the key of the events of StorageClasses in Cluster.Events.
 const KindClass = "StorageClass"
 
+// possibly introduces a Warning that may be about another node, because all nodes share one event.
+const possibly = ", possibly because of "
+
 // capacity says if the published capacity rules out all nodes that the pod selects.
 func (f ClaimFacts) capacity(pod *corev1.Pod) obstacle {
 	c := f.Cluster
@@ -40,7 +43,7 @@ func (f ClaimFacts) capacity(pod *corev1.Pod) obstacle {
 		return obstacle{}
 	}
 
-	isCovered := coveredBy(published)
+	isCovered := func(node *corev1.Node) bool { return c.hasCapacityObject(f.Class.Name, node) }
 	hasAnyObject := slices.ContainsFunc(nodes, isCovered)
 	lacksObject := func(node *corev1.Node) bool { return c.mayRunDriver(node, driver.Name) && !isCovered(node) }
 	switch {
@@ -64,7 +67,7 @@ func (f ClaimFacts) withoutRoom(nodes []*corev1.Node, lacksObject func(*corev1.N
 		return o
 	}
 	if i := slices.IndexFunc(nodes, lacksObject); i >= 0 {
-		o.cause += ", and none is published for node " + nodes[i].Name + ": " + failure
+		o.cause += ", and none is published for node " + nodes[i].Name + possibly + failure
 		o.endsWithError = true
 	}
 	return o
@@ -78,6 +81,8 @@ func (f ClaimFacts) withoutCapacity(otherNodesHaveSome bool) obstacle {
 	}
 
 	switch failure, err := f.Cluster.capacityFailure(f.Class); {
+	case failure != "" && otherNodesHaveSome:
+		return obstacle{cause: cause + possibly + failure, endsWithError: true}
 	case failure != "":
 		return obstacle{cause: cause + ": " + failure, endsWithError: true}
 	case err != nil:
@@ -125,6 +130,20 @@ func (c *Cluster) mayRunDriver(node *corev1.Node, driver string) bool {
 // hasDriver reports whether the CSINode, which may be nil, lists the driver.
 func hasDriver(node *storagev1.CSINode, driver string) bool {
 	return node != nil && slices.ContainsFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
+}
+
+type classOnNode struct{ class, node string }
+
+// hasCapacityObject reports whether any capacity of the class is published for the node.
+func (c *Cluster) hasCapacityObject(class string, node *corev1.Node) bool {
+	if c.covered == nil {
+		c.covered = map[classOnNode]bool{}
+	}
+	key := classOnNode{class, node.Name}
+	if _, known := c.covered[key]; !known {
+		c.covered[key] = coveredBy(c.Capacities.seen()[class])(node)
+	}
+	return c.covered[key]
 }
 
 // coveredBy returns a test for the nodes to which one of the objects applies.

@@ -76,6 +76,8 @@ type Cluster struct {
 	asked []*corev1.Pod
 	// nodeCheck is set by the first call of Loss that needs it.
 	nodeCheck undo.NodeCheck
+	// covered caches the results of hasCapacityObject, which thousands of PVCs may need for each node.
+	covered map[classOnNode]bool
 	// unbound caches the result of unboundPVs.
 	unbound []*corev1.PersistentVolume
 }

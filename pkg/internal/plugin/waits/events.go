@@ -1,6 +1,7 @@
 package waits
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -38,15 +39,14 @@ type Failure struct {
 // OfAttempt reports whether f, which may be nil, is about a failed attempt.
 func (f *Failure) OfAttempt() bool { return f != nil && slices.Contains(attemptReasons, f.Reason) }
 
-// needsChange has parts of the sidecar's own messages about failures that a mere retry can't cure.
-var needsChange = []string{
-	"error getting handle for DataSource", "by any ReferenceGrant", "lacks the capability", "claim selector is not supported",
-}
+// needsChange matches the sidecar's own messages about failures that a mere retry can't cure.
+var needsChange = regexp.MustCompile(`error getting handle for DataSource.*(not found|being deleted|handled by|volume mode|modifies the mode)|` +
+	`by any ReferenceGrant|lacks the capability|claim selector is not supported`)
 
 // NeedsChange reports whether f, which may be nil, lasts until an object or the driver changes. It
 // is for callers that can't run the sidecar's checks, and decides only which advice they give.
 func (f *Failure) NeedsChange() bool {
-	return f != nil && slices.ContainsFunc(needsChange, func(part string) bool { return strings.Contains(f.Message, part) })
+	return f != nil && needsChange.MatchString(f.Message)
 }
 
 // Of returns f, a failure of a claim, if it is that of a recorded operation, else nil. Until a call of the operation
