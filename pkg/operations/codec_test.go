@@ -109,7 +109,7 @@ func TestGoldenSampleFillsEveryField(t *testing.T) {
 
 	op := full()
 	op.TopologyReduced, op.ClassDigest = true, "digest"
-	want = []string{"SourcePlace", "VAC"} // They are read again for each attempt.
+	want = []string{"SourcePlace", "SourceBytes", "VAC"} // They are read again for each attempt.
 	if got := unsetFields(*op.Plan()); !slices.Equal(got, want) {
 		t.Errorf("a recovered plan lacks %v, want only %v", got, want)
 	}

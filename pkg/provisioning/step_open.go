@@ -280,6 +280,7 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	// A Lease has only some fields of these, and only the class may choose Secrets.
 	kept.Claim, kept.Class, kept.VAC = current.Claim, current.Class, current.VAC
 	kept.Secrets, kept.SourcePlace = current.Secrets, current.SourcePlace
+	kept.SourceBytes = current.SourceBytes
 	return PrepareCall{Plan: &kept}
 }
 

@@ -25,6 +25,7 @@ func pathClass() *fixture.ClassBuilder {
 // failFirstCall gives claim c an open operation, whose further calls get that response.
 func (w *world) failFirstCall(class *fixture.ClassBuilder, then answer) {
 	w.put(class.Obj())
+	w.pass(0) // A late event of the class would end the claim's backoff.
 	w.driver.answers(append([]answer{away}, always(then)...)...)
 	w.claim("c")
 	w.pass(0)

@@ -493,6 +493,7 @@ func TestRebindSkipsAnEmptyVolumeThatWasNeverBound(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
 				w.put(tc.class.Obj())
 				w.origin("source")
+				w.pass(0) // A late event of the class would end the claim's backoff.
 				w.driver.answers(away, tc.response)
 				if tc.isClone {
 					w.clone("c", "source")

@@ -111,6 +111,7 @@ func TestLeaseGetsTheEventsOfADeletedClaim(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, quietly, func(t *testing.T, w *world) {
 				w.withSecret()
+				w.pass(0)
 				w.driver.answers(timedOut)
 				w.claim("c")
 				w.pass(0)
