@@ -102,13 +102,12 @@ linters:
           ]
         engine:
           list-mode: lax
-          files: ["**/pkg/{features,loop,readbatch,internal/deletions,internal/jitter,internal/probe}/*.go", "!$test"]
+          files: ["**/pkg/{features,loop,readbatch,internal/deletions,internal/jitter}/*.go", "!$test"]
           deny: [{pkg: github.com/csi-sidecars/external-provisioner/, desc: allow it here if it is below the edge}]
           allow:
             - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
             - github.com/csi-sidecars/external-provisioner/pkg/internal/jitter$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/probe$
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/text$

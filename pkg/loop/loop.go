@@ -10,8 +10,6 @@ import (
 
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/klog/v2"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/probe"
 )
 
 // Process processes a key. It is never called concurrently for the same key. Its context is the work context of Run;
@@ -105,6 +103,10 @@ func (l *Loop[K]) DriverReconnected() { l.wake(l.retries.reconnected()) }
 // stays true until the next call of the key.
 func (l *Loop[K]) WokenAfterReconnect(key K) bool { return l.retries.wokenAfterReconnect(key) }
 
+// WokenAfterSuccess reports whether the key was woken for its current pass, and a new key of its class
+// has succeeded since its last call; see ObserveTypicalCall.
+func (l *Loop[K]) WokenAfterSuccess(key K) bool { return l.retries.wokenAfterProbe(key) }
+
 // Len returns the number of queued keys, without delayed ones.
 func (l *Loop[K]) Len() int { return l.queue.Len() }
 
@@ -174,9 +176,6 @@ func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], w
 		}
 		l.noteCall(t, err, mayProbe)
 	})
-	if wasWoken && l.retries.hasProbedSinceCall(t.key) {
-		ctx = probe.Woken(ctx)
-	}
 
 	result := Requeue()
 	GuardFunc(ctx, l.cfg.Name, func() { result = process(ctx, t.key) })
@@ -238,9 +237,15 @@ type observerKey struct{}
 // A class whose calls run into their deadline leaves a tenth of the workers to other classes until a call succeeds.
 // When a key succeeds after a failure, the keys of its class that failed with the same code and returned Requeue or
 // RequeueBusy are retried early: gradually, and each at most once in its current delay.
-func ObserveCall(ctx context.Context, err error) {
+func ObserveCall(ctx context.Context, err error) { observeCall(ctx, err, false) }
+
+// ObserveTypicalCall is ObserveCall for a call whose result says something about its whole class. If a
+// new key succeeds with one, a key that has failed with one is retried early.
+func ObserveTypicalCall(ctx context.Context, err error) { observeCall(ctx, err, true) }
+
+func observeCall(ctx context.Context, err error, mayProbe bool) {
 	if observe, ok := ctx.Value(observerKey{}).(func(error, bool)); ok {
-		observe(err, probe.IsAllowed(ctx))
+		observe(err, mayProbe)
 	}
 }
 

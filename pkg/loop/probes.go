@@ -6,7 +6,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// This file retries a failing key early when a new key of its class succeeds; see package probe.
+// When a key succeeds at its first call, the storage system may have been repaired. This file retries
+// a failing key of that class early to find out. It calls that retry a probe, which is not CSI's Probe.
 
 // minProbeGain is how much earlier than its next retry a probe must be to be worth a call.
 const minProbeGain = 30 * time.Second
@@ -94,10 +95,10 @@ func (f *failure[K]) isWorthProbing(now time.Time) bool {
 	return f.probe == probeAvailable && gain > minProbeGain
 }
 
-// hasProbedSinceCall reports whether the class of the key has had a probe since its last call.
-func (r *retries[K]) hasProbedSinceCall(key K) bool {
+// wokenAfterProbe reports whether the key was woken, and its class has had a probe since its last call.
+func (r *retries[K]) wokenAfterProbe(key K) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.keys[key]
-	return f != nil && f.backend != nil && f.probes != f.backend.probes
+	return f != nil && f.early && f.backend != nil && f.probes != f.backend.probes
 }

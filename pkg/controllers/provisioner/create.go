@@ -12,7 +12,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/probe"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -67,9 +66,10 @@ func (c *Controller) observeCall(ctx context.Context, p *pass, err error) {
 	isTypical := p.operation().Plan.Request.GetVolumeContentSource() == nil && !claimstate.IsBoundOrDeleted(p.cached)
 	wantsFewerCalls := c.retryStart > backoff.DefaultStart || c.retryMax > backoff.DefaultMax
 	if isTypical && !wantsFewerCalls {
-		ctx = probe.Allow(ctx)
+		loop.ObserveTypicalCall(ctx, err)
+	} else {
+		loop.ObserveCall(ctx, err)
 	}
-	loop.ObserveCall(ctx, err)
 }
 
 // acceptVolume checks the volume that the driver has returned, and builds its PersistentVolume.

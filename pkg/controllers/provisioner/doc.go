@@ -53,7 +53,7 @@
 //   - An informer: the claim or the StorageClass that it waits for changes, or its PersistentVolume appears during an open
 //     operation or disappears before the claim is bound.
 //   - Package loop: its backoff or a requested delay ends, or a claim of its class succeeds, either after failing alike
-//     or at its first call (pkg/internal/probe).
+//     or at its first call (loop/probes.go).
 //   - The driver reconnects. That wakes only a few failing claims, to spare a driver that keeps crashing.
 //   - Package causes finds the missing topology, data source, ReferenceGrant or VolumeAttributesClass, or a changed Secret.
 //   - Its operation is recovered, lost or forgotten, is ended by the deleter or the queue of unsaved PersistentVolumes,

@@ -12,7 +12,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/probe"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -57,7 +56,7 @@ func (p *Pauses) StillBlocked(
 
 	// A driver that has restarted, or has served a new claim, may accept the request. Only the claims
 	// that the queue has woken try that, or each restart would cost a call for every paused claim.
-	mayBeRepaired := p.claims.WokenAfterReconnect(claim.UID) || probe.IsWoken(ctx)
+	mayBeRepaired := p.claims.WokenAfterReconnect(claim.UID) || p.claims.WokenAfterSuccess(claim.UID)
 	requestChanged := !claimstate.SameClassVersion(class, s.Plan.Class) || !claimstate.SameRequest(claim, s.Plan.Claim)
 	holder := p.states.HolderFor(claim.UID)
 	holderIsGone := holder != "" && p.reader.Cache.PV(holder) == nil
