@@ -35,7 +35,7 @@ var meanings = map[string]string{
 	"ProvisioningSucceeded Normal":  "The volume and its PersistentVolume exist.",
 	"TooManyDelayedVolumes Warning": "So many volumes wait for their [delete delay](../delete-delay.md#before-you-rely-on-a-delay) that PVCs of all drivers may bind slowly.",
 	"VolumeDelete Normal":           "A deletion [waits](../troubleshooting.md#pv-is-stuck-in-released-or-terminating), for example for its delay or a detach.",
-	"VolumeFailedDelete Warning":    "A deletion has [failed](../design/deletion.md#failures) and is retried, continues without its Secret, or waits for a twin.",
+	"VolumeFailedDelete Warning":    "A deletion has [failed](../design/deletion.md#failures) and is retried, continues without its Secret, or waits for another PV that might use the same data.",
 	"VolumeKept Normal":             "Another PersistentVolume has the volume. No action is needed.",
 	"VolumeKept Warning":            "The volume [stays](../design/deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
 	"VolumeNotRebound Warning":      "The PVC [does not get](../delete-delay.md#get-volumes-back-without-a-command) the volume of an earlier PVC of its name.",
