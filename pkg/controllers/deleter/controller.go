@@ -103,7 +103,7 @@ func New(cfg Config) (*Controller, error) {
 		Parts:       cfg.Parts,
 		Provisioner: c.provisioner,
 		Undeleted:   c.states.undeleted,
-		IsErased:    c.isErased,
+		IsErased:    c.deletions.HasErased,
 		Pod:         cfg.Pod,
 	})
 	c.metrics, errMetrics = newMetrics(cfg.Registerer, c.cache.Class, c.classesOf, c.protector.CountPolled)

@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
@@ -89,15 +88,12 @@ func (c *Controller) followUnprotected(old, now *corev1.PersistentVolume) {
 		if isPending { // The queue first lets a running attempt end, which may yet delete the volume.
 			c.queue.Add(old.Name)
 		}
-	case !isUnprotected(now), c.isErased(now.UID):
+	case !isUnprotected(now), c.deletions.HasErased(now.UID):
 		c.unprotected.settle(now.UID)
 	case c.becomesUnprotected(old, now) && c.isResponsibleFor(now):
 		c.unprotected.add(now.UID)
 	}
 }
-
-// isErased reports whether this process has deleted the volume of a PV, which then needs no report.
-func (c *Controller) isErased(pv types.UID) bool { return deletions.HasErased(c.deletions, pv) }
 
 func isUnprotected(pv *corev1.PersistentVolume) bool {
 	deletes := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete

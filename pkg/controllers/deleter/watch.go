@@ -60,7 +60,7 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 			c.states.update(now.UID, now.Name, func(s *state) { s.keptFor = nil })
 		}
 		// If a claim creates an erased volume again, the provisioner must still know that this PV won't delete it.
-		if wasReleased && !c.isErased(now.UID) {
+		if wasReleased && !c.deletions.HasErased(now.UID) {
 			c.deletions.Forget(now.UID)
 		}
 		return

@@ -11,7 +11,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -38,7 +37,7 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return provisioning.Failed{Err: fmt.Errorf("encode accessibility requirements: %w", err)}
 	}
 
-	creation := deletions.BeginCreation(c.deletions, p.uid)
+	creation := c.deletions.BeginCreation(p.uid)
 	defer creation.End()
 	start := time.Now()
 	resp, err := c.driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, cluster.SecretValues(p.secret)))

@@ -3,22 +3,20 @@ package deletions
 import (
 	"slices"
 	"time"
-
-	"k8s.io/apimachinery/pkg/types"
 )
 
 // Creation is a running CreateVolume call. Its handle is unknown until it returns, so it has to learn
 // of every deletion that ends meanwhile.
 type Creation struct {
 	tracker *Tracker
-	claim   types.UID
+	claim   claimUID
 	began   time.Time
 	// overlapped has the handles of the DeleteVolume calls that have ended since. tracker.mu guards it.
 	overlapped []string
 }
 
 // BeginCreation must precede the CreateVolume call of a claim. The caller must call End.
-func BeginCreation(t *Tracker, claim types.UID) *Creation {
+func (t *Tracker) BeginCreation(claim claimUID) *Creation {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &Creation{tracker: t, claim: claim, began: time.Now()}

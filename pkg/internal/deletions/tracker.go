@@ -18,8 +18,15 @@ const (
 	defaultTimeout, maxTimeout = 10 * time.Second, time.Minute
 )
 
-// Tracker knows the DeleteVolume calls that the driver may be working on. A deletion has the UID of its
-// PersistentVolume or, if the volume has none, that of its claim. The zero value knows of none. Safe for concurrent use.
+type (
+	pvUID    = types.UID
+	claimUID = types.UID
+	// pvOrClaimUID identifies a deletion by its PersistentVolume or, if the volume has none, by its claim.
+	pvOrClaimUID = types.UID
+)
+
+// Tracker knows the DeleteVolume calls that the driver may be working on. The zero value knows of
+// none. Safe for concurrent use.
 type Tracker struct {
 	// Timeout is that of DeleteVolume. It must not change after Start. Default: ten seconds.
 	Timeout time.Duration
@@ -27,26 +34,26 @@ type Tracker struct {
 	mu sync.Mutex
 	// started is when this process began to work. No earlier process has called the driver since.
 	started   time.Time
-	deletions map[types.UID]*deletion
+	deletions map[pvOrClaimUID]*deletion
 	// byHandle has the same deletions, so that an ordinary volume needs no search among those of an outage.
-	byHandle map[string]map[types.UID]*deletion
+	byHandle map[string]map[pvOrClaimUID]*deletion
 	// notInherited has the released PersistentVolumes for which no earlier process can have called DeleteVolume.
-	notInherited map[types.UID]bool
+	notInherited map[pvUID]bool
 	// erased has those of them whose volume this process has deleted.
-	erased map[types.UID]bool
-	// waiters are the claims that wait for a deletion, by their UID.
-	waiters map[types.UID]waiter
+	erased map[pvUID]bool
+	// waiters are the claims that wait for a deletion.
+	waiters map[claimUID]waiter
 	repeat  func(pvName string)
-	// creations are the running CreateVolume calls, by the UID of their claim.
-	creations map[types.UID]*Creation
+	// creations are the running CreateVolume calls.
+	creations map[claimUID]*Creation
 	// pruned is when the deletions that have settled were last dropped.
 	pruned time.Time
 }
 
 type waiter struct {
-	deletion types.UID
+	deletion pvOrClaimUID
 	until    time.Time
-	wake     func(claim types.UID)
+	wake     func(claim claimUID)
 }
 
 // Start says that this process begins to work. Only the first call counts.
@@ -84,7 +91,7 @@ func (t *Tracker) mayInheritAt(at time.Time) bool {
 
 // Begin announces a DeleteVolume call for v. The caller then checks that no volume with the same data is being created,
 // and calls End whether or not it sends the call.
-func (t *Tracker) Begin(uid types.UID, v provisioning.Volume) {
+func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	d := t.deletions[uid]
@@ -103,7 +110,7 @@ func (t *Tracker) Begin(uid types.UID, v provisioning.Volume) {
 }
 
 // add stores a deletion. mu is held.
-func (t *Tracker) add(uid types.UID, d *deletion) {
+func (t *Tracker) add(uid pvOrClaimUID, d *deletion) {
 	sameHandle := t.byHandle[d.volume.Handle]
 	put(&sameHandle, uid, d)
 	put(&t.byHandle, d.volume.Handle, sameHandle)
@@ -111,7 +118,7 @@ func (t *Tracker) add(uid types.UID, d *deletion) {
 }
 
 // remove undoes add. mu is held.
-func (t *Tracker) remove(uid types.UID, d *deletion) {
+func (t *Tracker) remove(uid pvOrClaimUID, d *deletion) {
 	delete(t.deletions, uid)
 	delete(t.byHandle[d.volume.Handle], uid)
 	if len(t.byHandle[d.volume.Handle]) == 0 {
@@ -121,7 +128,7 @@ func (t *Tracker) remove(uid types.UID, d *deletion) {
 
 // End ends what Begin has announced. sent reports that the call was sent, and err is then its result. Only
 // the first End counts.
-func (t *Tracker) End(uid types.UID, sent bool, err error) {
+func (t *Tracker) End(uid pvOrClaimUID, sent bool, err error) {
 	t.change(uid, func(d *deletion) {
 		wasCalled := d.announced && sent
 		d.announced = false
@@ -141,7 +148,7 @@ func (t *Tracker) End(uid types.UID, sent bool, err error) {
 }
 
 // HasErased reports whether DeleteVolume has succeeded for a PersistentVolume that isn't forgotten yet.
-func HasErased(t *Tracker, pv types.UID) bool {
+func (t *Tracker) HasErased(pv pvUID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.erased[pv]
@@ -149,7 +156,7 @@ func HasErased(t *Tracker, pv types.UID) bool {
 
 // Missed says that the deleter has missed the repeat of an unanswered call: its attempt has failed
 // before Begin, or no other attempt follows. Claims then wait only until that call has settled.
-func (t *Tracker) Missed(pv types.UID) { t.change(pv, (*deletion).cancelRepeat) }
+func (t *Tracker) Missed(pv pvUID) { t.change(pv, (*deletion).cancelRepeat) }
 
 // WasSent reports whether a DeleteVolume call with this result has reached the driver, or may have.
 func WasSent(err error) bool {
@@ -159,7 +166,7 @@ func WasSent(err error) bool {
 
 // Idle says that the deleter does not call DeleteVolume for a released PersistentVolume for now, and that no earlier
 // process can have. A call of this process that got no answer still counts until it has settled.
-func (t *Tracker) Idle(pv types.UID) {
+func (t *Tracker) Idle(pv pvUID) {
 	t.mu.Lock()
 	put(&t.notInherited, pv, true)
 	t.mu.Unlock()
@@ -168,7 +175,7 @@ func (t *Tracker) Idle(pv types.UID) {
 
 // Forget is Idle for a PersistentVolume that is gone or no longer released, and for a claim whose operation has ended.
 // It also frees their memory.
-func (t *Tracker) Forget(uid types.UID) {
+func (t *Tracker) Forget(uid pvOrClaimUID) {
 	t.change(uid, (*deletion).becomeIdle)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -187,7 +194,7 @@ func (t *Tracker) Forget(uid types.UID) {
 }
 
 // dropIfOver frees a deletion that can't concern any claim. mu is held.
-func (t *Tracker) dropIfOver(uid types.UID, now time.Time) {
+func (t *Tracker) dropIfOver(uid pvOrClaimUID, now time.Time) {
 	d := t.deletions[uid]
 	if !d.isOver(now) {
 		return
@@ -201,7 +208,7 @@ func (t *Tracker) dropIfOver(uid types.UID, now time.Time) {
 }
 
 // change applies a change to a deletion, if there is one, and wakes the claims whose wait has become shorter.
-func (t *Tracker) change(uid types.UID, apply func(*deletion)) {
+func (t *Tracker) change(uid pvOrClaimUID, apply func(*deletion)) {
 	var woken []func()
 	t.mu.Lock()
 	if d := t.deletions[uid]; d != nil {
@@ -225,7 +232,7 @@ func (t *Tracker) change(uid types.UID, apply func(*deletion)) {
 //
 // released are the volumes with that data for which an earlier process may have called DeleteVolume.
 func (t *Tracker) Await(
-	claim types.UID, v provisioning.Volume, released []provisioning.Volume, wake func(claim types.UID),
+	claim claimUID, v provisioning.Volume, released []provisioning.Volume, wake func(claim claimUID),
 ) (doomed string, until time.Time) {
 	var repeat func(pvName string)
 	defer func() { // after the lock is released
@@ -271,7 +278,7 @@ func (t *Tracker) presume(released []provisioning.Volume) {
 }
 
 // IsWaiting reports whether the claim waits for a deletion. That deletion must not wait for the claim in turn.
-func (t *Tracker) IsWaiting(claim types.UID) bool {
+func (t *Tracker) IsWaiting(claim claimUID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, waits := t.waiters[claim]
@@ -279,13 +286,13 @@ func (t *Tracker) IsWaiting(claim types.UID) bool {
 }
 
 // IsAwaited reports whether a claim waits for the deletion of a PersistentVolume.
-func (t *Tracker) IsAwaited(pv types.UID) bool {
+func (t *Tracker) IsAwaited(pv pvUID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.isAwaited(pv)
 }
 
-func (t *Tracker) isAwaited(pv types.UID) bool {
+func (t *Tracker) isAwaited(pv pvUID) bool {
 	for _, w := range t.waiters {
 		// A claim that has not asked again in time needs no volume any more.
 		if w.deletion == pv && time.Now().Before(w.until.Add(t.Spacing())) {

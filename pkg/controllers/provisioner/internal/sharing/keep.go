@@ -8,7 +8,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -46,7 +45,7 @@ func (c *Checker) LeaveTo(pvName, handle string) provisioning.Input {
 // volume, nothing would ever delete that, so it can't take the place of a report.
 func (c *Checker) isSpent(pvName string) bool {
 	pv := c.reader.Cache.PV(pvName)
-	return pv != nil && (deletions.HasErased(c.deletions, pv.UID) || guard.HasGivenUp(pv))
+	return pv != nil && (c.deletions.HasErased(pv.UID) || guard.HasGivenUp(pv))
 }
 
 // KeepUnlessSaved is KeepUnneeded for an orphaned operation that was about to save its
