@@ -112,7 +112,7 @@ func (c *Controller) planFailed(ctx context.Context, p *pass, facts provisioning
 	// A volume populator handles this data source.
 	trace.Fail(ctx, err)
 	c.metrics.provisionFailed(p.claim)
-	c.metrics.ignored(p.claim, provisioning.IgnoredPopulator)
+	c.ignored(p.claim, provisioning.IgnoredPopulator)
 	return c.step(ctx, p, provisioning.Ignored{
 		Claim:  p.claim,
 		Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name},
@@ -131,7 +131,7 @@ func (c *Controller) noteFailure(ctx context.Context, in provisioning.Failed) pr
 		"class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())
 	trace.Fail(ctx, in.Err)
 	c.metrics.provisionFailed(in.Claim)
-	c.metrics.attemptFailed(in.Claim, reason)
+	c.attemptFailed(in.Claim, reason)
 	if in.Call != nil || result == outcome.Failed || result == outcome.Reschedule {
 		c.observer.CreateFailed(class)
 	}

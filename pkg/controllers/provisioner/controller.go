@@ -83,6 +83,7 @@ type Controller struct {
 	busyWorkers *semaphore.Weighted
 
 	states    *claimstate.Table
+	failing   *failing
 	givenBack givenBack
 
 	// Each of these is a feature that leaves an ordinary claim alone; see the package comment.
@@ -143,8 +144,9 @@ func newController(cfg Config) (c *Controller, err error) {
 		busyWorkers:  semaphore.NewWeighted(int64(max(1, cfg.Workers))),
 	}
 	c.states = claimstate.New(func(claim types.UID) bool { return claimstate.IsBoundOrDeleted(c.informers.ClaimByUID(claim)) })
+	c.failing = &failing{claim: c.informers.ClaimByUID, state: c.states.Get, byUID: map[types.UID]failure{}}
 	c.contender, _ = cfg.Ownership.(optional.Contender)
-	if c.metrics, err = newMetrics(cfg, c.states); err != nil {
+	if c.metrics, err = newMetrics(cfg, c.states, c.failing); err != nil {
 		return nil, err
 	}
 	if err := c.newQueues(cfg); err != nil {
@@ -164,15 +166,15 @@ func (c *Controller) newFeatures(cfg Config) (err error) {
 		Snapshots:    cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
 		Client:       cfg.Background,
 		Waits:        func(claim types.UID) bool { return !c.states.IsBoundOrDeleted(claim) },
-		FailingSince: c.metrics.failing.since,
+		FailingSince: c.failing.since,
 		Wake:         c.claims.Add,
 	})
 
 	waiting, _ := cfg.Informers.(rebinder.WaitingClaims)
 	c.rebinder = rebinder.New(cfg.Parts, waiting, c.states, c.claims, rebinder.Metrics{
 		Results:       c.metrics.rebinds,
-		AttemptFailed: c.metrics.attemptFailed,
-		ForgetFailure: c.metrics.failing.remove,
+		AttemptFailed: c.attemptFailed,
+		ForgetFailure: c.failing.remove,
 	})
 
 	if c.sources, err = sources.NewProtector(cfg.Parts, cfg.Informers, c.states); err != nil {

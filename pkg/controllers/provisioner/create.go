@@ -24,6 +24,7 @@ func (c *Controller) createVolume(ctx context.Context, p *pass) provisioning.Inp
 		return c.createFailed(ctx, p, result)
 	}
 
+	c.failing.remove(p.uid)
 	c.metrics.provisioned(p.claim, time.Since(p.start))
 	c.observer.VolumeCreated(created.PV.Spec.StorageClassName, created.PV.Spec.NodeAffinity)
 	return created

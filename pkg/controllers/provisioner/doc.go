@@ -21,10 +21,12 @@
 //  6. record.go records the operation in a Lease, so that it survives a crash.
 //  7. create.go calls CreateVolume.
 //  8. save.go creates the PersistentVolume.
-//  9. forget.go drops the state once Kubernetes has bound the claim.
+//  9. forget.go drops the state once Kubernetes has bound the claim. Its function forgetClaim shows
+//     everything that is dropped when a claim is gone.
 //
 // # When something goes wrong
 //
+//   - failing.go knows which claims are failing, and since when.
 //   - retry_create.go continues an open operation.
 //   - retry_save.go retries a PersistentVolume, in the order and at the rate of retry_save_queue.go.
 //   - cleanup.go has every way in which this controller gets a volume deleted.
@@ -44,7 +46,7 @@
 //   - causes (pkg/internal/causes): an object that the request needs is missing.
 //
 // config.go, controller.go and store.go are the wiring, internal/claimstate holds the states, and peers.go
-// answers other controllers. log.go and the metrics files observe, and metrics_failing.go also knows whom a repair wakes.
+// answers other controllers. log.go and the metrics files observe.
 //
 // # What queues a claim
 //

@@ -1,8 +1,6 @@
 package provisioner
 
 import (
-	"cmp"
-	"maps"
 	"sync"
 	"time"
 
@@ -13,19 +11,31 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
+// attemptFailed notes and counts a failed attempt. metrics.provisionFailed counts by the rules of
+// external-provisioner, which differ.
+func (c *Controller) attemptFailed(claim *corev1.PersistentVolumeClaim, reason provisioning.FailureReason) {
+	c.failing.add(claim, reason)
+	c.metrics.countReason(c.metrics.attemptsFailed, claim, string(reason))
+}
+
+// ignored notes and counts that a claim was processed without an attempt.
+func (c *Controller) ignored(claim *corev1.PersistentVolumeClaim, reason provisioning.IgnoreReason) {
+	c.failing.remove(claim.UID)
+	c.metrics.countReason(c.metrics.claimsIgnored, claim, string(reason))
+}
+
 // rescheduledFor is how long a failure counts after the selected node has changed. A claim that fails on one node after
 // the other keeps failing, but one whose pod is gone gets no further attempt that could end its failure.
 const rescheduledFor = 5 * time.Minute
 
-// failing has the claims whose last attempt has failed, for gauges and for waking them after a repair.
-// A claim that never fails has no entry. Safe for concurrent use.
+// failing has the claims whose last attempt has failed. It decides which claims a recreated class
+// wakes and whose Secrets are polled, and two gauges read it. Safe for concurrent use.
 type failing struct {
 	claim func(types.UID) *corev1.PersistentVolumeClaim
 	state func(types.UID) provisioning.State
 
-	mu      sync.Mutex
-	byUID   map[types.UID]failure
-	pruneAt int // the size of byUID that calls for prune, which bounds it if nobody scrapes
+	mu    sync.Mutex
+	byUID map[types.UID]failure
 }
 
 type failure struct {
@@ -40,13 +50,14 @@ func (f *failing) add(claim *corev1.PersistentVolumeClaim, reason provisioning.F
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.byUID) >= f.pruneAt {
-		f.prune()
+	first := time.Now()
+	if last, found := f.byUID[claim.UID]; found && !f.hasEnded(claim.UID, last) {
+		first = last.first
 	}
 	f.byUID[claim.UID] = failure{
 		class:   volume.ClassName(claim),
 		node:    volume.SelectedNode(claim),
-		first:   cmp.Or(f.byUID[claim.UID].first, time.Now()),
+		first:   first,
 		at:      time.Now(),
 		unsaved: reason == provisioning.ReasonNotSaved,
 	}
@@ -81,21 +92,15 @@ func (f *failing) claimsOf(class string) (claims []types.UID) {
 func (f *failing) classes(unsaved bool) (classes []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.prune()
-	for _, last := range f.byUID {
-		if last.unsaved == unsaved {
+	for uid, last := range f.byUID {
+		if last.unsaved == unsaved && !f.hasEnded(uid, last) {
 			classes = append(classes, last.class)
 		}
 	}
 	return classes
 }
 
-// prune drops the failures that have ended without a successful attempt. The caller holds mu.
-func (f *failing) prune() {
-	maps.DeleteFunc(f.byUID, f.hasEnded)
-	f.pruneAt = 2 * len(f.byUID)
-}
-
+// hasEnded reports whether a failure has ended without a successful attempt.
 func (f *failing) hasEnded(uid types.UID, last failure) bool {
 	if last.unsaved {
 		_, unsaved := f.state(uid).(provisioning.Unsaved)

@@ -33,7 +33,7 @@ func TestGaugesOfWhatFailsNow(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
 				want := func(failing, unsaved int) {
 					t.Helper()
-					f := w.c.metrics.failing
+					f := w.c.failing
 					if a, b := f.classes(false), f.classes(true); len(a) != failing || len(b) != unsaved {
 						t.Fatalf("failing are %q and unsaved %q, want %d and %d", a, b, failing, unsaved)
 					}
@@ -56,12 +56,6 @@ func TestFailuresEndWithoutAnAttempt(t *testing.T) {
 	t.Parallel()
 	claims := map[types.UID]*corev1.PersistentVolumeClaim{}
 	f := &failing{claim: func(uid types.UID) *corev1.PersistentVolumeClaim { return claims[uid] }, byUID: map[types.UID]failure{}}
-	for _, uid := range []string{"a", "b", "c", "d", "e"} {
-		f.add(fixture.Claim("gone").UID(uid).Obj(), provisioning.ReasonDriver)
-	}
-	if len(f.byUID) > 1 {
-		t.Errorf("without a scrape, %d deleted claims are remembered", len(f.byUID))
-	}
 	claim := fixture.Claim("c").UID("u").SelectedNode("n").Obj()
 	claims["u"] = claim
 	f.add(claim, provisioning.ReasonNoCapacity)
@@ -72,5 +66,12 @@ func TestFailuresEndWithoutAnAttempt(t *testing.T) {
 	}
 	if last.at = last.at.Add(-2 * rescheduledFor); !f.hasEnded("u", last) {
 		t.Error("a claim that gets no other node fails for ever")
+	}
+
+	last.first = last.at
+	f.byUID["u"] = last
+	f.add(claim, provisioning.ReasonNoCapacity)
+	if !f.since("u").After(last.first) {
+		t.Error("without a scrape, a new failure continues one that has ended")
 	}
 }

@@ -47,9 +47,6 @@ func (c *Controller) notNeeded(ctx context.Context, p *pass) loop.Result {
 	if p.state == nil {
 		return loop.Done()
 	}
-	if c.ownership != nil {
-		c.ownership.Forget(p.uid)
-	}
 	return c.step(ctx, p, provisioning.NotNeeded{})
 }
 
@@ -82,25 +79,53 @@ func (c *Controller) needsNewVolume(
 	return true, loop.Done()
 }
 
-// forgetDeleted drops the state of a deleted claim without an operation: its delete event may have come during the
-// pass, before there was a state to wake it for.
-func (c *Controller) forgetDeleted(ctx context.Context, p *pass) {
+// endPass drops what a pass has left behind and its claim no longer needs.
+func (c *Controller) endPass(ctx context.Context, p *pass) {
 	c.readClaim(p)
+	if p.cached != nil {
+		c.forgetEventsIfServed(p.cached, p.state)
+		return
+	}
+
+	// The delete event may have come during the pass, before there was a state to queue the claim for.
 	switch s, saved := p.state.(provisioning.Saved); {
-	case p.cached != nil, provisioning.Outstanding(p.state), p.awaitsPV:
+	case provisioning.Outstanding(p.state), p.awaitsPV:
 	case saved && c.cache.PV(s.PV) == nil: // The state is still needed; see forgetSaved.
 		c.claims.AddAfter(p.uid, recheckAfter)
 	default:
 		c.notNeeded(ctx, p)
 	}
-	c.forgetEvents(p.uid, p.state, p.cached)
+	c.forgetClaim(p.uid)
 }
 
-// forgetEvents drops the recorded events of the claim if its PersistentVolume is saved, or if the claim is deleted or
-// bound and has no outstanding volume.
-func (c *Controller) forgetEvents(uid types.UID, state provisioning.State, claim *corev1.PersistentVolumeClaim) {
-	_, saved := state.(provisioning.Saved)
-	if saved || (!provisioning.Outstanding(state) && (claim == nil || claim.Spec.VolumeName != "")) {
+// forgetClaim drops what is remembered about a claim that is gone. A new owner of such memory belongs
+// here. The delete event calls it, and so does each pass that ends afterward, because a running pass
+// can put entries back.
+//
+// The other owners drop a claim by themselves:
+//   - states, sourceLimiter, saveOrder and the two queues in its last pass;
+//   - operations when its operation ends;
+//   - causes at its next poll, and givenBack after a second.
+func (c *Controller) forgetClaim(uid types.UID) {
+	c.rebinder.Forget(uid)
+	c.metrics.labels.Forget(uid)
+	if c.ownership != nil {
+		c.ownership.Forget(uid)
+	}
+
+	// An operation outlives its claim, and needs these until the pass that ends it.
+	if !provisioning.Outstanding(c.states.Get(uid)) {
+		c.deletions.Forget(uid)
 		c.events.Forget(uid)
+		c.failing.remove(uid)
+	}
+}
+
+// forgetEventsIfServed drops the recorded events of a claim that has a volume and no operation.
+func (c *Controller) forgetEventsIfServed(claim *corev1.PersistentVolumeClaim, state provisioning.State) {
+	_, saved := state.(provisioning.Saved)
+	hasVolume := saved || claim.Spec.VolumeName != ""
+	if hasVolume && !provisioning.Outstanding(state) {
+		c.events.Forget(claim.UID)
 	}
 }

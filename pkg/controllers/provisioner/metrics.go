@@ -22,8 +22,7 @@ import (
 type metrics struct {
 	libmetrics.Metrics
 	// labels limits the number of series, since users choose the label values.
-	labels  *series.Bounds
-	failing *failing
+	labels *series.Bounds
 
 	saveFailed     prometheus.Counter
 	extraVolumes   prometheus.Counter
@@ -39,10 +38,9 @@ type metrics struct {
 // data.
 var endToEndBuckets = []float64{1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14400}
 
-func newMetrics(cfg Config, states *claimstate.Table) (*metrics, error) {
+func newMetrics(cfg Config, states *claimstate.Table, failing *failing) (*metrics, error) {
 	m := &metrics{
 		Metrics: libmetrics.New("controller"),
-		failing: &failing{claim: cfg.Informers.ClaimByUID, state: states.Get, byUID: map[types.UID]failure{}},
 		saveFailed: prometheus.NewCounter(prometheus.CounterOpts{
 			Subsystem: "controller", Name: "persistentvolume_save_failed_total",
 			Help: "Failed attempts to save the PersistentVolume of a created volume.",
@@ -82,7 +80,7 @@ func newMetrics(cfg Config, states *claimstate.Table) (*metrics, error) {
 	if cfg.Registerer == nil {
 		return m, nil
 	}
-	for _, collector := range append(m.gauges(states),
+	for _, collector := range append(m.gauges(states, failing),
 		m.PersistentVolumeClaimProvisionTotal, m.PersistentVolumeClaimProvisionFailedTotal,
 		m.PersistentVolumeClaimProvisionDurationSeconds,
 		m.saveFailed, m.extraVolumes, m.reported, m.latestReports.gauge, m.endToEnd, m.attemptsFailed, m.claimsIgnored, m.rebinds,
@@ -95,7 +93,7 @@ func newMetrics(cfg Config, states *claimstate.Table) (*metrics, error) {
 }
 
 // gauges returns the metrics that are counted at each scrape.
-func (m *metrics) gauges(states *claimstate.Table) []prometheus.Collector {
+func (m *metrics) gauges(states *claimstate.Table, failing *failing) []prometheus.Collector {
 	outstanding := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller", Name: "unanswered_creates",
 		Help: "CreateVolume operations with unknown result: a volume may exist in the storage system.",
@@ -107,11 +105,11 @@ func (m *metrics) gauges(states *claimstate.Table) []prometheus.Collector {
 	})
 	claimsFailing := m.labels.Gauge("persistentvolumeclaim_provision_failing",
 		"PVCs without a volume whose last attempt has failed, by StorageClass.",
-		func() []string { return m.failing.classes(false) })
+		func() []string { return failing.classes(false) })
 	savesFailing := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller", Name: "persistentvolume_save_failing",
 		Help: "Created volumes whose PersistentVolume could not be saved so far.",
-	}, func() float64 { return float64(len(m.failing.classes(true))) })
+	}, func() float64 { return float64(len(failing.classes(true))) })
 	return []prometheus.Collector{outstanding, claimsFailing, savesFailing}
 }
 
@@ -143,7 +141,6 @@ func labelsOf(claim *corev1.PersistentVolumeClaim) series.Labels {
 }
 
 func (m *metrics) provisioned(claim *corev1.PersistentVolumeClaim, took time.Duration) {
-	m.failing.remove(claim.UID)
 	m.labels.Count(claim.UID, labelsOf(claim), func(l series.Labels) {
 		m.PersistentVolumeClaimProvisionTotal.WithLabelValues(l.Class, l.Source).Inc()
 		m.PersistentVolumeClaimProvisionDurationSeconds.WithLabelValues(l.Class, l.Source).Observe(took.Seconds())
@@ -156,21 +153,9 @@ func (m *metrics) provisionFailed(claim *corev1.PersistentVolumeClaim) {
 	})
 }
 
-// attemptFailed counts a failed attempt by reason. provisionFailed counts by the rules of external-provisioner, which
-// differ.
-func (m *metrics) attemptFailed(claim *corev1.PersistentVolumeClaim, reason provisioning.FailureReason) {
-	m.failing.add(claim, reason)
-	m.labels.CountClass(volume.ClassName(claim), func(class string) {
-		m.attemptsFailed.WithLabelValues(class, string(reason)).Inc()
-	})
-}
-
-// ignored counts a claim that was processed without an attempt.
-func (m *metrics) ignored(claim *corev1.PersistentVolumeClaim, reason provisioning.IgnoreReason) {
-	m.failing.remove(claim.UID)
-	m.labels.CountClass(volume.ClassName(claim), func(class string) {
-		m.claimsIgnored.WithLabelValues(class, string(reason)).Inc()
-	})
+// countReason increments a counter that has the labels class and reason.
+func (m *metrics) countReason(counter *prometheus.CounterVec, claim *corev1.PersistentVolumeClaim, reason string) {
+	m.labels.CountClass(volume.ClassName(claim), func(class string) { counter.WithLabelValues(class, reason).Inc() })
 }
 
 // saved observes the time until the PersistentVolume of the claim was saved.

@@ -39,7 +39,7 @@ func (c *Controller) contendFor(
 	}
 	isOurs, isOfOtherNode, next := c.ownership.Own(ctx, claim, class)
 	if isOfOtherNode {
-		c.metrics.ignored(claim, provisioning.IgnoredNode)
+		c.ignored(claim, provisioning.IgnoredNode)
 	}
 	return isOurs, next
 }
@@ -142,7 +142,7 @@ func (c *Controller) leaveToOtherNode(claim *corev1.PersistentVolumeClaim) {
 		c.contender.Taken(claim)
 	}
 	c.ownership.Forget(claim.UID)
-	c.metrics.ignored(claim, provisioning.IgnoredNode)
+	c.ignored(claim, provisioning.IgnoredNode)
 }
 
 // awaitNode keeps the open operation of a claim that waits for a node. In node deployment this node contends for it

@@ -49,7 +49,7 @@ func (c *Controller) withPass(
 	defer release()
 
 	p := c.newPass(uid)
-	defer c.forgetDeleted(ctx, p)
+	defer c.endPass(ctx, p)
 	finished := false
 	defer func() {
 		if !finished && p.state != nil {

@@ -36,7 +36,7 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 	var told string
 	result := c.operations.Record(waiting, recordOf(op), func(err error) {
 		if told == "" {
-			c.metrics.attemptFailed(p.claim, provisioning.ReasonNotRecorded)
+			c.attemptFailed(p.claim, provisioning.ReasonNotRecorded)
 		}
 		if told != err.Error() {
 			told = err.Error()

@@ -107,7 +107,7 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 			trace.Fail(ctx, errors.New(cause))
 			klog.FromContext(ctx).Info("Cannot resume the operation of an earlier process",
 				"volume", call.Plan.VolumeName(), "reason", cause)
-			c.metrics.attemptFailed(p.claim, provisioning.ReasonClassMissing)
+			c.attemptFailed(p.claim, provisioning.ReasonClassMissing)
 			return provisioning.Stuck{Cause: cause}
 		}
 	}

@@ -101,7 +101,7 @@ func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, res
 	case provisioning.VolumeInUse:
 		trace.Fail(ctx, result.Err)
 		logger.Error(result.Err, "Not saving the PersistentVolume, because its volume belongs to another one")
-		c.metrics.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
+		c.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
 	case provisioning.Abandoned:
 		trace.Fail(ctx, errors.New(result.Cause))
 	}

@@ -55,7 +55,7 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 	case provisioning.SavePV:
 		in := c.savePV(ctx, p)
 		if _, refused := in.(provisioning.PVRefused); refused { // The retries of retry_save.go aren't attempts.
-			c.metrics.attemptFailed(p.claim, provisioning.ReasonNotSaved)
+			c.attemptFailed(p.claim, provisioning.ReasonNotSaved)
 		}
 		return in
 	case provisioning.PrepareCall:

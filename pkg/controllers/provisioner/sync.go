@@ -127,7 +127,7 @@ func (c *Controller) skip(ctx context.Context, p *pass, result provisioning.Need
 		return c.missingClass(ctx, p)
 	case provisioning.NoVolumeFailed:
 		c.metrics.provisionFailed(p.claim)
-		c.metrics.ignored(p.claim, result.Ignored)
+		c.ignored(p.claim, result.Ignored)
 	case provisioning.NoVolume, provisioning.NewVolume:
 	}
 	klog.FromContext(ctx).V(4).Info("Not provisioning", "reason", result.Cause)
@@ -141,6 +141,6 @@ func (c *Controller) missingClass(ctx context.Context, p *pass) loop.Result {
 			"class", volume.ClassName(claim), "reason", provisioning.ReasonClassMissing)
 	}
 	c.metrics.provisionFailed(claim)
-	c.metrics.attemptFailed(claim, provisioning.ReasonClassMissing)
+	c.attemptFailed(claim, provisioning.ReasonClassMissing)
 	return c.step(ctx, p, provisioning.Ignored{Claim: claim})
 }

@@ -34,7 +34,7 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 
 	state := c.states.Get(now.UID)
 	if now.Spec.VolumeName != "" {
-		c.forgetEvents(now.UID, state, now)
+		c.forgetEventsIfServed(now, state)
 	}
 
 	_, marked := c.formerMarkerOf(now)
@@ -52,14 +52,8 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 // onClaimDeleted drops what is known about a claim, and queues it if its state has to end.
 func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 	c.rebinder.OnClaimDeleted(old)
-	c.claims.Forget(old.UID)
-	if !provisioning.Outstanding(c.states.Get(old.UID)) { // else the end of its operation does that
-		c.deletions.Forget(old.UID)
-	}
-	c.metrics.labels.Forget(old.UID)
-	if c.ownership != nil {
-		c.ownership.Forget(old.UID)
-	}
+	c.forgetClaim(old.UID)
+	c.claims.Forget(old.UID) // An operation that is now orphaned starts with the shortest backoff.
 
 	// An open operation learns of the deletion at its next attempt, unless it waits for a node.
 	state := c.states.Get(old.UID)
@@ -69,7 +63,6 @@ func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 	if hasOnlyState || waitsForNode {
 		c.claims.Add(old.UID)
 	}
-	c.forgetEvents(old.UID, state, nil)
 }
 
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
@@ -136,7 +129,7 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 	// might change the annotations of the class constantly.
 	if isRecreated := old == nil || old.UID != now.UID; isRecreated {
 		hasState := func(claim types.UID) bool { return c.states.Get(claim) != nil }
-		waiting = append(waiting, slices.DeleteFunc(c.metrics.failing.claimsOf(now.Name), hasState)...)
+		waiting = append(waiting, slices.DeleteFunc(c.failing.claimsOf(now.Name), hasState)...)
 	}
 	for _, uid := range waiting {
 		c.claims.Add(uid)

@@ -25,9 +25,8 @@ type memory struct {
 	// pvChanged is when the cache last got a change of a PersistentVolume; nil for never.
 	pvChanged atomic.Pointer[time.Time]
 
-	mu      sync.Mutex
-	claims  map[types.UID]*watchedClaim
-	pruneAt int // the size of claims at which those are dropped that are gone
+	mu     sync.Mutex
+	claims map[types.UID]*watchedClaim
 	// uncached has the PersistentVolumes that the cache lacked when their claim was deleted, by the name of that.
 	uncached       map[types.NamespacedName]uncachedPV
 	uncachedPruned time.Time
@@ -52,8 +51,8 @@ type uncachedPV struct {
 	noted time.Time
 }
 
-// watch remembers the claim until forget is called, or find returns nil for it.
-func (m *memory) watch(claim *corev1.PersistentVolumeClaim, find func(types.NamespacedName, types.UID) *corev1.PersistentVolumeClaim) {
+// watch remembers the claim until forget is called. The caller is in a pass of the claim, or queues one.
+func (m *memory) watch(claim *corev1.PersistentVolumeClaim) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.claims[claim.UID] != nil {
@@ -61,10 +60,6 @@ func (m *memory) watch(claim *corev1.PersistentVolumeClaim, find func(types.Name
 	}
 	if m.claims == nil {
 		m.claims = map[types.UID]*watchedClaim{}
-	}
-	if len(m.claims) >= m.pruneAt {
-		maps.DeleteFunc(m.claims, func(uid types.UID, w *watchedClaim) bool { return find(w.name, uid) == nil })
-		m.pruneAt = 2 * len(m.claims)
 	}
 	m.claims[claim.UID] = &watchedClaim{name: claimstate.NameOf(claim), reading: rebind.Reading{At: time.Now()}, first: map[string]time.Time{}}
 }

@@ -53,7 +53,7 @@ func (r *Rebinder) Offer(
 	if !rebind.Applies(r.reader.Settings, class) || !rebind.IsWaiting(claim) {
 		return loop.Done(), true
 	}
-	r.memory.watch(claim, r.cachedClaim)
+	r.memory.watch(claim)
 	cached := r.cachedRebindFacts(claim, class)
 	// Each claim names its volume for a moment while it is being bound, which must cost no request.
 	leftToBinder := claim.Spec.VolumeName != "" && rebind.Decide(cached).Action == rebind.Provision

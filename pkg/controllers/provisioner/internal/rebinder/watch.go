@@ -68,7 +68,7 @@ func (r *Rebinder) onWaitingClaim(old, now *corev1.PersistentVolumeClaim) {
 // onBound queues a claim for Conclude. before is its last version that was not Bound.
 func (r *Rebinder) onBound(before *corev1.PersistentVolumeClaim) {
 	if rebind.KeepsVolumes(r.reader.Settings, r.reader.Cache.Class(volume.ClassName(before))) {
-		r.memory.watch(before, r.cachedClaim)
+		r.memory.watch(before)
 	}
 	if r.memory.update(before.UID, func(w *watchedClaim) { w.beforeBound = before }) {
 		r.claims.Add(before.UID)
@@ -100,7 +100,7 @@ func (r *Rebinder) wakeRebinding(claim *corev1.PersistentVolumeClaim) {
 
 func (r *Rebinder) queueRebinding(claim *corev1.PersistentVolumeClaim) {
 	if !r.states.HasOperation(claim.UID) { // An open operation would repeat its call before the end of its backoff.
-		r.memory.watch(claim, r.cachedClaim)
+		r.memory.watch(claim)
 		r.claims.Add(claim.UID)
 	}
 }
@@ -115,6 +115,13 @@ func (r *Rebinder) cachedClaim(name types.NamespacedName, uid types.UID) *corev1
 		return claim
 	}
 	return nil
+}
+
+// Forget drops a claim that the provisioner can't find, unless it merely names no provisioner yet.
+func (r *Rebinder) Forget(uid types.UID) {
+	if name := r.memory.get(uid).name; name.Name != "" && r.cachedClaim(name, uid) == nil {
+		r.memory.forget(uid)
+	}
 }
 
 // OnClaimDeleted remembers the PersistentVolume of a deleted claim if the cache lacks their binding. It may just have been
