@@ -167,7 +167,7 @@ race-unit:
 .PHONY: test-sweep
 test-sweep: ONE_IN = 1
 test-sweep: ## a fault or a user's action at every request, in simulated time; MATCH=<pattern> selects cases, CASE=<name> traces one
-	@$(call GO_TEST,pkg/internal/sweep) -v -timeout=0 -run='^Test$(if $(CASE),Replay,(Sweep|KnownWindows))$$' \
+	@$(call GO_TEST,pkg/internal/sweep) -v -timeout=0 -run='^Test$(if $(CASE),Replay,(Sweep|KnownWindows|ChurnLeavesNothingBehind))$$' \
 		-sweep.one-in=$(ONE_IN) -sweep.match='$(value MATCH)' -sweep.case='$(CASE)'
 
 .PHONY: test-parity

@@ -9,6 +9,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -45,6 +46,10 @@ func (b *builder) newLeader() (*election.Leader, error) {
 
 // runAsLeader starts the controllers: when this process holds the lease, or at once if leader is nil.
 func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all controllers) {
+	if simulation := host.Simulated(ctx); simulation != nil {
+		simulation.Wired(b, all)
+	}
+
 	run := func(stop, work context.Context) error {
 		var reading sync.WaitGroup
 		reading.Go(func() { b.informers.CatchUp(stop) })

@@ -20,6 +20,8 @@ type Simulation struct {
 	DialDriver func(ctx context.Context) (net.Conn, error)
 	// Holder replaces the identity that depends on the process lock.
 	Holder Holder
+	// Wired gets the parts of a sidecar, so that a test can see what they remember.
+	Wired func(parts ...any)
 }
 
 // Holder identifies a process in Leases, as election.Holder does.

@@ -25,4 +25,7 @@
 // These run many cases:
 //   - sweep_test.go has the tests, and cases_test.go chooses their cases.
 //   - workers_test.go plays cases in child processes, and summary_test.go counts the results.
+//
+// churn_test.go uses the same world to show that a sidecar forgets deleted PVCs. census_test.go
+// counts what it remembers.
 package sweep

@@ -110,6 +110,7 @@ func (driver) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapab
 func (d driver) GetCapacity(_ context.Context, request *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
 	w := d.w
 	if !w.story.family.publishesCapacity { // A node asks before it takes a PVC.
+		time.Sleep(w.story.capacityTime)
 		return &csi.GetCapacityResponse{AvailableCapacity: 1 << 40}, nil
 	}
 	w.mu.Lock()

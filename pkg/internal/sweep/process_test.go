@@ -31,6 +31,8 @@ type process struct {
 	// isReplaced is set if another pod takes over, so that this one isn't restarted.
 	isReplaced bool
 	cancel     context.CancelCauseFunc
+	// parts are the controllers of a sidecar, and all that they use.
+	parts []any
 
 	// stalls has the watches that a fault has stopped, by resource.
 	stalls map[string]*stall
@@ -74,7 +76,13 @@ func (w *world) newProcess(pod string, socket *bufconn.Listener) (context.Contex
 		logging.Verbosity = 4
 	}
 	ctx = klog.NewContext(ctx, funcr.New(p.log, logging))
-	return host.WithSimulation(ctx, &host.Simulation{API: p, DialDriver: socket.DialContext, Holder: p}), p
+	return host.WithSimulation(ctx, &host.Simulation{API: p, DialDriver: socket.DialContext, Holder: p, Wired: p.keepParts}), p
+}
+
+func (p *process) keepParts(parts ...any) {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	p.parts = parts
 }
 
 // log collects the reports. What the goroutines of a killed process still log doesn't count.
@@ -126,6 +134,7 @@ func (w *world) sidecarOptions(pod string) *app.Options {
 	if w.story.family.publishesCapacity {
 		args += fmt.Sprintf(" --enable-capacity --capacity-poll-interval=%s --topology-optional=%t", pollInterval, w.story.topologyOptional)
 	}
+	args += " " + w.story.flags
 	flags := pflag.NewFlagSet(pod, pflag.PanicOnError)
 	o.AddFlags(flags)
 	_ = flags.Parse(strings.Fields(args + " --extra-create-metadata --worker-threads=4 --leader-election-namespace=" + namespace))

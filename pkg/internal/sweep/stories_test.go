@@ -17,8 +17,12 @@ type story struct {
 	older string
 	// onNodes runs two instances of a node deployment.
 	onNodes bool
+	// capacityTime is how long the driver takes to tell a node whether a PVC fits.
+	capacityTime time.Duration
 	// topologyOptional sets the flag of that name.
 	topologyOptional bool
+	// flags are additional arguments of the sidecar.
+	flags string
 	// given leads to the start of the story, and has no points.
 	given []step
 	steps []step

@@ -96,6 +96,19 @@ type world struct {
 // play runs one case in simulated time. trace may be nil.
 func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 	t.Helper()
+	inWorld(t, stories[c.Story], c, trace, func(w *world) {
+		w.tellStory()
+		if w.result.Applied || c.Point == none {
+			w.finish()
+		}
+		r = w.result
+	})
+	return r
+}
+
+// inWorld sets up the story, and calls run with the lock held.
+func inWorld(t *testing.T, s story, c testCase, trace io.Writer, run func(*world)) {
+	t.Helper()
 	jitter.Seed(c.rank())
 	defer ignoreLingeringGoroutines()
 	synctest.Test(t, func(t *testing.T) {
@@ -103,7 +116,7 @@ func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 		w := &world{
 			ctx:           ctx,
 			trace:         trace,
-			story:         stories[c.Story],
+			story:         s,
 			fault:         faults[c.Fault],
 			result:        result{Case: c},
 			repaired:      make(chan struct{}),
@@ -115,17 +128,13 @@ func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 			storage:       map[string]*volume{},
 			deleting:      map[string]int{},
 			erasing:       map[string]*deletion{},
-			expectations:  newExpectations(stories[c.Story]),
+			expectations:  newExpectations(s),
 			capacityFacts: newCapacityFacts(),
 			copyFacts:     newCopyFacts(),
 		}
 		w.mu.Lock()
 		w.setUp()
-		w.tellStory()
-		if w.result.Applied || c.Point == none {
-			w.finish()
-		}
-		r = w.result
+		run(w)
 
 		for _, p := range w.processes {
 			p.kill()
@@ -135,7 +144,6 @@ func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 		w.running.Wait()
 		time.Sleep(lag) // The clock stops with this function, so the driver's calls must end first.
 	})
-	return r
 }
 
 // ignoreLingeringGoroutines recovers from synctest's complaint after a finished case. A sidecar that
