@@ -2,6 +2,8 @@ package provisioner
 
 import (
 	"errors"
+	"fmt"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -519,4 +521,87 @@ func TestRebindSkipsAnEmptyVolumeThatWasNeverBound(t *testing.T) {
 			})
 		})
 	}
+}
+
+// withBackups runs the test beside that many retained volumes of the claim "data", the newest last.
+func withBackups(t *testing.T, count int, test func(t *testing.T, w *world, backups []string)) {
+	t.Helper()
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		t.Helper()
+		w.put(rebindingClass().Obj())
+		var backups []string
+		for i := range count {
+			name := fmt.Sprint("backup-", i)
+			pv := fixture.PV(name).ProvisionedBy(driverName).Class("fast").Policy(corev1.PersistentVolumeReclaimRetain).
+				BoundTo(fixture.Claim("data").UID("claim-of-" + name).Obj()).Obj()
+			pv.Finalizers = nil
+			pv.Status = phaseNow(corev1.VolumeReleased)
+			w.put(pv)
+			w.pass(time.Second)
+			backups = append(backups, name)
+		}
+		test(t, w, backups)
+	})
+}
+
+// restored returns the claim "data" with a data source.
+func restored() *fixture.ClaimBuilder {
+	return returning().From("backup.example.com", "Backup", "hourly").For(driverName)
+}
+
+func TestRestoreReadsOnlyTheNewestEarlierVolumes(t *testing.T) {
+	for _, count := range []int{10, 100} {
+		t.Run(strconv.Itoa(count), func(t *testing.T) {
+			withBackups(t, count, func(_ *testing.T, w *world, backups []string) {
+				wantReads := w.expectReads()
+				w.apply(restored())
+				wantReads(4) // These are three PVs and the claim.
+				w.wantTold(1, "VolumeNotRebound", backups[count-1])
+			})
+		})
+	}
+}
+
+func TestRestoreIsWarnedOfAVolumeBehindManyThatOptOut(t *testing.T) {
+	withBackups(t, 10, func(_ *testing.T, w *world, backups []string) {
+		for _, name := range backups[2:] {
+			pv := w.pv(name)
+			pv.Annotations[wellknown.AnnRebind] = rebind.Never
+			w.put(pv)
+		}
+		w.pass(time.Second)
+
+		w.apply(restored())
+		w.wantTold(1, "VolumeNotRebound", backups[1])
+	})
+}
+
+func TestRestoreWaitsForAnOldVolumeThatIsReservedForIt(t *testing.T) {
+	withBackups(t, 10, func(_ *testing.T, w *world, backups []string) {
+		pv := w.pv(backups[0])
+		pv.Spec.ClaimRef.UID = ""
+		w.put(pv)
+		w.pass(time.Second)
+
+		w.apply(restored())
+		w.pass(time.Minute)
+		w.wantTold(1, "WaitForEarlierVolume", backups[0])
+	})
+}
+
+func TestRestoreThatOptsOutMarksAllEarlierVolumes(t *testing.T) {
+	withBackups(t, 10, func(t *testing.T, w *world, backups []string) {
+		// The cache gets only the version without the annotation.
+		w.api.lag(true)
+		w.put(restored().Obj())
+		w.optOut()
+		w.api.showNext()
+		w.pass(time.Second)
+
+		for _, name := range backups {
+			if !rebind.Excluded(w.pv(name)) {
+				t.Errorf("%s is still offered to the next claim", name)
+			}
+		}
+	})
 }

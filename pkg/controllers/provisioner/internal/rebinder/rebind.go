@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
@@ -83,7 +84,7 @@ func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class 
 func (r *Rebinder) offerLive(ctx context.Context, cached rebind.Facts) (next loop.Result, provision bool) {
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	claim, d, err := r.decideRebind(reading, cached.Claim, cached.Class)
+	claim, d, err := r.decideRebind(reading, cached)
 	switch {
 	case reading.Err() != nil:
 		return loop.Requeue(), false // the stop has canceled the requests; the next process repeats them
@@ -110,15 +111,9 @@ func (r *Rebinder) offerLive(ctx context.Context, cached rebind.Facts) (next loo
 
 // decideRebind decides with the objects of the API server; the caches supply only the names of volumes. It also returns
 // the newest known version of the claim, which is nil only if that is gone and there is no error.
-func (r *Rebinder) decideRebind(
-	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
-) (*corev1.PersistentVolumeClaim, rebind.Decision, error) {
-	recent := r.UncachedNamesakes(claim) // first: they are forgotten when the cache has them
-	names, err := r.reader.NamesakeNames(ctx, claim)
-	var f rebind.Facts
-	if err == nil {
-		f, err = r.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, names))
-	}
+func (r *Rebinder) decideRebind(ctx context.Context, cached rebind.Facts) (*corev1.PersistentVolumeClaim, rebind.Decision, error) {
+	claim := cached.Claim
+	f, err := r.readFacts(ctx, cached)
 	if err != nil {
 		return claim, rebind.Decision{}, fmt.Errorf("look for the volume of an earlier PVC of this name: %w", err)
 	}
@@ -132,6 +127,25 @@ func (r *Rebinder) decideRebind(
 		return f.Claim, d, nil
 	}
 	return f.Claim, d, errNoNamespaceRight(f, err)
+}
+
+// readFacts reads the earlier volumes that matter to the claim, and then the claim.
+func (r *Rebinder) readFacts(ctx context.Context, cached rebind.Facts) (rebind.Facts, error) {
+	recent := r.UncachedNamesakes(cached.Claim) // first: they are forgotten when the cache has them
+	names, err := r.reader.NamesakeNames(ctx, cached.Claim)
+	if err != nil {
+		return rebind.Facts{}, err
+	}
+
+	if outdated := rebind.Outdated(cached); len(outdated) > 0 && r.reader.Cache.CaughtUp(cluster.PVs) {
+		newest := slices.DeleteFunc(slices.Clone(names), outdated.Has)
+		f, err := r.reader.RebindFacts(ctx, cached.Claim, cached.Class, slices.Concat(recent, newest))
+		if err != nil || f.Claim == nil || rebind.LeavesEarlierVolumesAlone(f.Claim) {
+			return f, err
+		}
+		// The claim has changed since it was cached, so all of its volumes matter.
+	}
+	return r.reader.RebindFacts(ctx, cached.Claim, cached.Class, slices.Concat(recent, names))
 }
 
 // UncachedNamesakes returns the names of PersistentVolumes of earlier claims of this name that the cache may lack.
