@@ -74,6 +74,13 @@ var claimsBySource = index{"source", func(obj any) string {
 	return source.Key(asClaim(obj))
 }}
 
+var waitingClaimsBySource = index{"waitingSource", func(obj any) string {
+	if isBound(obj) {
+		return ""
+	}
+	return claimsBySource.valueOf(obj)
+}}
+
 var claimsByAskedVolume = index{"volume", askedVolume}
 
 // pvsByHandle returns the index for InformersConfig.Handle.

@@ -97,7 +97,7 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		ahead:       make(chan error, 1),
 		claims: built(newTypedCache(core.PersistentVolumeClaims(metav1.NamespaceAll), CacheConfig{
 			Name: "persistentvolumeclaims", Example: &corev1.PersistentVolumeClaim{}, Client: cfg.Client, Resync: cfg.Resync,
-			Trim: trim.claim, Indexers: indexers(claimsByUID, claimsBySource, claimsByAskedVolume),
+			Trim: trim.claim, Indexers: indexers(claimsByUID, claimsBySource, waitingClaimsBySource, claimsByAskedVolume),
 		})),
 		pvs: built(newTypedCache(core.PersistentVolumes(), CacheConfig{
 			Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: cfg.Client, Resync: cfg.Resync,

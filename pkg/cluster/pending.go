@@ -39,6 +39,11 @@ func (i *Informers) WaitingClaimsOf(class string) []*corev1.PersistentVolumeClai
 	return claims
 }
 
+// WaitingClaimsBySource is ClaimsBySource without the claims that are Bound, of which one snapshot can have thousands.
+func (i *Informers) WaitingClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
+	return i.indexedClaims(waitingClaimsBySource, key)
+}
+
 // PVsOfClaimName returns the PersistentVolumes of this driver and a StorageClass whose claimRef has that name, with any
 // UID, in no order. The first call builds the index, so that it costs no memory where no class rebinds.
 func (i *Informers) PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume {

@@ -191,6 +191,7 @@ func checkClaimReaders(t *testing.T, i *Informers, plain []*corev1.PersistentVol
 		wantMatching(t, "Claim", unlessNil(i.Claim("ns", word)), plain, func(c claim) bool { return c.Name == word })
 		wantMatching(t, "ClaimByUID", unlessNil(i.ClaimByUID(uid)), plain, func(c claim) bool { return c.UID == uid && isRelevant(c) })
 		wantMatching(t, "ClaimsBySource", i.ClaimsBySource(key), plain, func(c claim) bool { return source.Key(c) == key })
+		wantMatching(t, "WaitingClaimsBySource", i.WaitingClaimsBySource(key), plain, func(c claim) bool { return source.Key(c) == key && !rebind.IsBound(c) })
 		wantMatching(t, "ClaimsAskingFor", i.ClaimsAskingFor(word), plain, func(c claim) bool { return guard.AsksByName(c) && c.Spec.VolumeName == word })
 	}
 }

@@ -62,6 +62,13 @@ type Claims interface {
 	ClaimsBySource(key string) []*corev1.PersistentVolumeClaim
 }
 
+// waitingIndex is implemented by Claims that can skip the Bound users of a source.
+type waitingIndex interface {
+	WaitingClaimsBySource(key string) []*corev1.PersistentVolumeClaim
+}
+
+var _ waitingIndex = (*cluster.Informers)(nil)
+
 // NewProtector returns a Protector. Failed removals of a finalizer are retried only by Run.
 func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) (*Protector, error) {
 	s := &Protector{
@@ -78,9 +85,14 @@ func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) 
 		_, saved := states.Get(claim.UID).(provisioning.Saved) // not bound yet
 		return claim.Spec.VolumeName != "" || saved || parts.Reader.ProvisionedPV(claim) != nil
 	}
+
+	bySource := claims.ClaimsBySource
+	if index, ok := claims.(waitingIndex); ok {
+		bySource = index.WaitingClaimsBySource
+	}
 	s.users = protection.Users{
 		Claims: func(key string) []*corev1.PersistentVolumeClaim {
-			return slices.DeleteFunc(slices.Clone(claims.ClaimsBySource(key)), s.HasVolume)
+			return slices.DeleteFunc(slices.Clone(bySource(key)), s.HasVolume)
 		},
 		IgnoreOrphans: true,
 	}
