@@ -92,6 +92,17 @@ func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
 	c.queueAll(c.states.takeWaiting(wakeUps{handle: v.Handle, path: v.Directory.Path}))
 }
 
+// watchClasses handles the existing classes together, and each later change by itself.
+func (c *Controller) watchClasses() error {
+	reviewed := c.protector.ReviewClasses()
+	_, err := c.informers.OnClass(func(old, now *storagev1.StorageClass) {
+		if isReviewed := old == nil && reviewed[now.Name] == now; !isReviewed {
+			c.onClass(old, now)
+		}
+	})
+	return err
+}
+
 // onClass gives the PersistentVolumes of a class its delete delay, and queues the released ones if that has changed.
 func (c *Controller) onClass(old, now *storagev1.StorageClass) {
 	name := cmp.Or(old, now).Name

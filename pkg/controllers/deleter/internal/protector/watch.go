@@ -8,6 +8,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -24,15 +25,39 @@ func (p *Protector) OnPV(old, now *corev1.PersistentVolume) {
 	p.review(now, p.classOf(now))
 }
 
+// ReviewClasses is OnClass for all cached classes that have a delay, with one scan of the PVs instead of
+// one for each class. It returns those classes by name, and must be called before OnClass.
+func (p *Protector) ReviewClasses() map[string]*storagev1.StorageClass {
+	cache, ok := p.cache.(classLister)
+	if !ok {
+		return nil
+	}
+
+	classes := map[string]*storagev1.StorageClass{}
+	for _, class := range cache.Classes() {
+		if _, hasDelay := delay.OfClass(class); hasDelay {
+			p.history.add(class)
+			classes[class.Name] = class
+		}
+	}
+	p.reviewPVsOf(classes, false)
+	return classes
+}
+
 // OnClass handles a class whose delete delay is new, changed or removed.
 func (p *Protector) OnClass(class *storagev1.StorageClass) {
 	isCorrection := p.history.add(class)
-	pvs, ok := p.cache.(pvFinder)
-	if !ok {
+	p.reviewPVsOf(map[string]*storagev1.StorageClass{class.Name: class}, isCorrection)
+}
+
+func (p *Protector) reviewPVsOf(classes map[string]*storagev1.StorageClass, isCorrection bool) {
+	cache, ok := p.cache.(pvFinder)
+	if !ok || len(classes) == 0 {
 		return
 	}
-	eachPV(pvs, func(pv *corev1.PersistentVolume) {
-		if storagehelpers.GetPersistentVolumeClass(pv) != class.Name || !p.settings.OursPV(pv) {
+	eachPV(cache, func(pv *corev1.PersistentVolume) {
+		class := classes[storagehelpers.GetPersistentVolumeClass(pv)]
+		if class == nil || !p.settings.OursPV(pv) {
 			return
 		}
 		if isCorrection {
@@ -78,8 +103,16 @@ type pvFinder interface {
 	FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume
 }
 
-// It is found by a type assertion, which would fail in silence.
-var _ pvFinder = (*cluster.Informers)(nil)
+// classLister is a cache that can list its StorageClasses.
+type classLister interface {
+	Classes() []*storagev1.StorageClass
+}
+
+// They are found by type assertions, which would fail in silence.
+var (
+	_ pvFinder    = (*cluster.Informers)(nil)
+	_ classLister = (*cluster.Informers)(nil)
+)
 
 // eachPV visits the PersistentVolumes one at a time. The cache stores them compactly, so a slice of
 // all those of a large class would take more memory than the cache itself.
