@@ -23,15 +23,6 @@ import (
 
 // These tests stand beside TestCommandsAgree. Their situations change while the commands look, or need other rights.
 
-// startLeader starts a sidecar that the commands can see by its leader lease.
-func (s *environment) startLeader(pod string, args ...string) {
-	s.t.Helper()
-	o := s.Options(append(args, "--leader-election", "--leader-election-lease-duration=5m", "--leader-election-renew-deadline=4m",
-		"--timeout=10m", "--shutdown-drain-timeout=1s", "--extra-create-metadata")...)
-	o.Env = append(o.Env, "POD_NAME="+pod)
-	s.sidecar = sidecar.Start(s.t, o)
-}
-
 // admin runs a command as an administrator on a workstation.
 func (s *environment) admin(command string, args ...string) (code int, output string) {
 	s.t.Helper()

@@ -94,13 +94,6 @@ func (in *installed) checked(d *diagnosis) checkedWorkload {
 	return d.checks[in.Namespace+"/controller"]
 }
 
-func expect(t *testing.T, holds bool, want string, got ...any) {
-	t.Helper()
-	if !holds {
-		t.Errorf("want %s, got %+v", want, got)
-	}
-}
-
 // situations each arrange something in the cluster, and return what verifies the answers to it.
 var situations = []struct {
 	name    string

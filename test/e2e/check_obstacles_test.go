@@ -21,13 +21,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
-func wantOutput(t *testing.T, output, text string) {
-	t.Helper()
-	if !strings.Contains(output, text) {
-		t.Errorf("the output lacks %q", text)
-	}
-}
-
 func claimFails(cause string) func(*environment) {
 	return func(s *environment) { s.mustFail("data", fixture.Claim("data").Class(s.defaultClass()), cause) }
 }

@@ -18,18 +18,11 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/util/apiproxy"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
-
-// interceptAPI returns a kubeconfig for a proxy of the API server. It forwards the requests that answer has not answered.
-func interceptAPI(t *testing.T, kubeconfig string, answer func(http.ResponseWriter, *http.Request) (answered bool)) string {
-	t.Helper()
-	return apiproxy.Start(t, kubeconfig, apiproxy.Hooks{Request: answer})
-}
 
 // Each write of a Lease takes 70 % of the renew deadline, as 7 s do by default. So the lease is too old for calls more
 // than half of the time. The process leads, and no claim or deletion fails.

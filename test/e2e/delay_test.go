@@ -8,7 +8,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -23,26 +22,6 @@ import (
 func withDeleteDelay(t *testing.T, r rights) *environment {
 	t.Helper()
 	return newEnvironment(t, feature{}, r, "--delete-delay=24h")
-}
-
-// releaseNew provisions a claim, deletes it, and returns the PersistentVolume when that is released.
-func (s *environment) releaseNew(claim, class string) *corev1.PersistentVolume {
-	s.t.Helper()
-	s.Claim(s.t, fixture.Claim(claim).Class(class))
-	_, pv := s.Bound(s.t, claim)
-	s.DeleteClaim(s.t, claim)
-	return s.awaitPV(pv.Name, "is released", isReleased)
-}
-
-func isReleased(pv *corev1.PersistentVolume) bool { return pv.Status.Phase == corev1.VolumeReleased }
-
-func (s *environment) awaitPV(name, what string, done func(*corev1.PersistentVolume) bool) (pv *corev1.PersistentVolume) {
-	s.t.Helper()
-	await.Eventually(s.t, name+" "+what, func(ctx context.Context) (_ bool, err error) {
-		pv, err = s.Client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
-		return err == nil && done(pv), err
-	})
-	return pv
 }
 
 // awaitPVEvent returns all events of the PersistentVolume, once one has the type and the text.
@@ -66,16 +45,6 @@ func (s *environment) awaitSample(sample string) (page string) {
 		return strings.Contains(page, sample+"\n"), err
 	})
 	return page
-}
-
-func (s *environment) setDeleteDelay(class, delay string) {
-	s.t.Helper()
-	classes := s.Client.StorageV1().StorageClasses()
-	if err := cluster.Modify(s.t.Context(), class, classes.Get, classes.Update, func(live *storagev1.StorageClass) {
-		metav1.SetMetaDataAnnotation(&live.ObjectMeta, wellknown.AnnDeleteDelay, delay)
-	}); err != nil {
-		s.t.Fatal(err)
-	}
 }
 
 func (s *environment) deletePV(name string) {

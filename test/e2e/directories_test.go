@@ -31,61 +31,12 @@ var (
 	inClassOnly  = memdriver.Habits{DirectoryParameter: "subPathPattern", HandleHidesDirectory: true}
 )
 
-// withFiles returns an environment without a sidecar, whose volumes can have files.
-func withFiles(t *testing.T, habits memdriver.Habits) *environment {
-	t.Helper()
-	return withDriver(t, memdriver.Config{Dir: t.TempDir(), Habits: habits})
-}
-
 func subDirClass(subDir string) *fixture.ClassBuilder {
 	return fixture.Class("c").Parameters(map[string]string{"server": "nas.example.com", "share": "/export", "subDir": subDir})
 }
 
 func accessPointClass() *fixture.ClassBuilder {
 	return fixture.Class("c").Parameters(map[string]string{"subPathPattern": "${.PVC.namespace}/${.PVC.name}", "ensureUniqueDirectory": "false"})
-}
-
-// startInPod starts a sidecar that takes over at once from the one before it, and sends the names of claims.
-func (s *environment) startInPod(args ...string) {
-	s.t.Helper()
-	s.sidecar = sidecar.Start(s.t, s.inOnePod(append([]string{"--extra-create-metadata", "--timeout=1m"}, args...)...))
-}
-
-// killIdle kills the sidecar when it has no records, which would delay deletions by minutes.
-func (s *environment) killIdle() {
-	s.t.Helper()
-	await.Eventually(s.t, "the records are cleared", func(context.Context) (bool, error) { return s.countRecords() == 0, nil })
-	s.sidecar.Kill()
-}
-
-// userData is what the user of a claim has written: files that each hold the name of its PersistentVolume.
-type userData struct {
-	pv    *corev1.PersistentVolume
-	files int
-}
-
-// fill waits until the claim is bound, and writes files into its volume.
-func (s *environment) fill(claim string, files int) userData {
-	s.t.Helper()
-	_, pv := s.Bound(s.t, claim)
-	for i := range files {
-		if err := s.Driver.WriteFile(pv.Spec.CSI.VolumeHandle, fmt.Sprint("file-", i), pv.Name); err != nil {
-			s.t.Fatalf("claim %s is bound, and cannot be written to: %v", claim, err)
-		}
-	}
-	return userData{pv, files}
-}
-
-// createAndFill creates a claim, and writes a file into its volume.
-func (s *environment) createAndFill(claim, class string) userData {
-	s.t.Helper()
-	s.Claim(s.t, fixture.Claim(claim).Class(class))
-	return s.fill(claim, 1)
-}
-
-func (s *environment) wantIntact(data userData) {
-	s.t.Helper()
-	s.wantIntactIn(s.Driver.Files, data)
 }
 
 func (s *environment) wantIntactIn(read func(handle string) (map[string]string, error), data userData) {
@@ -100,27 +51,6 @@ func (s *environment) wantIntactIn(read func(handle string) (map[string]string, 
 	if intact != data.files {
 		s.t.Fatalf("DATA LOST: %d of the %d files of claim %s are as they were written (%v)", intact, data.files, data.pv.Spec.ClaimRef.Name, err)
 	}
-}
-
-// awaitOnlyPVs waits until no operation is recorded and the driver has only the PersistentVolumes of the data, which
-// must be intact.
-func (s *environment) awaitOnlyPVs(kept ...userData) {
-	s.t.Helper()
-	var want []string
-	for _, data := range kept {
-		want = append(want, data.pv.Name)
-	}
-	slices.Sort(want)
-	await.Eventually(s.t, fmt.Sprint("the operations have ended, and the PersistentVolumes are ", want), func(ctx context.Context) (bool, error) {
-		ended := s.countRecords() == 0 // first, because an operation may end with a PersistentVolume
-		names, err := s.PVs(ctx)
-		for _, data := range kept {
-			if data.files > 0 {
-				s.wantIntact(data)
-			}
-		}
-		return ended && slices.Equal(names, want), err
-	})
 }
 
 // awaitVerdict waits until the PersistentVolume is gone, or has an event of the sidecar that is wanted.
@@ -139,27 +69,6 @@ func mentioning(text string) func(corev1.Event) bool {
 	return func(event corev1.Event) bool { return strings.Contains(event.Message, text) }
 }
 
-// passBy takes an unrelated volume from creation to deletion. By then the sidecar has seen all that happened before, and
-// has had the time to delete what it would.
-func (s *environment) passBy() {
-	s.t.Helper()
-	name := fmt.Sprint("passer-by-", len(s.Driver.Calls()))
-	class := s.Class(s.t, fixture.Class(name))
-	s.setDeleteDelay(class, "0")
-	s.Claim(s.t, fixture.Claim(name).Class(class))
-	_, pv := s.Bound(s.t, name)
-	s.DeleteClaim(s.t, name)
-	s.awaitVerdict(pv.Name, func(corev1.Event) bool { return false })
-}
-
-func (s *environment) changePV(name string, change func(*corev1.PersistentVolume)) {
-	s.t.Helper()
-	pvs := s.Client.CoreV1().PersistentVolumes()
-	if err := cluster.Modify(s.t.Context(), name, pvs.Get, pvs.Update, change); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
 func (s *environment) setReclaimPolicy(pv string, policy corev1.PersistentVolumeReclaimPolicy) {
 	s.t.Helper()
 	s.changePV(pv, func(live *corev1.PersistentVolume) { live.Spec.PersistentVolumeReclaimPolicy = policy })
@@ -172,10 +81,6 @@ func (s *environment) createClassAgain(class string, b *fixture.ClassBuilder) {
 		s.t.Fatal(err)
 	}
 	s.Class(s.t, b)
-}
-
-func (s *environment) deletesOf(pv *corev1.PersistentVolume) []memdriver.Call {
-	return slices.DeleteFunc(s.Driver.Calls("DeleteVolume"), func(call memdriver.Call) bool { return call.Key != pv.Spec.CSI.VolumeHandle })
 }
 
 // wantStillWaiting checks that the sidecar has neither deleted the released volume nor let go of its PersistentVolume.

@@ -199,10 +199,6 @@ func (c *onCall) userPod(name, node string, volume corev1.VolumeSource) {
 	}})
 }
 
-func claimSource(name string) corev1.VolumeSource {
-	return corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}
-}
-
 func TestDocumentedExplainFindsTheCause(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it runs the command many times")

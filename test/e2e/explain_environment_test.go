@@ -1,20 +1,14 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"os/exec"
 	"slices"
-	"testing"
 
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
-	"github.com/csi-sidecars/external-provisioner/test/memdriver"
-	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
@@ -58,24 +52,6 @@ func (s *environment) explain(o sidecar.Options, args ...string) explanation {
 	return e
 }
 
-// runCommand runs a command with the arguments of the sidecar. KUBECONFIG names a missing file: --kubeconfig must take precedence.
-func runCommand(t *testing.T, o sidecar.Options, command string, args ...string) (code int, stdout, stderr string) {
-	t.Helper()
-	all := slices.Concat([]string{command, "--kubeconfig=" + o.Kubeconfig}, o.Args, args)
-	process := exec.CommandContext(t.Context(), sidecar.Binary(t), all...)
-	process.Env = append(process.Environ(), append([]string{"KUBECONFIG=/does/not/exist"}, o.Env...)...)
-	var out, errs bytes.Buffer
-	process.Stdout, process.Stderr = &out, &errs
-	err := process.Run()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return exit.ExitCode(), out.String(), errs.String()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return 0, out.String(), errs.String()
-}
-
 // createExplainedClaim creates explainedClaim and waits until kube-controller-manager has set its provisioner.
 func (s *environment) createExplainedClaim(claim *fixture.ClaimBuilder) {
 	s.t.Helper()
@@ -92,14 +68,6 @@ func (s *environment) createForeignClass(provisioner string) string {
 		return s.Client.StorageV1().StorageClasses().Delete(ctx, name, metav1.DeleteOptions{})
 	})
 	return name
-}
-
-// createZones creates a node with the driver in each zone.
-func (s *environment) createZones(zones ...string) {
-	s.t.Helper()
-	for _, zone := range zones {
-		s.createNode(s.Namespace+"-"+zone, map[string]string{zoneKey: zone})
-	}
 }
 
 // provisionAnother creates a claim that the sidecar provisions immediately, and waits for its CreateVolume call.
@@ -128,19 +96,4 @@ func (s *environment) nodeNames() ([]string, error) {
 		}
 	}
 	return names, nil
-}
-
-// waitForCreate waits for a CreateVolume call for the volume name and returns the first one.
-func (s *environment) waitForCreate(name string) memdriver.Call {
-	s.t.Helper()
-	var call memdriver.Call
-	await.Eventually(s.t, "CreateVolume is called for "+name, func(context.Context) (bool, error) {
-		calls := s.Driver.Calls("CreateVolume")
-		i := slices.IndexFunc(calls, func(c memdriver.Call) bool { return c.Key == name })
-		if i >= 0 {
-			call = calls[i]
-		}
-		return i >= 0, nil
-	})
-	return call
 }

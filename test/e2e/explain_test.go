@@ -23,8 +23,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
-const explainRights = "explain-rights.yaml"
-
 // Names of claims.
 const (
 	explainedClaim = "explained"

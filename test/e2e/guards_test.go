@@ -139,13 +139,6 @@ func TestGuardKeepsTheVolume(t *testing.T) {
 	})
 }
 
-// release deletes the claim of the PersistentVolume, and waits until that is released.
-func (s *environment) release(pv *corev1.PersistentVolume) {
-	s.t.Helper()
-	s.removeClaims(pv.Spec.ClaimRef.Name)
-	s.awaitPV(pv.Name, "is released", isReleased)
-}
-
 // wantKept fails the test if the sidecar deletes the data when it has had the time to.
 func (s *environment) wantKept(data userData) {
 	s.t.Helper()

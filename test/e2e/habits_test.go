@@ -24,12 +24,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
-// withDriver returns an environment without a sidecar.
-func withDriver(t *testing.T, cfg memdriver.Config) *environment {
-	t.Helper()
-	return &environment{World: sidecar.NewWorld(t, cluster.Shared(t), cfg), t: t}
-}
-
 // waitForCreates waits until n calls of CreateVolume have ended.
 func (s *environment) waitForCreates(n int) {
 	s.t.Helper()

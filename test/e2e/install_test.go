@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -30,20 +29,6 @@ func (s *environment) createPodOf(namespace string, template *corev1.PodTemplate
 	return cluster.Create(s.t, s.Client.CoreV1().Pods(namespace).Create, pod)
 }
 
-// createReadyPodOf is createPodOf with the status that a kubelet reports if all containers are ready.
-func (s *environment) createReadyPodOf(namespace string, template *corev1.PodTemplateSpec) *corev1.Pod {
-	s.t.Helper()
-	pod := s.createPodOf(namespace, template)
-	// The commands give a new pod a minute to become the leader. With a start time in the future,
-	// their answers don't depend on how long the test takes.
-	started := metav1.NewTime(time.Now().Add(time.Hour))
-	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
-		status.Ready = true
-		status.State.Running = &corev1.ContainerStateRunning{StartedAt: started}
-	})
-	return pod
-}
-
 // reportContainers writes the status of each container, as a kubelet would.
 func (s *environment) reportContainers(pod *corev1.Pod, fill func(*corev1.ContainerStatus)) {
 	s.t.Helper()
@@ -62,28 +47,6 @@ func (s *environment) reportContainers(pod *corev1.Pod, fill func(*corev1.Contai
 	}); err != nil {
 		s.t.Fatal(err)
 	}
-}
-
-// containerOptions returns the options with which a kubelet would start a container, but for its socket and port.
-func (s *environment) containerOptions(pod *corev1.Pod, container int) sidecar.Options {
-	s.t.Helper()
-	c := pod.Spec.Containers[container]
-	o := sidecar.Options{
-		Kubeconfig: must[string](s.t)(s.Cluster.ServiceAccountKubeconfig(s.t.Context(), pod.Namespace, pod.Spec.ServiceAccountName)),
-		Args:       slices.Concat(c.Args, []string{"--csi-address=" + s.Driver.Socket(), "--http-endpoint=127.0.0.1:0"}),
-		Env:        []string{"POD_NAMESPACE=" + pod.Namespace}, // in place of the file of the service account
-	}
-	fields := map[string]string{"metadata.name": pod.Name, "metadata.namespace": pod.Namespace, "spec.nodeName": s.Namespace}
-	for _, variable := range c.Env {
-		if from := variable.ValueFrom; from != nil && from.FieldRef != nil {
-			variable.Value = fields[from.FieldRef.FieldPath]
-		}
-		o.Env = append(o.Env, variable.Name+"="+variable.Value)
-		for i, arg := range o.Args {
-			o.Args[i] = strings.ReplaceAll(arg, "$("+variable.Name+")", variable.Value)
-		}
-	}
-	return o
 }
 
 // mustServe provisions and deletes a volume. crashSafe is whether its operation is recorded while the driver works.

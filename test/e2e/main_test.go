@@ -6,17 +6,10 @@ import (
 	"os"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
 func TestMain(m *testing.M) {
 	os.Exit(sidecar.Main(func() int { return cluster.Main(m, cluster.Options{Scheduler: true}) }))
-}
-
-// newWorld returns a World on the shared control plane, with the default configuration of the driver.
-func newWorld(t *testing.T) *sidecar.World {
-	t.Helper()
-	return sidecar.NewWorld(t, cluster.Shared(t), memdriver.Config{})
 }

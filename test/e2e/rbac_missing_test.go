@@ -247,15 +247,6 @@ var missingRights = map[string]missingRight{
 	},
 }
 
-// defaultClass returns the name of the class "c" and creates it in the first call.
-func (s *environment) defaultClass() string {
-	s.t.Helper()
-	if s.className == "" {
-		s.className = s.Class(s.t, fixture.Class("c"))
-	}
-	return s.className
-}
-
 // mustProvision creates a claim and waits until it is bound.
 func (s *environment) mustProvision(claim string) {
 	s.t.Helper()

@@ -14,29 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
-	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
-
-// newEnvironment starts a sidecar for the feature with these rights.
-func newEnvironment(t *testing.T, p feature, r rights, args ...string) *environment {
-	t.Helper()
-	w := sidecar.NewWorld(t, cluster.Shared(t), p.driver)
-	o := w.Options(append(slices.Clone(p.args), args...)...)
-	o.Kubeconfig = createLimitedAccount(t, w, r)
-	if p.env != nil {
-		o.Env = append(o.Env, p.env(t, w)...)
-	}
-	s := &environment{World: w, t: t}
-	s.start = func(env ...string) *sidecar.Sidecar {
-		again := o
-		again.Env = append(slices.Clone(o.Env), env...)
-		started := sidecar.Start(t, again)
-		s.started = append(s.started, started)
-		return started
-	}
-	s.sidecar = s.start()
-	return s
-}
 
 // notLogged has the rights for requests that the logs of these tests do not show, with the reason.
 var notLogged = map[string]string{

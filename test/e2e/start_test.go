@@ -14,8 +14,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
-const shortTimeout = 20 * time.Second
-
 func TestInvalidOptionsEndTheProcess(t *testing.T) {
 	t.Parallel()
 	driver := memdriver.Serve(t, memdriver.Config{})

@@ -28,8 +28,6 @@ import (
 // installed is a driver with a Deployment and one pod. There is no kubelet: the test sets the status of the pod.
 type installed struct{ *onCall }
 
-const controllerPod = "controller-5d8f7c6b9d-x2x7q"
-
 // install creates the objects of a driver whose sidecar has that image and service account.
 func install(t *testing.T, c *cluster.Cluster, driver memdriver.Config, image, account string) *installed {
 	t.Helper()

@@ -10,15 +10,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
-// stopCleanly sends SIGTERM and fails the test unless the sidecar exits with 0 within shortTimeout.
-func stopCleanly(t *testing.T, process *sidecar.Sidecar) {
-	t.Helper()
-	process.Terminate()
-	if code := process.Exits(t, shortTimeout); code != 0 {
-		t.Errorf("exit code %d, want 0", code)
-	}
-}
-
 func TestIdleSidecarStops(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

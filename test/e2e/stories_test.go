@@ -224,8 +224,6 @@ func TestStopWithoutLeasesLeavesBusyClaimsToTheNextProcess(t *testing.T) {
 	}
 }
 
-func volumeNameOf(claim *corev1.PersistentVolumeClaim) string { return "pvc-" + string(claim.UID) }
-
 // reportsOf returns the log lines that ask to look for the volume, or for any if that is empty.
 func reportsOf(process *sidecar.Sidecar, volume string) (lines []string) {
 	for line := range strings.Lines(process.Log()) {
@@ -302,17 +300,6 @@ func (s *environment) createsOf(volume string) []memdriver.Call {
 func (s *environment) afterCreates(n int) func() bool {
 	n += len(s.Driver.Calls("CreateVolume"))
 	return func() bool { return len(s.Driver.Calls("CreateVolume")) >= n }
-}
-
-// removeClaims deletes the claims and waits until they are gone.
-func (s *environment) removeClaims(names ...string) {
-	s.t.Helper()
-	for _, name := range names {
-		s.DeleteClaim(s.t, name)
-	}
-	for _, name := range names {
-		s.awaitClaimGone(name)
-	}
 }
 
 func (s *environment) awaitClaimGone(name string) {

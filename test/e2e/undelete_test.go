@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -46,17 +45,6 @@ func withDeletedClaim(t *testing.T) (s *environment, class string, data userData
 	s.release(data.pv)
 	s.awaitPromise(data.pv.Name, 24*time.Hour)
 	return s, class, data
-}
-
-// wantAnswer runs a command in the namespace, and checks its exit code and a part of its output.
-func (s *environment) wantAnswer(kubeconfig, command string, wantCode int, wantText string) {
-	s.t.Helper()
-	words := strings.Fields(command)
-	code, stdout, stderr := runCommand(s.t, sidecar.Options{Kubeconfig: kubeconfig}, words[0], append([]string{"-n", s.Namespace}, words[1:]...)...)
-	s.t.Logf("$ %s\n%s%s", command, stdout, stderr)
-	if code != wantCode || !strings.Contains(strings.Join(strings.Fields(stdout+stderr), " "), wantText) {
-		s.t.Fatalf("exit code %d, want %d and %q", code, wantCode, wantText)
-	}
 }
 
 func (s *environment) wantBackIn(claim string, data userData) {

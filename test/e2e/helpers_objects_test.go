@@ -2,7 +2,10 @@ package e2e
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"testing"
+	"time"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
@@ -14,46 +17,137 @@ import (
 	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
-// environment is a sidecar.World with a sidecar that has certain rights, and methods that create objects.
-type environment struct {
-	*sidecar.World
-	t       *testing.T
-	sidecar *sidecar.Sidecar
-	// start starts another sidecar with the same options, and env added.
-	start func(env ...string) *sidecar.Sidecar
-	// started has all sidecars that start has started.
-	started []*sidecar.Sidecar
-	// className is the class that defaultClass returns; "" before its first call.
-	className string
-	// explainKubeconfig is for the explain command; "" before its first run.
-	explainKubeconfig string
+// defaultClass returns the name of the class "c" and creates it in the first call.
+func (s *environment) defaultClass() string {
+	s.t.Helper()
+	if s.className == "" {
+		s.className = s.Class(s.t, fixture.Class("c"))
+	}
+	return s.className
 }
 
-// must returns a function that ends the test on an error and otherwise returns the value.
-func must[T any](t *testing.T) func(T, error) T {
-	t.Helper()
-	return func(value T, err error) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return value
+func (s *environment) setDeleteDelay(class, delay string) {
+	s.t.Helper()
+	classes := s.Client.StorageV1().StorageClasses()
+	if err := cluster.Modify(s.t.Context(), class, classes.Get, classes.Update, func(live *storagev1.StorageClass) {
+		metav1.SetMetaDataAnnotation(&live.ObjectMeta, wellknown.AnnDeleteDelay, delay)
+	}); err != nil {
+		s.t.Fatal(err)
 	}
 }
 
-// cleanUp removes an object outside of the namespace when the test ends.
-func (s *environment) cleanUp(remove func(context.Context) error) {
-	s.t.Cleanup(func() { _ = remove(context.WithoutCancel(s.t.Context())) }) // Leftover objects do not affect other tests.
+func volumeNameOf(claim *corev1.PersistentVolumeClaim) string { return "pvc-" + string(claim.UID) }
+
+// removeClaims deletes the claims and waits until they are gone.
+func (s *environment) removeClaims(names ...string) {
+	s.t.Helper()
+	for _, name := range names {
+		s.DeleteClaim(s.t, name)
+	}
+	for _, name := range names {
+		s.awaitClaimGone(name)
+	}
 }
 
-// waitForLog waits until the sidecar's log contains the text.
-func (s *environment) waitForLog(text string) { s.sidecar.Says(s.t, text, await.Patience) }
+// release deletes the claim of the PersistentVolume, and waits until that is released.
+func (s *environment) release(pv *corev1.PersistentVolume) {
+	s.t.Helper()
+	s.removeClaims(pv.Spec.ClaimRef.Name)
+	s.awaitPV(pv.Name, "is released", isReleased)
+}
+
+// releaseNew provisions a claim, deletes it, and returns the PersistentVolume when that is released.
+func (s *environment) releaseNew(claim, class string) *corev1.PersistentVolume {
+	s.t.Helper()
+	s.Claim(s.t, fixture.Claim(claim).Class(class))
+	_, pv := s.Bound(s.t, claim)
+	s.DeleteClaim(s.t, claim)
+	return s.awaitPV(pv.Name, "is released", isReleased)
+}
+
+func isReleased(pv *corev1.PersistentVolume) bool { return pv.Status.Phase == corev1.VolumeReleased }
+
+func (s *environment) awaitPV(name, what string, done func(*corev1.PersistentVolume) bool) (pv *corev1.PersistentVolume) {
+	s.t.Helper()
+	await.Eventually(s.t, name+" "+what, func(ctx context.Context) (_ bool, err error) {
+		pv, err = s.Client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
+		return err == nil && done(pv), err
+	})
+	return pv
+}
+
+func (s *environment) changePV(name string, change func(*corev1.PersistentVolume)) {
+	s.t.Helper()
+	pvs := s.Client.CoreV1().PersistentVolumes()
+	if err := cluster.Modify(s.t.Context(), name, pvs.Get, pvs.Update, change); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// passBy takes an unrelated volume from creation to deletion. By then the sidecar has seen all that happened before, and
+// has had the time to delete what it would.
+func (s *environment) passBy() {
+	s.t.Helper()
+	name := fmt.Sprint("passer-by-", len(s.Driver.Calls()))
+	class := s.Class(s.t, fixture.Class(name))
+	s.setDeleteDelay(class, "0")
+	s.Claim(s.t, fixture.Claim(name).Class(class))
+	_, pv := s.Bound(s.t, name)
+	s.DeleteClaim(s.t, name)
+	s.awaitVerdict(pv.Name, func(corev1.Event) bool { return false })
+}
+
+// waitForCreate waits for a CreateVolume call for the volume name and returns the first one.
+func (s *environment) waitForCreate(name string) memdriver.Call {
+	s.t.Helper()
+	var call memdriver.Call
+	await.Eventually(s.t, "CreateVolume is called for "+name, func(context.Context) (bool, error) {
+		calls := s.Driver.Calls("CreateVolume")
+		i := slices.IndexFunc(calls, func(c memdriver.Call) bool { return c.Key == name })
+		if i >= 0 {
+			call = calls[i]
+		}
+		return i >= 0, nil
+	})
+	return call
+}
+
+func (s *environment) deletesOf(pv *corev1.PersistentVolume) []memdriver.Call {
+	return slices.DeleteFunc(s.Driver.Calls("DeleteVolume"), func(call memdriver.Call) bool { return call.Key != pv.Spec.CSI.VolumeHandle })
+}
+
+// createZones creates a node with the driver in each zone.
+func (s *environment) createZones(zones ...string) {
+	s.t.Helper()
+	for _, zone := range zones {
+		s.createNode(s.Namespace+"-"+zone, map[string]string{zoneKey: zone})
+	}
+}
+
+func claimSource(name string) corev1.VolumeSource {
+	return corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}
+}
+
+// createReadyPodOf is createPodOf with the status that a kubelet reports if all containers are ready.
+func (s *environment) createReadyPodOf(namespace string, template *corev1.PodTemplateSpec) *corev1.Pod {
+	s.t.Helper()
+	pod := s.createPodOf(namespace, template)
+	// The commands give a new pod a minute to become the leader. With a start time in the future,
+	// their answers don't depend on how long the test takes.
+	started := metav1.NewTime(time.Now().Add(time.Hour))
+	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
+		status.Ready = true
+		status.State.Running = &corev1.ContainerStateRunning{StartedAt: started}
+	})
+	return pod
+}
 
 // snapshotClient returns a client with admin rights.
 func (s *environment) snapshotClient() *snapclientset.Clientset {
