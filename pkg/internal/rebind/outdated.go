@@ -10,13 +10,9 @@ import (
 // newestToRead leaves room for a cache that lags, and for releases that are out of order; see mayBeLatest.
 const newestToRead = 3
 
-// Outdated returns the names of the cached volumes that the decision about a restore or clone needn't
-// read. An hourly backup leaves hundreds, and the claim is warned of only the latest.
+// Outdated returns the names of the cached volumes that needn't be read if LeavesEarlierVolumesAlone is
+// true. An hourly backup leaves hundreds, and the claim is warned of only the latest.
 func Outdated(cached Facts) sets.Set[string] {
-	if !LeavesEarlierVolumesAlone(cached.Claim) {
-		return nil
-	}
-
 	released := slices.DeleteFunc(cached.namesakes(), func(v Volume) bool {
 		return awaitsRelease(v.PV) || v.IsReserved() || v.PV.Spec.ClaimRef.UID == cached.Claim.UID
 	})

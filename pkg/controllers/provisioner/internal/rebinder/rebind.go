@@ -84,7 +84,7 @@ func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class 
 func (r *Rebinder) offerLive(ctx context.Context, cached rebind.Facts) (next loop.Result, provision bool) {
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	claim, d, err := r.decideRebind(reading, cached)
+	claim, d, err := r.decideRebind(reading, cached.Claim, cached.Class)
 	switch {
 	case reading.Err() != nil:
 		return loop.Requeue(), false // the stop has canceled the requests; the next process repeats them
@@ -109,11 +109,12 @@ func (r *Rebinder) offerLive(ctx context.Context, cached rebind.Facts) (next loo
 	return loop.Done(), rebind.IsPending(claim) // The cache may not show yet that Kubernetes has chosen a volume.
 }
 
-// decideRebind decides with the objects of the API server; the caches supply only the names of volumes. It also returns
+// decideRebind decides with the objects of the API server; the caches only tell which volumes to read. It also returns
 // the newest known version of the claim, which is nil only if that is gone and there is no error.
-func (r *Rebinder) decideRebind(ctx context.Context, cached rebind.Facts) (*corev1.PersistentVolumeClaim, rebind.Decision, error) {
-	claim := cached.Claim
-	f, err := r.readFacts(ctx, cached)
+func (r *Rebinder) decideRebind(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (*corev1.PersistentVolumeClaim, rebind.Decision, error) {
+	f, err := r.readFacts(ctx, claim, class)
 	if err != nil {
 		return claim, rebind.Decision{}, fmt.Errorf("look for the volume of an earlier PVC of this name: %w", err)
 	}
@@ -130,22 +131,25 @@ func (r *Rebinder) decideRebind(ctx context.Context, cached rebind.Facts) (*core
 }
 
 // readFacts reads the earlier volumes that matter to the claim, and then the claim.
-func (r *Rebinder) readFacts(ctx context.Context, cached rebind.Facts) (rebind.Facts, error) {
-	recent := r.UncachedNamesakes(cached.Claim) // first: they are forgotten when the cache has them
-	names, err := r.reader.NamesakeNames(ctx, cached.Claim)
+func (r *Rebinder) readFacts(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (rebind.Facts, error) {
+	recent := r.UncachedNamesakes(claim) // first: they are forgotten when the cache has them
+	names, err := r.reader.NamesakeNames(ctx, claim)
 	if err != nil {
 		return rebind.Facts{}, err
 	}
 
-	if outdated := rebind.Outdated(cached); len(outdated) > 0 && r.reader.Cache.CaughtUp(cluster.PVs) {
+	if rebind.LeavesEarlierVolumesAlone(claim) && r.reader.Cache.CaughtUp(cluster.PVs) {
+		outdated := rebind.Outdated(r.cachedRebindFacts(claim, class))
 		newest := slices.DeleteFunc(slices.Clone(names), outdated.Has)
-		f, err := r.reader.RebindFacts(ctx, cached.Claim, cached.Class, slices.Concat(recent, newest))
+		f, err := r.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, newest))
 		if err != nil || f.Claim == nil || rebind.LeavesEarlierVolumesAlone(f.Claim) {
 			return f, err
 		}
 		// The claim has changed since it was cached, so all of its volumes matter.
 	}
-	return r.reader.RebindFacts(ctx, cached.Claim, cached.Class, slices.Concat(recent, names))
+	return r.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, names))
 }
 
 // UncachedNamesakes returns the names of PersistentVolumes of earlier claims of this name that the cache may lack.
