@@ -21,8 +21,7 @@
 //  6. record.go records the operation in a Lease, so that it survives a crash.
 //  7. create.go calls CreateVolume.
 //  8. save.go creates the PersistentVolume.
-//  9. forget.go drops the state once Kubernetes has bound the claim. Its function forgetClaim shows
-//     everything that is dropped when a claim is gone.
+//  9. forget.go drops the state once the claim is bound. Its forgetClaim drops the rest when the claim is gone.
 //
 // # When something goes wrong
 //

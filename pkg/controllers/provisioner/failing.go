@@ -1,12 +1,14 @@
 package provisioner
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -45,19 +47,12 @@ type failure struct {
 }
 
 func (f *failing) add(claim *corev1.PersistentVolumeClaim, reason provisioning.FailureReason) {
-	if reason == provisioning.ReasonNotRecorded {
-		return // the attempt goes on
-	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	first := time.Now()
-	if last, found := f.byUID[claim.UID]; found && !f.hasEnded(claim.UID, last) {
-		first = last.first
-	}
 	f.byUID[claim.UID] = failure{
 		class:   volume.ClassName(claim),
 		node:    volume.SelectedNode(claim),
-		first:   first,
+		first:   cmp.Or(f.byUID[claim.UID].first, time.Now()),
 		at:      time.Now(),
 		unsaved: reason == provisioning.ReasonNotSaved,
 	}
@@ -67,6 +62,15 @@ func (f *failing) remove(claim types.UID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.byUID, claim)
+}
+
+// onUpdate takes the previous version of a claim. Its failure must stay ended if the same node is selected again.
+func (f *failing) onUpdate(old *corev1.PersistentVolumeClaim) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if last := f.byUID[old.UID]; !last.unsaved && last.isOverFor(old) {
+		delete(f.byUID, old.UID)
+	}
 }
 
 // since returns when the claim began to fail; zero if it doesn't.
@@ -106,7 +110,10 @@ func (f *failing) hasEnded(uid types.UID, last failure) bool {
 		_, unsaved := f.state(uid).(provisioning.Unsaved)
 		return !unsaved
 	}
-	claim := f.claim(uid)
-	return claim == nil || claim.DeletionTimestamp != nil || claim.Spec.VolumeName != "" ||
-		volume.SelectedNode(claim) != last.node && time.Since(last.at) > rescheduledFor
+	return last.isOverFor(f.claim(uid))
+}
+
+func (f failure) isOverFor(claim *corev1.PersistentVolumeClaim) bool {
+	hasLeftNode := claim != nil && volume.SelectedNode(claim) != f.node && time.Since(f.at) > rescheduledFor
+	return hasLeftNode || claimstate.IsBoundOrDeleted(claim)
 }

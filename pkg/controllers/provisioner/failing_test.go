@@ -67,11 +67,38 @@ func TestFailuresEndWithoutAnAttempt(t *testing.T) {
 	if last.at = last.at.Add(-2 * rescheduledFor); !f.hasEnded("u", last) {
 		t.Error("a claim that gets no other node fails for ever")
 	}
+}
 
-	last.first = last.at
-	f.byUID["u"] = last
-	f.add(claim, provisioning.ReasonNoCapacity)
-	if !f.since("u").After(last.first) {
-		t.Error("without a scrape, a new failure continues one that has ended")
-	}
+func TestEndedFailureDoesNotReturnWithItsNode(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.put(fixture.Class("late").Provisioner(driverName).WaitForFirstConsumer().Obj())
+		claim := fixture.Claim("c").UID("u").Class("late").For(driverName)
+		w.apply(claim)
+		w.c.failing.add(claim.SelectedNode("n").Obj(), provisioning.ReasonNoCapacity)
+		w.pass(time.Hour)
+
+		w.remove(fixture.Class("late").Obj()) // The next attempt fails too.
+		w.pass(time.Second)
+		w.apply(claim)
+		if age := time.Since(w.c.failing.since("u")); age > time.Minute {
+			t.Errorf("the claim has been failing for %s, want a new failure", age)
+		}
+	})
+}
+
+func TestServedClaimIsNotRememberedAsFailing(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.api.failing(refuseNewPVs)
+		claim := w.claim("c")
+		w.pass(time.Second)
+		if w.c.failing.since(claim.UID).IsZero() {
+			t.Fatal("the claim isn't failing")
+		}
+
+		w.api.failing(nil)
+		w.pass(saveRetryMax)
+		if since := w.c.failing.since(claim.UID); !since.IsZero() {
+			t.Errorf("the claim has its PV, and has been failing since %s", since)
+		}
+	})
 }

@@ -98,14 +98,14 @@ func (c *Controller) endPass(ctx context.Context, p *pass) {
 	c.forgetClaim(p.uid)
 }
 
-// forgetClaim drops what is remembered about a claim that is gone. A new owner of such memory belongs
-// here. The delete event calls it, and so does each pass that ends afterward, because a running pass
-// can put entries back.
+// forgetClaim drops what is remembered about a claim that is gone. The delete event calls it, and so
+// does each pass that ends afterward, because a running pass can put entries back. A claim also counts
+// as gone if a node's cache has dropped it, or if it doesn't name this driver yet.
 //
 // The other owners drop a claim by themselves:
-//   - states, sourceLimiter, saveOrder and the two queues in its last pass;
-//   - operations when its operation ends;
-//   - causes at its next poll, and givenBack after a second.
+//   - states, sourceLimiter, saveOrder and the two queues in its last pass, and operations with its Lease;
+//   - causes at its next poll, and givenBack after a second;
+//   - rebinder (its uncached PV) and ownership (which nodes had it) when a new entry finds it expired.
 func (c *Controller) forgetClaim(uid types.UID) {
 	c.rebinder.Forget(uid)
 	c.metrics.labels.Forget(uid)

@@ -36,7 +36,7 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 	var told string
 	result := c.operations.Record(waiting, recordOf(op), func(err error) {
 		if told == "" {
-			c.attemptFailed(p.claim, provisioning.ReasonNotRecorded)
+			c.metrics.countReason(c.metrics.attemptsFailed, p.claim, string(provisioning.ReasonNotRecorded)) // The attempt goes on.
 		}
 		if told != err.Error() {
 			told = err.Error()

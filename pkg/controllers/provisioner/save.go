@@ -93,6 +93,7 @@ func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsav
 // saved counts a saved PersistentVolume and returns the input for it.
 func (c *Controller) saved(p *pass, s provisioning.Unsaved) provisioning.PVExists {
 	c.operations.VolumeSaved(s.PV.Name)
+	c.failing.remove(p.uid)
 	c.metrics.saved(s.Plan)
 	return provisioning.PVExists{Name: s.PV.Name, Claim: p.cached}
 }

@@ -1,6 +1,7 @@
 package provisioner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -32,10 +33,9 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 		return
 	}
 
+	c.failing.onUpdate(cmp.Or(old, now))
 	state := c.states.Get(now.UID)
-	if now.Spec.VolumeName != "" {
-		c.forgetEventsIfServed(now, state)
-	}
+	c.forgetEventsIfServed(now, state)
 
 	_, marked := c.formerMarkerOf(now)
 	switch {
