@@ -96,9 +96,11 @@ func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
 func (c *Controller) watchClasses() error {
 	reviewed := c.protector.ReviewClasses()
 	_, err := c.informers.OnClass(func(old, now *storagev1.StorageClass) {
-		if isReviewed := old == nil && reviewed[now.Name] == now; !isReviewed {
-			c.onClass(old, now)
+		if old == nil && reviewed[now.Name] != nil && reviewed[now.Name].UID == now.UID {
+			old = reviewed[now.Name] // Only a change since that review counts.
+			delete(reviewed, now.Name)
 		}
+		c.onClass(old, now)
 	})
 	return err
 }

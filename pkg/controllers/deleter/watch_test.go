@@ -26,6 +26,7 @@ func (c *scanCounter) FindPVs(match func(*corev1.PersistentVolume) bool) []*core
 }
 
 func TestStartScansTheVolumesOnceForAllClassesWithADelay(t *testing.T) {
+	t.Parallel()
 	for classes, want := range map[int]int32{0: 0, 30: 1, 300: 1} {
 		t.Run(strconv.Itoa(classes), func(t *testing.T) {
 			inWorld(t, func(w *world) {
