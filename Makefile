@@ -204,6 +204,15 @@ test-benchmarks:
 test-chaos: build cluster-binaries
 	@$(TEST) -count=1 -parallel=4 $(TESTARGS) ./test/chaos
 
+.PHONY: coverage
+coverage: ## which statements of pkg/ the unit tests run, by package; bin/coverage/index.html shows the lines
+	@rm -rf bin/coverage && mkdir -p bin/coverage
+	@$(TEST) -coverpkg=./pkg/... ./pkg/... -args -test.gocoverdir='$(CURDIR)/bin/coverage' | sed 's/coverage: .*//'
+	@$(RUN_GO) tool covdata percent -i=bin/coverage | sed 's,[^[:space:]]*/external-provisioner/,,g'
+	@$(RUN_GO) tool covdata textfmt -i=bin/coverage -o=bin/coverage/profile.txt
+	@$(RUN_GO) tool cover -html=bin/coverage/profile.txt -o=bin/coverage/index.html
+	@$(RUN_GO) tool cover -func=bin/coverage/profile.txt | awk 'END {print "In all:", $$NF}'
+
 .PHONY: deflake
 deflake: build cluster-binaries ## the tests that changed since SINCE=<revision>, or all, 20 times (3 with a control plane) or COUNT times, shuffled and with the race detector
 	@$(RUN_GO) run ./hack/deflake -since='$(SINCE)' $(COUNT:%=-count=%) $(COUNT:%=-slow-count=%) $(JOBS:%=-jobs=%) $(PACKAGES)

@@ -1,5 +1,3 @@
-// Package e2e tests the whole program: the built binary runs as a process with its own service account and the
-// shipped RBAC rules, on a real control plane, with claims and pods as users create them.
 package e2e
 
 import (
