@@ -207,7 +207,9 @@ test-chaos: build cluster-binaries
 .PHONY: coverage
 coverage: ## which statements of pkg/ the unit tests run, by package; bin/coverage/index.html shows the lines
 	@rm -rf bin/coverage && mkdir -p bin/coverage
-	@$(TEST) -coverpkg=./pkg/... ./pkg/... -args -test.gocoverdir='$(CURDIR)/bin/coverage' | sed 's/coverage: .*//'
+	@# The child processes of a test write to GOCOVERDIR, which go test would replace.
+	@$(TEST) -coverpkg=./pkg/... -exec="env 'GOCOVERDIR=$(CURDIR)/bin/coverage'" ./pkg/... \
+		-args -test.gocoverdir='$(CURDIR)/bin/coverage' | sed 's/coverage: .*//'
 	@$(RUN_GO) tool covdata percent -i=bin/coverage | sed 's,[^[:space:]]*/external-provisioner/,,g'
 	@$(RUN_GO) tool covdata textfmt -i=bin/coverage -o=bin/coverage/profile.txt
 	@$(RUN_GO) tool cover -html=bin/coverage/profile.txt -o=bin/coverage/index.html

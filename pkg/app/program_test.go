@@ -85,6 +85,7 @@ func start(t *testing.T, work string, env []string, args ...string) *child {
 	}
 	p.cmd = exec.CommandContext(t.Context(), os.Args[0], args...)
 	p.cmd.Env = append([]string{envProgram + "=" + work, envTermination + "=" + p.termination}, env...)
+	p.cmd.Env = append(p.cmd.Env, "GOCOVERDIR="+os.Getenv("GOCOVERDIR")) // Without it, a build with coverage prints a warning.
 	p.cmd.Stdout = &p.stdout
 	stderr, err := p.cmd.StderrPipe()
 	if err != nil {

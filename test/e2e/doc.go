@@ -24,7 +24,8 @@
 //
 // # Helpers
 //
-// Most helpers are methods of environment, which is a World with a sidecar. withDriver returns one.
+// Most helpers are methods of environment, which is a World with a sidecar. To use them, begin with
+// s := withDriver(t, memdriver.Config{}) and s.startInPod() instead of newWorld and sidecar.Start.
 // A helper that few files use stays beside its tests, and the others are in these files:
 //
 //   - helpers_environment_test.go creates environments, and starts and stops sidecars.
