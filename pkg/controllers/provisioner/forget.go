@@ -98,14 +98,14 @@ func (c *Controller) endPass(ctx context.Context, p *pass) {
 	c.forgetClaim(p.uid)
 }
 
-// forgetClaim drops what is remembered about a claim that is gone. The delete event calls it, and so
-// does each pass that ends afterward, because a running pass can put entries back. A claim also counts
-// as gone if a node's cache has dropped it, or if it doesn't name this driver yet.
+// forgetClaim drops what the controller remembers about a claim that is gone. It runs on the delete
+// event, and after every pass that finds the claim gone, because a pass may add entries again.
+// "Gone" includes the claims that this instance no longer caches, or that don't name this driver yet.
 //
-// The other owners drop a claim by themselves:
-//   - states, sourceLimiter, saveOrder and the two queues in its last pass, and operations with its Lease;
-//   - causes at its next poll, and givenBack after a second;
-//   - rebinder (its uncached PV) and ownership (which nodes had it) when a new entry finds it expired.
+// The other entries are dropped elsewhere:
+//   - Those in states, operations, sourceLimiter, saveOrder and both queues go with the claim's state.
+//   - Those in causes go at the next poll, and those in givenBack after a second.
+//   - The history that rebinder, ownership and deletions still need expires, and is pruned lazily.
 func (c *Controller) forgetClaim(uid types.UID) {
 	c.rebinder.Forget(uid)
 	c.metrics.labels.Forget(uid)
