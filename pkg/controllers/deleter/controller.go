@@ -137,7 +137,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
 	_, errPV := c.informers.OnPV(c.onPV)
-	errClass := c.watchClasses() // This comes after OnPV, so that the PVs which it reviews get their delete events.
+	errClass := c.watchClasses(stop) // This comes after OnPV, so that the PVs which it reviews get their delete events.
 	var errClaim error
 	if claims, ok := c.informers.(claimEvents); ok {
 		_, errClaim = claims.OnClaimChange(c.onClaim)

@@ -2,6 +2,7 @@ package deleter
 
 import (
 	"cmp"
+	"context"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -93,8 +95,11 @@ func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
 }
 
 // watchClasses handles the existing classes together, and each later change by itself.
-func (c *Controller) watchClasses() error {
-	reviewed := c.protector.ReviewClasses()
+func (c *Controller) watchClasses(ctx context.Context) error {
+	// A panic must not stop all deletions. After one, the handler reviews each class by itself.
+	var reviewed map[string]*storagev1.StorageClass
+	loop.GuardFunc(ctx, "volumes", func() { reviewed = c.protector.ReviewClasses() })
+
 	_, err := c.informers.OnClass(func(old, now *storagev1.StorageClass) {
 		if old == nil && reviewed[now.Name] != nil && reviewed[now.Name].UID == now.UID {
 			old = reviewed[now.Name] // Only a change since that review counts.

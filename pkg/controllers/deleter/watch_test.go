@@ -17,11 +17,15 @@ import (
 // scanCounter counts the scans of all PersistentVolumes.
 type scanCounter struct {
 	*cluster.Informers
-	scans atomic.Int32
+	scans       atomic.Int32
+	firstPanics bool
 }
 
 func (c *scanCounter) FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume {
-	c.scans.Add(1)
+	scan := c.scans.Add(1)
+	if scan == 1 && c.firstPanics {
+		panic("planted")
+	}
 	return c.Informers.FindPVs(match)
 }
 
@@ -45,4 +49,18 @@ func TestStartScansTheVolumesOnceForAllClassesWithADelay(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestClassIsReviewedAgainIfTheFirstScanPanics(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.add(fixture.Class("delayed").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, "1h").Obj())
+		w.fill()
+		cache := &scanCounter{Informers: w.informers, firstPanics: true}
+		w.configure = func(s *kit.Setup) { s.Cache = cache }
+
+		w.start()
+		if got := cache.scans.Load(); got != 2 {
+			w.Errorf("%d scans, want 2", got)
+		}
+	})
 }
