@@ -3,7 +3,8 @@
 //
 // # Adding a test
 //
-// Copy TestProvisionAndDeleteVolume in volume_test.go into the file of your topic. In short:
+// Copy TestProvisionAndDeleteVolume and its imports from volume_test.go into a file of your topic,
+// which may be a new one. In short:
 //
 //	t.Parallel()
 //	w := newWorld(t)                                // a namespace and a driver of its own
