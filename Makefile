@@ -210,7 +210,8 @@ coverage: ## which statements of pkg/ the unit tests run, by package; bin/covera
 	@# The child processes of a test write to GOCOVERDIR, which go test would replace.
 	@$(TEST) -coverpkg=./pkg/... -exec="env 'GOCOVERDIR=$(CURDIR)/bin/coverage'" ./pkg/... \
 		-args -test.gocoverdir='$(CURDIR)/bin/coverage' | sed 's/coverage: .*//'
-	@$(RUN_GO) tool covdata percent -i=bin/coverage | sed 's,[^[:space:]]*/external-provisioner/,,g'
+	@# A package without statements gets no line of its own, so grep leaves it out.
+	@$(RUN_GO) tool covdata percent -i=bin/coverage | grep -o -E 'pkg/[^[:space:]]+[[:space:]]+coverage: .*'
 	@$(RUN_GO) tool covdata textfmt -i=bin/coverage -o=bin/coverage/profile.txt
 	@$(RUN_GO) tool cover -html=bin/coverage/profile.txt -o=bin/coverage/index.html
 	@$(RUN_GO) tool cover -func=bin/coverage/profile.txt | awk 'END {print "In all:", $$NF}'
