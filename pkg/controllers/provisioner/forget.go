@@ -106,6 +106,7 @@ func (c *Controller) endPass(ctx context.Context, p *pass) {
 //   - Those in states, operations, sourceLimiter, saveOrder and both queues go with the claim's state.
 //   - Those in causes go at the next poll, and those in givenBack after a second.
 //   - The history that rebinder, ownership and deletions still need expires, and is pruned lazily.
+//   - Those in calledAtStop are added only during a shutdown, and end with the process.
 func (c *Controller) forgetClaim(uid types.UID) {
 	c.rebinder.Forget(uid)
 	c.metrics.labels.Forget(uid)
