@@ -34,7 +34,12 @@ func TestDowngradeInAStorageOutageLeaksNothing(t *testing.T) {
 // and lets the successor, which is the path of a binary, clean up.
 func killInStorageOutage(t *testing.T, successor string) {
 	const claims, cause = 200, "the array is offline"
-	s := &environment{t: t, World: newWorld(t)}
+
+	// kube-controller-manager repeats an event for each pending claim every 15 seconds, and writes its events one at a time.
+	// On a shared control plane, the events that other tests wait for would be minutes late.
+	plane := cluster.StartForTest(t, cluster.Options{})
+	s := &environment{t: t, World: sidecar.NewWorld(t, plane, memdriver.Config{})}
+
 	// A starved leader would lose a shorter lease. Its successor in the same pod doesn't wait for the expiry.
 	o := s.inOnePod("--leader-election", "--leader-election-lease-duration=3m", "--leader-election-renew-deadline=2m",
 		"--timeout=3s", "--retry-interval-start=5s", "--retry-interval-max=15s")
