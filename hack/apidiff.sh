@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
 # The last release. verify.sh reads this line too.
-baseline=6aa932fe4b16746390fde54ceacdd3819bdf699b
+baseline=d6812391826121a718d4d2fec052110fac0a5907
 
 # Unlike -e, --batch-check tells a missing commit from an error of git.
 found=missing
