@@ -13,8 +13,6 @@ import (
 	"k8s.io/client-go/tools/record/util"
 	"k8s.io/client-go/tools/reference"
 	"k8s.io/klog/v2"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // Component returns the source component of the events on claims and PersistentVolumes: <driver>_<hostname>_<uuid>. The
@@ -62,7 +60,7 @@ func (r *componentRecorder) AnnotatedEventf(
 	object runtime.Object, annotations map[string]string, eventType, reason, format string, args ...any,
 ) {
 	logger := r.writer.logger
-	message := text.Cut(fmt.Sprintf(format, args...), text.MaxEventBytes)
+	message := fit(fmt.Sprintf(format, args...))
 	ref, err := reference.GetReference(scheme.Scheme, object)
 	if err != nil {
 		logger.Error(err, "Cannot record event: no reference to its object", "reason", reason, "message", message)

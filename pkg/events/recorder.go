@@ -12,7 +12,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // progressAfter is the delay of the event that a claim is still being provisioned.
@@ -55,7 +54,7 @@ func (r *Recorder) DropRepeated(progress Progress) { r.progress = progress }
 
 // Record records the event. A long message is truncated.
 func (r *Recorder) Record(object Object, e provisioning.Event) {
-	e.Message = text.Cut(e.Message, text.MaxEventBytes)
+	e.Message = fit(e.Message)
 	if r.progress == nil || r.isNew(object.GetUID(), e) {
 		r.record(object, e)
 	}

@@ -17,7 +17,6 @@ import (
 	"k8s.io/utils/clock"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 const (
@@ -49,7 +48,7 @@ func newCorrelator() *record.EventCorrelator {
 			return hashed(aggregate), hashed(local)
 		},
 		MessageFunc: func(event *corev1.Event) string {
-			return text.Cut(record.EventAggregatorByReasonMessageFunc(event), text.MaxEventBytes)
+			return fit(record.EventAggregatorByReasonMessageFunc(event))
 		},
 		// The correlator's own spam filter allows no exceptions, so these settings turn it off.
 		SpamKeyFunc: func(*corev1.Event) string { return "" },

@@ -5,6 +5,7 @@ package hint
 
 import (
 	"cmp"
+	"regexp"
 	"strings"
 )
 
@@ -16,6 +17,25 @@ func Command(command string) string { return "`" + command + "`" }
 
 // Plugin is like Command for the kubectl plugin with the given arguments.
 func Plugin(arguments string) string { return Command(PluginName + " " + arguments) }
+
+var markedCommand = regexp.MustCompile(MarkedCommand)
+
+// MarkedCommand is the pattern of a result of Command. Its group is the command itself. Drivers put
+// other things in backquotes.
+const MarkedCommand = "`(kubectl [^`]*)`"
+
+// FindCommands returns where each marked command in the text begins and ends.
+func FindCommands(text string) [][]int { return markedCommand.FindAllStringIndex(text, -1) }
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// Word returns text as one word of a shell command.
+func Word(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
 
 // AsCalled replaces the name of the plugin in the text with the name by which the program was called, unless that is empty.
 func AsCalled(text, program string) string {
