@@ -91,6 +91,7 @@ linters:
             github.com/csi-sidecars/external-provisioner/pkg/internal/intree$,
             github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal$,
             github.com/csi-sidecars/external-provisioner/pkg/internal/rebind$,
+            github.com/csi-sidecars/external-provisioner/pkg/internal/remedy$,
             github.com/csi-sidecars/external-provisioner/pkg/internal/undo$,
             github.com/csi-sidecars/external-provisioner/pkg/outcome$,
             github.com/csi-sidecars/external-provisioner/pkg/provisioning$,
@@ -281,7 +282,7 @@ linters:
     rules:
       # This is the list of the pure packages, together with the leaves that they may import.
       - linters: [depguard, forbidigo]
-        path-except: ^pkg/(outcome|provisioning|secret|source|text|topology|volume|wellknown|internal/(apierr|backoff|delay|directory|guard|hint|intree|nodelocal|rebind|retention|undo))/
+        path-except: ^pkg/(outcome|provisioning|secret|source|text|topology|volume|wellknown|internal/(apierr|backoff|delay|directory|guard|hint|intree|nodelocal|rebind|remedy|retention|undo))/
         text: "pure:|list 'pure'"
       - linters: [forbidigo]
         path: (_test\.go$|^test/|^hack/)

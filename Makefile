@@ -71,7 +71,7 @@ INTEGRATION := ./test/integration/... ./test/util/cluster/...
 # These packages share no state between goroutines.
 RACE_EXEMPT := cmd/csi-provisioner hack/refdoc hack/shorttests hack/testsummary test/deploy test/util/golden \
 	$(addprefix pkg/,audit features outcome provisioning secret source text volume) \
-	$(addprefix pkg/internal/,apierr backoff delay directory options plugin/waits rebind retention workload)
+	$(addprefix pkg/internal/,apierr backoff delay directory options plugin/waits rebind remedy retention workload)
 # These are tests of scale, which the race detector makes very slow.
 RACE_EXEMPT_TESTS := TestServedVolumesAreSmall TestEventSpamFilterOfManyObjects TestEncoderEvictsLongLists \
 	TestYoungOrphansDoNotEndForTheirNumber TestRestartInRandomNamespaces TestAdviceInRandomNamespaces

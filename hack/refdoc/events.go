@@ -19,7 +19,7 @@ type event struct{ Reason, Type, Message string }
 // meanings explain the events, by reason and type.
 var meanings = map[string]string{
 	"CapacityUnknown Warning":      "The driver rejects GetCapacity for a StorageClass, or its capacity couldn't be published for 30 s. The event is on the class, in the namespace `default`.",
-	"DeleteDelayLost Warning":      "The PersistentVolume of a bound PVC is being deleted. Unless it is set to Retain, its data is deleted with the PVC, without a delay.",
+	"DeleteDelayLost Warning":      "The PersistentVolume of a bound PVC is being deleted. Its data is deleted with the PVC, without a delay, unless you [repair it](../troubleshooting.md#i-deleted-a-bound-pv).",
 	"DriverNotConnected Warning":   "The driver has been disconnected for 25 s. With leader election, the event comes shortly before the leader exits: after 10 s by default. If more than 100 PVCs are waiting, an event on the sidecar's pod gives their number.",
 	"EarlierVolumeKept Normal":     "The PVC was bound while another volume of its name is still waiting, so you can [get that data back](../deletion.md).",
 	"EarlierVolumeKept Warning":    "The PVC did not get the volume that is reserved for its name, for example because it requests more.",

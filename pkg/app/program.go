@@ -13,6 +13,7 @@ import (
 	logsapi "k8s.io/component-base/logs/api/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
@@ -119,5 +120,5 @@ func invocation(file string) string {
 	if isPlugin(file) {
 		return displayName(file)
 	}
-	return query.Quote(file)
+	return hint.Word(file)
 }

@@ -417,3 +417,17 @@ func TestRunDoesNotCrashTheDriverTwice(t *testing.T) {
 		t.Errorf("got %d calls, want 1", driver.calls)
 	}
 }
+
+func TestNoVolumeIsDeletedWhileItsPersistentVolumeMayStillCome(t *testing.T) {
+	t.Parallel()
+	notes := func(pending int) string {
+		return strings.Join(auditNotes(&Report{Unaccounted: []Volume{{ID: "v"}}, UnboundClaims: pending}, true), " ")
+	}
+	const deleteIt = "delete it in the storage system"
+	if got := notes(1); strings.Contains(got, deleteIt) || !strings.Contains(got, "Don't delete") {
+		t.Errorf("with a Pending PVC: %s", got)
+	}
+	if got := notes(0); !strings.Contains(got, deleteIt) || !strings.Contains(got, "keep a volume while the command operations lists it") {
+		t.Errorf("without a Pending PVC: %s", got)
+	}
+}

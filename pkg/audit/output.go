@@ -15,9 +15,8 @@ func auditNotes(r *Report, listsPublished bool) []string {
 	if len(r.Unaccounted) > 0 {
 		notes = append(notes,
 			"A volume without a PersistentVolume may still be in use: a backend may serve several clusters, "+
-				"and a driver may list boot disks and inline volumes of pods. Find the owner of a volume in the storage system. "+
-				"If nobody needs its data, delete it there unless a PersistentVolume has it, in this or another cluster. That cannot be undone.",
-			"A volume that is being provisioned is listed before its PersistentVolume exists: run the audit again.")
+				"and a driver may list boot disks and inline volumes of pods. Find the owner of a volume in the storage system.",
+			deletionAdvice(r.UnboundClaims))
 		if !listsPublished {
 			notes = append(notes,
 				"It is unknown whether these volumes are attached: the driver lacks LIST_VOLUMES_PUBLISHED_NODES.")
@@ -33,6 +32,18 @@ func auditNotes(r *Report, listsPublished bool) []string {
 	return append(notes,
 		"The audit cannot prove that no volume is leaked: some drivers list only volumes that are attached or have a PersistentVolume.",
 		"Nothing was changed.")
+}
+
+// deletionAdvice says when a volume without a PersistentVolume can be deleted. The sidecar may still
+// save that PersistentVolume long after the volume was created, and the PVC would then have no storage.
+func deletionAdvice(unboundClaims int) string {
+	const why = "A volume that is being provisioned is listed until its PersistentVolume exists, which a policy may be rejecting. "
+	if unboundClaims > 0 {
+		return why + "Don't delete any of these volumes while a PVC of the driver is Pending. Run the audit again after that."
+	}
+	return why + "So keep a volume while the command operations lists it, or while a PVC of the driver is Pending. " +
+		"Otherwise, if nobody needs its data, delete it in the storage system unless a PersistentVolume has it, in this or another cluster. " +
+		"That cannot be undone."
 }
 
 // auditAnswer is the JSON output. Its names are API.

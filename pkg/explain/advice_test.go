@@ -1,14 +1,21 @@
 package explain
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/status"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 func retained(s *scene) {
@@ -30,9 +37,10 @@ func released(s *scene) {
 func TestWayOutOfADeletedBoundPV(t *testing.T) {
 	t.Parallel()
 	const (
-		retain     = "kubectl patch pv pv-data.*"
-		repair     = "briefly Lost, so first pause any operator.*undelete pv/pv-data"
-		onlyRetain = retain + "Retain is all that it needs"
+		retain   = "kubectl patch pv pv-data.*"
+		repair   = "briefly Lost, so first pause any operator.*undelete pv/pv-data"
+		leftOpen = retain + "a reinstall gets an empty volume. Karpenter.*"
+		save     = leftOpen + "save its manifest"
 	)
 	ownedByOperator := func(s *scene) { s.claim.OwnerReferences = []metav1.OwnerReference{{Kind: "Cluster", Name: "db"}} }
 	claimDeleted := func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }
@@ -41,16 +49,17 @@ func TestWayOutOfADeletedBoundPV(t *testing.T) {
 		steps steps
 		want  string
 	}{
-		"without Retain":              {nil, retain + repair},
-		"with Retain":                 {steps{retained}, repair},
-		"a pod that cannot attach it": {steps{starting, attachError("PersistentVolume is marked for deletion")}, retain + repair},
-		"no pod":                      {steps{unused}, repair},
-		"a pod that is stopping":      {steps{podDeleted(0, time.Minute)}, repair},
-		"the PVC of an operator":      {steps{ownedByOperator}, repair},
-		"a driver that attaches":      {steps{attachRequired(true)}, repair},
-		"a driver that doesn't":       {steps{attachRequired(false)}, onlyRetain},
-		"an unknown finalizer":        {steps{func(s *scene) { s.pv.Finalizers = []string{"example.com/backup"} }}, "finalizer example.com/backup"},
-		"a deleted PVC":               {steps{claimDeleted, attachRequired(false)}, "csi-provisioner undelete"},
+		"without Retain":                  {nil, retain + repair},
+		"with Retain":                     {steps{retained}, repair},
+		"a pod that cannot attach it":     {steps{starting, attachError("PersistentVolume is marked for deletion")}, retain + repair},
+		"no pod":                          {steps{unused}, repair},
+		"a pod that is stopping":          {steps{podDeleted(0, time.Minute)}, repair},
+		"the PVC of an operator":          {steps{ownedByOperator}, repair},
+		"a driver that attaches":          {steps{attachRequired(true)}, repair},
+		"a driver that doesn't":           {steps{attachRequired(false)}, leftOpen + repair},
+		"an unknown finalizer":            {steps{unknownFinalizer}, "finalizer example.com/backup"},
+		"such a finalizer, and no attach": {steps{unknownFinalizer, attachRequired(false)}, save},
+		"a deleted PVC":                   {steps{claimDeleted, attachRequired(false)}, "csi-provisioner undelete"},
 	} {
 		for _, args := range []string{"shop/data", "pv/pv-data"} {
 			one := trouble{
@@ -61,7 +70,7 @@ func TestWayOutOfADeletedBoundPV(t *testing.T) {
 				neverSays: "kubectl delete|delete the PVC",
 				stuck:     true,
 			}
-			if tc.want == onlyRetain {
+			if tc.want == save {
 				one.neverSays += "|undelete"
 			}
 			troubles[name+"/"+args] = one
@@ -77,18 +86,143 @@ func TestWayOutOfADeletedBoundPV(t *testing.T) {
 		neverSays: "undelete|kubectl patch",
 		stuck:     true,
 	}
+	troubles["local"] = trouble{steps: steps{pvDeleted, local}, explains: save, neverSays: "undelete"}
+	troubles["JuiceFS"] = trouble{steps: steps{pvDeleted, ofJuiceFS}, args: "pv/pv-data", explains: save, neverSays: "undelete", stuck: true}
 	for name, source := range map[string]corev1.PersistentVolumeSource{
-		"local":    {Local: &corev1.LocalVolumeSource{}},
 		"hostPath": {HostPath: &corev1.HostPathVolumeSource{}},
 		"NFS":      {NFS: &corev1.NFSVolumeSource{}},
 	} {
-		withSource := func(s *scene) {
-			s.pv.Spec.PersistentVolumeSource = source
-			s.pv.Annotations = nil
-		}
-		troubles[name] = trouble{steps: steps{pvDeleted, withSource}, explains: onlyRetain, neverSays: "undelete"}
+		troubles[name] = trouble{steps: steps{pvDeleted, withSource(source)}, explains: leftOpen + repair, shows: "undelete pv/pv-data"}
 	}
 	expectAnswers(t, troubles)
+}
+
+func unknownFinalizer(s *scene) { s.pv.Finalizers = []string{"example.com/backup"} }
+func ofJuiceFS(s *scene)        { s.pv.Spec.CSI.Driver = "csi.juicefs.com" }
+
+var local = withSource(corev1.PersistentVolumeSource{Local: &corev1.LocalVolumeSource{}})
+
+func withSource(source corev1.PersistentVolumeSource) func(*scene) {
+	return func(s *scene) {
+		s.pv.Spec.PersistentVolumeSource = source
+		s.pv.Annotations = nil
+	}
+}
+
+func TestRetainedVolumeThatNeverAttachesIsOnlyAWarning(t *testing.T) {
+	t.Parallel()
+	deleted := steps{pvDeleted, retained, attachRequired(false)}
+	expectAnswers(t, map[string]trouble{
+		"it can be recreated": {steps: deleted, args: "pv/pv-data", shows: "Warning: PersistentVolume pv-data was deleted.*undelete pv/pv-data"},
+		"it can't": {
+			steps:     slices.Concat(deleted, steps{unknownFinalizer}),
+			shows:     "Warning: PersistentVolume pv-data was deleted.*a reinstall gets an empty volume.*explain pv/pv-data",
+			neverSays: "undelete",
+		},
+	})
+}
+
+func TestOneCommandIsOfferedForManyDeletedPVs(t *testing.T) {
+	t.Parallel()
+	deleteMany := func(count int) (s *scene) {
+		s = newScene()
+		for i := range count {
+			_, s.pv = s.addBound(fmt.Sprintf("data-%03d", i))
+			pvDeleted(s)
+			if i == 0 {
+				unknownFinalizer(s)
+			}
+		}
+		return s
+	}
+
+	few := deleteMany(3).run(t, status.NewCommand, "")
+	few.expect(t, "2 PersistentVolumes were deleted.*If that was an accident.*Retain.*undelete pv/pv-data-001 pv/pv-data-002( [^p]|$)")
+
+	s := deleteMany(501)
+	many := s.run(t, status.NewCommand, "")
+	many.expect(t, "500 PersistentVolumes were deleted.*the first 50")
+	if len(many.Warnings) != 1 || strings.Count(many.Warnings[0], " pv/") != 50 {
+		t.Errorf("want one warning with 50 names, got %q", many.Warnings)
+	}
+	if many.requests > few.requests {
+		t.Errorf("%d requests for 500 PVs, and %d for two", many.requests, few.requests)
+	}
+	if all := s.run(t, NewCommand, "-A"); !slices.Equal(all.Warnings, many.Warnings) {
+		t.Errorf("explain -A warns %q, and status %q", all.Warnings, many.Warnings)
+	}
+}
+
+func TestLostCopyMayBeAllThatKeepsAVolume(t *testing.T) {
+	t.Parallel()
+	const danger, harmless = "deleting this PVC can erase the data.*explain pv/pv-data", "Deleting the copy does not affect"
+	withCopy := func(s *scene) {
+		put(s, "persistentvolumeclaims", shopClaim("copy").Bound("pv-data").Obj()).Status.Phase = corev1.ClaimLost
+	}
+	ofOtherNamespace := func(s *scene) { s.pv.Spec.ClaimRef.Namespace = "other" }
+	expectAnswers(t, map[string]trouble{
+		"the original is gone": {steps: steps{released, withCopy}, args: "shop/copy", explains: danger, neverSays: harmless, stuck: true},
+		"the original exists":  {steps: steps{withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
+		"the PV has Retain":    {steps: steps{released, retained, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
+		"another namespace":    {steps: steps{released, ofOtherNamespace, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
+	})
+}
+
+func TestPodThatStartedBeforeItsPVC(t *testing.T) {
+	t.Parallel()
+	const warning = "pod app started before this PVC"
+	at := func(condition corev1.PodConditionType, hours time.Duration) func(*scene) {
+		return func(s *scene) {
+			s.pod.Status.Conditions = append(s.pod.Status.Conditions,
+				corev1.PodCondition{Type: condition, Status: corev1.ConditionTrue, LastTransitionTime: hoursAgo(hours)})
+		}
+	}
+	recreated := func(s *scene) { s.claim.CreationTimestamp = hoursAgo(5) }
+	earlierVolume := func(s *scene) {
+		earlier := shopClaim("data").UID("earlier").Obj()
+		put(s, "persistentvolumes", fixture.PV("pv-earlier").Class("fast").ProvisionedBy(driverName).BoundTo(earlier).Phase(corev1.VolumeReleased).Obj()).
+			Status.LastPhaseTransitionTime = new(metav1.Now())
+	}
+	rescued := func(s *scene) {
+		s.claim.UID = "successor"
+		s.pv.Spec.ClaimRef.UID = "successor"
+	}
+	outlived := steps{recreated, at(corev1.PodScheduled, 19), at(corev1.PodReady, 19)}
+
+	expectAnswers(t, map[string]trouble{
+		"the earlier volume is left": {
+			steps:     slices.Concat(outlived, steps{earlierVolume}),
+			explains:  warning + ".*Don't stop it.*can be erased. First run kubectl csi-provisioner undelete data -n shop",
+			neverSays: "not waiting for anything",
+			status:    StatusIdle,
+		},
+		"it has no PV":        {steps: outlived, explains: warning + ".*Copy the files", status: StatusIdle},
+		"a tenant":            {steps: outlived, args: "shop/data --as=tenant", explains: warning + ".*An administrator should first run"},
+		"a rescued volume":    {steps: slices.Concat(outlived, steps{rescued}), neverSays: warning},
+		"a later pod":         {steps: steps{recreated, at(corev1.PodScheduled, 4), at(corev1.PodReady, 4)}, neverSays: warning},
+		"a clock that is off": {steps: steps{recreated, at(corev1.PodScheduled, 21), at(corev1.PodReady, 21)}, neverSays: warning},
+		"spec.nodeName":       {steps: steps{recreated, at(corev1.PodScheduled, 19), at(corev1.PodReady, 4)}, neverSays: warning},
+	})
+}
+
+func TestWaitThatEndsByItselfIsNotToBeForgotten(t *testing.T) {
+	t.Parallel()
+	s := newScene()
+	released(s)
+	x, client := newExplainer(pendingClaim())
+	if err := client.Tracker().Add(s.pv); err != nil {
+		t.Fatal(err)
+	}
+	op := &operations.Operation{Driver: driverName, VolumeName: s.pv.Name}
+	x.Surroundings = &Surroundings{Running: CheckPassed, Records: []operations.Record{{Lease: &coordinationv1.Lease{}, Operation: op}}}
+
+	e, err := x.PersistentVolume(t.Context(), s.pv.Name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(e.Cause, "CreateVolume") || strings.Contains(strings.Join(e.Notes, " "), "forget") {
+		t.Errorf("want the operation as the cause, and no advice to forget it: %+v", e.Explanation)
+	}
 }
 
 func attachRequired(required bool) func(*scene) {

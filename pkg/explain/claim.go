@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -218,7 +219,7 @@ func (x *Explainer) explainResume(ctx context.Context, e *ClaimExplanation, op o
 		e.passUntil("SecretsUnchanged", cause)
 		e.Answer = AnswerRefuse
 		e.tellf("The operation of an earlier process continues when the StorageClass names these secrets again. "+
-			"Otherwise you can end it, but the driver may then keep a volume without a PersistentVolume: %s", forgetCommand(e.record))
+			"Otherwise you can end it, but the driver may then keep a volume without a PersistentVolume. %s", remedy.Forget())
 		return
 	}
 	e.passAll()

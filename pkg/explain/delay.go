@@ -2,16 +2,15 @@ package explain
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
@@ -38,17 +37,12 @@ func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.F
 		e.tellf("Its class rebinds: if PVC %s/%s is recreated in time, it automatically gets the volume, or a Warning that says why not.", ref.Namespace, ref.Name)
 	}
 	e.undelete = x.undeleteCommand(pv, holder)
-	if e.undo, err = undoCommands(pv); err != nil {
-		return err
-	}
-	if holder != nil {
-		e.undo[0] = undo.Bind("kubectl", pv.Name, holder)
-	}
+	e.undo = append([]string{remedy.ClaimInScript(pv, holder)}, remedy.CreateClaim(undo.ClaimFor(pv, ref.Name))...)
 	for _, claim := range f.Asking {
 		if claim.Namespace != ref.Namespace && holder == nil {
 			e.tellf("PVC %s/%s in another namespace requests the volume, but that does not prevent its deletion: %s. "+
 				"If that namespace is allowed to have the data, bind the two before then: %s",
-				claim.Namespace, claim.Name, f.Delay, hint.Command(undo.Bind("kubectl", pv.Name, claim)))
+				claim.Namespace, claim.Name, f.Delay, hint.Command(remedy.Bind(pv, claim)))
 		}
 	}
 	return nil
@@ -67,31 +61,11 @@ func (x *Explainer) tellLoss(ctx context.Context, e *VolumeExplanation) bool {
 // undeleteCommand returns the command undelete for a released volume; "" if that would refuse it. holder may be nil.
 func (x *Explainer) undeleteCommand(pv *corev1.PersistentVolume, holder *corev1.PersistentVolumeClaim) string {
 	s, ref := x.Surroundings, pv.Spec.ClaimRef
-	if s == nil || ref == nil || pv.DeletionTimestamp != nil || rebind.DeletionBegun(pv) {
+	if s == nil || ref == nil || pv.DeletionTimestamp != nil || rebind.DeletionBegun(pv) || retention.IsStandIn(pv) {
 		return ""
 	}
 	if holder != nil && holder.Name != ref.Name {
 		return ""
 	}
-	return undo.Undelete(hint.PluginName, pv.Name)
-}
-
-// undoCommands returns the commands that bind a released PersistentVolume to a new claim of the old name. The first one
-// ends the countdown, and keeps the volume reserved for that name.
-func undoCommands(pv *corev1.PersistentVolume) ([]string, error) {
-	ref := pv.Spec.ClaimRef
-	claim := undo.ClaimFor(pv, ref.Name)
-	manifest, err := json.Marshal(struct {
-		metav1.TypeMeta
-		Metadata metav1.ObjectMeta                `json:"metadata"`
-		Spec     corev1.PersistentVolumeClaimSpec `json:"spec"`
-	}{claim.TypeMeta, claim.ObjectMeta, claim.Spec})
-	if err != nil {
-		return nil, fmt.Errorf("print a PVC for PersistentVolume %s: %w", pv.Name, err)
-	}
-	return []string{
-		undo.Reserve("kubectl", pv.Name),
-		fmt.Sprintf("kubectl get namespace %[1]s || kubectl create namespace %[1]s", query.Quote(ref.Namespace)),
-		fmt.Sprintf("echo %s | kubectl create -f -", query.Quote(string(manifest))),
-	}, nil
+	return remedy.UndeleteVolumes(pv.Name)
 }

@@ -36,6 +36,9 @@ func (x *Explainer) observeBound(e *ClaimExplanation, c *waits.Cluster) {
 	if err != nil {
 		e.addUnknown(provisioning.Check{Type: "PodsStarted", Statement: "the pods that use the PVC have started"}, waits.Unreadable("list pods", err))
 	}
+	if x.listedClaims == nil { // For all PVCs, that would keep every healthy pod of the cluster in memory.
+		findings = append(findings, c.OfEarlierMount(e.Claim)...)
+	}
 	if len(findings) == 0 {
 		return
 	}

@@ -13,25 +13,20 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-func forgetCommand(record *operations.Record) string {
-	return hint.Plugin("operations forget -n " + record.Lease.Namespace + " " + record.Lease.Name)
-}
 
 // backoff says when a failed attempt is repeated.
 func (x *Explainer) backoff() string {
 	return fmt.Sprintf("after %s, then with exponential backoff of up to %s", x.RetryStart, x.RetryMax)
 }
 
-// tellRetry says how to end the backoff of the object, if it has one. Any change of the object does
-// that, also with external-provisioner, so the value has to differ each time the command runs.
-func (e *Explanation) tellRetry(longest time.Duration, goal, object string) {
+// tellRetry gives the command that ends the backoff of the object, if it has one.
+func (e *Explanation) tellRetry(longest time.Duration, goal, command string) {
 	isIdle := slices.Contains([]Answer{AnswerNothing, AnswerWait, AnswerNoDriver}, e.Answer)
 	if !e.LastFailure.ofAttempt() || isIdle || e.failed("SidecarRunning") {
 		return
@@ -42,7 +37,7 @@ func (e *Explanation) tellRetry(longest time.Duration, goal, object string) {
 		limit += " by default"
 	}
 	e.tellf("Failures are retried with a backoff of at most %s (--retry-interval-max). To %s, run %s",
-		limit, goal, hint.Command("kubectl annotate "+object+" --overwrite retry-requested=$(date +%s.%N)"))
+		limit, goal, hint.Command(command))
 }
 
 // tellClaimRetry must be called after the Status is set.
@@ -50,7 +45,7 @@ func (e *ClaimExplanation) tellClaimRetry(longest time.Duration) {
 	isTooSmall := e.LastFailure != nil && strings.Contains(e.LastFailure.Message, hint.RecreateLarger)
 	wouldFailAgain := e.Status == StatusBlocked || isTooSmall
 	if !provisioning.IsOrphaned(e.Claim) && !e.awaitsPod && !wouldFailAgain {
-		e.tellRetry(longest, "retry now", "pvc "+e.Claim.Name+" -n "+e.Claim.Namespace)
+		e.tellRetry(longest, "retry now", remedy.RetryProvisioning(e.Claim))
 	}
 }
 

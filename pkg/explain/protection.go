@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -149,7 +150,7 @@ func (e *ClaimExplanation) warnIfDeleted() {
 		return
 	}
 	e.tellf("%s was deleted, so removing its pods can erase its data. If that was an accident, first run %s",
-		what, hint.Plugin("undelete "+e.Claim.Name+" -n "+e.Claim.Namespace))
+		what, hint.Command(remedy.UndeleteClaims(e.Claim.Namespace, e.Claim.Name)))
 }
 
 // setFate predicts what deleting the claim does to pv, to which it is bound. class may be nil.

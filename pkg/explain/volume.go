@@ -16,7 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -70,7 +70,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	case verdict.Action != guard.Delete && e.failed(verdict.Guard.Type), w.Reason == waits.ReasonNodeCleanup:
 		e.adopt(w)
 	}
-	needsNoRepair := w.Level == waits.Intended || verdict.Operation
+	needsNoRepair := (w.Level == waits.Intended && !f.KeepsWorking) || verdict.Operation
 	if needsNoRepair && e.Status == StatusBlocked && w.Level < waits.Failing {
 		e.Status = StatusWaiting
 	}
@@ -80,14 +80,10 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 		return e, x.addUndo(ctx, e, facts, verdict.Claim) // No sidecar is needed for now.
 	}
 	x.observeSidecar(&e.Explanation, f.Sidecar, record)
-	switch {
-	case verdict.Operation:
-		e.tellf("You can end the wait, which deletes the volume with its data. A call that is still running may then leak the volume. "+
-			"To do so, run %s", forgetCommand(record))
-	case record != nil:
+	if record != nil && !verdict.Operation { // Otherwise the record is the cause already, and its wait ends by itself.
 		e.tellf("The operation has finished, but %s.", waits.OfFinished(*record, f.Now).Cause)
 	}
-	e.tellRetry(x.RetryMax, "retry the deletion now, which erases the data", "pv "+pv.Name)
+	e.tellRetry(x.RetryMax, "retry the deletion now, which erases the data", remedy.RetryDeletion(pv.Name))
 	x.conclude(&e.Explanation)
 	return e, nil
 }
@@ -104,7 +100,7 @@ func (x *Explainer) noteRetention(ctx context.Context, e *VolumeExplanation) {
 		e.tellf("It has no delete delay while it has the annotation %s: it was created for a temporary PVC.", wellknown.AnnTemporary)
 	case !retained && e.Status == StatusIdle && e.PV.Status.Phase == corev1.VolumeBound && e.PV.Spec.ClaimRef != nil:
 		e.tellf("Deleting the PVC can erase the data. To see when, run %s",
-			hint.Plugin("explain -n "+query.Quote(e.PV.Spec.ClaimRef.Namespace)+" "+query.Quote(e.PV.Spec.ClaimRef.Name)))
+			hint.Plugin("explain -n "+hint.Word(e.PV.Spec.ClaimRef.Namespace)+" "+hint.Word(e.PV.Spec.ClaimRef.Name)))
 	}
 }
 
@@ -115,6 +111,7 @@ func (x *Explainer) volumeFacts(ctx context.Context, e *VolumeExplanation) (f wa
 	f = waits.VolumeFacts{
 		Objects: reader.Objects(), Volume: reader.VolumeOf(e.PV), Now: x.clock.Now(), RetryMax: x.RetryMax, IgnoreDelays: x.runsOriginal(),
 	}
+	f.KeepsWorking = x.follow(ctx, metav1.NamespaceAll).KeepsWorking(e.PV)
 	f.Records, unseen = x.records(ctx)
 	if found, ok := waits.RecordOf(e.PV, f.Records); ok {
 		record = &found

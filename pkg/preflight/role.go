@@ -212,7 +212,7 @@ func (o *command) rightsCommand(s Settings, f Facts) string {
 		command += " -c " + o.container
 	}
 	if s.Driver != s.deployed.Driver { // The caller has named the driver or its socket.
-		command += " --driver=" + query.Quote(s.Driver)
+		command += " --driver=" + hint.Word(s.Driver)
 	}
 	if o.IsSet("leader-election-namespace") {
 		command += " --leader-election-namespace=" + s.Namespace

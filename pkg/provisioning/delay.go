@@ -10,7 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -102,7 +102,7 @@ func (d DeletionDelay) String() string {
 
 // EventDelayed is for a volume that waits. protected reports that its PersistentVolume has the finalizer.
 func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
-	undelete := hint.Command(undo.Undelete(hint.PluginName, pvName))
+	undelete := hint.Command(remedy.UndeleteVolumes(pvName))
 	switch {
 	case d.Err != nil:
 		return EventDeleteFailed(d.Err)

@@ -11,7 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
@@ -167,7 +167,7 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 		}
 		// A claim from a backup has a new UID, so Kubernetes does not bind it. Its user wants the data back.
 		return fmt.Errorf("%w: PVC %s/%s requests PersistentVolume %s. A file restore into that PVC would overwrite the data. To bind the two, run: %s",
-			ErrClaimExists, claim.Namespace, claim.Name, pv.Name, hint.Command(undo.Bind("kubectl", pv.Name, claim)))
+			ErrClaimExists, claim.Namespace, claim.Name, pv.Name, hint.Command(remedy.Bind(pv, claim)))
 	}
 	// A claim that got another volume while this one was created for it has never used it, and never can.
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
@@ -78,8 +78,9 @@ func eventBackToRejected(err error) Event {
 // EventStuck is for an operation of an earlier process that cannot be continued.
 func EventStuck(driver, volumeName, cause string) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"CreateVolume for %q was in flight before a restart and cannot be resumed: %s. Restore that, or look for the volume in the storage system of driver %s and end the operation with: %s",
-		volumeName, cause, driver, hint.Plugin("operations forget LEASE"))}
+		"CreateVolume for %q was in flight before a restart and cannot be resumed: %s. Restore that. "+
+			"Otherwise, an administrator can look for the volume in the storage system of driver %s, and end the operation. %s",
+		volumeName, cause, driver, remedy.Forget())}
 }
 
 // eventForgotten is for an operation that an administrator has ended. handle is the volume handle, empty if it is unknown.

@@ -120,6 +120,9 @@ func TestDocumentsReferToExistingNames(t *testing.T) {
 				continue
 			}
 			for _, match := range applied.FindAllStringSubmatch(line, -1) {
+				if isWrittenByUser := strings.Contains(text, ">"+match[1]); isWrittenByUser {
+					continue
+				}
 				found["manifests"]++
 				if _, err := os.Stat(filepath.Join(root, dir, match[1])); err != nil {
 					t.Errorf("%s: %q: %v", page, line, err)

@@ -23,7 +23,7 @@ import (
 func (c *onCall) undoCommands(t *testing.T, pvName string) []string {
 	t.Helper()
 	explained, _ := ask[struct{ Undo []string }](t, c.Cluster.Kubeconfig(), "explain", "pv/"+pvName, "--request-timeout=1m")
-	if len(explained.Undo) != 3 || strings.Count(strings.Join(explained.Undo, " "), "--request-timeout=") != 4 {
+	if len(explained.Undo) != 3 || strings.Count(strings.Join(explained.Undo, " "), "--request-timeout=") != strings.Count(strings.Join(explained.Undo, " "), "kubectl ") {
 		t.Fatalf("want three commands with the flag in each call of kubectl, got %q", explained.Undo)
 	}
 	return explained.Undo
@@ -122,7 +122,7 @@ func TestUndoForAClaimOfAnotherNamespace(t *testing.T) {
 
 	ws := manual.NewWorkstation(t, c.World)
 	explained := strings.Join(strings.Fields(ws.Run("kubectl csi_provisioner explain pv/"+pv.Name)), " ")
-	note := regexp.MustCompile(`PVC ` + other.Namespace + `/moved in another namespace (.*?) before then: (kubectl .*?}')`).FindStringSubmatch(explained)
+	note := regexp.MustCompile(`PVC ` + other.Namespace + `/moved in another namespace (.*?) before then: (kubectl .*?]')`).FindStringSubmatch(explained)
 	deadline := pv.Status.LastPhaseTransitionTime.Add(24 * time.Hour).UTC().Format(time.RFC3339)
 	if note == nil || !strings.Contains(note[1], deadline) {
 		t.Fatalf("want the claim with the deadline %s and a command, got: %s", deadline, explained)

@@ -279,3 +279,17 @@ func (s *environment) waitForCapacityObjects(n int) []storagev1.CSIStorageCapaci
 	})
 	return items
 }
+
+// createPodFor creates a pod with the name of the PVC, which holds that PVC until it is deleted.
+func (s *environment) createPodFor(claim string) {
+	s.t.Helper()
+	s.Pod(s.t, &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: claim},
+		Spec: corev1.PodSpec{
+			NodeName:                      "node",
+			TerminationGracePeriodSeconds: new(int64(0)),
+			Containers:                    []corev1.Container{{Name: "a", Image: "none"}},
+			Volumes:                       []corev1.Volume{{Name: "data", VolumeSource: claimSource(claim)}},
+		},
+	})
+}

@@ -79,7 +79,7 @@ func (s *environment) deploymentTemplate(namespace, name string) *corev1.PodTemp
 	return &must[*appsv1.Deployment](s.t)(deployments.Get(s.t.Context(), name, metav1.GetOptions{})).Spec.Template
 }
 
-// Two drivers are installed as the manual says. Neither the second one nor the removal of the first harms the other.
+// Two drivers are installed as the manual says. Neither the second one nor the removal of either harms the other.
 func TestInstallTwoDrivers(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "two installations")
@@ -107,9 +107,20 @@ func TestInstallTwoDrivers(t *testing.T) {
 		t.Error("want the driver of the leader lease, and no missing right")
 	}
 
+	uninstall := func(s *environment, directory string) {
+		ws.Values["DRIVER"] = s.Driver.Name()
+		ws.Values["DIRECTORY"] = directory
+		ws.Run(ws.Command(page, "kubectl delete leases"))
+		ws.Run(ws.Command(page, "kubectl delete -k"))
+	}
+	uninstall(second, "second-driver")
+	first.deploymentTemplate(name, name)
+	first.DeleteClaim(t, "shows-that-no-topology-is-needed")
+	first.mustServe(true)
+
+	ws.Run(ws.Command(page, "kubectl apply -k second"))
 	running.Kill()
-	ws.Run(ws.Command(page, "kubectl delete leases"))
-	ws.Run(ws.Command(page, "kubectl delete -k"))
+	uninstall(first, "deploy/install")
 	sidecar.Start(t, second.containerOptions(second.createPodOf(secondNamespace, second.deploymentTemplate(secondNamespace, name)), 0))
 	second.mustServe(true)
 }

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"os"
 	"os/exec"
 	"regexp"
@@ -20,7 +19,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
-	"github.com/csi-sidecars/external-provisioner/test/util/await"
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/manual"
@@ -305,7 +304,7 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 		t.Errorf("readiness probe: %d %s, %v", status, body, err)
 	}
 
-	ws.Run(ws.Command(migrationPage, "kubectl get pv (?:.*\\|\n)*"))
+	ws.Run(ws.Command(migrationPage, rollbackPipeline))
 	ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner operations"))
 	ws.Run(ws.Command(migrationPage, restore))
 	running.Kill()
@@ -356,46 +355,51 @@ func TestSwapWithHelm(t *testing.T) {
 	}, "helm upgrade .* --reset-values")
 }
 
-// After the first step of a rollback, a provisioner without a delay keeps the volumes that have waited.
+// After the first step of a rollback, a provisioner without a delay keeps the volumes of deleted PVCs.
 func TestRollbackKeepsWaitingVolumes(t *testing.T) {
 	t.Parallel()
-	s, other := &environment{World: newWorld(t), t: t}, &environment{World: newWorld(t), t: t}
-	read := func(ctx context.Context, name string) *corev1.PersistentVolume {
-		return must[*corev1.PersistentVolume](t)(s.Client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{}))
-	}
-	provision := func(s *environment, claim string, release bool) string {
-		s.Claim(t, fixture.Claim(claim).Class(s.defaultClass()))
-		_, pv := s.Bound(t, claim)
-		if release {
-			s.DeleteClaim(t, claim)
-			await.Eventually(t, "the volume is released", func(ctx context.Context) (bool, error) {
-				return read(ctx, pv.Name).Status.Phase == corev1.VolumeReleased, nil
-			})
-		}
-		return pv.Name
-	}
-	s.sidecar = sidecar.Start(t, s.Options("--delete-delay=1h"))
-	sidecar.Start(t, other.Options("--delete-delay=1h"))
-	want := map[string]corev1.PersistentVolumeReclaimPolicy{
-		provision(s, "first", true): "Retain", provision(s, "second", true): "Retain",
-		provision(s, "bound", false): "Delete", provision(other, "foreign", true): "Delete",
-	}
+	for name, tc := range map[string]struct{ driver, provisioner string }{
+		"a CSI class":      {driver: "disk.example.com", provisioner: "disk.example.com"},
+		"an in-tree class": {driver: "ebs.csi.aws.com", provisioner: "kubernetes.io/aws-ebs"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster.Long(t, "a control plane of its own, because other tests have a driver of the same name")
+			c := cluster.StartForTest(t, cluster.Options{})
+			s := &environment{t: t, World: sidecar.NewWorld(t, c, memdriver.Config{Name: tc.driver})}
+			other := &environment{t: t, World: sidecar.NewWorld(t, c, memdriver.Config{})}
+			s.startLeader(controllerPod, "--delete-delay=1h")
+			other.startInPod("--delete-delay=1h")
 
-	ws := manual.NewWorkstation(t, s.World)
-	ws.Run(ws.Command(migrationPage, "kubectl get pv (?:.*\\|\n)*"))
-	for name, policy := range want {
-		if pv := read(t.Context(), name); pv.Spec.PersistentVolumeReclaimPolicy != policy {
-			t.Errorf("the volume of claim %s has the policy %s", pv.Spec.ClaimRef.Name, pv.Spec.PersistentVolumeReclaimPolicy)
-		}
-	}
-	s.sidecar.Kill()
-	sidecar.Start(t, s.Options())
-	s.DeleteClaim(t, "bound")
-	await.Eventually(t, "only the retained volumes are left", func(ctx context.Context) (bool, error) {
-		names, err := s.PVs(ctx)
-		return len(names) == 2, err
-	})
-	if left := s.Driver.Volumes(); len(left) != 2 {
-		t.Errorf("the driver has %v", left)
+			class := s.createForeignClass(tc.provisioner)
+			waiting := s.releaseNew("waiting", class)
+			terminating, stopPod := s.deleteUnderPod("terminating", class)
+			reserved := s.releaseNew("reserved", class)
+			s.changePV(reserved.Name, func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef.UID = "" })
+			s.Claim(t, fixture.Claim("bound").Class(class))
+			_, bound := s.Bound(t, "bound")
+			foreign := other.releaseNew("foreign", other.defaultClass())
+
+			ws := manual.NewWorkstation(t, s.World)
+			_, status := ws.Try(ws.Command(migrationPage, "kubectl csi-provisioner status") + " -n " + s.Namespace)
+			ws.Values["DRIVER"] = regexp.MustCompile(`Driver (\S+),`).FindStringSubmatch(status)[1]
+			ws.Run(ws.Command(migrationPage, rollbackPipeline))
+			verified := ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner deleted -A -o wide"))
+			for _, pv := range []*corev1.PersistentVolume{waiting, terminating, reserved} {
+				expect(t, regexp.MustCompile(` never +\w+ +`+pv.Name).MatchString(verified), "never for PVC "+pv.Spec.ClaimRef.Name)
+			}
+			for _, pv := range []*corev1.PersistentVolume{reserved, bound, foreign} {
+				live := must[*corev1.PersistentVolume](t)(s.Client.CoreV1().PersistentVolumes().Get(t.Context(), pv.Name, metav1.GetOptions{}))
+				expect(t, live.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete, "Delete for PVC "+pv.Spec.ClaimRef.Name)
+			}
+
+			s.setDeleteDelay(class, "0") // That imitates external-provisioner.
+			stopPod()
+			s.awaitPV(terminating.Name, "is released", isReleased)
+			s.DeleteClaim(t, "bound")
+			s.awaitVerdict(bound.Name, func(corev1.Event) bool { return false })
+			s.passBy()
+			s.wantVolumeCount(3)
+		})
 	}
 }

@@ -145,10 +145,7 @@ func (s *environment) deleteUnderPod(name, class string) (pv *corev1.PersistentV
 	s.t.Helper()
 	s.Claim(s.t, fixture.Claim(name).Class(class))
 	_, pv = s.Bound(s.t, name)
-	s.Pod(s.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
-		NodeName: "node", TerminationGracePeriodSeconds: new(int64(0)), Containers: []corev1.Container{{Name: "a", Image: "none"}},
-		Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource(name)}},
-	}})
+	s.createPodFor(name)
 	s.DeleteClaim(s.t, name)
 	return pv, func() {
 		if err := s.Client.CoreV1().Pods(s.Namespace).Delete(s.t.Context(), name, metav1.DeleteOptions{}); err != nil {

@@ -233,7 +233,7 @@ func TestClaimIsWarnedWhenItsVolumeIsPruned(t *testing.T) {
 				w.wantEvents(0)
 				w.check(w.client.CoreV1().PersistentVolumes().Delete(w.Context(), "pv", metav1.DeleteOptions{}))
 				w.editPV(func(pv *corev1.PersistentVolume) { pv.Labels = map[string]string{"changed": "again"} })
-				w.wantEvents(tc.warnings, "Warning DeleteDelayLost", "kubectl patch pv pv ", "Retain")
+				w.wantEvents(tc.warnings, "Warning DeleteDelayLost", "an administrator can run: `kubectl patch pv pv ", "Retain", "explain pv/pv")
 			})
 		})
 	}

@@ -440,7 +440,7 @@ func TestRebindWithoutARightHasAWayOut(t *testing.T) {
 				w.api.denied = map[string]bool{"patch": right == "patch persistentvolumes"}
 				w.apply(returning().For(driverName))
 				w.wantGiven("nothing")
-				w.wantFailure(right, "rebind=false")
+				w.wantFailure(right, "rebind=false", "check deploy/NAME -n NAMESPACE --print-rights")
 				w.optOut()
 				w.wantGiven("new")
 			})

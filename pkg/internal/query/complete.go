@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
 // completionWait is how long a shell may hang after Tab.
@@ -42,7 +44,7 @@ func (o *Base) forCobra(complete Completion) cobra.CompletionFunc {
 			cobra.CompErrorln(err.Error())
 			return nil, cobra.ShellCompDirectiveError
 		}
-		words = slices.DeleteFunc(words, func(word string) bool { return !strings.HasPrefix(word, prefix) || Quote(word) != word })
+		words = slices.DeleteFunc(words, func(word string) bool { return !strings.HasPrefix(word, prefix) || hint.Word(word) != word })
 		slices.Sort(words)
 		if len(words) > 0 && strings.HasSuffix(words[0], "/") { // The name follows a kind without a space.
 			return words, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace

@@ -193,8 +193,8 @@ func Visible(s string) string {
 	return shown.String()
 }
 
-// markedCommand matches the result of hint.Command, with the punctuation around it. Drivers put other things in backquotes.
-var markedCommand = regexp.MustCompile(`\(?` + hint.Command("(kubectl [^`]*)") + `[).,:;]*`)
+// markedCommand matches the result of hint.Command, with the punctuation around it.
+var markedCommand = regexp.MustCompile(`\(?` + hint.MarkedCommand + `[).,:;]*`)
 
 // olderCommand matches a command in the events of earlier releases: in quotes, in parentheses, or up to the end of its clause.
 const olderCommand = `"(?:kubectl|csi-provisioner) [^"]*"\S*|\(kubectl [^)]*\)\S*|kubectl .*?(?:[;.] |$)`

@@ -9,16 +9,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// Quote returns text as one word of a shell command.
-func Quote(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
 // connectionFlags are the flags, each after a blank, with which a printed command reaches the cluster as this one does.
 // The plugin and kubectl have different names for the flag with the server's URL.
 type connectionFlags struct{ plugin, kubectl string }
@@ -35,7 +25,7 @@ func (o *Base) givenConnection() connectionFlags {
 		if value == "" {
 			return ""
 		}
-		return " --" + name + "=" + Quote(value)
+		return " --" + name + "=" + hint.Word(value)
 	}
 	c := o.Connection
 	flags := []string{flag("kubeconfig", c.Kubeconfig), flag("context", c.Context), flag("as", c.As)}

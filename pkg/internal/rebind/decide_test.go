@@ -11,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -176,21 +175,6 @@ func TestMisfitTellsHowToKeepTheDataFirst(t *testing.T) {
 	pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	if warning := decideAbout(f, pv).Cause.Error(); strings.Contains(warning, "delay") || strings.Contains(warning, "Retain") {
 		t.Errorf("with Retain the Warning is %q", warning)
-	}
-}
-
-func TestCommandsFitIntoAnEvent(t *testing.T) {
-	t.Parallel()
-	f, pv := recreated()
-	long := strings.Repeat("x", 63)
-	f.Claim.Namespace, f.Claim.Name, f.Claim.UID = long, long, "00000000-0000-0000-0000-000000000000"
-	pv.Name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name, pv.Spec.Capacity = long[:40], long, long, nil
-	newer := f
-	newer.NamespaceCreated = released
-	for _, d := range []Decision{decideAbout(f, pv), decideAbout(f, pv, pv, pv, pv, pv), decideAbout(newer, pv)} {
-		if length := len(d.Cause.Error()); length > text.MaxEventBytes {
-			t.Errorf("%d bytes: %v", length, d.Cause)
-		}
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -61,5 +61,5 @@ func KeptAdvice(kept []Volume) string {
 	if len(kept) > 1 {
 		advice += fmt.Sprintf(". In total, %d earlier volumes of this name are left", len(kept))
 	}
-	return advice + ". If you need its data, an administrator can run: " + hint.Command(undo.Undelete(hint.PluginName, kept[0].PV.Name))
+	return advice + ". If you need its data, an administrator can run: " + hint.Command(remedy.UndeleteVolumes(kept[0].PV.Name))
 }

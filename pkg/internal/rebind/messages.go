@@ -10,7 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -23,16 +23,19 @@ func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume
 	}
-	return "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately. " + optOutAdvice(claim)
+	return erasedIfGivenUp + ". " + optOutAdvice(claim)
 }
 
-const noOtherVolume = "The PVC names this volume, and cannot get another one"
+const (
+	erasedIfGivenUp = "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately"
+	noOtherVolume   = "The PVC names this volume, and cannot get another one"
+)
 
 func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume
 	}
-	return "For a new, empty volume, run: " + optOutCommand("-n "+claim.Namespace+" pvc "+claim.Name)
+	return "For a new, empty volume, run: " + hint.Command(remedy.RequestNewVolume(claim))
 }
 
 // expires reports whether the volume is deleted if nothing holds it.
@@ -49,7 +52,7 @@ func (v Volume) deadline() string {
 	return "at " + v.Delay.Until.UTC().Format(time.RFC3339)
 }
 
-func (v Volume) retainCommand() string { return hint.Command(undo.Retain("kubectl", v.PV.Name)) }
+func (v Volume) retainCommand() string { return hint.Command(remedy.Retain(v.PV.Name)) }
 
 // lifetime says how long the volume is kept.
 func (v Volume) lifetime() string {
@@ -62,14 +65,16 @@ func (v Volume) lifetime() string {
 // heldByClaim is lifetime for a volume that a waiting claim holds beyond its deadline.
 func (v Volume) heldByClaim() string {
 	if v.expires() {
-		return v.lifetime() + ". After that, deleting this PVC erases the data, unless you first run: " + v.retainCommand()
+		return v.lifetime() + ". After that, deleting this PVC erases the data, unless an administrator first runs: " + v.retainCommand()
 	}
 	return v.lifetime()
 }
 
-// optOutCommand returns the command that excludes an object, such as "pv NAME", from rebinding.
-func optOutCommand(object string) string {
-	return hint.Command("kubectl annotate --overwrite " + object + " " + wellknown.AnnRebind + "=" + Never)
+// excludeAdvice follows the goal of excluding a volume from rebinding. The annotation outlasts the
+// wait, so it would also exclude a volume that the PVC has got in the meantime.
+func excludeAdvice(pvName string) string {
+	return "an administrator can run this, but only while the PVC waits, or a reinstall gets the wrong volume: " +
+		hint.Command(remedy.ExcludeVolume(pvName))
 }
 
 func errUnknownValue(owner, value string) error {
@@ -102,22 +107,22 @@ func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string)
 func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
 	return fmt.Errorf("the PVC was restored by Velero, and a file restore would overwrite its earlier volume. That is PersistentVolume %s. %s. "+
 		"Only if no files are going to be restored into the PVC, end the wait with: %s", v.PV.Name, v.heldByClaim(),
-		hint.Command("kubectl label -n "+claim.Namespace+" pvc "+claim.Name+" "+labelVeleroRestore+"-"))
+		hint.Command(remedy.RemoveRestoreLabel(claim, labelVeleroRestore)))
 }
 
 // errNeedsAdministrator is for a volume that is older than its namespace. latest are the candidates that may have the latest data.
 func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
 	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
 		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may %s, which predates the namespace. %s. %s. "+
-			"To give up only the older one, run: %s",
-			others[len(others)-1].PV.Name, v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim), optOutCommand("pv "+v.PV.Name))
+			"To give up only the older one, %s. %s",
+			others[len(others)-1].PV.Name, v.PV.Name, bindAdvice(claim, v), erasedIfGivenUp, excludeAdvice(v.PV.Name), optOutAdvice(claim))
 	}
 	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
 		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
 }
 
 func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
-	return "If the data is yours, an administrator can run: " + hint.Command(undo.Bind("kubectl", v.PV.Name, claim))
+	return "If the data is yours, an administrator can run: " + hint.Command(remedy.Bind(v.PV, claim))
 }
 
 func errNamedInVain(claim *corev1.PersistentVolumeClaim, p PassedOver) error {
@@ -138,7 +143,7 @@ func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []Volume) error 
 	}
 	return fmt.Errorf("several earlier volumes are left, and you have to choose one. Most recently released first, they are: %s. "+
 		"Unless it has Retain, each volume that the PVC does not get is erased when its delay ends, possibly immediately. "+
-		"For each volume that you don't want, run: %s. %s", strings.Join(named, ", "), optOutCommand("pv VOLUME"), optOutAdvice(claim))
+		"For each VOLUME that you don't want, %s. %s", strings.Join(named, ", "), excludeAdvice("VOLUME"), optOutAdvice(claim))
 }
 
 // String says why the claim does not get the volume.
@@ -154,7 +159,7 @@ func (p PassedOver) Warning() string {
 	}
 	kept := p.lifetime()
 	if p.expires() {
-		kept += ". To keep it longer, run: " + p.retainCommand()
+		kept += ". To keep it longer, an administrator can run: " + p.retainCommand()
 	}
 	return fmt.Sprintf("%s. %s. If its data is yours and you need it, an administrator can run: %s",
 		p, kept, hint.Plugin("explain pv/"+p.PV.Name))

@@ -55,6 +55,8 @@ func (h Held) AfterPodExit() PodExit {
 	switch length := delay.Format(configured.Duration); {
 	case MayBeCollected(h.PV, h.DriverPods):
 		return PodExit{ErasedIn: "pod exit", Text: "the data can be erased immediately", Detail: CollectorWarning + ".", NeedsCopy: true}
+	case IsStandIn(h.PV):
+		return PodExit{ErasedIn: "pod exit", Text: "the data can be erased immediately", Detail: StandInWarning + ".", NeedsCopy: true}
 	case retains && vanishes:
 		return PodExit{ErasedIn: "never", Text: "the PersistentVolume is removed too, and the data stays only in the storage system"}
 	case retains:

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
 // A PersistentVolume doesn't say whether it is local, so the keys of its node affinity have to tell.
@@ -74,7 +75,7 @@ func IfNodeReturns(pv *corev1.PersistentVolume) string {
 	if pv.DeletionTimestamp != nil || pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
 		return advice
 	}
-	return advice + ". To keep the PersistentVolume until then, run: " + hint.Command(Retain("kubectl", pv.Name))
+	return advice + ". To keep the PersistentVolume until then, run: " + hint.Command(remedy.Retain(pv.Name))
 }
 
 func (isGone NodeCheck) describe(pv *corev1.PersistentVolume, state string) string {

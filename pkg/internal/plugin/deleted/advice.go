@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
@@ -90,9 +90,13 @@ func (a adviser) offerRestart(plans []plan) []string {
 	if len(plans) == 0 {
 		return nil
 	}
-	var volumes, uids, fates []string
+	var volumes, fates []string
+	var uids []types.UID
 	for _, p := range plans {
-		volumes, uids = appendNew(volumes, "pv/"+p.pv.Name), appendNew(uids, fmt.Sprintf("%.*s", uidLength, p.oldUID()))
+		volumes = appendNew(volumes, "pv/"+p.pv.Name)
+		if !slices.Contains(uids, p.oldUID()) {
+			uids = append(uids, p.oldUID())
+		}
 		if p.interim != nil {
 			fates = append(fates, fmt.Sprintf("That keeps the data written since PVC %s was recreated, in volume %s.", p.target.Name, p.interim.pv.Name))
 		}
@@ -102,7 +106,7 @@ func (a adviser) offerRestart(plans []plan) []string {
 		goal += "s"
 	}
 	goal += naming(" and restart pod[|s] %s", podNames(a.rescue.podsToStop(plans)))
-	offer := goal + ", run: " + a.undelete(append(volumes, "--restart", "--if-uid="+strings.Join(uids, ","))...)
+	offer := goal + ", run: " + hint.Command(a.commands().Restart(volumes, uids))
 	return appendNew(append([]string{offer}, fates...), detachNote(plans, a.rescue.podsToStop(plans)))
 }
 
@@ -187,7 +191,7 @@ func (a adviser) lastStep(p plan) string {
 		return fmt.Sprintf("The old volume does not fit PVC %s, because %s. %s", p.target.Name, misfit, a.ownClaim(p))
 	}
 	return fmt.Sprintf("PVC %s is Pending. If it gets a volume other than %s, run undelete again. To find out, run: %s",
-		p.target.Name, p.pv.Name, kubectl("-n "+a.request.Namespace+" get pvc "+p.target.Name))
+		p.target.Name, p.pv.Name, hint.Command("kubectl -n "+a.request.Namespace+" get pvc "+p.target.Name))
 }
 
 // afterRestart returns the paragraphs of --restart.
@@ -242,7 +246,7 @@ func (a adviser) overlooked() []string {
 		}
 	}
 	if slices.Sort(endangered); len(endangered) > 0 {
-		notes = []string{"Other PVCs in this namespace were deleted too, and are not protected. To keep their data, run this before their pods stop: " + a.undelete(endangered...)}
+		notes = []string{"Other PVCs in this namespace were deleted too, and are not protected. To keep their data, run this before their pods stop: " + hint.Command(a.commands().Protect(endangered))}
 	}
 	return appendNew(notes, a.goneToo(slices.Concat(companions, endangered)), naming("PVC[|s] %s [was|were] recreated too, and still [has|have] an earlier volume. "+
 		"If data is missing there, name [it|them] in the same undelete command, so that all switch back together.", recreated))
@@ -263,7 +267,7 @@ func (a adviser) goneToo(mentioned []string) string {
 	}
 	volumes := r.volumes(func(v *volume) bool {
 		isOverlooked := v.claim.Namespace == a.request.Namespace && !a.hasResult(v.claim.Name) && !slices.Contains(mentioned, v.claim.Name)
-		return isOverlooked && v.state == released && r.claims[v.claim] == nil && r.awaitsRescue(v.claim)
+		return isOverlooked && v.state == released && r.claims[v.claim] == nil && r.awaitsRescue(v.claim) && !v.needsCopy()
 	})
 	// The latest releases are most likely part of the accident.
 	slices.SortStableFunc(volumes, func(a, b *volume) int { return b.releasedAt(r.now).Compare(a.releasedAt(r.now)) })
@@ -288,19 +292,14 @@ func arguments(plans []plan) (names []string) {
 // protectCompanions returns the command that also names the unnamed companions; "" if there are none.
 func (a adviser) protectCompanions() string {
 	if companions := a.unnamedCompanions(); len(companions) > 0 {
-		return "Run this now: " + a.undelete(append(arguments(a.rescue.plans), companions...)...)
+		return "Run this now: " + hint.Command(a.commands().Protect(append(arguments(a.rescue.plans), companions...)))
 	}
 	return ""
 }
 
-func kubectl(arguments string) string { return hint.Command("kubectl " + arguments) }
-
-// undelete returns our own command with the given arguments, and with the consent that the user has given already.
-func (a adviser) undelete(arguments ...string) string {
-	if a.request.trustNamespace {
-		arguments = append(arguments, "--trust-namespace")
-	}
-	return hint.Plugin("undelete -n " + a.request.Namespace + " " + strings.Join(arguments, " "))
+// commands returns our own commands for the namespace, with the consent that the user has given already.
+func (a adviser) commands() remedy.Rescue {
+	return remedy.Rescue{Namespace: a.request.Namespace, TrustNamespace: a.request.trustNamespace}
 }
 
 // undeleteAsOwnClaim returns the command that gives the volume a name that no claim or volume has.
@@ -309,5 +308,5 @@ func (a adviser) undeleteAsOwnClaim(pvName, oldName string) string {
 	for a.rescue.claims[claim] != nil || len(a.rescue.byClaim[claim]) > 0 {
 		claim.Name += "-old"
 	}
-	return a.undelete("pv/"+pvName, "--as-claim", claim.Name)
+	return hint.Command(a.commands().AsClaim(pvName, claim.Name))
 }

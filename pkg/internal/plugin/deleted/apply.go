@@ -40,6 +40,7 @@ type undeleter struct {
 }
 
 func (o *undeleteCommand) newUndeleter(s *snapshot, c *connection) *undeleter {
+	s.reverted = sets.New[string]()
 	return &undeleter{
 		snapshot: s, client: c, dryRun: o.dryRun, retained: sets.New[string](), recreated: sets.New[string](), doubts: map[string]string{},
 		progress: func(line string) { fmt.Fprintln(o.Stderr, query.Visible(line)) }, holdSignals: holdSignals,
@@ -50,6 +51,7 @@ func (o *undeleteCommand) newUndeleter(s *snapshot, c *connection) *undeleter {
 func (u *undeleter) readAgain(ctx context.Context) error {
 	s, err := read(ctx, u.client, u.caller, u.namespace)
 	if err == nil {
+		s.reverted = u.reverted
 		u.snapshot = s
 	}
 	return err
@@ -93,6 +95,7 @@ func (u *undeleter) undelete(ctx context.Context, requests []request, explicit b
 			done.Outcome = outcomeSkipped
 		}
 		done.conclude(err)
+		u.reportReverted(done, r)
 		u.describeRelated(done, r, u.retained)
 		if u.recreated.Has(done.Volume) && !r.repairs(u.named(done.Volume)) {
 			done.notes = append(done.notes, "PersistentVolume "+done.Volume+" was Terminating too, and has been recreated for the same volume.")
@@ -118,7 +121,14 @@ func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
 		return fmt.Errorf("the reclaim policy could not be set to Retain, so the data can be erased when the PVC and its pods are gone: %w", err)
 	}
 	v.pv = written.DeepCopy()
-	v.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain // --dry-run=client has sent nothing.
+	if u.dryRun == dryRunClient { // Nothing was sent.
+		v.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	}
+	if !guard.Retains(v.pv) {
+		u.reverted.Insert(v.pv.Name)
+		return nil
+	}
+
 	u.retained.Insert(v.pv.Name)
 	// Without a claim, only the attachment has kept the volume, and the write was not conditional on that.
 	if v.heldBy == nil && v.awaitsDetach() && !u.isStillAttached(ctx, v) {
@@ -166,14 +176,20 @@ func (u *undeleter) attempt(ctx context.Context, r request, unsaved, conflict er
 // reserve carries out the plan, and records its progress in done.
 func (u *undeleter) reserve(ctx context.Context, p plan, done *result) error {
 	done.Claim = p.target.Name
+	stored := p.pv
 	if p.writes {
-		if _, err := u.write(ctx, p.pv, p.reservePatch(p.begun())); err != nil {
+		var err error
+		if stored, err = u.write(ctx, p.pv, p.reservePatch(p.begun())); err != nil {
 			return err
 		}
 	}
 	done.Outcome, done.DeleteAt = outcomeReserved, time.Time{}
 	done.Doubt = cmp.Or(u.confirm(ctx, p), p.loss)
 	done.notes = []string{p.sidecarNote()}
+	if guard.Retains(p.pv) && !guard.Retains(stored) { // A webhook can revert Retain on any write.
+		u.reverted.Insert(p.pv.Name)
+		p.pv = stored
+	}
 	if distrust := u.distrust(p.volume); distrust != "" && p.lacksClaim() {
 		done.notes = append(done.notes, "The "+distrust+".")
 	}

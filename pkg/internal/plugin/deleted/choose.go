@@ -110,9 +110,9 @@ func (s *snapshot) isPassedOver(v *volume, r request) bool {
 func (s *snapshot) endangered(r request) []*volume {
 	needsRetain := func(v *volume) bool {
 		isAtRisk := s.isEndangered(v) || r.recreates(v)
-		return isAtRisk && !guard.Retains(v.pv)
+		return isAtRisk && !guard.Retains(v.pv) && !s.isReverted(v)
 	}
-	return slices.DeleteFunc(filter(s.related(r), needsRetain), (*volume).mayBeCollected)
+	return slices.DeleteFunc(filter(s.related(r), needsRetain), (*volume).mustStayUnchanged)
 }
 
 // chosenEarlier returns the volume that an earlier run of the same request chose, or nil. A repeated run must not take

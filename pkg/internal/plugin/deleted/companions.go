@@ -11,11 +11,11 @@ import (
 )
 
 // companions returns the names of the other claims that match and share a pod with the plan's claim, or with another
-// companion. Such a claim need not exist anymore.
+// companion. Neither such a claim nor its pod need exist.
 func (r *rescue) companions(p plan, matches func(types.NamespacedName) bool) []string {
 	found := []string{p.target.Name}
 	for i := 0; i < len(found); i++ {
-		for _, name := range claimsOf(r.app.users(found[i])) {
+		for _, name := range slices.Concat(claimsOf(r.app.users(found[i])), r.app.ofSameReplica(found[i])) {
 			if !slices.Contains(found, name) && !r.isNamed(name) && matches(types.NamespacedName{Namespace: p.target.Namespace, Name: name}) {
 				found = append(found, name)
 			}
@@ -30,8 +30,10 @@ func (r *rescue) deletedCompanions(p plan) []string {
 		switch claim := r.claims[name]; {
 		case slices.ContainsFunc(r.byClaim[name], r.isEndangered), slices.ContainsFunc(r.byClaim[name], r.mayBeEndangered):
 			return true
-		case claim == nil, claim.Spec.VolumeName == "": // Without its finalizer, a claim goes although its pods are running.
-			return r.awaitsRescue(name) && len(slices.DeleteFunc(r.app.users(name.Name), workload.HasEnded)) > 0
+		case claim == nil, claim.Spec.VolumeName == "":
+			// Without its finalizer, a claim goes although its pods are running. And a StatefulSet
+			// recreates one claim of a replica while the pod still waits for another.
+			return r.awaitsRescue(name) && len(slices.DeleteFunc(usersAmong(r.expected, name.Name), workload.HasEnded)) > 0
 		default:
 			return r.isDeleted(claim) && !r.isSettled(p, claim)
 		}

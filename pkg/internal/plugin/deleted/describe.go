@@ -15,7 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
 // maxDescribed limits the volumes that are described for one name. Hourly backups leave dozens.
@@ -114,7 +114,7 @@ func (s *snapshot) describe(name types.NamespacedName) (d Description) {
 func (s *snapshot) describeVolume(v *volume) string {
 	deletion, cause, _ := v.deletion(s.now)
 	pv := fmt.Sprintf("PersistentVolume %s (%s, created %s)", v.pv.Name, v.pv.Spec.Capacity.Storage(), timeCell(waits.CreatedAt(v.pv)))
-	undelete := hint.Plugin("undelete " + v.claim.Name + " -n " + v.claim.Namespace)
+	undelete := hint.Command(remedy.UndeleteClaims(v.claim.Namespace, v.claim.Name))
 	earlier := "An earlier PVC of this name left behind " + pv + ": " + cause + "."
 	claim := s.claims[v.claim]
 	isPending := claim != nil && claim.Spec.VolumeName == ""
@@ -134,7 +134,7 @@ func (s *snapshot) describeVolume(v *volume) string {
 	case needsOnlyAClaim, awaitsRebinding, v.loss != "":
 		return earlier
 	}
-	return earlier + " To get its data back, run " + hint.Command(undo.Undelete(hint.PluginName, v.pv.Name))
+	return earlier + " To get its data back, run " + hint.Command(remedy.UndeleteVolumes(v.pv.Name))
 }
 
 // isLeftOver reports whether a migration or a rescue has replaced the released volume. That still holds after a second

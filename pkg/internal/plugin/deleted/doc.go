@@ -6,7 +6,8 @@
 //   - situation.go puts each named PVC in exactly one situation.
 //   - choose.go and plan.go return an error for a volume that can't be rescued.
 //   - refusals.go has a row for each restart that isn't safe. Prefer a new row to more machinery.
-//   - companions.go counts a PVC that is already gone among the PVCs of its pod.
+//   - companions.go finds the other PVCs of a pod, even if they or the pod are gone.
+//   - reverted.go handles a volume whose Retain the API server has not kept.
 //   - unclaimed.go shows the PVs that have lost their claimRef.
 //   - recreate.go replaces a Terminating PV. For all commands, retention.MayBeCollected decides
 //     whether the driver might then erase the volume.

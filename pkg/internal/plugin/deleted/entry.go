@@ -102,6 +102,8 @@ func (v *volume) deletion(now time.Time) (kind, cause string, at time.Time) {
 		return deletionBegun, "the PersistentVolume is being deleted", at
 	case v.deletionBegun():
 		return deletionBegun, "the driver may have been asked to delete the volume", at
+	case retention.IsStandIn(v.pv) && (v.state == reserved || guard.Retains(v.pv)):
+		return unknown, "it only stands for a volume of the host cluster", at
 	case v.state != released:
 		return deletionReserved, "it is kept for the next PVC of its name", at
 	case guard.Retains(v.pv):

@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
 const listHelp = `List the volumes of deleted PVCs, with the most urgent first. A PVC counts as
@@ -168,19 +169,21 @@ func (r listReport) advice() string {
 			others.Insert(e.Namespace + "/" + e.Claim)
 		}
 	}
-	command := func(names, namespace string) string { return hint.Plugin("undelete " + names + " -n " + namespace) }
+	command := func(namespace string, claims ...string) string {
+		return hint.Command(remedy.UndeleteClaims(namespace, claims...))
+	}
 	switch {
 	case len(rescuable) == 0:
 		return ""
 	case len(terminating) > 0:
 	case len(others) == 1:
-		return "To get the data back, run: " + command(rescuable[0].Claim, rescuable[0].Namespace)
+		return "To get the data back, run: " + command(rescuable[0].Namespace, rescuable[0].Claim)
 	default:
-		return "To get the data back, run: " + command("CLAIM", cmp.Or(r.Namespace, "NAMESPACE"))
+		return "To get the data back, fill in the capitalized words from the table, and run: " + command(cmp.Or(r.Namespace, "NAMESPACE"), "CLAIM")
 	}
 	advice := []string{"To get the data of a Terminating PVC back, run this before its pods stop:"}
 	for _, namespace := range slices.Sorted(maps.Keys(terminating)) {
-		advice = append(advice, command(strings.Join(terminating[namespace], " "), namespace))
+		advice = append(advice, command(namespace, terminating[namespace]...))
 	}
 	if len(others) > 0 {
 		advice = append(advice, "Add the names of any other PVCs that you want back.")

@@ -9,7 +9,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 )
 
 // ifRecreatedEarlier follows the statement that a PersistentVolume is missing, which a killed undelete can have caused.
@@ -36,7 +37,7 @@ func (s *snapshot) volumeNotes(namespace string, reported ...string) (notes []st
 			notes = append(notes, fmt.Sprintf("PersistentVolume %s of PVC %s is missing. %s.", claim.Spec.VolumeName, key, ifRecreatedEarlier))
 		case v == nil, v.state != inUse, v.pv.DeletionTimestamp == nil:
 		case v.repairHazard() != "":
-			notes = append(notes, v.collectorWarning()+".")
+			notes = append(notes, v.copyWarning()+".")
 		default:
 			notes = append(notes, v.deletedInUseNote())
 		}
@@ -47,8 +48,10 @@ func (s *snapshot) volumeNotes(namespace string, reported ...string) (notes []st
 
 // deletedInUseNote is about a Terminating PersistentVolume whose claim was not deleted.
 func (v *volume) deletedInUseNote() string {
-	fate := "The data is erased with the PVC. To keep the data, run: " + hint.Command(undo.Retain("kubectl", v.pv.Name))
-	if guard.Retains(v.pv) {
+	fate := "The data is erased with the PVC. To keep the data, run: " + hint.Command(remedy.Retain(v.pv.Name))
+	if retention.IsStandIn(v.pv) {
+		fate = retention.StandInWarning + "."
+	} else if guard.Retains(v.pv) {
 		fate = "The PersistentVolume disappears with the PVC, and Retain then keeps the data in the storage system."
 	}
 	// The last step is no command to paste, because the PVC may have nothing to do with the rescue at hand.

@@ -61,7 +61,7 @@ func (s *snapshot) decide(r request) (plan, error) {
 	}
 	p := s.situate(v, r)
 	if v.needsCopy() {
-		return p, errors.New(v.collectorWarning())
+		return p, errors.New(v.copyWarning())
 	}
 	// Kubernetes binds the claim that a restart has created, so there is nothing left to check or write.
 	isComingBack := r.restart && p.target == v.claim && (v.isRescued() || (p.begun() != nil && p.binds()))

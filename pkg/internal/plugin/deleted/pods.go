@@ -97,6 +97,15 @@ func (w workloads) template(name string) (*appsv1.StatefulSet, *corev1.Persisten
 	return nil, nil
 }
 
+// ofSameReplica returns the names of all claims that a StatefulSet creates for the replica that has this one.
+func (w workloads) ofSameReplica(claim string) []string {
+	set, _ := w.template(claim)
+	if set == nil {
+		return nil
+	}
+	return claimsOf([]*corev1.Pod{standIn(set, set.Name+ordinal.FindString(claim))})
+}
+
 // isFromTemplate reports whether one of the pods has the claim from its StatefulSet's template.
 func (w workloads) isFromTemplate(claim string, pods []*corev1.Pod) bool {
 	set, _ := w.template(claim)

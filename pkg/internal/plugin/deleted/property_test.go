@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
 // accident is a random namespace, and a command for some of its claims.
@@ -82,7 +84,7 @@ func newAccident(t *testing.T, seed uint64) *accident {
 
 	var volumes, uids []string
 	for _, claim := range a.named {
-		volumes, uids = append(volumes, "pv/old-"+claim), append(uids, string(uidOf(claim)[:uidLength]))
+		volumes, uids = append(volumes, "pv/old-"+claim), append(uids, string(uidOf(claim)[:remedy.UIDLength]))
 	}
 	if a.misdirected = oneIn(12); a.misdirected {
 		uids[a.random.IntN(len(uids))], a.ordinary = "12345678", false

@@ -40,6 +40,8 @@ type snapshot struct {
 	nodes undo.NodeCheck
 	// apps are by namespace. Only undelete reads them.
 	apps map[string]workloads
+	// reverted has the PersistentVolumes on which the API server has not kept the Retain of undelete.
+	reverted sets.Set[string]
 
 	// The method index sets these. byClaim has the volumes of the namespace by the name in their claimRef.
 	byClaim map[types.NamespacedName][]*volume

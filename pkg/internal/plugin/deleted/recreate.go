@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
 const (
@@ -40,7 +41,7 @@ func (u *undeleter) protect(ctx context.Context, requests []request, conflicts m
 	// Such a PersistentVolume can disappear at any moment, so this copy outlives the snapshot in which it was seen.
 	vanishing, requestOf := map[string]*volume{}, map[string]request{}
 	remember := func(r request) {
-		for _, v := range slices.DeleteFunc(filter(u.related(r), r.recreates), (*volume).mayBeCollected) {
+		for _, v := range slices.DeleteFunc(filter(u.related(r), r.recreates), (*volume).mustStayUnchanged) {
 			vanishing[v.pv.Name], requestOf[v.pv.Name] = v, r
 		}
 	}
@@ -116,7 +117,7 @@ func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
 // printManifest prints the way back after a kill. It is stored nowhere, because a tenant could forge a copy on the PVC.
 func (u *undeleter) printManifest(old *corev1.PersistentVolume) {
 	manifest, _ := json.Marshal(successorOf(old)) // It came from the API server.
-	u.progress("pv/" + old.Name + " is Terminating. If it is ever missing, save the next line, and pass it to kubectl create -f.")
+	u.progress("pv/" + old.Name + " is Terminating. If it is ever missing, save the next line, and pass it to " + remedy.CreateVolume() + ".")
 	u.progress(string(manifest))
 }
 
@@ -220,10 +221,14 @@ func (s *swapping) adopt(ctx context.Context, newcomer *corev1.PersistentVolume)
 	}
 	if patch := adoptionPatch(s.old, newcomer); patch != nil {
 		pvs := s.undeleter.client.CoreV1().PersistentVolumes()
-		if _, err := pvs.Patch(ctx, newcomer.Name, types.MergePatchType, patch, metav1.PatchOptions{}); isLasting(err) {
+		stored, err := pvs.Patch(ctx, newcomer.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+		switch {
+		case isLasting(err):
 			return fmt.Errorf("%w, and could not be protected: %w", errNameTaken, err)
-		} else if err != nil {
+		case err != nil:
 			return err
+		case !guard.Retains(stored):
+			return fmt.Errorf("%w, and could not be protected: %s", errNameTaken, revertedCause(stored))
 		}
 	}
 

@@ -57,6 +57,7 @@ type rule struct {
 var hazards = []rule{
 	{check: (*rescue).holdsOtherDeleted, wayOut: nameCompanions, isHazard: true},
 	{check: (*rescue).namesakeIsVanishing, wayOut: inCause, isHazard: true},
+	{check: (*rescue).retainIsReverted, wayOut: inCause, isHazard: true},
 	{check: (*rescue).podOwnsClaim, wayOut: removeOwner, isHazard: true},
 	{check: (*rescue).missesTemplate, wayOut: changeTemplate, isHazard: true},
 }
@@ -116,8 +117,8 @@ func (r *rescue) holdsOtherDeleted(p plan) string {
 func (r *rescue) namesakeIsVanishing(p plan) string {
 	for _, v := range r.byClaim[p.target] {
 		switch {
-		case v.needsCopy():
-			return v.collectorWarning()
+		case v.needsCopy() && (v.heldBy != nil || v.isVanishing()):
+			return v.copyWarning()
 		case v.mayBeVanishing():
 			return v.unknownFate().Error()
 		case v.vanishesWithRetain():
@@ -188,14 +189,22 @@ func (r *rescue) dataMayBeGone(p plan) string {
 func (r *rescue) cannotSwitch(p plan) string {
 	switch misfit := rebind.Misfit(p.existing, p.pv); {
 	case p.situation != claimRecreated:
-	case misfit != "":
+	case misfit != "" && !r.hasNewerTemplate(p):
 		return "the old volume does not fit, because " + misfit
 	case rebind.RestoredByVelero(p.existing):
 		return "Velero restored it, and another restore would overwrite the old volume"
-	case p.interim == nil, p.interim.pv.DeletionTimestamp != nil:
+	case p.interim == nil, p.interim.pv.DeletionTimestamp != nil, p.interim.ignoresRetain():
 		return "its current PersistentVolume might not be kept"
 	}
 	return ""
+}
+
+// hasNewerTemplate reports whether the next claim comes from a StatefulSet that was recreated after
+// the existing one, as the way out changeTemplate advises. A claim that differs from an older
+// template was changed on purpose.
+func (r *rescue) hasNewerTemplate(p plan) bool {
+	set, _ := r.app.template(p.target.Name)
+	return set != nil && r.recreatedBySet(p) && p.existing.CreationTimestamp.Before(&set.CreationTimestamp)
 }
 
 func (r *rescue) cannotSee(p plan) string {

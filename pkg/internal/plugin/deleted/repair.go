@@ -10,6 +10,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
@@ -27,6 +28,8 @@ const (
 	// With our prefix, the sidecar and explain would take it for a misspelled setting.
 	annResync      = "resync-requested"
 	resyncInterval = 200 * time.Millisecond
+	// annRetry is changed on a VolumeAttachment. Nothing reads it, but any change ends the attacher's backoff.
+	annRetry = "retry-requested"
 )
 
 var errNotBound = errors.New("kube-controller-manager has not been seen to bind it to its PVC")
@@ -84,9 +87,31 @@ func (u *undeleter) finishRepairs(ctx context.Context, results []*result) {
 			done.conclude(fmt.Errorf("the PersistentVolume was recreated, but %w. Keep the PVC and its pods, and run the command again", err))
 		} else if !r.repairs(u.named(r.PV)) { // The PVC was deleted meanwhile, so its volume needs an ordinary rescue.
 			*done = *u.undelete(ctx, []request{r}, true)[0]
+		} else {
+			done.notes = append(done.notes, u.retryAttachments(ctx, done.plan.volume)...)
 		}
 	}
 }
+
+// retryAttachments ends the backoff of the attacher, which has refused the Terminating
+// PersistentVolume. It returns a note for each VolumeAttachment that it could not change.
+func (u *undeleter) retryAttachments(ctx context.Context, v *volume) (notes []string) {
+	for _, a := range v.attachments {
+		if a.Status.AttachError == nil || a.DeletionTimestamp != nil {
+			continue
+		}
+		patch := annotate(annRetry, uniqueValue())
+		_, err := u.client.StorageV1().VolumeAttachments().Patch(ctx, a.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+		if err != nil && !apierrors.IsNotFound(err) {
+			notes = append(notes, fmt.Sprintf("The pod on node %s can stay down for several minutes, until the external-attacher tries again, "+
+				"because VolumeAttachment %s could not be annotated: %v.", a.Spec.NodeName, a.Name, err))
+		}
+	}
+	return notes
+}
+
+// uniqueValue returns a JSON string that changes an annotation each time.
+func uniqueValue() string { return fmt.Sprintf(`"%d"`, time.Now().UnixNano()) }
 
 // awaitBinding returns nil once the PVC is Bound, or once a new snapshot shows that it is deleted.
 func (u *undeleter) awaitBinding(ctx context.Context, p plan) error {
@@ -106,7 +131,7 @@ func (u *undeleter) awaitBinding(ctx context.Context, p plan) error {
 		case v.pv.Status.Phase != corev1.VolumeBound:
 		case mayBecomeLost, v.boundTo.Status.Phase != corev1.ClaimBound:
 			mayBecomeLost = false
-			_ = u.setResync(ctx, v.boundTo, fmt.Sprintf(`"%d"`, time.Now().UnixNano())) // A failure only makes the wait longer.
+			_ = u.setResync(ctx, v.boundTo, uniqueValue()) // A failure only makes the wait longer.
 		default:
 			u.removeAnnotations(ctx, v)
 			return true, nil

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -171,4 +172,15 @@ func TestRepairThatGotRetainLateIsNoRecreation(t *testing.T) {
 	})
 	s.want(repair, "exit 1 failed+Retain", "was not recreated")
 	s.want(repair, "exit 0 bound", "is repaired")
+}
+
+func TestRepairAnnotatesOnlyAnAttachmentWithAnError(t *testing.T) {
+	t.Parallel()
+	for _, failure := range []*storagev1.VolumeError{nil, {Message: "PersistentVolume is marked for deletion"}} {
+		s := simulate(t, onlyPVDeleted, func(w *world) { w.attachments["old-data"][0].Status.AttachError = failure })
+		s.want(repair, "exit 0 bound+Retain", "is repaired")
+		if annotations := stored[*storagev1.VolumeAttachment](s)[0].Annotations; (annotations[annRetry] != "") != (failure != nil) {
+			t.Errorf("with the error %v, the VolumeAttachment has the annotations %v", failure, annotations)
+		}
+	}
 }

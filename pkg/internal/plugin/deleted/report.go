@@ -95,7 +95,11 @@ func (o *undeleteCommand) runRestart(ctx context.Context, u *undeleter) undelete
 		}
 		var err error
 		done.Outcome, err = end.outcomeOf(p, u.dryRun != dryRunNone)
-		if done.conclude(err); done.Success { // That includes a dry run, which describes a real one.
+		done.conclude(err)
+		if done.Outcome != outcomeBound { // A Bound PVC keeps its volume even without Retain.
+			end.rescue.reportReverted(done, p.request)
+		}
+		if done.Success { // That includes a dry run, which describes a real one.
 			done.DeleteAt = time.Time{}
 		}
 		if !end.rescue.isMisdirected() { // What the command says about another cluster's volumes would only confuse.

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
 // restarter is the loop of --restart: read, decide one step, take it. A run that was killed needs no code of its own.
@@ -128,7 +129,10 @@ func (l *restarter) take(ctx context.Context, r *rescue, s *step) (err error) {
 	case await:
 		line = "waiting for " + s.awaited
 	case setRetain:
-		line, err = "pv/"+s.volume.pv.Name+" set to Retain", l.setRetain(ctx, s.volume)
+		err = l.setRetain(ctx, s.volume)
+		if guard.Retains(s.volume.pv) {
+			line = "pv/" + s.volume.pv.Name + " set to Retain"
+		}
 	case reserveVolume:
 		var done result
 		line, err = "pv/"+p.pv.Name+" reserved for "+p.target.Name, l.reserve(ctx, p, &done)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	appsv1 "k8s.io/api/apps/v1"
@@ -396,4 +397,34 @@ func TestRestartFlags(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", commandLine, err, want)
 		}
 	}
+}
+
+// The StatefulSet can't create the pod while one of its PVCs is Terminating.
+func TestPVCsOfAReplicaAreCompanionsWithoutItsPod(t *testing.T) {
+	t.Parallel()
+	podless := func(w *world) {
+		templates := &w.sets[0].Spec.VolumeClaimTemplates
+		*templates = append(*templates, *fixture.BareClaim("wal").Class("c").Obj())
+		w.pods = nil
+	}
+	held := all(noVolumes, heldClaim("data-db-0"), statefulSet(1), podless, pod("backup", "data-db-0"), ofJob, completed)
+	pending := all(goneClaim("wal-db-0"), withClaim(fixture.Claim("wal-db-0")), binderDown)
+
+	simulate(t, held, recreatedClaim("wal-db-0")).want("data-db-0 --restart", "exit 1 refused+Retain", "recreated PVC wal-db-0")
+	simulate(t, held, pending).want("data-db-0 --restart", "exit 1 refused+Retain", "deleted PVC wal-db-0")
+	simulate(t, held, healthy("wal-db-0"), recreatedClaim("wal-db-1")).want("data-db-0 --restart", "exit 0 bound+Retain", "")
+}
+
+func TestMisfitIsIgnoredOnlyIfTheStatefulSetIsNewer(t *testing.T) {
+	t.Parallel()
+	enlarged := func(setIsNewerBy time.Duration) change {
+		return all(noVolumes, recreatedClaim("data-db-0"), statefulSet(1), func(w *world) {
+			claim := w.claim("data-db-0")
+			claim.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("2Gi")
+			claim.CreationTimestamp.Time = noon.Add(-30 * time.Minute)
+			w.sets[0].CreationTimestamp.Time = claim.CreationTimestamp.Add(setIsNewerBy)
+		})
+	}
+	simulate(t, enlarged(time.Minute)).want("data-db-0 --restart", "exit 0 bound+Retain", "")
+	simulate(t, enlarged(-time.Minute)).want("data-db-0 --restart", "exit 1 refused", "does not fit")
 }

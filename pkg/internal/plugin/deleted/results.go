@@ -125,7 +125,7 @@ func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[st
 			others = append(others, v)
 		}
 		done.Retained = done.Retained || retained.Has(v.pv.Name)
-		if retained.Has(v.pv.Name) || v.mayHaveBeenRetained() {
+		if stillRetained := retained.Has(v.pv.Name) && guard.Retains(v.pv); stillRetained || v.mayHaveBeenRetained() {
 			done.noteRetain(v, r)
 		}
 		if namedByUser := chosen && (r.asClaim != "" || r.Claim == v.formerName()); !namedByUser {
@@ -153,7 +153,7 @@ func (s *snapshot) otherChoiceNote(done *result, r request) string {
 // mayHaveBeenRetained reports whether the volume has Retain although its class does not ask for that.
 func (v *volume) mayHaveBeenRetained() bool {
 	classRetains := v.class != nil && ptr.Deref(v.class.ReclaimPolicy, "") == corev1.PersistentVolumeReclaimRetain
-	return guard.Retains(v.pv) && !classRetains && !v.mayBeCollected()
+	return guard.Retains(v.pv) && !classRetains && !v.ignoresRetain()
 }
 
 // hasRetainAdvice says when to restore Delete. That is never a command, because somebody could run it too early.

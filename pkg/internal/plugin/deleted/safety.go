@@ -39,7 +39,8 @@ func noCountdown(now time.Time) safety {
 }
 
 func (v *volume) safety(now time.Time) safety {
-	if guard.Retains(v.pv) {
+	// The write is for the version that was read, and no deletion begins before a version is Released.
+	if guard.Retains(v.pv) || v.state == terminating {
 		return noCountdown(now)
 	}
 	before := v.safetyOfDelay(now)

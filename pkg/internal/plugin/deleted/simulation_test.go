@@ -3,6 +3,7 @@ package deleted
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -96,7 +97,9 @@ func (s *simulation) react(action clienttesting.Action) (bool, runtime.Object, e
 	s.beforeRequest(action)
 	err := s.world.errs[action.GetVerb()+" "+action.GetResource().Resource]
 	if a, ok := action.(clienttesting.PatchActionImpl); ok && err == nil && isDryRun(a) && s.pv(a.Name) != nil {
-		return true, s.pv(a.Name).DeepCopy(), nil
+		patched := s.pv(a.Name).DeepCopy()
+		err := json.Unmarshal(a.Patch, patched)
+		return true, patched, err
 	}
 	if err != nil || isDryRun(action) {
 		return true, nil, err

@@ -63,9 +63,6 @@ type order struct {
 	rehearsed bool
 }
 
-// uidLength is how many characters of a UID the printed command has.
-const uidLength = 8
-
 var (
 	errOtherUID = errors.New("this command was printed for another cluster or another PVC. " +
 		"Check your context, and run undelete without --restart and --if-uid to see the current state")
@@ -109,7 +106,7 @@ func (r *rescue) isMisdirected() bool {
 // next decides the next step. docs/design/undelete.md explains the order.
 func (r *rescue) next(o order) step {
 	if !r.isMisdirected() {
-		if s := firstStep(r.plans, r.retainHeld, endCountdown); s.action != stop {
+		if s := firstStep(r.plans, r.retainHeld, r.endCountdown); s.action != stop {
 			return s
 		}
 	}
@@ -163,9 +160,14 @@ func (r *rescue) retainHeld(p plan) step {
 	return stepIf(v != nil, step{action: setRetain, volume: v})
 }
 
-func endCountdown(p plan) step {
-	// The volume of a Terminating claim has Retain by now. To reserve it makes the claim Lost, so that waits for its turn.
-	return stepIf(p.err == nil && p.writes && p.situation != claimTerminating, step{action: reserveVolume})
+func (r *rescue) endCountdown(p plan) step {
+	if p.err != nil || !p.writes {
+		return step{}
+	}
+	// The volume of a Terminating claim has Retain by now. To reserve it makes the claim Lost, so that
+	// waits for its turn, unless Retain was reverted and the pods are stopping anyway.
+	cannotWait := r.isReverted(p.volume) && p.onlyRetains == nil
+	return stepIf(p.situation != claimTerminating || cannotWait, step{action: reserveVolume})
 }
 
 // retainInterim doesn't rely on a delete delay, because the application may have written to that volume for weeks.

@@ -2,7 +2,6 @@ package deleted
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -65,12 +65,9 @@ func (s *snapshot) noVolumeLeft() string {
 	return dataIsGone
 }
 
-// claimRefPatch returns the command that reserves such a volume. It fails if a claim has taken the volume since. It sets
-// Retain, because otherwise a wrong guess would end with another tenant's data erased.
+// claimRefPatch returns the command that reserves such a volume, with placeholders for the names that are empty.
 func claimRefPatch(pvName, namespace, claim string) string {
-	return hint.Command(fmt.Sprintf(`kubectl patch pv %s --type=json -p '[{"op":"test","path":"/spec/claimRef","value":null},`+
-		`{"op":"add","path":"/spec/persistentVolumeReclaimPolicy","value":"Retain"},`+
-		`{"op":"add","path":"/spec/claimRef","value":{"namespace":%q,"name":%q}}]'`, pvName, cmp.Or(namespace, "NAMESPACE"), cmp.Or(claim, "CLAIM")))
+	return hint.Command(remedy.RestoreClaimRef(pvName, cmp.Or(namespace, "NAMESPACE"), cmp.Or(claim, "CLAIM")))
 }
 
 // writeUnclaimed adds the volumes and the patch, if there are any. namespace and claim are "" if the user has to fill them in.

@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
 const undeleteHelp = `Rescue the volume of a deleted PVC, and print the next steps. The volume is
@@ -144,7 +145,7 @@ func (o *undeleteCommand) validateRestart(f *options.Findings) {
 		namespaces.Insert(r.Namespace)
 	}
 	// An empty value, as from an unset shell variable, must not turn the check off.
-	isTooShort := len(o.ifUID) == 0 || slices.ContainsFunc(o.ifUID, func(prefix string) bool { return len(prefix) < uidLength })
+	isTooShort := len(o.ifUID) == 0 || slices.ContainsFunc(o.ifUID, func(prefix string) bool { return len(prefix) < remedy.UIDLength })
 	switch {
 	case o.request.restart && (o.request.all || o.request.asClaim != "" || o.request.reserveNow):
 		f.Errorf("--restart cannot be combined with --all, --as-claim or --reserve-now")
@@ -154,7 +155,7 @@ func (o *undeleteCommand) validateRestart(f *options.Findings) {
 	case !o.request.restart:
 		f.Errorf("--if-uid needs --restart")
 	case isTooShort:
-		f.Errorf("--if-uid needs the first %d characters of each PVC's UID, not %q", uidLength, strings.Join(o.ifUID, ","))
+		f.Errorf("--if-uid needs the first %d characters of each PVC's UID, not %q", remedy.UIDLength, strings.Join(o.ifUID, ","))
 	}
 }
 

@@ -239,12 +239,26 @@ func (s *snapshot) isEndangered(v *volume) bool {
 // erase the volume.
 func (v *volume) mayBeCollected() bool { return retention.MayBeCollected(v.pv, v.driver.pods) }
 
-// needsCopy reports whether the data of a deleted claim is intact, but only a copy can save it.
-func (v *volume) needsCopy() bool { return v.isVanishing() && v.mayBeCollected() }
+// ignoresRetain reports whether Retain would not keep the data, so that it is neither set nor promised.
+func (v *volume) ignoresRetain() bool { return v.mayBeCollected() || retention.IsStandIn(v.pv) }
 
-// collectorWarning is the text about a volume that has a repairHazard, without the final period.
-func (v *volume) collectorWarning() string {
-	return "PersistentVolume " + v.pv.Name + " of PVC " + v.claim.String() + " is being deleted. " + v.repairHazard()
+// needsCopy reports whether the data of a deleted claim may be intact, but only a copy can save it.
+func (v *volume) needsCopy() bool {
+	isCollected := v.isVanishing() && v.mayBeCollected()
+	isDeletedStandIn := v.lacksClaim() && retention.IsStandIn(v.pv)
+	return isCollected || isDeletedStandIn
+}
+
+// mustStayUnchanged reports whether a write could only do harm, or give a false sense of safety.
+func (v *volume) mustStayUnchanged() bool { return v.mayBeCollected() || v.needsCopy() }
+
+// copyWarning is the text about a volume that needsCopy or has a repairHazard, without the final period.
+func (v *volume) copyWarning() string {
+	subject := "PersistentVolume " + v.pv.Name + " of PVC " + v.claim.String()
+	if retention.IsStandIn(v.pv) {
+		return subject + " cannot be rescued. " + retention.StandInWarning
+	}
+	return subject + " is being deleted. " + v.repairHazard()
 }
 
 // awaitsDetach reports whether the volume has lost its claim, but its deletion cannot have begun because it is still
@@ -320,7 +334,7 @@ func (v *volume) lossNote() string {
 func (v *volume) sidecarNote() string {
 	switch name := v.driver.name; {
 	case v.needsCopy():
-		return v.collectorWarning() + "."
+		return v.copyWarning() + "."
 	case v.driver.ours, v.driver.notCSI, guard.Retains(v.pv):
 		return ""
 	case v.driver.original:

@@ -10,7 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
 // sentence is how plain undelete reports the refusal.
@@ -25,8 +25,12 @@ func (r refusal) sentence() string {
 func (a adviser) waysOut(refusals []refusal) (advice []string) {
 	var patches []string
 	for _, p := range a.rescue.plans {
-		if p.err == nil && p.interim != nil && !guard.Retains(p.interim.pv) && !p.interim.mayBeCollected() {
-			patches = append(patches, hint.Command(undo.Retain("kubectl", p.interim.pv.Name)))
+		if p.err != nil || p.interim == nil {
+			continue
+		}
+		retainWouldHelp := !guard.Retains(p.interim.pv) && !p.interim.ignoresRetain() && !a.rescue.isReverted(p.interim)
+		if retainWouldHelp {
+			patches = append(patches, hint.Command(remedy.Retain(p.interim.pv.Name)))
 		}
 	}
 	if len(patches) > 0 {
@@ -104,7 +108,7 @@ func (a adviser) wayOut(refused refusal) string {
 		if p.situation == claimRecreated {
 			return "Once the namespace is gone, recreate it and redeploy."
 		}
-		return "To reserve the volumes for the next deployment, run: " + a.undelete(append(arguments(a.rescue.plans), "--reserve-now")...)
+		return "To reserve the volumes for the next deployment, run: " + hint.Command(a.commands().ReserveNow(arguments(a.rescue.plans)))
 	case handOver:
 		return ifNotPermitted + "."
 	case repeatLater:

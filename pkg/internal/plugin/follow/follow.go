@@ -47,6 +47,9 @@ func New(ctx context.Context, client kubernetes.Interface, namespace string) *Re
 		Attachments:  lazy(ctx, r, r.attachments),
 		Capacities:   lazy(ctx, r, r.capacities),
 	}
+	if namespace != metav1.NamespaceAll { // One namespace has few enough pods to list them only once.
+		r.TroubledPods = r.Pods
+	}
 	for _, kind := range []string{wellknown.KindClaim, "Pod", "StatefulSet", "DaemonSet", "Job"} {
 		r.Events[kind] = lazy(ctx, r, r.events(kind, namespace))
 	}

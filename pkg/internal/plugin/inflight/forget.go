@@ -101,7 +101,7 @@ func advice(record operations.Record, saved bool, unseen error) string {
 		return fmt.Sprintf("It has finished, and %s needs no cleanup.", volume)
 	case unseen != nil:
 		return fmt.Sprintf("It is unknown whether a PersistentVolume has %s (%v). Keep the volume until you have checked with %s",
-			volume, unseen, hint.Command("kubectl get pv "+query.Quote(op.VolumeName)))
+			volume, unseen, hint.Command("kubectl get pv "+hint.Word(op.VolumeName)))
 	case reusing != "":
 		return fmt.Sprintf("Keep %s: with the parameter %s, it can hold the data of other PVCs, even from another cluster.", volume, reusing)
 	}

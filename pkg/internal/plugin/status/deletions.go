@@ -35,6 +35,7 @@ func (d *driver) deletions() (all []waiter, polled int) {
 		f := waits.VolumeFacts{
 			Objects: objects, Volume: v, Now: d.now, Attempts: d.attempts(pv.UID, ""), Attachments: d.attachments[pv.Name],
 			Records: d.recorded, RetryMax: opts.Work.RetryMax, UnseenDelay: d.unseenDelay(pv),
+			KeepsWorking: d.followed.KeepsWorking(pv),
 			// A class that cannot be read would be taken for one that is gone, which gives another delay.
 			IgnoreDelays: d.original || d.ClassesErr != nil,
 		}

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
@@ -269,7 +270,7 @@ func (d *driver) operations() []waiter {
 		}
 		all = append(all, waiter{
 			Wait: waits.OfOperation(f, d.now), name: name, words: []string{key.Namespace, key.Name},
-			next: "operations -o wide -n " + query.Quote(record.Lease.Namespace),
+			next: "operations -o wide -n " + hint.Word(record.Lease.Namespace),
 		})
 	}
 	return all

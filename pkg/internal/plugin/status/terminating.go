@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 )
 
@@ -30,16 +31,18 @@ func (d *driver) dataWarnings(terminating []waiter) (warnings []string) {
 		for _, w := range alike {
 			names = append(names, w.name)
 		}
-		noun, rescue := "PVCs", "deleted -A" // It lists the PVCs, and prints the undelete command.
+		noun := "PVCs"
+		rescue := hint.Plugin("deleted -A") // It lists the PVCs, and prints the undelete command.
 		if len(names) == 1 {
-			noun, rescue = "PVC", "undelete "+alike[0].claim.Name+" -n "+alike[0].claim.Namespace
+			noun = "PVC"
+			rescue = hint.Command(remedy.UndeleteClaims(alike[0].claim.Namespace, alike[0].claim.Name))
 		} else if d.namespace != "" {
-			rescue = "deleted -n " + d.namespace
+			rescue = hint.Plugin("deleted -n " + d.namespace)
 		}
 		warning := fmt.Sprintf("once the pods of Terminating %s %s stop, %s",
 			noun, waits.Enumerate(names, ", "), strings.TrimSpace(outcome.Text+". "+outcome.Detail))
 		if !outcome.NeedsCopy {
-			warning += " If the deletion was an accident, first run " + hint.Plugin(rescue)
+			warning += " If the deletion was an accident, first run " + rescue
 		}
 		warnings = append(warnings, warning)
 	}

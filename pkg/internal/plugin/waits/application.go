@@ -119,7 +119,8 @@ func (c *Cluster) suspicionOf(key types.NamespacedName) suspicion {
 
 	rank := healthy
 	pv := c.PVs[claim.Spec.VolumeName]
-	if IsDeletedInUse(pv) || slices.ContainsFunc(c.ofBound(claim, nil), func(f Finding) bool { return f.Level > Intended }) {
+	isDataInDanger := IsDeletedInUse(pv) || len(c.OfEarlierMount(claim)) > 0
+	if isDataInDanger || slices.ContainsFunc(c.ofBound(claim, nil), func(f Finding) bool { return f.Level > Intended }) {
 		rank = changing
 	}
 	for _, pod := range pods {

@@ -11,10 +11,11 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -187,7 +188,8 @@ func (c *Cluster) binding(claim *corev1.PersistentVolumeClaim, pv *corev1.Persis
 	const reason = "NotBound"
 	switch name := claim.Spec.VolumeName; {
 	case pv == nil && claim.Status.Phase == corev1.ClaimLost:
-		return waitf(Blocked, reasonLost, "its PersistentVolume %s was deleted: recreate it if the volume still exists. "+
+		return waitf(Blocked, reasonLost, "its PersistentVolume %s was deleted: recreate it if the volume still exists, "+
+			"as docs/troubleshooting.md#pvc-is-lost in the manual shows. "+
 			"If the PVC is a copy from another cluster, %s and spec.volumeName", name, ifCopied)
 	case pv == nil && claim.Annotations[storagehelpers.AnnBoundByController] != "": // it is younger than the list
 		return waitf(Transient, reason, "kube-controller-manager is binding it to PersistentVolume %s, which cannot be found", name)
@@ -198,7 +200,10 @@ func (c *Cluster) binding(claim *corev1.PersistentVolumeClaim, pv *corev1.Persis
 		return w
 	case isReserved(pv, claim) && pv.Spec.ClaimRef.Namespace == claim.Namespace && pv.Spec.ClaimRef.Name == claim.Name:
 		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for an earlier PVC of "+
-			"this name. To bind the two, run %s", name, hint.Command(undo.Undelete(hint.PluginName, name)))
+			"this name. To bind the two, run %s", name, hint.Command(remedy.UndeleteVolumes(name)))
+	case claim.Status.Phase == corev1.ClaimLost && isReserved(pv, claim) && isKeptOnlyBy(pv, claim):
+		return waitf(Blocked, reason, "deleting this PVC can erase the data on PersistentVolume %s, whose own PVC %s is gone. "+
+			"To bind the two instead, follow the instructions of %s", name, pv.Spec.ClaimRef.Name, hint.Plugin("explain pv/"+name))
 	case isReserved(pv, claim):
 		w := waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for PVC %s/%s",
 			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
@@ -210,11 +215,17 @@ func (c *Cluster) binding(claim *corev1.PersistentVolumeClaim, pv *corev1.Persis
 		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not fit: %s", name, clauses(misfits(claim, pv)...))
 	case claim.Status.Phase == corev1.ClaimLost && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == "":
 		return waitf(Blocked, reason, "it is Lost, and Kubernetes does not bind such a PVC to PersistentVolume %s, which is reserved "+
-			"by name alone. To bind the two, run %s", name, hint.Command(undo.Undelete(hint.PluginName, name)))
+			"by name alone. To bind the two, run %s", name, hint.Command(remedy.UndeleteVolumes(name)))
 	default:
 		return waitf(Transient, reason,
 			"kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names%s", name, askBinder)
 	}
+}
+
+// isKeptOnlyBy reports whether the claim, which names pv, may be all that keeps its volume from being
+// deleted. The sidecar doesn't wait for a claim of another namespace.
+func isKeptOnlyBy(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
+	return pv.Status.Phase == corev1.VolumeReleased && !guard.Retains(pv) && pv.Spec.ClaimRef.Namespace == claim.Namespace
 }
 
 // isReserved reports whether the claimRef of pv excludes the claim.

@@ -127,7 +127,8 @@ func (c *Cluster) Concerns(claim *corev1.PersistentVolumeClaim) bool {
 	}
 	key := KeyOf(claim)
 	isChanging := isExpanding(claim) || claim.Status.ModifyVolumeStatus != nil
-	return ClaimWaits(claim) || isChanging || slices.ContainsFunc(c.TroubledPods.seen()[key], IsTroubled) || len(c.workloadsOf(key)) > 0
+	hasDeletedPV := IsDeletedInUse(c.PVs[claim.Spec.VolumeName])
+	return ClaimWaits(claim) || isChanging || hasDeletedPV || slices.ContainsFunc(c.TroubledPods.seen()[key], IsTroubled) || len(c.workloadsOf(key)) > 0
 }
 
 // Survey is what status and explain -A report about the problems that provisioning can't solve.
@@ -152,7 +153,7 @@ func (c *Cluster) Survey(namespace, driver string) (s Survey) {
 			s.BeyondCSI = s.BeyondCSI || !isCSI
 		}
 	}
-	s.Warnings = c.summarize(others)
+	s.Warnings = append(c.deletedInUseWarnings(namespace, driver), c.summarize(others)...)
 	return s
 }
 

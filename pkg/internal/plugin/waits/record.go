@@ -45,7 +45,8 @@ const reasonOrphaned = "Orphaned"
 // OrphanWayOut says how an operation ends that cannot succeed. It names no Lease, because that may
 // hold another operation by the time somebody runs the command.
 const OrphanWayOut = "The sidecar gives up at most 24 hours after the PVC stopped needing the volume. " +
-	"To end the operation now, which can leak the volume, pass its Lease to the command \"operations forget\""
+	"To end the operation now, which can leak the volume, pass its Lease to the command \"operations forget\". " +
+	"Leases are reused, so list the operations right before that"
 
 // OperationFacts are what can be seen of an operation that has not finished.
 type OperationFacts struct {

@@ -37,6 +37,8 @@ type VolumeFacts struct {
 	IgnoreDelays bool
 	// UnseenDelay names a delay that the volume may have although it shows none; "" for none.
 	UnseenDelay string
+	// KeepsWorking is the result of Cluster.KeepsWorking.
+	KeepsWorking bool
 }
 
 // OfVolume returns why a PersistentVolume waits, and the facts and the verdict of the deleter's guards that this follows from.
@@ -109,6 +111,8 @@ func claimOf(op *operations.Operation) types.NamespacedName {
 func (f *VolumeFacts) describe(delay provisioning.DeletionDelay, v guard.Verdict) Wait {
 	pv := f.Volume.PV
 	switch {
+	case f.KeepsWorking:
+		return wait(Intended, reasonTerminating, "it "+deletedInUse(pv))
 	case IsDeletedInUse(pv):
 		return wait(Transient, reasonTerminating, "it "+deletedInUse(pv))
 	case v.Action == guard.Ignore && pv.DeletionTimestamp != nil:

@@ -16,7 +16,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -94,9 +95,16 @@ func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 		return
 	}
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}}
-	p.events.Record(claim, provisioning.Event{Type: corev1.EventTypeWarning, Reason: "DeleteDelayLost", Message: fmt.Sprintf(
-		"PersistentVolume %s is being deleted, so its data will be deleted with this PVC, without the delete delay. "+
-			"To keep the data in the storage system, run: %s",
-		pv.Name, hint.Command(undo.Retain("kubectl", pv.Name)))})
+	p.events.Record(claim, eventDelayLost(pv))
 	p.events.Forget(claim.UID) // No handler of the deleter would free that memory.
+}
+
+func eventDelayLost(pv *corev1.PersistentVolume) provisioning.Event {
+	advice := retention.RepairHazard(pv, nil)
+	if advice == "" {
+		advice = "To keep the data in the storage system, an administrator can run: " + hint.Command(remedy.Retain(pv.Name)) +
+			". For the next step, run: " + hint.Plugin("explain pv/"+pv.Name)
+	}
+	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "DeleteDelayLost", Message: fmt.Sprintf(
+		"PersistentVolume %s is being deleted, so its data will be deleted with this PVC, without the delete delay. %s", pv.Name, advice)}
 }

@@ -280,7 +280,8 @@ func (r *Rebinder) awaitVolumeNode(ctx context.Context, claim *corev1.Persistent
 }
 
 // printsRights follows the name of a missing permission. The name of one of our manifests would not help the user of a chart.
-var printsRights = "To print the RBAC rules, run: " + hint.Plugin("check deploy/NAME --print-rights")
+var printsRights = "To print the RBAC rules, an administrator can run this with the NAME and NAMESPACE of the sidecar's Deployment: " +
+	hint.Plugin("check deploy/NAME -n NAMESPACE --print-rights")
 
 func errNoNamespaceRight(f rebind.Facts, err error) error {
 	var names []string
@@ -316,7 +317,7 @@ func eventPassedOver(v rebind.PassedOver) provisioning.Event {
 func eventNotExcluded(pv *corev1.PersistentVolume, err error) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
 		Message: fmt.Sprintf("The PVC gets a new, empty volume, as requested. The next PVC of this name will find two volumes, "+
-			"unless you annotate PersistentVolume %s with %s=%s: %v", pv.Name, wellknown.AnnRebind, rebind.Never, err)}
+			"unless an administrator annotates PersistentVolume %s with %s=%s before that: %v", pv.Name, wellknown.AnnRebind, rebind.Never, err)}
 }
 
 // Circumstances returns what is known about a pending claim that may get an earlier volume.

@@ -1,0 +1,69 @@
+package rebind
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
+)
+
+// messagesWithCommands returns the messages for a PVC whose name and namespace have 63 characters.
+func messagesWithCommands(pvNameLength int) map[string]string {
+	const uid = "00000000-0000-0000-0000-000000000000"
+	long := strings.Repeat("x", 63)
+	f, pv := recreated()
+	f.Claim.Namespace = long
+	f.Claim.Name = long
+	f.Claim.UID = uid
+	pv.Name = long[:pvNameLength]
+	pv.Spec.ClaimRef = &corev1.ObjectReference{Namespace: long, Name: long, UID: "11111111-1111-1111-1111-111111111111"}
+	pv.Spec.Capacity = nil
+
+	newer := f
+	newer.NamespaceCreated = released
+	v := VolumeOf(f.Settings, pv, f.Class, released)
+	return map[string]string{
+		"a misfit":          decideAbout(f, pv).Cause.Error(),
+		"several volumes":   decideAbout(f, pv, pv, pv, pv, pv).Cause.Error(),
+		"a newer namespace": decideAbout(newer, pv).Cause.Error(),
+		"a restored PVC":    errRestored(f.Claim, v).Error(),
+		"a named volume":    errNamedInVain(f.Claim, PassedOver{Volume: v, Reason: OlderThanNamespace}).Error(),
+		"a late PVC":        PassedOver{Volume: v, Reason: TooLate}.Warning(),
+	}
+}
+
+func TestCommandsFitIntoAnEvent(t *testing.T) {
+	t.Parallel()
+	for name, message := range messagesWithCommands(63) {
+		if len(message) > text.MaxEventBytes {
+			t.Errorf("%s has %d bytes: %s", name, len(message), message)
+		}
+	}
+}
+
+func TestTenantIsToldWhoCanChangeAVolume(t *testing.T) {
+	t.Parallel()
+	ofVolume := regexp.MustCompile(`kubectl (patch|annotate --overwrite) pv |explain pv/`)
+	for name, message := range messagesWithCommands(40) {
+		previous := 0
+		for _, command := range hint.FindCommands(message) {
+			introduction := message[previous:command[0]]
+			if ofVolume.MatchString(message[command[0]:command[1]]) && !strings.Contains(introduction, "an administrator") {
+				t.Errorf("%s: %s", name, message)
+			}
+			previous = command[1]
+		}
+	}
+}
+
+func TestExclusionWarnsOfALatePaste(t *testing.T) {
+	t.Parallel()
+	want := regexp.MustCompile("For each VOLUME .* only while the PVC waits, or a reinstall gets the wrong volume: `kubectl annotate --overwrite pv VOLUME")
+	if message := messagesWithCommands(40)["several volumes"]; !want.MatchString(message) {
+		t.Error(message)
+	}
+}

@@ -1,0 +1,45 @@
+package remedy
+
+import (
+	"encoding/json"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+)
+
+// RequestNewVolume makes a PVC give up its earlier volumes. A late paste changes nothing for a PVC
+// that is Bound. A later PVC of the name that is still Pending gets a new volume, as the message says.
+func RequestNewVolume(claim *corev1.PersistentVolumeClaim) string {
+	return "kubectl annotate --overwrite -n " + claim.Namespace + " pvc " + claim.Name + " " + optOut
+}
+
+// RemoveRestoreLabel removes the label by which a PVC shows that files may be restored into it. A
+// late paste changes nothing for a PVC that is Bound.
+func RemoveRestoreLabel(claim *corev1.PersistentVolumeClaim, label string) string {
+	return "kubectl label -n " + claim.Namespace + " pvc " + claim.Name + " " + label + "-"
+}
+
+// RetryProvisioning ends the backoff of a failed PVC. A late paste only leaves an annotation.
+func RetryProvisioning(claim *corev1.PersistentVolumeClaim) string {
+	return "kubectl annotate pvc " + claim.Name + " -n " + claim.Namespace + " " + retryNow
+}
+
+// CreateClaim returns the two commands that create the namespace of a PVC, unless it exists, and
+// the PVC. A late paste fails while the name is taken. Otherwise the PVC stays Pending, because it
+// names a volume that is gone or belongs to another PVC.
+func CreateClaim(claim *corev1.PersistentVolumeClaim) []string {
+	withoutStatus := struct {
+		metav1.TypeMeta
+		Metadata metav1.ObjectMeta                `json:"metadata"`
+		Spec     corev1.PersistentVolumeClaimSpec `json:"spec"`
+	}{claim.TypeMeta, claim.ObjectMeta, claim.Spec}
+	manifest, _ := json.Marshal(withoutStatus) // API types can always be marshaled.
+
+	return []string{
+		fmt.Sprintf("kubectl get namespace %[1]s || kubectl create namespace %[1]s", hint.Word(claim.Namespace)),
+		fmt.Sprintf("echo %s | kubectl create -f -", hint.Word(string(manifest))),
+	}
+}

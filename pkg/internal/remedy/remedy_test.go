@@ -1,0 +1,121 @@
+package remedy
+
+import (
+	"encoding/json"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+)
+
+// writingCommand matches the beginning of a string that spells a command for this package.
+var writingCommand = regexp.MustCompile(`kubectl (?:-n \S+ )?(?:annotate|create|delete|edit|label|patch|replace) (?:--\S+ )*(?:pv|persistentvolume|lease|-f|-n|"$)` +
+	`|^.(?:annotate|label|patch) (?:pvc?|--overwrite) ` +
+	`|(?:^.|csi-provisioner )(?:undelete|operations forget) (?:pv/|-n |"$)`)
+
+// Only this package has rows in the table that pastes each command on a real control plane.
+func TestNoOtherPackageSpellsSuchACommand(t *testing.T) {
+	t.Parallel()
+	err := filepath.WalkDir(filepath.Join("..", ".."), func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.Name() == "remedy":
+			return filepath.SkipDir
+		case filepath.Ext(path) != ".go", strings.HasSuffix(path, "_test.go"):
+			return nil
+		}
+
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		for node := range ast.Preorder(file) {
+			literal, ok := node.(*ast.BasicLit)
+			if !ok || strings.Contains(literal.Value, "Usage:") {
+				continue
+			}
+			if writingCommand.MatchString(literal.Value) {
+				t.Errorf("%s spells a command that belongs in package remedy: %s", path, literal.Value)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// paste imitates a shell and the API server. It returns the claimRef afterward, and whether the command has succeeded.
+func paste(t *testing.T, command string, ref corev1.ObjectReference) (corev1.ObjectReference, bool) {
+	t.Helper()
+	pv := corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &ref}}
+	before, err := json.Marshal(pv)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for alternative := range strings.SplitSeq(command, " || ") {
+		patch, err := jsonpatch.DecodePatch([]byte(strings.Split(alternative, "'")[1]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if after, err := patch.Apply(before); err == nil {
+			if err := json.Unmarshal(after, &pv); err != nil {
+				t.Fatal(err)
+			}
+			return *pv.Spec.ClaimRef, true
+		}
+	}
+	return ref, false
+}
+
+func TestPatchAppliesOnlyToTheClaimRefThatWasSeen(t *testing.T) {
+	t.Parallel()
+	type ref = corev1.ObjectReference
+	var (
+		released         = ref{Namespace: "shop", Name: "data", UID: "old", ResourceVersion: "7"}
+		reserved         = ref{Namespace: "shop", Name: "data"}
+		rescued          = ref{Namespace: "shop", Name: "data", UID: "rescued"}
+		reservedForOther = ref{Namespace: "shop", Name: "other"}
+		moved            = ref{Namespace: "team", Name: "copy", UID: "new"}
+	)
+	waiting := fixture.Claim(moved.Name).Namespace(moved.Namespace).UID("new").Obj()
+	volume := func(seen ref) *corev1.PersistentVolume {
+		return &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &seen}}
+	}
+
+	for name, tc := range map[string]struct {
+		command   string
+		now, want ref
+		succeeds  bool
+	}{
+		"in time":                        {Bind(volume(released), waiting), released, moved, true},
+		"after a rescue":                 {Bind(volume(released), waiting), rescued, rescued, false},
+		"after a reservation":            {Bind(volume(released), waiting), reserved, reserved, false},
+		"a reservation, in time":         {Bind(volume(reserved), waiting), reserved, moved, true},
+		"a reservation that was taken":   {Bind(volume(reserved), waiting), rescued, rescued, false},
+		"a reservation that was changed": {Bind(volume(reserved), waiting), reservedForOther, reservedForOther, false},
+
+		"a script":                            {ClaimInScript(volume(released), nil), released, reserved, true},
+		"a script, again":                     {ClaimInScript(volume(released), nil), reserved, reserved, true},
+		"a script, after a rescue":            {ClaimInScript(volume(released), nil), rescued, rescued, false},
+		"a script, after --as-claim":          {ClaimInScript(volume(released), nil), reservedForOther, reservedForOther, false},
+		"a script for a waiting PVC":          {ClaimInScript(volume(released), waiting), released, moved, true},
+		"a script for a waiting PVC, again":   {ClaimInScript(volume(released), waiting), moved, moved, true},
+		"a script for a PVC that is too late": {ClaimInScript(volume(released), waiting), rescued, rescued, false},
+	} {
+		if got, succeeded := paste(t, tc.command, tc.now); got != tc.want || succeeded != tc.succeeds {
+			t.Errorf("%s: got %+v and success %t, want %+v and %t", name, got, succeeded, tc.want, tc.succeeds)
+		}
+	}
+}
