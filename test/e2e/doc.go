@@ -33,6 +33,7 @@
 //   - helpers_objects_test.go creates and changes objects, and waits for them.
 //   - helpers_files_test.go writes files into volumes, and checks that they survive.
 //   - helpers_commands_test.go runs the plugin's commands.
+//   - helpers_webhooks_test.go serves admission webhooks.
 //   - helpers_rights_test.go creates accounts with some of the shipped permissions.
 //
 // # Topics
@@ -50,6 +51,7 @@
 //	Faults of the API server    controlplane, proxies, stuckwatch, restore (of etcd)
 //	Events, metrics, traces     event, quiet, metrics, traces
 //	Manifests and permissions   install, examples, readme, rbac, swap (of a chart's image)
+//	Suggested commands          advice (pasted at once, twice and late)
 //	Earlier releases            upgrade
 //	Commands                    audit, check, explain, operations, status, undelete, agree (with each other)
 package e2e

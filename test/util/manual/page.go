@@ -13,6 +13,11 @@ type Values map[string]string
 
 var placeholder = regexp.MustCompile(`\b[A-Z_]+\b`)
 
+// FillIn replaces the placeholders in the text that have a value.
+func (v Values) FillIn(text string) string {
+	return placeholder.ReplaceAllStringFunc(text, func(word string) string { return cmp.Or(v[word], word) })
+}
+
 // Command returns the first command on a page that begins with a match of the pattern.
 func Command(t *testing.T, page, pattern string, values Values) string {
 	t.Helper()
@@ -25,5 +30,5 @@ func quote(t *testing.T, page, pattern string, values Values) string {
 	if text == "" {
 		t.Fatalf("nothing in %s matches %q", page, pattern)
 	}
-	return placeholder.ReplaceAllStringFunc(text, func(word string) string { return cmp.Or(values[word], word) })
+	return values.FillIn(text)
 }
