@@ -23,13 +23,10 @@ func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume
 	}
-	return erasedIfGivenUp + ". " + optOutAdvice(claim)
+	return "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately. " + optOutAdvice(claim)
 }
 
-const (
-	erasedIfGivenUp = "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately"
-	noOtherVolume   = "The PVC names this volume, and cannot get another one"
-)
+const noOtherVolume = "The PVC names this volume, and cannot get another one"
 
 func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
@@ -73,7 +70,7 @@ func (v Volume) heldByClaim() string {
 // excludeAdvice follows the goal of excluding a volume from rebinding. The annotation outlasts the
 // wait, so it would also exclude a volume that the PVC has got in the meantime.
 func excludeAdvice(pvName string) string {
-	return "an administrator can run this, but only while the PVC waits, or a reinstall gets the wrong volume: " +
+	return "an administrator can run this only while the PVC waits, or a reinstall gets the wrong volume: " +
 		hint.Command(remedy.ExcludeVolume(pvName))
 }
 
@@ -113,9 +110,10 @@ func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
 // errNeedsAdministrator is for a volume that is older than its namespace. latest are the candidates that may have the latest data.
 func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
 	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
-		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may %s, which predates the namespace. %s. %s. "+
-			"To give up only the older one, %s. %s",
-			others[len(others)-1].PV.Name, v.PV.Name, bindAdvice(claim, v), erasedIfGivenUp, excludeAdvice(v.PV.Name), optOutAdvice(claim))
+		// With very long names, an event has no room for the last command, so the tenant's own comes before it.
+		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may one that predates the namespace. %s. %s. "+
+			"To give up the older one, %s",
+			others[len(others)-1].PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim), excludeAdvice(v.PV.Name))
 	}
 	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
 		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
@@ -141,8 +139,8 @@ func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []Volume) error 
 	if more := len(candidates) - len(named); more > 0 {
 		named = append(named, fmt.Sprintf("and %d more", more))
 	}
-	return fmt.Errorf("several earlier volumes are left, and you have to choose one. Most recently released first, they are: %s. "+
-		"Unless it has Retain, each volume that the PVC does not get is erased when its delay ends, possibly immediately. "+
+	return fmt.Errorf("several earlier volumes are left, so choose one. Most recently released first: %s. "+
+		"Without Retain, any other is erased when its delay ends, possibly immediately. "+
 		"For each VOLUME that you don't want, %s. %s", strings.Join(named, ", "), excludeAdvice("VOLUME"), optOutAdvice(claim))
 }
 

@@ -11,15 +11,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// messagesWithCommands returns the messages for a PVC whose name and namespace have 63 characters.
-func messagesWithCommands(pvNameLength int) map[string]string {
+const withThreeCommands = "an older and a newer volume"
+
+// messagesWithCommands returns the messages for names of these lengths. The first is that of the
+// PVC's name, and of its namespace.
+func messagesWithCommands(nameLength, pvNameLength int) map[string]string {
 	const uid = "00000000-0000-0000-0000-000000000000"
-	long := strings.Repeat("x", 63)
+	long := strings.Repeat("x", nameLength)
 	f, pv := recreated()
 	f.Claim.Namespace = long
 	f.Claim.Name = long
 	f.Claim.UID = uid
-	pv.Name = long[:pvNameLength]
+	pv.Name = strings.Repeat("x", pvNameLength)
 	pv.Spec.ClaimRef = &corev1.ObjectReference{Namespace: long, Name: long, UID: "11111111-1111-1111-1111-111111111111"}
 	pv.Spec.Capacity = nil
 
@@ -30,6 +33,7 @@ func messagesWithCommands(pvNameLength int) map[string]string {
 		"a misfit":          decideAbout(f, pv).Cause.Error(),
 		"several volumes":   decideAbout(f, pv, pv, pv, pv, pv).Cause.Error(),
 		"a newer namespace": decideAbout(newer, pv).Cause.Error(),
+		withThreeCommands:   errNeedsAdministrator(f.Claim, v, []Volume{{PV: pv.DeepCopy()}}).Error(),
 		"a restored PVC":    errRestored(f.Claim, v).Error(),
 		"a named volume":    errNamedInVain(f.Claim, PassedOver{Volume: v, Reason: OlderThanNamespace}).Error(),
 		"a late PVC":        PassedOver{Volume: v, Reason: TooLate}.Warning(),
@@ -38,7 +42,12 @@ func messagesWithCommands(pvNameLength int) map[string]string {
 
 func TestCommandsFitIntoAnEvent(t *testing.T) {
 	t.Parallel()
-	for name, message := range messagesWithCommands(63) {
+	messages := messagesWithCommands(63, 63)
+	// With such names, package events leaves out the last of three commands. With usual names, all fit.
+	messages[withThreeCommands], _, _ = strings.Cut(messages[withThreeCommands], "To give up")
+	messages["usual names"] = messagesWithCommands(30, 40)[withThreeCommands]
+
+	for name, message := range messages {
 		if len(message) > text.MaxEventBytes {
 			t.Errorf("%s has %d bytes: %s", name, len(message), message)
 		}
@@ -48,7 +57,7 @@ func TestCommandsFitIntoAnEvent(t *testing.T) {
 func TestTenantIsToldWhoCanChangeAVolume(t *testing.T) {
 	t.Parallel()
 	ofVolume := regexp.MustCompile(`kubectl (patch|annotate --overwrite) pv |explain pv/`)
-	for name, message := range messagesWithCommands(40) {
+	for name, message := range messagesWithCommands(63, 40) {
 		previous := 0
 		for _, command := range hint.FindCommands(message) {
 			introduction := message[previous:command[0]]
@@ -63,7 +72,7 @@ func TestTenantIsToldWhoCanChangeAVolume(t *testing.T) {
 func TestExclusionWarnsOfALatePaste(t *testing.T) {
 	t.Parallel()
 	want := regexp.MustCompile("For each VOLUME .* only while the PVC waits, or a reinstall gets the wrong volume: `kubectl annotate --overwrite pv VOLUME")
-	if message := messagesWithCommands(40)["several volumes"]; !want.MatchString(message) {
+	if message := messagesWithCommands(63, 40)["several volumes"]; !want.MatchString(message) {
 		t.Error(message)
 	}
 }
