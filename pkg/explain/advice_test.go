@@ -7,13 +7,11 @@ import (
 	"testing"
 	"time"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/status"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -159,12 +157,17 @@ func TestLostCopyMayBeAllThatKeepsAVolume(t *testing.T) {
 	withCopy := func(s *scene) {
 		put(s, "persistentvolumeclaims", shopClaim("copy").Bound("pv-data").Obj()).Status.Phase = corev1.ClaimLost
 	}
+	sidecarDown := func(s *scene) {
+		delete(s.fixedCluster, "leases")
+		delete(s.fixedCluster, "pods")
+	}
 	ofOtherNamespace := func(s *scene) { s.pv.Spec.ClaimRef.Namespace = "other" }
 	expectAnswers(t, map[string]trouble{
-		"the original is gone": {steps: steps{released, withCopy}, args: "shop/copy", explains: danger, neverSays: harmless, stuck: true},
-		"the original exists":  {steps: steps{withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
-		"the PV has Retain":    {steps: steps{released, retained, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
-		"another namespace":    {steps: steps{released, ofOtherNamespace, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
+		"the original is gone":      {steps: steps{released, withCopy}, args: "shop/copy", explains: danger, neverSays: harmless, stuck: true},
+		"its PV, without a sidecar": {steps: steps{released, withCopy, sidecarDown}, args: "pv/pv-data", explains: "To bind the two", stuck: true},
+		"the original exists":       {steps: steps{withCopy}, args: "shop/copy", explains: harmless + ".*as long as", neverSays: danger, stuck: true},
+		"the PV has Retain":         {steps: steps{released, retained, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
+		"another namespace":         {steps: steps{released, ofOtherNamespace, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
 	})
 }
 
@@ -203,26 +206,6 @@ func TestPodThatStartedBeforeItsPVC(t *testing.T) {
 		"a clock that is off": {steps: steps{recreated, at(corev1.PodScheduled, 21), at(corev1.PodReady, 21)}, neverSays: warning},
 		"spec.nodeName":       {steps: steps{recreated, at(corev1.PodScheduled, 19), at(corev1.PodReady, 4)}, neverSays: warning},
 	})
-}
-
-func TestWaitThatEndsByItselfIsNotToBeForgotten(t *testing.T) {
-	t.Parallel()
-	s := newScene()
-	released(s)
-	x, client := newExplainer(pendingClaim())
-	if err := client.Tracker().Add(s.pv); err != nil {
-		t.Fatal(err)
-	}
-	op := &operations.Operation{Driver: driverName, VolumeName: s.pv.Name}
-	x.Surroundings = &Surroundings{Running: CheckPassed, Records: []operations.Record{{Lease: &coordinationv1.Lease{}, Operation: op}}}
-
-	e, err := x.PersistentVolume(t.Context(), s.pv.Name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(e.Cause, "CreateVolume") || strings.Contains(strings.Join(e.Notes, " "), "forget") {
-		t.Errorf("want the operation as the cause, and no advice to forget it: %+v", e.Explanation)
-	}
 }
 
 func attachRequired(required bool) func(*scene) {

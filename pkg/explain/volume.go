@@ -76,6 +76,9 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	}
 	x.noteRetention(ctx, e)
 	isAskedFor := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
+	if isAskedFor && e.Cause != verdict.Cause.Error() { // A sidecar that is down must not hide the way to the data.
+		e.tellf("Also, %v", verdict.Cause)
+	}
 	if verdict.InOwnDelay() || isAskedFor {
 		return e, x.addUndo(ctx, e, facts, verdict.Claim) // No sidecar is needed for now.
 	}

@@ -35,7 +35,7 @@ const (
 	AnnModifySecretNamespace = "volume.kubernetes.io/controller-modify-secret-namespace"
 )
 
-// AnnLastApplied is a copy of the object that kubectl apply stores.
+// AnnLastApplied is a copy of the object that `kubectl apply` stores.
 const AnnLastApplied = corev1.LastAppliedConfigAnnotation
 
 // AnnAllowVolumeModeChange on a VolumeSnapshotContent lets a restore change the volume mode.

@@ -27,8 +27,12 @@ type incident struct {
 	data     userData
 }
 
+// asLeader are the flags of a sidecar that the plugin can see, and that keeps its Lease on a busy machine.
+var asLeader = []string{"--leader-election", "--leader-election-lease-duration=5m", "--leader-election-renew-deadline=4m"}
+
 func newIncident(t *testing.T, flags ...string) *incident {
 	t.Helper()
+	cluster.Long(t, "it runs many commands of kubectl")
 	operator := withFiles(t, memdriver.Habits{})
 	operator.startInPod(flags...)
 

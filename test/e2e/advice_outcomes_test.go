@@ -20,7 +20,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/manual"
 )
 
-// These tests follow advice that once led nowhere or did harm, and check what the user ends up with.
+// These tests follow advice through several steps, and check what the user ends up with.
 
 func TestRenamedClaimIsLedToItsData(t *testing.T) {
 	t.Parallel()
@@ -194,7 +194,7 @@ func TestWebhookThatRevertsRetain(t *testing.T) {
 
 func TestPodThatOutlivedItsClaimIsLedToItsData(t *testing.T) {
 	t.Parallel()
-	in := newIncident(t)
+	in := newIncident(t, asLeader...)
 	in.setDeleteDelay(in.class, "0")
 	in.createPodFor("data")
 	detach := in.attach("data")

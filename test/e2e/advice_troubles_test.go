@@ -239,7 +239,7 @@ var restoredClaim = trouble{
 	cureOtherwise: (*incident).recreateToFit,
 }
 
-var longBackoff = []string{"--retry-interval-start=1h", "--retry-interval-max=1h"}
+var longBackoff = slices.Concat(asLeader, []string{"--retry-interval-start=1h", "--retry-interval-max=1h"})
 
 var failedProvisioning = trouble{
 	flags: longBackoff,
@@ -389,8 +389,10 @@ var stuckOperation = trouble{
 		in.Event(in.t, "stuck", "OperationForgotten")
 		in.Bound(in.t, "stuck")
 	},
-	// The operation ends, and the call for another PVC is in progress when the command is pasted.
+	// Somebody else ends the operation, and the call for another PVC is in progress when the command is pasted.
 	cureOtherwise: func(in *incident) func() {
+		in.ws.Run(in.lookUpLease("kubectl annotate lease LEASE -n NAMESPACE " + wellknown.AnnForgetOperation + "=true"))
+		in.Event(in.t, "stuck", "OperationForgotten")
 		in.operator.Class(in.t, in.classWithSecret())
 		data := in.fill("stuck", 1)
 		await.Until(in.t, "the records are cleared", func() bool { return in.operator.countRecords() == 0 })

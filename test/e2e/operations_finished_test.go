@@ -133,6 +133,8 @@ func TestDocumentedExplainNamesTheRecordThatDelaysADeletion(t *testing.T) {
 	end := regexp.MustCompile(`is waiting: the record of its CreateVolume call in Lease \S+/(\S+) delays a deletion until (\d\S+Z)`)
 	var found []string
 	c.eventually(explainVolumeDoc, volume, func(output string) bool {
+		// By the time of a paste, the Lease may hold the operation of another PVC.
+		expect(t, !strings.Contains(output, "forget"), "no advice to end a wait that ends by itself")
 		found = end.FindStringSubmatch(output)
 		return found != nil
 	})

@@ -209,6 +209,9 @@ func (c *Cluster) binding(claim *corev1.PersistentVolumeClaim, pv *corev1.Persis
 			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 		if claim.Status.Phase == corev1.ClaimLost {
 			w.Cause += ". If this PVC is a copy of that one, " + ifCopied + " and spec.volumeName. Deleting the copy does not affect that volume"
+			if pv.Status.Phase == corev1.VolumeBound { // Whoever renames a PVC this way deletes the original next.
+				w.Cause += ", as long as that PVC exists"
+			}
 		}
 		return w
 	case pv.Spec.ClaimRef == nil && claim.Status.Phase != corev1.ClaimLost && len(misfits(claim, pv)) > 0:
