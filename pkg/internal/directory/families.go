@@ -170,6 +170,23 @@ func ReusesAccessPoint(parameters map[string]string) bool {
 	return reuses
 }
 
+// The values of onDelete with which DeleteVolume doesn't erase a directory.
+const (
+	onDeleteArchive = "archive"
+	onDeleteRetain  = "retain"
+)
+
+// OnDelete returns the value of onDelete in the parameters or attributes of an NFS or SMB volume if
+// that makes the driver keep the files. Otherwise it returns "".
+func OnDelete(parameters map[string]string) string {
+	value := strings.ToLower(values(parameters).get(keyOnDelete))
+	keepsFiles := value == onDeleteArchive || value == onDeleteRetain
+	if keepsFiles && namesServer(parameters) {
+		return value
+	}
+	return ""
+}
+
 // ReadsAttribute reports whether OfPV reads the volume attribute with this key.
 func ReadsAttribute(key string) bool {
 	read := [...]string{keyServer, keySource, keyShare, keySubDir, keyOnDelete, keyShareName, keyContainerName, keyAccount, keyPath, keyVolName, keyMasters}
@@ -203,8 +220,8 @@ func onFileServer(v values, subDir string, known bool) Directory {
 		host = server
 	}
 	d := at(FileServer, host, path.Join(inSource, v.get(keyShare), subDir), known)
-	d.Archives = d.Known && strings.EqualFold(v.get(keyOnDelete), "archive")
-	d.Retains = d.Known && strings.EqualFold(v.get(keyOnDelete), "retain")
+	d.Archives = d.Known && strings.EqualFold(v.get(keyOnDelete), onDeleteArchive)
+	d.Retains = d.Known && strings.EqualFold(v.get(keyOnDelete), onDeleteRetain)
 	return d
 }
 

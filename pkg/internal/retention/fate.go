@@ -12,6 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -23,6 +24,9 @@ const NoPromise = "this is configured, but might not be enforced: csi-provisione
 
 // ClassColumn is the heading for the results of OfClass. Existing volumes keep the reclaim policy that they were created with.
 const ClassColumn = "WHEN A NEW PVC IS DELETED, ITS VOLUME IS"
+
+// deletedImmediately is part of several texts. withKeptFiles replaces it.
+const deletedImmediately = "deleted immediately"
 
 // Outcome is what happens to a volume when its claim is deleted.
 type Outcome string
@@ -49,6 +53,7 @@ type Fate struct {
 
 	delay          provisioning.DeletionDelay
 	mayBeCollected bool
+	onDelete       string
 }
 
 // OfClass returns the fate of a new volume of the class. flag is --delete-delay; nil if it is not known.
@@ -58,9 +63,9 @@ func OfClass(class *storagev1.StorageClass, flag *time.Duration) Fate {
 	f := keeping(&pv, class, flag)
 	owners := delay.Owners(class.Annotations[wellknown.AnnTemporaryOwners])
 	if f.Outcome == Kept && len(owners) > 0 {
-		f.Text += fmt.Sprintf(", but deleted immediately if the PVC's owner is one of %.200q", strings.Join(owners, ","))
+		f.Text += fmt.Sprintf(", but %s if the PVC's owner is one of %.200q", deletedImmediately, strings.Join(owners, ","))
 	}
-	return f.withRebinding(class, rebind.Enabled(class))
+	return f.withKeptFiles(directory.OnDelete(class.Parameters)).withRebinding(class, rebind.Enabled(class))
 }
 
 // OfVolume returns the fate of a bound volume. class may be nil. rebinds is the decision about its NextClaim.
@@ -81,13 +86,13 @@ func ofData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *ti
 		f.Text += ", but only in the storage system: its PersistentVolume is being deleted"
 	case f.Outcome == Retained:
 	case terminating:
-		f = Fate{Outcome: Deleted, Text: "deleted immediately, because its PersistentVolume is being deleted (only the reclaim policy Retain keeps the data)"}
+		f = Fate{Outcome: Deleted, Text: deletedImmediately + ", because its PersistentVolume is being deleted (only the reclaim policy Retain keeps the data)"}
 	case delay.IsTemporary(pv):
-		f = Fate{Outcome: Deleted, Text: "deleted immediately, because its PersistentVolume has the annotation " + wellknown.AnnTemporary}
+		f = Fate{Outcome: Deleted, Text: deletedImmediately + ", because its PersistentVolume has the annotation " + wellknown.AnnTemporary}
 	case overridden:
 		f.Text += fmt.Sprintf(", because the StorageClass overrides the PersistentVolume's delay of %s", delay.Format(own))
 	}
-	return f
+	return f.withKeptFiles(onDeleteOf(pv))
 }
 
 // NeedsOurs reports whether external-provisioner would treat the volume differently.
@@ -99,9 +104,11 @@ func (f Fate) UnderOriginal() Fate {
 	switch {
 	case f.mayBeCollected: // That is up to the driver, not its sidecar.
 	case f.Outcome == Kept:
-		f.Text = "deleted immediately, because external-provisioner ignores the delete delay"
+		f.Text = deletedImmediately + ", because external-provisioner ignores the delete delay"
+		return f.withKeptFiles(f.onDelete)
 	case f.Outcome == Unknown:
-		f.Text = "deleted immediately"
+		f.Text = deletedImmediately
+		return f.withKeptFiles(f.onDelete)
 	case f.Rebinds:
 		f.Text = "retained, but external-provisioner does not rebind it"
 	}
@@ -137,9 +144,9 @@ func keeping(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *t
 	case d.Duration > 0:
 		return Fate{Outcome: Kept, Delay: length, Text: "kept for at least " + length + " (--delete-delay is unknown)", delay: d}
 	case certain:
-		return Fate{Outcome: Deleted, Text: "deleted immediately"}
+		return Fate{Outcome: Deleted, Text: deletedImmediately}
 	}
-	return Fate{Outcome: Unknown, Text: "deleted immediately unless the sidecar has --delete-delay, which is unknown"}
+	return Fate{Outcome: Unknown, Text: deletedImmediately + " unless the sidecar has --delete-delay, which is unknown"}
 }
 
 func (f Fate) withRebinding(class *storagev1.StorageClass, offered bool) Fate {

@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -39,6 +40,21 @@ type PodExit struct {
 
 // AfterPodExit predicts the fate of the data. Unlike OfVolume, it counts only a delay that is certain to be enforced.
 func (h Held) AfterPodExit() PodExit {
+	exit := h.deletion()
+	if h.PV == nil || h.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
+		return exit
+	}
+	if onDelete := onDeleteOf(h.PV); onDelete != "" {
+		exit.Text = onlyPVGoes.Replace(exit.Text) + ", but " + keepsFiles(onDelete)
+	}
+	return exit
+}
+
+// onlyPVGoes rewords the texts of deletion for a driver that keeps the files.
+var onlyPVGoes = strings.NewReplacer("the data", "the PersistentVolume", "erased", "removed")
+
+// deletion is AfterPodExit for a driver that erases the data of a deleted volume.
+func (h Held) deletion() PodExit {
 	erased := func(detail string) PodExit {
 		return PodExit{ErasedIn: "pod exit", Text: "the data is erased immediately", Detail: detail}
 	}
