@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -59,12 +60,14 @@ func (q *inquiry) explainClaimOf(ctx context.Context, app waits.Application) (qu
 	q.namespace = app.Object.GetNamespace()
 	q.followed = follow.New(ctx, q.api.Caches, q.namespace)
 	q.followed.Now = q.clock.Now()
+	q.followed.AskAbout(app)
 	claims := app.Claims()
 	if len(claims) == 0 {
 		j := newReport(driver.Identity{}, "")
 		j.Object = reportObject{Kind: string(q.app.Kind), Namespace: q.namespace, Name: q.app.Name, UID: app.Object.GetUID()}
 		text := q.followed.WithoutClaims(app)
-		j.setExplanation(Explanation{Answer: AnswerNothing, Status: StatusIdle, Cause: "it " + text})
+		notes := q.followed.SchedulingNotes(types.NamespacedName{Namespace: q.namespace})
+		j.setExplanation(Explanation{Answer: AnswerNothing, Status: StatusIdle, Cause: "it " + text, Notes: notes, told: notes})
 		j.Summary = fmt.Sprintf("%s %s/%s %s", q.app.Kind, q.namespace, q.app.Name, text)
 		return j, nil
 	}

@@ -2,6 +2,7 @@ package explain
 
 import (
 	"context"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/util/sets"
 
@@ -37,7 +38,7 @@ func (x *Explainer) observeBound(e *ClaimExplanation, c *waits.Cluster) {
 		e.addUnknown(provisioning.Check{Type: "PodsStarted", Statement: "the pods that use the PVC have started"}, waits.Unreadable("list pods", err))
 	}
 	if x.listedClaims == nil { // For all PVCs, that would keep every healthy pod of the cluster in memory.
-		findings = append(findings, c.OfEarlierMount(e.Claim)...)
+		findings = slices.Concat(findings, c.OfEarlierMount(e.Claim), c.OfUnmounted(e.Claim))
 	}
 	if len(findings) == 0 {
 		return

@@ -157,6 +157,7 @@ func attachError(message string) func(*scene) {
 func TestTheCauseIsSaidOnce(t *testing.T) {
 	t.Parallel()
 	const attach = `AttachVolume.Attach failed for volume "pv-data" : `
+	awaitsDetach := warned("FailedAttachVolume", `Waiting for detach for volume "pv-data" Volume is already used by pod(s) old`)
 	delayLost := func(s *scene) { s.event(wellknown.KindClaim, "data", "DeleteDelayLost", "its data will be deleted") }
 	cannotCreate := func(s *scene) {
 		waiting := &corev1.ContainerStateWaiting{Reason: "CreateContainerConfigError", Message: `secret "db" not found`}
@@ -205,6 +206,20 @@ func TestTheCauseIsSaidOnce(t *testing.T) {
 			steps:     steps{starting, warned("FailedAttachVolume", `Multi-Attach error for volume "pv-data"`), func(s *scene) { s.attach("node-b") }},
 			explains:  "still attached to node node-b",
 			neverSays: "Multi-Attach",
+		},
+		"the same since Kubernetes 1.37": {
+			steps:     steps{starting, awaitsDetach, func(s *scene) { s.attach("node-b") }},
+			explains:  "still attached to node node-b",
+			neverSays: "Waiting for detach",
+		},
+		"a tenant cannot see that attachment": {
+			steps:    steps{starting, awaitsDetach, func(s *scene) { s.attach("node-b") }},
+			args:     "shop/data --as=tenant",
+			explains: `\(10h ago\): Waiting for detach`,
+		},
+		"a volume that has been detached": {
+			steps:     steps{starting, awaitsDetach, func(s *scene) { s.attach("node-a") }},
+			neverSays: "detach|still attached",
 		},
 		"the mount of the pod's other PVC": {
 			steps:    steps{mountFails, withCache},

@@ -21,14 +21,21 @@ func (x *Explainer) notFound(ctx context.Context, key types.NamespacedName) erro
 	c := x.follow(ctx, key.Namespace)
 	err := fmt.Errorf("PVC %s: %w", key, ErrNoObject)
 	w := c.OfMissing(key)
+	notes := c.SchedulingNotes(key)
 	if w.Level == waits.Failing {
-		return fmt.Errorf("%w\n%s", err, w.Cause)
+		return withLines(withLines(err, w.Cause), notes...)
 	}
 
 	if quotas := exhaustedQuotas(c); len(quotas) > 0 {
 		err = fmt.Errorf("%w; a quota may prevent its creation: %s", err, strings.Join(quotas, "; "))
 	}
-	for _, line := range []string{w.Cause, c.SimilarClaims(key), x.namesakes(ctx, key.Name), x.applicationHint(ctx, key)} {
+	err = withLines(err, w.Cause, c.SimilarClaims(key), x.namesakes(ctx, key.Name), x.applicationHint(ctx, key))
+	return withLines(err, notes...)
+}
+
+// withLines appends the lines that aren't empty to the error.
+func withLines(err error, lines ...string) error {
+	for _, line := range lines {
 		if line != "" {
 			err = fmt.Errorf("%w\n%s", err, line)
 		}

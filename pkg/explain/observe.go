@@ -68,6 +68,12 @@ func (x *Explainer) observeClaim(ctx context.Context, e *ClaimExplanation) {
 // observeWait completes the facts with the claim's events and pods, and sets the wait as status would judge it.
 func (x *Explainer) observeWait(ctx context.Context, e *ClaimExplanation, f waits.ClaimFacts) (sidecarsTurn bool) {
 	f.Cluster = x.follow(ctx, e.Claim.Namespace)
+	if x.listedClaims == nil { // These notes come first, because they may have the only trace of the cause.
+		for _, note := range f.Cluster.SchedulingNotes(waits.KeyOf(e.Claim)) {
+			e.tellf("%s", note)
+		}
+	}
+
 	f.NodeSelected = cluster.NodeSelected(e.Claim)
 	f.Events, f.EventsErr = x.observeEvents(ctx, &e.Explanation, e.Claim)
 	e.LastFailure = (*Failure)(f.LastFailure())

@@ -100,6 +100,9 @@ func TestEverydayTroubles(t *testing.T) {
 		"a static PV is too small":         (*everyday).missPV,
 		"a Job has no pod":                 (*everyday).lackJobPod,
 		"many pods cannot be scheduled":    (*everyday).crowd,
+		"an autoscaler's pool is full":     (*everyday).fillPool,
+		"another scheduler binds a pod":    (*everyday).bindWithoutVolume,
+		"a template is corrected":          (*everyday).correctTemplate,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -197,4 +200,73 @@ func (e *everyday) crowd() {
 	if many := requests(); many > few+10 {
 		e.t.Errorf("status sends %d requests for one pod, and %d for 31", few, many)
 	}
+}
+
+// The test imitates the autoscaler. The events of the real scheduler must not be quoted beside it.
+func (e *everyday) fillPool() {
+	e.Claim(e.t, fixture.Claim("data").Class(e.class))
+	e.createPod("app", "c")
+	e.Event(e.t, "app", "FailedScheduling")
+	pod := must[*corev1.Pod](e.t)(e.Client.CoreV1().Pods(e.Namespace).Get(e.t.Context(), "app", metav1.GetOptions{}))
+	cluster.Create(e.t, e.Client.CoreV1().Events(e.Namespace).Create, &corev1.Event{
+		ObjectMeta:     metav1.ObjectMeta{Name: "app.full"},
+		InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: e.Namespace, Name: pod.Name, UID: pod.UID},
+		Source:         corev1.EventSource{Component: "cluster-autoscaler"},
+		Type:           corev1.EventTypeNormal,
+		Reason:         "NotTriggerScaleUp",
+		Message:        "the pool is full",
+		LastTimestamp:  metav1.Now(),
+	})
+
+	const onlyNote = `Notes For pod app, cluster-autoscaler reported NotTriggerScaleUp \(\w+ ago\): the pool is full\.$`
+	e.kubectl("create rolebinding tenant --clusterrole=edit --user=tenant")
+	e.expectExplain("data", onlyNote)
+	e.expectExplain("pod/app --as=tenant", onlyNote)
+}
+
+// Only the field managers that the API server records tell these two pods apart.
+func (e *everyday) bindWithoutVolume() {
+	node := e.Namespace + "-a"
+	for name, nodeName := range map[string]string{"bound": "", "pinned": node} {
+		e.Claim(e.t, fixture.Claim(name).Class(e.class))
+		spec := e.podIn("a", name)
+		spec.SchedulerName = "batch"
+		spec.NodeName = nodeName
+		e.Pod(e.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec})
+	}
+	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: "bound"}, Target: corev1.ObjectReference{Name: node}}
+	if err := e.Client.CoreV1().Pods(e.Namespace).Bind(e.t.Context(), binding, metav1.CreateOptions{}); err != nil {
+		e.t.Fatal(err)
+	}
+
+	e.expectExplain("bound", `scheduler "batch" has bound pod bound`)
+	e.expectExplain("pinned", "pod pinned bypasses the scheduler")
+}
+
+func (e *everyday) correctTemplate() {
+	e.Claim(e.t, fixture.Claim("data").Class(e.class))
+	labels := map[string]string{"app": "db"}
+	cluster.Create(e.t, e.Client.AppsV1().StatefulSets(e.Namespace).Create, &appsv1.StatefulSet{
+		ObjectMeta: metav1.ObjectMeta{Name: "db"},
+		Spec: appsv1.StatefulSetSpec{
+			Selector:       &metav1.LabelSelector{MatchLabels: labels},
+			Template:       corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: e.podIn("a", "dta")},
+			UpdateStrategy: appsv1.StatefulSetUpdateStrategy{Type: appsv1.RollingUpdateStatefulSetStrategyType},
+		},
+	})
+	e.expectExplain("sts/db", "pod db-0 is waiting for it")
+
+	e.kubectl(`patch sts db -p '{"spec":{"template":{"spec":{"volumes":[{"name":"data","persistentVolumeClaim":{"claimName":"data"}}]}}}}'`)
+	e.expectExplain("sts/db", "set spec.updateStrategy.rollingUpdate.partition to 0")
+	e.kubectl(`patch sts db -p '{"spec":{"updateStrategy":{"rollingUpdate":{"partition":0}}}}'`)
+	e.expectExplain("sts/db", "corrects the cause, delete the pod")
+
+	_, output := e.ws.Try("kubectl csi-provisioner explain sts/db -n " + e.Namespace)
+	command := manual.Suggested(output)[0]
+	e.ws.Run(command)
+	e.Bound(e.t, "data")
+
+	// A late paste must spare the replacement.
+	e.kubectl("wait pod/db-0 --for=condition=PodScheduled --timeout=" + await.Patience.String())
+	wantOutput(e.t, e.ws.Run(command), "No resources found")
 }

@@ -46,14 +46,16 @@ func New(ctx context.Context, client kubernetes.Interface, namespace string) *Re
 		CSIDrivers:   lazy(ctx, r, r.csiDrivers),
 		Attachments:  lazy(ctx, r, r.attachments),
 		Capacities:   lazy(ctx, r, r.capacities),
+		StatefulSets: lazy(ctx, r, r.statefulSets),
 	}
 	if namespace != metav1.NamespaceAll { // One namespace has few enough pods to list them only once.
 		r.TroubledPods = r.Pods
 	}
 	for _, kind := range []string{wellknown.KindClaim, "Pod", "StatefulSet", "DaemonSet", "Job"} {
-		r.Events[kind] = lazy(ctx, r, r.events(kind, namespace))
+		r.Events[kind] = lazy(ctx, r, r.events(kind, namespace, r.NeedsEvent))
 	}
-	r.Events[waits.KindClass] = lazy(ctx, r, r.events(waits.KindClass, metav1.NamespaceDefault))
+	r.Events[waits.KindClass] = lazy(ctx, r, r.events(waits.KindClass, metav1.NamespaceDefault, r.NeedsEvent))
+	r.SchedulingEvents = lazy(ctx, r, r.events("Pod", namespace, waits.MayBeAboutScheduling))
 	return r
 }
 
@@ -114,12 +116,18 @@ func (r *Reader) workloads(ctx context.Context) (waits.Workloads, error) {
 	return all, errors.Join(err, jobsErr)
 }
 
-func (r *Reader) events(kind, namespace string) func(context.Context) (waits.Events, error) {
+func (r *Reader) statefulSets(ctx context.Context) (map[types.UID]*appsv1.StatefulSet, error) {
+	all := map[types.UID]*appsv1.StatefulSet{}
+	list := r.client.AppsV1().StatefulSets(r.namespace).List
+	return all, locate.Each(ctx, paged("statefulsets", ""), list, func(set *appsv1.StatefulSet) { all[set.UID] = set })
+}
+
+func (r *Reader) events(kind, namespace string, keep func(*corev1.Event) bool) func(context.Context) (waits.Events, error) {
 	return func(ctx context.Context) (waits.Events, error) {
 		all := waits.Events{}
 		list := r.client.CoreV1().Events(namespace).List
 		return all, locate.Each(ctx, paged("events", "involvedObject.kind="+kind), list, func(event *corev1.Event) {
-			if uid := event.InvolvedObject.UID; r.NeedsEvent(event) {
+			if uid := event.InvolvedObject.UID; keep(event) {
 				event.ObjectMeta = metav1.ObjectMeta{}
 				all[uid] = append(all[uid], event.DeepCopy()) // Without a copy, its whole page stays in memory.
 			}

@@ -56,6 +56,12 @@ func (c *Cluster) troubledPods(a Application) []*corev1.Pod {
 	return filter(a.Pods, func(pod *corev1.Pod) bool { return isDone(pod) || c.isFollowed(pod) })
 }
 
+// AskAbout puts the pods of the application first in all further answers.
+func (c *Cluster) AskAbout(a Application) {
+	c.application = a.Pods
+	c.asked = c.troubledPods(a)
+}
+
 // WithoutClaims describes an application that has no PVC, in a clause without a subject.
 func (c *Cluster) WithoutClaims(a Application) string {
 	isStorage := func(v corev1.Volume) bool {
@@ -71,10 +77,9 @@ func (c *Cluster) WithoutClaims(a Application) string {
 	return text
 }
 
-// Choose returns the PVC that most likely holds up the application, which must have one. From then
-// on, OfBound puts the application's pods first.
+// Choose returns the PVC that most likely holds up the application, which must have one. Call
+// AskAbout first.
 func (c *Cluster) Choose(a Application) string {
-	c.asked = c.troubledPods(a)
 	names := a.Claims()
 	ranks := map[string]suspicion{}
 	for _, name := range names {
@@ -93,6 +98,7 @@ type suspicion int
 const (
 	healthy suspicion = iota
 	notNeededYet
+	notMounted
 	// sharesTrouble means that its pod isn't working, but nothing points to this PVC.
 	sharesTrouble
 	changing
@@ -118,9 +124,12 @@ func (c *Cluster) suspicionOf(key types.NamespacedName) suspicion {
 	}
 
 	rank := healthy
+	if len(c.OfUnmounted(claim)) > 0 {
+		rank = notMounted
+	}
 	pv := c.PVs[claim.Spec.VolumeName]
 	isDataInDanger := IsDeletedInUse(pv) || len(c.OfEarlierMount(claim)) > 0
-	if isDataInDanger || slices.ContainsFunc(c.ofBound(claim, nil), func(f Finding) bool { return f.Level > Intended }) {
+	if isDataInDanger || slices.ContainsFunc(c.ofBound(claim, nil, use.wait), func(f Finding) bool { return f.Level > Intended }) {
 		rank = changing
 	}
 	for _, pod := range pods {
@@ -149,10 +158,9 @@ func (c *Cluster) suspicionOfWaiting(claim *corev1.PersistentVolumeClaim, pods [
 
 func (u use) suspicion() suspicion {
 	isScheduled := u.pod.Spec.NodeName != ""
-	isSinglePod := slices.Contains(u.pvc.Spec.AccessModes, corev1.ReadWriteOncePod)
 	switch {
 	case isScheduled && u.isMounted(u.pod):
-	case u.unreachable(u.pod, u.pv) != "", isScheduled && u.volumeState() != "", isSinglePod && u.holders("") != "":
+	case u.unreachable(u.pod, u.pv) != "", isScheduled && u.volumeState() != "", u.soleHolder() != "":
 		return hasCause
 	case len(mentioning(u.currentWarnings(u.pod), u.pvc.Spec.VolumeName)) > 0:
 		return namedByWarning

@@ -109,8 +109,10 @@ func (f ClaimFacts) AwaitsPod() bool {
 		return false
 	case f.ClassErr != nil:
 		return saysWaitsForPod(f.Events)
+	case f.Class == nil:
+		return f.Cluster.awaitsPodInHost(f.Claim)
 	}
-	return f.Class != nil && provisioning.WaitsForConsumer(f.Class)
+	return provisioning.WaitsForConsumer(f.Class)
 }
 
 // withoutClass returns the wait of a claim whose class cannot be read. Until kube-controller-manager hands it over to a

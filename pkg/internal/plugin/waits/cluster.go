@@ -1,11 +1,13 @@
 package waits
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -71,9 +73,14 @@ type Cluster struct {
 	// Attachments are by PersistentVolume, and Capacities by StorageClass.
 	Attachments Lazy[map[string][]*storagev1.VolumeAttachment]
 	Capacities  Lazy[map[string][]*storagev1.CSIStorageCapacity]
+	// Only SchedulingNotes reads these two. SchedulingEvents has the events of pods for which
+	// MayBeAboutScheduling is true.
+	SchedulingEvents Lazy[Events]
+	StatefulSets     Lazy[map[types.UID]*appsv1.StatefulSet]
 
-	// asked has the pods that the user has asked about; see Choose.
-	asked []*corev1.Pod
+	// application has the pods that the user has asked about, and asked those among them that aren't
+	// working; see AskAbout.
+	application, asked []*corev1.Pod
 	// nodeCheck is set by the first call of Loss that needs it.
 	nodeCheck undo.NodeCheck
 	// covered caches the results of hasCapacityObject, which thousands of PVCs may need for each node.
@@ -139,10 +146,16 @@ func trimPod(pod *corev1.Pod) *corev1.Pod {
 		Spec:   corev1.PodSpec{NodeName: pod.Spec.NodeName, SchedulerName: pod.Spec.SchedulerName, Volumes: pod.Spec.Volumes},
 		Status: corev1.PodStatus{Phase: pod.Status.Phase, Conditions: pod.Status.Conditions},
 	}
-	if !IsTroubled(pod) {
+	hasUnmountedClaim := slices.ContainsFunc(claimNames(pod), func(claim string) bool { return leavesUnmounted(pod, claim) })
+	if !IsTroubled(pod) && !hasUnmountedClaim {
 		return short
 	}
 
+	if setsNodeName(pod) {
+		short.Spec.SchedulerName = "" // No scheduler has seen this pod.
+	}
+	short.Labels = pod.Labels
+	short.OwnerReferences = pod.OwnerReferences
 	short.DeletionGracePeriodSeconds = pod.DeletionGracePeriodSeconds
 	short.Spec.NodeSelector = pod.Spec.NodeSelector
 	short.Spec.Affinity = pod.Spec.Affinity
@@ -153,6 +166,14 @@ func trimPod(pod *corev1.Pod) *corev1.Pod {
 		short.Spec.Containers = append(short.Spec.Containers, corev1.Container{VolumeMounts: c.VolumeMounts, VolumeDevices: c.VolumeDevices})
 	}
 	return short
+}
+
+// setsNodeName reports whether the pod was created with spec.nodeName. If a scheduler binds a pod,
+// that field gets no manager.
+func setsNodeName(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.ManagedFields, func(entry metav1.ManagedFieldsEntry) bool {
+		return entry.FieldsV1 != nil && bytes.Contains(entry.FieldsV1.GetRawBytes(), []byte(`"f:nodeName"`))
+	})
 }
 
 // IsTroubled reports whether the pod is not done, but is not working either. Its phase doesn't

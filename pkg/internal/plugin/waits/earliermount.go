@@ -21,20 +21,26 @@ func (c *Cluster) OfEarlierMount(claim *corev1.PersistentVolumeClaim) []Finding 
 	if !volume.NamedAfter(claim.Spec.VolumeName, claim.UID) {
 		return nil
 	}
+	if cause := c.earlierMount(claim, c.Pods.seen().using(claim)); cause != "" {
+		return []Finding{{Wait: wait(Intended, "", cause), Claim: KeyOf(claim)}}
+	}
+	return nil
+}
 
+// earlierMount warns of those among the pods that started before the PVC, or returns "".
+func (c *Cluster) earlierMount(claim *corev1.PersistentVolumeClaim, pods []*corev1.Pod) string {
 	var names []string
-	for _, pod := range c.Pods.seen().using(claim) {
+	for _, pod := range pods {
 		if startedBefore(pod, claim.CreationTimestamp.Time) {
 			names = append(names, pod.Name)
 		}
 	}
 	if len(names) == 0 {
-		return nil
+		return ""
 	}
 
-	cause := fmt.Sprintf("pod %s started before this PVC was created, so it still writes to the volume of an earlier PVC of this name. "+
-		"Don't stop it: its replacement would get the new volume, %s", Enumerate(names, ", "), c.fateOfEarlierVolume(claim))
-	return []Finding{{Wait: wait(Intended, "", cause), Claim: KeyOf(claim)}}
+	return fmt.Sprintf("pod %s started before this PVC was created, so it still writes to the volume of an earlier PVC of this name. "+
+		"Don't stop it: its replacement would get a new volume, %s", Enumerate(names, ", "), c.fateOfEarlierVolume(claim))
 }
 
 // startedBefore reports whether the pod is running, and got its volumes before that time.

@@ -43,13 +43,9 @@ func (c *Cluster) OfBound(claim *corev1.PersistentVolumeClaim) ([]Finding, error
 	pods, err := c.TroubledPods.in(claim.Namespace)
 	asked := filter(c.asked, func(pod *corev1.Pod) bool { return Uses(pod, claim) })
 	others := filter(pods.using(claim), func(pod *corev1.Pod) bool { return c.isFollowed(pod) && !c.isAsked(pod) })
-	all := c.ofBound(claim, slices.Concat(asked, others))
+	all := c.ofBound(claim, slices.Concat(asked, others), use.fullWait)
 	if i := slices.IndexFunc(all, func(f Finding) bool { return f.Pod != nil && c.isAsked(f.Pod) }); i > 0 {
 		all[0], all[i] = all[i], all[0]
-	}
-	// Survey doesn't read the events for a pod without a node, whose condition has the cause.
-	if len(all) > 0 && all[0].Pod != nil && all[0].Pod.Spec.NodeName == "" {
-		all[0].Detail = use{Cluster: c, pod: all[0].Pod, pvc: claim}.withWarnings(all[0].Detail)
 	}
 	if pv := c.PVs[claim.Spec.VolumeName]; IsDeletedInUse(pv) {
 		cause := "its PersistentVolume " + pv.Name + " " + deletedInUse(pv)
@@ -58,7 +54,7 @@ func (c *Cluster) OfBound(claim *corev1.PersistentVolumeClaim) ([]Finding, error
 	return all, err
 }
 
-func (c *Cluster) ofBound(claim *corev1.PersistentVolumeClaim, waiting []*corev1.Pod) (all []Finding) {
+func (c *Cluster) ofBound(claim *corev1.PersistentVolumeClaim, waiting []*corev1.Pod, describe func(use) Wait) (all []Finding) {
 	key := KeyOf(claim)
 	if w := c.namespaceDeletion(claim); w.Cause != "" {
 		return []Finding{{Wait: w, Claim: key}}
@@ -66,7 +62,7 @@ func (c *Cluster) ofBound(claim *corev1.PersistentVolumeClaim, waiting []*corev1
 
 	for _, pod := range waiting {
 		u := use{Cluster: c, pod: pod, pvc: claim, pv: c.PVs[claim.Spec.VolumeName]}
-		w := u.wait()
+		w := describe(u)
 		w.Since = waitingSince(pod)
 		all = append(all, Finding{Wait: w, Claim: key, Pod: pod})
 	}
@@ -176,7 +172,7 @@ func (c *Cluster) findings(namespace, driver string) []Finding {
 		case ClaimWaits(claim):
 			all = append(all, Finding{Wait: c.creation(key), Claim: key}, Finding{Wait: c.NameClash(claim), Claim: key})
 		default:
-			all = append(all, c.ofBound(claim, filter(c.TroubledPods.seen().using(claim), isSuspect))...)
+			all = append(all, c.ofBound(claim, filter(c.TroubledPods.seen().using(claim), isSuspect), use.wait)...)
 		}
 	}
 	return all

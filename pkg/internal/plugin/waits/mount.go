@@ -76,13 +76,11 @@ func (u use) volumeState() string {
 // wrongMode says if the pod uses a block volume as a file system, or the other way round.
 func (u use) wrongMode() string {
 	isBlock := ptr.Deref(u.pvc.Spec.VolumeMode, "") == corev1.PersistentVolumeBlock
-	for _, c := range slices.Concat(u.pod.Spec.InitContainers, u.pod.Spec.Containers) {
-		if isBlock && slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return u.isOwn(m.Name) }) {
-			return "the PVC has the volumeMode Block, but the pod lists it under volumeMounts instead of volumeDevices"
-		}
-		if !isBlock && slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return u.isOwn(d.Name) }) {
-			return "the PVC has the volumeMode Filesystem, but the pod lists it under volumeDevices instead of volumeMounts"
-		}
+	switch {
+	case isBlock && hasMount(u.pod, u.pvc.Name):
+		return "the PVC has the volumeMode Block, but the pod lists it under volumeMounts instead of volumeDevices"
+	case !isBlock && hasDevice(u.pod, u.pvc.Name):
+		return "the PVC has the volumeMode Filesystem, but the pod lists it under volumeDevices instead of volumeMounts"
 	}
 	return ""
 }
@@ -135,11 +133,4 @@ func (u use) missingPlugin() string {
 		return ""
 	}
 	return fmt.Sprintf("driver %s is not registered on node %s: check the driver's node plugin there", driver, node.Name)
-}
-
-// isOwn reports whether the pod's volume of that name is the PVC.
-func (u use) isOwn(name string) bool {
-	return slices.ContainsFunc(u.pod.Spec.Volumes, func(v corev1.Volume) bool {
-		return v.Name == name && u.pvc.Name != "" && ClaimName(u.pod, &v) == u.pvc.Name
-	})
 }

@@ -46,15 +46,25 @@ func (c *Cluster) SimilarClaims(missing types.NamespacedName) string {
 // misspellings names the pods that wait for a missing PVC whose name resembles that of this one.
 func (c *Cluster) misspellings(claim *corev1.PersistentVolumeClaim) string {
 	var all []string
+	for _, key := range c.misspelledClaims(KeyOf(claim)) {
+		pod := c.TroubledPods.seen()[key][0]
+		all = append(all, fmt.Sprintf("pod %s is waiting for PVC %s, which does not exist", pod.Name, Quote(key.Name)))
+	}
+	return Enumerate(all, "; ")
+}
+
+// misspelledClaims returns the sorted names of those missing PVCs.
+func (c *Cluster) misspelledClaims(meant types.NamespacedName) (all []types.NamespacedName) {
 	for key, pods := range c.TroubledPods.seen() {
-		if key.Namespace != claim.Namespace || !awaitsStart(pods[0]) || !resembles(key.Name, claim.Name) {
+		if key.Namespace != meant.Namespace || !awaitsStart(pods[0]) || !resembles(key.Name, meant.Name) {
 			continue
 		}
 		if _, isMissing := c.claim(key.Namespace, key.Name); isMissing {
-			all = append(all, fmt.Sprintf("pod %s is waiting for PVC %s, which does not exist", pods[0].Name, Quote(key.Name)))
+			all = append(all, key)
 		}
 	}
-	return Enumerate(all, "; ")
+	slices.SortFunc(all, compareKeys)
+	return all
 }
 
 // similarPVs names the unbound PersistentVolumes that resemble a missing one, or returns "".

@@ -10,6 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // placement returns why no node is selected for a PVC that waits for its first pod. What the
@@ -19,6 +20,10 @@ func (f ClaimFacts) placement() Wait {
 	w := scheduling(f.Users)
 	if w.Reason == reasonNoPod {
 		w.Cause = cmp.Or(c.NameClash(f.Claim).Cause, c.creation(KeyOf(f.Claim)).Cause, clauses(w.Cause, c.misspellings(f.Claim)))
+		return w
+	}
+	if cause := c.earlierMount(f.Claim, f.Pods); cause != "" { // Advice to reschedule such a pod could erase its data.
+		w.Cause = cause
 		return w
 	}
 
@@ -69,7 +74,17 @@ func (c *Cluster) mayAwaitPod(claim *corev1.PersistentVolumeClaim) bool {
 	if class := c.Classes[volume.ClassName(claim)]; class != nil {
 		return provisioning.WaitsForConsumer(class)
 	}
-	return c.Classes == nil && volume.Provisioner(claim) == ""
+	if c.Classes == nil {
+		return volume.Provisioner(claim) == ""
+	}
+	return c.awaitsPodInHost(claim)
+}
+
+// awaitsPodInHost reports whether the PVC of a guest cluster waits for its first pod. Only the host
+// has the StorageClasses, so only the events that are copied from there can tell. c may be nil.
+func (c *Cluster) awaitsPodInHost(claim *corev1.PersistentVolumeClaim) bool {
+	hasNoClasses := c != nil && c.Classes != nil && len(c.Classes) == 0
+	return hasNoClasses && claim.Spec.VolumeName == "" && saysWaitsForPod(c.Events[wellknown.KindClaim].seen()[claim.UID])
 }
 
 func allowedTerms(class *storagev1.StorageClass) []corev1.NodeSelectorTerm {

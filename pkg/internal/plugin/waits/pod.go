@@ -39,11 +39,31 @@ func (u use) wait() Wait {
 		return wait(Intended, "", clauses(other, w.Cause))
 	}
 
-	if slices.Contains(u.pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
-		w.Cause = clauses(w.Cause, u.holders("the PVC is ReadWriteOncePod, and is used by pod "))
-	}
-	w.Cause = clauses(w.Cause, u.confinement(u.pod, u.pv))
+	w.Cause = clauses(w.Cause, u.soleHolder(), u.confinement(u.pod, u.pv))
 	return w
+}
+
+// fullWait is like wait, for an answer that is read from its beginning. A list shortens a long cause
+// and keeps its end.
+func (u use) fullWait() Wait {
+	w := u.wait()
+	if len(u.pod.Spec.SchedulingGates) > 0 { // SchedulingNotes has the events of all other pods without a node.
+		w.Detail = u.withWarnings("")
+	}
+
+	hasNoOtherObstacle := awaitsScheduler(u.pod) && w.Level == Transient && w.Reason == ""
+	if holder := u.soleHolder(); holder != "" && hasNoOtherObstacle { // The scheduler's message is long, and doesn't name that pod.
+		w.Cause = clauses(holder, whyNoNode(u.pod).Cause, u.confinement(u.pod, u.pv))
+	}
+	return w
+}
+
+// soleHolder names the other pod that has a ReadWriteOncePod volume, or returns "".
+func (u use) soleHolder() string {
+	if !slices.Contains(u.pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
+		return ""
+	}
+	return u.holders("the PVC is ReadWriteOncePod, and is used by pod ")
 }
 
 // otherClaim says which PVC other than the named one keeps the pod from being scheduled, if any.

@@ -36,7 +36,7 @@ func (c *Cluster) NeedsEvent(event *corev1.Event) bool {
 		isHealthy := claim != nil && !c.Concerns(claim)
 		return !isMissing && !isHealthy
 	}
-	// The scheduler's current message is in the pod's condition.
+	// The scheduler's current message is in the pod's condition, or else in SchedulingEvents.
 	isWarning := event.Type == corev1.EventTypeWarning && event.Reason != "FailedScheduling"
 	return isWarning || slices.ContainsFunc([]step{creating, attaching, mounting, resizing}, func(s step) bool {
 		return slices.Contains(s.failed, event.Reason) || slices.Contains(s.over, event.Reason)

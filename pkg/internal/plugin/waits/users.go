@@ -1,6 +1,7 @@
 package waits
 
 import (
+	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -68,7 +69,7 @@ func scheduling(u Users) Wait {
 func whyNoNode(pod *corev1.Pod) Wait {
 	const reason = "PodNotScheduled"
 	if pod.Spec.NodeName != "" {
-		return waitf(Blocked, reason, "pod %s bypasses the scheduler with spec.nodeName, so no node is ever selected for the PVC: use a nodeSelector for %s instead", pod.Name, corev1.LabelHostname)
+		return wait(Blocked, reason, boundWithoutVolume(pod))
 	}
 	if condition := podCondition(pod, corev1.PodScheduled); condition.Status == corev1.ConditionFalse {
 		level := Transient // An autoscaler may add a node, or another pod may end.
@@ -82,6 +83,17 @@ func whyNoNode(pod *corev1.Pod) Wait {
 		return w.notBefore(condition.LastTransitionTime.Time)
 	}
 	return waitf(Transient, reason, "pod %s is waiting for scheduler %q", pod.Name, Quote(pod.Spec.SchedulerName))
+}
+
+// boundWithoutVolume says why a pod has a node although none is selected for its PVC.
+func boundWithoutVolume(pod *corev1.Pod) string {
+	// kube-scheduler binds a pod only after its volumes.
+	if scheduler := pod.Spec.SchedulerName; scheduler != "" && scheduler != corev1.DefaultSchedulerName {
+		return fmt.Sprintf("scheduler %q has bound pod %s to node %s without selecting a node for the PVC: "+
+			"enable volume binding in that scheduler or use the default one, and recreate the pod", Quote(scheduler), pod.Name, pod.Spec.NodeName)
+	}
+	return fmt.Sprintf("pod %s bypasses the scheduler with spec.nodeName, so no node is ever selected for the PVC: "+
+		"use a nodeSelector for %s instead", pod.Name, corev1.LabelHostname)
 }
 
 // finalizers returns what the finalizers of a claim that is being deleted wait for.

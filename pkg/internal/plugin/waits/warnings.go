@@ -48,18 +48,19 @@ func (u use) withWarnings(state string) string {
 	return clauses(state, clauses(quotes...))
 }
 
-// paraphrases maps the wording of a state to that of the Warning with which Kubernetes says the same.
+// paraphrases maps the wording of a Warning from Kubernetes to that of the state that says the same.
 var paraphrases = map[string]string{
-	"is in CrashLoopBackOff":            "Back-off restarting failed container",
-	"is still attached to node":         "Multi-Attach error",
-	"has not answered VolumeAttachment": "timed out waiting for external-attacher",
-	"is not registered on node":         "not found in the list of registered CSI drivers",
-	"but the pod lists it under":        "but is specified in volume",
+	"Back-off restarting failed container":            "is in CrashLoopBackOff",
+	"Multi-Attach error":                              "is still attached to node",
+	"Waiting for detach":                              "is still attached to node", // since Kubernetes 1.37
+	"timed out waiting for external-attacher":         "has not answered VolumeAttachment",
+	"not found in the list of registered CSI drivers": "is not registered on node",
+	"but is specified in volume":                      "but the pod lists it under",
 }
 
 // repeats reports whether the message of a Warning says no more than the state.
 func repeats(message, state string) bool {
-	for ours, theirs := range paraphrases {
+	for theirs, ours := range paraphrases {
 		if strings.Contains(state, ours) && strings.Contains(message, theirs) {
 			return true
 		}

@@ -97,11 +97,15 @@ func (w *creator) templateOf(claim string) (_ *corev1.PersistentVolumeClaim, pod
 		if !found {
 			continue
 		}
-		if ordinal, err := strconv.Atoi(suffix); err == nil && ordinal >= w.firstOrdinal && ordinal-w.firstOrdinal < int(w.wanted) {
+		if ordinal, err := strconv.Atoi(suffix); err == nil && w.wantsOrdinal(ordinal) {
 			return &w.templates[i], w.key.Name + "-" + suffix
 		}
 	}
 	return nil, ""
+}
+
+func (w *creator) wantsOrdinal(ordinal int) bool {
+	return ordinal >= w.firstOrdinal && ordinal-w.firstOrdinal < int(w.wanted)
 }
 
 // nextClaims returns the PVCs of a StatefulSet at least up to those of its first missing pod.
