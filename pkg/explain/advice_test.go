@@ -160,11 +160,12 @@ func TestLostCopyMayBeAllThatKeepsAVolume(t *testing.T) {
 	sidecarDown := func(s *scene) {
 		delete(s.fixedCluster, "leases")
 		delete(s.fixedCluster, "pods")
+		put(s, "csinodes", fixture.CSINode("node-a", "other.example.com", nil))
 	}
 	ofOtherNamespace := func(s *scene) { s.pv.Spec.ClaimRef.Namespace = "other" }
 	expectAnswers(t, map[string]trouble{
 		"the original is gone":      {steps: steps{released, withCopy}, args: "shop/copy", explains: danger, neverSays: harmless, stuck: true},
-		"its PV, without a sidecar": {steps: steps{released, withCopy, sidecarDown}, args: "pv/pv-data", explains: "To bind the two", stuck: true},
+		"its PV, without a sidecar": {steps: steps{released, withCopy, sidecarDown}, args: "pv/pv-data", explains: "no driver .* is installed.*To bind the two", stuck: true},
 		"the original exists":       {steps: steps{withCopy}, args: "shop/copy", explains: harmless + ".*as long as", neverSays: danger, stuck: true},
 		"the PV has Retain":         {steps: steps{released, retained, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
 		"another namespace":         {steps: steps{released, ofOtherNamespace, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},

@@ -14,9 +14,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
-// addUndo adds the commands that bring the data of a waiting volume back. holder is the claim of its namespace that
-// asks for it; nil for none.
-func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.Facts, holder *corev1.PersistentVolumeClaim) error {
+// addUndo adds the commands that bring the data of a waiting volume back.
+func (x *Explainer) addUndo(ctx context.Context, e *VolumeExplanation, f guard.Facts, verdict guard.Verdict) error {
+	// holder is the PVC of its namespace that asks for the volume, or nil.
+	holder := verdict.Claim
+	if holder != nil && e.Cause != verdict.Cause.Error() { // A sidecar that is down must not hide the way to the data.
+		e.tellf("Also, %v", verdict.Cause)
+	}
 	if f.Delay.FromSeen {
 		e.tellf("The PersistentVolume does not record when it was released. The sidecar counts from when it noticed the release, " +
 			"so the volume may be deleted earlier. Its event has the exact time.")

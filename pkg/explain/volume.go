@@ -76,11 +76,8 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	}
 	x.noteRetention(ctx, e)
 	isAskedFor := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
-	if isAskedFor && e.Cause != verdict.Cause.Error() { // A sidecar that is down must not hide the way to the data.
-		e.tellf("Also, %v", verdict.Cause)
-	}
 	if verdict.InOwnDelay() || isAskedFor {
-		return e, x.addUndo(ctx, e, facts, verdict.Claim) // No sidecar is needed for now.
+		return e, x.addUndo(ctx, e, facts, verdict) // No sidecar is needed for now.
 	}
 	x.observeSidecar(&e.Explanation, f.Sidecar, record)
 	if record != nil && !verdict.Operation { // Otherwise the record is the cause already, and its wait ends by itself.

@@ -125,7 +125,7 @@ func (s *snapshot) describeRelated(done *result, r request, retained sets.Set[st
 			others = append(others, v)
 		}
 		done.Retained = done.Retained || retained.Has(v.pv.Name)
-		if stillRetained := retained.Has(v.pv.Name) && guard.Retains(v.pv); stillRetained || v.mayHaveBeenRetained() {
+		if v.gotRetain(retained) || v.mayHaveBeenRetained() {
 			done.noteRetain(v, r)
 		}
 		if namedByUser := chosen && (r.asClaim != "" || r.Claim == v.formerName()); !namedByUser {
@@ -148,6 +148,11 @@ func (s *snapshot) otherChoiceNote(done *result, r request) string {
 		return ""
 	}
 	return "If PVC " + done.Claim + " has the wrong data, choose one of its other volumes, and name it as pv/VOLUME."
+}
+
+// gotRetain reports whether this command has set Retain on the volume, and no later write has reverted that.
+func (v *volume) gotRetain(retained sets.Set[string]) bool {
+	return retained.Has(v.pv.Name) && guard.Retains(v.pv)
 }
 
 // mayHaveBeenRetained reports whether the volume has Retain although its class does not ask for that.
