@@ -25,8 +25,8 @@ import (
 type ClientConfig struct {
 	// Version of this program, for the user agent. "" means unknown.
 	Version string
-	// Provisioning limits each of the clients Core, Metadata, Snapshot and Gateway (--kube-api-qps and --kube-api-burst).
-	// The limits of Deletion and Operations follow from it. Default: that of FleetLimits.
+	// Provisioning limits each of the clients Core, BeforeSave, Metadata, Snapshot and Gateway (--kube-api-qps and
+	// --kube-api-burst). The limits of Deletion and Operations follow from it. Default: that of FleetLimits.
 	Provisioning Limits
 	// Capacity limits the client Capacity (--kube-api-capacity-qps and -burst). Default: that of FleetLimits.
 	Capacity Limits
@@ -47,8 +47,11 @@ type Clients struct {
 	Lease kubernetes.Interface
 	// Operations is for the Leases of operations.
 	Operations kubernetes.Interface
-	// Deletion is for the reads that confirm a deletion, or that keep a new PersistentVolume from causing one.
+	// Deletion is for the reads that confirm a deletion.
 	Deletion kubernetes.Interface
+	// BeforeSave reads a PVC before it gets storage that may have older files. With Core, those reads
+	// would halve the rate of such volumes, and with Deletion, they would wait behind failing deletions.
+	BeforeSave kubernetes.Interface
 	// Caches lists and watches. It needs no rate limit: a cache sends one request at a time, and backs off after errors.
 	Caches kubernetes.Interface
 	// Background is for requests that must not delay provisioning: finalizers of existing PersistentVolumes, the clean-up
@@ -141,6 +144,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		{"lease", &c.Lease, unlimited, intercept(direct, renewals.renew)},
 		{"operations", &c.Operations, operationLimits(clients.Provisioning), writeLimited(leases)},
 		{"deletion", &c.Deletion, deletionLimits(clients.Provisioning), shared},
+		{"before-save", &c.BeforeSave, clients.Provisioning, shared},
 		{"cache", &c.Caches, unlimited, shared},
 		{"background", &c.Background, backgroundLimits, shared},
 		{"capacity", &c.Capacity, clients.Capacity, shared},

@@ -168,6 +168,7 @@ func TestClientsHaveSeparateRateLimits(t *testing.T) {
 		"core": secret(clients.Core), "events": secret(clients.Events), "background": secret(clients.Background),
 		"capacity": secret(clients.Capacity), "lease": secret(clients.Lease),
 		"deletion": secret(clients.Deletion), "operations": secret(clients.Operations), "caches": secret(clients.Caches),
+		"before-save": secret(clients.BeforeSave),
 		"polls": func(ctx context.Context) error {
 			_, err := clients.SnapshotPolls.SnapshotV1().VolumeSnapshots("a").Get(ctx, "b", metav1.GetOptions{})
 			return err

@@ -50,6 +50,8 @@ type Reader struct {
 	Settings  provisioning.Settings
 	// DeletionClient has its own rate limit, for the reads that confirm a deletion. Default: Client.
 	DeletionClient kubernetes.Interface
+	// BeforeSaveClient has its own rate limit, for ClaimantBeforeSave. Default: DeletionClient.
+	BeforeSaveClient kubernetes.Interface
 	// Topologies is nil if the driver has no topology.
 	Topologies Topologies
 	// Translator is nil if the driver replaces no in-tree plugin.

@@ -65,6 +65,11 @@ func (r *Reader) Claimant(ctx context.Context, pv *corev1.PersistentVolume) (*co
 	return getNamedClaim(ctx, r.deletionClient(), pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 }
 
+// ClaimantBeforeSave is Claimant for a PersistentVolume that is about to be created.
+func (r *Reader) ClaimantBeforeSave(ctx context.Context, pv *corev1.PersistentVolume) (*corev1.PersistentVolumeClaim, error) {
+	return getNamedClaim(ctx, cmp.Or(r.BeforeSaveClient, r.deletionClient()), pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
+}
+
 // PVsByHandle returns the cached PersistentVolumes with the volume handle. In node deployment it excludes those of other nodes:
 // drivers with local volumes may use the same handle on several nodes.
 func (r *Reader) PVsByHandle(handle string) []*corev1.PersistentVolume {

@@ -7,9 +7,11 @@ import (
 	"strconv"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -45,17 +47,42 @@ func (s *stage) createReusingClass(ctx context.Context) error {
 // playLimitedBursts compares a burst in a class that reuses directories with one in a plain class,
 // at the default rate limit of external-provisioner.
 func playLimitedBursts(ctx context.Context, s *stage, size int) error {
-	if err := s.createReusingClass(ctx); err != nil {
+	if err := s.warmUpLimited(ctx); err != nil {
 		return err
 	}
-	if err := s.warmUp(ctx, "--extra-create-metadata", "--kube-api-qps=5", "--kube-api-burst=10"); err != nil {
+	return s.compareClasses(ctx, size, 0)
+}
+
+// playFailingDeletions compares single claims of those two classes while so many deletions fail.
+func playFailingDeletions(ctx context.Context, s *stage, size int) error {
+	const deleteVolume = "DeleteVolume"
+	if err := s.warmUpLimited(ctx); err != nil {
 		return err
 	}
 
+	s.driver.Add(memdriver.Fail(deleteVolume, codes.Internal, 0))
+	if err := parallel(size, func(i int) error { return s.createReleased(ctx, i) }); err != nil {
+		return err
+	}
+	if _, err := s.driver.WaitStarted(ctx, deleteVolume, size/10); err != nil {
+		return fmt.Errorf("wait for failing deletions: %w", err)
+	}
+	return s.compareClasses(ctx, 5, time.Second)
+}
+
+func (s *stage) warmUpLimited(ctx context.Context) error {
+	if err := s.createReusingClass(ctx); err != nil {
+		return err
+	}
+	return s.warmUp(ctx, "--extra-create-metadata", "--kube-api-qps=5", "--kube-api-burst=10")
+}
+
+// compareClasses notes the longest wait of that many claims in the plain class, and then in the reusing one.
+func (s *stage) compareClasses(ctx context.Context, claims int, interval time.Duration) error {
 	last := map[string]float64{}
 	for _, class := range []string{className, reusing} {
 		time.Sleep(2 * time.Second) // Each burst starts with all ten tokens of the rate limiter.
-		t := &tenant{namespace: "burst-" + class, class: class, claims: size}
+		t := &tenant{namespace: "burst-" + class, class: class, claims: claims, interval: interval}
 		if err := s.submit(ctx, t); err != nil {
 			return err
 		}

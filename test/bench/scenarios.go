@@ -30,6 +30,7 @@ var scenarios = selection{
 	{name: "single", size: 20, play: playSingle, situation: "The claims come one at a time."},
 	{name: "burst", size: 300, play: playBurst, situation: "The claims come at once."},
 	{name: "burst-nfs", size: 60, play: playLimitedBursts, situation: "At 5 requests a second, the claims come at once in a plain class, and then in one with subDir."},
+	{name: "failing-deletions", size: 300, play: playFailingDeletions, situation: "The same with single claims, while the deletions fail."},
 	{name: "hung", size: 300, play: playHung, situation: "A healthy class is served beside claims whose calls hang."},
 	{name: "neighbor", size: 600, play: playNeighbor, situation: "Another namespace is served beside the claims, and a volume takes 5 s."},
 	{

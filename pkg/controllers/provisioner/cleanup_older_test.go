@@ -177,6 +177,7 @@ func TestTemplateLetsClaimsShareThePathOfTheirClass(t *testing.T) {
 	})
 }
 
+// That is the default for a program that sets no BeforeSaveClient.
 func TestClaimOfAnOlderVolumeIsReadWithTheDeletionClient(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.end()

@@ -39,9 +39,7 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Unsaved) (provisioning.Standing, error) {
 	isOrphaned := s.IsOrphaned(p.cached)
 	if mustRereadClaim(p, s) {
-		// This read uses the deletion client. On the client that saves the PersistentVolumes, it would
-		// take half of their rate limit.
-		live, err := c.reader.Claimant(ctx, s.PV)
+		live, err := c.reader.ClaimantBeforeSave(ctx, s.PV)
 		if err != nil {
 			return provisioning.Orphaned, err
 		}

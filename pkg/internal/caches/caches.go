@@ -93,14 +93,15 @@ func newCaches(ctx context.Context, o *options.Options, clients *cluster.Clients
 
 	gates := o.Gates()
 	reader := &lookup.Reader{
-		Client:         clients.Core,
-		DeletionClient: clients.Deletion,
-		Snapshots:      clients.Snapshot,
-		Cache:          cache,
-		Settings:       settings,
-		Translator:     translator,
-		VACEnabled:     func() bool { return gates.VolumeAttributesClass },
-		Node:           o.NodeName(),
+		Client:           clients.Core,
+		DeletionClient:   clients.Deletion,
+		BeforeSaveClient: clients.BeforeSave,
+		Snapshots:        clients.Snapshot,
+		Cache:            cache,
+		Settings:         settings,
+		Translator:       translator,
+		VACEnabled:       func() bool { return gates.VolumeAttributesClass },
+		Node:             o.NodeName(),
 	}
 	if o.Node.Enabled {
 		reader.NodeTopology = identity.Node.GetAccessibleTopology()
