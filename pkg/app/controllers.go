@@ -186,7 +186,7 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 		Threads:                  o.Workers,
 		ForImmediateBinding:      o.ImmediateBinding,
 		RespectAllowedTopologies: o.RespectAllowedTopologies,
-		TopologyOptional:         b.settings.TopologyOptional,
+		TopologyOptional:         b.settings.TopologyOptional || !b.settings.Capabilities.Topology,
 		RetryStart:               b.options.Work.RetryStart,
 		RetryMax:                 b.options.Work.RetryMax,
 		Gate:                     b.gate,

@@ -228,6 +228,22 @@ func TestCloneOfAMigratedVolume(t *testing.T) {
 	s.Bound(t, "clone")
 }
 
+// Without topology, every node gets volumes, so the scheduler needs capacity for each of them.
+func TestCapacityCoversAllNodesIfTopologyIsOff(t *testing.T) {
+	t.Parallel()
+	s := withDriver(t, memdriver.Config{})
+	s.createOwnZone("a")
+	s.createNode(s.Namespace+"-keyless", map[string]string{})
+	s.Class(t, fixture.Class("late").WaitForFirstConsumer())
+	o := s.Options("--enable-capacity")
+	o.Env = deploymentPodEnvironment(t, s.World)
+	sidecar.Start(t, o)
+
+	objects := s.waitForCapacityObjects(2)
+	keys := len(objects[0].NodeTopology.MatchLabels) + len(objects[1].NodeTopology.MatchLabels)
+	expect(t, keys == 1, "one object for the zone, and one for all nodes", objects)
+}
+
 func TestDriverWithoutTopologyKeys(t *testing.T) {
 	t.Parallel()
 	s := zonalEnvironment(t)

@@ -69,7 +69,8 @@ type Config struct {
 	// RespectAllowedTopologies leaves out the pairs that the class's allowedTopologies exclude
 	// (--capacity-respect-allowed-topologies).
 	RespectAllowedTopologies bool
-	// TopologyOptional publishes the segment without keys even if there are others (--topology-optional).
+	// TopologyOptional publishes the segment without keys even if there are others. Set it if nodes
+	// without keys can get volumes: with --topology-optional, or if topology is off.
 	TopologyOptional bool
 	// RetryStart and RetryMax bound the back-off of a failing pair (--retry-interval-start, -max). Required. PollInterval
 	// is an upper bound too.

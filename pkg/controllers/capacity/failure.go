@@ -3,15 +3,18 @@ package capacity
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -83,10 +86,28 @@ func (c *Controller) awaitObjects(stop context.Context, hasSynced cache.Informer
 	}
 }
 
+// callFailed reports an error of GetCapacity. It returns nil if the call is not to be retried before the next poll.
+func (c *Controller) callFailed(ctx context.Context, key Key, class *storagev1.StorageClass, err error) error {
+	if outcome.Code(err) == codes.Unimplemented {
+		c.unimplemented.Do(func() {
+			klog.FromContext(ctx).Info("The driver does not implement GetCapacity: no capacity is published, existing objects are kept, and the call is retried at each poll",
+				"driver", c.id.driver, "pollInterval", c.cfg.PollInterval)
+		})
+		return nil
+	}
+
+	c.warnIfLasting(key, class, "GetCapacity", err)
+	return fmt.Errorf("capacity of class %q in segment %q: %w", key.Class, key.Segment, err)
+}
+
 // deleteIfOfEarlierClass deletes the object of a pair if it was published for an earlier class of the
-// same name. The driver has refused the new class, so that object would otherwise stay forever.
-func (c *Controller) deleteIfOfEarlierClass(ctx context.Context, key Key, refused *storagev1.StorageClass) error {
-	if v := c.view(key); v.object != nil && v.classUID != refused.UID {
+// same name. It follows any failed call, because a class with a wrong server looks like an outage, and
+// the figures of the old server would stay forever.
+func (c *Controller) deleteIfOfEarlierClass(ctx context.Context, key Key, failed *storagev1.StorageClass) error {
+	v := c.view(key)
+	// The UID is empty if another instance has published the object, which says nothing about its class.
+	isOfEarlierClass := v.classUID != "" && v.classUID != failed.UID
+	if v.object != nil && isOfEarlierClass {
 		return c.delete(ctx, v.object)
 	}
 	return nil

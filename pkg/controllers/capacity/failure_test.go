@@ -10,7 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/record"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
 // The class has two segments, and each is asked about once a minute.
@@ -117,4 +120,42 @@ func TestBriefFailuresGiveNoWarning(t *testing.T) {
 
 		expectWarnings(t, recorder)
 	})
+}
+
+func TestFailedCallDeletesOnlyTheObjectsOfAnEarlierClass(t *testing.T) {
+	t.Parallel()
+	for _, code := range []codes.Code{codes.InvalidArgument, codes.Unavailable, codes.DeadlineExceeded, codes.Unimplemented} {
+		t.Run(code.String(), func(t *testing.T) {
+			t.Parallel()
+			inBubble(t, func(t *testing.T, s *stage) {
+				apply := func(uid types.UID) {
+					class := lateClass("fast")
+					class.UID = uid
+					s.classes.set(class)
+				}
+				expectObjects := func(situation string, want int) {
+					t.Helper()
+					time.Sleep(10 * time.Minute)
+					if got := s.server.pairs(); len(got) != want {
+						t.Errorf("%s: got the objects %q, want %d", situation, got, want)
+					}
+				}
+				apply("earlier")
+				s.run()
+
+				s.driver.set(failing(status.Error(code, "no such server")))
+				expectObjects("an outage", 2)
+
+				apply("recreated")
+				expectObjects("a recreated class", 0)
+
+				s.segments.change([]topology.Segment{zone("c")}, nil)
+				s.server.add(published("fast", zone("c"), 1))
+				expectObjects("another instance's object", 1)
+
+				s.driver.set(always(9))
+				expectObjects("a repaired driver", 3)
+			})
+		})
+	}
 }

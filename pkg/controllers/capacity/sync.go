@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
-	"google.golang.org/grpc/codes"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,7 +14,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -88,29 +86,17 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	answer, err := c.cfg.Driver.GetCapacity(asking, &csi.GetCapacityRequest{
 		Parameters: class.Parameters, AccessibleTopology: key.Segment.CSI(),
 	})
+	var a amount
 	if isRefusal(err) {
 		c.warn(class, "GetCapacity", err)
-		if err := c.deleteIfOfEarlierClass(writing, key, class); err != nil {
-			return err
-		}
-	}
-	if outcome.Code(err) == codes.Unimplemented {
-		c.unimplemented.Do(func() {
-			klog.FromContext(asking).Info("The driver does not implement GetCapacity: no capacity is published, existing objects are kept, and the call is retried at each poll",
-				"driver", c.id.driver, "pollInterval", c.cfg.PollInterval)
-		})
-		return nil
-	}
-	var a amount
-	if err == nil {
+	} else if err == nil {
 		a, err = amountOf(answer)
 	}
-	if asking.Err() != nil {
+	if asking.Err() != nil { // A call that a shutdown has canceled says nothing about the class.
 		return context.Cause(asking)
 	}
 	if err != nil {
-		c.warnIfLasting(key, class, "GetCapacity", err)
-		return fmt.Errorf("capacity of class %q in segment %q: %w", key.Class, key.Segment, err)
+		return errors.Join(c.callFailed(asking, key, class, err), c.deleteIfOfEarlierClass(writing, key, class))
 	}
 
 	// The pair may have changed during the call.
