@@ -83,8 +83,9 @@ groups:
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionertoomanydelayedvolumes
   # CSI driver
   - alert: CSIProvisionerDriverFails
-    # The call for a deleted PVC is repeated for up to a day. The last term ignores CreateVolume while such calls are open
-    # and no living PVC of the driver has failed for an hour. A shorter time would hide an outage from an hourly Job.
+    # The call for a deleted PVC is repeated for up to a day. The last term ignores CreateVolume while such calls are open,
+    # unless a living PVC of the driver has failed within an hour, or more calls are open than an hour ago. A shorter time
+    # would hide an outage from an hourly Job. All instances count together, because a new leader takes the calls over.
     expr: |
       sum by (namespace, job, driver_name, method_name) (rate(csi_sidecar_operations_seconds_count{method_name=~"/csi.v1.Controller/(CreateVolume|DeleteVolume|GetCapacity)", grpc_status_code!="OK"}[10m]))
       /
@@ -95,6 +96,9 @@ groups:
         unless on (namespace, job, driver_name) (
           last_over_time(driver_connected[1h])
           and on (namespace, job, instance) max_over_time(controller_persistentvolumeclaim_provision_failing[1h]) > 0
+          or
+          sum by (namespace, job, driver_name) (0 * driver_connected + on (namespace, job, instance) group_left controller_unanswered_creates)
+          > sum by (namespace, job, driver_name) (0 * driver_connected offset 1h + on (namespace, job, instance) group_left controller_unanswered_creates offset 1h)
         ),
         "method_name", "/csi.v1.Controller/CreateVolume", "", ""
       )
@@ -104,30 +108,21 @@ groups:
     annotations:
       summary: More than half of the calls to a CSI driver fail.
       description: '{{ $value | humanizePercentage }} of the {{ $labels.method_name }} calls to {{ $labels.driver_name }} fail.'
-      runbook: 'Run `kubectl csi-provisioner status` for the driver''s errors. Then check the log of the driver, and the status codes on the dashboard. `Orphaned` operations repeat the calls for deleted PVCs. If only those fail, the alert ends an hour after the last failing PVC was deleted.'
+      runbook: 'Run `kubectl csi-provisioner status` for the driver''s errors. Then check the log of the driver, and the status codes on the dashboard. `Orphaned` operations repeat the calls for deleted PVCs. If only those fail, the alert ends an hour after the last failing PVC was deleted. The metrics can''t tell that from an outage in which no PVC lives long enough to see its call fail. Such an outage alerts only while more PVCs keep coming, and not in the first hour of a new installation.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdriverfails
   - alert: CSIProvisionerDriverTimesOut
-    # The last term is that of CSIProvisionerDriverFails.
     expr: |
       sum by (namespace, job, driver_name, method_name) (rate(csi_sidecar_operations_seconds_count{method_name=~"/csi.v1.Controller/(CreateVolume|DeleteVolume|GetCapacity)", grpc_status_code="DeadlineExceeded"}[15m]))
       /
       sum by (namespace, job, driver_name, method_name) (rate(csi_sidecar_operations_seconds_count{method_name=~"/csi.v1.Controller/(CreateVolume|DeleteVolume|GetCapacity)"}[15m]))
       > 0.2
-      unless on (namespace, job, driver_name, method_name) label_replace(
-        (driver_connected and on (namespace, job, instance) controller_unanswered_creates > 0)
-        unless on (namespace, job, driver_name) (
-          last_over_time(driver_connected[1h])
-          and on (namespace, job, instance) max_over_time(controller_persistentvolumeclaim_provision_failing[1h]) > 0
-        ),
-        "method_name", "/csi.v1.Controller/CreateVolume", "", ""
-      )
     for: 30m
     labels:
       severity: info
     annotations:
       summary: More than a fifth of the calls to a CSI driver exceed their deadline.
       description: '{{ $value | humanizePercentage }} of the {{ $labels.method_name }} calls to {{ $labels.driver_name }} time out.'
-      runbook: 'Run `kubectl csi-provisioner status`. If only `Orphaned` operations time out, their PVCs were deleted, and the alert ends within an hour. Otherwise no volume is lost, because each call is repeated. If the driver is just slow, raise `--timeout`, `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`.'
+      runbook: 'Run `kubectl csi-provisioner status`. If only `Orphaned` operations time out, their PVCs were deleted, and the alert ends within a day. Otherwise no volume is lost, because each call is repeated. If the driver is just slow, raise `--timeout`, `--create-timeout`, `--restore-timeout`, `--clone-timeout` or `--delete-timeout`.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdrivertimesout
   - alert: CSIProvisionerDriverNotConnected
     expr: driver_connected == 0
@@ -181,29 +176,26 @@ groups:
       runbook: 'Run `kubectl csi-provisioner status`, then `kubectl csi-provisioner operations` for the names of the volumes. Look for each in the storage system, and delete it there unless a PersistentVolume has it or somebody needs its data. A Lease that was restored from a backup may describe another cluster''s volume, so check that cluster too. Then delete the Lease.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotreplayed
   - alert: CSIProvisionerVolumesReported
-    # Each of the latest volumes has an alert for an hour, even if its sidecar is gone. The second term is for earlier
-    # builds, which only count their reports, and may do so before they are first scraped.
+    # Each of the latest volumes has an alert for an hour, even if its sidecar is gone. The second term is for a report
+    # that Prometheus sees over an hour late, and for earlier builds. A process can report before it is first scraped.
     expr: |
       topk by (namespace, job, driver_name, reason) (20,
         max by (namespace, job, reason, driver_name, volume, class, node) (
           max_over_time(controller_volume_reported_timestamp_seconds{reason!~"replaced|retained|no_secret"}[1h]) > time() - 3600
         )
       )
-      or
+      or on (namespace, job, reason)
       sum by (namespace, job, reason) (
-        (
-          increase(controller_volumes_reported_total{reason!~"replaced|retained|no_secret"}[1h]) > 0
-          or
-          (controller_volumes_reported_total{reason!~"replaced|retained|no_secret"} unless last_over_time(controller_volumes_reported_total[1h] offset 1h))
-        )
-        unless on (namespace, job, instance, reason) max_over_time(controller_volume_reported_timestamp_seconds[1h])
+        increase(controller_volumes_reported_total{reason!~"replaced|retained|no_secret"}[1h]) > 0
+        or
+        (controller_volumes_reported_total{reason!~"replaced|retained|no_secret"} unless last_over_time(controller_volumes_reported_total[1h] offset 1h))
       ) > 0
     labels:
       severity: warning
     annotations:
       summary: A volume may exist in the storage system without a PersistentVolume, or was kept because it may hold data.
       description: '{{ with $labels.volume }}Volume {{ . }} of driver {{ $labels.driver_name }}{{ else }}A volume{{ end }} was reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. With the reason `shared`, keep the volume: it can be storage that other PVCs use now or get later, or that existed before its PVC. Otherwise look for its name in the storage system, and delete the volume unless a PersistentVolume has it or its directory, or somebody needs its data. If Leases were restored from a backup, it may be another cluster''s volume. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
+      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, or if the alert names no volume, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. With the reason `shared`, keep the volume: it can be storage that other PVCs use now or get later, or that existed before its PVC. Otherwise look for its name in the storage system, and delete the volume unless a PersistentVolume has it or its directory, or somebody needs its data. If Leases were restored from a backup, it may be another cluster''s volume. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesreported
   - alert: CSIProvisionerVolumesMayRemain
     # This is CSIProvisionerVolumesReported for the reasons that often need no action.
@@ -213,21 +205,18 @@ groups:
           max_over_time(controller_volume_reported_timestamp_seconds{reason=~"retained|no_secret"}[1h]) > time() - 3600
         )
       )
-      or
+      or on (namespace, job, reason)
       sum by (namespace, job, reason) (
-        (
-          increase(controller_volumes_reported_total{reason=~"retained|no_secret"}[1h]) > 0
-          or
-          (controller_volumes_reported_total{reason=~"retained|no_secret"} unless last_over_time(controller_volumes_reported_total[1h] offset 1h))
-        )
-        unless on (namespace, job, instance, reason) max_over_time(controller_volume_reported_timestamp_seconds[1h])
+        increase(controller_volumes_reported_total{reason=~"retained|no_secret"}[1h]) > 0
+        or
+        (controller_volumes_reported_total{reason=~"retained|no_secret"} unless last_over_time(controller_volumes_reported_total[1h] offset 1h))
       ) > 0
     labels:
       severity: info
     annotations:
       summary: A volume was deleted without its Secret, which some drivers need, or was retained although its PVC never used it.
       description: '{{ with $labels.volume }}Volume {{ . }} of driver {{ $labels.driver_name }}{{ else }}A volume{{ end }} was reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. With the reason `no_secret`, look for one of the volumes in the storage system. If it is gone, the driver needs no Secret, and you can silence this reason for that driver. If not, delete the volume unless a PersistentVolume has it or its directory, or somebody needs its data. A later PVC can get a directory under another handle, and some drivers are configured to keep or archive the data. With `retained`, the PersistentVolume exists, and you can leave it. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
+      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, or if the alert names no volume, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. With the reason `no_secret`, look for one of the volumes in the storage system. If it is gone, the driver needs no Secret, and you can silence this reason for that driver. If not, delete the volume unless a PersistentVolume has it or its directory, or somebody needs its data. A later PVC can get a directory under another handle, and some drivers are configured to keep or archive the data. With `retained`, the PersistentVolume exists, and you can leave it. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesmayremain
   - alert: CSIProvisionerRequestReplaced
     # This is CSIProvisionerVolumesReported for the reason `replaced`.
@@ -237,21 +226,18 @@ groups:
           max_over_time(controller_volume_reported_timestamp_seconds{reason="replaced"}[1h]) > time() - 3600
         )
       )
-      or
+      or on (namespace, job, reason)
       sum by (namespace, job, reason) (
-        (
-          increase(controller_volumes_reported_total{reason="replaced"}[1h]) > 0
-          or
-          (controller_volumes_reported_total{reason="replaced"} unless last_over_time(controller_volumes_reported_total[1h] offset 1h))
-        )
-        unless on (namespace, job, instance, reason) max_over_time(controller_volume_reported_timestamp_seconds[1h])
+        increase(controller_volumes_reported_total{reason="replaced"}[1h]) > 0
+        or
+        (controller_volumes_reported_total{reason="replaced"} unless last_over_time(controller_volumes_reported_total[1h] offset 1h))
       ) > 0
     labels:
       severity: info
     annotations:
       summary: A CreateVolume request was replaced after a call that got no response or whose PV was rejected, so the driver may have made a second volume.
       description: '{{ with $labels.volume }}Volume {{ . }} of driver {{ $labels.driver_name }}{{ else }}A volume{{ end }} was reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. Most drivers keep one volume for a name, and then no action is needed. If there is a second one, wait until the PVC is bound or gone. Then delete that volume, unless a PersistentVolume has it or its directory, or somebody needs its data. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
+      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, or if the alert names no volume, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. Most drivers keep one volume for a name, and then no action is needed. If there is a second one, wait until the PVC is bound or gone. Then delete that volume, unless a PersistentVolume has it or its directory, or somebody needs its data. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrequestreplaced
   - alert: CSIProvisionerVolumesAreNotSaved
     expr: sum by (namespace, job) (controller_persistentvolume_save_failing) > 0

@@ -346,6 +346,31 @@ tests:
     eval_time: 6h
     exp_samples:
     - {labels: '{alertname="CSIProvisionerUnansweredCreates", severity="info"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerDriverTimesOut", severity="info"}', value: 1}
+
+- name: PVCs are deleted before their first call times out
+  interval: 1m
+  input_series:
+  # The driver "jobs" gets such a PVC every hour.
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="a", driver_name="jobs"}', values: '1x400'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="a"}', values: '0x89 1x59 2x59 3x59 4x59 5x59'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="a", driver_name="jobs", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0x89 1+1x300'}
+  # The driver "once" gets only one, whose call a new leader takes over.
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="b", driver_name="once"}', values: '1x400'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="b"}', values: '0x89 1x119 0x180'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="b", driver_name="once", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0x89 1+1x119 120x180'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="c", driver_name="once"}', values: '1x400'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="c"}', values: '0x210 1x180'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="c", driver_name="once", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="DeadlineExceeded"}', values: '0x210 1+1x180'}
+  promql_expr_test:
+  - expr: count by (driver_name) (count_over_time(ALERTS{alertname="CSIProvisionerDriverFails", alertstate="firing"}[4h]) >= 240)
+    eval_time: 360m30s
+    exp_samples:
+    - {labels: '{driver_name="jobs"}', value: 1}
+  - expr: count by (driver_name) (count_over_time(ALERTS{alertname="CSIProvisionerDriverFails", alertstate="firing"}[6h]) <= 60)
+    eval_time: 6h
+    exp_samples:
+    - {labels: '{driver_name="once"}', value: 1}
 
 - name: outages last, beside a driver that has only an orphan
   interval: 1m
@@ -375,7 +400,8 @@ tests:
     exp_samples:
     - {labels: '{driver_name="hourly"}', value: 2}
     - {labels: '{driver_name="deletions"}', value: 2}
-  - expr: count_over_time(ALERTS{driver_name="orphan"}[6h])
+    - {labels: '{driver_name="orphan"}', value: 1} # CSIProvisionerDriverTimesOut
+  - expr: count_over_time(ALERTS{driver_name="orphan", severity!="info"}[6h])
     eval_time: 6h
     exp_samples: []
 
@@ -396,3 +422,34 @@ tests:
   - expr: count_over_time(ALERTS{volume=""}[3h]) or count_over_time(ALERTS[109m])
     eval_time: 3h
     exp_samples: []
+
+- name: volumes are reported while Prometheus is down for hours
+  interval: 1m
+  input_series:
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", instance="a", reason="failed"}', values: '0x9 _x150 1x140'}
+  - {series: 'controller_volume_reported_timestamp_seconds{job="csi-provisioner", namespace="n", instance="a", reason="failed", driver_name="d", volume="pvc-1"}', values: '_x160 1200x140'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", instance="a", reason="no_secret"}', values: '0x9 _x150 1x140'}
+  - {series: 'controller_volume_reported_timestamp_seconds{job="csi-provisioner", namespace="n", instance="a", reason="no_secret", driver_name="d", volume="pvc-1"}', values: '_x160 1200x140'}
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", instance="a", reason="replaced"}', values: '0x9 _x150 1x140'}
+  - {series: 'controller_volume_reported_timestamp_seconds{job="csi-provisioner", namespace="n", instance="a", reason="replaced", driver_name="d", volume="pvc-1"}', values: '_x160 1200x140'}
+  promql_expr_test:
+  - expr: count by (alertname) (ALERTS{alertstate="firing", reason!=""})
+    eval_time: 165m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerVolumesReported"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerVolumesMayRemain"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerRequestReplaced"}', value: 1}
+  - expr: ALERTS{reason!=""}
+    eval_time: 225m
+    exp_samples: []
+
+- name: a volume is reported while Prometheus is down for a little over an hour
+  interval: 1m
+  input_series:
+  - {series: 'controller_volumes_reported_total{job="csi-provisioner", namespace="n", instance="a", reason="failed"}', values: '0x9 _x80 1x140'}
+  - {series: 'controller_volume_reported_timestamp_seconds{job="csi-provisioner", namespace="n", instance="a", reason="failed", driver_name="d", volume="pvc-1"}', values: '_x90 1200x140'}
+  promql_expr_test:
+  - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing", reason!=""}[1h]))
+    eval_time: 150m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerVolumesReported"}', value: 1}
