@@ -17,6 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/apiproxy"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/manual"
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
@@ -119,4 +120,31 @@ func TestListsWithoutAKind(t *testing.T) {
 	if !listed.Load() {
 		t.Error("the sidecar got no list without a kind")
 	}
+}
+
+// The manual advises this variable for such a proxy. A later client-go may ignore it.
+func TestProxyThatNeverEndsAStreamingList(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	var streams atomic.Int64
+	w.Kubeconfig = interceptAPI(t, w.Kubeconfig, func(response http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Query().Get("sendInitialEvents") != "true" {
+			return false
+		}
+		streams.Add(1)
+		response.Header().Set("Content-Type", "application/json")
+		_ = http.NewResponseController(response).Flush() // The client may have disconnected.
+		<-r.Context().Done()
+		return true
+	})
+
+	o := w.Options()
+	o.Env = append(o.Env, manual.Command(t, "troubleshooting.md", "KUBE_FEATURE_WatchListClient=", nil))
+	sidecar.Start(t, o)
+	w.Claim(t, fixture.Claim("data").Class(w.Class(t, fixture.Class("c"))))
+	w.Bound(t, "data")
+	expect(t, streams.Load() == 0, "no streaming list", streams.Load())
+
+	sidecar.Start(t, w.Options())
+	await.Until(t, "a sidecar without the variable meets the proxy's fault", func() bool { return streams.Load() > 0 })
 }
