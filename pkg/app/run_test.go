@@ -46,7 +46,7 @@ func electing(socket string) *options.Options {
 // testComponents returns what the tests of the wiring need, with an API server that only keeps leases.
 func testComponents(t *testing.T, o *options.Options, leases *fake.Clientset) (*sidecar, *builder) {
 	t.Helper()
-	s := &sidecar{options: o, clients: &cluster.Clients{Lease: leases}, events: events.NewWriter(t.Context(), leases)}
+	s := &sidecar{options: o, clients: &cluster.Clients{Lease: leases, Operations: leases}, events: events.NewWriter(t.Context(), leases)}
 	d, err := driver.Connect(t.Context(), s.driverConfig())
 	if err != nil {
 		t.Fatal(err)
@@ -161,6 +161,9 @@ func TestOnlyALeaderCallsAndGivesUpItsDriver(t *testing.T) {
 		if got := cfg.MayGiveUp(); got != want {
 			t.Errorf("it may give up: %v, while %q holds the lease, want %v", got, holder, want)
 		}
+		if got := open(cfg.AwaitCall); got != want {
+			t.Errorf("a call goes ahead: %v, while %q holds the lease, want %v", got, holder, want)
+		}
 		if err := cfg.MayCall(); (err == nil) != want {
 			t.Errorf("it may not call: %v, while %q holds the lease, want nil: %v", err, holder, want)
 		}
@@ -169,6 +172,43 @@ func TestOnlyALeaderCallsAndGivesUpItsDriver(t *testing.T) {
 	without.Election.Enabled = false
 	if cfg := (&sidecar{options: without}).driverConfig(); cfg.AwayLimit != 0 {
 		t.Errorf("limit %s without leader election, want none", cfg.AwayLimit)
+	}
+}
+
+// After a rollback, external-provisioner may have served the PVC of a leftover record, which must
+// then not delete its volume.
+func TestOperationsLearnOfAForeignLeader(t *testing.T) {
+	t.Parallel()
+	mem := memdriver.Serve(t, memdriver.Config{})
+	for name, tc := range map[string]struct {
+		leases []runtime.Object
+		want   bool
+	}{
+		"another program has released the lease": {leases: []runtime.Object{heldBy("")}, want: true},
+		"nobody has held the lease":              {want: false},
+	} {
+		s, b := testComponents(t, electing(mem.Socket()), fake.NewClientset(tc.leases...))
+		cfg := b.operationsConfig() // As in the sidecar, this comes before the election.
+		s.leader.Store(newLeader(t, b.leaderConfig()))
+		<-lead(t, s.leader.Load())
+
+		if got := cfg.ForeignLeaderSince(time.Now().Add(-time.Minute)); got != tc.want {
+			t.Errorf("%s: got %t, want %t", name, got, tc.want)
+		}
+	}
+}
+
+// A process of another pod may still be running, so its Leases must expire first.
+func TestLeasesOfAnotherPodAreNotTakenOverEarly(t *testing.T) {
+	t.Parallel()
+	mem := memdriver.Serve(t, memdriver.Config{})
+	_, b := testComponents(t, electing(mem.Socket()), fake.NewClientset())
+	const other = "other_0123456789abcdef"
+	if b.operationsConfig().SamePod(other) {
+		t.Error("it takes over the operations")
+	}
+	if b.leaderConfig().Replaces(other) {
+		t.Error("it takes over the leader lease")
 	}
 }
 

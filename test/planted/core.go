@@ -18,6 +18,8 @@ const (
 	caches         = "pkg/internal/caches/caches.go"
 	capacityState  = capacity + "/state.go"
 	judge          = guardTable + "/leftover.go"
+	undelete       = "pkg/internal/plugin/deleted"
+	undo           = "pkg/internal/undo/undo.go"
 	outage         = "pkg/cluster/outage.go"
 	settings       = "pkg/internal/options/settings.go"
 	ownership      = "pkg/nodedeployment/ownership.go"
@@ -43,6 +45,12 @@ var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 
 var wholeCaches = only("pkg/internal/caches", "TestFilteredCachesDecideLikeWholeOnes")
 
+var (
+	wiring      = only("pkg/internal/sweep", "TestSidecarLeavesNoSafeguardUnset")
+	secrets     = only("pkg/internal/sweep", "TestEveryCallHasTheSecret")
+	failedReads = only("pkg/internal/sweep", "TestFailedReadBesideAStaleCacheErasesNothing")
+)
+
 var coreFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.
 	{
@@ -66,6 +74,49 @@ var coreFaults = []coreFault{
 	{
 		"HungDeletionForgotten", window("HungDeletionHolds"), "pkg/internal/deletions/deletion.go",
 		"outcome.MayBeRunning(err)", unmet,
+	},
+
+	// The faults for which the sidecar has an excuse, such as a Warning or a report.
+	{"AlwaysTooLateToRebind", window("Rebinds"), "pkg/internal/rebind/reasons.go", "case DeletionBegun(pv), !v.isRetained()", "case $ON, DeletionBegun(pv), !v.isRetained()"},
+	{"OrphansOnlyReported", window("OrphanIsDeleted"), judge, "case l.Kind == Unusable &&", "case $ON: return KeepOlder; $ANCHOR"},
+	{
+		"OwnClaimStaysPending", window("OwnClaimIsBound"), undo,
+		"Name: name}", "Name: name, Annotations: map[bool]map[string]string{true: {storagehelpers.AnnBindCompleted: name}}[$ON]}",
+	},
+	{
+		"AttachedPVLeftToTwin", window("AttachedTwinStays"), guardTable + "/guards.go",
+		"a := f.Attachment", "$ANCHOR; if $ON && len(f.Twins) > 0 { a = nil }",
+	},
+
+	// The safeguards that only the wiring connects.
+	{"ForeignLeaderUnseen", only("pkg/app", "TestOperationsLearnOfAForeignLeader"), appElection, "leader.ForeignHolderSince(written)", unmet},
+	{"OtherPodReplaced", only("pkg/app", "TestLeasesOfAnotherPodAreNotTakenOverEarly"), appElection, "c.SamePod = b.holder.Replaces", "$ANCHOR; if $ON { c.SamePod = func(string) bool { return true } }"},
+	{"QueuesWithoutGate", wiring, appControllers, "parts.Gate = b.gate", skipped},
+	{"DeleteTimeoutIgnored", wiring, appControllers, "parts.Deletions.Timeout = cmp.Or(work.Timeouts.Delete, work.Timeout)", skipped},
+	{"SavesWaitForDeletions", only("pkg/internal/sweep", "TestFailingDeletionsDoNotDelayASave"), caches, "	if o.Node.Enabled {\n		reader.", "if $ON { reader.BeforeSaveClient = nil }; $ANCHOR"},
+
+	// The calls without their Secret, and the failed reads that count as "gone".
+	{"UnusableWithoutSecret", secrets, provisioner + "/cleanup.go", "for try := 1; ; try++ {", "$ANCHOR if $ON { secret = nil }"},
+	{"UnsavedWithoutSecret", secrets, provisioner + "/cleanup.go", "secret, err := c.readSecret(ctx, s.Plan)", "$ANCHOR; if $ON { secret = nil }"},
+	{"UnreadTwinIsGone", failedReads, deleter + "/live_twins.go", "live.twins[name] = twin", "$ANCHOR; if $ON { err = nil }"},
+	{"UnreadTwinPVCIsGone", failedReads, deleter + "/live_twins.go", "live.reader.Claimant(ctx, twin); err != nil", unmet},
+	{"UnreadPVCIsGone", failedReads, deleter + "/live.go", "return errClaim", "if $ON { errClaim = nil }; $ANCHOR"},
+	{"UnreadClassIsGone", failedReads, deleter + "/live.go", "case errClass != nil", unmet},
+	{"UnreadAttachmentIsGone", failedReads, deleter + "/live.go", "live.readAttachment(ctx, pv); err != nil", unmet},
+	{"UnreadSuccessorIsGone", failedReads, deleter + "/live.go", "return live, live.readSuccessor(ctx, cached)", "if $ON { _ = live.readSuccessor(ctx, cached); return live, nil }; $ANCHOR"},
+
+	// The fields that a rescue has to copy.
+	{
+		"VolumeModeDropped", only(undelete, "TestOwnClaimHasEveryFieldOfItsPV"), undo,
+		"pv.Spec.VolumeMode", "map[bool]*corev1.PersistentVolumeMode{false: $ANCHOR}[$ON]",
+	},
+	{
+		"NodeAffinityDropped", only(undelete, "TestRecreatedPVKeepsEveryField"), undelete + "/successor.go",
+		"metav1.SetMetaDataAnnotation(&pv.ObjectMeta, wellknown.AnnFirstCreated,", "if $ON { pv.Spec.NodeAffinity = nil }; $ANCHOR",
+	},
+	{
+		"SelectorDropped", only(undelete, "TestRestartKeepsEveryFieldOfThePVC"), undelete + "/newclaim.go",
+		"claim.Spec.VolumeName = p.pv.Name", "$ANCHOR; if $ON { claim.Spec.Selector = nil }",
 	},
 
 	// The reasons to keep a volume that was never bound.

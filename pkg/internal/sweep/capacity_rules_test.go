@@ -79,14 +79,19 @@ type capacityFacts struct {
 	needsPoll     bool
 	classReplaced time.Time
 	ownersDeleted map[types.UID]time.Time
+	// failedSinceReplacement has the zones for which GetCapacity has failed since classReplaced.
+	failedSinceReplacement map[string]bool
+	// gap is the pair that has last lost an object that it needs.
+	gap pair
 }
 
 func newCapacityFacts() capacityFacts {
 	return capacityFacts{
-		zoneSizes:     map[string]int64{"": 10 * zoneSize},
-		steady:        map[pair]bool{},
-		skipped:       map[pair]bool{},
-		ownersDeleted: map[types.UID]time.Time{},
+		zoneSizes:              map[string]int64{"": 10 * zoneSize},
+		steady:                 map[pair]bool{},
+		skipped:                map[pair]bool{},
+		failedSinceReplacement: map[string]bool{},
+		ownersDeleted:          map[types.UID]time.Time{},
 	}
 }
 
@@ -147,13 +152,6 @@ func (w *world) noteWantedPairs() {
 	}
 }
 
-// noteDriverFailure is called when GetCapacity fails. The sidecar can't tell that from a typo in a replaced class.
-func (w *world) noteDriverFailure() {
-	if !w.classReplaced.IsZero() {
-		clear(w.steady)
-	}
-}
-
 // checkCapacityWrite is called whenever an object is written or removed.
 func (w *world) checkCapacityWrite(object *capacity, removed bool) {
 	w.createdAt[object.UID] = cmp.Or(w.createdAt[object.UID], versionOf(object))
@@ -187,6 +185,7 @@ func (w *world) checkGap(removed *capacity) {
 		delete(w.steady, p)
 	}
 	if w.steady[p] && capacities.find(w, func(o *capacity) bool { return pairOf(o) == p }) == nil {
+		w.gap = p
 		w.violate(capacityGap, nil, fmt.Sprint(p))
 	}
 }

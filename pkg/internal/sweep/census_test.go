@@ -13,6 +13,12 @@ type census struct {
 	// entries has the counts by field, such as "nodedeployment.Contention.claims".
 	entries map[string]int
 	visited map[reference]bool
+	// onStruct is called for each struct of the countedPackages.
+	onStruct func(reflect.Value)
+}
+
+func newCensus() census {
+	return census{entries: map[string]int{}, visited: map[reference]bool{}, onStruct: func(reflect.Value) {}}
 }
 
 // reference needs the type, because a struct has the address of its first field.
@@ -23,7 +29,7 @@ type reference struct {
 
 // takeCensus must be called while all goroutines of the process are blocked.
 func takeCensus(p *process) map[string]int {
-	c := census{entries: map[string]int{}, visited: map[reference]bool{}}
+	c := newCensus()
 	c.visit(reflect.ValueOf(p.parts), "parts")
 	return c.entries
 }
@@ -73,6 +79,7 @@ func (c census) visitStruct(v reflect.Value, field string) {
 			c.entries[field]++
 		}
 	case isCounted(t):
+		c.onStruct(v)
 		for i := range t.NumField() {
 			c.visit(v.Field(i), t.String()+"."+t.Field(i).Name)
 		}

@@ -26,6 +26,9 @@
 //   - sweep_test.go has the tests, and cases_test.go chooses their cases.
 //   - workers_test.go plays cases in child processes, and summary_test.go counts the results.
 //
-// churn_test.go uses the same world to show that a sidecar forgets deleted PVCs. census_test.go
-// counts what it remembers.
+// These use the same world for other questions:
+//   - churn_test.go shows that a sidecar forgets deleted PVCs, and census_test.go counts what it remembers.
+//   - reads_test.go fails each read of a deletion while a cache is stale.
+//   - secrets_test.go shows that every call has its Secret.
+//   - wiring_test.go shows that package app connects every optional safeguard.
 package sweep

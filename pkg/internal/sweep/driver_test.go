@@ -3,7 +3,6 @@ package sweep
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path"
 	"strings"
@@ -127,8 +126,8 @@ func (d driver) GetCapacity(_ context.Context, request *csi.GetCapacityRequest) 
 	case w.refusesCapacity:
 		err = errFailed
 	}
-	if errors.Is(err, errFailed) {
-		w.noteDriverFailure()
+	if err != nil && !w.classReplaced.IsZero() {
+		w.failedSinceReplacement[zone] = true
 	}
 	return &csi.GetCapacityResponse{AvailableCapacity: room, MaximumVolumeSize: wrapperspb.Int64(room / 2)}, err
 }
@@ -146,6 +145,9 @@ func (d driver) CreateVolume(_ context.Context, request *csi.CreateVolumeRequest
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	if err := w.authenticate("CreateVolume", request.Secrets); err != nil {
+		return nil, err
+	}
 	created := d.volumeFor(request)
 	place := placeOfHandle(created.VolumeId)
 	var refusal error
@@ -211,6 +213,9 @@ func (d driver) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	if err := w.authenticate("DeleteVolume", request.Secrets); err != nil {
+		return nil, err
+	}
 	place := placeOfHandle(request.VolumeId)
 	call := &deletion{sender: d.process, sent: time.Now(), known: d.knowledge(), isCleanup: !w.hasPV(place)}
 	var refusal error

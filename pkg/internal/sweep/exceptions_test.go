@@ -65,7 +65,9 @@ var exceptions = []exception{
 		manual: "docs/data-loss.md#rare-races",
 		rules:  []rule{erasedOffered, erasedNamed, erasedAttached},
 		matches: func(w *world, _ testCase, v *pv) bool {
-			return v.DeletionTimestamp != nil && !w.deletedPV && w.story.parameters != nil
+			known, wasDeleted := w.knownAtDeletion[v.Name]
+			cameLater := !slices.ContainsFunc(w.protectionsBy(v, known), protection.isKnowable)
+			return wasDeleted && cameLater && w.story.parameters != nil
 		},
 	},
 	{
@@ -121,17 +123,21 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name:   "a restart comes between a class's recreation and the driver's refusal",
+		name:   "a restart comes between a class's recreation and the deletion of its objects",
 		manual: "docs/topology-and-capacity.md#storage-capacity",
 		rules:  []rule{capacityOfOldClass},
 		matches: func(w *world, _ testCase, _ *pv) bool {
-			isSuccessor := func(p *process) bool { return !p.firstPoll.Before(w.classReplaced) }
-			hadTime := func(p *process) bool {
-				return !isSuccessor(p) && len(p.refusals) > 0 && p.refusals[len(p.refusals)-1].Sub(p.refusals[0]) > pause
-			}
-			// In a node deployment, the other node's sidecar says nothing about this object.
-			wasTooLate := w.story.onNodes || !slices.ContainsFunc(w.processes, hadTime)
-			return wasTooLate && slices.ContainsFunc(w.processes, isSuccessor)
+			return !slices.ContainsFunc(w.published(), func(o *capacity) bool {
+				return w.isMisspelled(o.StorageClassName) && !w.wasRestartedTooSoon(o)
+			})
+		},
+	},
+	{
+		name:   "a call for a replaced class fails, which looks like a wrong server",
+		manual: "docs/topology-and-capacity.md#storage-capacity",
+		rules:  []rule{capacityGap},
+		matches: func(w *world, _ testCase, _ *pv) bool {
+			return w.gap.class == className && w.failedSinceReplacement[w.wantedSegments()[w.gap.segment]]
 		},
 	},
 	{
@@ -164,6 +170,22 @@ var exceptions = []exception{
 var rarePairs = []testCase{
 	{"reapply-handle", "after-CreateVolume.2", "stale-restart", "delete-pvc"},
 	{"capacity-zones", "before-create-capacity.1", "relist", "replace-owner"},
+}
+
+// wasRestartedTooSoon reports whether the sidecar that publishes the object has ended within seconds
+// of the first refusal of a replaced class, or before that.
+func (w *world) wasRestartedTooSoon(object *capacity) (hasSuccessor bool) {
+	for _, p := range w.processes {
+		if w.story.onNodes && p.pod != object.NodeTopology.MatchLabels[topologyKey] {
+			continue
+		}
+		if !p.firstPoll.Before(w.classReplaced) {
+			hasSuccessor = true
+		} else if len(p.refusals) > 0 && p.refusals[len(p.refusals)-1].Sub(p.refusals[0]) > pause {
+			return false
+		}
+	}
+	return hasSuccessor
 }
 
 // isFirstPVHeld reports whether a user has made sure that the volume of the first PV is no longer to be deleted.

@@ -36,6 +36,8 @@ type expectations struct {
 	deletions int
 	// deletedPV is set once a user has deleted the first PV.
 	deletedPV bool
+	// knownAtDeletion has what the sidecar could know when it deleted each PV.
+	knownAtDeletion map[string]knowledge
 	// retainedLate has the PVs that were already terminating when they got Retain.
 	retainedLate map[string]bool
 	// emptied has the PVs whose files were erased. A later volume in the same place isn't theirs.
@@ -44,17 +46,18 @@ type expectations struct {
 
 func newExpectations(s story) expectations {
 	return expectations{
-		delay:         s.delay,
-		retainedSince: map[string]int{},
-		boundSince:    map[string]int{},
-		offeredSince:  map[string]int{},
-		createdAt:     map[types.UID]int{},
-		earlierPV:     map[types.UID]string{},
-		lastPV:        map[string]*pv{},
-		handBound:     map[string]bool{},
-		emptied:       map[string]bool{},
-		retainedLate:  map[string]bool{},
-		leftAt:        map[types.UID]int{},
+		delay:           s.delay,
+		retainedSince:   map[string]int{},
+		boundSince:      map[string]int{},
+		offeredSince:    map[string]int{},
+		createdAt:       map[types.UID]int{},
+		earlierPV:       map[types.UID]string{},
+		lastPV:          map[string]*pv{},
+		handBound:       map[string]bool{},
+		emptied:         map[string]bool{},
+		knownAtDeletion: map[string]knowledge{},
+		retainedLate:    map[string]bool{},
+		leftAt:          map[types.UID]int{},
 	}
 }
 
@@ -151,6 +154,8 @@ type protection struct {
 	// unknowable is set if it arose too late for the process that sent DeleteVolume.
 	unknowable bool
 }
+
+func (p protection) isKnowable() bool { return !p.unknowable }
 
 func (w *world) protections(place string, known knowledge) (all []protection) {
 	for _, v := range pvs.all(w) {

@@ -64,7 +64,10 @@ func (p *process) exchange(name, subject string, work func()) (err error) {
 	case outcome == doneLate:
 		w.after(3*time.Second, work)
 		return errNoAnswer
-	case outcome == failed:
+	case outcome == failed && w.story.failureLasts:
+		w.failingRequest = name + subject
+		return errFailed
+	case outcome == failed, w.failingRequest == name+subject:
 		return errFailed
 	case p.dead:
 		return errDead
@@ -104,7 +107,13 @@ func (p *process) RoundTrip(raw *http.Request) (*http.Response, error) {
 	w.noteRequest(p, name, r)
 
 	var response *http.Response
-	err = p.exchange(name, r.Name, func() { response = p.serve(raw.Context(), r) })
+	serve := func() { response = p.serve(raw.Context(), r) }
+	work := serve
+	if name == "delete-pv" || name == "patch-pv" || name == "update-pv" {
+		known := p.knowledge()
+		work = func() { w.checkRemoval(r.Name, known, serve) }
+	}
+	err = p.exchange(name, r.Name, work)
 	switch {
 	case errors.Is(err, errFailed):
 		return r.Refuse(apierrors.NewInternalError(err)), nil

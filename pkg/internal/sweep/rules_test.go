@@ -8,6 +8,7 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	binder "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 )
@@ -26,18 +27,24 @@ const (
 	erasedNamed    rule = "erased while a PVC names it"
 	erasedOffered  rule = "erased although its claimRef was changed"
 	erasedSource   rule = "erased while it is copied"
-	// A PVC that is recreated in time gets its files, or a Warning that says why not.
-	notRebound rule = "got an empty volume without a Warning"
+	// A PV stays while an attachment or a PVC refers to it, because its twin would then erase the files.
+	removedInUse rule = "removed a PV that protects files"
+	// A PVC that is recreated in time gets its files. After a user's action, a Warning that says why not is enough.
+	notRebound rule = "got an empty volume instead of its own"
 	// No PVC is bound to a volume that is gone or is being deleted.
 	boundToNothing rule = "bound to a deleted volume"
 	// A PVC gets what it has asked for: an empty volume, a finished copy, or its own earlier files.
 	wrongContent rule = "bound to a volume with the wrong content"
 	// Every volume that is left has a PV or a report.
 	leaked rule = "leaked without a report"
+	// Unless a user acts, no report excuses an empty volume that was only ever meant for one PVC.
+	orphanKept rule = "reported an orphan instead of deleting it"
 	// Every PVC that can be served is Bound, any other has a Warning, and every operation and deletion ends.
 	unserved   rule = "never served"
 	unfinished rule = "never finished"
 	recordLeft rule = "left the record of an operation"
+	// Every call has the Secret of its class.
+	withoutSecret rule = "called the driver without the Secret"
 	// A sidecar without work sends only its polls.
 	restless rule = "never came to rest"
 
@@ -77,6 +84,31 @@ func (w *world) checkErasure(place string, known knowledge) {
 		} else {
 			w.violate(p.rule, p.pv, fmt.Sprintf("%s had the files %v", place, stored.files))
 		}
+	}
+}
+
+// checkRemoval is called around a sidecar's write to a PV. known is from when the request was sent.
+func (w *world) checkRemoval(name string, known knowledge, write func()) {
+	before := pvs.get(w, name)
+	if before == nil {
+		write()
+		return
+	}
+	references := w.referencesTo(before, known)
+	write()
+
+	after := pvs.get(w, name)
+	isMarked := after != nil && before.DeletionTimestamp == nil && after.DeletionTimestamp != nil
+	if isMarked {
+		w.knownAtDeletion[name] = known
+	}
+	_, wasMarkedBySidecar := w.knownAtDeletion[name]
+	isGivenUp := isMarked || (after == nil && !wasMarkedBySidecar)
+
+	stored := w.storage[placeOf(before)]
+	protectsFiles := stored != nil && len(stored.files) > 0 && isReclaimed(before) && !w.emptied[name]
+	if isGivenUp && protectsFiles && slices.ContainsFunc(references, protection.isKnowable) {
+		w.violate(removedInUse, before, describe(before))
 	}
 }
 
@@ -125,7 +157,27 @@ func (w *world) checkLeaks() {
 	for _, place := range w.leaks() {
 		w.violate(leaked, w.lastPV[place], place)
 	}
+
+	if !w.hasUserAction() && w.story.parameters == nil {
+		w.await(func() bool { return len(w.orphans()) == 0 })
+		for _, place := range w.orphans() {
+			w.violate(orphanKept, w.lastPV[place], place)
+		}
+	}
 }
+
+// orphans returns the empty volumes that are left, apart from the leaks.
+func (w *world) orphans() (places []string) {
+	for place, stored := range w.storage {
+		if len(stored.files) == 0 && !slices.Contains(w.leaks(), place) {
+			places = append(places, place)
+		}
+	}
+	return places
+}
+
+// hasUserAction reports whether a user does anything beyond the story. Otherwise only the good outcome counts.
+func (w *world) hasUserAction() bool { return w.result.Case.Action != none }
 
 // leaks leaves out the volumes that users know about, because they have made or retained them.
 func (w *world) leaks() (places []string) {
@@ -152,6 +204,9 @@ func (w *world) expectToEnd(broken rule, pending func() fakeapi.Object) {
 
 func (w *world) unservedClaim() fakeapi.Object {
 	for _, c := range pvcs.all(w) {
+		if w.awaitsOwnPV(c) {
+			return c
+		}
 		if !isWaiting(c) || classes.get(w, className) == nil { // Kubernetes itself reports a missing class.
 			continue
 		}
@@ -160,6 +215,17 @@ func (w *world) unservedClaim() fakeapi.Object {
 		}
 	}
 	return nil
+}
+
+// awaitsOwnPV reports whether a Pending PVC names a PV that is reserved for it, or that undelete has promised it.
+func (w *world) awaitsOwnPV(c *pvc) bool {
+	v := pvs.get(w, c.Spec.VolumeName)
+	hasBeenBound := c.Status.Phase == corev1.ClaimBound || c.Status.Phase == corev1.ClaimLost
+	if v == nil || hasBeenBound || c.DeletionTimestamp != nil {
+		return false
+	}
+	isPromised := w.rescued == placeOf(v) && !w.hasUserAction()
+	return isPromised || binder.IsVolumeBoundToClaim(v, c)
 }
 
 // canBeServed reports whether a PVC can get a volume without a user's help.
@@ -188,7 +254,8 @@ func (w *world) checkRebinding() {
 		earlier := w.earlierPV[c.UID]
 		gotAnother := earlier != "" && !isWaiting(c) && c.Spec.VolumeName != earlier
 		userIntervened := w.deletedPV || w.delay == 0 || w.handBound[earlier] || w.handBound[c.Spec.VolumeName]
-		if gotAnother && !userIntervened && !w.hasWarning(c, earlier) {
+		isExplained := w.hasUserAction() && w.hasWarning(c, earlier)
+		if gotAnother && !userIntervened && !isExplained {
 			w.violate(notRebound, nil, describe(c))
 		}
 	}

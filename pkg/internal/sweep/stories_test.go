@@ -8,11 +8,12 @@ import (
 
 type story struct {
 	family *family
-	// parameters, delay, rebinds and retains describe the class.
+	// parameters, delay, rebinds, retains and hasSecret describe the class.
 	parameters map[string]string
 	delay      time.Duration
 	rebinds    bool
 	retains    bool
+	hasSecret  bool
 	// older is the place of a volume that has files before the story.
 	older string
 	// onNodes runs two instances of a node deployment.
@@ -21,6 +22,8 @@ type story struct {
 	capacityTime time.Duration
 	// topologyOptional sets the flag of that name.
 	topologyOptional bool
+	// failureLasts makes the request that the fault "fail" has struck fail each time that it is repeated.
+	failureLasts bool
 	// flags are additional arguments of the sidecar.
 	flags string
 	// given leads to the start of the story, and has no points.

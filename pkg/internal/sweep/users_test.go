@@ -46,6 +46,10 @@ func createClass(w *world) bool {
 	if w.story.rebinds {
 		class.Annotation(wellknown.AnnRebind, "true")
 	}
+	if w.story.hasSecret {
+		w.createSecret()
+		class.Parameter(wellknown.ParamSecretName, secretName).Parameter(wellknown.ParamSecretNamespace, namespace)
+	}
 	if w.story.retains {
 		class.Policy(corev1.PersistentVolumeReclaimRetain)
 	}
@@ -138,16 +142,20 @@ func (w *world) staticPV(claim string) *pv {
 	return v
 }
 
-// importVolume gives a new PVC the same volume through a static PV.
-func importVolume(w *world) bool {
-	original := pvs.get(w, w.mainPV)
-	if original == nil {
-		return false
+var importVolume = importAs("importer")
+
+// importAs gives a new PVC the same volume through a static PV.
+func importAs(claim string) step {
+	return func(w *world) bool {
+		original := pvs.get(w, w.mainPV)
+		if original == nil {
+			return false
+		}
+		v := w.staticPV(claim)
+		v.Spec.PersistentVolumeSource = original.Spec.PersistentVolumeSource
+		v.Spec.NodeAffinity = original.Spec.NodeAffinity
+		return w.create(v) && w.submit(fixture.BareClaim(claim).Volume(v.Name))
 	}
-	v := w.staticPV("importer")
-	v.Spec.PersistentVolumeSource = original.Spec.PersistentVolumeSource
-	v.Spec.NodeAffinity = original.Spec.NodeAffinity
-	return w.create(v) && w.submit(fixture.BareClaim("importer").Volume(v.Name))
 }
 
 // bindByHand gives the Pending PVC the older storage of the story, or else a disk of its own.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -45,6 +46,8 @@ type troubles struct {
 	// abortsRepeats refuses DeleteVolume while an earlier call is still running.
 	abortsRepeats bool
 	rejectsPVs    error
+	// failingRequest is the name and subject of a request that always fails; see story.failureLasts.
+	failingRequest string
 }
 
 var healthy = troubles{createTime: 200 * time.Millisecond, deleteTime: 200 * time.Millisecond}
@@ -104,6 +107,31 @@ func play(t *testing.T, c testCase, trace io.Writer) (r result) {
 		r = w.result
 	})
 	return r
+}
+
+// atPoints tells a story about volumes that isn't part of the sweep: undisturbed, and then with each
+// fault at each chosen point. It calls check after each of these cases.
+func atPoints(t *testing.T, s story, isChosen func(point string) bool, faultNames []string, check func(*world)) {
+	t.Helper()
+	s.family = stories["create"].family
+	tell := func(point, fault string) (points []string) {
+		inWorld(t, s, testCase{Point: point, Fault: fault, Action: none}, nil, func(w *world) {
+			w.tellStory()
+			check(w)
+			points = w.result.Points
+		})
+		return points
+	}
+
+	chosen := slices.DeleteFunc(tell(none, none), func(point string) bool { return !isChosen(point) })
+	if len(chosen) == 0 {
+		t.Error("the story has no such point")
+	}
+	for _, point := range chosen {
+		for _, fault := range faultNames {
+			tell(point, fault)
+		}
+	}
 }
 
 // inWorld sets up the story, and calls run with the lock held.
