@@ -1,5 +1,5 @@
 # A claim of this class that is created again within three days gets its volume back. So deleting it does not reset it.
-# Once the class exists, `csi-provisioner check deploy/NAME --print-rights` prints the rights that the sidecar needs for it.
+# Once the class exists, `csi-provisioner check deploy/NAME -n NAMESPACE --print-rights` prints the rights that the sidecar needs for it.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
