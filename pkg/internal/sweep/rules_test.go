@@ -107,9 +107,16 @@ func (w *world) checkRemoval(name string, known knowledge, write func()) {
 
 	stored := w.storage[placeOf(before)]
 	protectsFiles := stored != nil && len(stored.files) > 0 && isReclaimed(before) && !w.emptied[name]
-	if isGivenUp && protectsFiles && slices.ContainsFunc(references, protection.isKnowable) {
+	if isGivenUp && protectsFiles && w.isLeftToErasingTwin(before) && slices.ContainsFunc(references, protection.isKnowable) {
 		w.violate(removedInUse, before, describe(before))
 	}
+}
+
+// isLeftToErasingTwin reports whether another PV will erase the files of this one. Without such a
+// twin, or beside one with Retain, the files stay although the PV goes.
+func (w *world) isLeftToErasingTwin(v *pv) bool {
+	twins := slices.DeleteFunc(pvs.all(w), func(other *pv) bool { return other.Name == v.Name || placeOf(other) != placeOf(v) })
+	return slices.ContainsFunc(twins, isReclaimed) && !slices.ContainsFunc(twins, isRetained)
 }
 
 // useVolume is the application of a PVC that becomes Bound: it writes one file.
