@@ -161,6 +161,9 @@ func (u *undeleter) attempt(ctx context.Context, r request, unsaved, conflict er
 		done.Outcome = outcomeRefused
 		return done, err
 	case p.situation == volumeTerminating, r.recreates(p.volume) && !u.recreated.Has(p.pv.Name):
+		if u.isReverted(p.volume) { // reportReverted adds the cause.
+			return done, errNotRecreated
+		}
 		return done, fmt.Errorf("%w, because it changed while the command ran", errNotRecreated)
 	case r.repairs(p.volume): // finishRepairs waits for the PVC.
 		done.plan = p
@@ -186,7 +189,10 @@ func (u *undeleter) reserve(ctx context.Context, p plan, done *result) error {
 	done.Outcome, done.DeleteAt = outcomeReserved, time.Time{}
 	done.Doubt = cmp.Or(u.confirm(ctx, p), p.loss)
 	done.notes = []string{p.sidecarNote()}
-	if guard.Retains(p.pv) && !guard.Retains(stored) { // A webhook can revert Retain on any write.
+
+	// A webhook can revert Retain on any write. But one dry run doesn't see the Retain of another.
+	isRetainUnsaved := u.dryRun != dryRunNone && u.retained.Has(p.pv.Name)
+	if guard.Retains(p.pv) && !guard.Retains(stored) && !isRetainUnsaved {
 		u.reverted.Insert(p.pv.Name)
 		p.pv = stored
 	}

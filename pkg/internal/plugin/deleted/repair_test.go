@@ -10,6 +10,8 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/golden"
@@ -182,5 +184,18 @@ func TestRepairAnnotatesOnlyAnAttachmentWithAnError(t *testing.T) {
 		if annotations := stored[*storagev1.VolumeAttachment](s)[0].Annotations; (annotations[annRetry] != "") != (failure != nil) {
 			t.Errorf("with the error %v, the VolumeAttachment has the annotations %v", failure, annotations)
 		}
+	}
+}
+
+func TestRepairBlamesOnlyTheWebhookThatRevertsRetain(t *testing.T) {
+	t.Parallel()
+	s := simulate(t, onlyPVDeleted)
+	s.server.PrependReactor("patch", "persistentvolumes", func(clienttesting.Action) (bool, runtime.Object, error) {
+		return true, s.pv("old-data").DeepCopy(), nil
+	})
+
+	_, output := s.undelete(repair)
+	if text := oneLine(output); !strings.Contains(text, "mutating webhook") || strings.Contains(text, "changed while") {
+		t.Errorf("want the webhook as the only cause in:\n%s", output)
 	}
 }

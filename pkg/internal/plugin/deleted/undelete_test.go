@@ -138,6 +138,7 @@ func TestUndelete(t *testing.T) {
 		{"an unscheduled pod holds nothing", all(held, unscheduled), "data", "exit 0 reserved+Retain v=Retain,data/"},
 		{"one of two pods is stopping", all(held, stopping, pod("web", "data")), "data", "exit 1 retained+Retain v=Retain,data/new"},
 		{"a dry run", held, "data --dry-run=client", "exit 1 retained+Retain v=Delete,data/new"},
+		{"a dry run of both writes", held, "data --reserve-now --dry-run", "exit 0 reserved+Retain v=Delete,data/new"},
 		{"unknown pods", all(held, unlistable), "data", "exit 1 failed+Retain v=Retain,data/new"},
 		{"no permission to patch", all(held, readOnly), "data", "exit 1 failed v=Delete,data/new"},
 		{"no second writer", held, "data --as-claim copy --reserve-now", "exit 1 refused+Retain v=Retain,data/new"},
