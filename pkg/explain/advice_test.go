@@ -85,12 +85,14 @@ func TestWayOutOfADeletedBoundPV(t *testing.T) {
 		stuck:     true,
 	}
 	troubles["local"] = trouble{steps: steps{pvDeleted, local}, explains: save, neverSays: "undelete"}
+	troubles["local, by its PV"] = trouble{steps: steps{pvDeleted, local}, args: "pv/pv-data", explains: save, neverSays: "undelete"}
 	troubles["JuiceFS"] = trouble{steps: steps{pvDeleted, ofJuiceFS}, args: "pv/pv-data", explains: save, neverSays: "undelete", stuck: true}
 	for name, source := range map[string]corev1.PersistentVolumeSource{
 		"hostPath": {HostPath: &corev1.HostPathVolumeSource{}},
 		"NFS":      {NFS: &corev1.NFSVolumeSource{}},
 	} {
 		troubles[name] = trouble{steps: steps{pvDeleted, withSource(source)}, explains: leftOpen + repair, shows: "undelete pv/pv-data"}
+		troubles[name+", by its PV"] = trouble{steps: steps{pvDeleted, withSource(source)}, args: "pv/pv-data", explains: leftOpen + repair}
 	}
 	expectAnswers(t, troubles)
 }

@@ -187,12 +187,25 @@ func TestPodFromAnEarlierTemplate(t *testing.T) {
 	t.Parallel()
 	const advice = "Pod db-0 is from an earlier template of StatefulSet db.*cause, delete the pod: kubectl delete pod -n shop"
 	typo := func(s *scene) { s.pod.Spec.Volumes = volumesOf("dta") }
+	ownsItsPVC := func(s *scene) {
+		s.claim.OwnerReferences = []metav1.OwnerReference{{Kind: "Pod", Name: s.pod.Name, UID: s.pod.UID}}
+	}
+	hasEphemeralVolume := func(s *scene) {
+		s.pod.Spec.Volumes = append(s.pod.Spec.Volumes, corev1.Volume{
+			Name:         "scratch",
+			VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}},
+		})
+		scratch, _ := s.addBound("db-0-scratch")
+		scratch.OwnerReferences = []metav1.OwnerReference{{Kind: "Pod", Name: s.pod.Name, UID: s.pod.UID, Controller: new(true)}}
+	}
 	troubles := map[string]trouble{
-		"a wrong selector":   {steps: steps{unscheduled, selecting("zoen", "a"), outdatedReplica()}, explains: "nodeSelector.*" + advice},
-		"a wrong claimName":  {steps: steps{unscheduled, typo, outdatedReplica()}, args: "sts/db -n shop", explains: "dta: not found.*" + advice},
-		"a tenant":           {steps: steps{unscheduled, typo, outdatedReplica()}, args: "pod/db-0 -n shop --as=tenant", explains: advice},
-		"the intended PVC":   {steps: steps{awaitingPod, typo, outdatedReplica()}, explains: advice},
-		"the pod has a node": {steps: steps{mountFails, outdatedReplica()}, neverSays: "template"},
+		"the pod owns its PVC": {steps: steps{unscheduled, outdatedReplica(), ownsItsPVC}, neverSays: "kubectl delete"},
+		"an ephemeral volume":  {steps: steps{unscheduled, outdatedReplica(), hasEphemeralVolume}, explains: advice},
+		"a wrong selector":     {steps: steps{unscheduled, selecting("zoen", "a"), outdatedReplica()}, explains: "nodeSelector.*" + advice},
+		"a wrong claimName":    {steps: steps{unscheduled, typo, outdatedReplica()}, args: "sts/db -n shop", explains: "dta: not found.*" + advice},
+		"a tenant":             {steps: steps{unscheduled, typo, outdatedReplica()}, args: "pod/db-0 -n shop --as=tenant", explains: advice},
+		"the intended PVC":     {steps: steps{awaitingPod, typo, outdatedReplica()}, explains: advice},
+		"the pod has a node":   {steps: steps{mountFails, outdatedReplica()}, neverSays: "template"},
 	}
 	for name, change := range map[string]func(*appsv1.StatefulSet){
 		"the same template":     func(set *appsv1.StatefulSet) { set.Status.UpdateRevision = "db-old" },

@@ -45,9 +45,9 @@ type VolumeExplanation struct {
 
 // PersistentVolume explains whether the volume of a PersistentVolume would be deleted now. It has the limits and errors of Claim.
 func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeExplanation, error) {
-	pv := x.Reader.Cache.PV(name)
-	if pv == nil {
-		return nil, fmt.Errorf("PersistentVolume %s: %w", name, ErrNoObject)
+	pv, err := x.readVolume(ctx, name)
+	if err != nil {
+		return nil, err
 	}
 	e := &VolumeExplanation{PV: pv, Explanation: Explanation{Answer: AnswerNothing, clock: x.clock}}
 	f, record, unseen := x.volumeFacts(ctx, e)
@@ -86,6 +86,24 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	e.tellRetry(x.RetryMax, "retry the deletion now, which erases the data", remedy.RetryDeletion(pv.Name))
 	x.conclude(&e.Explanation)
 	return e, nil
+}
+
+// readVolume returns the cached PersistentVolume. If that isn't the volume of a CSI driver, the cache
+// keeps too little of it to show that it was deleted under its PVC, so the API server is asked.
+func (x *Explainer) readVolume(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
+	cached := x.Reader.Cache.PV(name)
+	if cached == nil {
+		return nil, fmt.Errorf("PersistentVolume %s: %w", name, ErrNoObject)
+	}
+	if locate.VolumeDriver(cached) != locate.NoDriver {
+		return cached, nil
+	}
+
+	live, err := x.Reader.LivePV(ctx, cached)
+	if err != nil || waits.IsDeletedInUse(live) {
+		return live, err
+	}
+	return cached, nil
 }
 
 // noteRetention adds what the guards do not say, because such a volume has no delay to wait for.

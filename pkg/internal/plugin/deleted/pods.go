@@ -151,17 +151,13 @@ func isOwnReplica(owner metav1.OwnerReference, claim *corev1.PersistentVolumeCla
 func (s *snapshot) isEphemeral(name types.NamespacedName) bool {
 	app, claim := s.apps[name.Namespace], s.claims[name]
 	if users := app.users(name.Name); len(users) > 0 || app.podsErr != nil {
-		return slices.ContainsFunc(users, func(pod *corev1.Pod) bool { return isEphemeralOf(pod, name.Name) })
+		return slices.ContainsFunc(users, func(pod *corev1.Pod) bool { return waits.IsEphemeralOf(pod, name.Name) })
 	}
 	if claim == nil { // It has gone together with its pod, and nothing asks for it.
 		return true
 	}
 	owner := metav1.GetControllerOfNoCopy(claim)
 	return owner != nil && kindOf(*owner) == podKind && strings.HasPrefix(claim.Name, owner.Name+"-")
-}
-
-func isEphemeralOf(pod *corev1.Pod, claim string) bool {
-	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil && waits.ClaimName(pod, &v) == claim })
 }
 
 // awaitedReplicas returns those of the pods that must be Ready before the StatefulSet of the replica recreates it.

@@ -144,7 +144,7 @@ func (r *rescue) podOwnsClaim(p plan) string {
 		var owned []string
 		for _, claim := range r.claims {
 			isOwned := slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool { return owner.UID == pod.UID })
-			if isRescued := r.isDeleted(claim) && r.isNamed(claim.Name); isOwned && !isRescued && !isEphemeralOf(pod, claim.Name) {
+			if isRescued := r.isDeleted(claim) && r.isNamed(claim.Name); isOwned && !isRescued && !waits.IsEphemeralOf(pod, claim.Name) {
 				owned = append(owned, claim.Name)
 			}
 		}

@@ -2,6 +2,7 @@ package waits
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -21,7 +22,7 @@ func (c *Cluster) outdatedTemplate(pod *corev1.Pod) string {
 		return ""
 	}
 	set := c.StatefulSets.seen()[owner.UID]
-	if set == nil || !hasEarlierRevision(pod, set) || !isWantedBy(pod, set) {
+	if set == nil || !hasEarlierRevision(pod, set) || !isWantedBy(pod, set) || c.mayOwnData(pod) {
 		return ""
 	}
 
@@ -46,8 +47,29 @@ func hasEarlierRevision(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 	return isKnown && revision != set.Status.UpdateRevision
 }
 
-// isWantedBy reports whether the StatefulSet would recreate the pod. Any other pod can own its PVCs,
-// so that deleting it erases their data.
+// mayOwnData reports whether deleting a pod without a node might delete a PVC with data. A StatefulSet
+// makes a pod the owner of its PVCs for a scale-down, and that can outlast the scale-down.
+func (c *Cluster) mayOwnData(pod *corev1.Pod) bool {
+	claims, err := c.Claims.in(pod.Namespace)
+	if err != nil {
+		return true
+	}
+
+	for _, claim := range claims {
+		isOwned := slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool { return owner.UID == pod.UID })
+		if isOwned && !IsEphemeralOf(pod, claim.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// IsEphemeralOf reports whether the named PVC is that of one of the pod's generic ephemeral volumes.
+func IsEphemeralOf(pod *corev1.Pod, claim string) bool {
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil && ClaimName(pod, &v) == claim })
+}
+
+// isWantedBy reports whether the StatefulSet would recreate the pod.
 func isWantedBy(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 	w, _ := creatorOf(set)
 	ordinal, err := strconv.Atoi(strings.TrimPrefix(pod.Name, set.Name+"-"))
