@@ -225,7 +225,7 @@ test-planted: cluster-binaries ## plants faults one at a time, and names the tes
 	@$(RUN_GO) run ./test/planted $(FAULTS)
 
 .PHONY: test-versions
-test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34 and 1.37; VERSIONS= selects some
+test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34, 1.37 and 1.38; VERSIONS= selects some
 	@hack/test-versions.sh $(TESTARGS)
 
 .PHONY: test-driver test-driver-usage

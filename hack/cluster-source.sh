@@ -10,19 +10,29 @@ out=$PWD/$1 minor=$2
 shift 2
 module=hack/cluster
 version=$(sed -n 's|^\tk8s.io/kubernetes \(v[0-9.]*\).*|\1|p' hack/cluster/go.mod)
+# This builds only a Kubernetes that is too new for the installed Go. It comes from the module proxy.
+newer_toolchain=go1.27.3
 
-# Writes a module like hack/cluster for the latest patch release of another minor version.
+# Prints the latest patch release of the minor version or, until there is one, its latest pre-release.
+latest_version() {
+  go -C "$module" list -m -f '{{.Version}}' "k8s.io/kubernetes@v$minor" 2>/dev/null ||
+    go -C "$module" list -m -versions k8s.io/kubernetes | tr ' ' '\n' | grep -F "v$minor." | tail -n 1
+}
+
+# Writes a module like hack/cluster for another minor version, and selects a Go that can build it.
 use_other_version() {
   local upstream
   module=$out/module
   mkdir -p "$module"
   echo 'module cluster' >"$module/go.mod"
-  version=$(go -C "$module" list -m -f '{{.Version}}' "k8s.io/kubernetes@v$minor") || {
+  version=$(latest_version) || {
     echo "Cannot get the source of Kubernetes $minor. Check the network, or choose another version with KUBERNETES=." >&2
     exit 1
   }
   upstream=$(go -C "$module" list -m -f '{{.GoMod}}' "k8s.io/kubernetes@$version")
   sed -e 's|^module .*|module cluster|' -e "s|=> ./staging/src/\(.*\)|=> \1 v0.${version#v1.}|" "$upstream" >"$module/go.mod"
+  GOTOOLCHAIN=local go -C "$module" list -m >/dev/null 2>&1 || export GOTOOLCHAIN=$newer_toolchain
+  echo "That is Kubernetes $version, built with $(go -C "$module" env GOVERSION)."
   go -C "$module" mod edit -require "k8s.io/kubernetes@$version"
   go -C "$module" list -mod=mod -deps "${packages[@]}" >/dev/null # writes go.sum
 }
@@ -59,8 +69,8 @@ done
 
 echo "Building ${missing[*]} from source (Kubernetes $minor)."
 echo "The first time this takes 10 to 20 minutes on two cores and 3 GB of disk; later it comes from Go's build cache."
+[[ ${missing[*]} != *etcd* ]] || build hack/cluster go.etcd.io/etcd/server/v3
 if ((${#packages[@]})); then
   [[ $version == v$minor.* ]] || use_other_version
   build "$module" "${packages[@]}"
 fi
-[[ ${missing[*]} != *etcd* ]] || build hack/cluster go.etcd.io/etcd/server/v3

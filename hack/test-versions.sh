@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-read -r -a versions <<<"${VERSIONS:-1.29 1.31 1.34 1.37}"
+read -r -a versions <<<"${VERSIONS:-1.29 1.31 1.34 1.37 1.38}"
 read -r -a suites <<<"${SUITES:-e2e integration cluster}" # the longest first
 export out=$PWD/bin/versions
 export KUBE_CACHE_MUTATION_DETECTOR=true
