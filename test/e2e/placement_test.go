@@ -232,7 +232,7 @@ func TestCloneOfAMigratedVolume(t *testing.T) {
 func TestCapacityCoversAllNodesIfTopologyIsOff(t *testing.T) {
 	t.Parallel()
 	s := withDriver(t, memdriver.Config{})
-	s.createOwnZone("a")
+	s.createNode(s.Namespace+"-with-key", map[string]string{zoneKey: "a-of-" + s.Namespace})
 	s.createNode(s.Namespace+"-keyless", map[string]string{})
 	s.Class(t, fixture.Class("late").WaitForFirstConsumer())
 	o := s.Options("--enable-capacity")
