@@ -23,10 +23,13 @@ func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume
 	}
-	return "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately. " + optOutAdvice(claim)
+	return givenUpIsErased + ". " + optOutAdvice(claim)
 }
 
-const noOtherVolume = "The PVC names this volume, and cannot get another one"
+const (
+	givenUpIsErased = "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately"
+	noOtherVolume   = "The PVC names this volume, and cannot get another one"
+)
 
 func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
@@ -110,10 +113,10 @@ func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
 // errNeedsAdministrator is for a volume that is older than its namespace. latest are the candidates that may have the latest data.
 func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
 	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
-		// With very long names, an event has no room for the last command, so the tenant's own comes before it.
-		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may one that predates the namespace. %s. %s. "+
-			"To give up the older one, %s",
-			others[len(others)-1].PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim), excludeAdvice(v.PV.Name))
+		// With long names, an event has no room for the last command, so the two that lead to data come first.
+		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may one that predates the namespace. %s. "+
+			"To give up the older one, %s. If that is yours, an administrator can bind it: %s. %s",
+			others[len(others)-1].PV.Name, givenUpIsErased, excludeAdvice(v.PV.Name), hint.Command(remedy.Bind(v.PV, claim)), optOutAdvice(claim))
 	}
 	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
 		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))

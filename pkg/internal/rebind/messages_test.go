@@ -43,8 +43,13 @@ func messagesWithCommands(nameLength, pvNameLength int) map[string]string {
 func TestCommandsFitIntoAnEvent(t *testing.T) {
 	t.Parallel()
 	messages := messagesWithCommands(63, 63)
-	// With such names, package events leaves out the last of three commands. With usual names, all fit.
-	messages[withThreeCommands], _, _ = strings.Cut(messages[withThreeCommands], "To give up")
+	// With such names, package events leaves out the last of three commands, which must not be one that
+	// leads to data. With usual names, all fit.
+	mustFit, mayBeLeftOut, _ := strings.Cut(messages[withThreeCommands], ". For a new, empty volume")
+	if commands := hint.FindCommands(mayBeLeftOut); len(commands) != 1 {
+		t.Errorf("an event can lose %d commands: %s", len(commands), mayBeLeftOut)
+	}
+	messages[withThreeCommands] = mustFit
 	messages["usual names"] = messagesWithCommands(30, 40)[withThreeCommands]
 
 	for name, message := range messages {
