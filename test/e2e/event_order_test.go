@@ -34,7 +34,8 @@ func TestKubectlShowsTheSuccessLast(t *testing.T) {
 	}
 
 	ws := manual.NewWorkstation(t, w)
-	for _, command := range []string{"get events", "describe pvc"} {
+	// A recent kubectl describes several objects without their events by default.
+	for _, command := range []string{"get events", "describe pvc --show-events"} {
 		output := ws.Run("kubectl -n " + w.Namespace + " " + command)
 		if diff := cmp.Diff(want, lastProvisioningReasons(output)); diff != "" {
 			t.Errorf("the last events in kubectl %s (-want +got):\n%s", command, diff)

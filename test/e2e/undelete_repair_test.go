@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -139,7 +141,11 @@ var repairs = map[string]func(d *deletedPV, admin string){
 	"no permission to create PVs": func(d *deletedPV, admin string) {
 		d.wantAnswer(d.accountFor("patch"), "undelete "+d.argument, 1, "ask an administrator")
 		claim, pv := d.Bound(d.t, "data")
-		expect(d.t, claim.ResourceVersion == d.claim.ResourceVersion, "an unchanged PVC", claim)
+		// A recent kube-controller-manager sets the condition Unused in its own time.
+		byKubernetes := cmpopts.IgnoreFields(*claim, "ResourceVersion", "ManagedFields", "Status.Conditions")
+		if diff := cmp.Diff(d.claim, claim, byKubernetes); diff != "" {
+			d.t.Errorf("the PVC has changed (-before +after):\n%s", diff)
+		}
 		expect(d.t, pv.UID == d.data.pv.UID, "the old PV", pv.UID)
 		d.expectRepair(admin)
 	},
