@@ -45,7 +45,8 @@ func TestFailedReadBesideAStaleCacheErasesNothing(t *testing.T) {
 		"Delay":             alone(both(strike(classes.freeze()), setDelay(patience))),
 		"RetainOfDirectory": withTwin(oneDirectory, hiddenRetain),
 		"RetainOfHandle":    withTwin(oneHandle, hiddenRetain),
-		"PVCOfTwin":         withTwin(oneDirectory, hiddenPVC),
+		"PVCOfDirectory":    withTwin(oneDirectory, hiddenPVC),
+		"PVCOfHandle":       withTwin(oneHandle, hiddenPVC),
 		"NewTwin":           afterTakeover(pvs.freeze(), importVolume),
 		"NewAttachment":     afterTakeover(attachments.freeze(), attach),
 		"Successor": {
