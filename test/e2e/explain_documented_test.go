@@ -341,6 +341,9 @@ func TestDocumentedExplainAll(t *testing.T) {
 	foreign := fixture.Class("foreign-" + c.Namespace).Provisioner("example.com/no-csi").Obj()
 	cluster.Create(t, c.Client.StorageV1().StorageClasses().Create, foreign)
 	c.pendingClaim(fixture.Claim("foreign").Class(foreign.Name))
+
+	// The table is limited, and Kubernetes may still be removing the PVCs of the previous test.
+	c.eventually(explainAllDoc, "", func(output string) bool { return strings.Count(output, c.Namespace+" ") >= 3 })
 	c.prints(explainAllDoc, "", c.Namespace+" foreign unknown provisioner example.com/no-csi is not a CSI driver",
 		c.Namespace+" late waiting no pod uses the PVC", c.Namespace+` classless blocked StorageClass "nosuch" does not exist`)
 	got := c.run(explainAllDoc, "", "--driver="+c.Driver.Name())
