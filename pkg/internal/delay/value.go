@@ -69,6 +69,13 @@ func OfClass(class *storagev1.StorageClass) (value string, annotated bool) {
 	return value, annotated
 }
 
+// UnknownFlagMayApply reports whether a command must allow for a --delete-delay that it couldn't
+// read. That flag applies only if the class, which may be nil, has no annotation.
+func UnknownFlagMayApply(class *storagev1.StorageClass, isFlagKnown bool) bool {
+	_, classDecides := OfClass(class)
+	return !isFlagKnown && !classDecides
+}
+
 // PredatesDays reports whether a release that knew no days may have kept this released volume without a time limit,
 // because it took the delay for invalid. Those days may have passed long ago, and an upgrade must delete nothing.
 func PredatesDays(pv *corev1.PersistentVolume, class *storagev1.StorageClass) bool {

@@ -133,8 +133,7 @@ func keeping(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *t
 		return Fate{Outcome: Retained, Text: "retained"}
 	}
 	d := provisioning.Settings{DeleteDelay: ptr.Deref(flag, 0)}.DeletionDelay(delay.AsReleased(pv), class, time.Time{})
-	_, classDecides := delay.OfClass(class)
-	certain := classDecides || flag != nil
+	certain := !delay.UnknownFlagMayApply(class, flag != nil)
 	length := delay.Format(d.Duration)
 	switch {
 	case d.Err != nil:

@@ -66,8 +66,7 @@ func (h Held) deletion() PodExit {
 	}
 	retains, vanishes := h.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain, h.PV.DeletionTimestamp != nil
 	configured := h.Settings.DeletionDelay(delay.AsReleased(h.PV), h.Class, time.Time{})
-	_, classDecides := delay.OfClass(h.Class)
-	flagMayDelay := !h.FlagKnown && !classDecides
+	flagMayDelay := delay.UnknownFlagMayApply(h.Class, h.FlagKnown)
 	switch length := delay.Format(configured.Duration); {
 	case MayBeCollected(h.PV, h.DriverPods):
 		return PodExit{ErasedIn: "pod exit", Text: "the data can be erased immediately", Detail: CollectorWarning + ".", NeedsCopy: true}

@@ -143,8 +143,8 @@ func (r *rescue) podOwnsClaim(p plan) string {
 	for _, pod := range r.affected(p) {
 		var owned []string
 		for _, claim := range r.claims {
-			isOwned := slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool { return owner.UID == pod.UID })
-			if isRescued := r.isDeleted(claim) && r.isNamed(claim.Name); isOwned && !isRescued && !waits.IsEphemeralOf(pod, claim.Name) {
+			isRescued := r.isDeleted(claim) && r.isNamed(claim.Name)
+			if waits.OwnsLastingClaim(pod, claim) && !isRescued {
 				owned = append(owned, claim.Name)
 			}
 		}

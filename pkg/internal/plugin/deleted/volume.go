@@ -318,8 +318,8 @@ func (v *volume) deletionBegun() bool {
 
 // mayHaveUnseenDelay reports whether --delete-delay applies to the volume, and is unknown.
 func (v *volume) mayHaveUnseenDelay() bool {
-	_, classDecides := delay.OfClass(v.class)
-	return v.driver.ignoresDelays() == "" && !v.driver.flagSeen && !classDecides && !delay.IsTemporary(v.pv)
+	canHaveDelay := v.driver.ignoresDelays() == "" && !delay.IsTemporary(v.pv)
+	return canHaveDelay && delay.UnknownFlagMayApply(v.class, v.driver.flagSeen)
 }
 
 // lossNote says that the volume's node is gone and how to go on, or returns "".

@@ -57,12 +57,12 @@ func (d *driver) deletions() (all []waiter, polled int) {
 
 // unseenDelay names a delay that might apply to the volume but cannot be read, or returns "".
 func (d *driver) unseenDelay(pv *corev1.PersistentVolume) string {
-	_, classDecides := delay.OfClass(d.Classes[storagehelpers.GetPersistentVolumeClass(pv)])
+	class := d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]
 	switch {
 	case d.original, delay.IsTemporary(pv):
 	case d.ClassesErr != nil:
 		return "the delete delay of its StorageClass: " + waits.Unreadable("list storageclasses", d.ClassesErr)
-	case !classDecides && d.delayFlag() == nil:
+	case delay.UnknownFlagMayApply(class, d.delayFlag() != nil):
 		return "--delete-delay, whose value is unknown"
 	}
 	return ""

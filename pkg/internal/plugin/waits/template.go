@@ -56,12 +56,20 @@ func (c *Cluster) mayOwnData(pod *corev1.Pod) bool {
 	}
 
 	for _, claim := range claims {
-		isOwned := slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool { return owner.UID == pod.UID })
-		if isOwned && !IsEphemeralOf(pod, claim.Name) {
+		if OwnsLastingClaim(pod, claim) {
 			return true
 		}
 	}
 	return false
+}
+
+// OwnsLastingClaim reports whether deleting the pod would delete a PVC that is meant to outlive it,
+// which is any PVC but that of a generic ephemeral volume.
+func OwnsLastingClaim(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
+	isOwned := slices.ContainsFunc(claim.OwnerReferences, func(owner metav1.OwnerReference) bool {
+		return owner.UID == pod.UID
+	})
+	return isOwned && !IsEphemeralOf(pod, claim.Name)
 }
 
 // IsEphemeralOf reports whether the named PVC is that of one of the pod's generic ephemeral volumes.
