@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/manual"
+	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
 // incident is a user whose PVC "data" has files, in a class with a delete delay.
@@ -33,7 +34,12 @@ var asLeader = []string{"--leader-election", "--leader-election-lease-duration=5
 func newIncident(t *testing.T, flags ...string) *incident {
 	t.Helper()
 	cluster.Long(t, "it runs many commands of kubectl")
-	operator := withFiles(t, memdriver.Habits{})
+	return newIncidentIn(t, cluster.Shared(t), flags)
+}
+
+func newIncidentIn(t *testing.T, c *cluster.Cluster, flags []string) *incident {
+	t.Helper()
+	operator := &environment{t: t, World: sidecar.NewWorld(t, c, memdriver.Config{Dir: t.TempDir()})}
 	operator.startInPod(flags...)
 
 	in := &incident{operator: operator, environment: operator.inNewNamespace()}

@@ -96,11 +96,16 @@ func TestPrintedPatchesRemoveBoundByController(t *testing.T) {
 func withStaticVolume(t *testing.T, source corev1.PersistentVolumeSource) (s *environment, claim *corev1.PersistentVolumeClaim) {
 	t.Helper()
 	s = withDriver(t, memdriver.Config{})
-	pv := fixture.PV(s.Namespace).Class(s.Namespace).Annotation(wellknown.AnnProvisionedBy, "example.com/other").Obj()
+	pv := fixture.PV(s.Namespace).Class(s.Namespace).Obj()
 	pv.Spec.PersistentVolumeSource = source
 	cluster.Create(t, s.Client.CoreV1().PersistentVolumes().Create, pv)
 	s.Claim(t, fixture.Claim("data").Class(s.Namespace).Volume(pv.Name))
 	claim, _ = s.Bound(t, "data")
+
+	// With this annotation and no claimRef yet, the commands of all other tests would list the volume.
+	s.changePV(pv.Name, func(pv *corev1.PersistentVolume) {
+		metav1.SetMetaDataAnnotation(&pv.ObjectMeta, wellknown.AnnProvisionedBy, "example.com/other")
+	})
 
 	s.createPodFor("data")
 	s.changePodStatus("data", func(status *corev1.PodStatus) { status.Phase = corev1.PodSucceeded })

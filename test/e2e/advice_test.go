@@ -216,7 +216,11 @@ const rollbackPipeline = "kubectl csi-provisioner deleted -A --driver (?:.*\\|\n
 // begin brings the trouble about, and returns a function that pastes the command that the user gets for it.
 func (a advice) begin(t *testing.T) (in *incident, paste func() (code int)) {
 	t.Helper()
-	in = newIncident(t, a.trouble.flags...)
+	if a.trouble.isClusterWide {
+		in = newIncidentIn(t, cluster.StartForTest(t, cluster.Options{}), a.trouble.flags)
+	} else {
+		in = newIncident(t, a.trouble.flags...)
+	}
 	a.trouble.cause(in)
 
 	var command string

@@ -28,6 +28,8 @@ type trouble struct {
 	// flags are those of the sidecar, and exitCode is that of the first paste.
 	flags    []string
 	exitCode int
+	// isClusterWide means that the plugin shows the trouble in every namespace, so it needs its own control plane.
+	isClusterWide bool
 
 	cause func(*incident)
 	// wantCured checks what the user has after a paste in time. It is called again after a second paste.
@@ -87,6 +89,7 @@ var movedClaim = trouble{
 }
 
 var removedClaimRef = trouble{
+	isClusterWide: true,
 	cause: func(in *incident) {
 		in.deleteData()
 		in.changePV(in.data.pv.Name, func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef = nil })

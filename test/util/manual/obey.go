@@ -34,6 +34,10 @@ func (ws *Workstation) obey(command string, depth int) string {
 	}
 	all := []string{output}
 	for _, next := range Suggested(output) {
+		// That patch is only for a user who recognizes one of the listed volumes, which may be anybody's.
+		if strings.HasPrefix(next, "kubectl patch pv VOLUME ") {
+			continue
+		}
 		all = append(all, ws.obey(next, depth-1))
 	}
 	return strings.Join(all, "")
