@@ -103,7 +103,8 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	}
 	for _, q := range plugin.Commands(o) {
 		shared := q.Shared()
-		shared.Program, shared.Stderr = invocation(p.args[0]), p.stderr
+		shared.Program = invocation(p.args[0])
+		shared.Stderr = p.stderr
 		command := &cobra.Command{Use: shared.Name, Short: shared.Short, Long: shared.Long, Args: cobra.ArbitraryArgs,
 			Run: func(_ *cobra.Command, args []string) {
 				if shared.Args = args; o.Connection.ShowVersion {

@@ -140,7 +140,8 @@ var (
 
 // capacity returns the controller of CSIStorageCapacity objects. It reads their owner from the API server.
 func (b *builder) capacity(ctx context.Context, topology *segments.Index) (controller, error) {
-	o, env := b.options.Capacity, b.options.Environment
+	o := b.options.Capacity
+	env := b.options.Environment
 	if !o.Enabled {
 		return disabled{}, nil
 	}

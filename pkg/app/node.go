@@ -31,7 +31,8 @@ func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (pro
 	if !b.options.Node.Enabled {
 		return nil, nil //nolint:nilnil // central mode
 	}
-	logger, node := klog.FromContext(ctx), b.driver.Identity().Node
+	logger := klog.FromContext(ctx)
+	node := b.driver.Identity().Node
 	accessible := node.GetAccessibleTopology()
 	if warning := nodedeployment.TopologyWarning(accessible, b.settings.Capabilities.Topology); warning != "" {
 		logger.Info("Warning about node deployment", "warning", warning)

@@ -70,8 +70,11 @@ func (b *boundPV) GetObjectMeta() metav1.Object {
 // pv returns b as a PersistentVolume. Its maps, slices and node affinity are shared.
 func (b *boundPV) pv() *corev1.PersistentVolume {
 	pv := *decodedTemplates.get(b.template, b.decodeTemplate)
-	pv.Name, pv.UID, pv.ResourceVersion = b.name, types.UID(b.uid), b.resourceVersion
+	pv.Name = b.name
+	pv.UID = types.UID(b.uid)
+	pv.ResourceVersion = b.resourceVersion
 	pv.CreationTimestamp = b.created
+
 	pv.Spec.ClaimRef = claimRef(b.claimNamespace.Value(), b.claimName, b.claimUID)
 	pv.Spec.CSI = new(*pv.Spec.CSI)
 	pv.Spec.CSI.VolumeHandle = b.handle

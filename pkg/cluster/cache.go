@@ -143,7 +143,8 @@ func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) 
 	if errors.Is(err, io.EOF) || apierrors.IsResourceExpired(err) || apierrors.IsGone(err) {
 		return // a watch ends like this regularly
 	}
-	now, forbidden := time.Now(), apierrors.IsForbidden(err)
+	now := time.Now()
+	forbidden := apierrors.IsForbidden(err)
 	tolerated := forbidden && c.optional
 	c.mu.Lock()
 	c.lastErr = err

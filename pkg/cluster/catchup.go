@@ -43,7 +43,8 @@ func (i *Informers) CatchUp(ctx context.Context) {
 // is for a process that may be a standby: its caches must catch up in any case, so a consistent list would prove nothing,
 // and from a slow etcd it takes many round trips. Call it before Run.
 func (i *Informers) StartFromWatchCache() {
-	i.claims.startsFromWatchCache, i.pvs.startsFromWatchCache = true, true
+	i.claims.startsFromWatchCache = true
+	i.pvs.startsFromWatchCache = true
 }
 
 // mayBeOld reports whether a cache that is in sync may lack changes from before the start of the work.

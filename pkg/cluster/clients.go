@@ -261,7 +261,8 @@ func (c ClientConfig) withDefaults() ClientConfig {
 // limited returns a copy of cfg with content type and one rate limiter for all API groups of a clientset.
 func limited(cfg *rest.Config, limits Limits, contentType string) *rest.Config {
 	c := rest.CopyConfig(cfg)
-	c.QPS, c.Burst = limits.QPS, limits.Burst
+	c.QPS = limits.QPS
+	c.Burst = limits.Burst
 	if limits.QPS >= 0 {
 		c.RateLimiter = flowcontrol.NewTokenBucketRateLimiter(limits.QPS, limits.Burst)
 	}

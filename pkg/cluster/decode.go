@@ -39,7 +39,8 @@ func newClient(config *rest.Config, transport *http.Client, serializer codecs) (
 	}
 	group := func(path string, version schema.GroupVersion) rest.Interface {
 		config := *config
-		config.APIPath, config.GroupVersion = path, &version
+		config.APIPath = path
+		config.GroupVersion = &version
 		config.NegotiatedSerializer = serializer
 		made, groupErr := rest.RESTClientForConfigAndClient(&config, transport)
 		err = errors.Join(err, groupErr)

@@ -55,7 +55,8 @@ func (f *filter) beginList() {
 // endList must be called only for a complete list, which replaces the content of the informer.
 func (f *filter) endList() {
 	if f != nil {
-		f.held, f.listed = f.listed, nil
+		f.held = f.listed
+		f.listed = nil
 		f.leaving = f.leaving.Intersection(f.held)
 	}
 }
@@ -67,7 +68,8 @@ func (f *filter) admits(item runtime.Object) bool {
 	if f == nil || !ok {
 		return true
 	}
-	name, needed := cache.MetaObjectToName(object), f.needs(item)
+	name := cache.MetaObjectToName(object)
+	needed := f.needs(item)
 	if !needed && !f.held.Has(name) {
 		return false
 	}

@@ -152,7 +152,8 @@ func (f *PVFinalizers) report(ctx context.Context) {
 		return
 	}
 	f.logged = method
-	logger, rule := klog.FromContext(ctx), f.access.rule(verbPatch)
+	logger := klog.FromContext(ctx)
+	rule := f.access.rule(verbPatch)
 	switch method {
 	case byPatch:
 		logger.Info("Permission to patch persistentvolumes was granted, and is now used for finalizers")

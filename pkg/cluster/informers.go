@@ -83,7 +83,8 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	}
 	byHandle := pvsByHandle(trim.handle)
 
-	core, storage := cfg.Client.CoreV1(), cfg.Client.StorageV1()
+	core := cfg.Client.CoreV1()
+	storage := cfg.Client.StorageV1()
 	var errs []error
 	built := func(c *Cache, err error) *Cache {
 		if errs = append(errs, err); err == nil {
@@ -156,7 +157,8 @@ func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
 // superviseAll makes Supervise and WaitForSync look at the caches.
 func (i *Informers) superviseAll() {
 	for _, c := range i.builtIn() {
-		c.onAhead, c.required = i.reportAhead, !c.optional
+		c.onAhead = i.reportAhead
+		c.required = !c.optional
 		ready := c.HasSynced
 		if c.optional {
 			ready = c.tried
@@ -193,9 +195,12 @@ func (i *Informers) Run(ctx context.Context) {
 	watches.Wait()
 }
 
-// grantsReportDelay is how long ReferenceGrants may take to sync before that is logged, grantsReportInterval how often
-// it is logged again.
-const grantsReportDelay, grantsReportInterval = 30 * time.Second, 5 * time.Minute
+const (
+	// grantsReportDelay is how long ReferenceGrants may take to sync before that is logged.
+	grantsReportDelay = 30 * time.Second
+	// grantsReportInterval is how often it is logged again.
+	grantsReportInterval = 5 * time.Minute
+)
 
 // reportGrants logs repeatedly that the ReferenceGrants are not in sync, until they are. The watch is retried all the
 // time, so a CRD or a right that is added later takes effect.
@@ -218,7 +223,8 @@ func (i *Informers) reportGrants(ctx context.Context) {
 		err := i.grants.LastError()
 		logger.Error(err, "ReferenceGrants cannot be read: PVCs with a source in another namespace fail, all others work",
 			"advice", advice(i.grants.name, err), "turnOff", "--feature-gates=CrossNamespaceVolumeDataSource=false")
-		reported, timeout = true, grantsReportInterval
+		reported = true
+		timeout = grantsReportInterval
 	}
 }
 
@@ -262,7 +268,8 @@ func (s *syncConditions) Synced() bool {
 // WaitForSync blocks until all required caches are in sync, or until ctx ends; then the error wraps its cause and names
 // the missing caches. Every 30 seconds it logs which caches are missing, and why.
 func (s *syncConditions) WaitForSync(ctx context.Context) error {
-	poll, report := time.NewTicker(20*time.Millisecond), time.NewTicker(30*time.Second)
+	poll := time.NewTicker(20 * time.Millisecond)
+	report := time.NewTicker(30 * time.Second)
 	defer poll.Stop()
 	defer report.Stop()
 	for {

@@ -2,9 +2,13 @@ package cluster
 
 import "sync"
 
-// maxInterned and maxInternedBytes bound the number and the size of the keys of an interner, maxInternedKey the size of
-// one.
-const maxInterned, maxInternedBytes, maxInternedKey = 4096, 1 << 20, 4 << 10
+const (
+	// maxInterned and maxInternedBytes bound the number and the total size of the keys of an interner.
+	maxInterned      = 4096
+	maxInternedBytes = 1 << 20
+	// maxInternedKey bounds the size of one key.
+	maxInternedKey = 4 << 10
+)
 
 // interner lets objects share equal values, such as the name of a StorageClass in 20,000 claims. It does not know which
 // values are still used, so it removes all of them when it is full. Objects that share a value keep sharing it.
@@ -27,7 +31,8 @@ func (i *interner[K, V]) get(key K, create func() V) V {
 	if value, ok := i.values[key]; ok {
 		return value
 	}
-	value, size := create(), i.size(key)
+	value := create()
+	size := i.size(key)
 	if size > maxInternedKey {
 		return value
 	}

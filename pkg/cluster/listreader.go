@@ -106,9 +106,12 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemB
 		return list, 0, err
 	}
 
-	list, size, count := &internalversion.List{}, 0, 0
+	list := &internalversion.List{}
+	size := 0
+	count := 0
 	list.ListMeta, err = protolist.Read(body, kinds[0], func(data []byte) error {
-		size, count = size+len(data), count+1
+		size += len(data)
+		count++
 		item, err := l.decodeItem(data)
 		if err != nil {
 			return err

@@ -85,7 +85,8 @@ func (p *renewalPriority) pause() {
 	defer p.mu.Unlock()
 	if p.resumed == nil {
 		pause, cancel := context.WithTimeout(context.Background(), maxRenewalPause) //nolint:forbidigo // the pause outlasts the request that starts it
-		p.resumed, p.resume = pause.Done(), cancel
+		p.resumed = pause.Done()
+		p.resume = cancel
 	}
 }
 
@@ -108,7 +109,8 @@ const (
 	maxEventYield = 300 * time.Millisecond
 	// While more than fewOthers writes for claims run and they are slow, an event would take the seat of one of them for
 	// long. It then waits for the time of yieldedWrites, at most maxSlowEventYield.
-	yieldedWrites, maxSlowEventYield = 5, 10 * time.Second
+	yieldedWrites     = 5
+	maxSlowEventYield = 10 * time.Second
 )
 
 // claimPriority shortens the wait of the claims in a burst. Their responses are not batched, and events are delayed:
@@ -158,7 +160,8 @@ func (p *claimPriority) end(sent time.Time) {
 // yield sends an event.
 func (p *claimPriority) yield(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	p.mu.Lock()
-	calm, wait := p.calm, max(claimsHeadStart-time.Since(p.began), maxEventYield)
+	calm := p.calm
+	wait := max(claimsHeadStart-time.Since(p.began), maxEventYield)
 	if p.inFlight > fewOthers {
 		wait = max(wait, min(yieldedWrites*p.took, maxSlowEventYield))
 	}

@@ -161,8 +161,10 @@ func (f *shortClaim) claim() *corev1.PersistentVolumeClaim {
 		Status: corev1.PersistentVolumeClaimStatus{Phase: f.phase},
 	}
 	if f.extra != nil {
-		claim.DeletionTimestamp, claim.Finalizers = f.extra.deletion, f.extra.finalizers
-		claim.Spec.DataSource, claim.Spec.DataSourceRef = f.extra.dataSource, f.extra.dataSourceRef
+		claim.DeletionTimestamp = f.extra.deletion
+		claim.Finalizers = f.extra.finalizers
+		claim.Spec.DataSource = f.extra.dataSource
+		claim.Spec.DataSourceRef = f.extra.dataSourceRef
 	}
 	if f.pending != nil {
 		f.pending.addTo(claim)
@@ -205,7 +207,9 @@ func shortEntries(m map[string]string, keys []string) (kept map[string]string) {
 
 // addTo sets the fields in a claim whose annotations are shared with others.
 func (p *pendingClaim) addTo(claim *corev1.PersistentVolumeClaim) {
-	claim.CreationTimestamp, claim.Labels, claim.Spec.Selector = p.created, p.labels, p.selector
+	claim.CreationTimestamp = p.created
+	claim.Labels = p.labels
+	claim.Spec.Selector = p.selector
 	if p.controller != nil {
 		claim.OwnerReferences = []metav1.OwnerReference{*p.controller}
 	}

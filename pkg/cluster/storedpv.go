@@ -55,7 +55,8 @@ func trimmedPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 		return key != wellknown.AttributeIdentity && !namesDirectory
 	})
 	maps.DeleteFunc(kept.Annotations, func(key, _ string) bool { return !slices.Contains(neededAnnotations, key) })
-	kept.Labels, kept.OwnerReferences = nil, nil
+	kept.Labels = nil
+	kept.OwnerReferences = nil
 
 	spec := &kept.Spec
 	spec.Capacity = nil

@@ -69,7 +69,8 @@ func (l *writeLimiter) adjust(halvings int, refused bool) {
 		l.halvings++
 	case !refused && l.limit < maxWrites:
 		if l.accepted++; l.accepted >= l.limit {
-			l.limit, l.accepted = l.limit+1, 0
+			l.limit++
+			l.accepted = 0
 			l.release()
 		}
 	}

@@ -39,7 +39,9 @@ func difference(before, now Identity) error {
 		changes = append(changes, fmt.Sprintf("its controller capabilities were %v and are %v", names(before.Controller), names(now.Controller)))
 	}
 	// The ID of the node is not used, and some drivers change it at each start.
-	if was, is := before.Node.GetAccessibleTopology(), now.Node.GetAccessibleTopology(); !proto.Equal(was, is) {
+	was := before.Node.GetAccessibleTopology()
+	is := now.Node.GetAccessibleTopology()
+	if !proto.Equal(was, is) {
 		changes = append(changes, fmt.Sprintf("the topology of its node was %s and is %s", segmentsOf(was), segmentsOf(is)))
 	}
 	if len(changes) == 0 {

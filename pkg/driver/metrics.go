@@ -89,7 +89,8 @@ func (m *Metrics) setDriver(name string, migrated bool) {
 		return
 	}
 	held := m.held
-	m.held, m.name = nil, name
+	m.held = nil
+	m.name = name
 	options := []csimetrics.MetricsManagerOption{
 		csimetrics.WithProcessStartTime(false), csimetrics.WithCustomRegistry(m.registry),
 	}
@@ -102,7 +103,8 @@ func (m *Metrics) setDriver(name string, migrated bool) {
 		return
 	}
 	manager := csimetrics.NewCSIMetricsManagerWithOptions(name, append(options, csimetrics.WithMigration())...)
-	m.plain, m.migrated = withMigratedLabel(manager, false), withMigratedLabel(manager, true)
+	m.plain = withMigratedLabel(manager, false)
+	m.migrated = withMigratedLabel(manager, true)
 }
 
 func withMigratedLabel(manager csimetrics.CSIMetricsManager, migrated bool) csimetrics.CSIMetricsManager {

@@ -89,7 +89,10 @@ const (
 // secretHolder is a request with secrets. Those of any other would reach logs and events.
 type secretHolder interface{ GetSecrets() map[string]string }
 
-var _, _ secretHolder = (*csi.CreateVolumeRequest)(nil), (*csi.DeleteVolumeRequest)(nil)
+var (
+	_ secretHolder = (*csi.CreateVolumeRequest)(nil)
+	_ secretHolder = (*csi.DeleteVolumeRequest)(nil)
+)
 
 // secrets are byte sequences to remove from texts.
 type secrets [][]byte
@@ -247,7 +250,8 @@ func (d decoded) decode(one unescape) decoded {
 	for at := 0; at < len(d.text); {
 		value, length := one(d.text[at:])
 		if length == 0 {
-			value, length = d.text[at:at+1], 1
+			value = d.text[at : at+1]
+			length = 1
 		}
 		for range value {
 			next.from = append(next.from, d.from[at])

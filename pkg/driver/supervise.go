@@ -72,7 +72,8 @@ func (d *Driver) reconnect(ctx context.Context) error {
 	logger.Error(nil, "Lost the connection to the CSI driver, waiting for it to return", "driver", d.identity.Name, "address", d.cfg.Address)
 	wait := newWaitReporter(d.cfg.Address)
 	d.mu.Lock()
-	d.back, d.wait = make(chan struct{}), wait
+	d.back = make(chan struct{})
+	d.wait = wait
 	d.link.retire()
 	d.mu.Unlock()
 	d.cfg.Metrics.setConnected(false)

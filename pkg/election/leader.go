@@ -177,7 +177,8 @@ func (l *Leader) AwaitRenewal(ctx context.Context) error {
 func (l *Leader) await(ctx context.Context, final func(error) bool) error {
 	for {
 		l.mu.Lock()
-		err, signal := l.holds(), l.signal
+		err := l.holds()
+		signal := l.signal
 		l.mu.Unlock()
 		if err == nil || final(err) {
 			return err

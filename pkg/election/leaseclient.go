@@ -112,7 +112,8 @@ func (c *leaseClient) noteAnswer(verb string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.allowed {
-		c.allowed, c.refused = err == nil, err
+		c.allowed = err == nil
+		c.refused = err
 	}
 	if verb != "get" {
 		c.unwritable = err

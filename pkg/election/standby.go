@@ -186,7 +186,8 @@ func (s *standby) wait(ctx context.Context, before string, failed bool) {
 
 const (
 	// watchRetry and watchDenied are the average pauses after a watch has ended and after it was denied.
-	watchRetry, watchDenied = time.Second, time.Minute
+	watchRetry  = time.Second
+	watchDenied = time.Minute
 	// watchSeconds is the shortest timeout of a watch; the longest is twice that.
 	watchSeconds = 300
 )

@@ -18,7 +18,8 @@ func fit(message string) string {
 	message = strings.ToValidUTF8(message, string(utf8.RuneError))
 	kept := 0 // That many bytes stay as they are.
 	for _, command := range hint.FindCommands(message) {
-		start, end := command[0], command[1]
+		start := command[0]
+		end := command[1]
 		if end > text.MaxEventBytes {
 			message = message[:kept] + withoutLastSentence(message[kept:start])
 			break

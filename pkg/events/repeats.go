@@ -18,10 +18,12 @@ import (
 const (
 	// repeatQPS and repeatBurst limit the repeated events of all objects together. The spam filter of
 	// client-go counts for each object, so it lets thousands of failing claims overload etcd.
-	repeatQPS, repeatBurst = 5, 25
+	repeatQPS   = 5
+	repeatBurst = 25
 	// An event bypasses that limit between minRefresh and maxRefresh after its last write. The API
 	// server removes it after an hour, and status and explain need it to name the cause of a failure.
-	minRefresh, maxRefresh = 20 * time.Minute, 40*time.Minute - refreshEvery
+	minRefresh = 20 * time.Minute
+	maxRefresh = 40*time.Minute - refreshEvery
 	// refreshEvery is the time between two searches for such events.
 	refreshEvery = time.Minute
 	// maxKinds bounds the memory for an object whose messages keep changing. Only the spam filter
@@ -100,7 +102,8 @@ func (r *repeats) add(event *corev1.Event) {
 		return
 	}
 
-	key, hash := keyOf(event), r.hashOf(event)
+	key := keyOf(event)
+	hash := r.hashOf(event)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	kinds := r.objects[key]

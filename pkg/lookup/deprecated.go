@@ -53,7 +53,8 @@ func (r *Reader) CheckUnclaimed(ctx context.Context, pv *corev1.PersistentVolume
 // deleter uses RequestFacts, and judges the other volumes itself.
 func (r *Reader) DeletionFacts(pv *corev1.PersistentVolume, unsavedPV string) provisioning.DeletionFacts {
 	f := r.RequestFacts(pv)
-	f.UnsavedPV, f.Volume = unsavedPV, r.VolumeOf(pv)
+	f.UnsavedPV = unsavedPV
+	f.Volume = r.VolumeOf(pv)
 	for _, other := range r.Sharing(f.Volume) {
 		if other.Handle == f.Volume.Handle && !other.Delayed {
 			f.SameHandle = append(f.SameHandle, other.PV)

@@ -125,7 +125,8 @@ func (r *Reader) translateSource(f *provisioning.Facts) {
 	}
 	var err error
 	if f.SourcePV, err = r.Translator.TranslateToCSI(pv); err != nil {
-		f.SourcePV, f.ContentErr = nil, fmt.Errorf("translate it to CSI: %w", err)
+		f.SourcePV = nil
+		f.ContentErr = fmt.Errorf("translate it to CSI: %w", err)
 	}
 }
 

@@ -51,7 +51,8 @@ func namesakeKey(namespace, name string) string { return namespace + "/" + name 
 
 // listNamesakes returns the PersistentVolumes of the driver by namesakeKey, except those that the cache would drop.
 func (r *Reader) listNamesakes(ctx context.Context) (nameIndex, error) {
-	index, scope := nameIndex{}, nodecache.Of(r.Cache)
+	index := nameIndex{}
+	scope := nodecache.Of(r.Cache)
 	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.Client.CoreV1().PersistentVolumes().List) {
 		if err != nil {
 			return nil, err

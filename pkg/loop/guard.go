@@ -14,7 +14,8 @@ import (
 
 const (
 	// maxPanic and maxStack limit the size in bytes of the logged value and stack of a panic.
-	maxPanic, maxStack = 1 << 10, 64 << 10
+	maxPanic = 1 << 10
+	maxStack = 64 << 10
 	// restartAfter is the delay of Restart.
 	restartAfter = time.Second
 )

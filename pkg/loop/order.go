@@ -120,7 +120,8 @@ func (p *priority[T]) remove(item T) { p.lineOf(item).remove(item) }
 func (p *priority[T]) empty() bool   { return p.high.empty() && p.low.empty() }
 
 func (p *priority[T]) pop() (T, bool) {
-	first, second := p.high, p.low
+	first := p.high
+	second := p.low
 	if p.overtakes >= maxOvertakes {
 		first, second = second, first
 	}

@@ -132,7 +132,9 @@ func (r *retries[K]) callFailed(key K, class string, why cause) {
 	b.stalled = b.stalled || why.code == codes.DeadlineExceeded
 	f := r.failureOf(key)
 	r.forgetCall(key, f)
-	f.backend, f.cause, f.connection = b, why, r.connection
+	f.backend = b
+	f.cause = why
+	f.connection = r.connection
 	f.probes = b.probes
 }
 
@@ -241,7 +243,8 @@ func (r *retries[K]) forgetCall(key K, f *failure[K]) {
 	if f.backend.failures == 0 {
 		delete(r.backends, f.backend.class)
 	}
-	f.backend, f.wokenAfterReconnect = nil, false
+	f.backend = nil
+	f.wokenAfterReconnect = false
 }
 
 func (r *retries[K]) wakeLike(f *failure[K], count int) []wakeUp[K] {
@@ -263,7 +266,8 @@ func (r *retries[K]) wakeFirst(sleepers *fifo[K], count int) (wakeUps []wakeUp[K
 		f.phase = woken
 		hasReconnected := f.connection != r.connection
 		if hasReconnected && !f.cause.connectionLost { // The shortest delay was meant for a process that is gone.
-			f.wokenAfterReconnect, f.earliest = true, now
+			f.wokenAfterReconnect = true
+			f.earliest = now
 		}
 		if f.due.After(now) { // Otherwise the key is already in the queue, and would be processed twice.
 			wakeUps = append(wakeUps, wakeUp[K]{key, f.earliest})

@@ -17,7 +17,8 @@ const (
 	SourcePriority = time.Minute
 	// The pauses between attempts to locate a source grow within these bounds. The longest one lets the source's node
 	// notice well within SourcePriority.
-	minLocatePause, maxLocatePause = time.Second, SourcePriority / 2
+	minLocatePause = time.Second
+	maxLocatePause = SourcePriority / 2
 	// reportingNodes is how many nodes say why a claim waits. The first may be down.
 	reportingNodes = 2
 	// reportWaitAfter is how long a claim waits for the node of its source before an event says so. A node that runs

@@ -43,7 +43,8 @@ func (s search) takeRead(now time.Time, usual Order, spread float64) (_ search, 
 	case s.wasTaken:
 		// The source exists, since a node has taken the claim. Waiting for a read would let the first
 		// nodes take the claim and give it back for ever, because each time the search begins anew.
-		s.located, s.place = now, provisioning.SourcePlace{Where: "on another node", OutOfReach: true}
+		s.located = now
+		s.place = provisioning.SourcePlace{Where: "on another node", OutOfReach: true}
 		return s, false
 	case s.missed.IsZero():
 		s.missed = now

@@ -102,7 +102,8 @@ func (n names) decode(lease *coordinationv1.Lease) (Operation, error) {
 		return Operation{}, fmt.Errorf("the operation belongs to node %q, not to %q", op.Node, n.node)
 	}
 	last, _ := readStatus(lease, op.Claim.UID)
-	op.ClassDigest, op.Progress = last.ClassDigest, last.Progress
+	op.ClassDigest = last.ClassDigest
+	op.Progress = last.Progress
 	return op, nil
 }
 

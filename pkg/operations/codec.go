@@ -72,7 +72,8 @@ type secretRefs struct {
 func Encode(op Operation, lease types.UID) (string, error) {
 	requirement := op.Request.GetAccessibilityRequirements()
 	if isLong(requirement) {
-		requirement, op.TopologyReduced = firstTerm(requirement), true
+		requirement = firstTerm(requirement)
+		op.TopologyReduced = true
 	}
 	request, err := marshalQuickly(op.Request, requirement)
 	if err != nil {
@@ -87,7 +88,8 @@ func Encode(op Operation, lease types.UID) (string, error) {
 		}
 		// Base64 makes random text, such as keys, longer than it was.
 		if base64.StdEncoding.EncodedLen(len(compressed)) < len(request) {
-			w.Request, w.Compressed = nil, compressed
+			w.Request = nil
+			w.Compressed = compressed
 		}
 	}
 

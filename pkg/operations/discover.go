@@ -63,7 +63,8 @@ func (s *Store) IsReady() bool {
 func (s *Store) discover(ctx context.Context) {
 	for {
 		s.mu.Lock()
-		needed, byName := s.needsSearch(), s.discovery.byName
+		needed := s.needsSearch()
+		byName := s.discovery.byName
 		s.forgetDeletions()
 		s.unlock()
 		wait := leaseDuration
@@ -99,13 +100,15 @@ func (s *Store) needsSearch() bool {
 
 // search reads the Leases and returns the delay until the next search.
 func (s *Store) search(ctx context.Context) time.Duration {
-	logger, start := klog.FromContext(ctx), time.Now()
+	logger := klog.FromContext(ctx)
+	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	leases, byName, err := findLeases(ctx, s.cfg.Leases, s.cfg.names())
 	s.mu.Lock()
 	defer s.unlock()
-	d, wait := &s.discovery, leaseDuration
+	d := &s.discovery
+	wait := leaseDuration
 	if err == nil {
 		if !d.done {
 			s.pace.lateAt = time.Time{} // claims have waited for the search, not for writes
@@ -166,8 +169,10 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 	if slot.foreign == nil || slot.lease.ResourceVersion != lease.ResourceVersion {
 		f.since = now
 	}
-	slot.lease, slot.foreign = lease, f
-	slot.subjects, slot.failure = nil, outage{}
+	slot.lease = lease
+	slot.foreign = f
+	slot.subjects = nil
+	slot.failure = outage{}
 	var err error
 	switch f.state, f.op, err = s.cfg.classify(lease, now, f.since); f.state {
 	case leaseForeign:
@@ -176,7 +181,8 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 	case leaseForgotten:
 		logger.Info("An administrator ended the operation", "lease", klog.KObj(lease),
 			"operation", lease.Annotations[wellknown.AnnOperation])
-		slot.foreign, slot.subjects = nil, []subject{{}}
+		slot.foreign = nil
+		slot.subjects = []subject{{}}
 	case leaseUnreadable:
 		if f.reported != err.Error() {
 			f.reported = err.Error()
@@ -197,7 +203,8 @@ func (s *Store) reclaim(slot *slot) {
 	if time.Now().Before(slot.foreign.op.Progress.EndsAt) {
 		return
 	}
-	slot.subjects, slot.foreign = []subject{subjectOf(slot.foreign.op)}, nil
+	slot.subjects = []subject{subjectOf(slot.foreign.op)}
+	slot.foreign = nil
 	s.schedule(slot)
 }
 
@@ -218,13 +225,18 @@ func (s *Store) adopt(slot *slot) {
 	if e := s.entries[op.Claim.UID]; e != nil && (e.state != Waiting || e.slot != nil) {
 		return
 	}
+
 	e := s.entryOf(&op)
 	text := withPlaceholder(slot.lease)
-	e.state, e.slot = Recovered, slot
+	e.state = Recovered
+	e.slot = slot
 	e.content = content{operation: text, status: statusOf(&op)}
 	e.stored = content{operation: text}
-	slot.entry, slot.foreign = e, nil
+
+	slot.entry = e
+	slot.foreign = nil
 	slot.subjects = []subject{e.subject}
+
 	s.calls = append(s.calls, func() { s.cfg.Listener.Recovered(op) })
 	s.schedule(slot)
 }

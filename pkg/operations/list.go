@@ -99,7 +99,9 @@ func ListByLabel(ctx context.Context, client coordinationclient.LeaseInterface, 
 		}
 	}
 	slices.SortFunc(records, func(a, b Record) int {
-		x, y := a.Lease, b.Lease // the length of names puts 9 before 10
+		x := a.Lease
+		y := b.Lease
+		// The length of the names puts 9 before 10.
 		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(len(x.Name), len(y.Name)), cmp.Compare(x.Name, y.Name))
 	})
 	return records, nil
@@ -178,14 +180,18 @@ func listLeases(ctx context.Context, client coordinationclient.LeaseInterface, s
 func getLeases(ctx context.Context, client coordinationclient.LeaseInterface, n names) (map[int]*coordinationv1.Lease, error) {
 	found := map[int]*coordinationv1.Lease{}
 	count := 1 // The first request shows whether Leases may be read at all.
-	for first, last := 0, -1; first <= last+maxMissing; {
+
+	first := 0
+	last := -1
+	for first <= last+maxMissing {
 		leases, err := getSome(ctx, client, n, first, count)
 		if err != nil {
 			return nil, err
 		}
 		for i, lease := range leases {
 			if lease != nil {
-				found[first+i], last = lease, first+i
+				found[first+i] = lease
+				last = first + i
 			}
 		}
 		first += count

@@ -15,9 +15,11 @@ import (
 const (
 	// recordWait is how long a call waits for its record, and maxWait how long a deletion waits for the clearing of one,
 	// if the API server gives no definite answer.
-	recordWait, maxWait = 5 * time.Second, 30 * time.Second
+	recordWait = 5 * time.Second
+	maxWait    = 30 * time.Second
 	// retryStart and retryMax bound the exponential backoff after failed requests.
-	retryStart, retryMax = 250 * time.Millisecond, 30 * time.Second
+	retryStart = 250 * time.Millisecond
+	retryMax   = 30 * time.Second
 	// outageExpiry ends an outage that no failure confirms any more. It is longer than a retry with its delay.
 	outageExpiry = 2 * retryMax
 )
@@ -43,9 +45,11 @@ func (o *outage) fail(err error, sent, now time.Time) {
 		*o = outage{since: sent}
 	}
 	if apierr.Refused(err) && !apierr.Refused(o.err) { // an API server that starts refuses everything for a moment
-		o.failures, o.retryAt = 0, time.Time{}
+		o.failures = 0
+		o.retryAt = time.Time{}
 	}
-	o.err, o.last = err, now
+	o.err = err
+	o.last = now
 	if !now.Before(o.retryAt) { // concurrent requests count as one
 		o.retryAt = now.Add(backoff.Delay(retryStart, retryMax, o.failures))
 		o.failures++

@@ -8,7 +8,8 @@ import (
 const (
 	// fewRequests and manyRequests bound the concurrent requests while they are paced. An API server with a quarter of the
 	// default capacity has seven seats for all leader elections.
-	fewRequests, manyRequests = 4, 64
+	fewRequests  = 4
+	manyRequests = 64
 	// slowAnswer is the time after which a request is taken to have waited in a queue, where others wait behind it.
 	slowAnswer = 500 * time.Millisecond
 )
@@ -36,7 +37,10 @@ type pace struct {
 func (p *pace) isLate(now time.Time) bool { return now.Sub(p.lateAt) <= outageExpiry }
 
 // missed notes that a claim has waited for its record in vain.
-func (p *pace) missed(now time.Time) { p.lateAt, p.limit = now, fewRequests }
+func (p *pace) missed(now time.Time) {
+	p.lateAt = now
+	p.limit = fewRequests
+}
 
 // hasRoom reports whether another request may start.
 func (p *pace) hasRoom(now time.Time) bool {
@@ -57,7 +61,8 @@ func (p *pace) answered(sent, now time.Time, err error) {
 	p.answeredAt = now
 	switch slow := now.Sub(sent) > slowAnswer; {
 	case slow && !sent.Before(p.shrunkAt):
-		p.limit, p.shrunkAt = max(p.limit/2, fewRequests), now
+		p.limit = max(p.limit/2, fewRequests)
+		p.shrunkAt = now
 	case !slow && err == nil && len(p.waiting) > 0:
 		p.limit = min(p.limit+1, manyRequests)
 	}
@@ -66,10 +71,12 @@ func (p *pace) answered(sent, now time.Time, err error) {
 // written notes a successful write. Records stay late as long as some wait for their turn.
 func (p *pace) written(by *slot, sent, now time.Time) {
 	if now.Sub(sent) >= recordWait || p.isLate(now) && slices.ContainsFunc(p.waiting, isAwaited) {
-		p.lateAt, p.probe = now, by
+		p.lateAt = now
+		p.probe = by
 		return
 	}
-	p.lateAt, p.probe = time.Time{}, nil
+	p.lateAt = time.Time{}
+	p.probe = nil
 }
 
 func (p *pace) push(slot *slot) {

@@ -98,7 +98,8 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 	s.mu.Lock()
 	defer s.unlock()
 	slot := r.slot
-	slot.inFlight, slot.answeredAt = false, time.Now()
+	slot.inFlight = false
+	slot.answeredAt = time.Now()
 	if r.verb.isPaced() {
 		s.pace.answered(r.sentAt, slot.answeredAt, err)
 	}
@@ -131,14 +132,16 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 
 func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	slot := r.slot
-	slot.lease, slot.failure = lease, outage{}
+	slot.lease = lease
+	slot.failure = outage{}
 	s.pace.written(slot, r.sentAt, slot.answeredAt)
 	if r.verb == createLease {
 		s.creates = outage{}
 	} else {
 		s.writes = outage{}
 	}
-	slot.subjects, slot.awaited = nil, false
+	slot.subjects = nil
+	slot.awaited = false
 	if slot.finished != r.entry && !time.Now().Before(slot.holdUntil()) {
 		slot.finished = nil
 	}
@@ -148,8 +151,10 @@ func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	slot.subjects = []subject{r.subject}
 	// If the clocks differ, a later process would take the first record for a copy. The next write adds the UID.
 	if r.verb != createLease || isAsCreated(lease) {
-		r.entry.stored, r.entry.storedAt = r.content, r.sentAt
-		r.entry.renewAfter, r.entry.confirmedAt = r.renewAfter, r.sentAt
+		r.entry.stored = r.content
+		r.entry.storedAt = r.sentAt
+		r.entry.renewAfter = r.renewAfter
+		r.entry.confirmedAt = r.sentAt
 	}
 }
 
@@ -172,7 +177,8 @@ func (s *Store) handleConfirmation(logger klog.Logger, r request, lease *coordin
 // handleFailure sets the backoff after a failed request. The subjects keep what the request may have written, unless it
 // was refused: after a timeout or a 5xx the record may be in the Lease, and Retain and VolumeEnded must wait for it.
 func (s *Store) handleFailure(r request, err error) {
-	slot, now := r.slot, time.Now()
+	slot := r.slot
+	now := time.Now()
 	conflict := apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)
 	slot.stale = slot.stale || conflict
 	slot.failure.fail(err, r.sentAt, now)

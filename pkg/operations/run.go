@@ -101,7 +101,8 @@ func (s *Store) hurry(slot *slot) {
 
 // due returns the request that the slot needs now. For a later one it sets the slot's timer. mu is held.
 func (s *Store) due(slot *slot) verb {
-	now, keepFree := time.Now(), deleteAfter
+	now := time.Now()
+	keepFree := deleteAfter
 	if s.stopping || now.Sub(s.quotaExceededAt) < deleteAfter {
 		keepFree = 0 // other programs in the namespace need Leases too
 	}
@@ -109,7 +110,8 @@ func (s *Store) due(slot *slot) verb {
 	switch {
 	case v != deleteLease, s.stopping:
 	case slot == s.pace.probe && s.pace.isLate(now):
-		v, at = updateLease, slot.answeredAt.Add(retryMax)
+		v = updateLease
+		at = slot.answeredAt.Add(retryMax)
 	default:
 		at = later(at, s.deleteFailedAt.Add(deleteAfter))
 	}
@@ -197,7 +199,8 @@ func (s *Store) deleted() bool {
 func (s *Store) flushed() bool {
 	s.mu.Lock()
 	defer s.unlock()
-	now, flushed := time.Now(), true
+	now := time.Now()
+	flushed := true
 	for _, slot := range s.slots {
 		switch e := slot.wanted(now); {
 		case s.obstacleOf(slot).failsOpen(now):

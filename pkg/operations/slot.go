@@ -97,7 +97,8 @@ func (s *slot) wanted(now time.Time) *entry {
 
 // next returns the next request and when it is due. keepFree is how long a free Lease stays.
 func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
-	e, retryAt := s.wanted(now), s.failure.retryAt
+	e := s.wanted(now)
+	retryAt := s.failure.retryAt
 	switch {
 	case s.inFlight, s.foreign != nil:
 		return noRequest, time.Time{}

@@ -217,7 +217,8 @@ func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
 
 // put sets the operation of a claim. The first request of an operation replaces no other.
 func (s *Store) put(op Operation, first bool) (e *entry, added bool) {
-	op.Driver, op.Node = s.cfg.Driver, s.cfg.Node
+	op.Driver = s.cfg.Driver
+	op.Node = s.cfg.Node
 	encoded, err := s.lastEncoding(op.Claim.UID).update(op)
 	s.mu.Lock()
 	defer s.unlock()
@@ -474,8 +475,10 @@ func (s *Store) end(e *entry, holdUntil time.Time) {
 // detach takes the operation, if any, from the slot. mu is held.
 func detach(slot *slot) {
 	if e := slot.entry; e != nil {
-		e.slot, slot.entry = nil, nil
-		slot.endedAt, slot.awaited = time.Now(), false
+		e.slot = nil
+		slot.entry = nil
+		slot.endedAt = time.Now()
+		slot.awaited = false
 		signal(e.changed)
 	}
 }

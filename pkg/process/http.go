@@ -25,7 +25,11 @@ import (
 )
 
 // The pages of the server besides the metrics; profiles only with HTTPConfig.Pprof.
-const healthPath, electionPath, readyPath = "/healthz", "/healthz/leader-election", "/readyz"
+const (
+	healthPath   = "/healthz"
+	electionPath = "/healthz/leader-election"
+	readyPath    = "/readyz"
+)
 
 var profiles = map[string]http.HandlerFunc{
 	"/debug/pprof/": pprof.Index, "/debug/pprof/cmdline": pprof.Cmdline, "/debug/pprof/profile": pprof.Profile,

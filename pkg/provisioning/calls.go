@@ -59,7 +59,8 @@ func (p Calls) after(c Call, now time.Time) Calls {
 	p.Unanswered = p.Unanswered || !p.LastFinal
 	p.idle = !c.MayBeRunning
 	if c.MayBeRunning {
-		p.MayBeRunning, p.since = true, now
+		p.MayBeRunning = true
+		p.since = now
 	}
 	return p
 }

@@ -150,7 +150,8 @@ func setTopology(f Facts, s Settings, p *Plan) error {
 		return nil
 	}
 	if f.RequirementErr != nil {
-		result, reason := outcome.Unchanged, ReasonTopology
+		result := outcome.Unchanged
+		reason := ReasonTopology
 		if errors.Is(f.RequirementErr, topology.ErrNodeGone) {
 			reason = ReasonNodeGone
 			if !f.Outstanding {

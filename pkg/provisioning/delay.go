@@ -40,7 +40,8 @@ func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.St
 	case d.Duration == 0: // whatever the clock of the API server says
 		return DeletionDelay{}
 	case released.IsZero():
-		d.Until, d.FromSeen = seen.Add(d.Duration), true
+		d.Until = seen.Add(d.Duration)
+		d.FromSeen = true
 	default:
 		d.Until = released.Add(d.Duration)
 	}
@@ -52,7 +53,8 @@ func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.St
 func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) DeletionDelay {
 	if delay.PredatesDays(pv, class) {
 		d, _ := annotatedDelay("PersistentVolume", &pv.ObjectMeta)
-		d.Duration, d.Err = 0, fmt.Errorf("the volume is kept: %s is %.50q, which an earlier release treated as unlimited. Write that value, or the value of its class, in hours, "+
+		d.Duration = 0
+		d.Err = fmt.Errorf("the volume is kept: %s is %.50q, which an earlier release treated as unlimited. Write that value, or the value of its class, in hours, "+
 			"such as 168h; the data is then deleted immediately if the volume was released longer ago",
 			d.Source, d.Value)
 		return d

@@ -140,13 +140,15 @@ func setDeletionSecret(f DeletionFacts, s Settings, t Translator, d *Deletion) e
 	ref, note, err := volume.DeletionSecret(f.PV, class, f.Claim)
 	switch allowed := s.DeletionSecretNamespaces; {
 	case errors.Is(err, secret.ErrNoAnnotation): // the annotation with the name of the secret was deleted with the claim
-		d.Note, d.Warning = err.Error(), fmt.Errorf("deleting PersistentVolume %s without a secret: %w", f.PV.Name, err)
+		d.Note = err.Error()
+		d.Warning = fmt.Errorf("deleting PersistentVolume %s without a secret: %w", f.PV.Name, err)
 	case err != nil:
 		return fmt.Errorf("secret for deleting PersistentVolume %s: %w", f.PV.Name, err)
 	case ref != nil && len(allowed) > 0 && !slices.Contains(allowed, ref.Namespace):
 		d.Warning = fmt.Errorf("secret %s/%s is not read: its namespace is not among --deletion-secret-namespaces; deleting without a secret", ref.Namespace, ref.Name)
 	default:
-		d.Secret, d.Note = ref, note
+		d.Secret = ref
+		d.Note = note
 	}
 	return nil
 }

@@ -76,8 +76,10 @@ func (v Volume) NamesClaim() bool {
 
 // checkUnshared finds something only in the deprecated fields of DeletionFacts, which the controllers leave empty.
 func checkUnshared(f DeletionFacts, _ Settings, _ Translator, d *Deletion) error {
-	doomed, others := f.Volume, slices.Clone(f.SamePlace)
-	doomed.PV, doomed.Handle = d.PV, d.Handle()
+	doomed := f.Volume
+	others := slices.Clone(f.SamePlace)
+	doomed.PV = d.PV
+	doomed.Handle = d.Handle()
 	if f.UnsavedPV != "" {
 		others = append(others, Volume{Name: f.UnsavedPV, Handle: doomed.Handle})
 	}

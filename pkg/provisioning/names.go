@@ -27,7 +27,8 @@ func (s Settings) VolumeName(claimUID types.UID) (string, error) {
 // LockNames returns the locks that exclude the creation of the volume of pv: that of its name, and those of the claim
 // that it was made for and of the one that it refers to now.
 func (s Settings) LockNames(pv *corev1.PersistentVolume) []string {
-	names, uids := []string{pv.Name}, []types.UID{volume.UIDIn(pv.Name)}
+	names := []string{pv.Name}
+	uids := []types.UID{volume.UIDIn(pv.Name)}
 	if ref := pv.Spec.ClaimRef; ref != nil {
 		uids = append(uids, ref.UID)
 	}
@@ -56,7 +57,9 @@ func (s Settings) HasEarlierName(pv *corev1.PersistentVolume) bool {
 
 func (s Settings) hasCurrentName(pvName string, ref *corev1.ObjectReference) bool {
 	var claim corev1.PersistentVolumeClaim
-	claim.Namespace, claim.Name, claim.UID = ref.Namespace, ref.Name, ref.UID
+	claim.Namespace = ref.Namespace
+	claim.Name = ref.Name
+	claim.UID = ref.UID
 	name, err := s.ClaimVolumeName(&claim)
 	return err == nil && name == pvName
 }

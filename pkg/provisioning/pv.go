@@ -49,7 +49,9 @@ func (s Settings) NewPV(plan *Plan, resp *csi.CreateVolumeResponse, translator T
 // checkVolume returns an error if the volume in the driver's response does not fulfil the request. The capacity 0 means unknown. The type of
 // the content source is not compared, because some drivers return another one.
 func checkVolume(req *csi.CreateVolumeRequest, vol *csi.Volume) error {
-	id, size, required := vol.GetVolumeId(), vol.GetCapacityBytes(), req.GetCapacityRange().GetRequiredBytes()
+	id := vol.GetVolumeId()
+	size := vol.GetCapacityBytes()
+	required := req.GetCapacityRange().GetRequiredBytes()
 	switch {
 	case vol == nil:
 		return errors.New("driver returned no volume")
@@ -77,7 +79,8 @@ func (p *Plan) MayBeImported(err error) bool {
 
 // buildPV returns the PersistentVolume in its CSI form. It shares no memory with the plan.
 func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume {
-	claim, className := plan.Claim.Spec.DeepCopy(), volume.ClassName(plan.Claim)
+	claim := plan.Claim.Spec.DeepCopy()
+	className := volume.ClassName(plan.Claim)
 	size := vol.GetCapacityBytes()
 	if size == 0 {
 		size = plan.Request.GetCapacityRange().GetRequiredBytes()
@@ -129,9 +132,11 @@ func pvAnnotations(plan *Plan) map[string]string {
 	if plan.Secrets.Provisioner != nil {
 		deletion = *plan.Secrets.Provisioner
 	}
-	annotations[wellknown.AnnDeletionSecretName], annotations[wellknown.AnnDeletionSecretNamespace] = deletion.Name, deletion.Namespace
+	annotations[wellknown.AnnDeletionSecretName] = deletion.Name
+	annotations[wellknown.AnnDeletionSecretNamespace] = deletion.Namespace
 	if modify := plan.Secrets.ControllerModify; modify != nil {
-		annotations[wellknown.AnnModifySecretName], annotations[wellknown.AnnModifySecretNamespace] = modify.Name, modify.Namespace
+		annotations[wellknown.AnnModifySecretName] = modify.Name
+		annotations[wellknown.AnnModifySecretNamespace] = modify.Namespace
 	}
 	return annotations
 }

@@ -21,7 +21,8 @@ func (s Unsaved) reopen() (State, []Action) {
 	op := s.Operation
 	op.rejected = rejectedPV{plan: s.Plan, pv: s.PV, handle: s.Handle}
 	op.Progress = op.Progress.withUnsavedVolume()
-	op.Calls, op.Progress.Open = Calls{Unanswered: true}, true
+	op.Calls = Calls{Unanswered: true}
+	op.Progress.Open = true
 	return Uncertain{op}, []Action{Requeue{}}
 }
 
@@ -42,8 +43,11 @@ func (op Operation) returnToRejected(cause error) (State, []Action) {
 	plan := *rejected.plan
 	plan.ClassDigest = op.Plan.ClassDigest
 
-	op.Plan, op.rejected = &plan, rejectedPV{}
-	op.Calls, op.BusySince = Calls{}, time.Time{}
+	op.Plan = &plan
+	op.rejected = rejectedPV{}
+	op.Calls = Calls{}
+	op.BusySince = time.Time{}
+
 	next := Unsaved{Operation: op, PV: rejected.pv, Handle: rejected.handle}
 	return next, []Action{RecordEvent{eventBackToRejected(cause)}, RecordOperation{}}
 }

@@ -136,13 +136,17 @@ func eventEarlierVolume(p Progress, err error) Event {
 	var changed, undo string
 	switch {
 	case p.ClassReplaced && p.TopologyReplaced:
-		changed, undo = "class and topology", "Restore the StorageClass or VolumeAttributesClass as it was and add a node in the earlier topology"
+		changed = "class and topology"
+		undo = "Restore the StorageClass or VolumeAttributesClass as it was and add a node in the earlier topology"
 	case p.ClassReplaced:
-		changed, undo = "class", "Restore the StorageClass or VolumeAttributesClass as it was"
+		changed = "class"
+		undo = "Restore the StorageClass or VolumeAttributesClass as it was"
 	case p.TopologyReplaced:
-		changed, undo = "topology", "Schedule the PVC's pod on a node in the earlier topology"
+		changed = "topology"
+		undo = "Schedule the PVC's pod on a node in the earlier topology"
 	default:
-		changed, undo = "parameters", "Restore the StorageClass, the flags and the metadata of the PVC as they were"
+		changed = "parameters"
+		undo = "Restore the StorageClass, the flags and the metadata of the PVC as they were"
 	}
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
 		"The volume exists from an earlier request, before a change of its %s. %s, or recreate the PVC: %v", changed, undo, err)}

@@ -45,7 +45,8 @@ func (i Instance) EndsOperation(pv *corev1.PersistentVolume, claim *corev1.Persi
 // CompareExisting decides about the volume of pv, which cannot be saved because live has its name. It returns PVExists
 // if live stands for pv. Only VolumeExtra leads to a deletion, and needs proof that live has another volume.
 func (i Instance) CompareExisting(pv, live *corev1.PersistentVolume, orphaned bool) Input {
-	handle, liveHandle := i.handleOf(pv), i.handleOf(live)
+	handle := i.handleOf(pv)
+	liveHandle := i.handleOf(live)
 	sameClaim := i.Settings.IsVolumeOf(live, pv.Spec.ClaimRef.UID, "", i.Translator)
 	deleted := live.DeletionTimestamp != nil
 	// An in-tree source may not keep the handle as the driver has returned it.

@@ -21,7 +21,9 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 	case Withdrawn:
 		return Uncertain(s), []Action{Requeue{}}
 	case Created:
-		op.Calls, op.BusySince, op.rejected = Calls{}, time.Time{}, rejectedPV{}
+		op.Calls = Calls{}
+		op.BusySince = time.Time{}
+		op.rejected = rejectedPV{}
 		return Unsaved{Operation: op, PV: in.PV, Handle: in.Handle}, []Action{SavePV{}}
 	case Failed:
 		return m.callFailed(op, in, now)
@@ -30,7 +32,8 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 	case Abandoned:
 		return m.abandon(op, in.Reason, in.Cause)
 	case Interrupted:
-		op.Calls, op.Progress.Open = unknownCalls(now), true
+		op.Calls = unknownCalls(now)
+		op.Progress.Open = true
 		return Uncertain{op.cutOff(now)}, []Action{Requeue{}}
 	}
 	return s, nil
@@ -50,7 +53,8 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	}
 	op.Progress.Open = true
 	op.Progress.OrphanedSince = since(op.Progress.OrphanedSince, in.Deleted, now)
-	event, next := EventFailed(in.Err), Action(Requeue{})
+	event := EventFailed(in.Err)
+	next := Action(Requeue{})
 	switch {
 	case in.Call == nil:
 	case op.returnsToRejected(in, m.Spacing(op.Plan)):
@@ -61,11 +65,13 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	case in.Call.Outcome == outcome.Reschedule:
 		next = UnsetNode{op.Plan.SelectedNode}
 	case !op.repeatUntil.IsZero() && op.mustRepeatRecordedRequest(now):
-		event, next = eventRepeatsOutdated(in.Err), Requeue{Delay: delayAfter(in.Err)}
+		event = eventRepeatsOutdated(in.Err)
+		next = Requeue{Delay: delayAfter(in.Err)}
 	case !op.nodeGoneSince.IsZero(): // the claim is rescheduled then, however long its backoff is
 		next = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
 	case op.Calls.LastFinal && outcome.Slow(in.Err):
-		op.Blocked, event = m.blocked(op.Plan, in, now), eventInfeasible(in.Err)
+		op.Blocked = m.blocked(op.Plan, in, now)
+		event = eventInfeasible(in.Err)
 	case in.Call.Code == codes.AlreadyExists && op.Progress.Replaced:
 		event = eventEarlierVolume(op.Progress, in.Err)
 	default:
@@ -89,7 +95,8 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 	var actions []Action
 	node := volume.SelectedNode(in.Claim)
 	if plan != nil {
-		actions, node = append(actions, EndOperation{}), plan.SelectedNode
+		actions = append(actions, EndOperation{})
+		node = plan.SelectedNode
 	}
 	switch {
 	// This comes first, because a request that is invalid on one node may be valid on the node of its source.
@@ -126,7 +133,8 @@ func delayAfter(err error) Delay {
 // cutOff returns the operation after a call that was cut off at that time; zero for none.
 func (op Operation) cutOff(at time.Time) Operation {
 	if !at.IsZero() {
-		op.cutOffAt, op.Progress.CutOff = at, true
+		op.cutOffAt = at
+		op.Progress.CutOff = true
 	}
 	return op
 }

@@ -51,7 +51,8 @@ type Progress struct {
 // No Lease has the handle, so a restart or a new request loses the response as if the call had been
 // cut off. Each request that replaces this one may leave a volume behind, and needs its own report.
 func (p Progress) withUnsavedVolume() Progress {
-	p.CutOff, p.ReplacementReported = true, false
+	p.CutOff = true
+	p.ReplacementReported = false
 	return p
 }
 
@@ -136,7 +137,8 @@ func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 	if in.PV == "" || in.Progress.CutOff { // a process that has saved the PersistentVolume had no call running
 		op = op.cutOff(in.Takeover.CutOffAt)
 	}
-	hold, finished := m.holdUntil(op), !in.Progress.EndsAt.IsZero()
+	hold := m.holdUntil(op)
+	finished := !in.Progress.EndsAt.IsZero()
 	if finished && in.Progress.EndsAt.Before(hold) { // a restart does not prolong the wait
 		hold = in.Progress.EndsAt
 	}
@@ -147,7 +149,8 @@ func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 		return nil, []Action{EndOperation{}, ReleaseSource{in.Plan}}
 	}
 	// Until the driver answers, it is assumed to be busy with an earlier call.
-	op.Calls, op.BusySince = unknownCalls(now), now
+	op.Calls = unknownCalls(now)
+	op.BusySince = now
 	op.Progress.Open = true
 	delayEnds := in.Takeover.At.Add(min(m.CreateTimeout(in.Plan.Request), maxTakeoverDelay))
 	if in.Takeover.OtherPod {
@@ -278,8 +281,11 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	}
 	kept := *recorded
 	// A Lease has only some fields of these, and only the class may choose Secrets.
-	kept.Claim, kept.Class, kept.VAC = current.Claim, current.Class, current.VAC
-	kept.Secrets, kept.SourcePlace = current.Secrets, current.SourcePlace
+	kept.Claim = current.Claim
+	kept.Class = current.Class
+	kept.VAC = current.VAC
+	kept.Secrets = current.Secrets
+	kept.SourcePlace = current.SourcePlace
 	kept.SourceBytes = current.SourceBytes
 	return PrepareCall{Plan: &kept}
 }
@@ -290,16 +296,19 @@ func (m Machine) retried(op Operation, in Retried, now time.Time) (State, []Acti
 	if p := &op.Progress; in.Replaces {
 		// Only a call that was cut off is likely to have made a volume that nobody has heard of.
 		if p.CutOff && !p.ReplacementReported {
-			p.ReplacementReported, actions = true, append(actions, m.reportReplaced(op.Plan))
+			p.ReplacementReported = true
+			actions = append(actions, m.reportReplaced(op.Plan))
 		}
-		p.Replaced, p.RequestedAt = true, now
+		p.Replaced = true
+		p.RequestedAt = now
 		p.ClassReplaced = p.ClassReplaced || classChanged(op.Plan, in.Plan) || attributesChanged(op.Plan, in.Plan)
 		p.TopologyReplaced = p.TopologyReplaced || !maps.Equal(op.Plan.FirstTopology(), in.Plan.FirstTopology())
 	}
 	if in.Replaces || in.Changed {
 		op.repeatUntil = time.Time{}
 	}
-	op.Plan, op.Blocked = in.Plan, Blocked{}
+	op.Plan = in.Plan
+	op.Blocked = Blocked{}
 	return Creating{op}, append(actions, RecordOperation{})
 }
 

@@ -77,7 +77,8 @@ func (b *Batcher) beginRequest() (end func()) {
 func (b *Batcher) pause() {
 	start := time.Now()
 	b.mu.Lock()
-	waiting, short := b.waiting, min(b.latency*3/4, maxPause)
+	waiting := b.waiting
+	short := min(b.latency*3/4, maxPause)
 	b.mu.Unlock()
 	timer := time.NewTimer(maxPause)
 	select {

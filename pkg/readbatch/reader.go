@@ -51,7 +51,8 @@ func (r *pausingReader) Read(p []byte) (int, error) {
 	r.drained = n < len(p)
 	r.batch += n
 	if r.batch >= r.largeBatch {
-		r.batch, r.lastLarge = 0, time.Now()
+		r.batch = 0
+		r.lastLarge = time.Now()
 	}
 	return n, err
 }

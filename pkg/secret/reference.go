@@ -106,7 +106,8 @@ func templates(c Consumer, parameters map[string]string) (pair, bool, error) {
 func oneOf(c Consumer, parameters map[string]string, deprecated, key string) (value string, found bool, err error) {
 	old, hasOld := parameters[deprecated]
 	value, hasNew := parameters[key]
-	hasOld, hasNew = hasOld && deprecated != "", hasNew && key != ""
+	hasOld = hasOld && deprecated != ""
+	hasNew = hasNew && key != ""
 	switch {
 	case hasOld && hasNew:
 		return "", false, fmt.Errorf("%s secret: specified twice, with %q and with %q", c, deprecated, key)

@@ -154,9 +154,11 @@ func NewFixed(node string, local *csi.Topology) *Index {
 	x := newIndex(Config{})
 	segment := topology.SegmentOf(local.GetSegments())
 	keys := slices.Sorted(maps.Keys(segment.Map()))
+
 	x.own = &ownNode{name: node, segment: segment}
 	x.read = withKeys(nil, keys)
-	x.watched, x.csiNodesSynced = x.read, true
+	x.watched = x.read
+	x.csiNodesSynced = true
 	x.change(func() {
 		x.table.setNode(node, true, segment)
 		x.table.setCSINode(node, true, true, keys)

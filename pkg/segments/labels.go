@@ -79,7 +79,8 @@ func (x *Index) needLabels(ctx context.Context, keys []string) error {
 func (x *Index) awaitLabels(ctx context.Context, keys []string) error {
 	for {
 		x.mu.Lock()
-		complete, listed := hasAll(x.read, keys), x.listed
+		complete := hasAll(x.read, keys)
+		listed := x.listed
 		if !complete && !hasAll(x.wanted, keys) {
 			x.wanted = withKeys(x.wanted, keys)
 			x.listAgain()

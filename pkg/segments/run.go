@@ -102,7 +102,8 @@ func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) 
 		return m, fmt.Errorf("read node %q: %w", node, err)
 	}
 	x.mu.Lock()
-	watched, wanted := x.watched, x.wanted
+	watched := x.watched
+	wanted := x.wanted
 	x.mu.Unlock()
 	m.NodeExists = true
 	m.Labels = topology.Restrict(object.Labels, func(key string) bool { return watched[key] || wanted[key] || slices.Contains(m.Keys, key) })

@@ -91,7 +91,8 @@ func (x *Index) nodeStore(keys map[string]bool) cache.TransformingStore {
 		exists: func(n record) bool { return n.nodeExists },
 		listed: func() {
 			close(x.listed)
-			x.read, x.listed = keys, make(chan struct{})
+			x.read = keys
+			x.listed = make(chan struct{})
 		},
 		trim: func(n *metav1.PartialObjectMetadata) any {
 			return &metav1.PartialObjectMetadata{TypeMeta: n.TypeMeta, ObjectMeta: metav1.ObjectMeta{

@@ -74,7 +74,8 @@ func newTable() *table {
 // setNode stores a Node with its topology labels; exists is false if it was deleted.
 func (t *table) setNode(name string, exists bool, labels topology.Segment) {
 	node := t.nodes[name]
-	node.nodeExists, node.labels = exists, labels
+	node.nodeExists = exists
+	node.labels = labels
 	t.put(name, node)
 }
 

@@ -52,7 +52,8 @@ func CheckClone(f CloneFacts) (Content, error) {
 
 // checkClone returns an error if the clone is not possible. Users know the order of the errors, and each case relies on those before it.
 func checkClone(f CloneFacts) error {
-	source, requested := f.Source, inBytes(f.Claim.Spec.Resources.Requests.Storage())
+	source := f.Source
+	requested := inBytes(f.Claim.Spec.Resources.Requests.Storage())
 	switch {
 	case source == nil:
 		return fmt.Errorf("get PVC %s in namespace %s: %w", f.Reference.Name, f.Reference.Namespace, readError(f.ReadErr))
@@ -74,7 +75,10 @@ func checkClone(f CloneFacts) error {
 	if err := checkSourceVolume(f); err != nil {
 		return fmt.Errorf("claim in dataSource not bound or invalid: %w", err)
 	}
-	if from, to := modeOf(f.SourcePV.Spec.VolumeMode), modeOf(f.Claim.Spec.VolumeMode); from != to {
+
+	from := modeOf(f.SourcePV.Spec.VolumeMode)
+	to := modeOf(f.Claim.Spec.VolumeMode)
+	if from != to {
 		return fmt.Errorf("the source PVC %s has volume mode %s, which must be the same as the requested volume mode %s", source.Name, from, to)
 	}
 	return nil
@@ -95,7 +99,8 @@ func checkSourceVolume(f CloneFacts) error {
 	if pv == nil {
 		return fmt.Errorf("get its PersistentVolume %s: %w", f.Source.Spec.VolumeName, readError(f.ReadErr))
 	}
-	csi, ref := pv.Spec.CSI, pv.Spec.ClaimRef
+	csi := pv.Spec.CSI
+	ref := pv.Spec.ClaimRef
 	switch {
 	case csi == nil:
 		return fmt.Errorf("its PersistentVolume %s is not a CSI volume", pv.Name)

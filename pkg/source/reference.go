@@ -89,11 +89,17 @@ func ClaimKey(namespace, name string) string {
 func of(claim *corev1.PersistentVolumeClaim) Reference {
 	r := Reference{Namespace: claim.Namespace}
 	var group *string
-	switch source, ref := claim.Spec.DataSource, claim.Spec.DataSourceRef; {
+	source := claim.Spec.DataSource
+	ref := claim.Spec.DataSourceRef
+	switch {
 	case source != nil:
-		group, r.KindName, r.Name = source.APIGroup, source.Kind, source.Name
+		group = source.APIGroup
+		r.KindName = source.Kind
+		r.Name = source.Name
 	case ref != nil:
-		group, r.KindName, r.Name = ref.APIGroup, ref.Kind, ref.Name
+		group = ref.APIGroup
+		r.KindName = ref.Kind
+		r.Name = ref.Name
 		if hasNamespace(claim) {
 			r.Namespace = *ref.Namespace
 		}

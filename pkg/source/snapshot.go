@@ -124,7 +124,8 @@ func checkContent(f SnapshotFacts) error {
 // checkMode returns an error if the claim changes the volume mode without permission. Otherwise a user could write a block device and have the
 // kernel mount it as a file system.
 func checkMode(f SnapshotFacts) error {
-	from, to := f.Content.Spec.SourceVolumeMode, f.Claim.Spec.VolumeMode
+	from := f.Content.Spec.SourceVolumeMode
+	to := f.Claim.Spec.VolumeMode
 	if !f.PreventModeConversion || from == nil || to == nil || *from == *to {
 		return nil
 	}

@@ -28,7 +28,8 @@ func NewTerms(segments []Segment) *Terms {
 // newTerms returns Terms of segments, which must be canonical. topologies has their CSI topologies, nil where there is none yet.
 func newTerms(segments []Segment, topologies []*csi.Topology) *Terms {
 	if len(segments) > 0 && segments[0].IsEmpty() {
-		segments, topologies = segments[1:], topologies[1:]
+		segments = segments[1:]
+		topologies = topologies[1:]
 	}
 	n := len(segments)
 	ring := make([]*csi.Topology, 2*n)
@@ -50,7 +51,8 @@ func (t *Terms) Update(remove func(Segment) bool, added []Segment) *Terms {
 	topologies := make([]*csi.Topology, 0, t.Len()+len(added))
 	next := 0
 	add := func(s Segment, known *csi.Topology) {
-		merged, topologies = append(merged, s), append(topologies, known)
+		merged = append(merged, s)
+		topologies = append(topologies, known)
 	}
 	for i, s := range t.Segments() {
 		for next < len(added) && Compare(added[next], s) < 0 {

@@ -114,7 +114,8 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpa
 	stopping := status.Code(err) == codes.Canceled // then Run logs the lost spans
 	if now := time.Now(); !stopping && now.Sub(e.logged) >= reportInterval {
 		e.logger.Error(err, "Spans were dropped; provisioning is not affected", "lost", e.lost, "nextReport", reportInterval)
-		e.logged, e.lost = now, 0
+		e.logged = now
+		e.lost = 0
 	}
 	return nil
 }

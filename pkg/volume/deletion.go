@@ -60,7 +60,8 @@ func (c FinalizerChange) String() string {
 // A terminating PersistentVolume that was never bound does not become Released, so its finalizer would never be removed. If its claimRef has
 // a UID, the volume was provisioned for that claim: it becomes Released when the claim is deleted.
 func NeededFinalizerChange(pv *corev1.PersistentVolume) FinalizerChange {
-	present, terminating := hasFinalizer(pv), pv.DeletionTimestamp != nil
+	present := hasFinalizer(pv)
+	terminating := pv.DeletionTimestamp != nil
 	deletes := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 	switch {
 	case present && (!deletes || (terminating && neverBound(pv))):

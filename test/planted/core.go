@@ -291,7 +291,7 @@ var coreFaults = []coreFault{
 	// Other flags that never reach their controller.
 	{
 		"PollIntervalIgnored", only(e2e, "TestCapacityFlagsReachTheController"),
-		appControllers, "o, env := b.options.Capacity, b.options.Environment", "$ANCHOR; if $ON { o.PollInterval = 60e9 }",
+		appControllers, "o := b.options.Capacity", "$ANCHOR; if $ON { o.PollInterval = 60e9 }",
 	},
 	{"AllowedZonesIgnored", only(e2e, "TestCapacityFlagsReachTheController"), appControllers, "o.RespectAllowedTopologies", unmet},
 	{"LeaseLabelsIgnored", only(e2e, "TestLeaseAndHTTPFlagsTakeEffect"), appElection, "c := b.lease(b.settings.Driver)", "$ANCHOR; if $ON { c.Labels = nil }"},

@@ -94,7 +94,8 @@ type amount struct {
 
 // amountOf validates and converts the driver's answer.
 func amountOf(answer *csi.GetCapacityResponse) (amount, error) {
-	available, maxSize := answer.GetAvailableCapacity(), answer.GetMaximumVolumeSize()
+	available := answer.GetAvailableCapacity()
+	maxSize := answer.GetMaximumVolumeSize()
 	switch {
 	case answer == nil:
 		return amount{}, errors.New("the driver returned an empty GetCapacity response")
@@ -119,7 +120,8 @@ func plan(v view, id identity, a amount) *storagev1.CSIStorageCapacity {
 		return nil
 	}
 	object := v.object.DeepCopy()
-	object.Capacity, object.MaximumVolumeSize = a.available, a.maxSize
+	object.Capacity = a.available
+	object.MaximumVolumeSize = a.maxSize
 	if !owned(object, id.owner) {
 		object.OwnerReferences = withOwner(object.OwnerReferences, *id.owner)
 	}

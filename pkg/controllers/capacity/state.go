@@ -192,7 +192,8 @@ func (s *state) changed(p *pair, due bool) {
 	case !p.desired && len(p.objects) == 0:
 		delete(s.pairs, p.key)
 	case due:
-		p.next, p.refresh = time.Time{}, true
+		p.next = time.Time{}
+		p.refresh = true
 		s.due = append(s.due, p.key)
 	}
 }
@@ -295,8 +296,10 @@ func (s *state) forget(uid types.UID) {
 	if p == nil {
 		return
 	}
-	at, current := p.indexOf(uid), p.current()
+	at := p.indexOf(uid)
+	current := p.current()
 	lost := current != nil && current.UID == uid
+
 	p.objects = slices.Delete(p.objects, at, at+1)
 	p.deleted = append(p.deleted, uid)
 	delete(s.byUID, uid)

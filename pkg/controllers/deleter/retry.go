@@ -31,7 +31,10 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 	klog.FromContext(ctx).Error(err, "Cannot delete the volume",
 		"class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
 	c.metrics.failed(pv)
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing, s.reportedWait = failing, "" })
+	c.states.update(pv.UID, pv.Name, func(s *state) {
+		s.standing = failing
+		s.reportedWait = ""
+	})
 	c.events.Record(pv, provisioning.EventDeleteFailed(err))
 	return c.retry(pv)
 }
@@ -58,8 +61,12 @@ func (c *Controller) backoff(pv *corev1.PersistentVolume) loop.Result {
 // retryDenied queues the PersistentVolume when it is granted.
 func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	trace.Fail(ctx, err)
-	reported, denied := c.states.get(pv.UID).removalDenied, errors.Is(err, cluster.ErrNotGranted)
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.removalDenied, s.standing = denied, failing })
+	reported := c.states.get(pv.UID).removalDenied
+	denied := errors.Is(err, cluster.ErrNotGranted)
+	c.states.update(pv.UID, pv.Name, func(s *state) {
+		s.removalDenied = denied
+		s.standing = failing
+	})
 	if !denied || !reported {
 		c.metrics.failed(pv)
 		klog.FromContext(ctx).Error(err, "Deleted the volume, but cannot remove its PersistentVolume, trying again")
@@ -73,7 +80,8 @@ func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVol
 
 // retryDenied queues the PersistentVolumes that waited for a permission which is not denied any more.
 func (c *Controller) retryDenied() {
-	mayDelete, mayChange := c.pvAccess.Refusal("delete") == nil, c.pvFinalizers.Refusal() == nil
+	mayDelete := c.pvAccess.Refusal("delete") == nil
+	mayChange := c.pvFinalizers.Refusal() == nil
 	for _, name := range c.states.where(func(s state) bool {
 		return s.removalDenied && (s.object == objectExists && mayDelete || s.object == objectDeleted && mayChange)
 	}) {

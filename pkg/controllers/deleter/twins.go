@@ -31,7 +31,10 @@ func (c *Controller) leaveToTwin(ctx context.Context, in *intent) loop.Result {
 // keep removes a PersistentVolume whose data a twin has and will not delete.
 func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	var isRepeat bool
-	c.states.update(pv.UID, pv.Name, func(s *state) { isRepeat, s.keptFor = s.keptFor != nil, j.Twin })
+	c.states.update(pv.UID, pv.Name, func(s *state) {
+		isRepeat = s.keptFor != nil
+		s.keptFor = j.Twin
+	})
 	if isRepeat {
 		return c.removeWithoutVolume(ctx, pv, j)
 	}

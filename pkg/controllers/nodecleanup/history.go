@@ -38,7 +38,8 @@ func (h *history) record(state nodeState, err error, now time.Time, interval tim
 	case err != nil:
 		// After many failures the node may have served in the meantime.
 		if h.failed++; h.failed > maxFailed {
-			h.state, h.since = serving, time.Time{}
+			h.state = serving
+			h.since = time.Time{}
 		}
 		return 0
 	case state == serving:

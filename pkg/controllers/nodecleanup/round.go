@@ -126,9 +126,11 @@ func (c *Controller) removeSelectedNode(ctx context.Context, claim *corev1.Persi
 		return nil
 	}
 	klog.FromContext(ctx).V(2).Info("Removed the selected node from the PVC", "PVC", klog.KObj(claim), "node", node)
-	reason, why := reasonNodeGone, "is gone"
+	reason := reasonNodeGone
+	why := "is gone"
 	if state == driverless {
-		reason, why = reasonNoDriver, "does not run driver "+c.cfg.Driver
+		reason = reasonNoDriver
+		why = "does not run driver " + c.cfg.Driver
 	}
 	c.cfg.Recorder.Eventf(claim, corev1.EventTypeWarning, reason, "Node %q, selected for this PVC, %s: asking for another node", node, why)
 	return nil

@@ -126,7 +126,9 @@ func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
 
 // noteFailure logs and counts a failed attempt. It returns its input.
 func (c *Controller) noteFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
-	class, reason, result := volume.ClassName(in.Claim), provisioning.ReasonOf(in.Err), outcome.Of(in.Err)
+	class := volume.ClassName(in.Claim)
+	reason := provisioning.ReasonOf(in.Err)
+	result := outcome.Of(in.Err)
 	klog.FromContext(ctx).Error(in.Err, "Cannot provision the PVC",
 		"class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())
 	trace.Fail(ctx, in.Err)

@@ -60,7 +60,8 @@ type selection struct {
 }
 
 func (g *givenBack) add(claim types.UID, node string) {
-	key, until := selection{claim, node}, time.Now().Add(reselectionPause)
+	key := selection{claim, node}
+	until := time.Now().Add(reselectionPause)
 	g.until.Store(key, until)
 	time.AfterFunc(reselectionPause, func() { g.until.CompareAndDelete(key, until) })
 }
@@ -166,7 +167,8 @@ const lostNodeGrace = time.Hour
 // endOnLostNode returns the input that ends an orphaned operation whose storage has gone with its
 // node, or nil if the operation continues.
 func (c *Controller) endOnLostNode(ctx context.Context, op provisioning.Operation) provisioning.Input {
-	node, since := op.Plan.SelectedNode, op.Progress.OrphanedSince
+	node := op.Plan.SelectedNode
+	since := op.Progress.OrphanedSince
 	isOverdue := !since.IsZero() && time.Since(since) >= lostNodeGrace
 	if !isOverdue || !nodelocal.IsSegmentOf(op.Plan.FirstTopology(), node) || c.reader.Topologies == nil {
 		return nil

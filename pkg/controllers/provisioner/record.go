@@ -28,7 +28,8 @@ func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
 
 // recordOperation records the new operation of the claim in a Lease, and waits for the write.
 func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.Input {
-	op, before := p.operation(), p.cached // the claim of the plan may be newer than the cache
+	op := p.operation()
+	before := p.cached // the claim of the plan may be newer than the cache
 	waiting, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 

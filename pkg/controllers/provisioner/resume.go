@@ -54,7 +54,8 @@ func (c *Controller) resumeRecovered(ctx context.Context, p *pass, op operations
 	in := provisioning.Recovered{Plan: op.Plan(), Progress: op.Progress, Takeover: op.Takeover}
 	claim := p.cached
 	if claim != nil {
-		in.Plan.Claim.ResourceVersion, in.Plan.Claim.CreationTimestamp = claim.ResourceVersion, claim.CreationTimestamp
+		in.Plan.Claim.ResourceVersion = claim.ResourceVersion
+		in.Plan.Claim.CreationTimestamp = claim.CreationTimestamp
 	}
 	p.claim = in.Plan.Claim
 	if c.instance.EndsOperation(pv, claim) {
@@ -87,7 +88,8 @@ func (c *Controller) withFullTopology(ctx context.Context, plan *provisioning.Pl
 		return plan, provisioning.WithReason(provisioning.ReasonTopology, err)
 	}
 	full := *plan
-	full.Request, full.TopologyReduced = provisioning.RequestWith(plan.Request, requirement, nil), false
+	full.Request = provisioning.RequestWith(plan.Request, requirement, nil)
+	full.TopologyReduced = false
 	return &full, nil
 }
 

@@ -49,7 +49,8 @@ func (c *Controller) formerMarkerOf(claim *corev1.PersistentVolumeClaim) (former
 // syncFormerMarker removes the marker from the claim. If its volume may exist, it first records the operation in a
 // Lease, and the operation continues like any other of an earlier process.
 func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, m formerMarker) loop.Result {
-	claim, node := p.cached, c.node
+	claim := p.cached
+	node := c.node
 	ours := m.UID == claim.UID && c.settings.Ours(claim) && (node == "" || m.Node == node)
 	if ours && claim.Spec.VolumeName == "" && c.reader.ProvisionedPV(claim) == nil {
 		if next, ok := c.recordMarked(ctx, p, m); !ok {
@@ -76,9 +77,11 @@ func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, m formerMark
 // recordMarked records the operation of a marked claim. Its request is planned again from the claim and its class. If
 // the operation cannot be recorded yet, it returns false and the result for the key.
 func (c *Controller) recordMarked(ctx context.Context, p *pass, m formerMarker) (loop.Result, bool) {
-	claim, settings := p.cached, c.settings
+	claim := p.cached
+	settings := c.settings
 	settings.VolumeNameTemplate = volume.NameTemplate{} // pre-releases had none
 	volumeName, _ := settings.ClaimVolumeName(claim)
+
 	class := c.cache.Class(volume.ClassName(claim))
 	if class == nil {
 		cause := fmt.Sprintf("StorageClass %q does not exist", volume.ClassName(claim))

@@ -97,7 +97,8 @@ func New(cfg Config) (*Controller, error) {
 // snapshot with work.
 func (c *Controller) Run(stop, work context.Context) error {
 	logger := klog.LoggerWithName(klog.FromContext(work), component)
-	stop, work = klog.NewContext(stop, logger), klog.NewContext(work, logger)
+	stop = klog.NewContext(stop, logger)
+	work = klog.NewContext(work, logger)
 	if !c.waitForAPI(stop) || !c.waitForRight(stop) {
 		return nil
 	}
@@ -118,7 +119,8 @@ func (c *Controller) Run(stop, work context.Context) error {
 
 // waitForAPI returns true once the API server serves VolumeSnapshots, and false if ctx ends before.
 func (c *Controller) waitForAPI(ctx context.Context) bool {
-	logger, logged := klog.FromContext(ctx), false
+	logger := klog.FromContext(ctx)
+	logged := false
 	return wait.PollUntilContextCancel(ctx, c.cfg.Recheck, true, func(ctx context.Context) (bool, error) {
 		served, err := cluster.HasKind(ctx, c.cfg.Discovery, groupVersion, wellknown.KindSnapshot)
 		switch {

@@ -22,7 +22,8 @@ var ErrInvalid = errors.New("want a duration such as 0, 90m, 72h or 7d")
 func Parse(value string) (time.Duration, error) {
 	count, rest, hasDays := strings.Cut(value, "d")
 	if !hasDays {
-		count, rest = "0", value
+		count = "0"
+		rest = value
 	} else if rest == "" {
 		rest = "0"
 	}
@@ -94,7 +95,8 @@ func PredatesDays(pv *corev1.PersistentVolume, class *storagev1.StorageClass) bo
 // The result shares memory with pv, and is read-only.
 func AsReleased(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	released := *pv
-	released.DeletionTimestamp, released.Status.Phase = nil, corev1.VolumeReleased
+	released.DeletionTimestamp = nil
+	released.Status.Phase = corev1.VolumeReleased
 	if ref := pv.Spec.ClaimRef; ref == nil || ref.UID == "" {
 		released.Spec.ClaimRef = &corev1.ObjectReference{UID: "next-claim"}
 	}

@@ -14,8 +14,9 @@ import (
 
 const (
 	// A driver is taken to have finished a call three timeouts after it was cut off, as with CreateVolume operations.
-	timeoutsToSettle           = 3
-	defaultTimeout, maxTimeout = 10 * time.Second, time.Minute
+	timeoutsToSettle = 3
+	defaultTimeout   = 10 * time.Second
+	maxTimeout       = time.Minute
 )
 
 type (

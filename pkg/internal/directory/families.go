@@ -14,11 +14,20 @@ import (
 
 // The parameters and volume attributes that name a directory. The drivers accept them in any case.
 const (
-	keyServer, keySource, keyShare, keySubDir, keyOnDelete = "server", "source", "share", "subDir", "onDelete"
+	keyServer   = "server"
+	keySource   = "source"
+	keyShare    = "share"
+	keySubDir   = "subDir"
+	keyOnDelete = "onDelete"
 
-	keyShareName, keyContainerName, keyAccount = "shareName", "containerName", "storageAccount"
+	keyShareName     = "shareName"
+	keyContainerName = "containerName"
+	keyAccount       = "storageAccount"
 
-	keyPattern, keyUnique, keyFileSystem, keyBasePath = "subPathPattern", "ensureUniqueDirectory", "fileSystemId", "basePath"
+	keyPattern    = "subPathPattern"
+	keyUnique     = "ensureUniqueDirectory"
+	keyFileSystem = "fileSystemId"
+	keyBasePath   = "basePath"
 
 	keyPath    = "path"
 	keyVolName = "volName"

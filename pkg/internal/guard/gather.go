@@ -83,7 +83,8 @@ func (o Objects) ownFacts(v provisioning.Volume, now time.Time) Facts {
 		f.Attachment = attachments[0]
 	}
 	if volume.ShouldDelete(v.PV) {
-		f.Claim, f.Asking = o.Claim(v.Claim.Namespace, v.Claim.Name), o.Asking(v.Name)
+		f.Claim = o.Claim(v.Claim.Namespace, v.Claim.Name)
+		f.Asking = o.Asking(v.Name)
 		if o.Circumstances != nil && rebind.IsPending(f.Claim) {
 			f.Circumstances = o.Circumstances(f.Claim)
 		}

@@ -132,8 +132,10 @@ func judge(f *Facts, applies func(*guard) bool) Verdict {
 			continue
 		}
 		if v := g.judge(f); v.Cause != nil {
-			v.Action, v.Reason = cmp.Or(v.Action, g.action), cmp.Or(v.Reason, g.reason)
-			v.Guard, v.Passed = g.check(), i
+			v.Action = cmp.Or(v.Action, g.action)
+			v.Reason = cmp.Or(v.Reason, g.reason)
+			v.Guard = g.check()
+			v.Passed = i
 			return v
 		}
 	}
@@ -141,7 +143,8 @@ func judge(f *Facts, applies func(*guard) bool) Verdict {
 }
 
 func driverMatches(f *Facts) Verdict {
-	pv, this := f.Volume.PV, f.Settings.Driver
+	pv := f.Volume.PV
+	this := f.Settings.Driver
 	if f.Settings.OursPV(pv) {
 		return Verdict{}
 	}

@@ -123,9 +123,11 @@ func awaitTwin(t *Twin, shares string) Verdict {
 	v := Verdict{Twin: t, Warns: true, Cause: fmt.Errorf("%s and is not deleted before that one is", shares)}
 	switch {
 	case t.beingCreated():
-		v.Action, v.MayBeDeleting = AwaitSidecar, true
+		v.Action = AwaitSidecar
+		v.MayBeDeleting = true
 	case t.vanishing:
-		v.Action, v.Warns = AwaitSidecar, false
+		v.Action = AwaitSidecar
+		v.Warns = false
 	case t.held.Action == AwaitDelay:
 		v = Verdict{Twin: t, Action: AwaitDelay, Reason: t.held.Reason, Until: t.held.Until, Warns: t.held.Warns}
 		v.Cause = fmt.Errorf("%s, which waits for its delete delay", shares)

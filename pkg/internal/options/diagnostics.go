@@ -61,7 +61,8 @@ func withBrackets(address string) string {
 	if colon < 0 {
 		return address
 	}
-	host, port := address[:colon], address[colon+1:]
+	host := address[:colon]
+	port := address[colon+1:]
 	if ip, err := netip.ParseAddr(host); err != nil || !ip.Is6() || port == "" {
 		return address
 	}

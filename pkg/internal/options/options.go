@@ -135,7 +135,8 @@ func (o *Options) capacityLimits() cluster.Limits {
 // a limit that is not set is that of fleet in node deployment, because each node sends requests, and also if only the
 // other limit is set, as in external-provisioner.
 func (o *Options) limitsOf(prefix string, l, central, fleet cluster.Limits) cluster.Limits {
-	rate, burst := o.IsSet(prefix+"-qps"), o.IsSet(prefix+"-burst")
+	rate := o.IsSet(prefix + "-qps")
+	burst := o.IsSet(prefix + "-burst")
 	if !rate && l.QPS != central.QPS || !burst && l.Burst != central.Burst {
 		return l // an embedding program has set them
 	}

@@ -67,13 +67,16 @@ func (o *Options) Settings(identity driver.Identity) (provisioning.Settings, err
 		errs = append(errs, err)
 		return parsed
 	}
-	p, gates := &o.Provisioning, o.Gates()
+	p := &o.Provisioning
+	gates := o.Gates()
+
 	s := p.Settings
 	s.Driver = identity.Name
 	s.InTree = inTreeName(identity.Name)
 	s.Identity = o.identity(identity.Name)
 	s.Capabilities = CapabilitiesOf(identity, gates)
 	s.CrossNamespace = gates.CrossNamespaceVolumeDataSource
+
 	s.CreateMetadata.Annotations = keys(p.CreateAnnotations)
 	s.CreateMetadata.Labels = keys(p.CreateLabels)
 	s.CopyToPV.Annotations = keys(p.CopyAnnotations)
@@ -116,7 +119,8 @@ func (o *Options) Spread() time.Duration {
 
 // Address returns how to find the API server.
 func (o *Options) Address() cluster.Address {
-	c, env := &o.Connection, &o.Environment
+	c := &o.Connection
+	env := &o.Environment
 	a := cluster.Address{Master: c.Master, Context: c.Context, As: c.As}
 	switch {
 	case env.Kubeconfig != "" && (c.Kubeconfig == "" || !c.AsKubectl):

@@ -73,7 +73,9 @@ func (w *Work) validate(_ Environment, f *Findings) {
 // MissingWorkers returns the warning if claims or PersistentVolumes have no workers, else "". The sidecar starts all the
 // same, as external-provisioner does.
 func (w *Work) MissingWorkers() string {
-	switch noCreates, noDeletes := w.Creating() == 0, w.Deleting() == 0; {
+	noCreates := w.Creating() == 0
+	noDeletes := w.Deleting() == 0
+	switch {
 	case noCreates && noDeletes:
 		return "--worker-threads=0: no PVC is provisioned and no PersistentVolume deleted"
 	case noCreates:

@@ -90,10 +90,15 @@ func (o *Options) OfArguments(args []string, env Environment, unresolved func(st
 // ConnectAs makes the options reach the API server as those of the caller do.
 func (o *Options) ConnectAs(caller *Options) {
 	c := &o.Connection
-	c.Kubeconfig, c.Master = caller.Connection.Kubeconfig, caller.Connection.Master
-	c.Context, c.As = caller.Connection.Context, caller.Connection.As
-	o.AsGroups, o.RequestTimeout = caller.AsGroups, caller.RequestTimeout
+	c.Kubeconfig = caller.Connection.Kubeconfig
+	c.Master = caller.Connection.Master
+	c.Context = caller.Connection.Context
+	c.As = caller.Connection.As
 	c.AsKubectl = caller.Connection.AsKubectl
+
+	o.AsGroups = caller.AsGroups
+	o.RequestTimeout = caller.RequestTimeout
+
 	o.Environment.Kubeconfig = caller.Environment.Kubeconfig
 	o.Environment.Home = caller.Environment.Home
 	o.Environment.InCluster = caller.Environment.InCluster

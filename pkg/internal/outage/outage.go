@@ -21,9 +21,11 @@ import (
 
 const (
 	// Jitter makes each pause up to twice as long.
-	firstPause, longestPause = 250 * time.Millisecond, 2 * time.Second
+	firstPause   = 250 * time.Millisecond
+	longestPause = 2 * time.Second
 	// After quickDenials, the permission is probably missing for good, and deniedPause spares the audit log.
-	quickDenials, deniedPause = 60, 30 * time.Second
+	quickDenials = 60
+	deniedPause  = 30 * time.Second
 )
 
 type listFunc[L runtime.Object] = func(context.Context, metav1.ListOptions) (L, error)

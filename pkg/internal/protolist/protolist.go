@@ -109,7 +109,10 @@ func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) 
 
 // nextField begins to read a field. value is nil at the end of the message, and with an error.
 func nextField(message *bufio.Reader) (number uint64, value *io.LimitedReader, err error) {
-	const typeBits, typeWithLength = 3, 2
+	const (
+		typeBits       = 3
+		typeWithLength = 2
+	)
 	tag, err := binary.ReadUvarint(message)
 	if errors.Is(err, io.EOF) {
 		return 0, nil, nil

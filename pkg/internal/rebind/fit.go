@@ -10,8 +10,10 @@ import (
 
 // Misfit returns why kube-controller-manager would not bind the claim to pv; empty if it would.
 func Misfit(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) string {
-	requested, capacity := claim.Spec.Resources.Requests.Storage(), pv.Spec.Capacity.Storage()
-	wantedClass, attributesClass := ptr.Deref(claim.Spec.VolumeAttributesClassName, ""), ptr.Deref(pv.Spec.VolumeAttributesClassName, "")
+	requested := claim.Spec.Resources.Requests.Storage()
+	capacity := pv.Spec.Capacity.Storage()
+	wantedClass := ptr.Deref(claim.Spec.VolumeAttributesClassName, "")
+	attributesClass := ptr.Deref(pv.Spec.VolumeAttributesClassName, "")
 	switch {
 	case capacity.Cmp(*requested) < 0:
 		return fmt.Sprintf("it has %s, and the PVC requests %s", capacity, requested)

@@ -97,7 +97,9 @@ func (f Facts) cameInTime(v Volume) bool {
 
 // compareRelease orders volumes by the time of their release. One that is about to be released comes last.
 func compareRelease(a, b Volume) int {
-	switch aAwaits, bAwaits := awaitsRelease(a.PV), awaitsRelease(b.PV); {
+	aAwaits := awaitsRelease(a.PV)
+	bAwaits := awaitsRelease(b.PV)
+	switch {
 	case aAwaits && !bAwaits:
 		return 1
 	case bAwaits && !aAwaits:

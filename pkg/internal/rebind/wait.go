@@ -49,7 +49,8 @@ func (r Reading) versions(f Facts) []string {
 
 // isBeingBound reports whether pv is the reserved volume, before or after the writes that bind it.
 func (r Reading) isBeingBound(pv *corev1.PersistentVolume) bool {
-	reserved, uid := r.Decision.PV, pv.Spec.ClaimRef.UID
+	reserved := r.Decision.PV
+	uid := pv.Spec.ClaimRef.UID
 	if r.Decision.Action != AwaitBinding || pv.Name != reserved.Name || pv.DeletionTimestamp != nil {
 		return false
 	}

@@ -80,6 +80,7 @@ func (c *Clock) Postponement(pv *corev1.PersistentVolume, seen, now time.Time) t
 	}
 	// The release cannot be later than when it was seen, so a wrong header does not keep a volume forever. Both ages are
 	// measured from now, because the local clock may have jumped since seen.
-	apparentAge, observedAge := now.Sub(released.Time), now.Sub(seen)
+	apparentAge := now.Sub(released.Time)
+	observedAge := now.Sub(seen)
 	return max(0, min(c.Skew(now), apparentAge-observedAge))
 }

@@ -137,7 +137,10 @@ func (c *Controller) tell(object events.Object, mistakes []string) {
 
 // summarize joins as many mistakes as fit into an event. It cuts none, because each may end with the danger of its correction.
 func summarize(mistakes []string) string {
-	const room, separator = 900, ". Also, "
+	const (
+		room      = 900
+		separator = ". Also, "
+	)
 	shown := 1
 	for shown < len(mistakes) && len(strings.Join(mistakes[:shown+1], separator)) <= room {
 		shown++

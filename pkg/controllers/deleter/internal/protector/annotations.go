@@ -74,7 +74,8 @@ func missingAnnotations(
 
 // wantedDelay returns the value that the annotation of pv should have.
 func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, seen seenDelays) string {
-	has, isReleased := pv.Annotations[wellknown.AnnDeleteDelay], volume.ShouldDelete(pv)
+	has := pv.Annotations[wellknown.AnnDeleteDelay]
+	isReleased := volume.ShouldDelete(pv)
 	ofClass, annotated := delay.OfClass(class)
 	var followsClass bool
 	switch {
@@ -107,7 +108,8 @@ func directoryByClass(s provisioning.Settings, pv *corev1.PersistentVolume, clas
 	}
 	parameters := maps.Clone(class.Parameters)
 	if s.ExtraCreateMetadata {
-		parameters[wellknown.ParamClaimName], parameters[wellknown.ParamClaimNamespace] = ref.Name, ref.Namespace
+		parameters[wellknown.ParamClaimName] = ref.Name
+		parameters[wellknown.ParamClaimNamespace] = ref.Namespace
 	}
 	return directory.Annotation(parameters)
 }

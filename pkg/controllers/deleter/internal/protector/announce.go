@@ -90,7 +90,10 @@ func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 		return
 	}
 	var isRepeat bool
-	p.states.update(pv.UID, pv.Name, func(s *state) { isRepeat, s.lostDelayReported = s.lostDelayReported, true })
+	p.states.update(pv.UID, pv.Name, func(s *state) {
+		isRepeat = s.lostDelayReported
+		s.lostDelayReported = true
+	})
 	if isRepeat {
 		return
 	}

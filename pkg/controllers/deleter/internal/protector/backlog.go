@@ -19,7 +19,8 @@ import (
 const (
 	// backlogPause is the least time between two counts of the waiting volumes. backlogRecheck is the most while there
 	// are many, because a claim with an old name or an upgrade of Kubernetes changes what they cost.
-	backlogPause, backlogRecheck = time.Second, time.Minute
+	backlogPause   = time.Second
+	backlogRecheck = time.Minute
 	// backlogRepeat is when the version of Kubernetes is read again, and the warning on the pod is repeated before it expires.
 	backlogRepeat = eventTTL / 2
 )

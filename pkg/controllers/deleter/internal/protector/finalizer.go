@@ -29,7 +29,8 @@ func (p *Protector) changeFinalizer(
 		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, DeleteDelay: missing.delay, Directory: missing.directory,
 	}
 	if change != volume.KeepFinalizer {
-		patch.Finalizer, patch.Remove = wellknown.FinalizerPV, change == volume.RemoveFinalizer
+		patch.Finalizer = wellknown.FinalizerPV
+		patch.Remove = change == volume.RemoveFinalizer
 	}
 	client := p.background
 	if missing != (annotations{}) { // Until they are written, a restart can lose them, so they take the faster client.
@@ -43,7 +44,10 @@ func (p *Protector) changeFinalizer(
 		return loop.Done(), err
 	case errors.Is(err, cluster.ErrNotGranted):
 		reported := p.states.get(pv.UID).denialReported
-		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied, s.denialReported = true, reported || deleted })
+		p.states.update(pv.UID, pv.Name, func(s *state) {
+			s.finalizerDenied = true
+			s.denialReported = reported || deleted
+		})
 		if deleted && !reported {
 			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
 			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))

@@ -88,7 +88,8 @@ func (p *Protector) protectDelayed(
 		next, err = p.changeFinalizer(ctx, pv, volume.AddFinalizer, missing)
 		switch {
 		case err == nil:
-			hasFinalizer, isAnnotated = true, true
+			hasFinalizer = true
+			isAnnotated = true
 		case !apierr.Refused(err) && !errors.Is(err, cluster.ErrNotGranted):
 			return next
 		}

@@ -109,8 +109,10 @@ func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode:
 		return
 	case provisioning.Saved:
-		now.Volume, now.Rank = before.Volume, before.Rank
-		now.Name, now.Claim = state.PV, NameOf(state.Claim)
+		now.Volume = before.Volume
+		now.Rank = before.Rank
+		now.Name = state.PV
+		now.Claim = NameOf(state.Claim)
 	case provisioning.Unsaved:
 		now.Volume = provisioning.Volume{
 			Name: state.PV.Name, Handle: state.Handle, Claim: NameOf(state.Plan.Claim), Directory: directory.OfPV(state.PV),
@@ -119,7 +121,8 @@ func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 		now.Rank = cmp.Or(before.Rank, vs.lastRank)
 	case provisioning.Beginning, provisioning.Creating, provisioning.Uncertain:
 		op, _ := provisioning.OperationOf(state)
-		now.Volume, now.rejected = RequestedVolume(op.Plan), before.rejected
+		now.Volume = RequestedVolume(op.Plan)
+		now.rejected = before.rejected
 		if _, reopened := before.State.(provisioning.Unsaved); reopened {
 			now.rejected = new(before)
 		} else if earlier, found := provisioning.OperationOf(before.State); found && earlier.Plan.ClassDigest == op.Plan.ClassDigest {

@@ -42,7 +42,8 @@ func (r *Rebinder) Conclude(ctx context.Context, uid types.UID) loop.Result {
 
 // concludeBound may be repeated after an error.
 func (r *Rebinder) concludeBound(ctx context.Context, w watchedClaim, boundTo string) error {
-	claim, rebound := w.beforeBound, w.given != nil && w.given.Name == boundTo
+	claim := w.beforeBound
+	rebound := w.given != nil && w.given.Name == boundTo
 	if rebound && r.memory.firstTime(claim.UID, resultRebound) {
 		r.events.Record(claim, eventRebound(boundTo))
 		r.metrics.Results.WithLabelValues(resultRebound).Inc()

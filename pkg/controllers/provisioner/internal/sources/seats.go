@@ -54,7 +54,8 @@ func (l *seating) markBusy(uid types.UID, key string) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.at(key).busy[uid], l.keyOf[uid] = true, key
+	l.at(key).busy[uid] = true
+	l.keyOf[uid] = key
 }
 
 // at returns the state of the key, and creates it if necessary. The caller holds mu.
@@ -87,11 +88,13 @@ func (l *seating) tryAcquire(uid types.UID, key string, retry bool) bool {
 	}
 	s.remove(uid)
 	if s.hasSeat(l.limit, retry) {
-		s.seats[uid], l.keyOf[uid] = true, key
+		s.seats[uid] = true
+		l.keyOf[uid] = key
 		return true
 	}
 	if !l.draining {
-		*queue, l.keyOf[uid] = append(*queue, uid), key
+		*queue = append(*queue, uid)
+		l.keyOf[uid] = key
 	}
 	return false
 }
@@ -188,5 +191,6 @@ func (s *keyState) remove(uid types.UID) {
 	delete(s.seats, uid)
 	delete(s.busy, uid)
 	is := func(other types.UID) bool { return other == uid }
-	s.retries, s.firstCalls = slices.DeleteFunc(s.retries, is), slices.DeleteFunc(s.firstCalls, is)
+	s.retries = slices.DeleteFunc(s.retries, is)
+	s.firstCalls = slices.DeleteFunc(s.firstCalls, is)
 }
