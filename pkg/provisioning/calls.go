@@ -33,7 +33,8 @@ type Call struct {
 // call without a final answer on. While its claim lives, only OK ends it. For an orphaned operation a final error is
 // enough, once no other call can be running.
 type Calls struct {
-	// Unanswered reports that the operation is open.
+	// Unanswered reports that the operation is open: some call, not necessarily the last one, has ended
+	// without a final answer.
 	Unanswered bool
 	// MayBeRunning reports that a call may still be running. It implies Unanswered.
 	MayBeRunning bool

@@ -13,6 +13,9 @@
 //     that of saving the PersistentVolume.
 //   - step_open.go continues an open operation, with calls.go, replan.go and rejected.go.
 //
+// provisioner/doc.go defines the terms, and traces a call that times out through these files.
+// docs/design/operations.md has the rules and their reasons.
+//
 // The volume that the driver has returned:
 //
 //   - pv.go builds its PersistentVolume, and saving.go and existing.go compare that with existing ones.

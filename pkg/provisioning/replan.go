@@ -36,18 +36,25 @@ func Replan(recorded *Plan, f Facts, s Settings) Observed {
 			f.VAC != nil && !maps.Equal(recorded.Request.GetMutableParameters(), f.VAC.Parameters),
 	}
 	switch {
-	case f.RequirementErr != nil, f.TranslateErr != nil, f.SourceErr != nil: // the requirement is not known
+	case f.RequirementErr != nil, f.TranslateErr != nil, f.SourceErr != nil:
+		// The current requirement is not known, so in.topology stays topologyUnknown.
 	case isOutdated(recorded, f.Requirement):
+		// The recorded request prefers a segment that a new request would not ask for.
 		in.topology = topologyOutdated
 	default:
+		// The recorded request has no topology, or one that still applies.
 		in.topology = topologyCurrent
 	}
 	plan, _, err := makePlan(f, s, recorded.VolumeName())
 	switch {
 	case err == nil:
+		// Operation.NextRequest chooses between this plan and the recorded one.
 		in.Plan = plan
 	case in.NodeGone, apierrors.IsNotFound(f.VACErr), isSourceGone(f):
+		// An object is gone, so there is no new plan. That is no error, because the recorded request
+		// can still be repeated, and Operation.leaveLostNode deals with the node.
 	case in.Changed:
+		// The recorded request is no longer wanted, and no new one can be made, so nothing is sent.
 		in.Err = err
 	}
 	return in

@@ -120,7 +120,7 @@ func OperationOf(s State) (Operation, bool) {
 		return s.Operation, true
 	case Unsaved:
 		return s.Operation, true
-	case nil, Skipped, Blocked, AwaitingNode, Saved:
+	case nil, Skipped, Blocked, AwaitingNode, Saved: // No operation has begun, or it has ended.
 	}
 	return Operation{}, false
 }
@@ -130,7 +130,7 @@ func Outstanding(s State) bool {
 	switch s.(type) {
 	case Creating, Uncertain, Unsaved:
 		return true
-	case nil, Skipped, Blocked, Beginning, AwaitingNode, Saved:
+	case nil, Skipped, Blocked, Beginning, AwaitingNode, Saved: // No volume exists, or it has its PersistentVolume.
 	}
 	return false
 }
@@ -146,7 +146,7 @@ func ClaimOf(s State) *corev1.PersistentVolumeClaim {
 		return s.Claim
 	case Saved:
 		return s.Claim
-	case nil, Beginning, Creating, Uncertain, Unsaved:
+	case nil, Beginning, Creating, Uncertain, Unsaved: // The operation, if there is one, has the claim.
 	}
 	if op, ok := OperationOf(s); ok {
 		return op.Plan.Claim

@@ -28,18 +28,24 @@ type Machine struct {
 func (m Machine) Step(s State, in Input, now time.Time) (State, []Action) {
 	switch s := s.(type) {
 	case Beginning:
+		// The operation waits for its record, before the first call.
 		return m.stepBeginning(s, in, now)
 	case Creating:
+		// A call is running, or about to be sent.
 		return m.stepCreating(s, in, now)
 	case Uncertain:
+		// The operation is between two calls, and its volume may exist.
 		return m.stepUncertain(s, in, now)
 	case Unsaved:
+		// The volume exists, but its PersistentVolume does not yet.
 		return m.stepUnsaved(s, in, now)
 	case AwaitingNode:
+		// No volume exists, so the state is dropped once the selected node has been removed.
 		if in, ok := in.(NodeUnset); ok {
 			return nil, afterNodeUnset(in)
 		}
 	case nil, Skipped, Blocked, Saved:
+		// These states have no operation, so they all handle their inputs in the same way.
 	}
 	return m.stepWithoutOperation(s, in, now)
 }
@@ -47,8 +53,10 @@ func (m Machine) Step(s State, in Input, now time.Time) (State, []Action) {
 func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case Planned:
+		// The claim needs a volume. The record comes before the call, so that a crash loses nothing.
 		return Beginning{Operation: Operation{Plan: in.Plan, Progress: Progress{RequestedAt: now}}}, []Action{RecordOperation{}}
 	case Ignored:
+		// A missing StorageClass is retried. A claim that a populator serves only gets one event.
 		if in.Source == nil {
 			return Skipped{Claim: in.Claim}, []Action{Requeue{}}
 		}
@@ -57,10 +65,13 @@ func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, 
 		}
 		return Skipped{Claim: in.Claim, Populator: true}, []Action{RecordEvent{eventPopulator(in.Source.Kind, in.Source.Name)}}
 	case Failed:
+		// The attempt has failed before an operation began, so the driver was not called.
 		return m.failed(in, nil, now)
 	case Recovered:
+		// An earlier process has left a record for the claim.
 		return m.recovered(in, now)
 	case NotNeeded:
+		// The claim is bound, deleted or not for this driver, so there is nothing to remember.
 		return nil, nil
 	}
 	return s, nil
@@ -69,19 +80,25 @@ func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, 
 func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case Recorded:
+		// The call follows even if no Lease could be written, or the claim would stay Pending.
 		s.Recorded = !in.Unprotected
 		return Creating{s.Operation}, []Action{CreateVolume{}}
 	case Resumed:
+		// This deprecated input asks again whether the record is written.
 		return s, []Action{RecordOperation{}}
 	case RecordingDelayed:
+		// This deprecated input only leads to an event, once for each new cause.
 		if s.Cause == in.Err.Error() {
 			return s, nil
 		}
 		s.Cause = in.Err.Error()
 		return s, []Action{RecordEvent{EventNotRecorded(in.Err)}}
 	case Withdrawn, Interrupted:
+		// The driver was not called, so no volume exists and the next attempt starts afresh.
 		return nil, []Action{WithdrawOperation{}, Requeue{}}
-	case Recovered: // that operation may have created a volume, and this one has not
+	case Recovered:
+		// The earlier process's operation replaces this one, because only it may have created a
+		// volume.
 		return m.recovered(in, now)
 	}
 	return s, nil

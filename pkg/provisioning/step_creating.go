@@ -16,22 +16,31 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 	op := s.Operation
 	switch in := in.(type) {
 	case Recorded:
+		// The record is up to date or cannot be written, so the next call of the open operation
+		// follows.
 		s.Recorded = !in.Unprotected
 		return s, []Action{CreateVolume{}}
 	case Withdrawn:
+		// The call was not sent. The operation stays, because an earlier call may have created a
+		// volume, or because the next leader needs the record.
 		return Uncertain(s), []Action{Requeue{}}
 	case Created:
+		// The driver has returned the volume, so the failures of earlier calls no longer matter.
 		op.Calls = Calls{}
 		op.BusySince = time.Time{}
 		op.rejected = rejectedPV{}
 		return Unsaved{Operation: op, PV: in.PV, Handle: in.Handle}, []Action{SavePV{}}
 	case Failed:
+		// What follows depends on whether this call or an earlier one may have created a volume.
 		return m.callFailed(op, in, now)
 	case VolumeInUse:
+		// The returned volume is unusable, but is kept because it may have somebody else's data.
 		return m.withheld(op.Plan, in, now)
 	case Abandoned:
+		// As with VolumeInUse, but no claim is left to get a Warning, so the volume is reported.
 		return m.abandon(op, in.Reason, in.Cause)
 	case Interrupted:
+		// After a panic, it is unknown whether the call was sent, so it counts as cut off.
 		op.Calls = unknownCalls(now)
 		op.Progress.Open = true
 		return Uncertain{op.cutOff(now)}, []Action{Requeue{}}
@@ -39,7 +48,8 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 	return s, nil
 }
 
-// callFailed handles a CreateVolume call that failed or was not sent.
+// callFailed handles a CreateVolume call that failed or was not sent. The operation ends if no call
+// can have created a volume. Otherwise it is open, and the first matching case says how it goes on.
 func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Action) {
 	if in.Call != nil {
 		op.Calls = op.Calls.after(*in.Call, now)
@@ -48,33 +58,53 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 			op = op.cutOff(now)
 		}
 	}
-	if !op.Calls.Unanswered {
+	if !op.Calls.Unanswered { // The first call was not sent or got a final error, so no volume exists.
 		return m.failed(in, op.Plan, now)
 	}
+
 	op.Progress.Open = true
 	op.Progress.OrphanedSince = since(op.Progress.OrphanedSince, in.Deleted, now)
+
 	event := EventFailed(in.Err)
 	next := Action(Requeue{})
 	switch {
 	case in.Call == nil:
+		// The call was not sent, so nothing new is known about the volume. Retry with backoff.
 	case op.returnsToRejected(in, m.Spacing(op.Plan)):
+		// The class was changed because a PersistentVolume was rejected, and the driver refuses the
+		// new request. That PersistentVolume is the only way left to use or delete the volume.
 		return op.returnToRejected(in.Err)
 	case in.Deleted && op.Calls.settledBy(*in.Call, m.Spacing(op.Plan)):
+		// The operation is orphaned, and the error is final and came after all earlier calls had time
+		// to end. Further calls wouldn't reveal a volume.
 		return m.endOrphan(op, in.Err)
 	case in.Deleted:
+		// The operation is orphaned, and a volume may still appear. Only a response has its handle, so
+		// retry with the normal backoff. The remaining cases serve a claim that still waits.
 	case in.Call.Outcome == outcome.Reschedule:
+		// The selected node has no room, so the scheduler must choose another one. The operation stays
+		// open, because an earlier call may have created a volume.
 		next = UnsetNode{op.Plan.SelectedNode}
 	case !op.repeatUntil.IsZero() && op.mustRepeatRecordedRequest(now):
+		// The topology of the request is outdated, but the driver may still be creating the volume
+		// there. The event explains why the old request is repeated.
 		event = eventRepeatsOutdated(in.Err)
 		next = Requeue{Delay: delayAfter(in.Err)}
-	case !op.nodeGoneSince.IsZero(): // the claim is rescheduled then, however long its backoff is
+	case !op.nodeGoneSince.IsZero():
+		// The selected node is gone. Come back when leaveLostNode sends the claim to the scheduler,
+		// however long its backoff is.
 		next = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
 	case op.Calls.LastFinal && outcome.Slow(in.Err):
+		// Only a changed request can succeed, as after InvalidArgument, so the retries pause.
 		op.Blocked = m.blocked(op.Plan, in, now)
 		event = eventInfeasible(in.Err)
 	case in.Call.Code == codes.AlreadyExists && op.Progress.Replaced:
+		// The driver has a volume from the request that this one replaced. The event says which change
+		// the user must undo.
 		event = eventEarlierVolume(op.Progress, in.Err)
 	default:
+		// Any other failure is retried, such as the first timeout. Even a final error cannot end the
+		// operation, because an earlier call may have created a volume.
 		next = Requeue{Delay: delayAfter(in.Err)}
 	}
 	return Uncertain{op}, []Action{RecordEvent{event}, next}
@@ -99,12 +129,16 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 		node = plan.SelectedNode
 	}
 	switch {
-	// This comes first, because a request that is invalid on one node may be valid on the node of its source.
 	case outcome.Of(in.Err) == outcome.Reschedule && node != "":
+		// The selected node cannot get the volume, so the scheduler must choose another one. This
+		// comes first, because a request that is invalid on one node may be valid on the node of its
+		// source.
 		return AwaitingNode{Claim: in.Claim, Node: node}, append(actions, RecordEvent{EventFailed(in.Err)}, UnsetNode{node})
 	case outcome.Slow(in.Err) && plan != nil:
+		// Only a changed request can succeed, as after InvalidArgument, so the retries pause.
 		return m.blocked(plan, in, now), append(actions, RecordEvent{eventInfeasible(in.Err)}, Requeue{})
 	}
+	// Any other failure leaves no state, and the next attempt makes a new plan.
 	return nil, append(actions, RecordEvent{EventFailed(in.Err)}, Requeue{Delay: delayAfter(in.Err)})
 }
 

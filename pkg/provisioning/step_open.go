@@ -104,23 +104,34 @@ func StandingOf(
 func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case Observed:
+		// Each retry begins here, with what the claim wants now.
 		return m.observed(s, in, now)
 	case Retried:
+		// The Secret and the source are ready, so the next call can be recorded and sent.
 		return m.retried(s.Operation, in, now)
 	case NodeUnset:
+		// The claim is back with the scheduler. The operation stays, because its volume may exist.
 		return s, afterNodeUnset(in)
 	case Abandoned:
+		// The controller has found a reason to give up, such as a lost node or too many orphans.
 		return m.abandon(s.Operation, in.Reason, in.Cause)
 	case Failed:
+		// The retry has failed before its call, for example because the Secret is missing.
 		return s, []Action{RecordEvent{EventFailed(in.Err)}, Requeue{}}
 	case PVExists:
+		// The PersistentVolume turns out to be saved already, so the volume is no longer at risk.
 		actions := []Action{EndOperation{m.holdUntil(s.Operation)}, ReleaseSource{s.Plan}, Requeue{Delay: DelayExactly}}
 		return Saved{Claim: s.Plan.Claim, PV: in.Name}, actions
-	case VolumeInUse: // the directory is deleted with that PersistentVolume, so nothing leaks
+	case VolumeInUse:
+		// A PersistentVolume has the orphan's directory or handle, and looks after it, so nothing
+		// leaks.
 		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
 	case OperationEnded:
+		// An administrator or another process has taken the record, so no further call may be sent.
 		return nil, m.operationEnded(in, s.Operation, "")
 	case Stuck:
+		// The StorageClass no longer names the Secret of a recovered request. The operation waits,
+		// because the class may be restored.
 		actions := []Action{Requeue{Delay: DelayExactly, After: reportStuckEvery}}
 		if now.Sub(s.ReportedAt) >= reportStuckEvery {
 			s.ReportedAt = now
@@ -144,8 +155,11 @@ func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 	}
 	switch {
 	case in.PV != "":
+		// The earlier process has saved the PersistentVolume, so only the record remains to be ended.
 		return Saved{Claim: in.Plan.Claim, PV: in.PV}, []Action{EndOperation{hold}, ReleaseSource{in.Plan}}
-	case finished: // somebody has removed the PersistentVolume since, and may have kept the volume
+	case finished:
+		// Somebody has removed the PersistentVolume since, and may have kept the volume. A repeated
+		// request could get that volume deleted.
 		return nil, []Action{EndOperation{}, ReleaseSource{in.Plan}}
 	}
 	// Until the driver answers, it is assumed to be busy with an earlier call.
@@ -216,11 +230,15 @@ func (op Operation) expiry(in Observed, now time.Time) string {
 func (op Operation) leaveLostNode(in Observed, spacing time.Duration, now time.Time) []Action {
 	switch {
 	case !in.NodeGone:
+		// The selected node exists, or the claim has none.
 		return nil
-	case in.Changed: // The recorded request is no longer wanted, so there is nothing to wait for.
+	case in.Changed:
+		// The recorded request is no longer wanted, so there is nothing to wait for.
 	case op.mustRepeatRecordedRequest(now):
+		// The driver may still be creating the volume, so a request for another node could leak it.
 		return nil
-	case !hasLasted(op.nodeGoneSince, spacing, now): // The node may register again.
+	case !hasLasted(op.nodeGoneSince, spacing, now):
+		// The node has only just gone, and may register again.
 		return []Action{Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(spacing).Sub(now)}}
 	}
 
@@ -232,8 +250,12 @@ func (op Operation) leaveLostNode(in Observed, spacing time.Duration, now time.T
 func (op Operation) takeoverDelay(standing Standing, now time.Time) time.Duration {
 	switch {
 	case now.Before(op.notBefore):
+		// The driver needs time to see the volume of another pod's last call, or it could create a
+		// second.
 		return op.notBefore.Sub(now)
 	case standing == Orphaned && now.Before(op.orphanNotBefore):
+		// An orphaned restore lets the snapshotter go first, which may be about to delete the
+		// snapshot.
 		return op.orphanNotBefore.Sub(now)
 	}
 	return 0
@@ -244,14 +266,19 @@ func (op Operation) withTopology(in Observed, spacing time.Duration, now time.Ti
 	outdated := in.NodeGone || in.topology == topologyOutdated
 	switch {
 	case !outdated && in.topology == topologyUnknown:
+		// The topology was not or could not be compared, so what was known before still holds.
 		return op
 	case !outdated:
+		// The request fits the cluster, so no time limit applies to its repeats.
 		op.repeatUntil = time.Time{}
 	case !op.repeatUntil.IsZero():
-	// A restart makes external-provisioner forget the topology, so operators use one to free such a claim.
+		// The topology was outdated before, and the time limit is not prolonged.
 	case op.Recovered && !op.topologySeen:
+		// It was already outdated at the takeover, so the limit is short. A restart makes external-
+		// provisioner forget the topology, so operators use one to free such a claim.
 		op.repeatUntil = now.Add(spacingsToSettle * spacing)
 	default:
+		// It has just become outdated. The driver gets time to finish the volume there.
 		op.repeatUntil = now.Add(maxRequestAge)
 	}
 	op.topologySeen = true

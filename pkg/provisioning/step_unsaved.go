@@ -12,20 +12,28 @@ import (
 func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case PVExists:
+		// The PersistentVolume is saved, which is the ordinary end of an operation.
 		return Saved{Claim: s.Plan.Claim, PV: in.Name}, m.saved(s, in)
 	case PVRefused:
+		// The save has failed. The volume exists, so the driver is not asked for it again.
 		return m.refused(s, in, now)
 	case Observed:
+		// The PersistentVolume is rejected and its class has changed, so a new request may succeed.
 		return s.reopen()
-	case Recorded: // The operation has returned to its rejected PersistentVolume.
+	case Recorded:
+		// The operation has returned to its rejected PersistentVolume, which is now retried.
 		s.Recorded = !in.Unprotected
 		return s, []Action{SavePV{}}
 	case VolumeInUse:
+		// The volume may have somebody else's data, so it is neither saved nor deleted.
 		return m.withheld(s.Plan, in, now)
 	case VolumeExtra:
+		// The claim has got another volume, so this one is deleted, within the time limit of an
+		// orphan.
 		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)
 		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)
 	case VolumeDeleted:
+		// The operation ends only once the volume is gone, because nothing else knows its handle.
 		if in.Err != nil {
 			delay := backoff.Delay(time.Second, m.RetryMax, s.failedDeletes)
 			s.failedDeletes++
@@ -33,10 +41,13 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		}
 		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
 	case Abandoned:
+		// The volume gets no PersistentVolume and is not deleted, so it is reported.
 		return m.abandon(s.Operation, in.Reason, in.Cause)
 	case OperationEnded:
+		// An administrator or another process has taken the record, so nothing more may be saved.
 		return nil, m.operationEnded(in, s.Operation, s.Handle)
 	case Withdrawn, Interrupted:
+		// The attempt was cut short. The state stays, because it has the only copy of the handle.
 		return s, []Action{Requeue{}}
 	}
 	return s, nil
@@ -45,8 +56,10 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 	switch {
 	case in.Retained:
+		// The unattended orphan was saved with Retain, so an administrator must decide about its data.
 		actions = append(actions, m.reportUnattended(s.Plan, s.Handle))
 	case in.Orphaned && s.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
+		// The class retains a volume that its claim never got, and of which the user doesn't know.
 		actions = append(actions, m.reportRetained(s.Plan, s.Handle))
 	}
 	actions = append(actions, EndOperation{m.holdUntil(s.Operation)})
@@ -67,8 +80,11 @@ func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Actio
 	s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, in.Orphaned, now)
 	switch {
 	case in.Unwanted && in.Invalid, hasLasted(s.RefusedSince, refusedFor, now):
+		// The PersistentVolume would only serve to delete the volume, and is invalid or keeps being
+		// rejected. So the volume is deleted without it.
 		return m.discard(s, DeleteVolume{}, in.Err, now)
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
+		// The orphan can be neither saved nor deleted, and has reached its time limit.
 		return m.abandon(s.Operation, ReportExpired, fmt.Sprintf("the PersistentVolume could not be saved for 24 hours: %v", in.Err))
 	}
 	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, in.Err)}, Requeue{}}
@@ -79,10 +95,13 @@ func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time
 	next := Action(deletion)
 	switch until := m.holdUntil(s.Operation); {
 	case s.Progress.Unattended:
+		// Another provisioner may have served the claim, so the volume may hold data and is kept.
 		return m.abandon(s.Operation, ReportUnattended, fmt.Sprintf("%v; and %v", ErrUnattended, cause))
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
+		// The deletion has not succeeded within the time limit of an orphan.
 		return m.abandon(s.Operation, ReportExpired, fmt.Sprintf("the volume could not be deleted for 24 hours; and %v", cause))
 	case now.Before(until):
+		// A call that was cut off may still be running, and would create the volume again.
 		next = Requeue{Delay: DelayExactly, After: until.Sub(now)}
 	}
 	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, cause)}, next}

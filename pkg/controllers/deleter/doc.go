@@ -1,6 +1,7 @@
 // Package deleter deletes the volume of each released PersistentVolume (PV) once, and then the PV.
 // Package guard decides whether a volume may be deleted. It is asked about the caches, about live
 // objects, and about the caches again. The driver is called only if every verdict is Delete.
+// docs/design/deletion.md has the rules and their reasons.
 //
 // # An ordinary deletion
 //

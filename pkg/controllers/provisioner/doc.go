@@ -1,13 +1,36 @@
 // Package provisioner creates a volume and a PersistentVolume for each claim (PVC) that needs them.
 // provisioning.Machine decides, and this package gathers its inputs and executes its actions.
+// docs/design/operations.md has the rules and their reasons.
+//
+// # Terms
 //
 // An operation is all CreateVolume calls for one claim. An ordinary one is a single call. Others can be:
 //
-//   - open: a call has ended without a final answer. Between calls, its state is Uncertain.
-//   - orphaned: its claim no longer needs the volume.
+//   - open: a call has ended without a final answer, so a volume may exist. Any error of the driver is
+//     final except Aborted, Canceled, DeadlineExceeded and Unavailable.
+//   - orphaned: its claim is gone, is being deleted or is bound elsewhere, and so no longer needs the volume.
 //   - unattended: another provisioner may have served its claim, so it never deletes its volume.
 //
-// The controller never forgets a volume that may exist without reporting it to the administrator.
+// The controller never forgets a volume that may exist without reporting it to the administrator. A
+// report says to look for the volume in the storage system, with a Warning, a logged error and metrics.
+//
+// Package provisioning has three names for "open", which last for different times:
+//
+//   - Uncertain is the state between two calls. During each repeated call, the state is Creating again.
+//   - Calls.Unanswered stays true through all those calls, until the driver returns a volume. The machine
+//     decides by it whether a failure ends the operation. It is kept only in memory.
+//   - Progress.Open is set along with it, but is never cleared. It is stored in the Lease, for the next process.
+//
+// "Orphaned" has four, which are one fact at different stages:
+//
+//   - IsOrphaned, here also called claimstate.IsBoundOrDeleted, is the test. It looks only at the claim, so
+//     it is true for every healthy, bound claim too. It matters only while there is an operation.
+//   - The Standing Orphaned is its result before a call or a save.
+//   - Failed.Deleted is its result after a failed call. Despite its name, it includes a bound claim.
+//   - Progress.OrphanedSince is when the machine first saw either result. It is stored in the Lease, and the
+//     time limits count from it.
+//
+// Package guard calls such an operation an Orphan, and the volume that it gets an Unclaimed leftover.
 //
 // # The ordinary path
 //
@@ -22,6 +45,88 @@
 //  7. create.go calls CreateVolume.
 //  8. save.go creates the PersistentVolume.
 //  9. forget.go drops the state once the claim is bound. Its forgetClaim drops the rest when the claim is gone.
+//
+// # The path of a failure
+//
+// Suppose that CreateVolume times out, and the PVC is then deleted. The driver may still create the
+// volume, and only a response to CreateVolume has the handle that DeleteVolume needs. So the controller
+// repeats the request without the PVC, saves a PV for the volume, and lets the deleter delete that.
+//
+// In the tables, "From" is the function that produces the input, and "Decided in" is the method of
+// provisioning.Machine. The state says which file has that method: provisioning/step_creating.go for
+// Creating, provisioning/step_open.go for Uncertain, and provisioning/step_unsaved.go for Unsaved.
+//
+//	   State      Input      From                            Decided in    Next state  Actions
+//	1  Creating   Failed     createVolume (create.go)        callFailed    Uncertain   RecordEvent, Requeue
+//	2  Uncertain  -          onClaimDeleted (watch.go)       -             Uncertain   -
+//	3  Uncertain  Observed   retryCreate (retry_create.go)   observed      Uncertain   PrepareCall
+//	4  Uncertain  Retried    prepareRetry (retry_create.go)  retried       Creating    RecordOperation
+//	5  Creating   Recorded   record (record.go)              stepCreating  Creating    CreateVolume
+//	6  Creating   Failed     createVolume (create.go)        callFailed    Uncertain   RecordEvent, Requeue
+//
+// In row 1, the call is cut off, so the operation is open. Its Lease has had the request since before the
+// call. In row 2, the PVC is deleted without delay, and the operation stays. Row 3 notes that the operation
+// is orphaned, and chooses the recorded request. Row 4 reads the Secret; while that is missing, the input
+// is Failed and no call is sent. Rows 3 to 6 repeat with backoff, until one of three endings. Each ending
+// also has the action ReleaseSource, which matters only for a restore from a snapshot.
+//
+// The endings depend on the settling time, after which a call is assumed to have ended in the driver. It is
+// three times the call's timeout, and at most three minutes.
+//
+// Ending A: the driver returns the volume, in place of row 6.
+//
+//	   State      Input      From                            Decided in    Next state  Actions
+//	7  Creating   Created    createVolume (create.go)        stepCreating  Unsaved     SavePV
+//	8  Unsaved    PVExists   saveUnclaimed (cleanup.go)      saved         Saved       EndOperation
+//	9  Saved      NotNeeded  forgetSaved (forget.go)         Step          none        -
+//
+// The PV refers to the deleted PVC, so Kubernetes releases it, and package deleter calls DeleteVolume. The
+// deleter waits while the Lease has the record. That stays for the settling time after the last call that
+// was cut off (Machine.holdUntil), because such a call could create the volume again. If the class says
+// Retain, the PV stays instead, with the report "retained". If the API server doesn't accept the PV,
+// retry_save.go retries it, and Machine.refused decides when to delete or report the volume without one.
+// A volume that doesn't fit its request gets no PV: cleanUpUnusable (cleanup.go) deletes or keeps it.
+//
+// Ending B: the driver returns a final error, in place of row 6.
+//
+//	   State      Input      From                            Decided in    Next state  Actions
+//	7  Creating   Failed     createVolume (create.go)        endOrphan     none        Report, EndOperation
+//
+// The error counts only if its call began at least the settling time after the last call that may still
+// be running, and if it is neither Unauthenticated nor PermissionDenied (Calls.settledBy). Otherwise row 6
+// applies. An earlier call may have left a volume all the same, so the report is "failed".
+//
+// Ending C: neither happens within 24 hours of Progress.OrphanedSince, in place of row 3.
+//
+//	   State      Input      From                            Decided in    Next state  Actions
+//	7  Uncertain  Observed   retryCreate (retry_create.go)   observed      none        Report, EndOperation
+//
+// The report is "expired". After a timeout, the limit is only an hour if the class has changed
+// (Operation.expiry), if the node of a local volume is gone (node.go), or for the oldest of more than
+// 1,000 orphans (claimstate/orphans.go). Beyond 10,000, the oldest ends at once. The PVC's namespace may be
+// gone too, so report.go records the Warning on the Lease, or else on the sidecar's pod.
+//
+// In three cases, the volume may hold somebody else's data, and is not deleted. It is reported as "shared",
+// unless another PV is known to look after that data:
+//
+//   - If the class reuses directories or access points, row 3 ends the operation without a further call
+//     (endOfOrphan in retry_create.go, guard/orphan.go). A repeat could overwrite existing files.
+//   - If the handle is named after a parameter or the PVC, the storage may be older than the request. Row 8
+//     then saves no PV, unless that would have Retain (saveUnclaimed, guard/leftover.go).
+//   - If another PV has the handle, row 8 saves none either.
+//
+// A restart loses little. The Lease has the request, the fields of the future PV, and Progress, so the 24
+// hours keep counting. It has neither Secret values, nor the handle, nor Calls. resume.go sends the input
+// Recovered, which leads to Uncertain and row 3. The new process assumes that a call is still running, so
+// the settling time of ending B begins again. It uses the Secret only if the class still names it.
+//
+// A recovered operation is unattended if its Lease wasn't written for 15 minutes, or if another program has
+// been the leader since (operations/classify.go). That program may have given the volume to the PVC, so row
+// 8 saves the PV with Retain, and the report is "unattended".
+//
+// If no Lease could be written, the calls are the same, but the deleter has no record to wait for. A shutdown
+// makes at most one more call, and otherwise reports "unrecorded" (stop.go). A crash then loses the
+// operation without a report.
 //
 // # When something goes wrong
 //
@@ -45,7 +150,7 @@
 //   - causes (pkg/internal/causes): an object that the request needs is missing.
 //
 // config.go, controller.go and store.go are the wiring, internal/claimstate holds the states, and peers.go
-// answers other controllers. log.go and the metrics files observe.
+// answers other controllers. log.go, metrics.go and metrics_reports.go observe.
 //
 // # What queues a claim
 //

@@ -11,7 +11,7 @@ import (
 // step feeds the input to the state machine and executes the resulting actions. Their result is the next
 // input, until there is none. It returns the result for the claim's key.
 //
-// An ordinary claim makes five transitions, the first four in a single call:
+// doc.go traces a failure. An ordinary claim makes five transitions, the first four in a single call:
 //
 //	State      Input      Next state  Action
 //	none       Planned    Beginning   RecordOperation (record.go)
@@ -90,7 +90,7 @@ func requeue(r provisioning.Requeue) loop.Result {
 		return loop.RequeueBusy()
 	case provisioning.DelayExactly:
 		return loop.RequeueAfter(r.After)
-	case provisioning.DelayBackoff:
+	case provisioning.DelayBackoff: // This is the default, below.
 	}
 	return loop.Requeue()
 }

@@ -62,7 +62,7 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 		return c.retryCreate(ctx, p, s)
 	case provisioning.Unsaved:
 		return loop.Done() // The queue of unsaved PersistentVolumes has it.
-	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode:
+	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode: // The claim has no operation.
 	case provisioning.Beginning, provisioning.Creating: // These states never outlast a pass.
 	}
 
