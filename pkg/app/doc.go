@@ -25,5 +25,13 @@
 //
 // # Reading the code
 //
-// Start at wire in run.go: it connects the driver, the informers, the controllers and the leader election.
+// Start at wire in run.go: it connects the driver, the informers, the controllers and the leader
+// election.
+//
+//   - What wire calls: sidecar.go makes the clients and connects to the driver, controllers.go builds
+//     the controllers, and election.go starts them once this process leads. node.go adds node
+//     deployment.
+//   - What an embedding program sets: options.go and optiongroups.go.
+//   - What only Main does: command.go parses the command line, help.go prints the flags, program.go
+//     sets up the process, and runtime.go tunes the Go runtime.
 package app

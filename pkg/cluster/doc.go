@@ -4,19 +4,58 @@
 // It never writes an object from a cache, never patches a claim and never reports an object as absent after a failed
 // read.
 //
-// # Files
+// # The ordinary path
 //
-//   - Clients: config.go and clients.go build them. priority.go, writelimit.go, fallback.go and
-//     watchtransport.go shape their requests, and decode.go reads the responses.
-//   - Single requests: update.go, finalizers.go, list.go, secret.go, access.go, account.go, owner.go
-//     and discovery.go.
-//   - Caches: cache.go is one informer, which listwatch.go, listreader.go and listitem.go fill. outage.go
-//     and ahead.go recover from an outage or a restore of the API server, and catchup.go and bookmark.go
-//     tell a new leader when it can trust the cache.
-//   - Informers: informers.go assembles the caches. read.go, index.go, pending.go and pvofclaim.go query
-//     them, and nodescope.go and filter.go limit them to one node. drivernodes.go lists a driver's nodes.
-//   - Stored forms: trim.go and intern.go shrink objects to the types in stored*.go, shortclaim.go,
-//     boundpv.go and foreignpv.go.
+// An object gets from the API server to a controller through these files:
 //
-// Access and PVFinalizers are here, not in packages of their own, because released signatures name these types.
+//  1. config.go locates the API server, and clients.go builds a client for each purpose.
+//  2. informers.go assembles the caches, and waits until they are in sync.
+//  3. cache.go is one of those caches: an informer that remembers why its watch fails.
+//  4. listwatch.go fills it.
+//  5. trim.go shrinks each object before it is stored.
+//  6. read.go returns the stored objects as API objects, by name or through the indexes of index.go.
+//
+// # Single requests
+//
+//   - update.go updates a claim or a snapshot, and finalizers.go changes the finalizer of a PV.
+//   - list.go lists a resource page by page, and secret.go reads a Secret.
+//   - access.go remembers which verbs RBAC refuses, and account.go recognizes a service account of
+//     kube-system.
+//   - owner.go finds the owner of the capacity objects, and discovery.go asks whether a kind is served.
+//
+// # How requests are sent
+//
+//   - writelimit.go limits concurrent writes, and lowers that limit after a 429.
+//   - priority.go lets a late renewal of the leader lease go first, and claims go before events.
+//   - fallback.go diverts the requests for operation Leases if their own connection fails.
+//   - watchtransport.go lets a watch resume after its connection is closed.
+//   - decode.go has the codecs that read the responses.
+//
+// # When a cache can be trusted
+//
+//   - outage.go resumes a watch after an outage of the API server.
+//   - ahead.go notices a cache that is ahead of the API server, as after a restore of etcd.
+//   - catchup.go tells a new leader when a cache has its predecessor's writes, and bookmark.go finds
+//     that out sooner.
+//
+// # Special queries
+//
+//   - pending.go finds the claims that are not Bound, and the PVs of earlier claims of their names.
+//   - pvofclaim.go finds a PV by its claim, and drivernodes.go lists the nodes that run the driver.
+//
+// # Saving memory
+//
+//   - storedclaim.go, storedpv.go and storedattachment.go choose the form in which each kind is stored.
+//   - shortclaim.go is the form of a claim that is bound or has another driver, and boundpv.go that of
+//     a PV that is simply in use.
+//   - foreignpv.go is the form of another driver's PV, and staticnfspv.go that of a static NFS volume,
+//     which may use a directory of this driver.
+//   - intern.go lets stored objects share equal values.
+//   - listreader.go trims the objects of a list as they arrive, and listitem.go decodes each one.
+//   - nodescope.go limits the caches to what one node needs, with the filter of filter.go.
+//
+// deprecated.go keeps released names working.
+//
+// Access and PVFinalizers are here, not in packages of their own, because released signatures name
+// these types.
 package cluster

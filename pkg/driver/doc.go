@@ -5,4 +5,25 @@
 // Two of these promises need more than csi-lib-utils has. Its connection lets gRPC reconnect by itself, or not at all,
 // so that nothing can compare the identity first. Its protosanitizer strips the fields that are marked as secret, but
 // not a secret that the driver quotes in an error or in another field.
+//
+// # The ordinary path
+//
+//  1. driver.go declares the Driver and its Config.
+//  2. connect.go waits until the driver is ready, and reads its name and capabilities (identity.go).
+//  3. calls.go sends each CSI call, with its timeout.
+//  4. exchange.go records what a call has sent and received. That tells a call that was never sent from
+//     one that was cut off, and both from an error of the driver.
+//
+// # When the driver is away
+//
+//   - link.go is the connection to one process of the driver, and notices its loss.
+//   - supervise.go connects again, and holds back the work meanwhile.
+//   - wait.go logs why the sidecar is still waiting.
+//   - mount.go detects that the socket's directory was removed on the host.
+//
+// # Around each call
+//
+//   - redact.go logs the call, and removes secrets from the log and from errors.
+//   - metrics.go measures it.
+//   - codec.go encodes and decodes its messages.
 package driver

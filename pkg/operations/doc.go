@@ -1,12 +1,37 @@
 // Package operations records each CreateVolume operation in a Lease in the driver's namespace, so that a later process
 // can finish it. It does not call the driver, and it fails open: if Leases cannot be written, operations go on without.
 //
-// A Store has an entry for the operation of each claim, and a slot for each Lease. Its callers say
-// what the Leases should contain (store.go). Each slot knows which request gets its Lease there
-// (slot.go), and the Store sends it (request.go, run.go) when its turn has come (pace.go). A process
-// with many records renews them less often (renewal.go). The records of other processes are found
-// and adopted in discover.go, rarely if RBAC refuses that (denied.go).
+// A record is an operation as it is stored in a Lease. A Store has an entry for the operation of each
+// claim, and a slot for each Lease. Leases are reused, so a slot holds one record after another.
+// docs/design/operations.md has the rules and their reasons.
+//
+// # The ordinary path
+//
+//  1. store.go has the methods with which callers say what the Leases should contain.
+//  2. slot.go knows which request gets a Lease there.
+//  3. run.go schedules that request, and pace.go says when its turn has come.
+//  4. request.go sends it, and handles the response.
+//  5. renewal.go decides when a record is renewed, which is less often if there are many.
+//
 // deletion.go holds back the deletion of a volume that still has a record.
 //
-// Sweeper deletes the Leases of nodes that no longer exist.
+// # What a Lease contains
+//
+//   - operation.go declares the Operation, and converts it from and to a plan.
+//   - codec.go is its JSON format, and encoding.go avoids encoding an unchanged operation again.
+//   - content.go writes and reads the annotations, including the status.
+//   - names.go has the names and labels of the Leases.
+//
+// # The records of other processes
+//
+//   - discover.go searches for them and adopts them, and classify.go decides which may be taken over.
+//   - list.go and records.go read them, also for the diagnostic commands.
+//   - sweep.go deletes the Leases of nodes that no longer exist.
+//
+// # When Leases can't be used
+//
+//   - outage.go tracks failed requests, and decides when to stop waiting for a record.
+//   - denied.go makes searches rare while RBAC refuses them.
+//
+// metrics.go counts the operations, and deprecated.go keeps released names working.
 package operations

@@ -3,9 +3,17 @@
 // GetCapacity. It changes only objects that have both of its labels, and writes an object only if it differs.
 // "Storage capacity" in docs/topology-and-capacity.md describes the feature.
 //
-//   - controller.go feeds the events of the watches into the one state, which state.go keeps.
-//   - sync.go brings one pair up to date, and plan.go decides what it writes.
-//   - owner.go follows the owner of the objects, and failure.go handles a class whose capacity can't be published.
+// # The ordinary path
+//
+//  1. controller.go feeds the events of the watches into the state.
+//  2. state.go keeps the desired pairs, their objects, and when each pair is due.
+//  3. sync.go brings one pair up to date.
+//  4. plan.go decides what it writes.
+//
+// # Other files
+//
 //   - objects.go is the cache of the objects, and metrics.go counts them.
+//   - owner.go follows the owner of the objects.
+//   - failure.go handles a class whose capacity can't be published.
 //   - sweep.go deletes the objects of lost nodes.
 package capacity

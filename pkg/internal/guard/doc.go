@@ -2,6 +2,26 @@
 // the deleter, the commands explain and status, and the model in the tests, and also judges the twins of a volume. The
 // caller describes the cluster as Objects, asks for the Verdict, and acts on it. The package does no I/O.
 //
-// For a volume that has no PersistentVolume, Leftover decides whether the provisioner may erase it, and
-// Orphan whether it may repeat the request. report.go decides how a volume that stays is reported.
+// A twin is another volume with the same handle or directory. docs/design/deletion.md has the rules and
+// their reasons.
+//
+// # The ordinary path
+//
+//  1. gather.go collects the facts about a volume and its twins from the Objects.
+//  2. facts.go declares those Facts.
+//  3. guards.go has the table of guards, and asks them in order.
+//  4. verdict.go declares the result.
+//
+// # Guards with their own files
+//
+//   - twins.go judges the twins that share the volume's directory, and handle.go those with its handle.
+//   - holders.go remembers which of many twins stays longest, so that they aren't all judged each time.
+//   - rebind.go keeps a volume that a recreated claim may get back.
+//
+// # Other decisions
+//
+//   - leftover.go decides whether the provisioner may erase a volume that has no PersistentVolume.
+//   - orphan.go decides whether it may repeat the request of a claim that no longer needs its volume.
+//   - report.go decides whether and how a volume that stays is reported.
+//   - backlog.go tells which delayed volumes put load on kube-controller-manager.
 package guard

@@ -1,3 +1,28 @@
 // Package options has the flags and the environment of a sidecar, checks them, and derives the configuration of its
 // parts. The sidecar and the diagnostic commands share it, so that both read arguments in the same way.
+//
+// # The ordinary path
+//
+//  1. environment.go reads the variables and the files of the service account.
+//  2. options.go declares the Options, adds their flags, and validates them.
+//  3. findings.go collects the errors and warnings of that validation.
+//  4. settings.go derives the configuration of each part of the sidecar.
+//
+// # The groups of flags
+//
+// Each group declares and validates its flags, and is a section of the help: connection.go,
+// provisioning.go, work.go (workers, timeouts and retries), capacity.go, node.go, election.go, and
+// diagnostics.go (HTTP and traces).
+//
+// # Parsing
+//
+//   - values.go has the types of flag values, such as a duration with days.
+//   - arguments.go drops stray arguments, and gives hints for flags that don't exist.
+//   - straybool.go refuses "true" or "false" after a boolean flag without "=".
+//   - workload.go reads the options of a sidecar in a pod, for the diagnostic commands.
+//
+// # Parts that settings.go configures
+//
+//   - migration.go translates the objects of in-tree plugins.
+//   - leases.go has the client for the Leases of operations.
 package options

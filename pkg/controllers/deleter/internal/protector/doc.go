@@ -2,8 +2,15 @@
 // with the delete delay of their class, and tells the deleter which delay applies. It never calls
 // the driver, and never deletes a PV.
 //
-// The deleter passes on its events (watch.go). A worker decides what a PV lacks (sync.go), and
-// writes that in one request (finalizer.go). The other files are about the delete delay:
+// # The ordinary path
+//
+//  1. watch.go queues a PV for the events that the deleter passes on.
+//  2. sync.go decides what the PV lacks.
+//  3. finalizer.go writes that in one request.
+//
+// protector.go sets up the Protector and its queue, and state.go has what it remembers about each PV.
+//
+// # The delete delay
 //
 //   - annotations.go decides which annotations a PV gets, and history.go has the earlier delays of
 //     each class for that.
