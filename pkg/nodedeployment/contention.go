@@ -101,7 +101,7 @@ func (c *Contention) Wait(uid types.UID, now time.Time, order Order) time.Durati
 // endOfFirstRound returns when every node will have had a turn at a claim for which this one begins to contend now.
 func (c *Contention) endOfFirstRound(uid types.UID, now time.Time) time.Time {
 	round := min(c.cfg.Base, c.cfg.Max)
-	if source := c.searches[uid].place; source.Where != "" && !source.OutOfReach {
+	if c.searches[uid].isSourceHere() {
 		round += SourcePriority // The data source is on this node, so the others begin that much later.
 	}
 	return now.Add(round)

@@ -1,7 +1,6 @@
 package nodedeployment
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -11,6 +10,9 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
+
+// This file lets the node that has a claim's data source take the claim before the others, because most
+// drivers can copy data only within a node or a zone.
 
 const (
 	// SourcePriority is how long only the node of a claim's data source may take the claim.
@@ -28,40 +30,104 @@ const (
 	priorityMargin = 5 * time.Second
 )
 
-// search is what this node knows about the data source of a claim without a selected node.
+// search is what this node knows about the data source of a claim without a selected node. It lasts
+// until some node is selected, and a claim that is given back gets a new one.
+//
+// Contention.mu guards the stored searches. The claim's worker takes a copy with searchOf, changes it
+// without the lock, because that may involve a request, and stores it with updateSearch. The event
+// handlers only read or delete a search, so no change is overwritten.
 type search struct {
-	// began is the first attempt to locate the source. located is zero until one succeeds, and then the start of SourcePriority.
-	began, located time.Time
-	place          provisioning.SourcePlace
-	// failure is the message of the last attempt that failed.
-	failure string
-	// sourceGaveBack reports that the last node that had the claim is taken to be that of the source.
-	sourceGaveBack bool
-	// waitReported reports that the wait for the node of the source has lasted for reportWaitAfter.
-	waitReported bool
+	// The history of the claim, which is fixed when the search begins.
+
+	// beganAt is the time of the first attempt to locate the source.
+	beganAt time.Time
 	// wasTaken reports that some node has had the claim before.
 	wasTaken bool
-	// missed is when this node first put off reading a source that its caches lack, and nextRead is when it
-	// may read. Both are zero before.
-	missed, nextRead time.Time
+	// sourceGaveBack reports that the last node that had the claim is taken to be that of the source.
+	// It implies wasTaken.
+	sourceGaveBack bool
+
+	// The attempts to locate the source, which change only in the phase locating.
+
+	// lastFailure is the message of the last attempt that failed, or empty if none has. It keeps the
+	// same failure from getting another event.
+	lastFailure string
+	// deferredAt is when this node first put off reading a source that its caches lack, and is zero if
+	// it never has; see takeRead.
+	deferredAt time.Time
+	// nextReadAt is when this node may read such a source. It is set whenever deferredAt is.
+	nextReadAt time.Time
+
+	// The result, which is zero in the phase locating, and is set once.
+
+	// place is where the source is, as seen from this node.
+	place provisioning.SourcePlace
+	// priorityFrom is when SourcePriority began. That is when this node located the source, or earlier
+	// if it had put off the read; see priorityStart.
+	priorityFrom time.Time
+
+	// waitReported reports that the phase sourceElsewhere has lasted for reportWaitAfter, so that the
+	// event about the wait is recorded or left to other nodes.
+	waitReported bool
 }
+
+// searchPhase is how far a search has come. It begins as locating, and changes once, to any other phase.
+type searchPhase int
+
+const (
+	// locating means that it is not known yet where the source is.
+	locating searchPhase = iota
+	// sourceAnywhere means that the source is not bound to a place, so that no node has priority.
+	sourceAnywhere
+	// sourceHere means that this node can reach the source, and has priority.
+	sourceHere
+	// sourceElsewhere means that another node has the source, and has priority for SourcePriority.
+	sourceElsewhere
+	// sourceDeclined means that another node has the source, but seems to have given the claim back.
+	sourceDeclined
+)
+
+func (s search) phase() searchPhase {
+	switch {
+	case s.priorityFrom.IsZero():
+		return locating
+	case s.place.Where == "":
+		return sourceAnywhere
+	case s.isSourceHere():
+		return sourceHere
+	case s.sourceGaveBack:
+		return sourceDeclined
+	}
+	return sourceElsewhere
+}
+
+// isSourceHere reports whether the source is bound to a place that this node can reach.
+func (s search) isSourceHere() bool { return s.place.Where != "" && !s.place.OutOfReach }
+
+// hasDeferredRead reports whether this node has ever put off reading the source.
+func (s search) hasDeferredRead() bool { return !s.deferredAt.IsZero() }
 
 // turn returns how long this node leaves the claim to others or, if that is over, its rank among them. usual is its
 // rank for a claim without a source.
 func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
-	switch {
-	case s.located.IsZero():
-		return min(max(now.Sub(s.began)/4, minLocatePause), maxLocatePause), usual
-	case s.place.Where == "":
-		return 0, usual
-	case !s.place.OutOfReach:
+	switch s.phase() {
+	case locating:
+		// The longer the source has been missing, the less often this node looks for it.
+		return min(max(now.Sub(s.beganAt)/4, minLocatePause), maxLocatePause), usual
+	case sourceHere:
+		// The others wait, so this node goes first.
 		return 0, Order{Of: 1}
-	case !s.sourceGaveBack:
-		return max(0, s.located.Add(SourcePriority).Sub(now)), usual
-	case usual.Of == 0:
-		return 0, usual
+	case sourceElsewhere:
+		return max(0, s.priorityFrom.Add(SourcePriority).Sub(now)), usual
+	case sourceDeclined:
+		// The first rank stays free, because it may not have been the source's node that gave the claim back.
+		if isRanked := usual.Of != 0; isRanked {
+			return 0, Order{Place: usual.Place + 1, Of: usual.Of + 1}
+		}
+	case sourceAnywhere:
+		// The claim is like one without a source.
 	}
-	return 0, Order{Place: usual.Place + 1, Of: usual.Of + 1} // it may not have been the source's node that gave it back
+	return 0, usual
 }
 
 // isTakenBySource reports whether a node that takes the claim now is that of the source. A node does not know the
@@ -70,10 +136,17 @@ func (s search) isTakenBySource(now time.Time) bool {
 	if s.sourceGaveBack {
 		return false
 	}
-	// A node that has put off its read assumes that the first ones located the source at that time.
-	since := cmp.Or(s.missed, s.located)
-	return since.IsZero() || now.Sub(since) < SourcePriority-priorityMargin
+
+	since := s.priorityFrom
+	if s.hasDeferredRead() { // This node assumes that the first ones located the source at that time.
+		since = s.deferredAt
+	}
+	priorityHasBegun := !since.IsZero()
+	return !priorityHasBegun || now.Sub(since) < SourcePriority-priorityMargin
 }
+
+// recordsEvents reports whether a node of this rank says why a claim waits. Without an order, each node does.
+func recordsEvents(usual Order) bool { return usual.Place < reportingNodes }
 
 func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
@@ -92,26 +165,30 @@ func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
 // likely it would be the wrong one.
 func (o *Ownership) sourceTurn(ctx context.Context, claim *corev1.PersistentVolumeClaim, usual Order) (time.Duration, Order) {
 	s := o.Contention.searchOf(claim.UID, time.Now())
-	if s.located.IsZero() {
-		locates := true
+	if s.phase() == locating {
+		mayLocate := true
 		if o.needsRead(claim) {
-			s, locates = s.takeRead(time.Now(), usual, spreadOf(claim.UID, o.Reader.Node))
+			s, mayLocate = s.takeRead(time.Now(), usual, spreadOf(claim.UID, o.Reader.Node))
 		}
-		if locates {
+		if mayLocate {
 			s = o.locate(ctx, claim, s, usual)
 		}
 		o.Contention.updateSearch(claim.UID, s)
 	}
+
 	wait, order := s.turn(time.Now(), usual)
-	if wait == 0 || !s.place.OutOfReach || s.waitReported {
+	waitsForSourceNode := s.phase() == sourceElsewhere && wait > 0
+	if !waitsForSourceNode || s.waitReported {
 		return wait, order
 	}
-	if untilReport := time.Until(s.located.Add(reportWaitAfter)); untilReport > 0 {
+
+	// The wait is interrupted once, to tell the user about it.
+	if untilReport := time.Until(s.priorityFrom.Add(reportWaitAfter)); untilReport > 0 {
 		return untilReport, order
 	}
 	s.waitReported = true
 	o.Contention.updateSearch(claim.UID, s)
-	if usual.Place < reportingNodes {
+	if recordsEvents(usual) {
 		o.Events.Record(claim, provisioning.EventWaitsForSourceNode(s.place, SourcePriority))
 	}
 	return wait, order
@@ -119,13 +196,19 @@ func (o *Ownership) sourceTurn(ctx context.Context, claim *corev1.PersistentVolu
 
 // locate returns s with the result of an attempt to locate the source.
 func (o *Ownership) locate(ctx context.Context, claim *corev1.PersistentVolumeClaim, s search, usual Order) search {
-	var err error
-	if s.place, err = o.Reader.LocateSource(ctx, claim); err == nil {
-		s.located = s.priorityStart(time.Now())
-		klog.FromContext(ctx).V(4).Info("Located the data source", "where", s.place.Where, "outOfReach", s.place.OutOfReach)
-	} else if err.Error() != s.failure && ctx.Err() == nil {
-		s.failure = err.Error()
-		if usual.Place < reportingNodes {
+	place, err := o.Reader.LocateSource(ctx, claim)
+	s.place = place
+	if err == nil {
+		s.priorityFrom = s.priorityStart(time.Now())
+		klog.FromContext(ctx).V(4).Info("Located the data source", "where", place.Where, "outOfReach", place.OutOfReach)
+		return s
+	}
+
+	isNewFailure := err.Error() != s.lastFailure
+	isStopping := ctx.Err() != nil
+	if isNewFailure && !isStopping {
+		s.lastFailure = err.Error()
+		if recordsEvents(usual) {
 			o.Events.Record(claim, provisioning.EventFailed(err))
 		}
 	}
@@ -149,8 +232,10 @@ func (c *Contention) searchOf(uid types.UID, now time.Time) search {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.searches[uid]; !ok {
-		bySource, wasTaken := c.takenBySource.Get(uid)
-		c.searches[uid] = search{began: now, sourceGaveBack: bySource == true, wasTaken: wasTaken}
+		// The claim has no node, so a node that has had it has given it back.
+		remembered, wasTaken := c.takenBySource.Get(uid)
+		wasTakenBySource, _ := remembered.(bool)
+		c.searches[uid] = search{beganAt: now, wasTaken: wasTaken, sourceGaveBack: wasTakenBySource}
 	}
 	return c.searches[uid]
 }

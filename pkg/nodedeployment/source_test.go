@@ -19,14 +19,14 @@ func TestTurnForASource(t *testing.T) {
 		wait      time.Duration
 		order     Order
 	}{
-		"not located":                   {search{began: now}, first, false, time.Second, first},
-		"not located for long":          {search{began: now.Add(-time.Hour)}, first, true, 30 * time.Second, first},
-		"everywhere":                    {search{located: now}, second, false, 0, second},
-		"here":                          {search{located: now, place: here}, second, false, 0, Order{Of: 1}},
-		"elsewhere":                     {search{located: now.Add(-time.Second), place: elsewhere}, first, false, 59 * time.Second, first},
-		"elsewhere for a minute":        {search{located: now.Add(-time.Minute), place: elsewhere}, first, false, 0, first},
-		"given back":                    {search{located: now, place: elsewhere}, first, true, 0, Order{Place: 1, Of: 4}},
-		"given back, the order unknown": {search{located: now, place: elsewhere}, Order{}, true, 0, Order{}},
+		"not located":                   {search{beganAt: now}, first, false, time.Second, first},
+		"not located for long":          {search{beganAt: now.Add(-time.Hour)}, first, true, 30 * time.Second, first},
+		"everywhere":                    {search{priorityFrom: now}, second, false, 0, second},
+		"here":                          {search{priorityFrom: now, place: here}, second, false, 0, Order{Of: 1}},
+		"elsewhere":                     {search{priorityFrom: now.Add(-time.Second), place: elsewhere}, first, false, 59 * time.Second, first},
+		"elsewhere for a minute":        {search{priorityFrom: now.Add(-time.Minute), place: elsewhere}, first, false, 0, first},
+		"given back":                    {search{priorityFrom: now, place: elsewhere}, first, true, 0, Order{Place: 1, Of: 4}},
+		"given back, the order unknown": {search{priorityFrom: now, place: elsewhere}, Order{}, true, 0, Order{}},
 	} {
 		tc.search.sourceGaveBack = tc.givenBack
 		if wait, order := tc.search.turn(now, tc.usual); wait != tc.wait || order != tc.order {
@@ -57,7 +57,7 @@ func TestSourceNodeComesFirstAgain(t *testing.T) {
 		now := time.Now()
 		locate := func() search {
 			s := c.searchOf("claim", now)
-			s.located, s.place = now, provisioning.SourcePlace{Where: "there", OutOfReach: true}
+			s.priorityFrom, s.place = now, provisioning.SourcePlace{Where: "there", OutOfReach: true}
 			c.updateSearch("claim", s)
 			return s
 		}

@@ -38,19 +38,23 @@ func (o *Ownership) needsRead(claim *corev1.PersistentVolumeClaim) bool {
 // next read. spread is a number from 0 to 1 that differs from node to node.
 func (s search) takeRead(now time.Time, usual Order, spread float64) (_ search, mayRead bool) {
 	switch isRanked := usual.Of > 0; {
-	case isRanked && usual.Place < reportingNodes:
+	case isRanked && recordsEvents(usual):
+		// The first nodes never put off a read, because they must tell the user what is wrong.
 		return s, true
 	case s.wasTaken:
 		// The source exists, since a node has taken the claim. Waiting for a read would let the first
 		// nodes take the claim and give it back for ever, because each time the search begins anew.
-		s.located = now
+		s.priorityFrom = now
 		s.place = provisioning.SourcePlace{Where: "on another node", OutOfReach: true}
 		return s, false
-	case s.missed.IsZero():
-		s.missed = now
-	case now.Before(s.nextRead):
+	case !s.hasDeferredRead():
+		// The first read is put off, because the source's node will probably take the claim meanwhile.
+		s.deferredAt = now
+	case now.Before(s.nextReadAt):
+		// The current pause goes on.
 		return s, false
 	default:
+		// The pause is over, and the next one begins with this read.
 		mayRead = true
 	}
 
@@ -58,20 +62,19 @@ func (s search) takeRead(now time.Time, usual Order, spread float64) (_ search, 
 	if usual.Of == 0 {
 		// Without ranks no node is first. All leave the source's node time to take the claim, and slow
 		// down while the source is missing.
-		step := min(max(now.Sub(s.missed), reportWaitAfter), maxUnrankedStep)
+		step := min(max(now.Sub(s.deferredAt), reportWaitAfter), maxUnrankedStep)
 		pause = step + time.Duration(2*spread*float64(step))
 	}
-	s.nextRead = now.Add(pause)
+	s.nextReadAt = now.Add(pause)
 	return s, mayRead
 }
 
 // priorityStart returns when the priority of the source's node began, if this node has located the source just now.
 func (s search) priorityStart(now time.Time) time.Time {
-	wasPutOff := !s.missed.IsZero()
 	// After a failed attempt or a long pause, the source may be so new that its node hasn't noticed it yet.
-	sourceMayBeNew := s.failure != "" || now.Sub(s.missed) >= SourcePriority
-	if wasPutOff && !sourceMayBeNew {
-		return s.missed
+	sourceMayBeNew := s.lastFailure != "" || now.Sub(s.deferredAt) >= SourcePriority
+	if s.hasDeferredRead() && !sourceMayBeNew {
+		return s.deferredAt
 	}
 	return now
 }
