@@ -108,7 +108,7 @@ groups:
     annotations:
       summary: More than half of the calls to a CSI driver fail.
       description: '{{ $value | humanizePercentage }} of the {{ $labels.method_name }} calls to {{ $labels.driver_name }} fail.'
-      runbook: 'Run `kubectl csi-provisioner status` for the driver''s errors. Then check the log of the driver, and the status codes on the dashboard. `Orphaned` operations repeat the calls for deleted PVCs. If only those fail, the alert ends an hour after the last failing PVC was deleted. The metrics can''t tell that from an outage in which no PVC lives long enough to see its call fail. Such an outage alerts only while more PVCs keep coming, and not in the first hour of a new installation.'
+      runbook: 'Run `kubectl csi-provisioner status` for the driver''s errors. Then check the log of the driver, and the status codes on the dashboard. `Orphaned` operations repeat the calls for deleted PVCs; see docs/reference/commands.md#operations. If only those fail, the alert ends an hour after the last failing PVC was deleted. The metrics can''t tell that from an outage in which no PVC lives long enough to see its call fail. Such an outage alerts only while more PVCs keep coming, and not in the first hour of a new installation.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdriverfails
   - alert: CSIProvisionerDriverTimesOut
     expr: |
@@ -195,7 +195,7 @@ groups:
     annotations:
       summary: A volume may exist in the storage system without a PersistentVolume, or was kept because it may hold data.
       description: '{{ with $labels.volume }}Volume {{ . }} of driver {{ $labels.driver_name }}{{ else }}A volume{{ end }} was reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, or if the alert names no volume, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. With the reason `shared`, keep the volume: it can be storage that other PVCs use now or get later, or that existed before its PVC. Otherwise look for its name in the storage system, and delete the volume unless a PersistentVolume has it or its directory, or somebody needs its data. If Leases were restored from a backup, it may be another cluster''s volume. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
+      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. The volume might be in use, so first make the checks in docs/crash-safety.md#what-to-do-about-a-report, and then follow the row for its reason. If the alert is older or names no volume, see docs/crash-safety.md#reports.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesreported
   - alert: CSIProvisionerVolumesMayRemain
     # This is CSIProvisionerVolumesReported for the reasons that often need no action.
@@ -216,7 +216,7 @@ groups:
     annotations:
       summary: A volume was deleted without its Secret, which some drivers need, or was retained although its PVC never used it.
       description: '{{ with $labels.volume }}Volume {{ . }} of driver {{ $labels.driver_name }}{{ else }}A volume{{ end }} was reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, or if the alert names no volume, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. With the reason `no_secret`, look for one of the volumes in the storage system. If it is gone, the driver needs no Secret, and you can silence this reason for that driver. If not, delete the volume unless a PersistentVolume has it or its directory, or somebody needs its data. A later PVC can get a directory under another handle, and some drivers are configured to keep or archive the data. With `retained`, the PersistentVolume exists, and you can leave it. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
+      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. The volume might be in use, so first make the checks in docs/crash-safety.md#what-to-do-about-a-report, and then follow the row for its reason. If the alert is older or names no volume, see docs/crash-safety.md#reports.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionervolumesmayremain
   - alert: CSIProvisionerRequestReplaced
     # This is CSIProvisionerVolumesReported for the reason `replaced`.
@@ -237,7 +237,7 @@ groups:
     annotations:
       summary: A CreateVolume request was replaced after a call that got no response or whose PV was rejected, so the driver may have made a second volume.
       description: '{{ with $labels.volume }}Volume {{ . }} of driver {{ $labels.driver_name }}{{ else }}A volume{{ end }} was reported in {{ $labels.namespace }} with reason {{ $labels.reason }}.'
-      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. Later, or if the alert names no volume, query Prometheus for `max_over_time(controller_volume_reported_timestamp_seconds[7d])`, whose labels name driver, volume, class and node. Most drivers keep one volume for a name, and then no action is needed. If there is a second one, wait until the PVC is bound or gone. Then delete that volume, unless a PersistentVolume has it or its directory, or somebody needs its data. docs/crash-safety.md#reports explains each reason, and how to find more than 20 volumes.'
+      runbook: 'Run `kubectl csi-provisioner status -o wide` for the reports of the last hour. The volume might be in use, so first make the checks in docs/crash-safety.md#what-to-do-about-a-report, and then follow the row for its reason. If the alert is older or names no volume, see docs/crash-safety.md#reports.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerrequestreplaced
   - alert: CSIProvisionerVolumesAreNotSaved
     expr: sum by (namespace, job) (controller_persistentvolume_save_failing) > 0
