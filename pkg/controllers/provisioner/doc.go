@@ -6,12 +6,12 @@
 //
 // An operation is all CreateVolume calls for one claim. An ordinary one is a single call. Others can be:
 //
-//   - open: a call has ended without a final answer, so a volume may exist. Any error of the driver is
-//     final except Aborted, Canceled, DeadlineExceeded and Unavailable.
+//   - open: a call has ended without a final answer, so a volume may exist. Any gRPC code is final
+//     except Aborted, Canceled, DeadlineExceeded and Unavailable.
 //   - orphaned: its claim is gone, is being deleted or is bound elsewhere, and so no longer needs the volume.
 //   - unattended: another provisioner may have served its claim, so it never deletes its volume.
 //
-// The controller never forgets a volume that may exist without reporting it to the administrator. A
+// When the controller gives up on a volume that may exist, it reports that to the administrator. A
 // report says to look for the volume in the storage system, with a Warning, a logged error and metrics.
 //
 // Package provisioning has three names for "open", which last for different times:
@@ -67,8 +67,11 @@
 // In row 1, the call is cut off, so the operation is open. Its Lease has had the request since before the
 // call. In row 2, the PVC is deleted without delay, and the operation stays. Row 3 notes that the operation
 // is orphaned, and chooses the recorded request. Row 4 reads the Secret; while that is missing, the input
-// is Failed and no call is sent. Rows 3 to 6 repeat with backoff, until one of three endings. Each ending
-// also has the action ReleaseSource, which matters only for a restore from a snapshot.
+// is Failed and no call is sent. Rows 3 to 6 repeat with backoff, usually until one of three endings. Each
+// ending also has the action ReleaseSource, which matters only for a restore from a snapshot.
+//
+// Row 3 can also end the operation without a report: if an administrator has ended it in its Lease, if
+// another process has taken it over (mustEnd), or if its PV turns out to exist already.
 //
 // The endings depend on the settling time, after which a call is assumed to have ended in the driver. It is
 // three times the call's timeout, and at most three minutes.
@@ -81,11 +84,15 @@
 //	9  Saved      NotNeeded  forgetSaved (forget.go)         Step          none        -
 //
 // The PV refers to the deleted PVC, so Kubernetes releases it, and package deleter calls DeleteVolume. The
-// deleter waits while the Lease has the record. That stays for the settling time after the last call that
-// was cut off (Machine.holdUntil), because such a call could create the volume again. If the class says
-// Retain, the PV stays instead, with the report "retained". If the API server doesn't accept the PV,
-// retry_save.go retries it, and Machine.refused decides when to delete or report the volume without one.
-// A volume that doesn't fit its request gets no PV: cleanUpUnusable (cleanup.go) deletes or keeps it.
+// deleter waits while the Lease has the record, but not indefinitely (operations/deletion.go). The record
+// stays for the settling time after the last call that was cut off (Machine.holdUntil), because such a
+// call could create the volume again. This ending has three variants:
+//
+//   - If the class says Retain, the PV stays, with the report "retained".
+//   - If the API server doesn't accept the PV, retry_save.go retries it, and Machine.refused decides when
+//     to delete or report the volume without one.
+//   - A volume that doesn't fit its request gets no PV. cleanUpUnusable (cleanup.go) deletes it unless it
+//     may have somebody else's data, and the call then counts as failed.
 //
 // Ending B: the driver returns a final error, in place of row 6.
 //
@@ -101,13 +108,15 @@
 //	   State      Input      From                            Decided in    Next state  Actions
 //	7  Uncertain  Observed   retryCreate (retry_create.go)   observed      none        Report, EndOperation
 //
-// The report is "expired". After a timeout, the limit is only an hour if the class has changed
-// (Operation.expiry), if the node of a local volume is gone (node.go), or for the oldest of more than
-// 1,000 orphans (claimstate/orphans.go). Beyond 10,000, the oldest ends at once. The PVC's namespace may be
-// gone too, so report.go records the Warning on the Lease, or else on the sidecar's pod.
+// The report is "expired". The PVC's namespace may be gone too, so report.go records the Warning on the
+// Lease, or else on the sidecar's pod. The limit is shorter in these cases:
 //
-// In three cases, the volume may hold somebody else's data, and is not deleted. It is reported as "shared",
-// unless another PV is known to look after that data:
+//   - If the class has changed, it is an hour, or zero if no call was cut off (Operation.expiry).
+//   - If the node of a local volume is gone, it is an hour (node.go).
+//   - For the oldest of more than 1,000 orphans, it is an hour, and zero beyond 10,000 (claimstate/orphans.go).
+//
+// A volume that may hold somebody else's data is not deleted. It is reported as "shared", unless another
+// PV is known to look after that data. These are the main cases:
 //
 //   - If the class reuses directories or access points, row 3 ends the operation without a further call
 //     (endOfOrphan in retry_create.go, guard/orphan.go). A repeat could overwrite existing files.
@@ -117,8 +126,10 @@
 //
 // A restart loses little. The Lease has the request, the fields of the future PV, and Progress, so the 24
 // hours keep counting. It has neither Secret values, nor the handle, nor Calls. resume.go sends the input
-// Recovered, which leads to Uncertain and row 3. The new process assumes that a call is still running, so
-// the settling time of ending B begins again. It uses the Secret only if the class still names it.
+// Recovered, which leads to Uncertain and row 3, unless row 8 has already happened. The new process assumes
+// that a call is still running, so the settling time of ending B begins again. If the request needs a
+// Secret that the class no longer names, or whose class is gone, no call is sent, and the operation waits
+// for the class to be restored, or for ending C.
 //
 // A recovered operation is unattended if its Lease wasn't written for 15 minutes, or if another program has
 // been the leader since (operations/classify.go). That program may have given the volume to the PVC, so row
