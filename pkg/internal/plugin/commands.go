@@ -1,4 +1,5 @@
-// Package plugin lists the commands of the kubectl plugin. Its subpackages implement those that aren't public API.
+// Package plugin lists the commands of the kubectl plugin. Its subpackages implement the commands
+// that aren't public API.
 package plugin
 
 import (
@@ -12,7 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
 )
 
-// Commands returns all commands. Only undelete and operations forget write to the cluster.
+// Commands returns all commands. Only "undelete" and "operations forget" write to the cluster.
 func Commands(o *options.Options) []query.Command {
 	return []query.Command{
 		status.NewCommand(o),          // status

@@ -1,11 +1,14 @@
 package status
 
+// This file builds and prints the part of the report about StorageClasses: what deleting a PVC does
+// to its volume, and which settings are mistaken. None of it affects the verdict.
+
 import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
@@ -19,130 +22,155 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// classReport says what deleting a claim of a StorageClass does. Its names are API.
+// classReport says what deleting a PVC of a StorageClass does. Its JSON names are API.
 type classReport struct {
 	Name   string `json:"name"`
 	Driver string `json:"driver"`
 	retention.Fate
-	// OtherPolicy counts the provisioned volumes whose reclaim policy differs from the class's. Fate does not apply to them.
+	// OtherPolicy counts the provisioned volumes whose reclaim policy differs from that of the
+	// class. The Fate doesn't apply to those volumes.
 	OtherPolicy int `json:"volumesWithOtherPolicy,omitempty"`
 
-	otherPolicy []string
-	// unconfirmed means that the text of Fate depends on which program serves the driver, and that is unknown.
-	unconfirmed bool
+	// otherPolicyPVs names the volumes that OtherPolicy counts.
+	otherPolicyPVs []string
+	// isUnconfirmed is true if the Fate depends on which program serves the driver, and the program
+	// is unknown.
+	isUnconfirmed bool
 }
 
-// addClasses adds the classes of CSI drivers, and the mistakes in them and their claims. A driver need not be listed
-// for that, and the verdict does not depend on it.
-func (r *report) addClasses(all drivers, s *snapshot, v view) {
-	used := sets.New[string]()
-	for _, claim := range s.claims {
+// addClasses adds the StorageClasses of CSI drivers, and the mistakes in them and their PVCs. That
+// includes the classes of drivers that have no section in the report.
+func (r *report) addClasses(byName drivers, snap *snapshot, v view) {
+	usedInNamespace := sets.New[string]()
+	for _, claim := range snap.claims {
 		if claim.Namespace == v.namespace {
-			used.Insert(volume.ClassName(claim))
+			usedInNamespace.Insert(volume.ClassName(claim))
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.Classes)) {
-		class := s.Classes[name]
+
+	for _, className := range slices.Sorted(maps.Keys(snap.Classes)) {
+		class := snap.Classes[className]
 		driverName := locate.DriverOfProvisioner(class.Provisioner)
-		inView := v.showsDriver(driverName) && (v.namespace == "" || used.Has(name))
-		if !inView || !s.IsCSI(driverName) {
+		matchesNamespace := v.namespace == "" || usedInNamespace.Has(className)
+		if !matchesNamespace || !v.showsDriver(driverName) || !snap.IsCSI(driverName) {
 			continue
 		}
-		d := all.of(driverName, s, v)
+
+		d := byName.getOrAdd(driverName, snap, v)
 		r.Classes = append(r.Classes, d.classReport(class))
-		for _, mistake := range retention.ClassMistakes(class, d.delayFlag()) {
-			r.Mistakes = append(r.Mistakes, "StorageClass "+name+": "+mistake)
+		for _, mistake := range retention.ClassMistakes(class, d.deleteDelayFlag()) {
+			r.Mistakes = append(r.Mistakes, "StorageClass "+className+": "+mistake)
 		}
 	}
-	r.Mistakes = append(r.Mistakes, s.claimMistakes(v)...)
+	r.Mistakes = append(r.Mistakes, snap.claimMistakes(v)...)
 }
 
+// classReport describes one of the driver's StorageClasses.
 func (d *driver) classReport(class *storagev1.StorageClass) classReport {
-	r := classReport{Name: class.Name, Driver: d.name, Fate: retention.OfClass(class, d.delayFlag())}
-	l, sidecars := d.leadership(), d.SidecarsOf(d.name)
-	r.Served = l.RunsOurs(sidecars...)
-	if l.RunsOriginal(sidecars...) {
-		r.Fate = r.UnderOriginal()
-	} else {
-		r.unconfirmed = !r.Served && r.NeedsOurs()
+	leadership := d.leadership()
+	sidecars := d.SidecarsOf(d.name)
+
+	result := classReport{
+		Name:   class.Name,
+		Driver: d.name,
+		Fate:   retention.OfClass(class, d.deleteDelayFlag()),
 	}
+	result.Served = leadership.RunsOurs(sidecars...)
+	if leadership.RunsOriginal(sidecars...) {
+		// external-provisioner ignores the settings for delete delays and rebinding.
+		result.Fate = result.UnderOriginal()
+	} else {
+		result.isUnconfirmed = !result.Served && result.NeedsOurs()
+	}
+
+	classRetains := result.Outcome == retention.Retained
 	for _, pv := range d.volumes {
-		// A static volume often names a class, but never got its policy from that class.
-		isFromClass := storagehelpers.GetPersistentVolumeClass(pv) == class.Name && pv.Annotations[wellknown.AnnProvisionedBy] != ""
-		differs := guard.Retains(pv) != (r.Outcome == retention.Retained)
-		if isFromClass && differs && d.shows(guard.ClaimOf(pv).Namespace) {
-			r.otherPolicy = append(r.otherPolicy, pv.Name)
+		hasOtherPolicy := isProvisionedFrom(pv, class) && guard.Retains(pv) != classRetains
+		if hasOtherPolicy && d.showsNamespace(guard.ClaimOf(pv).Namespace) {
+			result.otherPolicyPVs = append(result.otherPolicyPVs, pv.Name)
 		}
 	}
-	r.OtherPolicy = len(r.otherPolicy)
-	return r
+	result.OtherPolicy = len(result.otherPolicyPVs)
+	return result
 }
 
-// claimMistakes names each mistake once, because a template gives it to many claims.
-func (s *snapshot) claimMistakes(v view) (all []string) {
-	claims := map[string][]string{}
+// isProvisionedFrom reports whether a volume was dynamically provisioned from the class. A static
+// volume often names a class too, but never got its reclaim policy from that class.
+func isProvisionedFrom(pv *corev1.PersistentVolume, class *storagev1.StorageClass) bool {
+	isDynamic := pv.Annotations[wellknown.AnnProvisionedBy] != ""
+	return isDynamic && storagehelpers.GetPersistentVolumeClass(pv) == class.Name
+}
+
+// claimMistakes describes the mistaken settings of the PVCs in the view. Each mistake is listed
+// once with its PVCs, because a template gives the same mistake to many PVCs.
+func (s *snapshot) claimMistakes(v view) []string {
+	claimsByMistake := map[string][]string{}
 	for key, claim := range s.claims {
 		for _, mistake := range retention.ClaimMistakes(claim, s.Classes[volume.ClassName(claim)]) {
-			if name, isCSI := s.driverOf(claim); isCSI && v.showsDriver(name) && v.shows(claim.Namespace) {
-				claims[mistake] = append(claims[mistake], key.String())
+			driverName, isCSI := s.driverOf(claim)
+			if isCSI && v.showsDriver(driverName) && v.showsNamespace(claim.Namespace) {
+				claimsByMistake[mistake] = append(claimsByMistake[mistake], key.String())
 			}
 		}
 	}
-	for mistake, names := range claims {
-		all = append(all, "PVC "+waits.Enumerate(names, ", ")+": "+mistake)
+
+	var descriptions []string
+	for mistake, claimNames := range claimsByMistake {
+		descriptions = append(descriptions, "PVC "+waits.Enumerate(claimNames, ", ")+": "+mistake)
 	}
-	slices.Sort(all)
-	return all
+	slices.Sort(descriptions)
+	return descriptions
 }
 
-// delayFlag returns the --delete-delay in force, or nil if it is unknown.
-func (d *driver) delayFlag() *time.Duration {
-	if !d.flagDecided { // Every waiting PVC asks for it.
-		d.flag, d.flagDecided = d.leadership().DeleteDelay(d.caller, d.SidecarsOf(d.name)...), true
-	}
-	return d.flag
-}
-
-func (r report) writeClasses(p *query.Page, wide bool) {
+// writeClasses prints the table of StorageClasses, followed by the warnings about them.
+func (r report) writeClasses(page *query.Page, wide bool) {
 	var rows [][]string
 	var unconfirmed []string
 	for _, class := range r.Classes {
 		rows = append(rows, []string{class.Name, class.Text})
-		if class.unconfirmed {
+		if class.isUnconfirmed {
 			unconfirmed = append(unconfirmed, class.Name)
 		}
 	}
+
 	if len(rows) > 0 {
-		p.Blank()
-		p.Table("", []string{"STORAGECLASS", retention.ClassColumn}, rows)
+		page.Blank()
+		page.Table("", []string{"STORAGECLASS", retention.ClassColumn}, rows)
 	}
 	if len(unconfirmed) > 0 {
-		p.Textf("For StorageClass %s, %s.", strings.Join(unconfirmed, ", "), retention.NoPromise)
+		page.Textf("For StorageClass %s, %s.", strings.Join(unconfirmed, ", "), retention.NoPromise)
 	}
 	for _, class := range r.Classes {
-		class.writeOtherPolicy(p, wide)
+		class.writeOtherPolicy(page, wide)
 	}
 	for _, mistake := range r.Mistakes {
-		p.Blank()
-		p.Textf("Warning: %s.", mistake)
+		page.Blank()
+		page.Textf("Warning: %s.", mistake)
 	}
 }
 
-// writeOtherPolicy prints no command, because restoring Delete too early erases a rescued volume.
-func (c classReport) writeOtherPolicy(p *query.Page, wide bool) {
+// writeOtherPolicy names the volumes whose reclaim policy differs from that of the class. It prints
+// no command to align the policies, because restoring Delete too early erases a rescued volume.
+func (c classReport) writeOtherPolicy(page *query.Page, wide bool) {
 	if c.OtherPolicy == 0 {
 		return
 	}
-	count, names := query.Count(c.OtherPolicy, "existing volume has", "existing volumes have"), waits.Enumerate(c.otherPolicy, ", ")
+	volumesHave := query.Count(c.OtherPolicy, "existing volume has", "existing volumes have")
+	pvNames := waits.Enumerate(c.otherPolicyPVs, ", ")
 	if wide {
-		names = strings.Join(slices.Sorted(slices.Values(c.otherPolicy)), ", ")
+		pvNames = strings.Join(slices.Sorted(slices.Values(c.otherPolicyPVs)), ", ")
 	}
-	p.Blank()
+
+	page.Blank()
 	if c.Outcome == retention.Retained {
-		p.Textf("Warning: StorageClass %s has the reclaim policy Retain, but %s Delete: %s. Deleting the PVC of such a volume "+
-			"erases its data, immediately unless a delete delay applies. To keep the data, set Retain on the PV.", c.Name, count, names)
+		page.Textf("Warning: StorageClass %s has the reclaim policy Retain, but %s Delete: %s. "+
+			"Deleting the PVC of such a volume erases its data, immediately unless a delete delay applies. "+
+			"To keep the data, set Retain on the PV.",
+			c.Name, volumesHave, pvNames)
 		return
 	}
-	p.Textf("Note: StorageClass %s has the reclaim policy Delete, but %s Retain: %s. Such a volume is never deleted automatically. "+
-		"After a rescue, restore Delete only once the new PVC is Bound, or the data can be erased.", c.Name, count, names)
+	page.Textf("Note: StorageClass %s has the reclaim policy Delete, but %s Retain: %s. "+
+		"Such a volume is never deleted automatically. "+
+		"After a rescue, restore Delete only once the new PVC is Bound, or the data can be erased.",
+		c.Name, volumesHave, pvNames)
 }

@@ -33,52 +33,73 @@ does, and reports what it is not allowed to read.
 Exit code: 0 if nothing is stuck, 1 if something is stuck or that is unknown,
 2 for an invalid command line.`
 
-// command has the flags of the command status.
+// command holds the flags of the status command.
 type command struct {
 	query.Base
-	only      string // the driver; "" for all
-	namespace string // of the claims; "" for all
+	// onlyDriver is the value of --driver. It is empty for all drivers.
+	onlyDriver string
+	// namespace is the namespace of the PVCs to show. It is empty for all namespaces.
+	namespace string
 }
 
-// NewCommand returns the command status of csi-provisioner.
-func NewCommand(o *options.Options) query.Command {
-	c := &command{Base: query.NewBase(o, time.Minute, "status", "Show what is stuck in the cluster, and why", statusHelp)}
-	c.Own.StringVar(&c.only, "driver", "", "Show only the driver with this `name`.")
+// NewCommand returns the status command.
+func NewCommand(opts *options.Options) query.Command {
+	c := &command{
+		Base: query.NewBase(opts, time.Minute, "status", "Show what is stuck in the cluster, and why", statusHelp),
+	}
+	c.Own.StringVar(&c.onlyDriver, "driver", "", "Show only the driver with this `name`.")
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
-		"Show only the PVCs in this `namespace`, with their volumes and drivers. RBAC permissions in that namespace are enough.")
+		"Show only the PVCs in this `namespace`, with their volumes and drivers. "+
+			"RBAC permissions in that namespace are enough.")
 	c.AddShared()
 	return c
 }
 
 // ValidateArgs implements query.Command.
-func (o *command) ValidateArgs(f *options.Findings) {
-	f.Namespace("namespace", o.namespace)
-	o.Base.ValidateArgs(f)
+func (c *command) ValidateArgs(findings *options.Findings) {
+	findings.Namespace("namespace", c.namespace)
+	c.Base.ValidateArgs(findings)
 }
 
-// Answer implements query.Command.
-func (o *command) Answer(ctx context.Context) (query.Answer, error) {
-	caller := o.Options
-	o.AdoptProcess()
-	clients, err := query.ReadOnlyClients(ctx, caller)
+// Answer implements query.Command. Unless the verdict is "ok", it returns an error along with the
+// report, so that the command exits with 1.
+func (c *command) Answer(ctx context.Context) (query.Answer, error) {
+	// In a sidecar's container, AdoptProcess replaces c.Options with the options of that sidecar.
+	commandOptions := c.Options
+	c.AdoptProcess()
+	clients, err := query.ReadOnlyClients(ctx, commandOptions)
 	if err != nil {
 		return nil, err
 	}
-	fallback := o.LeaseNamespace()
-	if !o.BesideSidecar {
-		if fallback, err = cluster.Namespace(ctx, o.Address()); err != nil {
-			return nil, err
-		}
-	}
-	s, err := read(ctx, clients.Caches, caller, cmp.Or(o.namespace, fallback))
+	defaultNamespace, err := c.defaultNamespace(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.followed = follow.New(ctx, clients.Caches, o.namespace)
-	r := judge(s, view{only: o.only, namespace: o.namespace, now: serverclock.Of(clients.Caches).Now(), caller: o.Options})
-	r.ClientVersion = o.Version
-	if r.Verdict != verdictOK {
-		return r, errors.New(r.Summary)
+
+	snap, err := read(ctx, clients.Caches, commandOptions, cmp.Or(c.namespace, defaultNamespace))
+	if err != nil {
+		return nil, err
 	}
-	return r, nil
+	snap.onDemand = follow.New(ctx, clients.Caches, c.namespace)
+
+	result := judge(snap, view{
+		onlyDriver: c.onlyDriver,
+		namespace:  c.namespace,
+		now:        serverclock.Of(clients.Caches).Now(),
+		caller:     c.Options,
+	})
+	result.ClientVersion = c.Version
+	if result.Verdict != verdictOK {
+		return result, errors.New(result.Summary)
+	}
+	return result, nil
+}
+
+// defaultNamespace returns the namespace to read if the user has named none, and isn't allowed to
+// read all namespaces.
+func (c *command) defaultNamespace(ctx context.Context) (string, error) {
+	if c.BesideSidecar {
+		return c.LeaseNamespace(), nil
+	}
+	return cluster.Namespace(ctx, c.Address())
 }

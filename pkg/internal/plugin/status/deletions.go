@@ -1,5 +1,8 @@
 package status
 
+// This file gathers the facts from which package waits explains why a PersistentVolume hasn't been
+// deleted yet, and warns about the effects of delete delays.
+
 import (
 	"maps"
 	"slices"
@@ -11,67 +14,135 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 )
 
-// deletions returns the PersistentVolumes that wait, and how many of them kube-controller-manager polls during their
-// delete delay.
-func (d *driver) deletions() (all []waiter, polled int) {
+// explainDeletions returns the driver's PersistentVolumes in the view that wait for deletion. It
+// also fills d.deletionWaits.
+//
+// polled is the number of volumes, in any namespace, that kube-controller-manager polls while they
+// wait for their delete delay.
+func (d *driver) explainDeletions() (inView []waitingObject, polled int) {
 	if len(d.waitingPVs) == 0 {
 		return nil, 0
 	}
-	opts := options.New(options.Environment{})
-	sidecars := d.SidecarsOf(d.name)
-	if len(sidecars) > 0 && sidecars[0].Options != nil {
-		opts = sidecars[0].Options.Options
+
+	opts := options.New(options.Environment{}) // The defaults apply if the options can't be read.
+	if actual := d.sidecarOptions(); actual != nil {
+		opts = actual.Options
 	}
-	lists := waits.Lists{Driver: d.name, Volumes: d.volumes, Claims: d.claims, Classes: d.Classes, Attachments: d.attachments}
-	lists.All = slices.Collect(maps.Values(d.pvs))
-	objects := lists.Objects(d.settings(), opts.Node.Enabled, d.now)
-	objects.Circumstances = d.circumstancesOf
-	server, _ := version.ParseGeneric(d.serverVersion) // nil if it is unknown
+	objects := d.guardObjects(opts)
+	serverVersion, _ := version.ParseGeneric(d.serverVersion) // It is nil if the version is unknown.
+
 	for _, pv := range d.waitingPVs {
-		v := objects.Volume(pv.Name)
-		f := waits.VolumeFacts{
-			Objects: objects, Volume: v, Now: d.now, Attempts: d.attempts(pv.UID, ""), Attachments: d.attachments[pv.Name],
-			Records: d.recorded, RetryMax: opts.Work.RetryMax, UnseenDelay: d.unseenDelay(pv),
-			KeepsWorking: d.followed.KeepsWorking(pv),
-			// A class that cannot be read would be taken for one that is gone, which gives another delay.
-			IgnoreDelays: d.original || d.ClassesErr != nil,
-		}
-		if !v.Delayed || f.IgnoreDelays { // A delay needs no sidecar, so it is not worth a list of the nodes.
-			f.Sidecar = d.followed.DeleterOf(pv, sidecars, d.health)
-		}
-		w, facts, verdict := waits.OfVolume(f)
-		if verdict.InOwnDelay() && guard.IsPolled(server, facts.Claim != nil) {
+		facts := d.volumeFacts(pv, objects, opts)
+		wait, guardFacts, verdict := waits.OfVolume(facts)
+		d.deletionWaits[pv.Name] = wait
+
+		isClaimNameInUse := guardFacts.Claim != nil
+		if verdict.InOwnDelay() && guard.IsPolled(serverVersion, isClaimNameInUse) {
 			polled++
 		}
-		if d.deleting[pv.Name] = w; !d.shows(v.Claim.Namespace) {
-			continue
+
+		if claim := facts.Volume.Claim; d.showsNamespace(claim.Namespace) {
+			inView = append(inView, waitingObject{
+				Wait:     wait,
+				name:     "pv/" + pv.Name,
+				ownNames: []string{pv.Name, facts.Volume.Handle, claim.Namespace, claim.Name},
+				nextArgs: "explain pv/" + pv.Name,
+			})
 		}
-		words := []string{pv.Name, v.Handle, v.Claim.Namespace, v.Claim.Name}
-		all = append(all, waiter{Wait: w, name: "pv/" + pv.Name, next: "explain pv/" + pv.Name, words: words})
 	}
-	return all, polled
+	return inView, polled
 }
 
-// unseenDelay names a delay that might apply to the volume but cannot be read, or returns "".
-func (d *driver) unseenDelay(pv *corev1.PersistentVolume) string {
-	class := d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]
-	switch {
-	case d.original, delay.IsTemporary(pv):
-	case d.ClassesErr != nil:
+// guardObjects returns the snapshot in the form that package guard needs to decide whether one of
+// the driver's volumes may be deleted. opts are the options of the sidecar.
+func (d *driver) guardObjects(opts *options.Options) guard.Objects {
+	lists := waits.Lists{
+		Driver:      d.name,
+		Volumes:     d.volumes,
+		All:         slices.Collect(maps.Values(d.pvs)),
+		Claims:      d.claims,
+		Classes:     d.Classes,
+		Attachments: d.attachments,
+	}
+	objects := lists.Objects(d.settings(), opts.Node.Enabled, d.now)
+	objects.Circumstances = d.rebindCircumstances
+	return objects
+}
+
+// volumeFacts returns what is known about a PersistentVolume that waits for deletion.
+func (d *driver) volumeFacts(
+	pv *corev1.PersistentVolume, objects guard.Objects, opts *options.Options,
+) waits.VolumeFacts {
+	facts := waits.VolumeFacts{
+		Objects:      objects,
+		Volume:       objects.Volume(pv.Name),
+		Now:          d.now,
+		Attempts:     d.attempts(pv.UID, anyNode),
+		Attachments:  d.attachments[pv.Name],
+		Records:      d.ownRecords,
+		RetryMax:     opts.Work.RetryMax,
+		UnseenDelay:  d.describeUnreadableDelay(pv),
+		KeepsWorking: d.onDemand.KeepsWorking(pv),
+		// An unreadable StorageClass would be mistaken for a deleted one, which gives another delay.
+		IgnoreDelays: d.runsExternalProvisioner || d.ClassesErr != nil,
+	}
+
+	// Finding the sidecar that deletes the volume can take a list of the nodes. A volume that waits
+	// for its delay needs no sidecar yet, so it isn't worth that request.
+	if !facts.Volume.Delayed || facts.IgnoreDelays {
+		facts.Sidecar = d.onDemand.DeleterOf(pv, d.SidecarsOf(d.name), d.healthOn)
+	}
+	return facts
+}
+
+// describeUnreadableDelay names a delete delay that might apply to the volume but can't be read.
+// It returns "" if there is none.
+func (d *driver) describeUnreadableDelay(pv *corev1.PersistentVolume) string {
+	if d.runsExternalProvisioner || delay.IsTemporary(pv) {
+		return "" // No delay applies, whatever the settings are.
+	}
+	if d.ClassesErr != nil {
 		return "the delete delay of its StorageClass: " + waits.Unreadable("list storageclasses", d.ClassesErr)
-	case delay.UnknownFlagMayApply(class, d.delayFlag() != nil):
+	}
+
+	class := d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]
+	isFlagKnown := d.deleteDelayFlag() != nil
+	if delay.UnknownFlagMayApply(class, isFlagKnown) {
 		return "--delete-delay, whose value is unknown"
 	}
 	return ""
 }
 
-// heldSpace is waits.HeldSpace if the driver has no space for a claim, else "".
-func (d *driver) heldSpace(pending []waiter) string {
-	for _, w := range pending {
-		if shortage := waits.Shortage(w.Wait, waits.LastFailure(d.events[w.claim.UID])); shortage != "" && w.claim.Spec.VolumeName == "" {
+// deletionWaitOf returns why the named PersistentVolume hasn't been deleted yet, or false if it
+// doesn't wait for deletion. Call explainDeletions first.
+func (d *driver) deletionWaitOf(pvName string) (waits.Wait, bool) {
+	wait, found := d.deletionWaits[pvName]
+	return wait, found
+}
+
+// deleteDelayWarnings warns if the sidecar ignores the delete delays of the StorageClasses, or if
+// the driver has no space for one of the pending PVCs while delayed volumes take up space.
+func (d *driver) deleteDelayWarnings(pending []waitingObject) []string {
+	if d.runsExternalProvisioner {
+		return locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
+	}
+	if warning := d.heldSpaceWarning(pending); warning != "" {
+		return []string{warning}
+	}
+	return nil
+}
+
+// heldSpaceWarning says how much space the volumes take that wait for a delete delay. It returns ""
+// if there is no such volume, or if none of the pending PVCs lacks space.
+func (d *driver) heldSpaceWarning(pending []waitingObject) string {
+	for _, object := range pending {
+		needsNewVolume := object.claim.Spec.VolumeName == ""
+		shortage := waits.Shortage(object.Wait, waits.LastFailure(d.events[object.claim.UID]))
+		if needsNewVolume && shortage != "" {
 			return waits.HeldSpace(shortage, d.settings(), d.pvs, d.Classes, d.now)
 		}
 	}

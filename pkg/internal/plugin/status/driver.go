@@ -1,277 +1,168 @@
 package status
 
 import (
-	"cmp"
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// driver has the objects of one driver, or of locate.NoDriver.
+// driver holds the objects of one CSI driver, and builds its section of the report. The objects
+// without a known driver are held by a driver with the name locate.NoDriver.
 type driver struct {
+	// snapshot has the objects of all drivers.
 	*snapshot
 	view
-	name    string
+	name string
+
+	// volumes has the driver's PersistentVolumes, whatever the namespace of their PVC.
 	volumes []*corev1.PersistentVolume
-	// shownVolumes counts those of the view. waitingClaims are those of the view, waitingPVs those of all
-	// namespaces: a claim may wait for the volume of another.
-	shownVolumes  int
+	// volumesInView counts the volumes whose PVC is in a namespace that the view shows.
+	volumesInView int
+	// pvByClaimUID indexes the volumes by the UID in their claimRef.
+	pvByClaimUID map[types.UID]*corev1.PersistentVolume
+	// waitingPVs has the volumes that wait for deletion. It isn't limited to the view, because a
+	// PVC may be waiting for the deletion of a volume from another namespace.
+	waitingPVs []*corev1.PersistentVolume
+
+	// waitingClaims has the PVCs in the view that aren't bound, or are being deleted.
 	waitingClaims []*corev1.PersistentVolumeClaim
-	waitingPVs    []*corev1.PersistentVolume
-	stranded      []waiter // pods of the view
-	doomed        []waiter // bound PVCs of the view whose namespace is being deleted
-	recorded      []operations.Record
-	deleting      map[string]waits.Wait // by PersistentVolume; see deletionOf
-	// provisioned has the PersistentVolumes by the UID of their claim, clones the waiting claims by source.Key.
-	provisioned map[types.UID]*corev1.PersistentVolume
-	clones      map[string][]*corev1.PersistentVolumeClaim
-	healths     map[string]locate.Health // by node
-	// original means that external-provisioner serves the driver, which neither delays nor rebinds.
-	original bool
-	// flag caches the result of delayFlag.
-	flag        *time.Duration
-	flagDecided bool
+	// claimsBySource indexes the waiting PVCs of all namespaces by source.Key.
+	claimsBySource map[string][]*corev1.PersistentVolumeClaim
+	// claimsOfDeletedNamespaces has the bound PVCs in the view whose namespace is being deleted.
+	claimsOfDeletedNamespaces []waitingObject
+	// strandedPods has the pods in the view that can't reach their volumes from any node they select.
+	strandedPods []waitingObject
+	// ownRecords has the records of this driver's operations.
+	ownRecords []operations.Record
+
+	// runsExternalProvisioner is true if the driver's sidecar is external-provisioner, which neither
+	// delays deletions nor rebinds volumes. The method report sets it.
+	runsExternalProvisioner bool
+	// deletionWaits says why each of waitingPVs waits, by its name. explainDeletions fills it.
+	deletionWaits map[string]waits.Wait
+	// healthByNode caches the results of healthOn.
+	healthByNode map[string]locate.Health
+	// cachedDeleteDelay is the result of deleteDelayFlag, once isDeleteDelayCached is true.
+	cachedDeleteDelay   *time.Duration
+	isDeleteDelayCached bool
 }
 
-type drivers map[string]*driver
-
-// of returns the driver, and adds it if it is new.
-func (all drivers) of(name string, s *snapshot, v view) *driver {
-	if all[name] == nil {
-		all[name] = &driver{
-			snapshot: s, view: v, name: name, provisioned: map[types.UID]*corev1.PersistentVolume{},
-			clones: map[string][]*corev1.PersistentVolumeClaim{}, healths: map[string]locate.Health{},
-			deleting: map[string]waits.Wait{},
-		}
-	}
-	return all[name]
-}
-
-// sortByDriver gives each object to its driver. It leaves out what is not CSI, and counts the claims among that.
-func sortByDriver(s *snapshot, v view) (all drivers, notCSI int) {
-	all = drivers{}
-	for _, pv := range s.pvs {
-		s.NoteVolume(pv)
-		if name := locate.VolumeDriver(pv); name != locate.NoDriver {
-			all.of(name, s, v).addVolume(pv)
-		}
-	}
-	for _, claim := range s.claims {
-		if !waits.ClaimWaits(claim) {
-			continue
-		}
-		name, isCSI := s.driverOf(claim)
-		if !isCSI {
-			if v.shows(claim.Namespace) {
-				notCSI++
-			}
-			continue
-		}
-		d, key := all.of(name, s, v), source.Key(claim)
-		if d.clones[key] = append(d.clones[key], claim); v.shows(claim.Namespace) {
-			d.waitingClaims = append(d.waitingClaims, claim)
-		}
-	}
-	for _, record := range s.records {
-		d := all.of(cmp.Or(locate.Described(record).Driver, locate.NoDriver), s, v)
-		d.recorded = append(d.recorded, record)
-	}
-	return all, notCSI
-}
-
-func (d *driver) addVolume(pv *corev1.PersistentVolume) {
-	d.volumes = append(d.volumes, pv)
-	namespace := ""
-	if ref := pv.Spec.ClaimRef; ref != nil {
-		d.provisioned[ref.UID], namespace = pv, ref.Namespace
-	}
-	if d.shows(namespace) {
-		d.shownVolumes++
-	}
-	if waits.VolumeWaits(pv) {
-		d.waitingPVs = append(d.waitingPVs, pv)
-	}
-}
-
-// driverOf returns the driver of a claim: that of its PersistentVolume, else that of its class, else locate.NoDriver.
-func (s *snapshot) driverOf(claim *corev1.PersistentVolumeClaim) (name string, isCSI bool) {
-	if pv := s.pvs[claim.Spec.VolumeName]; pv != nil {
-		name = locate.VolumeDriver(pv)
-		return name, name != locate.NoDriver
-	}
-	name = s.Classes.DriverOf(claim)
-	return name, s.IsCSI(name)
-}
-
-// isRelevant leaves out a driver that has no sidecar and for which nothing waits, such as one that only mounts.
+// isRelevant reports whether the driver deserves a section. It is false for a driver that has no
+// sidecar and nothing waiting, such as a driver that only mounts volumes.
 func (d *driver) isRelevant() bool {
 	switch {
-	case len(d.waitingClaims) > 0, len(d.stranded) > 0, len(d.doomed) > 0, slices.ContainsFunc(d.recorded, d.showsRecord):
+	case len(d.waitingClaims) > 0, len(d.strandedPods) > 0, len(d.claimsOfDeletedNamespaces) > 0:
+		return true
+	case slices.ContainsFunc(d.ownRecords, d.showsRecord):
 		return true
 	case d.namespace != "":
-		return d.shownVolumes > 0
+		// A report about one namespace has only the drivers that the namespace uses.
+		return d.volumesInView > 0
 	case len(d.waitingPVs) > 0:
 		return true
 	case d.name == locate.NoDriver:
 		return false
 	}
-	hasSidecar := len(d.SidecarsOf(d.name)) > 0 || d.leadership().Err == nil || d.now.Sub(d.lastRecord()) < recent
-	// Its sidecar has stopped, or cannot be seen.
-	mayLackSidecar := d.LeaderLease(d.name) != nil || d.Err() != nil
-	return hasSidecar || (mayLackSidecar && len(d.volumes) > 0)
+
+	hasSidecar := len(d.SidecarsOf(d.name)) > 0 || d.leadership().Err == nil || d.isRecent(d.lastRecordWrite())
+	if hasSidecar {
+		return true
+	}
+	// A leader Lease shows that a sidecar has stopped, and a failed list may hide a sidecar.
+	mayHaveUnseenSidecar := d.LeaderLease(d.name) != nil || d.Err() != nil
+	return mayHaveUnseenSidecar && len(d.volumes) > 0
 }
 
-func (d *driver) showsRecord(r operations.Record) bool {
-	return d.shows(locate.Described(r).Claim.Namespace)
+// showsRecord reports whether the view shows the PVC that an operation is for.
+func (d *driver) showsRecord(record operations.Record) bool {
+	return d.showsNamespace(locate.Described(record).Claim.Namespace)
 }
 
-func (d *driver) leadership() locate.Leadership { return d.Leadership(d.name, d.recorded, d.now) }
+// report builds the driver's section of the report.
+func (d *driver) report(rollouts reportedRollouts) driverReport {
+	pvsIncomplete := d.pvsErr != nil
+	claimsIncomplete := locate.ErrIn(d.namespace, d.claimsErr) != nil
+	recordsIncomplete := d.recordsErr != nil
 
-func (d *driver) report(warned rollouts) driverReport {
-	r := driverReport{Volumes: d.shownVolumes, VolumesIncomplete: d.pvsErr != nil}
+	section := driverReport{Volumes: d.volumesInView, VolumesIncomplete: pvsIncomplete}
 	if d.name != locate.NoDriver {
-		r.Name, r.Sidecar = d.name, d.sidecarReport()
+		section.Name = d.name
+		section.Sidecar = d.sidecarReport()
+		d.runsExternalProvisioner = section.Sidecar.Program == programExternalProvisioner
 	}
-	d.original = r.Sidecar != nil && r.Sidecar.Program == programOriginal
-	deletions, polled := d.deletions()
-	r.Deletions, r.polled = group(deletions, d.pvsErr != nil, d.now), polled
-	var pending []waiter
-	terminating := d.doomed
-	for _, claim := range d.waitingClaims {
-		if claim.DeletionTimestamp == nil {
-			pending = append(pending, d.claimWaiter(claim))
-		} else {
-			terminating = append(terminating, d.claimWaiter(claim))
-		}
-	}
-	if d.original {
-		r.Warnings = locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
-	} else if held := d.heldSpace(pending); held != "" {
-		r.Warnings = []string{held}
-	}
-	incomplete := locate.ErrIn(d.namespace, d.claimsErr) != nil
-	r.WaitingClaims, r.TerminatingClaims = group(pending, incomplete, d.now), group(terminating, incomplete, d.now)
-	r.Warnings = slices.Concat(d.dataWarnings(terminating), r.Warnings, warned.stalled(d.now, d.SidecarsOf(d.name)...))
-	r.Operations = group(d.operations(), d.recordsErr != nil, d.now)
-	r.StrandedPods = group(d.stranded, false, d.now)
-	r.Next = query.CommandLine(r.next(d.overallHealth()))
-	return r
+
+	// The deletions come before the PVCs, because a PVC may be waiting for a deletion.
+	deletions, polledVolumes := d.explainDeletions()
+	section.Deletions = groupByCause(deletions, pvsIncomplete, d.now)
+	section.polledVolumes = polledVolumes
+
+	pending, terminating := d.explainClaims()
+	delayWarnings := d.deleteDelayWarnings(pending)
+	section.WaitingClaims = groupByCause(pending, claimsIncomplete, d.now)
+	section.TerminatingClaims = groupByCause(terminating, claimsIncomplete, d.now)
+	section.Warnings = slices.Concat(
+		d.podExitWarnings(terminating),
+		delayWarnings,
+		rollouts.warnOnce(d.now, d.SidecarsOf(d.name)...),
+	)
+
+	section.Operations = groupByCause(d.explainOperations(), recordsIncomplete, d.now)
+	const podsIncomplete = false // The report never marks the stranded pods as incomplete.
+	section.StrandedPods = groupByCause(d.strandedPods, podsIncomplete, d.now)
+	section.Next = query.CommandLine(section.nextCommand(d.overallHealth()))
+	return section
 }
 
-// overallHealth returns the state of all the driver's sidecars together.
+// leadership returns what the driver's Leases say about which sidecar serves it.
+func (d *driver) leadership() locate.Leadership {
+	return d.Leadership(d.name, d.ownRecords, d.now)
+}
+
+// overallHealth returns the health of all the driver's sidecars together. Unlike healthOn, it
+// counts leaders in several namespaces as a fault.
 func (d *driver) overallHealth() locate.Health {
-	if h, found := d.Rivalry(d.name, d.now); found {
-		return h
+	if health, hasSeveralLeaders := d.Rivalry(d.name, d.now); hasSeveralLeaders {
+		return health
 	}
-	return d.health("")
+	return d.healthOn(anyNode)
 }
 
-// health returns the state of the sidecar that serves the node, "" for any.
-func (d *driver) health(node string) locate.Health {
+// anyNode stands for the node of an object that the sidecar on any node may serve.
+const anyNode = ""
+
+// healthOn returns the health of the sidecar that serves a node.
+func (d *driver) healthOn(node string) locate.Health {
 	if d.name == locate.NoDriver {
 		return locate.Health{State: locate.Unknown, Cause: "no driver is known to serve it"}
 	}
-	if node != "" && !slices.ContainsFunc(d.Sidecars, func(s *locate.Deployed) bool { return s.Driver == d.name && s.PerNode() }) {
-		node = ""
+	if node != anyNode && !d.hasSidecarPerNode() {
+		node = anyNode // The same sidecar serves all nodes.
 	}
-	if _, known := d.healths[node]; !known {
-		d.healths[node] = d.Health(d.name, d.leadership(), node, d.now)
+
+	if _, isCached := d.healthByNode[node]; !isCached {
+		d.healthByNode[node] = d.Health(d.name, d.leadership(), node, d.now)
 	}
-	return d.healths[node]
+	return d.healthByNode[node]
 }
 
-// attempts returns what is known about the work on the object with that UID.
+func (d *driver) hasSidecarPerNode() bool {
+	return slices.ContainsFunc(d.Sidecars, func(sidecar *locate.Deployed) bool {
+		return sidecar.Driver == d.name && sidecar.PerNode()
+	})
+}
+
+// attempts returns what is known about the sidecar's work on the object with the given UID.
 func (d *driver) attempts(uid types.UID, node string) waits.Attempts {
-	return waits.Attempts{Sidecar: d.health(node), Failure: waits.LastFailure(d.events[uid]), EventsErr: d.eventsErr}
-}
-
-func (d *driver) claimWaiter(claim *corev1.PersistentVolumeClaim) waiter {
-	key := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-	f := waits.ClaimFacts{
-		Claim: claim, Driver: d.name, Sidecar: d.health(volume.SelectedNode(claim)),
-		Events: d.events[claim.UID], EventsErr: locate.ErrIn(claim.Namespace, d.eventsErr), NodeSelected: cluster.NodeSelected(claim),
-		Class: d.Classes[volume.ClassName(claim)], ClassErr: d.ClassesErr, PV: d.provisioned[claim.UID], PVErr: d.pvsErr,
-		Deletion: d.deletionOf, MaxCreatesPerSource: d.maxCreatesPerSource(),
-		Rebind: d.rebindOf(claim), NamespaceErr: d.namespaces[claim.Namespace].err,
-		PublishesCapacity: d.publishesCapacity(),
-		Cluster:           &d.followed.Cluster,
-		Users: waits.Users{
-			Clones:     d.clones[source.ClaimKey(claim.Namespace, claim.Name)],
-			Records:    d.recorded,
-			RecordsErr: d.recordsErr,
-		},
+	return waits.Attempts{
+		Sidecar:   d.healthOn(node),
+		Failure:   waits.LastFailure(d.events[uid]),
+		EventsErr: d.eventsErr,
 	}
-	if claim.Spec.VolumeName != "" {
-		f.PV = d.pvs[claim.Spec.VolumeName]
-	}
-	f.Pods, f.PodsErr = f.Cluster.PodsOf(claim)
-	w, _ := waits.OfClaim(f)
-	cause, note := f.Cluster.WithNearMisses(claim, w)
-	w.Cause = strings.TrimSuffix(cause+"; "+note, "; ")
-	next := fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name)
-	if w.HeldBy != "" {
-		next = "explain pv/" + w.HeldBy
-	}
-	return waiter{Wait: w, name: key.String(), words: []string{claim.Namespace, claim.Name}, next: next, claim: claim}
-}
-
-// deletionOf returns the wait of a PersistentVolume, false if it has none. Call deletions first.
-func (d *driver) deletionOf(pv string) (waits.Wait, bool) {
-	w, found := d.deleting[pv]
-	return w, found
-}
-
-func (d *driver) maxCreatesPerSource() int {
-	for _, s := range d.Sidecars {
-		if s.Driver == d.name && s.Options != nil {
-			return s.Options.Work.MaxCreatesPerSource
-		}
-	}
-	return 0
-}
-
-func (d *driver) publishesCapacity() bool {
-	return slices.ContainsFunc(d.SidecarsOf(d.name), func(s *locate.Deployed) bool { return s.Options != nil && s.Options.Capacity.Enabled })
-}
-
-// operations returns those that have not finished.
-func (d *driver) operations() []waiter {
-	var all []waiter
-	for _, record := range d.recorded {
-		op := locate.Described(record)
-		finished := record.Err == nil && (record.Finished() || locate.HasVolume(d.pvs[op.VolumeName], op, nil))
-		if finished || !d.shows(op.Claim.Namespace) {
-			continue
-		}
-		key := types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}
-		f := waits.OperationFacts{Record: record, Attempts: d.attempts(op.Claim.UID, op.Node), ClaimErr: d.claimsErr}
-		events := waits.OperationEvents(record, d.events[op.Claim.UID], d.events[record.Lease.UID])
-		f.Failure = d.followed.OnNode(waits.LastFailure(events), op.SelectedNode)
-		if claim := d.claims[key]; claim != nil && claim.UID == op.Claim.UID {
-			f.Claim = claim
-		}
-		name := key.String()
-		if key.Name == "" {
-			name = "lease/" + record.Lease.Name
-		}
-		all = append(all, waiter{
-			Wait: waits.OfOperation(f, d.now), name: name, words: []string{key.Namespace, key.Name},
-			next: "operations -o wide -n " + hint.Word(record.Lease.Namespace),
-		})
-	}
-	return all
 }

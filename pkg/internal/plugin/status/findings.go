@@ -1,5 +1,8 @@
 package status
 
+// This file connects the snapshot to waits.Cluster.Survey, which finds the problems that
+// provisioning can't solve, such as a pod whose volumes are in different zones.
+
 import (
 	"fmt"
 	"time"
@@ -10,15 +13,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 )
 
-// followClaims returns the cluster for package waits, with the lists that the snapshot already has.
-func (s *snapshot) followClaims(now time.Time) *waits.Cluster {
-	c := &s.followed.Cluster
+// prepareCluster gives the on-demand reader the lists that the snapshot already has, so that they
+// aren't read again. It returns the reader's waits.Cluster.
+func (s *snapshot) prepareCluster(now time.Time) *waits.Cluster {
+	c := &s.onDemand.Cluster
 	c.Now = now
 	c.Claims = waits.Known(s.claims, s.claimsErr)
 	c.Pods = waits.Known(s.pods, s.PodsErr)
 	c.TroubledPods = c.Pods
 	c.Workloads = waits.Known(s.workloads, s.WorkloadsErr)
 	c.Attachments = waits.Known(s.attachments, s.attachmentsErr)
+
+	// These two fields have no error beside them. They stay nil if their list is incomplete.
 	if s.pvsErr == nil {
 		c.PVs = s.pvs
 	}
@@ -28,24 +34,29 @@ func (s *snapshot) followClaims(now time.Time) *waits.Cluster {
 	return c
 }
 
-// addFindings gives the drivers the pods and PVCs that can be stuck although provisioning is done.
-func (all drivers) addFindings(s *snapshot, v view, findings []waits.Finding) {
-	seen := sets.New[*corev1.Pod]()
-	for _, f := range findings {
-		w := waiter{
-			Wait:  f.Wait,
-			name:  f.Claim.String(),
-			words: f.Names(),
-			next:  fmt.Sprintf("explain -n %s %s", f.Claim.Namespace, f.Claim.Name),
+// addFindings assigns to their drivers the pods and PVCs that can be stuck although provisioning is
+// done. The findings are those of waits.Survey.Decisive.
+func (byName drivers) addFindings(snap *snapshot, v view, findings []waits.Finding) {
+	seenPods := sets.New[*corev1.Pod]()
+	for _, finding := range findings {
+		d := byName.getOrAdd(snap.onDemand.DriverOf(finding.Claim), snap, v)
+		object := waitingObject{
+			Wait:     finding.Wait,
+			ownNames: finding.Names(),
+			nextArgs: fmt.Sprintf("explain -n %s %s", finding.Claim.Namespace, finding.Claim.Name),
 		}
-		switch d := all.of(s.followed.DriverOf(f.Claim), s, v); {
-		case f.Pod == nil:
-			w.claim = s.claims[f.Claim]
-			d.doomed = append(d.doomed, w)
-		case !seen.Has(f.Pod):
-			seen.Insert(f.Pod)
-			w.name = waits.KeyOf(f.Pod).String()
-			d.stranded = append(d.stranded, w)
+
+		switch {
+		case finding.Pod == nil:
+			// A finding without a pod is about a bound PVC whose namespace is being deleted.
+			object.name = finding.Claim.String()
+			object.claim = snap.claims[finding.Claim]
+			d.claimsOfDeletedNamespaces = append(d.claimsOfDeletedNamespaces, object)
+		case !seenPods.Has(finding.Pod):
+			// A pod can have a finding for each of its PVCs, but is counted only once.
+			seenPods.Insert(finding.Pod)
+			object.name = waits.KeyOf(finding.Pod).String()
+			d.strandedPods = append(d.strandedPods, object)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func TestJudge(t *testing.T) {
 			s.record("a", time.Hour)
 			s.records[0].Operation.SelectedNode = "retired"
 			s.records[0].Operation.Progress.Open = true
-			s.followed.Nodes = waits.Known([]*corev1.Node{}, nil)
+			s.onDemand.Nodes = waits.Known([]*corev1.Node{}, nil)
 			s.addEvent(&corev1.Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: "(if the driver needs longer, raise --timeout)"})
 		}, verdictStuck, `\(node retired no longer exists\)`},
 		"a finished operation":   {func(s *snapshot) { s.record("a", time.Hour); s.addPV(fixture.PV("a").Driver(name).Obj()) }, verdictOK, "recent operation STORAGECLASS"},
@@ -182,7 +182,7 @@ func TestOneDriver(t *testing.T) {
 	for only, want := range map[string]string{name: verdictOK, "misspelt": verdictUnknown} {
 		s := healthy()
 		s.claim(fixture.Claim("c").Class("nosuch"), time.Hour) // stuck, and of neither
-		if r := judge(s, view{only: only, now: now}); r.Verdict != want {
+		if r := judge(s, view{onlyDriver: only, now: now}); r.Verdict != want {
 			t.Errorf("--driver=%s: %s (%s), want %s", only, r.Verdict, r.Summary, want)
 		}
 	}
@@ -199,7 +199,7 @@ func TestEqualHandlesOnTwoNodes(t *testing.T) {
 				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "node", Operator: corev1.NodeSelectorOpIn, Values: []string{node}}},
 			}}}}
 		}
-		all, _ := sortByDriver(s, view{now: now})
+		all, _ := partitionByDriver(s, view{now: now})
 		objects := waits.Lists{Driver: name, Volumes: all[name].volumes}.Objects(provisioning.Settings{}, perNode, now)
 		facts, _ := objects.Judge(objects.Volume("a"), now)
 		if others := facts.Twins; len(others) != want {
@@ -215,14 +215,14 @@ func TestCrashSafetyByRights(t *testing.T) {
 		optionsErr, eventsErr error
 		want                  string
 	}{
-		"all is seen":           {want: yes},
-		"an argument is hidden": {optionsErr: errors.New("$(LEASES) is not known"), want: likely},
-		"the events are hidden": {eventsErr: refused("events"), want: likely},
+		"all is seen":           {want: crashSafeYes},
+		"an argument is hidden": {optionsErr: errors.New("$(LEASES) is not known"), want: crashSafeLikely},
+		"the events are hidden": {eventsErr: refused("events"), want: crashSafeLikely},
 	} {
 		s := healthy()
 		s.eventsErr = tc.eventsErr
 		sidecars := []*locate.Deployed{{Rights: &locate.Rights{}, OptionsErr: tc.optionsErr}}
-		got, cause := drivers{}.of(name, s, view{now: now}).crashSafety(&sidecarReport{Program: programOurs}, sidecars, time.Time{})
+		got, cause := drivers{}.getOrAdd(name, s, view{now: now}).crashSafety(&sidecarReport{Program: programCSIProvisioner}, sidecars, time.Time{})
 		if got != tc.want {
 			t.Errorf("%s: %s (%s), want %s", title, got, cause, tc.want)
 		}

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,33 +20,46 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
-// snapshot is what status reads in advance. Judging it can send further requests, through followed.
-// With an error, the fields before it may lack objects.
+// snapshot holds the objects that status reads before it builds the report. If a list has failed,
+// its error is in the field with the suffix Err, and its objects may be incomplete.
 type snapshot struct {
+	// Inventory has the sidecars, Leases and StorageClasses, and the errors of pods and workloads.
 	*locate.Inventory
 	serverVersion string
 
-	claims         map[types.NamespacedName]*corev1.PersistentVolumeClaim
-	claimsErr      error
-	pvs            map[string]*corev1.PersistentVolume
-	pvsErr         error
-	attachments    map[string][]*storagev1.VolumeAttachment // by PersistentVolume
+	claims    map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	claimsErr error
+	pvs       map[string]*corev1.PersistentVolume
+	pvsErr    error
+	// attachments is keyed by the name of the PersistentVolume.
+	attachments    map[string][]*storagev1.VolumeAttachment
 	attachmentsErr error
-	// Inventory has the errors of pods and workloads.
-	pods       waits.Pods
-	workloads  waits.Workloads
+	pods           waits.Pods
+	workloads      waits.Workloads
+	// records has the operations of all drivers.
 	records    []operations.Record
 	recordsErr error
-	events     map[types.UID][]*corev1.Event // about provisioning and deletion
-	eventsErr  error
+	// events has the events about provisioning and deletion, by the UID of their object.
+	events    map[types.UID][]*corev1.Event
+	eventsErr error
 
-	// These say whether any claim or PersistentVolume is such a one; see possibleDeferrals.
-	hasUnbound, hasCopyWithoutNode, hasDeletion bool
-	// readNamesakes sets these.
-	namesakes  map[types.NamespacedName][]*corev1.PersistentVolume
-	namespaces map[string]namespaceAge
-	// followed reads the further objects that only some PVCs need; see followClaims.
-	followed *follow.Reader
+	// The next three fields decide which Normal events are worth listing; see deferralReasons.
+
+	// hasUnboundClaim is true if some PVC names no volume.
+	hasUnboundClaim bool
+	// hasCopyWithoutNode is true if some unbound PVC has a data source, but no selected node.
+	hasCopyWithoutNode bool
+	// hasPendingDeletion is true if some PersistentVolume waits for deletion.
+	hasPendingDeletion bool
+
+	// rebindCandidates has, for each waiting PVC whose class rebinds, the PersistentVolumes whose
+	// claimRef has the PVC's namespace and name.
+	rebindCandidates map[types.NamespacedName][]*corev1.PersistentVolume
+	// namespaces has only the namespaces whose creation time matters for rebinding.
+	namespaces map[string]namespaceCreation
+
+	// onDemand lists the objects that only some problems need. Using it can send API requests.
+	onDemand *follow.Reader
 }
 
 func newSnapshot() *snapshot {
@@ -58,13 +70,18 @@ func newSnapshot() *snapshot {
 		pods:        waits.Pods{},
 		workloads:   waits.Workloads{},
 		events:      waits.Events{},
-		followed:    &follow.Reader{},
+		onDemand:    &follow.Reader{},
 	}
 }
 
-// read lists the kinds that every report needs, all at the same time. Where all namespaces may not be
-// read, it reads fallback. The error is that of an API server that does not answer.
-func read(ctx context.Context, client kubernetes.Interface, caller *options.Options, fallback string) (*snapshot, error) {
+// read lists the objects that every report needs. If the user isn't allowed to list a resource in
+// all namespaces, read lists it in fallbackNamespace.
+//
+// The error of a list is stored in the snapshot. read itself fails only if the API server doesn't
+// answer, or if ctx ends.
+func read(
+	ctx context.Context, client kubernetes.Interface, caller *options.Options, fallbackNamespace string,
+) (*snapshot, error) {
 	s := newSnapshot()
 	server, err := discovery.ToServerVersionInterfaceWithContext(client.Discovery()).ServerVersionWithContext(ctx)
 	if err != nil {
@@ -72,36 +89,63 @@ func read(ctx context.Context, client kubernetes.Interface, caller *options.Opti
 	}
 	s.serverVersion = server.GitVersion
 
-	core := client.CoreV1()
-	var reading sync.WaitGroup
-	reading.Go(func() {
-		s.Inventory = locate.Survey{Client: client, Caller: caller, Fallback: fallback, OnPod: s.pods.Add, OnWorkload: s.workloads.Add}.Read(ctx)
+	// These lists run in parallel. Each one writes to its own fields of the snapshot.
+	var lists sync.WaitGroup
+	lists.Go(func() {
+		survey := locate.Survey{
+			Client:     client,
+			Caller:     caller,
+			Fallback:   fallbackNamespace,
+			OnPod:      s.pods.Add,
+			OnWorkload: s.workloads.Add,
+		}
+		s.Inventory = survey.Read(ctx)
 	})
-	reading.Go(func() {
-		q := locate.Query{Resource: "persistentvolumeclaims", Fallback: fallback}
-		s.claimsErr = locate.EachIn(ctx, q, core.PersistentVolumeClaims, s.addClaim)
+	lists.Go(func() {
+		allClaims := locate.Query{Resource: "persistentvolumeclaims", Fallback: fallbackNamespace}
+		s.claimsErr = locate.EachIn(ctx, allClaims, client.CoreV1().PersistentVolumeClaims, s.addClaim)
 	})
-	reading.Go(func() {
-		s.pvsErr = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, core.PersistentVolumes().List, s.addPV)
+	lists.Go(func() {
+		allPVs := locate.Query{Resource: "persistentvolumes"}
+		s.pvsErr = locate.Each(ctx, allPVs, client.CoreV1().PersistentVolumes().List, s.addPV)
 	})
-	reading.Go(func() { s.attachments, s.attachmentsErr = follow.New(ctx, client, metav1.NamespaceAll).Attachments() })
-	readEvents := func(fields string) error {
-		return locate.EachIn(ctx, locate.Query{Resource: "events", Fields: fields, Fallback: fallback}, core.Events, s.addEvent)
+	lists.Go(func() {
+		s.attachments, s.attachmentsErr = follow.New(ctx, client, metav1.NamespaceAll).Attachments()
+	})
+	lists.Go(func() {
+		s.eventsErr = s.readEvents(ctx, client, "type="+corev1.EventTypeWarning, fallbackNamespace)
+	})
+	lists.Wait()
+
+	// Each list of events makes the API server read all events, so a reason is listed only if some
+	// PVC may have an event with that reason.
+	for _, reason := range s.deferralReasons() {
+		err := s.readEvents(ctx, client, "reason="+reason, fallbackNamespace)
+		if s.eventsErr == nil {
+			s.eventsErr = err
+		}
 	}
-	reading.Go(func() { s.eventsErr = readEvents("type=" + corev1.EventTypeWarning) })
-	reading.Wait()
-	// Each list of events makes the API server read all of them, so these are listed only if a claim may have one.
-	for _, reason := range s.possibleDeferrals() {
-		s.eventsErr = cmp.Or(s.eventsErr, readEvents("reason="+reason))
-	}
-	s.readNamesakes(ctx, client)
-	s.records, s.recordsErr = operations.RecordsOf(s.Leases), s.LeasesErr
+	s.readRebindCandidates(ctx, client)
+
+	s.records = operations.RecordsOf(s.Leases)
+	s.recordsErr = s.LeasesErr
 	return s, context.Cause(ctx)
 }
 
-// possibleDeferrals returns the reasons of the events with which a sidecar may have put off one of the claims.
-func (s *snapshot) possibleDeferrals() (reasons []string) {
-	if s.hasUnbound && (s.hasDeletion || s.pvsErr != nil) {
+// readEvents adds the events that match a field selector to the snapshot.
+func (s *snapshot) readEvents(
+	ctx context.Context, client kubernetes.Interface, fieldSelector, fallbackNamespace string,
+) error {
+	matching := locate.Query{Resource: "events", Fields: fieldSelector, Fallback: fallbackNamespace}
+	return locate.EachIn(ctx, matching, client.CoreV1().Events, s.addEvent)
+}
+
+// deferralReasons returns the reasons of the events with which a sidecar may have announced that it
+// postpones one of the PVCs. It returns nil if no PVC can have been postponed.
+func (s *snapshot) deferralReasons() []string {
+	var reasons []string
+	mayHavePendingDeletion := s.hasPendingDeletion || s.pvsErr != nil
+	if s.hasUnboundClaim && mayHavePendingDeletion {
 		reasons = append(reasons, waits.ReasonWaitForDeletion)
 	}
 	if s.hasCopyWithoutNode {
@@ -110,29 +154,41 @@ func (s *snapshot) possibleDeferrals() (reasons []string) {
 	return reasons
 }
 
-// err joins the errors of all lists.
-func (s *snapshot) err() error {
-	return errors.Join(s.claimsErr, s.pvsErr, s.attachmentsErr, s.eventsErr, s.followed.Err, s.Err())
+// listErrors joins the errors of all lists, including those that onDemand has read so far.
+func (s *snapshot) listErrors() error {
+	return errors.Join(s.claimsErr, s.pvsErr, s.attachmentsErr, s.eventsErr, s.onDemand.Err, s.Err())
 }
 
 func (s *snapshot) addClaim(claim *corev1.PersistentVolumeClaim) {
+	// The managed fields are used only to learn when a node was selected for a waiting PVC.
 	if !waits.ClaimWaits(claim) {
-		claim.ManagedFields = nil // they tell only when a node was selected
+		claim.ManagedFields = nil
 	}
 	if claim.Spec.VolumeName == "" {
-		s.hasUnbound, s.hasCopyWithoutNode = true, s.hasCopyWithoutNode || waits.MayAwaitSourceNode(claim)
+		s.hasUnboundClaim = true
+		if waits.MayAwaitSourceNode(claim) {
+			s.hasCopyWithoutNode = true
+		}
 	}
 	s.claims[types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}] = claim
 }
 
 func (s *snapshot) addPV(pv *corev1.PersistentVolume) {
 	pv.ManagedFields = nil
-	s.hasDeletion = s.hasDeletion || waits.VolumeWaits(pv)
+	if waits.VolumeWaits(pv) {
+		s.hasPendingDeletion = true
+	}
 	s.pvs[pv.Name] = pv
 }
 
+// addEvent stores an event, unless it is a warning about something other than provisioning or deletion.
 func (s *snapshot) addEvent(event *corev1.Event) {
-	if kept := *event; !waits.IsForeign(event) { // a copy, or its whole page stays in memory
-		s.events[kept.InvolvedObject.UID] = append(s.events[kept.InvolvedObject.UID], &kept)
+	if waits.IsForeign(event) {
+		return
 	}
+
+	// The argument points into a page of the list, so storing it would keep the whole page in memory.
+	eventCopy := *event
+	uid := event.InvolvedObject.UID
+	s.events[uid] = append(s.events[uid], &eventCopy)
 }

@@ -1,5 +1,9 @@
 package status
 
+// A StorageClass can ask the sidecar to rebind: a PVC that is deleted and created again then gets
+// its earlier volume instead of a new one. This file predicts the sidecar's decision for a waiting
+// PVC, with the same code that the sidecar uses (package rebind).
+
 import (
 	"context"
 	"slices"
@@ -9,79 +13,85 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
-	csitranslation "k8s.io/csi-translation-lib"
-	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// namespaceAge is when a namespace was created, or why that is unknown.
-type namespaceAge struct {
-	created time.Time
-	err     error
+// namespaceCreation is the result of reading when a namespace was created.
+type namespaceCreation struct {
+	// time is zero if the namespace couldn't be read.
+	time time.Time
+	err  error
 }
 
-// readNamesakes finds the volumes of earlier claims for the pending claims of classes that rebind, and reads the
-// namespaces whose age matters for them. It must be called after the lists.
-func (s *snapshot) readNamesakes(ctx context.Context, client kubernetes.Interface) {
-	s.namesakes, s.namespaces = map[types.NamespacedName][]*corev1.PersistentVolume{}, map[string]namespaceAge{}
+// readRebindCandidates fills s.rebindCandidates and s.namespaces. The PVCs, PersistentVolumes and
+// StorageClasses must have been listed.
+func (s *snapshot) readRebindCandidates(ctx context.Context, client kubernetes.Interface) {
+	s.rebindCandidates = map[types.NamespacedName][]*corev1.PersistentVolume{}
+	s.namespaces = map[string]namespaceCreation{}
+
 	for _, pv := range s.pvs {
-		name := guard.ClaimOf(pv)
-		claim := s.claims[name]
-		if !rebind.IsWaiting(claim) || !rebind.Enabled(s.Classes[volume.ClassName(claim)]) {
+		claimKey := guard.ClaimOf(pv)
+		claim := s.claims[claimKey]
+		if !rebind.IsWaiting(claim) { // This includes a PVC that doesn't exist.
 			continue
 		}
-		s.namesakes[name] = append(s.namesakes[name], pv)
-		if _, read := s.namespaces[name.Namespace]; read || !rebind.ChecksNamespace(s.Classes[volume.ClassName(claim)]) {
+		class := s.Classes[volume.ClassName(claim)]
+		if !rebind.Enabled(class) {
 			continue
 		}
-		var age namespaceAge
-		if namespace, err := client.CoreV1().Namespaces().Get(ctx, name.Namespace, metav1.GetOptions{}); err != nil {
-			age.err = err
-		} else {
-			age.created = namespace.CreationTimestamp.Time
+		s.rebindCandidates[claimKey] = append(s.rebindCandidates[claimKey], pv)
+
+		// Some classes rebind only the volumes that aren't older than the PVC's namespace.
+		_, isNamespaceRead := s.namespaces[claimKey.Namespace]
+		if !isNamespaceRead && rebind.ChecksNamespace(class) {
+			s.namespaces[claimKey.Namespace] = readNamespaceCreation(ctx, client, claimKey.Namespace)
 		}
-		s.namespaces[name.Namespace] = age
 	}
 }
 
-// rebindOf returns what the sidecar decides about the claim and the volumes of earlier ones.
-func (d *driver) rebindOf(claim *corev1.PersistentVolumeClaim) rebind.Decision {
-	if d.original {
+func readNamespaceCreation(ctx context.Context, client kubernetes.Interface, name string) namespaceCreation {
+	namespace, err := client.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return namespaceCreation{err: err}
+	}
+	return namespaceCreation{time: namespace.CreationTimestamp.Time}
+}
+
+// rebindDecision predicts whether the sidecar gives a PVC the volume of an earlier PVC with the
+// same name. It returns the zero Decision if the question doesn't arise.
+func (d *driver) rebindDecision(claim *corev1.PersistentVolumeClaim) rebind.Decision {
+	if d.runsExternalProvisioner {
+		return rebind.Decision{} // external-provisioner never rebinds.
+	}
+	// A PVC for which a PersistentVolume has already been provisioned only waits to be bound.
+	if pv := d.pvByClaimUID[claim.UID]; pv != nil && volume.NamedAfter(pv.Name, claim.UID) {
 		return rebind.Decision{}
 	}
-	// A claim whose own volume is saved only waits to be bound.
-	if own := d.provisioned[claim.UID]; own != nil && volume.NamedAfter(own.Name, claim.UID) {
-		return rebind.Decision{}
+
+	facts := rebind.Facts{
+		Settings:      d.settings(),
+		Claim:         claim,
+		Class:         d.Classes[volume.ClassName(claim)],
+		Circumstances: d.rebindCircumstances(claim),
 	}
-	settings := d.settings()
-	f := rebind.Facts{
-		Settings: settings, Claim: claim, Class: d.Classes[volume.ClassName(claim)], Circumstances: d.circumstancesOf(claim),
+	claimKey := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
+	for _, pv := range d.rebindCandidates[claimKey] {
+		facts.Volumes = append(facts.Volumes, rebind.VolumeOf(facts.Settings, pv, facts.Class, d.now))
 	}
-	for _, pv := range d.namesakes[types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}] {
-		f.Volumes = append(f.Volumes, rebind.VolumeOf(settings, pv, f.Class, d.now))
-	}
-	return rebind.Decide(f)
+	return rebind.Decide(facts)
 }
 
-// settings returns those of the sidecar, or the defaults if they cannot be read.
-func (d *driver) settings() provisioning.Settings {
-	var settings provisioning.Settings
-	if sidecars := d.SidecarsOf(d.name); len(sidecars) > 0 && sidecars[0].Options != nil {
-		settings = sidecars[0].Options.Provisioning.Settings
+// rebindCircumstances returns the facts that rebinding depends on, but the PVC itself doesn't show.
+func (d *driver) rebindCircumstances(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
+	hasUnfinishedOperation := slices.ContainsFunc(d.ownRecords, func(record operations.Record) bool {
+		return record.Operation != nil && record.Operation.Claim.UID == claim.UID && !record.Finished()
+	})
+	return rebind.Circumstances{
+		HasOperation:     hasUnfinishedOperation,
+		NamespaceCreated: d.namespaces[claim.Namespace].time,
 	}
-	settings.Driver, settings.DeleteDelay = d.name, ptr.Deref(d.delayFlag(), 0)
-	settings.InTree, _ = csitranslation.New().GetInTreeNameFromCSIName(d.name) // empty if there is none
-	return settings
-}
-
-func (d *driver) circumstancesOf(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
-	isOfClaim := func(r operations.Record) bool {
-		return r.Operation != nil && r.Operation.Claim.UID == claim.UID && !r.Finished()
-	}
-	return rebind.Circumstances{HasOperation: slices.ContainsFunc(d.recorded, isOfClaim), NamespaceCreated: d.namespaces[claim.Namespace].created}
 }

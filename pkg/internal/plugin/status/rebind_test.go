@@ -46,7 +46,7 @@ func TestClaimWithAnEarlierVolume(t *testing.T) {
 				s.Leases[0].Spec.HolderIdentity = new("pod")
 			}
 			namespace := metav1.ObjectMeta{Name: "default", CreationTimestamp: metav1.NewTime(now.Add(-time.Hour))}
-			s.readNamesakes(t.Context(), fake.NewClientset(&corev1.Namespace{ObjectMeta: namespace}))
+			s.readRebindCandidates(t.Context(), fake.NewClientset(&corev1.Namespace{ObjectMeta: namespace}))
 			r := judge(s, view{now: now})
 			if cause := r.Drivers[0].WaitingClaims.Causes[0].Cause; r.Verdict != tc.verdict || !strings.Contains(cause, tc.want) {
 				t.Errorf("got %s and %q, want %s and %q", r.Verdict, cause, tc.verdict, tc.want)

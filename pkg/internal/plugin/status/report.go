@@ -1,144 +1,184 @@
 package status
 
+// The types in this file are the JSON output. Their JSON names and the values of the constants are
+// API, which docs/reference/commands.md describes. The output never includes the arguments or
+// environment variables of containers, because those may hold secrets.
+
 import (
-	"slices"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// The verdicts about a cluster. The values are API.
+// The values of report.Verdict.
 const (
-	verdictOK      = "ok"
-	verdictStuck   = "stuck"
-	verdictUnknown = "unknown" // see blindness
+	verdictOK    = "ok"
+	verdictStuck = "stuck"
+	// verdictUnknown means that nothing visible is stuck, but too much couldn't be read.
+	verdictUnknown = "unknown"
 )
 
-// The JSON output. Its names are API; docs/reference/commands.md explains them. It has no arguments and no variables of
-// containers, which may hold secrets.
-type (
-	report struct {
-		Version       int            `json:"version"`
-		Time          time.Time      `json:"time"`
-		ClientVersion string         `json:"clientVersion"`
-		ServerVersion string         `json:"serverVersion"`
-		Verdict       string         `json:"verdict"`
-		Summary       string         `json:"summary"`
-		Drivers       []driverReport `json:"drivers"`
-		// Namespace is the only one whose claims the report has, "" for all.
-		Namespace string `json:"namespace,omitempty"`
-		// Warnings are about what harms all drivers, and about PVCs whose problem doesn't count as stuck.
-		Warnings []string `json:"warnings,omitempty"`
-		// Reports are about volumes that may be left in the storage system, the newest first.
-		Reports []volumeReport `json:"reports,omitempty"`
-		// Classes are those of CSI drivers. Mistakes are the unknown, misplaced and invalid settings of them and their claims.
-		Classes  []classReport `json:"classes,omitempty"`
-		Mistakes []string      `json:"mistakes,omitempty"`
-		// ClaimsNotCSI is how many waiting claims are left out because their provisioner is no CSI driver.
-		ClaimsNotCSI int `json:"claimsNotCSI,omitempty"`
-		// Unknown says what could not be read.
-		Unknown []string `json:"unknown,omitempty"`
-	}
-	driverReport struct {
-		// Name is empty for a sidecar whose driver is unknown, and for objects without a driver, which have no Sidecar.
-		Name              string         `json:"name"`
-		Sidecar           *sidecarReport `json:"sidecar,omitempty"`
-		Volumes           int            `json:"volumes"`
-		WaitingClaims     waiting        `json:"waitingClaims"`
-		Deletions         waiting        `json:"deletions"`
-		TerminatingClaims waiting        `json:"terminatingClaims"`
-		Operations        waiting        `json:"operations"`
-		// StrandedPods cannot start, because no node that they select can reach all their volumes.
-		StrandedPods waiting `json:"strandedPods,omitzero"`
-		// VolumesIncomplete is set if not all PersistentVolumes can be read, so that Volumes may be too low.
-		VolumesIncomplete bool `json:"volumesIncomplete,omitempty"`
-		// Warnings are about what harms or misleads although nothing is stuck.
-		Warnings []string          `json:"warnings,omitempty"`
-		Next     query.CommandLine `json:"next,omitempty"`
-
-		polled int // see guard.IsPolled
-	}
-	sidecarReport struct {
-		State     locate.State     `json:"state"`
-		Reason    string           `json:"reason,omitempty"`
-		Cause     string           `json:"cause,omitempty"`
-		Workloads []workloadReport `json:"workloads"`
-		// PossibleWorkloads has those that may serve the driver, if none is known to.
-		PossibleWorkloads []string `json:"possibleWorkloads,omitempty"`
-		Leader            string   `json:"leader,omitempty"`
-		Program           string   `json:"program"`
-		Version           string   `json:"version"`
-		CrashSafe         string   `json:"crashSafe"`
-		CrashSafeCause    string   `json:"crashSafeCause,omitempty"`
-
-		detail string // See locate.Health.
-	}
-	workloadReport struct {
-		Kind      string `json:"kind"`
-		Namespace string `json:"namespace"`
-		Name      string `json:"name"`
-		// Pods is the number of replicas or, without one, of pods. ReadyPods is nil if the pods cannot be read.
-		Pods      int      `json:"pods"`
-		ReadyPods *int     `json:"readyPods,omitempty"`
-		Images    []string `json:"images"`
-		// Problems are those of the first few pods that are not ready.
-		Problems []string `json:"problems,omitempty"`
-		// State and Cause are those of this workload alone. Another one may serve the driver in its place.
-		State locate.State `json:"state"`
-		Cause string       `json:"cause,omitempty"`
-		// Container is that of the sidecar if the pod has several.
-		Container string `json:"container,omitempty"`
-
-		health  locate.Health
-		guessed bool // See locate.Deployed.
-	}
-	// waiting are the objects of one kind that wait.
-	waiting struct {
-		Count int `json:"count"`
-		Stuck int `json:"stuck"`
-		// Incomplete is set if not all objects can be read.
-		Incomplete bool    `json:"incomplete,omitempty"`
-		Causes     []cause `json:"causes,omitempty"`
-	}
-	// cause are the objects that wait for the same thing. Cause is the text for the oldest.
-	cause struct {
-		Reason        string `json:"reason"`
-		Cause         string `json:"cause"`
-		Count         int    `json:"count"`
-		Stuck         bool   `json:"stuck"`
-		Oldest        string `json:"oldest"`
-		OldestSeconds int64  `json:"oldestSeconds"`
-
-		next string // the arguments of the command that tells more
-	}
+// The values of sidecarReport.Program, besides unknown.
+const (
+	programCSIProvisioner      = "csi-provisioner" // This program.
+	programExternalProvisioner = "external-provisioner"
 )
 
-// list is a kind of objects that wait.
-type list struct {
-	title, one, many string
-	*waiting
+// The values of sidecarReport.CrashSafe, besides unknown.
+const (
+	crashSafeYes    = "yes"
+	crashSafeLikely = "likely"
+	crashSafeNo     = "no"
+)
+
+// unknown stands for a value that couldn't be determined.
+const unknown = "unknown"
+
+// report is the whole output of the command.
+type report struct {
+	// Version is the version of this format.
+	Version       int       `json:"version"`
+	Time          time.Time `json:"time"`
+	ClientVersion string    `json:"clientVersion"`
+	ServerVersion string    `json:"serverVersion"`
+	Verdict       string    `json:"verdict"`
+	// Summary is the verdict as a sentence.
+	Summary string         `json:"summary"`
+	Drivers []driverReport `json:"drivers"`
+	// Namespace is the namespace whose PVCs the report covers. It is empty for all namespaces.
+	Namespace string `json:"namespace,omitempty"`
+	// Warnings describe what harms all drivers, and the problems of PVCs that don't count as stuck.
+	Warnings []string `json:"warnings,omitempty"`
+	// Reports lists the volumes that may be left in the storage system, the newest first.
+	Reports []volumeReport `json:"reports,omitempty"`
+	// Classes describes the StorageClasses of CSI drivers.
+	Classes []classReport `json:"classes,omitempty"`
+	// Mistakes describes the unknown, misplaced and invalid settings of those classes and their PVCs.
+	Mistakes []string `json:"mistakes,omitempty"`
+	// ClaimsNotCSI counts the waiting PVCs that are omitted because they don't use a CSI driver.
+	ClaimsNotCSI int `json:"claimsNotCSI,omitempty"`
+	// Unknown says what couldn't be read.
+	Unknown []string `json:"unknown,omitempty"`
 }
 
-// lists returns the kinds in the order in which they are printed, and chosen for the next command.
-func (d *driverReport) lists() []list {
-	return []list{
-		{"Waiting PVCs", "claim", "claims", &d.WaitingClaims},
-		{"Deletions", "deletion", "deletions", &d.Deletions},
-		{"Terminating PVCs", "terminating claim", "terminating claims", &d.TerminatingClaims},
-		{"Open operations", "operation", "operations", &d.Operations},
-		{"Stranded pods", "pod", "pods", &d.StrandedPods},
+// driverReport is the section about one driver. Two other kinds of section have no Name: one about
+// a sidecar whose driver is unknown, and one about the objects without a driver.
+type driverReport struct {
+	Name string `json:"name"`
+	// Sidecar is nil in the section about the objects without a driver.
+	Sidecar *sidecarReport `json:"sidecar,omitempty"`
+	// Volumes counts the driver's PersistentVolumes.
+	Volumes           int         `json:"volumes"`
+	WaitingClaims     waitSummary `json:"waitingClaims"`
+	Deletions         waitSummary `json:"deletions"`
+	TerminatingClaims waitSummary `json:"terminatingClaims"`
+	Operations        waitSummary `json:"operations"`
+	// StrandedPods can't start, because no node that they select can reach all their volumes.
+	StrandedPods waitSummary `json:"strandedPods,omitzero"`
+	// VolumesIncomplete is true if not all PersistentVolumes can be read, so Volumes may be too low.
+	VolumesIncomplete bool `json:"volumesIncomplete,omitempty"`
+	// Warnings describe what is harmful or misleading although it doesn't count as stuck.
+	Warnings []string `json:"warnings,omitempty"`
+	// Next is the command that tells most about the driver's problem.
+	Next query.CommandLine `json:"next,omitempty"`
+
+	// polledVolumes counts the delayed volumes that kube-controller-manager polls (guard.IsPolled).
+	polledVolumes int
+}
+
+// sidecarReport describes the sidecar of a driver, which can run in several workloads.
+type sidecarReport struct {
+	State locate.State `json:"state"`
+	// Reason is a CamelCase name for the Cause.
+	Reason string `json:"reason,omitempty"`
+	// Cause says why the sidecar isn't active.
+	Cause     string           `json:"cause,omitempty"`
+	Workloads []workloadReport `json:"workloads"`
+	// PossibleWorkloads names the workloads that may serve the driver, if none is known to.
+	PossibleWorkloads []string `json:"possibleWorkloads,omitempty"`
+	// Leader is the pod that holds the leader Lease or, if the pod is uncertain, the Lease's holder.
+	Leader  string `json:"leader,omitempty"`
+	Program string `json:"program"`
+	// Version lists the tags or digests of the sidecar's images.
+	Version string `json:"version"`
+	// CrashSafe says whether the sidecar records its operations, so that they survive a crash.
+	CrashSafe string `json:"crashSafe"`
+	// CrashSafeCause says why CrashSafe isn't "yes".
+	CrashSafeCause string `json:"crashSafeCause,omitempty"`
+
+	// causeDetail is the rest of a Cause that begins by repeating the State. Otherwise it is empty.
+	causeDetail string
+}
+
+// workloadReport describes a workload, such as a Deployment, that runs a sidecar.
+type workloadReport struct {
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	// Pods is the number of replicas or, for a workload without that field, the number of pods.
+	Pods int `json:"pods"`
+	// ReadyPods is nil if the pods can't be read.
+	ReadyPods *int     `json:"readyPods,omitempty"`
+	Images    []string `json:"images"`
+	// Problems says what is wrong with the first few pods that aren't ready.
+	Problems []string `json:"problems,omitempty"`
+	// State and Cause describe this workload alone. Another one may serve the driver in its place.
+	State locate.State `json:"state"`
+	Cause string       `json:"cause,omitempty"`
+	// Container names the sidecar's container if the pod has several sidecars.
+	Container string `json:"container,omitempty"`
+
+	// health is the source of State and Cause, and has the commands that tell more.
+	health locate.Health
+	// isGuessed is true if nothing ties the workload to the driver, except that no other driver is left.
+	isGuessed bool
+}
+
+// waitSummary counts the waiting objects of one kind.
+type waitSummary struct {
+	Count int `json:"count"`
+	// Stuck says how many of the counted objects are stuck.
+	Stuck int `json:"stuck"`
+	// Incomplete is true if not all objects of this kind can be read.
+	Incomplete bool         `json:"incomplete,omitempty"`
+	Causes     []causeGroup `json:"causes,omitempty"`
+}
+
+// causeGroup counts the objects that wait for the same thing.
+type causeGroup struct {
+	// Reason is a CamelCase name for the kind of cause.
+	Reason string `json:"reason"`
+	// Cause says why the oldest object waits.
+	Cause string `json:"cause"`
+	Count int    `json:"count"`
+	Stuck bool   `json:"stuck"`
+	// Oldest names the object that has waited longest.
+	Oldest        string `json:"oldest"`
+	OldestSeconds int64  `json:"oldestSeconds"`
+
+	// nextArgs has the arguments of the plugin command that tells more about the oldest object.
+	nextArgs string
+}
+
+// waitList is a waitSummary with the words that the output uses for its kind of object.
+type waitList struct {
+	*waitSummary
+	// title labels the row in the table.
+	title string
+	// singular and plural name the objects in the report's summary.
+	singular string
+	plural   string
+}
+
+// waitLists returns the driver's waiting objects by kind. The table prints them in this order, and
+// the next command is about the first kind that has a stuck object.
+func (d *driverReport) waitLists() []waitList {
+	return []waitList{
+		{&d.WaitingClaims, "Waiting PVCs", "claim", "claims"},
+		{&d.Deletions, "Deletions", "deletion", "deletions"},
+		{&d.TerminatingClaims, "Terminating PVCs", "terminating claim", "terminating claims"},
+		{&d.Operations, "Open operations", "operation", "operations"},
+		{&d.StrandedPods, "Stranded pods", "pod", "pods"},
 	}
-}
-
-// isBroken reports whether a workload is meant to run and does not work, or two work against each other.
-func (s *sidecarReport) isBroken() bool {
-	return s != nil && (s.Reason == locate.ReasonTwoLeaders || slices.ContainsFunc(s.Workloads, s.isFault))
-}
-
-// isFault reports whether a workload is down although it should have pods. While another serves the driver, a DaemonSet
-// may well select no node.
-func (s *sidecarReport) isFault(w workloadReport) bool {
-	isIdle := w.health.Reason == locate.ReasonNoReplicas || w.Pods == 0 && s.State != locate.Down
-	return w.State == locate.Down && !isIdle
 }

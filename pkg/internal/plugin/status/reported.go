@@ -1,5 +1,8 @@
 package status
 
+// When a sidecar may have left a volume behind in the storage system, it reports the volume to the
+// administrator in a Warning event. This file collects those events and prints them.
+
 import (
 	"cmp"
 	"slices"
@@ -12,59 +15,71 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// maxReports is the number of reports that a table shows unless it is wide.
+// maxReports is the number of reported volumes that the table shows without -o wide.
 const maxReports = 10
 
 // volumeReport is a volume that a sidecar has reported. Its JSON names are API.
 type volumeReport struct {
-	Reason  string    `json:"reason"`
-	Volume  string    `json:"volume"`
-	Driver  string    `json:"driver"`
-	Time    time.Time `json:"time"`
-	Message string    `json:"message"`
+	Reason string `json:"reason"`
+	Volume string `json:"volume"`
+	Driver string `json:"driver"`
+	// Time is when the volume was last reported.
+	Time time.Time `json:"time"`
+	// Message has the sidecar's advice.
+	Message string `json:"message"`
 }
 
-// reportedVolumes returns the reports whose events still exist, the newest first.
-func (s *snapshot) reportedVolumes(v view) (all []volumeReport) {
-	// A report can have several events, for example on its PersistentVolume and on the sidecar's pod.
-	times := map[notice.Report]time.Time{}
+// reportedVolumes returns the reports in the view whose events still exist, the newest first.
+func (s *snapshot) reportedVolumes(v view) []volumeReport {
+	// One report can have several events, for example on its PersistentVolume and on the sidecar's pod.
+	lastReported := map[notice.Report]time.Time{}
 	for _, events := range s.events {
 		for _, event := range events {
-			r, isReport := notice.ParseReport(event.Message)
-			isShown := isReport && v.showsDriver(r.Driver) && v.shows(event.InvolvedObject.Namespace)
-			if isShown && event.LastTimestamp.After(times[r]) {
-				times[r] = event.LastTimestamp.UTC()
+			parsed, isReport := notice.ParseReport(event.Message)
+			isShown := isReport && v.showsDriver(parsed.Driver) && v.showsNamespace(event.InvolvedObject.Namespace)
+			if isShown && event.LastTimestamp.After(lastReported[parsed]) {
+				lastReported[parsed] = event.LastTimestamp.UTC()
 			}
 		}
 	}
 
-	for r, at := range times {
-		all = append(all, volumeReport{Reason: r.Reason, Volume: r.Volume, Driver: r.Driver, Time: at, Message: r.Text})
+	var reports []volumeReport
+	for parsed, reportedAt := range lastReported {
+		reports = append(reports, volumeReport{
+			Reason:  parsed.Reason,
+			Volume:  parsed.Volume,
+			Driver:  parsed.Driver,
+			Time:    reportedAt,
+			Message: parsed.Text,
+		})
 	}
-	slices.SortFunc(all, func(a, b volumeReport) int {
+	slices.SortFunc(reports, func(a, b volumeReport) int {
 		return cmp.Or(b.Time.Compare(a.Time), cmp.Compare(a.Volume, b.Volume), cmp.Compare(a.Message, b.Message))
 	})
-	return all
+	return reports
 }
 
-func (r report) writeReports(p *query.Page, wide bool) {
+// writeReportedVolumes prints the reported volumes, if there are any. Only the wide table shows all
+// of them, and their advice.
+func (r report) writeReportedVolumes(page *query.Page, wide bool) {
 	if len(r.Reports) == 0 {
 		return
 	}
-	p.Blank()
-	p.Textf("%s of a volume that may be left in the storage system", query.Count(len(r.Reports), "recent report", "recent reports"))
+	page.Blank()
+	page.Textf("%s of a volume that may be left in the storage system",
+		query.Count(len(r.Reports), "recent report", "recent reports"))
 
-	for i, one := range r.Reports {
+	for i, reported := range r.Reports {
 		if !wide && i == maxReports {
 			break
 		}
-		age := duration.HumanDuration(max(0, r.Time.Sub(one.Time)))
-		row(p, one.Reason, one.Volume+" of driver "+one.Driver+", "+age+" ago")
+		age := duration.HumanDuration(max(0, r.Time.Sub(reported.Time)))
+		writeRow(page, reported.Reason, reported.Volume+" of driver "+reported.Driver+", "+age+" ago")
 		if wide {
-			row(p, "", waits.Quote(one.Message))
+			writeRow(page, "", waits.Quote(reported.Message))
 		}
 	}
 	if !wide {
-		p.Labeled("  ", "Before you delete a volume, use -o wide, which shows every report with its advice.")
+		page.Labeled("  ", "Before you delete a volume, use -o wide, which shows every report with its advice.")
 	}
 }

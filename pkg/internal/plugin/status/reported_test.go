@@ -33,7 +33,7 @@ func TestReportsAreListedOnceAndLeaveTheVerdict(t *testing.T) {
 	s.warn("lease", notice.Report{Reason: "kept", Volume: "pvc-3", Driver: "other"}.String(), 0)
 	s.warn("claim", "rpc error: "+notice.Report{Reason: "kept", Volume: "quoted", Driver: name}.String(), 0)
 
-	r := judge(s, view{only: name, now: now})
+	r := judge(s, view{onlyDriver: name, now: now})
 	want := []volumeReport{
 		{Reason: "no_secret", Volume: "pvc-2", Driver: name, Time: now},
 		{Reason: "kept", Volume: "pvc-1", Driver: name, Time: now.Add(-time.Minute), Message: "look"},

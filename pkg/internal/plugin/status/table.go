@@ -1,5 +1,7 @@
 package status
 
+// This file prints the report as text. The parameter wide is true for -o wide, which shortens nothing.
+
 import (
 	"cmp"
 	"fmt"
@@ -13,111 +15,133 @@ import (
 )
 
 const (
-	// labelWidth is that of the first column.
+	// labelWidth is the width of the first column.
 	labelWidth = 22
-	// Unless the table is wide, a list shows maxCauses, each with at most maxCauseBytes.
-	maxCauses, maxCauseBytes = 3, 250
+	// maxCauses is the number of causes that each kind of waiting object shows without -o wide.
+	maxCauses = 3
+	// maxCauseBytes is the length to which a cause is shortened without -o wide.
+	maxCauseBytes = 250
 )
 
 // WriteTable implements query.Answer.
-func (r report) WriteTable(p *query.Page, wide bool) {
-	p.Textf("%s", r.Summary)
-	query.WriteWarnings(p, r.Warnings, wide)
-	if len(r.Drivers) == 0 && len(r.Unknown) == 0 && len(r.Warnings) == 0 && r.Namespace == "" {
-		p.Textf("No CSI driver has a sidecar, and nothing is waiting.")
+func (r report) WriteTable(page *query.Page, wide bool) {
+	page.Textf("%s", r.Summary)
+	query.WriteWarnings(page, r.Warnings, wide)
+	isEmpty := len(r.Drivers) == 0 && len(r.Unknown) == 0 && len(r.Warnings) == 0
+	if isEmpty && r.Namespace == "" {
+		page.Textf("No CSI driver has a sidecar, and nothing is waiting.")
 	}
-	for _, d := range r.Drivers {
-		d.write(p, wide)
+
+	for _, section := range r.Drivers {
+		section.write(page, wide)
 	}
-	r.writeReports(p, wide)
-	r.writeClasses(p, wide)
+	r.writeReportedVolumes(page, wide)
+	r.writeClasses(page, wide)
+
 	if r.ClaimsNotCSI > 0 {
-		p.Blank()
-		p.Textf("Not shown: %s waiting for non-CSI storage.", query.Count(r.ClaimsNotCSI, "PVC", "PVCs"))
+		page.Blank()
+		page.Textf("Not shown: %s waiting for non-CSI storage.", query.Count(r.ClaimsNotCSI, "PVC", "PVCs"))
 	}
 	for _, sentence := range r.Unknown {
-		p.Blank()
-		p.Textf("Unknown: %s", sentence)
+		page.Blank()
+		page.Textf("Unknown: %s", sentence)
 	}
 }
 
-func (d driverReport) write(p *query.Page, wide bool) {
-	p.Blank()
+// write prints the section about one driver.
+func (d driverReport) write(page *query.Page, wide bool) {
+	page.Blank()
 	switch {
 	case d.Name != "" && d.VolumesIncomplete:
-		p.Textf("Driver %s, number of PersistentVolumes unknown", d.Name)
+		page.Textf("Driver %s, number of PersistentVolumes unknown", d.Name)
 	case d.Name != "":
-		p.Textf("Driver %s, %s", d.Name, query.Count(d.Volumes, "PersistentVolume", "PersistentVolumes"))
+		page.Textf("Driver %s, %s", d.Name, query.Count(d.Volumes, "PersistentVolume", "PersistentVolumes"))
 	case d.Sidecar != nil:
-		p.Textf("A sidecar whose driver is unknown")
+		page.Textf("A sidecar whose driver is unknown")
 	default:
-		p.Textf("Without a driver")
+		page.Textf("Without a driver")
 	}
+
 	if d.Sidecar != nil {
-		d.Sidecar.write(p, d.Name, wide)
+		d.Sidecar.write(page, d.Name, wide)
 	}
-	for _, l := range d.lists() {
-		l.write(p, d.Sidecar, wide)
+	for _, list := range d.waitLists() {
+		list.write(page, d.Sidecar, wide)
 	}
 	for _, warning := range d.Warnings {
-		row(p, "Warning", warning)
+		writeRow(page, "Warning", warning)
 	}
-	switch next := p.Command(d.Next); { // The command is never wrapped, so that it can be pasted.
-	case next == "":
-	case p.Terminal > 0 && labelWidth+len(next) > p.Terminal:
-		p.Linef("  Next")
-		p.Linef("    %s", next)
-	default:
-		p.Linef("%-*s%s", labelWidth, "  Next", next)
+	if next := page.Command(d.Next); next != "" {
+		writeNextCommand(page, next)
 	}
 }
 
-func (s *sidecarReport) write(p *query.Page, driver string, wide bool) {
+// writeNextCommand prints the row "Next". The command is never wrapped, so that it can be pasted.
+// If it doesn't fit beside its label, it gets a line of its own.
+func writeNextCommand(page *query.Page, commandLine string) {
+	exceedsTerminal := page.Terminal > 0 && labelWidth+len(commandLine) > page.Terminal
+	if exceedsTerminal {
+		page.Linef("  Next")
+		page.Linef("    %s", commandLine)
+		return
+	}
+	page.Linef("%-*s%s", labelWidth, "  Next", commandLine)
+}
+
+// write prints the rows about the sidecar of the named driver.
+func (s *sidecarReport) write(page *query.Page, driverName string, wide bool) {
 	state := string(s.State)
 	if s.Leader != "" {
 		state += ", leader " + s.Leader
 	}
-	row(p, "Sidecar", withCause(state, cmp.Or(s.detail, s.Cause)))
-	for _, workload := range s.Workloads {
-		s.writeWorkload(p, workload, wide)
+	writeRow(page, "Sidecar", withCause(state, cmp.Or(s.causeDetail, s.Cause)))
+
+	for _, w := range s.Workloads {
+		s.writeWorkload(page, w, wide)
 	}
 	if len(s.PossibleWorkloads) > 0 {
-		row(p, "Workload", "unknown, possibly "+strings.Join(s.PossibleWorkloads, " or ")+": check needs --driver="+driver)
+		candidates := strings.Join(s.PossibleWorkloads, " or ")
+		writeRow(page, "Workload", "unknown, possibly "+candidates+": check needs --driver="+driverName)
 	}
+
 	if s.Program == unknown && len(s.Workloads) == 0 {
-		return
+		return // Nothing shows which program or version runs.
 	}
-	version := s.Version
+	programAndVersion := s.Version
 	if s.Program != unknown {
-		version = s.Program + " " + strings.Replace(version, unknown, "(version unknown)", 1)
+		programAndVersion = s.Program + " " + strings.Replace(s.Version, unknown, "(version unknown)", 1)
 	}
-	row(p, "Version", version)
-	row(p, "Crash-safe", withCause(s.CrashSafe, s.CrashSafeCause))
+	writeRow(page, "Version", programAndVersion)
+	writeRow(page, "Crash-safe", withCause(s.CrashSafe, s.CrashSafeCause))
 }
 
-func (s *sidecarReport) writeWorkload(p *query.Page, workload workloadReport, wide bool) {
-	ready := unknown
-	if workload.ReadyPods != nil {
-		ready = fmt.Sprintf("%d of %d", *workload.ReadyPods, workload.Pods)
+// writeWorkload prints the rows about one of the sidecar's workloads.
+func (s *sidecarReport) writeWorkload(page *query.Page, w workloadReport, wide bool) {
+	name := w.Kind + " " + w.Namespace + "/" + w.Name
+	if w.Container != "" {
+		name += " (container " + w.Container + ")"
 	}
-	name := workload.Kind + " " + workload.Namespace + "/" + workload.Name
-	if workload.Container != "" {
-		name += " (container " + workload.Container + ")"
-	}
-	if workload.guessed {
+	if w.isGuessed {
 		name = "possibly " + name
 	}
-	row(p, "Workload", name+", pods ready: "+ready)
-	if s.isFault(workload) && !strings.HasSuffix(s.Cause, workload.Cause) {
-		row(p, "", workload.Cause)
+	ready := unknown
+	if w.ReadyPods != nil {
+		ready = fmt.Sprintf("%d of %d", *w.ReadyPods, w.Pods)
 	}
-	for _, problem := range workload.Problems {
-		if wide {
-			row(p, "", problem)
+	writeRow(page, "Workload", name+", pods ready: "+ready)
+
+	isCauseInSidecarRow := strings.HasSuffix(s.Cause, w.Cause)
+	if s.isFaulty(w) && !isCauseInSidecarRow {
+		writeRow(page, "", w.Cause)
+	}
+	if wide {
+		for _, problem := range w.Problems {
+			writeRow(page, "", problem)
 		}
 	}
 }
 
+// withCause appends the cause, if there is one, to a state.
 func withCause(state, cause string) string {
 	if cause == "" {
 		return state
@@ -125,37 +149,50 @@ func withCause(state, cause string) string {
 	return state + ": " + cause
 }
 
-// write prints nothing for a list that is known to be empty.
-func (l list) write(p *query.Page, sidecar *sidecarReport, wide bool) {
+// write prints the number of waiting objects, and a row for each cause. sidecar may be nil.
+func (l waitList) write(page *query.Page, sidecar *sidecarReport, wide bool) {
 	switch {
 	case l.Count == 0 && l.Incomplete:
-		row(p, l.title, unknown)
+		writeRow(page, l.title, unknown)
 	case l.Count == 0:
+		// A list that is known to be empty gets no row.
 	case l.Incomplete:
-		row(p, l.title, fmt.Sprintf("at least %d, stuck: %d", l.Count, l.Stuck))
+		writeRow(page, l.title, fmt.Sprintf("at least %d, stuck: %d", l.Count, l.Stuck))
 	default:
-		row(p, l.title, fmt.Sprintf("%d, stuck: %d", l.Count, l.Stuck))
+		writeRow(page, l.title, fmt.Sprintf("%d, stuck: %d", l.Count, l.Stuck))
 	}
-	for i, c := range l.Causes {
+
+	for i, group := range l.Causes {
 		if !wide && i == maxCauses {
-			row(p, "", query.Count(len(l.Causes)-i, "more cause", "more causes")+"; -o wide shows all")
+			omitted := query.Count(len(l.Causes)-maxCauses, "more cause", "more causes")
+			writeRow(page, "", omitted+"; -o wide shows all")
 			break
 		}
-		why := c.Cause
-		if sidecar != nil && why == sidecar.Cause {
-			why = "see Sidecar"
-		} else if !wide && !waits.NeedsWholeCause(c.Reason) {
-			why = query.Shorten(why, maxCauseBytes)
-		}
-		state, age := "waiting", duration.HumanDuration(time.Duration(c.OldestSeconds)*time.Second)
-		if c.Stuck {
-			state = "stuck"
-		}
-		row(p, fmt.Sprintf("  %d %s", c.Count, state), fmt.Sprintf("%s, oldest %s (%s): %s", cmp.Or(c.Reason, "Unknown"), c.Oldest, age, why))
+		group.write(page, sidecar, wide)
 	}
 }
 
-// row prints a label, and its value in as many lines as that needs.
-func row(p *query.Page, label, value string) {
-	p.Labeled(fmt.Sprintf("%-*s", labelWidth, "  "+label), value)
+// write prints the row about the objects that have one cause. sidecar may be nil.
+func (g causeGroup) write(page *query.Page, sidecar *sidecarReport, wide bool) {
+	cause := g.Cause
+	if sidecar != nil && cause == sidecar.Cause {
+		cause = "see Sidecar"
+	} else if !wide && !waits.NeedsWholeCause(g.Reason) {
+		cause = query.Shorten(cause, maxCauseBytes)
+	}
+	state := "waiting"
+	if g.Stuck {
+		state = "stuck"
+	}
+	reason := cmp.Or(g.Reason, "Unknown")
+	age := duration.HumanDuration(time.Duration(g.OldestSeconds) * time.Second)
+
+	label := fmt.Sprintf("  %d %s", g.Count, state)
+	writeRow(page, label, fmt.Sprintf("%s, oldest %s (%s): %s", reason, g.Oldest, age, cause))
+}
+
+// writeRow prints a label, and wraps its value in the second column. An empty label continues the
+// row above.
+func writeRow(page *query.Page, label, value string) {
+	page.Labeled(fmt.Sprintf("%-*s", labelWidth, "  "+label), value)
 }

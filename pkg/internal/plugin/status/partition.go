@@ -1,0 +1,102 @@
+package status
+
+// This file assigns the PersistentVolumes, waiting PVCs and operations of a snapshot to their drivers.
+
+import (
+	"cmp"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/source"
+)
+
+// drivers holds the drivers by name. Objects without a known driver are under locate.NoDriver.
+type drivers map[string]*driver
+
+// getOrAdd returns the named driver. If there is none yet, it adds one without any objects.
+func (byName drivers) getOrAdd(name string, snap *snapshot, v view) *driver {
+	if byName[name] == nil {
+		byName[name] = &driver{
+			snapshot:       snap,
+			view:           v,
+			name:           name,
+			pvByClaimUID:   map[types.UID]*corev1.PersistentVolume{},
+			claimsBySource: map[string][]*corev1.PersistentVolumeClaim{},
+			healthByNode:   map[string]locate.Health{},
+			deletionWaits:  map[string]waits.Wait{},
+		}
+	}
+	return byName[name]
+}
+
+// partitionByDriver assigns each object to its driver, and leaves out those of non-CSI storage.
+// claimsNotCSI is the number of waiting PVCs in the view that are left out for that reason.
+func partitionByDriver(snap *snapshot, v view) (byName drivers, claimsNotCSI int) {
+	byName = drivers{}
+
+	// The PersistentVolumes come first, because NoteVolume learns from them which provisioners
+	// aren't CSI drivers.
+	for _, pv := range snap.pvs {
+		snap.NoteVolume(pv)
+		if name := locate.VolumeDriver(pv); name != locate.NoDriver {
+			byName.getOrAdd(name, snap, v).addVolume(pv)
+		}
+	}
+
+	for _, claim := range snap.claims {
+		if !waits.ClaimWaits(claim) {
+			continue
+		}
+		name, isCSI := snap.driverOf(claim)
+		if isCSI {
+			byName.getOrAdd(name, snap, v).addWaitingClaim(claim)
+		} else if v.showsNamespace(claim.Namespace) {
+			claimsNotCSI++
+		}
+	}
+
+	for _, record := range snap.records {
+		name := cmp.Or(locate.Described(record).Driver, locate.NoDriver)
+		d := byName.getOrAdd(name, snap, v)
+		d.ownRecords = append(d.ownRecords, record)
+	}
+	return byName, claimsNotCSI
+}
+
+func (d *driver) addVolume(pv *corev1.PersistentVolume) {
+	d.volumes = append(d.volumes, pv)
+	if waits.VolumeWaits(pv) {
+		d.waitingPVs = append(d.waitingPVs, pv)
+	}
+
+	claimNamespace := ""
+	if ref := pv.Spec.ClaimRef; ref != nil {
+		d.pvByClaimUID[ref.UID] = pv
+		claimNamespace = ref.Namespace
+	}
+	if d.showsNamespace(claimNamespace) {
+		d.volumesInView++
+	}
+}
+
+func (d *driver) addWaitingClaim(claim *corev1.PersistentVolumeClaim) {
+	sourceKey := source.Key(claim)
+	d.claimsBySource[sourceKey] = append(d.claimsBySource[sourceKey], claim)
+	if d.showsNamespace(claim.Namespace) {
+		d.waitingClaims = append(d.waitingClaims, claim)
+	}
+}
+
+// driverOf returns the driver of the PVC's PersistentVolume or, if there is no such volume, the
+// driver of its StorageClass. The name is locate.NoDriver if that object names no driver.
+func (s *snapshot) driverOf(claim *corev1.PersistentVolumeClaim) (name string, isCSI bool) {
+	if pv := s.pvs[claim.Spec.VolumeName]; pv != nil {
+		name = locate.VolumeDriver(pv)
+		return name, name != locate.NoDriver
+	}
+	name = s.Classes.DriverOf(claim)
+	return name, s.IsCSI(name)
+}
