@@ -8,21 +8,16 @@ import (
 	"strings"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
-// forgetWord is the word after "operations" that ends operations.
-const forgetWord = "forget"
+// forgetSubcommand is the first argument of "operations forget LEASE...".
+const forgetSubcommand = "forget"
 
 const operationsHelp = `List the CreateVolume operations that are in flight or were left unfinished on
 any node, as recorded in Leases. An operation whose PersistentVolume exists is
@@ -37,139 +32,132 @@ In the sidecar's container, it takes the arguments of the running process. It
 exits with 0 on success, with 1 after an error, and with 2 if the command line
 is invalid.`
 
-// command has the flags of the command operations.
+// command holds the flags of the operations command.
 type command struct {
 	query.Base
-	namespace string
-	all       bool
+	// namespace is the value of --namespace. It selects the Leases, not the PVCs.
+	namespace     string
+	allNamespaces bool
 }
 
-// NewCommand returns the command operations of csi-provisioner. Only package app can use it.
-func NewCommand(o *options.Options) query.Command {
+// NewCommand returns the operations command.
+func NewCommand(opts *options.Options) query.Command {
 	c := &command{
-		Base: query.NewBase(o, 30*time.Second, "operations", "List the operations in flight, or end one manually",
-			operationsHelp),
+		Base: query.NewBase(opts, 30*time.Second, "operations",
+			"List the operations in flight, or end one manually", operationsHelp),
 	}
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
-		"The `namespace` of the Leases. Defaults to all namespaces if you can read them, and otherwise to the namespace of the leader Lease.")
-	c.Own.BoolVarP(&c.all, "all-namespaces", "A", false, "Fail unless the Leases of all namespaces can be read.")
+		"The `namespace` of the Leases. Defaults to all namespaces if you can read them, "+
+			"and otherwise to the namespace of the leader Lease.")
+	c.Own.BoolVarP(&c.allNamespaces, "all-namespaces", "A", false,
+		"Fail unless the Leases of all namespaces can be read.")
 	c.AddDriver()
 	c.AddShared()
 	return c
 }
 
 // ValidateArgs implements query.Command.
-func (o *command) ValidateArgs(f *options.Findings) {
+func (c *command) ValidateArgs(findings *options.Findings) {
 	switch {
-	case len(o.Args) > 0 && o.Args[0] != forgetWord:
-		f.Errorf("unexpected argument %q: omit it to list the operations, or write %s LEASE to end one",
-			o.Args[0], forgetWord)
-	case o.all && o.namespace != "":
-		f.Errorf("specify either --all-namespaces or --namespace")
-	case len(o.Args) == 1:
-		f.Errorf("name the Leases whose operations to forget. To list them, run %s", hint.Plugin("operations"))
+	case len(c.Args) > 0 && c.Args[0] != forgetSubcommand:
+		findings.Errorf("unexpected argument %q: omit it to list the operations, or write %s LEASE to end one",
+			c.Args[0], forgetSubcommand)
+	case c.allNamespaces && c.namespace != "":
+		findings.Errorf("specify either --all-namespaces or --namespace")
+	case len(c.Args) == 1: // The only argument is "forget".
+		findings.Errorf("name the Leases whose operations to forget. To list them, run %s", hint.Plugin("operations"))
 	}
-	f.Namespace("namespace", o.namespace)
-	o.ValidateSidecar(f)
+	findings.Namespace("namespace", c.namespace)
+	c.ValidateSidecar(findings)
 }
 
-// Answer implements query.Command: it lists operations, or ends the named ones.
-func (o *command) Answer(ctx context.Context) (query.Answer, error) {
-	caller := o.Options // its rate limits apply, not those of the sidecar
-	o.AdoptProcess()
-	config, err := cluster.RESTConfig(ctx, o.Address())
+// Answer implements query.Command. It lists the operations, or ends the named ones.
+func (c *command) Answer(ctx context.Context) (query.Answer, error) {
+	// In a sidecar's container, AdoptProcess replaces c.Options with the options of that sidecar.
+	// The clients must still have the rate limits of the command.
+	commandOptions := c.Options
+	c.AdoptProcess()
+	config, err := cluster.RESTConfig(ctx, c.Address())
 	if err != nil {
 		return nil, err
 	}
-	clients, err := caller.Clients(config)
+	clients, err := commandOptions.Clients(config)
 	if err != nil {
 		return nil, err
 	}
-	name, err := o.driverName(ctx)
+	driverName, err := c.driverName(ctx)
 	if err != nil {
 		return nil, err
 	}
-	search := locate.Search{Client: clients.Lease, Driver: name, Node: o.NodeName()}
-	if !o.all {
-		search.Namespace = cmp.Or(o.namespace, o.LeaseNamespace())
+
+	search := locate.Search{Client: clients.Lease, Driver: driverName, Node: c.NodeName()}
+	if !c.allNamespaces {
+		// The search falls back to this namespace if the user isn't allowed to read all namespaces.
+		search.Namespace = cmp.Or(c.namespace, c.LeaseNamespace())
 	}
-	all, unseen, err := search.Operations(ctx)
+	allRecords, whyIncomplete, err := search.Operations(ctx)
 	if err != nil {
 		return nil, err
 	}
-	records, notes := o.narrow(all)
-	if unseen != nil {
-		notes = append(notes, fmt.Sprintf("There may be more operations: %v.", unseen))
+	records, notes := c.filterByNamespace(allRecords)
+
+	if len(c.Args) > 0 {
+		leaseNames := c.Args[1:]
+		return forget(ctx, search, records, leaseNames)
 	}
-	if len(o.Args) > 0 {
-		return forget(ctx, search, records, o.Args[1:])
+
+	if whyIncomplete != nil {
+		notes = append(notes, fmt.Sprintf("There may be more operations: %v.", whyIncomplete))
 	}
 	report := operationsReport{
-		Version: query.ReportVersion, Driver: name, Namespace: search.Namespace, Operations: []operationReport{},
-		AllNamespaces: unseen == nil && o.namespace == "", Notes: notes,
+		Version:       query.ReportVersion,
+		Driver:        driverName,
+		Namespace:     search.Namespace,
+		Operations:    []operationReport{}, // The JSON has an empty list, not null.
+		AllNamespaces: whyIncomplete == nil && c.namespace == "",
+		Notes:         notes,
 	}
 	addOperations(ctx, &report, clients, records)
 	return report, nil
 }
 
-// addOperations looks up the PersistentVolumes and the last answers of the records.
-func addOperations(ctx context.Context, report *operationsReport, clients *cluster.Clients, records []operations.Record) {
-	failed := failures{client: clients.Core, byNamespace: map[string]warnings{}}
-	followed := follow.New(ctx, clients.Caches, metav1.NamespaceAll)
-	hasOrphan := false
-	for _, record := range records {
-		saved, unseen := locate.IsSaved(ctx, clients.Caches, locate.Described(record))
-		r := operationReportOf(record, saved, serverclock.Of(clients.Caches).Now())
-		if r.PersistentVolumeUnknown = unseen != nil; unseen != nil && !slices.ContainsFunc(report.Operations, isUnknown) {
-			report.Notes = append(report.Notes,
-				fmt.Sprintf("The PersistentVolumes cannot be read, so some of these operations may have finished: %v.", unseen))
-		}
-		if op := record.Operation; op != nil && r.State != operationFinished {
-			failure, err := failed.last(ctx, record)
-			r.LastAnswerUnknown = err != nil
-			hasOrphan = hasOrphan || !op.Progress.OrphanedSince.IsZero()
-			if answer := followed.OnNode(failure, op.SelectedNode); answer != nil {
-				r.LastAnswer = answer.Message
-			}
-		}
-		report.Operations = append(report.Operations, r)
+// driverName returns the driver that --driver names or, without that flag, the driver that listens
+// on the CSI socket. It returns "" if the command applies to all drivers.
+func (c *command) driverName(ctx context.Context) (string, error) {
+	if c.Driver != "" {
+		return c.Driver, nil
 	}
-	if hasOrphan {
-		report.Notes = append(report.Notes, "An operation has lost its PVC. "+waits.OrphanWayOut+".")
+	if !c.IsSet("csi-address") && !c.HasSocket() {
+		return "", nil
 	}
-}
 
-func isUnknown(r operationReport) bool { return r.PersistentVolumeUnknown }
-
-// driverName returns the driver whose operations are meant, "" for all.
-func (o *command) driverName(ctx context.Context) (string, error) {
-	if o.Driver != "" || !o.IsSet("csi-address") && !o.HasSocket() {
-		return o.Driver, nil
-	}
-	identity, d, err := o.ConnectDriver(ctx)
-	if err != nil && o.BesideSidecar {
-		return "", nil // operations matter most while the driver is down
+	identity, connection, err := c.ConnectDriver(ctx)
+	if err != nil && c.BesideSidecar {
+		// The operations matter most while the driver is down, so show those of all drivers.
+		return "", nil
 	}
 	if err != nil {
 		return "", err
 	}
-	defer d.Close()
+	defer connection.Close()
 	return identity.Name, nil
 }
 
-// narrow returns the operations that --namespace selects, and a note about those that are left out.
-func (o *command) narrow(all []operations.Record) (records []operations.Record, notes []string) {
-	var elsewhere []string
+// filterByNamespace returns the records that --namespace selects. If it leaves any out, notes has a
+// sentence that names their namespaces.
+func (c *command) filterByNamespace(all []operations.Record) (selected []operations.Record, notes []string) {
+	var otherNamespaces []string
 	for _, record := range all {
-		if o.namespace == "" || o.namespace == record.Lease.Namespace {
-			records = append(records, record)
+		if c.namespace == "" || c.namespace == record.Lease.Namespace {
+			selected = append(selected, record)
 		} else {
-			elsewhere = append(elsewhere, record.Lease.Namespace)
+			otherNamespaces = append(otherNamespaces, record.Lease.Namespace)
 		}
 	}
-	if len(elsewhere) > 0 {
-		notes = append(notes,
-			"Other namespaces have operations, which -A lists: "+strings.Join(slices.Compact(elsewhere), ", ")+".")
+
+	if len(otherNamespaces) > 0 {
+		names := strings.Join(slices.Compact(otherNamespaces), ", ")
+		notes = append(notes, "Other namespaces have operations, which -A lists: "+names+".")
 	}
-	return records, notes
+	return selected, notes
 }

@@ -29,10 +29,10 @@ func TestFailuresOfANamespaceAreListedOnce(t *testing.T) {
 	}
 
 	client := fake.NewClientset(events...)
-	f := failures{client: client, byNamespace: map[string]warnings{}}
+	f := newFailureReader(client)
 	for _, claim := range claims {
 		record := operations.Record{Lease: &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "csi"}}, Operation: &operations.Operation{Claim: claim}}
-		if got, err := f.last(t.Context(), record); err != nil || got == nil || got.Message != string(claim.UID) {
+		if got, err := f.lastFailure(t.Context(), record); err != nil || got == nil || got.Message != string(claim.UID) {
 			t.Errorf("claim %s: %+v, %v", claim.UID, got, err)
 		}
 	}

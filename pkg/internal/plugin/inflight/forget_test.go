@@ -14,7 +14,7 @@ func TestNoDeletionIsAdvisedForDataOfOthers(t *testing.T) {
 	t.Parallel()
 	for parameter, shared := range map[string]bool{"reuseAccessPoint": true, "shareName": true, "encrypted": false} {
 		op := &operations.Operation{VolumeName: "v", Request: &csi.CreateVolumeRequest{Parameters: map[string]string{parameter: "true"}}}
-		got := advice(operations.Record{Operation: op, Lease: &coordinationv1.Lease{}}, false, nil)
+		got := volumeAdvice(operations.Record{Operation: op, Lease: &coordinationv1.Lease{}}, false, nil)
 		deletes := strings.Contains(got, "delete it")
 		if deletes == shared || deletes != strings.Contains(got, "erases its data") {
 			t.Errorf("with %s: %s", parameter, got)
@@ -25,7 +25,7 @@ func TestNoDeletionIsAdvisedForDataOfOthers(t *testing.T) {
 func TestForgetSaysHowLongTheSidecarCanTake(t *testing.T) {
 	for declared, want := range map[int32]string{60: "ends the operation within 30 seconds", 330: "ends this one within 300 seconds"} {
 		record := operations.Record{Lease: &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{LeaseDurationSeconds: &declared}}}
-		if got := whenNoticed(record); !strings.Contains(got, want) {
+		if got := describeWhenEnded(record); !strings.Contains(got, want) {
 			t.Errorf("a Lease of %d seconds: %q, want %q", declared, got, want)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 func TestOutput(t *testing.T) {
 	t.Parallel()
 	r := operationsReport{Operations: []operationReport{{
-		Lease: "rbd-csi-ceph-com-op-12", Namespace: "kube-system", State: operationHeld, AgeSeconds: 150, Claim: "monitoring/data-server-0",
+		Lease: "rbd-csi-ceph-com-op-12", Namespace: "kube-system", State: stateInFlight, AgeSeconds: 150, Claim: "monitoring/data-server-0",
 		Volume: "pvc-f957b5e6-ba2d-427b-b9d4-c533f7f89729", LastAnswer: "rpc error: code = DeadlineExceeded desc = context deadline exceeded",
 	}}}
 	var page query.Page
