@@ -1,5 +1,9 @@
 package retention
 
+// Some drivers have their own garbage collector, which erases volumes without a DeleteVolume call.
+// Neither a delete delay nor the reclaim policy Retain stops it. This file warns about those drivers.
+// Their behavior is known from their source code.
+
 import (
 	"slices"
 
@@ -7,43 +11,58 @@ import (
 )
 
 const (
-	// mayastor has a garbage collector that destroys even an attached volume whose deleted
-	// PersistentVolume is missing, or is Released with Retain. That is known from its source.
-	mayastor = "io.openebs.csi-mayastor"
-	// collectorOff must be explicit, because older releases collect without any flag.
-	collectorOff = "--enable-orphan-vol-gc=false"
-	// carina deletes the volumes that have no PersistentVolume. That is known from its source.
-	carina = "carina.storage.io"
+	// mayastorDriver destroys even an attached volume if its deleted PersistentVolume is missing,
+	// or is Released with Retain.
+	mayastorDriver = "io.openebs.csi-mayastor"
+	// mayastorCollectorOffFlag turns off Mayastor's garbage collector. It must be given explicitly,
+	// because older releases collect without any flag.
+	mayastorCollectorOffFlag = "--enable-orphan-vol-gc=false"
+	// carinaDriver deletes the volumes that have no PersistentVolume.
+	carinaDriver = "carina.storage.io"
 )
 
-// CollectorWarning is what all commands say about a volume that MayBeCollected. It has no final period.
-const CollectorWarning = "Mayastor can erase the volume of a deleted PersistentVolume even with Retain, unless its controller has " +
-	collectorOff + ". Copy the files before any pod that uses them stops"
+// CollectorWarning is what all commands say about a volume for which MayBeCollected is true. It has
+// no final period.
+const CollectorWarning = "Mayastor can erase the volume of a deleted PersistentVolume even with Retain, " +
+	"unless its controller has " + mayastorCollectorOffFlag + ". Copy the files before any pod that uses them stops"
 
 // MayBeCollected reports whether the PersistentVolume is Terminating, and its driver may erase the
-// volume if it gets Retain or is recreated. driverPods are those that are seen to have its sidecar.
+// volume even if the PersistentVolume gets Retain or is recreated. driverPods are the pods that are
+// known to run the driver's sidecar. Without any, the garbage collector is assumed to be on.
 func MayBeCollected(pv *corev1.PersistentVolume, driverPods []*corev1.Pod) bool {
-	if pv.DeletionTimestamp == nil || pv.Spec.CSI == nil || pv.Spec.CSI.Driver != mayastor {
+	if !isTerminatingVolumeOf(pv, mayastorDriver) {
 		return false
 	}
-	return len(driverPods) == 0 || slices.ContainsFunc(driverPods, mayCollect)
+	return len(driverPods) == 0 || slices.ContainsFunc(driverPods, mayRunCollector)
 }
 
-// RepairHazard says why a Terminating PersistentVolume must not be recreated under its living PVC,
-// without a final period, or returns "". Once the PVC is deleted too, only MayBeCollected counts:
-// Carina's PersistentVolume is then about to vanish anyway, so recreating it can only help.
+// RepairHazard says why a Terminating PersistentVolume must not be recreated while its PVC still
+// exists. The text has no final period, and is empty if no hazard is known.
+//
+// Once the PVC is deleted too, use MayBeCollected instead. Carina's PersistentVolume is then about
+// to vanish anyway, so recreating it can only help.
 func RepairHazard(pv *corev1.PersistentVolume, driverPods []*corev1.Pod) string {
 	switch {
 	case MayBeCollected(pv, driverPods):
 		return CollectorWarning
-	case pv.DeletionTimestamp != nil && pv.Spec.CSI != nil && pv.Spec.CSI.Driver == carina:
-		return "Carina erases a volume whose PersistentVolume is missing, even with Retain. Copy the files before any pod that uses them stops"
+	case isTerminatingVolumeOf(pv, carinaDriver):
+		return "Carina erases a volume whose PersistentVolume is missing, even with Retain. " +
+			"Copy the files before any pod that uses them stops"
+	default:
+		return ""
 	}
-	return ""
 }
 
-func mayCollect(pod *corev1.Pod) bool {
-	return !slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool {
-		return slices.Contains(c.Command, collectorOff) || slices.Contains(c.Args, collectorOff)
-	})
+func isTerminatingVolumeOf(pv *corev1.PersistentVolume, driver string) bool {
+	return pv.DeletionTimestamp != nil && pv.Spec.CSI != nil && pv.Spec.CSI.Driver == driver
+}
+
+// mayRunCollector reports whether no container of a Mayastor pod turns off the garbage collector.
+func mayRunCollector(pod *corev1.Pod) bool {
+	for _, container := range pod.Spec.Containers {
+		if slices.Contains(slices.Concat(container.Command, container.Args), mayastorCollectorOffFlag) {
+			return false
+		}
+	}
+	return true
 }

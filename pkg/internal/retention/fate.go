@@ -1,5 +1,9 @@
 package retention
 
+// This file predicts what happens to a volume when its PVC is deleted. That depends on the reclaim
+// policy, on the delete delay, for which the sidecar keeps a released volume, and on whether the
+// StorageClass rebinds, that is, gives a recreated PVC its earlier volume.
+
 import (
 	"fmt"
 	"strings"
@@ -7,8 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
@@ -18,146 +20,178 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// NoPromise goes with a Fate unless this program is confirmed to serve the driver.
-const NoPromise = "this is configured, but might not be enforced: csi-provisioner is not confirmed to serve the driver, " +
-	"and external-provisioner neither delays deletion nor rebinds"
+// NoPromise is the caveat to show with a Fate unless csi-provisioner is confirmed to serve the driver.
+const NoPromise = "this is configured, but might not be enforced: " +
+	"csi-provisioner is not confirmed to serve the driver, and external-provisioner neither delays deletion nor rebinds"
 
-// ClassColumn is the heading for the results of OfClass. Existing volumes keep the reclaim policy that they were created with.
+// ClassColumn is the column heading for the results of OfClass. It speaks of new PVCs, because
+// existing volumes keep the reclaim policy that they were created with.
 const ClassColumn = "WHEN A NEW PVC IS DELETED, ITS VOLUME IS"
 
-// deletedImmediately is part of several texts. withKeptFiles replaces it.
+// deletedImmediately is part of several texts. It is a constant so that withKeptFiles can reword it.
 const deletedImmediately = "deleted immediately"
 
-// Outcome is what happens to a volume when its claim is deleted.
+// Outcome is what happens to a volume when its PVC is deleted.
 type Outcome string
 
-// The outcomes. Unknown means that it depends on a flag that is not known, such as --delete-delay.
 const (
-	Deleted  Outcome = "Deleted"
-	Kept     Outcome = "Kept"
+	// Deleted means that the volume is deleted immediately.
+	Deleted Outcome = "Deleted"
+	// Kept means that the volume is kept for a delete delay, and then deleted.
+	Kept Outcome = "Kept"
+	// Retained means that the volume stays, because its reclaim policy is Retain.
 	Retained Outcome = "Retained"
-	Unknown  Outcome = "Unknown"
+	// Unknown means that the outcome depends on a flag whose value is unknown, such as --delete-delay.
+	Unknown Outcome = "Unknown"
 )
 
-// Fate is what deleting a claim does, according to the settings. It is part of the commands' JSON.
+// Fate is what deleting a PVC does, according to the settings. It is part of the commands' JSON.
 type Fate struct {
 	Outcome Outcome `json:"outcome"`
-	// Delay is how long a Kept volume stays at least; empty while its delay is invalid.
+	// Delay is the minimum time for which a Kept volume stays. It is empty if the delay is invalid.
 	Delay string `json:"delay,omitempty"`
-	// Rebinds reports that a claim which is created again gets the volume, for as long as that stays.
+	// Rebinds is true if a recreated PVC gets the volume back, for as long as the volume exists.
 	Rebinds bool `json:"rebinds"`
-	// Text says all this, as in "kept for 72h; rebinds".
+	// Text describes the fate for people, as in "kept for 72h; rebinds".
 	Text string `json:"text"`
-	// Served reports that this program is seen to serve the driver; see NoPromise. The caller sets it.
+	// Served is true if csi-provisioner is confirmed to serve the driver. The caller sets it, and
+	// otherwise shows NoPromise.
 	Served bool `json:"served"`
 
-	delay          provisioning.DeletionDelay
+	// delay is the parsed delay of a Kept volume.
+	delay provisioning.DeletionDelay
+	// mayBeCollected is true if the driver's own garbage collector may erase the volume.
 	mayBeCollected bool
-	onDelete       string
+	// onDelete is the driver's setting that keeps the files of a deleted volume, or empty.
+	onDelete string
 }
 
-// OfClass returns the fate of a new volume of the class. flag is --delete-delay; nil if it is not known.
-func OfClass(class *storagev1.StorageClass, flag *time.Duration) Fate {
-	var pv corev1.PersistentVolume
-	pv.Spec.PersistentVolumeReclaimPolicy = ptr.Deref(class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete)
-	f := keeping(&pv, class, flag)
-	owners := delay.Owners(class.Annotations[wellknown.AnnTemporaryOwners])
-	if f.Outcome == Kept && len(owners) > 0 {
-		f.Text += fmt.Sprintf(", but %s if the PVC's owner is one of %.200q", deletedImmediately, strings.Join(owners, ","))
+// OfClass returns the fate of a new volume of the class. delayFlag is the sidecar's --delete-delay,
+// or nil if that is unknown.
+func OfClass(class *storagev1.StorageClass, delayFlag *time.Duration) Fate {
+	var newPV corev1.PersistentVolume
+	newPV.Spec.PersistentVolumeReclaimPolicy = ptr.Deref(class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete)
+	fate := fateByPolicyAndDelay(&newPV, class, delayFlag)
+
+	// The class can exempt the PVCs with certain kinds of owner from the delay.
+	temporaryOwners := delay.Owners(class.Annotations[wellknown.AnnTemporaryOwners])
+	if fate.Outcome == Kept && len(temporaryOwners) > 0 {
+		fate.Text += fmt.Sprintf(", but %s if the PVC's owner is one of %.200q",
+			deletedImmediately, strings.Join(temporaryOwners, ","))
 	}
-	return f.withKeptFiles(directory.OnDelete(class.Parameters)).withRebinding(class, rebind.Enabled(class))
+
+	fate = fate.withKeptFiles(directory.OnDelete(class.Parameters))
+	return fate.withRebinding(class, rebind.Enabled(class))
 }
 
-// OfVolume returns the fate of a bound volume. class may be nil. rebinds is the decision about its NextClaim.
-func OfVolume(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration, rebinds bool) Fate {
-	return ofData(pv, class, flag).withRebinding(class, pv.DeletionTimestamp == nil && rebinds)
+// OfVolume returns the fate of a bound volume. class may be nil, and delayFlag is as for OfClass.
+// rebinds says whether rebind.Decide would give the volume to the PVC that NextClaim describes.
+func OfVolume(
+	pv *corev1.PersistentVolume, class *storagev1.StorageClass, delayFlag *time.Duration, rebinds bool,
+) Fate {
+	canRebind := rebinds && pv.DeletionTimestamp == nil
+	return fateOfData(pv, class, delayFlag).withRebinding(class, canRebind)
 }
 
-// ofData is like OfVolume, but says only how long the data is kept, and nothing about rebinding.
-func ofData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration) Fate {
-	f := keeping(pv, class, flag)
-	own, err := delay.Parse(pv.Annotations[wellknown.AnnDeleteDelay])
-	overridden := err == nil && f.delay.Err == nil && own > f.delay.Duration
-	terminating := pv.DeletionTimestamp != nil
-	switch hazard := RepairHazard(pv, nil); {
-	case hazard != "": // The driver's pods are unknown here, so the text names the exception.
-		f = Fate{Outcome: Unknown, Text: "at risk, because " + hazard, mayBeCollected: true}
-	case f.Outcome == Retained && terminating:
-		f.Text += ", but only in the storage system: its PersistentVolume is being deleted"
-	case f.Outcome == Retained:
-	case terminating:
-		f = Fate{Outcome: Deleted, Text: deletedImmediately + ", because its PersistentVolume is being deleted (only the reclaim policy Retain keeps the data)"}
+// fateOfData is like OfVolume, but says only how long the data is kept, and nothing about rebinding.
+func fateOfData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, delayFlag *time.Duration) Fate {
+	fate := fateByPolicyAndDelay(pv, class, delayFlag)
+	pvDelay, err := delay.Parse(pv.Annotations[wellknown.AnnDeleteDelay])
+	classShortensDelay := err == nil && fate.delay.Err == nil && pvDelay > fate.delay.Duration
+	isTerminating := pv.DeletionTimestamp != nil
+	// The driver's pods are unknown here. The hazard's text says which flag of the driver averts it.
+	hazard := RepairHazard(pv, nil)
+
+	switch {
+	case hazard != "":
+		fate = Fate{Outcome: Unknown, Text: "at risk, because " + hazard, mayBeCollected: true}
+	case fate.Outcome == Retained && isTerminating:
+		fate.Text += ", but only in the storage system: its PersistentVolume is being deleted"
+	case fate.Outcome == Retained:
+		// The remaining cases cancel or shorten a delay, and a retained volume depends on none.
+	case isTerminating:
+		fate = deletedBecause("its PersistentVolume is being deleted (only the reclaim policy Retain keeps the data)")
 	case delay.IsTemporary(pv):
-		f = Fate{Outcome: Deleted, Text: deletedImmediately + ", because its PersistentVolume has the annotation " + wellknown.AnnTemporary}
-	case overridden:
-		f.Text += fmt.Sprintf(", because the StorageClass overrides the PersistentVolume's delay of %s", delay.Format(own))
+		fate = deletedBecause("its PersistentVolume has the annotation " + wellknown.AnnTemporary)
+	case classShortensDelay:
+		fate.Text += ", because the StorageClass overrides the PersistentVolume's delay of " + delay.Format(pvDelay)
 	}
-	return f.withKeptFiles(onDeleteOf(pv))
+	return fate.withKeptFiles(onDeleteOf(pv))
 }
 
-// NeedsOurs reports whether external-provisioner would treat the volume differently.
+func deletedBecause(reason string) Fate {
+	return Fate{Outcome: Deleted, Text: deletedImmediately + ", because " + reason}
+}
+
+// fateByPolicyAndDelay returns the fate that follows from the reclaim policy and the delete delay
+// alone, once pv is released.
+func fateByPolicyAndDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, delayFlag *time.Duration) Fate {
+	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
+		return Fate{Outcome: Retained, Text: "retained"}
+	}
+
+	sidecar := provisioning.Settings{DeleteDelay: ptr.Deref(delayFlag, 0)}
+	configured := sidecar.DeletionDelay(delay.AsReleased(pv), class, time.Time{})
+	unknownFlagMayApply := delay.UnknownFlagMayApply(class, delayFlag != nil)
+
+	switch {
+	case configured.Err != nil:
+		text := fmt.Sprintf("kept until the invalid delay %.50q is corrected", configured.Value)
+		return Fate{Outcome: Kept, Text: text, delay: configured}
+	case configured.Duration > 0:
+		length := delay.Format(configured.Duration)
+		text := "kept for " + length
+		if unknownFlagMayApply {
+			text = "kept for at least " + length + " (--delete-delay is unknown)"
+		}
+		return Fate{Outcome: Kept, Delay: length, Text: text, delay: configured}
+	case unknownFlagMayApply:
+		text := deletedImmediately + " unless the sidecar has --delete-delay, which is unknown"
+		return Fate{Outcome: Unknown, Text: text}
+	default:
+		return Fate{Outcome: Deleted, Text: deletedImmediately}
+	}
+}
+
+// withRebinding sets Rebinds, and mentions it in the text. canRebind says whether a recreated PVC
+// would qualify for the volume. Even then, the volume must outlive its PVC, and the class's setting
+// must be valid.
+func (f Fate) withRebinding(class *storagev1.StorageClass, canRebind bool) Fate {
+	f.Rebinds = canRebind && f.Outcome != Deleted && rebind.CheckClass(class) == nil
+	switch {
+	case f.Rebinds && f.Outcome == Unknown:
+		f.Text += "; rebinds only with a delay"
+	case f.Rebinds:
+		f.Text += "; rebinds"
+	case rebind.Enabled(class):
+		// This is worth saying only if the class asks for rebinding. Otherwise nobody expects it.
+		f.Text += "; does not rebind"
+	}
+	return f
+}
+
+// NeedsOurs reports whether the fate depends on a feature of csi-provisioner, so that
+// external-provisioner would treat the volume differently.
 func (f Fate) NeedsOurs() bool { return f.Outcome == Kept || f.Rebinds }
 
-// UnderOriginal returns the fate with a Text that says what external-provisioner does. The other fields still describe
-// the settings.
+// UnderOriginal returns the fate with a Text that says what external-provisioner does. The other
+// fields still describe the settings.
 func (f Fate) UnderOriginal() Fate {
 	switch {
-	case f.mayBeCollected: // That is up to the driver, not its sidecar.
+	case f.mayBeCollected:
+		// The risk comes from the driver, so it is the same with either sidecar.
+		return f
 	case f.Outcome == Kept:
 		f.Text = deletedImmediately + ", because external-provisioner ignores the delete delay"
 		return f.withKeptFiles(f.onDelete)
 	case f.Outcome == Unknown:
+		// Only --delete-delay was unknown, and external-provisioner has no such flag.
 		f.Text = deletedImmediately
 		return f.withKeptFiles(f.onDelete)
 	case f.Rebinds:
 		f.Text = "retained, but external-provisioner does not rebind it"
-	}
-	return f
-}
-
-// NextClaim returns the facts about a claim like the bound one that is created while pv is still kept.
-func NextClaim(s provisioning.Settings, bound *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, class *storagev1.StorageClass) rebind.Facts {
-	next := bound.DeepCopy()
-	next.UID, next.DeletionTimestamp, next.Status = "next", nil, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending}
-	if metav1.HasAnnotation(bound.ObjectMeta, storagehelpers.AnnBoundByController) { // Otherwise its manifest names the volume.
-		next.Spec.VolumeName = ""
-	}
-	metav1.SetMetaDataAnnotation(&next.ObjectMeta, wellknown.AnnStorageProvisioner, s.Driver)
-	running := provisioning.DeletionDelay{Duration: time.Hour, Until: next.CreationTimestamp.Add(time.Hour)}
-	return rebind.Facts{Settings: s, Claim: next, Class: class, Volumes: []rebind.Volume{{PV: delay.AsReleased(pv), Delay: running}}}
-}
-
-// keeping returns for how long pv would be kept after its release.
-func keeping(pv *corev1.PersistentVolume, class *storagev1.StorageClass, flag *time.Duration) Fate {
-	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
-		return Fate{Outcome: Retained, Text: "retained"}
-	}
-	d := provisioning.Settings{DeleteDelay: ptr.Deref(flag, 0)}.DeletionDelay(delay.AsReleased(pv), class, time.Time{})
-	certain := !delay.UnknownFlagMayApply(class, flag != nil)
-	length := delay.Format(d.Duration)
-	switch {
-	case d.Err != nil:
-		return Fate{Outcome: Kept, Text: fmt.Sprintf("kept until the invalid delay %.50q is corrected", d.Value), delay: d}
-	case d.Duration > 0 && certain:
-		return Fate{Outcome: Kept, Delay: length, Text: "kept for " + length, delay: d}
-	case d.Duration > 0:
-		return Fate{Outcome: Kept, Delay: length, Text: "kept for at least " + length + " (--delete-delay is unknown)", delay: d}
-	case certain:
-		return Fate{Outcome: Deleted, Text: deletedImmediately}
-	}
-	return Fate{Outcome: Unknown, Text: deletedImmediately + " unless the sidecar has --delete-delay, which is unknown"}
-}
-
-func (f Fate) withRebinding(class *storagev1.StorageClass, offered bool) Fate {
-	f.Rebinds = offered && f.Outcome != Deleted && rebind.CheckClass(class) == nil
-	switch {
-	case !f.Rebinds && !rebind.Enabled(class): // Nobody expects it to rebind.
-	case !f.Rebinds:
-		f.Text += "; does not rebind"
-	case f.Outcome == Unknown:
-		f.Text += "; rebinds only with a delay"
+		return f
 	default:
-		f.Text += "; rebinds"
+		return f
 	}
-	return f
 }

@@ -1,5 +1,8 @@
 package retention
 
+// The NFS and SMB drivers have a setting, onDelete, with which DeleteVolume keeps or archives the
+// files. This file adjusts the predictions for such volumes.
+
 import (
 	"strings"
 
@@ -9,35 +12,39 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// onDeleteOf is directory.OnDelete for an existing volume.
+// onDeleteOf returns the onDelete setting of an existing volume if that setting makes the driver
+// keep the files. Otherwise it returns "".
 func onDeleteOf(pv *corev1.PersistentVolume) string {
 	source := pv.Spec.CSI
 	if source == nil {
 		return ""
 	}
-
-	// DeleteVolume gets only the handle. A driver puts the setting there, but a handwritten one may lack it.
 	onDelete := directory.OnDelete(source.VolumeAttributes)
-	isFromDriver := source.VolumeAttributes[wellknown.AttributeIdentity] != ""
-	if isFromDriver || strings.HasSuffix(source.VolumeHandle, "#"+onDelete) {
+
+	// DeleteVolume gets only the volume handle, so the setting works only if the handle has it too.
+	// The driver puts it there, but the handle of a handwritten PersistentVolume may lack it.
+	isHandleFromDriver := source.VolumeAttributes[wellknown.AttributeIdentity] != ""
+	if isHandleFromDriver || strings.HasSuffix(source.VolumeHandle, "#"+onDelete) {
 		return onDelete
 	}
 	return ""
 }
 
-// keepsFiles is the clause for a result of directory.OnDelete that isn't empty.
-func keepsFiles(onDelete string) string {
+// keptFilesClause says that the driver keeps the files. onDelete must not be empty.
+func keptFilesClause(onDelete string) string {
 	return "the driver keeps the files (onDelete: " + onDelete + ")"
 }
 
-// withKeptFiles corrects the text if deleting the volume removes only its PersistentVolume. The
-// Outcome stays, because such a deletion can't be undone from the cluster either.
+// withKeptFiles corrects the text for a driver that keeps the files, so that deleting the volume
+// removes only its PersistentVolume. It changes nothing if onDelete is empty.
+//
+// The Outcome stays the same, because such a deletion can't be undone from the cluster either.
 func (f Fate) withKeptFiles(onDelete string) Fate {
 	if onDelete == "" || f.Outcome == Retained {
 		return f
 	}
 	f.onDelete = onDelete
 	f.Text = strings.ReplaceAll(f.Text, deletedImmediately, "removed from Kubernetes immediately")
-	f.Text += "; once the PersistentVolume is gone, " + keepsFiles(onDelete)
+	f.Text += "; once the PersistentVolume is gone, " + keptFilesClause(onDelete)
 	return f
 }

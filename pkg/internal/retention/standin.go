@@ -1,21 +1,27 @@
 package retention
 
+// In a virtual cluster, such as one of vcluster, k3k or Liqo, a PersistentVolume can be a mere
+// placeholder for a volume of the host cluster. This file recognizes those placeholders.
+
 import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 )
 
-// StandInWarning is what all commands say about a PersistentVolume that IsStandIn. It has no final period.
-const StandInWarning = "It only stands for a volume of the host cluster, as in vcluster, k3k or Liqo, so nothing here protects the data. " +
+// StandInWarning is what all commands say about a PersistentVolume for which IsStandIn is true. It
+// has no final period.
+const StandInWarning = "It only stands for a volume of the host cluster, as in vcluster, k3k or Liqo, " +
+	"so nothing here protects the data. " +
 	"Copy the files before any pod that uses them stops, or have Retain set on the real PersistentVolume in the host. " +
 	"Running undelete in the host does not work yet"
 
-// IsStandIn reports whether the PersistentVolume of a virtual cluster only stands for a volume of
-// its host. The host erases that volume with the PVC, whatever the reclaim policy here says.
+// IsStandIn reports whether a PersistentVolume is only a placeholder for a volume of the host
+// cluster. The host erases that volume with the PVC, whatever the placeholder's reclaim policy is.
 //
-// The sources are known from the code of these tools. A list of real sources can't replace this,
-// because the real volumes of k3s are hostPath volumes too.
+// It looks for the fake volume sources that these tools write, which are known from their code.
+// Accepting only real kinds of source wouldn't work, because Liqo's placeholders and the real
+// volumes of k3s are both hostPath volumes.
 func IsStandIn(pv *corev1.PersistentVolume) bool {
 	const (
 		vclusterDriver = "fake"
