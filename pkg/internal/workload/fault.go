@@ -3,8 +3,6 @@ package workload
 import (
 	"cmp"
 	"fmt"
-	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,63 +10,146 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// FaultKind is what keeps the sidecar of a pod from working.
+// This file reads the status of a pod to find out what keeps its sidecar from working.
+
+// FaultKind classifies what keeps the sidecar of a pod from working.
 type FaultKind int
 
-// The kinds of faults.
 const (
+	// NoFault means that the sidecar is ready, and nothing is known to be wrong with its driver.
 	NoFault FaultKind = iota
-	// Unreported: the pod has a node, but no kubelet has reported on it.
+	// Unreported means that the pod has a node, but no kubelet has reported its status.
 	Unreported
-	// PodDown: the pod is not scheduled or initialized, has ended, or has lost its node.
+	// PodDown means that the pod is not scheduled or initialized, is being deleted, has ended, or has
+	// lost its node.
 	PodDown
-	// DriverDown and SidecarDown: the container does not run.
+	// DriverDown means that the driver's container is not running.
 	DriverDown
+	// SidecarDown means that the sidecar's container is not running.
 	SidecarDown
-	// DriverUnready and SidecarUnready: the container runs, and its readiness probe fails.
+	// DriverUnready means that the driver's container is running, but its readiness probe fails.
 	DriverUnready
+	// SidecarUnready means that the sidecar's container is running, but its readiness probe fails.
 	SidecarUnready
 )
 
-// Fault is the root of the trouble of a pod. A sidecar is not ready while its driver is down, so the driver comes first.
+// Fault is the root cause of a pod's trouble. The zero value means that there is none.
 type Fault struct {
-	Kind  FaultKind
+	Kind FaultKind
+	// Cause describes the fault for the user.
 	Cause string
-	// Container has a log that tells more, in its previous run if Crashed; "" if the events of the pod do.
+	// Container is the container whose log tells more. If it is empty, the pod's events do.
 	Container string
-	Crashed   bool
+	// Crashed means that the log to read is that of the container's previous run.
+	Crashed bool
 }
 
-// FaultOf returns the fault of the pod whose sidecar is in the container with that name. socket is the sidecar's
-// --csi-address, "" if unknown.
+// FaultOf returns the fault of the pod whose sidecar is in the container with that name. socket is
+// the sidecar's --csi-address, or "" if that is unknown.
 func FaultOf(pod *corev1.Pod, container, socket string) Fault {
-	own, name := statusOf(pod, container), "pod "+pod.Name
+	status := containerStatus(pod, container)
+	hasStatus := status.Name != ""
+	podName := "pod " + pod.Name
+
 	switch {
 	case pod.DeletionTimestamp != nil:
-		return Fault{Kind: PodDown, Cause: name + " is being deleted"}
+		return Fault{Kind: PodDown, Cause: podName + " is being deleted"}
 	case HasEnded(pod):
-		return Fault{Kind: PodDown, Cause: name + " has ended: " + cmp.Or(pod.Status.Reason, string(pod.Status.Phase))}
-	case own.Name == "" && pod.Spec.NodeName == "":
-		return Fault{Kind: PodDown, Cause: name + " is not scheduled: " + cmp.Or(unmet(pod, corev1.PodScheduled), "Pending")}
-	case own.Name == "":
-		return Fault{Kind: Unreported, Cause: "no kubelet has reported on " + name}
+		reason := cmp.Or(pod.Status.Reason, string(pod.Status.Phase))
+		return Fault{Kind: PodDown, Cause: podName + " has ended: " + reason}
+	case !hasStatus && pod.Spec.NodeName == "":
+		reason := cmp.Or(unmetConditionReason(pod, corev1.PodScheduled), "Pending")
+		return Fault{Kind: PodDown, Cause: podName + " is not scheduled: " + reason}
+	case !hasStatus:
+		return Fault{Kind: Unreported, Cause: "no kubelet has reported on " + podName}
 	}
+
+	// A sidecar is not ready while its driver is down, so the driver's fault is the root cause.
 	if fault := driverFault(pod, container, socket); fault.Kind != NoFault {
 		return fault
 	}
+
 	switch {
-	case own.Ready && hasLostNode(pod):
-		return Fault{Kind: PodDown, Cause: "node " + pod.Spec.NodeName + " of " + name + " has stopped reporting"}
-	case own.Ready:
+	case status.Ready && hasLostNode(pod):
+		return Fault{Kind: PodDown, Cause: "node " + pod.Spec.NodeName + " of " + podName + " has stopped reporting"}
+	case status.Ready:
 		return Fault{}
-	case own.State.Running != nil:
-		return unready(SidecarUnready, pod, container)
+	case status.State.Running != nil:
+		return notReadyFault(SidecarUnready, pod, container)
 	}
-	fault := stopped(SidecarDown, pod, own)
-	if ended := cmp.Or(own.State.Terminated, own.LastTerminationState.Terminated); ended != nil && ended.Message != "" {
-		lines := strings.Split(strings.TrimSpace(ended.Message), "\n")
-		fault.Cause += ": " + lines[len(lines)-1] // not for the driver, whose log may have secrets
+	return sidecarDownFault(pod, status)
+}
+
+// sidecarDownFault describes a sidecar that is not running, with the last line of its termination
+// message. The driver's message is never quoted like this, because its log may contain secrets.
+func sidecarDownFault(pod *corev1.Pod, status corev1.ContainerStatus) Fault {
+	fault := notRunningFault(SidecarDown, pod, status)
+	if termination := lastTermination(status); termination != nil && termination.Message != "" {
+		lines := strings.Split(strings.TrimSpace(termination.Message), "\n")
+		fault.Cause += ": " + lines[len(lines)-1]
 	}
+	return fault
+}
+
+// driverFault returns the fault of the first container that is not ready and may be the sidecar's
+// driver. It returns the zero Fault if there is no such container.
+func driverFault(pod *corev1.Pod, sidecarName, socket string) Fault {
+	sidecar, err := Container(&pod.Spec, sidecarName)
+	if err != nil {
+		return Fault{}
+	}
+
+	provisioners := containerNames(Sidecars(&pod.Spec))
+	for _, container := range Running(&pod.Spec) {
+		status := containerStatus(pod, container.Name)
+		isReportedUnready := status.Name != "" && !status.Ready
+		isProvisioner := slices.Contains(provisioners, container.Name)
+		if !isReportedUnready || isProvisioner || !mayBeDriver(&container, sidecar, socket) {
+			continue
+		}
+
+		waiting := status.State.Waiting
+		switch {
+		case status.State.Running != nil:
+			return notReadyFault(DriverUnready, pod, container.Name)
+		case waiting != nil && isStarting(waiting):
+			return Fault{Kind: PodDown, Cause: fmt.Sprintf("pod %s has not started (%s)", pod.Name, waiting.Reason)}
+		}
+		return notRunningFault(DriverDown, pod, status)
+	}
+	return Fault{}
+}
+
+// notReadyFault describes a container that is running, but whose readiness probe fails.
+func notReadyFault(kind FaultKind, pod *corev1.Pod, container string) Fault {
+	return Fault{
+		Kind:      kind,
+		Cause:     fmt.Sprintf("container %s of pod %s is running but not ready", container, pod.Name),
+		Container: container,
+	}
+}
+
+// notRunningFault describes a container that is waiting or has terminated.
+func notRunningFault(kind FaultKind, pod *corev1.Pod, status corev1.ContainerStatus) Fault {
+	fault := Fault{
+		Kind:    kind,
+		Crashed: status.State.Terminated == nil && status.LastTerminationState.Terminated != nil,
+	}
+
+	var details []string
+	if waiting := status.State.Waiting; waiting != nil {
+		details = append(details, waiting.Reason)
+	}
+	if termination := lastTermination(status); termination != nil {
+		fault.Container = status.Name // Only a container that has run has a log.
+
+		// The reason "Error" adds nothing to the exit code, unlike a reason such as "OOMKilled".
+		reason := strings.TrimPrefix(termination.Reason, "Error")
+		details = append(details, strings.TrimSpace(fmt.Sprintf("%s exit code %d", reason, termination.ExitCode)))
+	}
+
+	summary := cmp.Or(strings.Join(details, ", "), "not started")
+	fault.Cause = fmt.Sprintf("container %s of pod %s is not running (%s)", status.Name, pod.Name, summary)
 	return fault
 }
 
@@ -77,104 +158,41 @@ func HasEnded(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded
 }
 
-// Started returns when the container was started, or else when its pod was created.
+// Started returns when the container was started or, if it is not running, when its pod was created.
 func Started(pod *corev1.Pod, container string) time.Time {
-	if running := statusOf(pod, container).State.Running; running != nil && !running.StartedAt.IsZero() {
+	running := containerStatus(pod, container).State.Running
+	if running != nil && !running.StartedAt.IsZero() {
 		return running.StartedAt.Time
 	}
 	return pod.CreationTimestamp.Time
 }
 
-// hasLostNode reports whether the pod is not ready although all its containers are. When a node is lost, only the
-// condition of the pod changes.
+// hasLostNode reports whether the pod is not ready although all its containers are. When a node is
+// lost, only the pod's Ready condition changes, and the statuses of its containers do not.
 func hasLostNode(pod *corev1.Pod) bool {
-	isUnready := func(c corev1.Container) bool { return !statusOf(pod, c.Name).Ready }
-	explained := len(pod.Spec.ReadinessGates) > 0 || slices.ContainsFunc(Running(&pod.Spec), isUnready)
-	return !explained && unmet(pod, corev1.PodReady) != ""
-}
-
-// driverFault returns the fault of the first container that may be the driver.
-func driverFault(pod *corev1.Pod, container, socket string) Fault {
-	sidecar, err := Container(&pod.Spec, container)
-	if err != nil {
-		return Fault{}
+	if len(pod.Spec.ReadinessGates) > 0 {
+		return false // A readiness gate may be the reason why the pod is not ready.
 	}
-	provisioners := Sidecars(&pod.Spec)
-	for _, c := range Running(&pod.Spec) {
-		provisions := slices.ContainsFunc(provisioners, func(p *corev1.Container) bool { return p.Name == c.Name })
-		switch status := statusOf(pod, c.Name); {
-		case status.Name == "", status.Ready, provisions, !mayServe(&c, sidecar, socket):
-		case status.State.Running != nil:
-			return unready(DriverUnready, pod, c.Name)
-		case status.State.Waiting != nil && isStarting(status.State.Waiting):
-			return Fault{Kind: PodDown, Cause: fmt.Sprintf("pod %s has not started (%s)", pod.Name, status.State.Waiting.Reason)}
-		default:
-			return stopped(DriverDown, pod, status)
+	for _, container := range Running(&pod.Spec) {
+		if !containerStatus(pod, container.Name).Ready {
+			return false
 		}
 	}
-	return Fault{}
+	return unmetConditionReason(pod, corev1.PodReady) != ""
 }
 
-// isStarting reports whether a container waits although nothing has failed.
+// isStarting reports whether a container is waiting although nothing has failed.
 func isStarting(waiting *corev1.ContainerStateWaiting) bool {
 	return waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing"
 }
 
-// otherSidecar matches the names and images of containers that have the socket, and that provisioning does not depend on.
-var otherSidecar = regexp.MustCompile(`attacher|resizer|snapshotter|registrar|liveness|health-monitor|rbac-proxy`)
-
-// mayServe reports whether c may be the driver of the sidecar: it is no other sidecar, and has the volume of the socket.
-func mayServe(c, sidecar *corev1.Container, socket string) bool {
-	if c.Name == sidecar.Name || otherSidecar.MatchString(c.Name+" "+path.Base(c.Image)) {
-		return false
-	}
-	mounts := SocketMounts(sidecar, socket)
-	if len(mounts) == 0 { // Any volume may have the socket, except that of the token, which all containers have.
-		mounts = slices.DeleteFunc(slices.Clone(sidecar.VolumeMounts), IsToken)
-	}
-	return len(mounts) == 0 || slices.ContainsFunc(c.VolumeMounts, func(theirs corev1.VolumeMount) bool {
-		return slices.ContainsFunc(mounts, func(ours corev1.VolumeMount) bool { return ours.Name == theirs.Name })
-	})
+// lastTermination returns how the container's latest finished run ended, or nil if no run has ended.
+func lastTermination(status corev1.ContainerStatus) *corev1.ContainerStateTerminated {
+	return cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated)
 }
 
-// IsToken reports whether a mount has the token of the service account.
-func IsToken(mount corev1.VolumeMount) bool { return strings.Contains(mount.MountPath, "/run/secrets") }
-
-// SocketMounts returns the mounts of the container that contain the socket with that address.
-func SocketMounts(c *corev1.Container, address string) []corev1.VolumeMount {
-	return MountsOf(c, strings.TrimPrefix(address, "unix:"))
-}
-
-// MountsOf returns the mounts of the container that contain the file.
-func MountsOf(c *corev1.Container, file string) []corev1.VolumeMount {
-	dir := func(name string) string { // In most images /var/run is a link to /run.
-		return strings.TrimPrefix(strings.TrimSuffix(path.Clean(name), "/")+"/", "/var")
-	}
-	return slices.DeleteFunc(slices.Clone(c.VolumeMounts), func(mount corev1.VolumeMount) bool {
-		return !strings.HasPrefix(dir(file), dir("/"+mount.MountPath))
-	})
-}
-
-func unready(kind FaultKind, pod *corev1.Pod, container string) Fault {
-	return Fault{Kind: kind, Container: container, Cause: fmt.Sprintf("container %s of pod %s is running but not ready", container, pod.Name)}
-}
-
-func stopped(kind FaultKind, pod *corev1.Pod, status corev1.ContainerStatus) Fault {
-	fault := Fault{Kind: kind, Crashed: status.State.Terminated == nil && status.LastTerminationState.Terminated != nil}
-	var details []string
-	if waiting := status.State.Waiting; waiting != nil {
-		details = append(details, waiting.Reason)
-	}
-	if ended := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated); ended != nil {
-		fault.Container = status.Name
-		details = append(details, strings.TrimSpace(fmt.Sprintf("%s exit code %d", strings.TrimPrefix(ended.Reason, "Error"), ended.ExitCode)))
-	}
-	fault.Cause = fmt.Sprintf("container %s of pod %s is not running (%s)", status.Name, pod.Name, cmp.Or(strings.Join(details, ", "), "not started"))
-	return fault
-}
-
-// statusOf returns the status of a container, which is zero if no kubelet has reported it.
-func statusOf(pod *corev1.Pod, container string) corev1.ContainerStatus {
+// containerStatus returns the status of a container, which is zero if no kubelet has reported it.
+func containerStatus(pod *corev1.Pod, container string) corev1.ContainerStatus {
 	for _, status := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses) {
 		if status.Name == container {
 			return status
@@ -183,11 +201,12 @@ func statusOf(pod *corev1.Pod, container string) corev1.ContainerStatus {
 	return corev1.ContainerStatus{}
 }
 
-// unmet returns the reason of a condition that the pod has and that is not true, else "".
-func unmet(pod *corev1.Pod, kind corev1.PodConditionType) string {
+// unmetConditionReason returns why a condition of the pod is not true. It returns "" if the condition
+// is true, or if the pod does not have it.
+func unmetConditionReason(pod *corev1.Pod, conditionType corev1.PodConditionType) string {
 	for _, condition := range pod.Status.Conditions {
-		if condition.Type == kind && condition.Status != corev1.ConditionTrue {
-			return cmp.Or(condition.Reason, "not "+string(kind))
+		if condition.Type == conditionType && condition.Status != corev1.ConditionTrue {
+			return cmp.Or(condition.Reason, "not "+string(conditionType))
 		}
 	}
 	return ""

@@ -10,84 +10,149 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Rollout is the replacement of a workload's pods after a change of its template. The zero value is a finished one.
+// Rollout is the replacement of a workload's pods after a change of its template. The zero value
+// means that no rollout is in progress.
 type Rollout struct {
-	// Cause is a sentence about what it waits for.
+	// Cause is a sentence that says what the rollout is waiting for.
 	Cause string
-	// Stalled means that it has failed, or has waited for too long.
+	// Stalled means that the rollout has failed, or has waited for too long.
 	Stalled bool
 }
 
-// timeToStart is how long a new pod may be unready, without having failed, before its rollout counts as stalled.
+// timeToStart is how long a new pod may be unready, without having failed, before its rollout counts
+// as stalled.
 const timeToStart = 5 * time.Minute
 
-// progress is what the controller of a workload reports about its rollout.
-type progress struct {
-	// observed means that the report is about the present template.
-	observed, hasOldPods bool
-	// failure is why the controller of a Deployment cannot create a pod or has given up, else "".
-	failure string
-}
-
-func (w *Workload) withProgress(observedGeneration int64, pods, updatedPods int32, conditions ...appsv1.DeploymentCondition) *Workload {
-	w.progress = progress{observed: observedGeneration > 0 && observedGeneration >= w.meta.Generation, hasOldPods: pods > updatedPods}
-	for _, c := range conditions {
-		if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
-			w.progress.failure = c.Message
-		} else if c.Type == appsv1.DeploymentProgressing && c.Status == corev1.ConditionFalse {
-			w.progress.failure = cmp.Or(w.progress.failure, c.Message)
+// Rollout returns the state of the workload's rollout. pods are the workload's pods, and container is
+// the name of the sidecar's container.
+func (w *Workload) Rollout(pods []*corev1.Pod, container string, now time.Time) Rollout {
+	var livePods []*corev1.Pod
+	var podsWithNewImage []*corev1.Pod
+	for _, pod := range pods {
+		if pod.DeletionTimestamp != nil || HasEnded(pod) {
+			continue
+		}
+		livePods = append(livePods, pod)
+		if imageOf(pod, container) == imageOf(w.Pod, container) {
+			podsWithNewImage = append(podsWithNewImage, pod)
 		}
 	}
-	return w
-}
 
-// FailureOf returns why the controller of a Deployment cannot create a pod or has given up, or "".
-func FailureOf(w *Workload) string { return w.progress.failure }
-
-// Rollout returns the rollout of a workload that has these pods, and its sidecar in the container with that name.
-func (w *Workload) Rollout(pods []*corev1.Pod, container string, now time.Time) Rollout {
-	pods = slices.DeleteFunc(slices.Clone(pods), func(pod *corev1.Pod) bool { return pod.DeletionTimestamp != nil || HasEnded(pod) })
-	hasOtherImage := func(pod *corev1.Pod) bool { return imageOf(pod, container) != imageOf(w.Pod, container) }
-	// The controller knows better than the images, which an admission webhook may change in every pod.
-	unfinished, failure := w.progress.hasOldPods, w.progress.failure
-	if !w.progress.observed {
-		unfinished, failure = slices.ContainsFunc(pods, hasOtherImage), ""
+	// The images are compared only until the controller has reported on the present template. Its
+	// report is more reliable, because an admission webhook may change the image in every pod.
+	hasOldPods := len(podsWithNewImage) < len(livePods)
+	controllerFailure := ""
+	if w.rollout.isCurrent {
+		hasOldPods = w.rollout.hasOldPods
+		controllerFailure = w.rollout.failure
 	}
-	if !unfinished {
+	if !hasOldPods {
 		return Rollout{}
 	}
-	if updated := slices.DeleteFunc(slices.Clone(pods), hasOtherImage); len(updated) > 0 {
-		pods = updated
-	} else if !w.progress.observed {
-		pods = nil // All of them are old, so their trouble is not that of the rollout.
+
+	// Only the trouble of a new pod is that of the rollout. If the controller reports a rollout but no
+	// pod has the template's image, any pod may be new.
+	newPods := podsWithNewImage
+	if len(newPods) == 0 && w.rollout.isCurrent {
+		newPods = livePods
 	}
-	if len(pods) > 0 {
-		newest := slices.MaxFunc(pods, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
-		failure = cmp.Or(startFailure(newest, container, now), failure)
-	}
+
+	failure := cmp.Or(newestPodFailure(newPods, container, now), controllerFailure)
 	if failure == "" {
 		return Rollout{Cause: fmt.Sprintf("the rollout of %s has not replaced all old pods yet", w)}
 	}
-	return Rollout{Stalled: true, Cause: fmt.Sprintf("the rollout of %s is stalled, so old pods stay: %s", w, failure)}
+	return Rollout{
+		Cause:   fmt.Sprintf("the rollout of %s is stalled, so old pods stay: %s", w, failure),
+		Stalled: true,
+	}
 }
 
-// startFailure returns why a new pod does not become ready, "" if it is or still may. Any container holds up a rollout,
-// also one that provisioning does not need.
-func startFailure(pod *corev1.Pod, container string, now time.Time) string {
+// newestPodFailure returns why the newest of the pods does not become ready. It returns "" if that
+// pod is ready or still has time to start, or if there are no pods.
+func newestPodFailure(pods []*corev1.Pod, container string, now time.Time) string {
+	if len(pods) == 0 {
+		return ""
+	}
+	pod := slices.MaxFunc(pods, func(a, b *corev1.Pod) int {
+		return a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
+	})
+
+	// Any container holds up a rollout, even one that provisioning does not need.
 	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if waiting := status.State.Waiting; waiting != nil && !isStarting(waiting) {
-			return stopped(PodDown, pod, status).Cause
+			return notRunningFault(PodDown, pod, status).Cause
 		}
 	}
+
 	if now.Sub(pod.CreationTimestamp.Time) < timeToStart {
 		return ""
 	}
 	return FaultOf(pod, container, "").Cause
 }
 
-func imageOf(pod *corev1.Pod, container string) string {
-	if c, err := Container(&pod.Spec, container); err == nil {
-		return c.Image
+// imageOf returns the image of the pod's container with that name, or "" if there is none.
+func imageOf(pod *corev1.Pod, name string) string {
+	container, err := Container(&pod.Spec, name)
+	if err != nil {
+		return ""
 	}
-	return ""
+	return container.Image
+}
+
+// rolloutStatus is what the controller of a workload reports about its rollout.
+type rolloutStatus struct {
+	// isCurrent means that the report is about the workload's present template.
+	isCurrent bool
+	// hasOldPods means that some pods were made from an earlier template.
+	hasOldPods bool
+	// failure says why the controller of a Deployment cannot create a pod or has given up, or is "".
+	failure string
+}
+
+// FailureOf returns why the controller of a Deployment cannot create a pod or has given up. It
+// returns "" if neither is the case, and for other kinds of workloads.
+func FailureOf(w *Workload) string {
+	return w.rollout.failure
+}
+
+func deploymentRolloutStatus(deployment *appsv1.Deployment) rolloutStatus {
+	return rolloutStatus{
+		isCurrent:  hasObserved(deployment.Status.ObservedGeneration, deployment.Generation),
+		hasOldPods: deployment.Status.Replicas > deployment.Status.UpdatedReplicas,
+		failure:    deploymentFailure(deployment.Status.Conditions),
+	}
+}
+
+func statefulSetRolloutStatus(set *appsv1.StatefulSet) rolloutStatus {
+	return rolloutStatus{
+		isCurrent:  hasObserved(set.Status.ObservedGeneration, set.Generation),
+		hasOldPods: set.Status.Replicas > set.Status.UpdatedReplicas,
+	}
+}
+
+func daemonSetRolloutStatus(set *appsv1.DaemonSet) rolloutStatus {
+	return rolloutStatus{
+		isCurrent:  hasObserved(set.Status.ObservedGeneration, set.Generation),
+		hasOldPods: set.Status.CurrentNumberScheduled > set.Status.UpdatedNumberScheduled,
+	}
+}
+
+// hasObserved reports whether a controller has written a status for that generation of its object.
+func hasObserved(observedGeneration, generation int64) bool {
+	return observedGeneration > 0 && observedGeneration >= generation
+}
+
+// deploymentFailure returns the message of a Deployment's condition that reports a failure, or "". A
+// failure to create a pod takes precedence over a lack of progress, because it is more specific.
+func deploymentFailure(conditions []appsv1.DeploymentCondition) string {
+	failure := ""
+	for _, condition := range conditions {
+		switch {
+		case condition.Type == appsv1.DeploymentReplicaFailure && condition.Status == corev1.ConditionTrue:
+			failure = condition.Message
+		case condition.Type == appsv1.DeploymentProgressing && condition.Status == corev1.ConditionFalse:
+			failure = cmp.Or(failure, condition.Message)
+		}
+	}
+	return failure
 }

@@ -3,82 +3,49 @@ package workload
 import (
 	"context"
 	"fmt"
-	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 )
 
-// Kind is a kind of objects that have a pod spec.
-type Kind string
-
-// The kinds that Get reads.
-const (
-	Deployment  Kind = "Deployment"
-	StatefulSet Kind = "StatefulSet"
-	DaemonSet   Kind = "DaemonSet"
-	Pod         Kind = "Pod"
-)
-
-// kinds are the names that kubectl accepts.
-var kinds = map[string]Kind{
-	"deploy": Deployment, "deployment": Deployment, "deployments": Deployment,
-	"sts": StatefulSet, "statefulset": StatefulSet, "statefulsets": StatefulSet,
-	"ds": DaemonSet, "daemonset": DaemonSet, "daemonsets": DaemonSet,
-	"po": Pod, "pod": Pod, "pods": Pod,
-}
-
-// Ref names a workload in a namespace.
-type Ref struct {
-	Kind Kind
-	Name string
-}
-
-// ParseRef reads KIND/NAME as kubectl does.
-func ParseRef(text string) (Ref, error) {
-	prefix, name, _ := strings.Cut(text, "/")
-	kind, known := kinds[strings.TrimSuffix(strings.ToLower(prefix), ".apps")]
-	if !known || name == "" || strings.Contains(name, "/") {
-		return Ref{}, fmt.Errorf("%q is not a workload: use deploy/NAME, sts/NAME, ds/NAME or pod/NAME", text)
-	}
-	return Ref{Kind: kind, Name: name}, nil
-}
-
-// Workload is a Deployment, StatefulSet, DaemonSet or Pod.
+// Workload is what a Deployment, a StatefulSet, a DaemonSet and a bare Pod have in common.
 type Workload struct {
 	Ref
-	// Pod is the pod itself, or one that is made from the template and has no name.
+	// Pod is the pod itself, or a pod without a name that is made from the workload's template.
 	Pod *corev1.Pod
-	// Selector selects its pods; nil for a Pod.
+	// Selector selects the workload's pods. It is nil for a Pod, and in the result of OfPod.
 	Selector *metav1.LabelSelector
-	// Replicas is nil for a DaemonSet and a Pod.
+	// Replicas is the desired number of pods. It is nil for a DaemonSet and a Pod, and in the result
+	// of OfPod.
 	Replicas *int32
 
-	meta     metav1.ObjectMeta
-	progress progress
+	// meta is the metadata of the object that was read.
+	meta metav1.ObjectMeta
+	// rollout is what the object's status says about its rollout. It is zero for a Pod.
+	rollout rolloutStatus
 }
 
-// OwnerLevels returns the number of controllers above a pod. It is not known if the workload has a controller itself.
-func (w *Workload) OwnerLevels() (levels int, known bool) {
-	levels = map[Kind]int{Pod: 0, StatefulSet: 1, DaemonSet: 1, Deployment: 2}[w.Kind]
-	return levels, metav1.GetControllerOfNoCopy(&w.meta) == nil
+// String returns the kind, the namespace and the name, as in "Deployment NAMESPACE/NAME".
+func (w *Workload) String() string {
+	return fmt.Sprintf("%s %s/%s", w.Kind, w.Pod.Namespace, w.Name)
 }
 
-func (w *Workload) String() string { return fmt.Sprintf("%s %s/%s", w.Kind, w.Pod.Namespace, w.Name) }
-
-// Get reads a workload.
-func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref Ref) (_ *Workload, err error) {
+// Get reads a workload from the API server.
+func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref Ref) (*Workload, error) {
 	var object metav1.Object
-	switch apps, get := client.AppsV1(), (metav1.GetOptions{}); ref.Kind {
+	var err error
+	apps := client.AppsV1()
+	switch ref.Kind {
 	case Pod:
-		object, err = client.CoreV1().Pods(namespace).Get(ctx, ref.Name, get)
+		object, err = client.CoreV1().Pods(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	case Deployment:
-		object, err = apps.Deployments(namespace).Get(ctx, ref.Name, get)
+		object, err = apps.Deployments(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	case StatefulSet:
-		object, err = apps.StatefulSets(namespace).Get(ctx, ref.Name, get)
+		object, err = apps.StatefulSets(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	case DaemonSet:
-		object, err = apps.DaemonSets(namespace).Get(ctx, ref.Name, get)
+		object, err = apps.DaemonSets(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s %s in namespace %s: %w", ref.Kind, ref.Name, namespace, err)
@@ -86,20 +53,46 @@ func Get(ctx context.Context, client kubernetes.Interface, namespace string, ref
 	return Of(object), nil
 }
 
-// Pods returns the pods that the workload has now.
-func (w *Workload) Pods(ctx context.Context, client kubernetes.Interface) (pods []*corev1.Pod, _ error) {
-	if w.Kind == Pod {
-		return []*corev1.Pod{w.Pod}, nil
+// Of returns the workload for an object that the caller has read. The object must be a Deployment,
+// a StatefulSet, a DaemonSet or a Pod.
+func Of(object metav1.Object) *Workload {
+	switch o := object.(type) {
+	case *appsv1.Deployment:
+		w := fromTemplate(Deployment, o.ObjectMeta, o.Spec.Template, o.Spec.Selector)
+		w.Replicas = o.Spec.Replicas
+		w.rollout = deploymentRolloutStatus(o)
+		return w
+	case *appsv1.StatefulSet:
+		w := fromTemplate(StatefulSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector)
+		w.Replicas = o.Spec.Replicas
+		w.rollout = statefulSetRolloutStatus(o)
+		return w
+	case *appsv1.DaemonSet:
+		w := fromTemplate(DaemonSet, o.ObjectMeta, o.Spec.Template, o.Spec.Selector)
+		w.rollout = daemonSetRolloutStatus(o)
+		return w
 	}
-	selected := metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(w.Selector)}
-	list, err := client.CoreV1().Pods(w.Pod.Namespace).List(ctx, selected)
-	if err != nil {
-		return nil, fmt.Errorf("list the pods of %s: %w", w, err)
+
+	pod := object.(*corev1.Pod)
+	return &Workload{
+		Ref:  Ref{Kind: Pod, Name: pod.Name},
+		Pod:  pod,
+		meta: pod.ObjectMeta,
 	}
-	for i := range list.Items {
-		if pod := &list.Items[i]; w.Has(pod) {
-			pods = append(pods, pod)
-		}
+}
+
+// fromTemplate returns a workload whose Pod is made from a pod template.
+func fromTemplate(
+	kind Kind, meta metav1.ObjectMeta, template corev1.PodTemplateSpec, selector *metav1.LabelSelector,
+) *Workload {
+	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	pod.Namespace = meta.Namespace
+	pod.Name = ""
+
+	return &Workload{
+		Ref:      Ref{Kind: kind, Name: meta.Name},
+		Pod:      pod,
+		Selector: selector,
+		meta:     meta,
 	}
-	return pods, nil
 }

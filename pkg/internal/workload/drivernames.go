@@ -1,0 +1,67 @@
+package workload
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
+)
+
+// This file searches a pod spec for the names of CSI drivers. A sidecar has no flag that names its
+// driver, but the name often appears in an argument, an environment variable or a host path.
+
+// wordPattern matches a run of the characters that the name of a driver can have.
+var wordPattern = regexp.MustCompile(`[\w.-]+`)
+
+// Names returns those of the drivers that appear in the workload's pod spec.
+func (w *Workload) Names(drivers sets.Set[string]) sets.Set[string] {
+	return drivers.Intersection(sets.New(wordsInPodSpec(&w.Pod.Spec)...))
+}
+
+// NamedBy returns those of the drivers that appear in the arguments or the environment variables of
+// one container.
+func NamedBy(container *corev1.Container, drivers sets.Set[string]) sets.Set[string] {
+	return drivers.Intersection(sets.New(wordsInContainer(container)...))
+}
+
+// DriversWithLease returns the possible names of the driver whose leader Lease has the given name.
+// The result is empty if the driver's name cannot be recovered.
+func (w *Workload) DriversWithLease(leaseName string) []string {
+	if !strings.Contains(leaseName, "-") {
+		return []string{leaseName}
+	}
+
+	// A "-" in the name of a Lease may stand for a ".", so the driver's name counts only as the pod
+	// spec spells it. A word that merely repeats the name of the Lease does not count.
+	return slices.DeleteFunc(wordsInPodSpec(&w.Pod.Spec), func(word string) bool {
+		return word == leaseName || election.LeaseName(word) != leaseName
+	})
+}
+
+// wordsInPodSpec returns the words of all containers, and those in the paths of hostPath volumes.
+func wordsInPodSpec(spec *corev1.PodSpec) []string {
+	var words []string
+	for _, container := range slices.Concat(spec.InitContainers, spec.Containers) {
+		words = append(words, wordsInContainer(&container)...)
+	}
+	for _, volume := range spec.Volumes {
+		if volume.HostPath != nil {
+			words = append(words, wordPattern.FindAllString(volume.HostPath.Path, -1)...)
+		}
+	}
+	return words
+}
+
+// wordsInContainer returns the words in a container's command line, and in the literal values of its
+// environment variables.
+func wordsInContainer(container *corev1.Container) []string {
+	texts := commandLine(container)
+	for _, variable := range container.Env {
+		texts = append(texts, variable.Value)
+	}
+	return wordPattern.FindAllString(strings.Join(texts, " "), -1)
+}
