@@ -6,35 +6,48 @@ import (
 	"strings"
 )
 
-// The names of the kinds, as in kubectl.
+// This file parses the argument with which the user names a claim or a PersistentVolume.
+
+// The names that kubectl accepts for the two kinds.
 var (
 	claimKinds = []string{"pvc", "persistentvolumeclaim", "persistentvolumeclaims"}
 	pvKinds    = []string{"pv", "persistentvolume", "persistentvolumes"}
 )
 
-// IsKind reports whether ParseObject takes the word before a slash for a kind.
-func IsKind(word string) bool {
-	return slices.Contains(claimKinds, word) || slices.Contains(pvKinds, word)
+// Object is the claim or the PersistentVolume that a command line names.
+type Object struct {
+	// Namespace is the namespace that the user gave, or "" if there was none.
+	Namespace string
+	// Claim is the name of the claim, or "" if the object is a PersistentVolume.
+	Claim string
+	// PV is the name of the PersistentVolume, or "" if the object is a claim.
+	PV string
 }
 
-// Object is the claim or the PersistentVolume that a command line names.
-type Object struct{ Namespace, Claim, PV string }
-
-// ParseObject parses NAME, pvc/NAME, NAMESPACE/NAME or pv/NAME. namespace is the value of --namespace, which a namespace
-// with the name of a kind needs.
+// ParseObject parses NAME, pvc/NAME, NAMESPACE/NAME or pv/NAME. namespace is the value of
+// --namespace. That flag is the only way to select a namespace that is named like a kind.
 func ParseObject(arg, namespace string) (Object, error) {
-	before, name, found := strings.Cut(arg, "/")
+	prefix, name, hasSlash := strings.Cut(arg, "/")
 	switch {
-	case !found:
+	case !hasSlash:
 		return Object{Namespace: namespace, Claim: arg}, nil
-	case before == "" || name == "" || strings.Contains(name, "/"):
+	case prefix == "" || name == "" || strings.Contains(name, "/"):
 		return Object{}, fmt.Errorf("%q is not a valid name: write NAME, pvc/NAME, NAMESPACE/NAME or pv/NAME", arg)
-	case slices.Contains(claimKinds, before):
+	case slices.Contains(claimKinds, prefix):
 		return Object{Namespace: namespace, Claim: name}, nil
-	case slices.Contains(pvKinds, before):
+	case slices.Contains(pvKinds, prefix):
 		return Object{Namespace: namespace, PV: name}, nil
-	case namespace != "" && namespace != before:
+	}
+
+	// The prefix is not a kind, so it is a namespace.
+	if namespace != "" && namespace != prefix {
 		return Object{}, fmt.Errorf("%q and --namespace=%s name two namespaces; remove one of them", arg, namespace)
 	}
-	return Object{Namespace: before, Claim: name}, nil
+	return Object{Namespace: prefix, Claim: name}, nil
+}
+
+// IsKind reports whether ParseObject reads the word as a kind, and not as a namespace, when it comes
+// before a slash.
+func IsKind(word string) bool {
+	return slices.Contains(claimKinds, word) || slices.Contains(pvKinds, word)
 }

@@ -12,6 +12,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
+// This file prints the result of a command in the format that --output selects.
+
 // The values of --output.
 const (
 	OutputTable = "table"
@@ -21,6 +23,23 @@ const (
 	outputName  = "name"
 )
 
+// ReportVersion is the version of the JSON output. Within a version, fields keep their meaning, and
+// new ones may be added.
+const ReportVersion = 1
+
+// Answer is the output of a command. For JSON and YAML, the value itself is marshaled.
+type Answer interface {
+	// WriteTable writes the answer as text for people, with all details if wide is set.
+	WriteTable(p *Page, wide bool)
+}
+
+// Named is implemented by the Answer of a command that sets Base.ListsNames.
+type Named interface {
+	// Names returns the lines that --output=name prints.
+	Names() []string
+}
+
+// outputFormats returns the values of --output that the command accepts.
 func (o *Base) outputFormats() []string {
 	formats := []string{OutputTable, OutputWide, OutputJSON, OutputYAML}
 	if o.ListsNames {
@@ -29,25 +48,14 @@ func (o *Base) outputFormats() []string {
 	return formats
 }
 
-// ReportVersion is the version of the JSON output. Within a version fields keep their meaning, and new ones may be
-// added.
-const ReportVersion = 1
-
-// Answer is the output of a command. For JSON and YAML it is marshaled.
-type Answer interface {
-	// WriteTable writes the table, with all details if wide.
-	WriteTable(p *Page, wide bool)
+// printsTable reports whether --output selects text for people.
+func (o *Base) printsTable() bool {
+	return o.Output == OutputTable || o.Output == OutputWide
 }
 
-// Named is the Answer of a command with Base.ListsNames.
-type Named interface {
-	// Names returns the lines of --output=name.
-	Names() []string
-}
-
-// Print writes an answer in the format of --output.
-func (o *Base) Print(w io.Writer, a Answer) error {
-	text, err := o.format(a, terminalWidth(w))
+// Print writes an answer in the format that --output selects.
+func (o *Base) Print(w io.Writer, answer Answer) error {
+	text, err := o.format(answer, terminalWidth(w))
 	if err == nil {
 		_, err = io.WriteString(w, text)
 	}
@@ -57,30 +65,37 @@ func (o *Base) Print(w io.Writer, a Answer) error {
 	return nil
 }
 
-func (o *Base) format(a Answer, terminal int) (string, error) {
+// format returns the text that Print writes. width is that of the terminal, or 0 if there is none.
+func (o *Base) format(answer Answer, width int) (string, error) {
 	page := o.NewPage()
-	page.Terminal = terminal
-	if named, ok := a.(Named); ok && o.Output == outputName {
+	page.Terminal = width
+
+	if named, ok := answer.(Named); ok && o.Output == outputName {
 		page.Lines(strings.Join(named.Names(), "\n"))
 		return page.String(), nil
 	}
-	if o.Output == OutputTable || o.Output == OutputWide {
-		a.WriteTable(page, o.Output == OutputWide)
+	if o.printsTable() {
+		answer.WriteTable(page, o.Output == OutputWide)
 		return page.String(), nil
 	}
-	data, err := json.MarshalIndent(a, "", "  ")
+
+	// YAML is converted from the finished JSON, so both formats have the same content.
+	data, err := json.MarshalIndent(answer, "", "  ")
 	if err != nil {
 		return "", err
 	}
-	data = append(escapeControls(page.completeJSON(data)), '\n')
+	data = page.completeCommandsInJSON(data)
+	data = escapeControlsInJSON(data)
+	data = append(data, '\n')
 	if o.Output == OutputYAML {
 		data, err = yaml.JSONToYAML(data)
 	}
 	return string(data), err
 }
 
-// escapeControls escapes those characters of JSON that a terminal would obey, and that the encoder has left.
-func escapeControls(data []byte) []byte {
+// escapeControlsInJSON escapes the control characters that the JSON encoder leaves as they are,
+// because a terminal would act on them. Newlines stay, since they are the layout of the JSON.
+func escapeControlsInJSON(data []byte) []byte {
 	var escaped bytes.Buffer
 	for _, r := range string(data) {
 		if r != '\n' && actsOnTerminal(r) {
@@ -97,28 +112,15 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// terminalWidth returns 0 if w is no terminal.
+// terminalWidth returns the number of columns of w, or 0 if w is not a terminal.
 func terminalWidth(w io.Writer) int {
-	if file, ok := w.(*os.File); ok {
-		if width, _, err := term.GetSize(int(file.Fd())); err == nil {
-			return width
-		}
+	file, ok := w.(*os.File)
+	if !ok {
+		return 0
 	}
-	return 0
-}
-
-// Count returns the number with the singular or the plural.
-func Count(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
+	width, _, err := term.GetSize(int(file.Fd()))
+	if err != nil {
+		return 0
 	}
-	return fmt.Sprintf("%d %s", n, many)
-}
-
-// OrNone returns s, or what kubectl prints for an empty cell.
-func OrNone(s string) string {
-	if s == "" {
-		return "<none>"
-	}
-	return s
+	return width
 }

@@ -5,8 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -16,166 +14,198 @@ import (
 	logsapi "k8s.io/component-base/logs/api/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
-// Base has the flags that commands like explain and check have beside those of the sidecar. Such a command prints an
-// answer and ends.
+// Command is a command that prints an answer and exits, such as explain or check.
+type Command interface {
+	// Shared returns the options that all such commands have.
+	Shared() *Base
+	// ValidateArgs adds the errors of the command line to the findings.
+	ValidateArgs(f *options.Findings)
+	// Answer returns the output, which is printed even if there is an error.
+	Answer(ctx context.Context) (Answer, error)
+}
+
+// Base has the options that every Command has: the flags of the sidecar, which a command accepts too,
+// and the flags that select the cluster and the output.
 type Base struct {
 	*options.Options
-	Name, Short, Long string
-	Program           string // as the user has called it
-	Args              []string
-	Stderr            io.Writer // for progress
-	Output            string
-	Wait              time.Duration
-	Own               *pflag.FlagSet // the flags of this command
-	// Driver and capabilities describe a driver whose socket cannot be reached.
-	Driver       string
+
+	// Name is the name of the command, such as "explain".
+	Name string
+	// Short is the description of the command in the list of commands.
+	Short string
+	// Long is the description of the command in its own help.
+	Long string
+	// Program is the name by which the user has called this program.
+	Program string
+	// Args are the positional arguments.
+	Args []string
+	// Stderr receives messages about progress.
+	Stderr io.Writer
+	// Output is the value of --output.
+	Output string
+	// Wait is the value of --wait, the timeout of the whole command.
+	Wait time.Duration
+	// Own has the flags of the command itself, as opposed to those of the sidecar.
+	Own *pflag.FlagSet
+
+	// Driver is the value of --driver, which names a driver whose socket cannot be reached.
+	Driver string
+	// capabilities is the value of --capabilities, which describes that driver.
 	capabilities []string
-	// BesideSidecar is set if the options are those of a sidecar that runs in this container.
+
+	// BesideSidecar means that Options are those of a sidecar that runs in this container.
+	// AdoptProcess sets it.
 	BesideSidecar bool
 	// ListsNames offers --output=name. It must be set before AddShared is called.
 	ListsNames bool
-	// Completions are by the name of their flag, or Arguments.
+	// Completions provide shell completion. The key is the name of a flag, or Arguments.
 	Completions map[string]Completion
 
-	beforeAdoption connectionFlags
+	// connectionBeforeAdoption has the user's connection flags, which AdoptProcess saves before it
+	// replaces Options.
+	connectionBeforeAdoption connectionFlags
 }
 
-// NewBase returns the options of a command without its flags. wait is the default of --wait.
+// NewBase returns the options of a command that has no flags yet. wait is the default of --wait.
 func NewBase(o *options.Options, wait time.Duration, command, short, long string) Base {
 	own := pflag.NewFlagSet(command, pflag.ContinueOnError)
 	own.SortFlags = false
-	return Base{Options: o, Name: command, Short: short, Long: long, Wait: wait, Own: own}
+	return Base{
+		Options: o,
+		Name:    command,
+		Short:   short,
+		Long:    long,
+		Wait:    wait,
+		Own:     own,
+	}
 }
 
-// AddShared adds the flags that all such commands have.
+// Shared implements Command.
+func (o *Base) Shared() *Base {
+	return o
+}
+
+// AddShared adds the flags that every Command has.
 func (o *Base) AddShared() {
 	o.Own.StringVarP(&o.Output, "output", "o", OutputTable,
 		"Output format. One of: "+strings.Join(o.outputFormats(), ", ")+". The wide table has all details.")
 	o.Own.StringVar(&o.Connection.Context, "context", "",
 		"`Name` of the kubeconfig context to use. Defaults to the current context.")
-	o.Own.StringVar(&o.Connection.As, "as", "", "`User` to impersonate, as in kubectl.")
-	o.Own.StringArrayVar(&o.AsGroups, "as-group", nil, "`Group` to impersonate, as in kubectl. May be repeated.")
-	o.Own.Func("request-timeout", "Timeout of each request to the API server, as a `duration` or in seconds. Defaults to 0, which means none.",
-		func(value string) (err error) {
-			o.RequestTimeout, err = clientcmd.ParseTimeout(value)
-			return err
-		})
+	o.Own.StringVar(&o.Connection.As, "as", "",
+		"`User` to impersonate, as in kubectl.")
+	o.Own.StringArrayVar(&o.AsGroups, "as-group", nil,
+		"`Group` to impersonate, as in kubectl. May be repeated.")
+	o.Own.Func("request-timeout",
+		"Timeout of each request to the API server, as a `duration` or in seconds. Defaults to 0, which means none.",
+		o.setRequestTimeout)
 	o.Own.DurationVar(&o.Wait, "wait", o.Wait,
 		"Timeout of the command. It waits at most 5s for the driver.")
 }
 
-// AddDriver adds the flag for a driver whose socket cannot be reached.
+// setRequestTimeout parses the value of --request-timeout as kubectl does.
+func (o *Base) setRequestTimeout(value string) error {
+	var err error
+	o.RequestTimeout, err = clientcmd.ParseTimeout(value)
+	return err
+}
+
+// AddDriver adds --driver, which names a driver whose socket cannot be reached.
 func (o *Base) AddDriver() {
 	o.Own.StringVar(&o.Driver, "driver", "",
 		"`Name` of the driver, if its socket cannot be reached. --csi-address is then ignored.")
 }
 
-// AddCapabilities adds the flag for the capabilities of such a driver.
+// AddCapabilities adds --capabilities, which describes the driver that --driver names.
 func (o *Base) AddCapabilities() {
 	o.Own.StringSliceVar(&o.capabilities, "capabilities", nil,
 		"With --driver, the driver's capabilities as the CSI specification names them, "+
-			"such as CREATE_DELETE_VOLUME,CLONE_VOLUME,VOLUME_ACCESSIBILITY_CONSTRAINTS. Any controller capability implies CONTROLLER_SERVICE.")
+			"such as CREATE_DELETE_VOLUME,CLONE_VOLUME,VOLUME_ACCESSIBILITY_CONSTRAINTS. "+
+			"Any controller capability implies CONTROLLER_SERVICE.")
 }
 
-// ValidateShared checks the flags that all such commands have.
-func (o *Base) ValidateShared(f *options.Findings) {
+// ValidateShared checks the flags that AddShared and AddCapabilities have added.
+func (o *Base) ValidateShared(findings *options.Findings) {
 	if !slices.Contains(o.outputFormats(), o.Output) {
-		f.Errorf("--output must be one of %s, got %q", strings.Join(o.outputFormats(), ", "), o.Output)
+		findings.Errorf("--output must be one of %s, got %q", strings.Join(o.outputFormats(), ", "), o.Output)
 	}
-	f.Positive("wait", o.Wait)
+
+	findings.Positive("wait", o.Wait)
 	if o.RequestTimeout < 0 {
-		f.Errorf("--request-timeout must not be negative, got %s", o.RequestTimeout)
+		findings.Errorf("--request-timeout must not be negative, got %s", o.RequestTimeout)
 	}
+
 	if o.Own.Changed("capabilities") && o.Driver == "" {
-		f.Errorf("--capabilities needs --driver")
+		findings.Errorf("--capabilities needs --driver")
 	}
 	if _, err := IdentityOf(o.Driver, o.capabilities); err != nil {
-		f.Errorf("--capabilities: %w", err)
+		findings.Errorf("--capabilities: %w", err)
 	}
 }
 
-// ValidateArgs implements Command for one that takes no arguments.
-func (o *Base) ValidateArgs(f *options.Findings) {
+// ValidateArgs implements Command for a command that takes no positional arguments.
+func (o *Base) ValidateArgs(findings *options.Findings) {
 	if len(o.Args) > 0 {
-		f.Errorf("%s takes no arguments: remove %q, or run explain for one object", o.Name, o.Args)
+		findings.Errorf("%s takes no arguments: remove %q, or run explain for one object", o.Name, o.Args)
 	}
-	o.ValidateSidecar(f)
+	o.ValidateSidecar(findings)
 }
 
-// ValidateSidecar checks the flags of the sidecar. It skips features that do not affect an answer and need environment
-// variables of the sidecar's pod.
-func (o *Base) ValidateSidecar(f *options.Findings) {
-	o.Capacity.Enabled, o.Node.Cleanup = false, false
+// ValidateSidecar checks the flags of the sidecar. It first turns off capacity tracking and node
+// cleanup, which do not affect an answer and would need environment variables of the sidecar's pod.
+func (o *Base) ValidateSidecar(findings *options.Findings) {
+	o.Capacity.Enabled = false
+	o.Node.Cleanup = false
+
 	warnings, err := o.Validate()
-	f.Warnings = append(f.Warnings, warnings...)
+	findings.Warnings = append(findings.Warnings, warnings...)
 	if err != nil {
-		f.Errs = append(f.Errs, err)
+		findings.Errs = append(findings.Errs, err)
 	}
 }
 
-// AdoptProcess takes the options of the sidecar that runs in this container, if there is one. Given flags win. The
-// environment is the same already.
+// AdoptProcess replaces Options with those of the sidecar that runs in this container, if there is
+// one. Flags that the user gave override the sidecar's. The environment needs no change, because the
+// command already has that of the container.
 func (o *Base) AdoptProcess() {
 	if !o.Environment.InCluster || o.Driver != "" {
 		return
 	}
+
+	// The arguments of a running process have no unresolved references to variables.
+	noneUnresolved := func(string) error { return nil }
 	for _, args := range locate.Processes("/proc") {
-		sidecar, err := o.OfArguments(args, o.Environment, func(string) error { return nil })
+		sidecar, err := o.OfArguments(args, o.Environment, noneUnresolved)
 		if err != nil {
-			continue // a command like this one
+			continue // The process is not the sidecar, but a command like this one.
 		}
-		o.beforeAdoption = o.givenConnection()
+
+		o.connectionBeforeAdoption = o.givenConnection()
 		o.AdoptCluster(args)
 		sidecar.ConnectAs(o.Options)
 		sidecar.Adopted = true
-		o.Options, o.BesideSidecar = sidecar.Options, true
+		o.Options = sidecar.Options
+		o.BesideSidecar = true
 		return
 	}
 }
 
-// ReadOnlyClients returns clients that cannot change the cluster.
-func ReadOnlyClients(ctx context.Context, o *options.Options) (*cluster.Clients, error) {
-	config, err := cluster.RESTConfig(ctx, o.Address())
-	if err != nil {
-		return nil, err
-	}
-	config.Wrap(ReadOnly)
-	return o.Clients(config)
+// isLoggingEnabled reports whether the user has asked for a log with -v or --vmodule.
+func (o *Base) isLoggingEnabled() bool {
+	return o.Logging.Verbosity > 0 || len(o.Logging.VModule) > 0
 }
 
-// ReadOnly returns a transport that cannot change the cluster.
-func ReadOnly(next http.RoundTripper) http.RoundTripper { return readOnly{next} }
-
-// readOnly refuses all requests to the API server but reads, dry runs and reviews of users and rights.
-type readOnly struct{ next http.RoundTripper }
-
-// RoundTrip implements http.RoundTripper.
-func (r readOnly) RoundTrip(request *http.Request) (*http.Response, error) {
-	reviews := []string{"selfsubjectreviews", "selfsubjectaccessreviews", "subjectaccessreviews"}
-	dryRun := request.URL.Query().Get("dryRun") == "All"
-	if request.Method != http.MethodGet && !dryRun && !slices.Contains(reviews, path.Base(request.URL.Path)) {
-		return nil, fmt.Errorf("%s %s: this command only reads", request.Method, request.URL.Path)
-	}
-	return r.next.RoundTrip(request)
-}
-
-// WrappedRoundTripper implements k8s.io/apimachinery/pkg/util/net.RoundTripperWrapper.
-func (r readOnly) WrappedRoundTripper() http.RoundTripper { return r.next }
-
-func (o *Base) logs() bool { return o.Logging.Verbosity > 0 || len(o.Logging.VModule) > 0 }
-
-// StartLog logs to stderr if -v or --vmodule is set, else nowhere.
+// StartLog sends the log to standard error if -v or --vmodule is set, and otherwise discards it.
 func (o *Base) StartLog() (klog.Logger, error) {
-	if !o.logs() {
+	if !o.isLoggingEnabled() {
 		klog.LogToStderr(false)
 		klog.SetOutput(io.Discard)
 		return klog.Background(), nil
 	}
+
 	if err := logsapi.ValidateAndApply(o.Logging, nil); err != nil {
 		return klog.Background(), fmt.Errorf("logging configuration: %w", err)
 	}
@@ -190,16 +220,3 @@ func redirectLoggedErrors(w io.Writer) {
 	_ = flags.Set("stderrthreshold", "FATAL") // The name and the value are valid.
 	klog.SetOutputBySeverity("ERROR", w)
 }
-
-// Command is a command that prints an answer and ends.
-type Command interface {
-	// Shared returns the options that all of them have.
-	Shared() *Base
-	// ValidateArgs adds the errors of the command line.
-	ValidateArgs(f *options.Findings)
-	// Answer returns the output, which is printed even if there is an error.
-	Answer(ctx context.Context) (Answer, error)
-}
-
-// Shared implements Command.
-func (o *Base) Shared() *Base { return o }
