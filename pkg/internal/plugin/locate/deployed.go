@@ -1,76 +1,80 @@
 package locate
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
-	authorizationv1 "k8s.io/api/authorization/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
-// Deployed is a workload with a sidecar, which may be external-provisioner. A workload has one for each of its sidecars.
+// Deployed is a sidecar as it is deployed in the cluster: one container of a workload, which runs
+// this program or external-provisioner. A workload with several sidecars has a Deployed for each.
 type Deployed struct {
 	*workload.Workload
+	// Container is the sidecar's container in the workload's pod spec.
 	Container *corev1.Container
-	// With PodsErr, Pods may lack some.
-	Pods    []*corev1.Pod
+	// Pods are the workload's pods. Some may be missing if PodsErr is set.
+	Pods []*corev1.Pod
+	// PodsErr is the error of listing the pods.
 	PodsErr error
-	// Driver is the one that it serves, and Evidence says why; see Inventory.Assign. If that is unknown, both are empty,
-	// and Candidates has the drivers that it may serve.
-	Driver, Evidence string
-	Candidates       []string
-	// Guessed means that nothing ties the workload to Driver, except that no other driver is left.
+
+	// Driver is the driver that the sidecar serves, or "" if that is unknown. Inventory.Assign sets
+	// this field and the next four.
+	Driver string
+	// Evidence tells the user why the sidecar is believed to serve Driver.
+	Evidence string
+	// Candidates are the drivers that the sidecar may serve, if Driver is unknown.
+	Candidates []string
+	// Guessed means that nothing ties the sidecar to Driver, except that no other driver is left.
 	Guessed bool
-	// Lease is the leader lease of its pods if nothing tells the name of their driver, which is none of the known ones.
+	// Lease is set if the sidecar's pods hold or held a leader Lease that belongs to none of the known
+	// drivers, and nothing reveals the name of their driver.
 	Lease *coordinationv1.Lease
-	// Options are those of the sidecar, nil if none can be read. OptionsErr says why some or all are missing.
-	Options    *options.Sidecar
+
+	// Options are the sidecar's options, or nil if none can be read.
+	Options *options.Sidecar
+	// OptionsErr says why some or all of the options are missing.
 	OptionsErr error
-	// Rights are nil if the caller may not review them.
+	// Rights is the review of the sidecar's permissions. It is nil if they were not reviewed, for
+	// example because the caller is not allowed to.
 	Rights *Rights
 
-	// loggedBy is the pod whose log shows this program; see ReadLog.
-	loggedBy string
+	// confirmedByLog is the name of the pod whose log shows that it runs this program, or "".
+	// ReadLog sets it.
+	confirmedByLog string
 }
 
-// Rights are those of a sidecar's service account.
-type Rights struct {
-	Account string
-	// Denied has the missing rights without which nothing is provisioned, and DeniedLeases those on Leases.
-	Denied, DeniedLeases []string
-}
-
-// sidecarsIn returns the sidecars of a workload.
-func sidecarsIn(w *workload.Workload) (all []*Deployed) {
+// sidecarsIn returns the sidecars of a workload, without their pods and options.
+func sidecarsIn(w *workload.Workload) []*Deployed {
+	var sidecars []*Deployed
 	for _, container := range workload.Sidecars(&w.Pod.Spec) {
-		all = append(all, &Deployed{Workload: w, Container: container})
+		sidecars = append(sidecars, &Deployed{Workload: w, Container: container})
 	}
-	return all
+	return sidecars
 }
 
-// PodsOf returns the pods of the sidecars that have not ended.
-func PodsOf(sidecars []*Deployed) (pods []*corev1.Pod) {
-	for _, d := range sidecars {
-		pods = append(pods, d.Pods...)
+// PodsOf returns the sidecars' pods, except for the pods that have ended.
+func PodsOf(sidecars []*Deployed) []*corev1.Pod {
+	var pods []*corev1.Pod
+	for _, sidecar := range sidecars {
+		pods = append(pods, sidecar.Pods...)
 	}
 	return slices.DeleteFunc(pods, workload.HasEnded)
 }
 
-// SharesPod reports whether the pod has several sidecars, so that only the container tells which one is meant.
-func (d *Deployed) SharesPod() bool { return len(workload.Sidecars(&d.Pod.Spec)) > 1 }
+// SharesPod reports whether the pod has several sidecars, so that only the name of the container
+// tells which one is meant.
+func (d *Deployed) SharesPod() bool {
+	return len(workload.Sidecars(&d.Pod.Spec)) > 1
+}
 
-// String names the workload, and the container if that is necessary.
+// String names the workload, and also the container if the pod has several sidecars.
 func (d *Deployed) String() string {
 	if d.SharesPod() {
 		return fmt.Sprintf("%s (container %s)", d.Workload, d.Container.Name)
@@ -78,59 +82,8 @@ func (d *Deployed) String() string {
 	return d.Workload.String()
 }
 
-// Inspect returns the sidecar of one pod.
-func (s Survey) Inspect(ctx context.Context, pod *corev1.Pod) (*Deployed, error) {
-	container, err := workload.Container(&pod.Spec, "")
-	if err != nil {
-		return nil, fmt.Errorf("pod %s: %w", pod.Name, err)
-	}
-	d := &Deployed{Workload: workload.OfPod(pod), Container: container, Pods: []*corev1.Pod{pod}}
-	s.inspect(ctx, d)
-	return d, nil
-}
-
-// inspect reads the options, the permissions and, if necessary, the log.
-func (s Survey) inspect(ctx context.Context, d *Deployed) {
-	sidecar, err := workload.Find(ctx, s.Client, d.Pod, d.Container.Name)
-	if err == nil {
-		d.Options, err = s.Caller.OfSidecar(sidecar)
-	}
-	if d.OptionsErr = err; err != nil {
-		return
-	}
-	d.OptionsErr = errors.Join(d.Options.Unresolved...)
-	if !d.Options.OwnKubeconfig && !s.SkipRights {
-		d.Rights = s.review(ctx, sidecar, d.LeaseNamespace())
-		_ = d.ReadLog(ctx, s.Client) // Without the log the program stays unconfirmed, and check --serving says why.
-	}
-}
-
-// review asks for the rights that are missing most often; check asks for all. It returns nil if it gets no answer.
-func (s Survey) review(ctx context.Context, sidecar *workload.Sidecar, leaseNamespace string) *Rights {
-	rights := &Rights{Account: sidecar.Namespace + "/" + sidecar.ServiceAccount}
-	for _, right := range []authorizationv1.ResourceAttributes{
-		{Verb: "list", Resource: "persistentvolumeclaims"},
-		{Verb: "list", Resource: "persistentvolumes"},
-		{Verb: "list", Resource: "storageclasses", Group: storagev1.GroupName},
-		{Verb: "create", Resource: "persistentvolumes"},
-		{Verb: "create", Resource: "leases", Group: coordinationv1.GroupName, Namespace: leaseNamespace},
-		{Verb: "update", Resource: "leases", Group: coordinationv1.GroupName, Namespace: leaseNamespace},
-	} {
-		allowed, err := sidecar.May(ctx, s.Client, right)
-		switch {
-		case err != nil:
-			return nil
-		case allowed:
-		case right.Resource == "leases":
-			rights.DeniedLeases = append(rights.DeniedLeases, right.Verb+" leases")
-		default:
-			rights.Denied = append(rights.Denied, right.Verb+" "+right.Resource)
-		}
-	}
-	return rights
-}
-
-// LeaseNamespace returns the namespace of the sidecar's Leases.
+// LeaseNamespace returns the namespace of the sidecar's Leases. If the options cannot be read, it
+// assumes the namespace of the workload.
 func (d *Deployed) LeaseNamespace() string {
 	if d.Options == nil {
 		return d.Pod.Namespace
@@ -138,27 +91,36 @@ func (d *Deployed) LeaseNamespace() string {
 	return d.Options.LeaseNamespace()
 }
 
-// Leadership returns who works for the driver of a sidecar whose Driver is unknown.
-func (d *Deployed) Leadership(now time.Time) Leadership {
-	if d == nil || d.Lease == nil {
-		return UnknownDriver
-	}
-	return LeadershipOf("", d.Lease, nil, nil, now)
+// PerNode reports whether the sidecar runs in node deployment, where each pod serves only its node.
+func (d *Deployed) PerNode() bool {
+	return d.Options != nil && d.Options.Node.Enabled
 }
 
-// PerNode reports whether each pod serves only its node.
-func (d *Deployed) PerNode() bool { return d.Options != nil && d.Options.Node.Enabled }
+// usesLeaderElection reports whether the sidecar is known to have leader election enabled.
+func (d *Deployed) usesLeaderElection() bool {
+	return d.Options != nil && d.Options.Election.Enabled
+}
 
-func (d *Deployed) elects() bool { return d.Options != nil && d.Options.Election.Enabled }
+// hasNoPods reports whether the workload is known to have no pods.
+func (d *Deployed) hasNoPods() bool {
+	return len(d.Pods) == 0 && d.PodsErr == nil
+}
 
-func (d *Deployed) hasNoPods() bool { return len(d.Pods) == 0 && d.PodsErr == nil }
+// HasStoppingPod reports whether a pod is terminating. Without leader election, such a pod keeps
+// working until it exits.
+func (d *Deployed) HasStoppingPod() bool {
+	return slices.ContainsFunc(d.Pods, func(pod *corev1.Pod) bool {
+		return pod.DeletionTimestamp != nil && !workload.HasEnded(pod)
+	})
+}
 
-// isRollingOut needs no clock, because the time only decides whether a rollout has stalled.
+// isRollingOut reports whether the workload still has pods of an earlier template.
 func (d *Deployed) isRollingOut() bool {
+	// Any time will do, because the time only decides whether a rollout has stalled.
 	return d.Rollout(d.Pods, d.Container.Name, time.Time{}).Cause != ""
 }
 
-// Fault returns what keeps the sidecar of one of the pods from working.
+// Fault returns what keeps the sidecar from working in one of its pods.
 func (d *Deployed) Fault(pod *corev1.Pod) workload.Fault {
 	socket := ""
 	if d.Options != nil {
@@ -167,63 +129,19 @@ func (d *Deployed) Fault(pod *corev1.Pod) workload.Fault {
 	return workload.FaultOf(pod, d.Container.Name, socket)
 }
 
-// Leaders returns the pod that holds the Lease. If the holder's identity names no pod, it returns all that may hold it.
-func (d *Deployed) Leaders(l Leadership) []*corev1.Pod {
-	anonymous := l.Holder != "" && l.Pod() == "" && l.Namespace == d.LeaseNamespace()
-	return slices.DeleteFunc(slices.Clone(d.Pods), func(pod *corev1.Pod) bool {
-		if anonymous {
-			return d.Fault(pod).Kind == workload.PodDown
-		}
-		return !workload.Holds(pod, l.Holder)
-	})
-}
-
-// PodAmong returns the name of the holder's pod, "" if that is not certain. With hostNetwork the Lease may have the name of
-// the node, so only the pods of these sidecars can tell.
-func (l Leadership) PodAmong(sidecars ...*Deployed) string {
-	var fitting []*corev1.Pod
-	for _, d := range sidecars {
-		fitting = append(fitting, d.Leaders(l)...)
-	}
-	mayNameNode := slices.ContainsFunc(fitting, func(pod *corev1.Pod) bool { return pod.Spec.HostNetwork })
-	if l.Pod() == "" || !mayNameNode {
-		return l.Pod()
-	}
-	if len(fitting) > 1 { // An evicted pod may stay on the node of its successor.
-		fitting = slices.DeleteFunc(fitting, workload.HasEnded)
-	}
-	if len(fitting) != 1 {
-		return ""
-	}
-	return fitting[0].Name
-}
-
-// originalImage matches the registries of Kubernetes, and mirrors that keep their path.
-var originalImage = regexp.MustCompile(`(^|/)(sig-storage|k8scsi|kubernetes-csi|eks-distro)/`)
-
-// Images returns the images that the sidecar's container has in the pods, else in the workload.
+// Images returns the images of the sidecar's container in the pods that have not ended, sorted. If
+// there is no such pod, it returns the image in the workload's pod spec.
 func (d *Deployed) Images() []string {
 	images := sets.New[string]()
 	for _, pod := range d.Pods {
-		if c, err := workload.Container(&pod.Spec, d.Container.Name); err == nil && !workload.HasEnded(pod) {
-			images.Insert(c.Image)
+		container, err := workload.Container(&pod.Spec, d.Container.Name)
+		if err == nil && !workload.HasEnded(pod) {
+			images.Insert(container.Image)
 		}
 	}
+
 	if len(images) == 0 {
 		return []string{d.Container.Image}
 	}
 	return sets.List(images)
-}
-
-// RunsOriginal reports whether external-provisioner is known to serve the driver of these sidecars. The holder of a Lease
-// tells more than an image, whose name is the same for both programs. A nil sidecar is one that cannot be seen.
-func (l Leadership) RunsOriginal(sidecars ...*Deployed) bool {
-	if l.Holder != "" {
-		return !election.IsOwnProgram(l.Holder)
-	}
-	mayBeOurs := func(d *Deployed) bool {
-		return d == nil || d.ProvisioningPod() != "" ||
-			slices.ContainsFunc(d.Images(), func(image string) bool { return !originalImage.MatchString(image) })
-	}
-	return len(sidecars) > 0 && !slices.ContainsFunc(sidecars, mayBeOurs)
 }

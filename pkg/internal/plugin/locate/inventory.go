@@ -21,131 +21,168 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
-// Inventory is what a cluster shows of its drivers and their sidecars. With an error, the field before it may lack
-// objects.
+// Inventory is what a cluster shows of its CSI drivers and their sidecars. Each list has a field for
+// its error. If that error is set, the list may be incomplete.
 type Inventory struct {
-	// Sidecars are sorted by namespace and name.
-	Sidecars              []*Deployed
-	PodsErr, WorkloadsErr error
-	// Leases are all but those of nodes.
-	Leases     []*coordinationv1.Lease
-	LeasesErr  error
+	// Sidecars are sorted by namespace and name. They are found among both pods and workloads.
+	Sidecars     []*Deployed
+	PodsErr      error
+	WorkloadsErr error
+
+	// Leases are all Leases except for the heartbeats of nodes.
+	Leases    []*coordinationv1.Lease
+	LeasesErr error
+
 	Classes    Classes
 	ClassesErr error
-	// Registered are the drivers of CSIDriver and CSINode objects.
+
+	// Registered are the drivers that CSIDriver and CSINode objects name.
 	Registered    sets.Set[string]
 	RegisteredErr error
 
-	// readAt is when the lists were read.
+	// readAt is when the lists were read, by the API server's clock.
 	readAt time.Time
-	// notCSI has the provisioners whose PersistentVolumes are of another kind; see NoteVolume.
-	notCSI sets.Set[string]
+	// nonCSIProvisioners have PersistentVolumes that are not CSI volumes. NoteVolume adds them.
+	nonCSIProvisioners sets.Set[string]
 }
 
-// Err joins the errors of all lists.
+// Err joins the errors of all lists. It returns nil if the inventory is complete.
 func (inv *Inventory) Err() error {
 	return errors.Join(inv.PodsErr, inv.WorkloadsErr, inv.LeasesErr, inv.ClassesErr, inv.RegisteredErr)
 }
 
-// Survey reads an Inventory, with one list for each kind of object and a few requests for each sidecar.
+// Survey reads an Inventory, with one list for each kind of object and a few requests for each
+// sidecar.
 type Survey struct {
 	Client kubernetes.Interface
-	// Caller has the flags that win over those of the sidecars.
+	// Caller are the options of the calling command. Flags that the user gave override those of the
+	// sidecars.
 	Caller *options.Options
-	// Fallback is the namespace that is read where all may not be.
+	// Fallback is the namespace to read if the user is not allowed to list all namespaces.
 	Fallback string
-	// OnPod gets each pod of the cluster, so that they are listed only once; nil for none.
+	// OnPod, if set, is called with each pod of the cluster, so that the caller need not list the
+	// pods again.
 	OnPod func(*corev1.Pod)
-	// OnWorkload does the same for each Deployment, StatefulSet and DaemonSet.
+	// OnWorkload, if set, is called likewise with each Deployment, StatefulSet and DaemonSet.
 	OnWorkload func(metav1.Object)
 	// SkipRights skips the slow requests: the review of each sidecar's permissions, and its log.
 	SkipRights bool
 }
 
-// Read returns the inventory. Call Assign next.
+// Read returns the inventory. The sidecars have no drivers until the caller has called Assign.
 func (s Survey) Read(ctx context.Context) *Inventory {
 	inv := &Inventory{}
 	var pods []*corev1.Pod
-	var workloads []*Deployed
-	var reading sync.WaitGroup
-	reading.Go(func() { pods, inv.PodsErr = s.pods(ctx) })
-	reading.Go(func() { workloads, inv.WorkloadsErr = s.workloads(ctx) })
-	reading.Go(func() { inv.Classes, inv.ClassesErr = ReadClasses(ctx, s.Client) })
-	reading.Go(func() { inv.Registered, inv.RegisteredErr = s.registered(ctx) })
-	reading.Go(func() {
-		q := Query{Resource: "leases", Fields: "metadata.namespace!=" + corev1.NamespaceNodeLease, Fallback: s.Fallback}
-		inv.LeasesErr = EachIn(ctx, q, s.Client.CoordinationV1().Leases, func(lease *coordinationv1.Lease) {
-			inv.Leases = append(inv.Leases, lease)
-		})
-	})
-	reading.Wait()
+	var sidecars []*Deployed
+
+	var listing sync.WaitGroup
+	listing.Go(func() { pods, inv.PodsErr = s.listSidecarPods(ctx) })
+	listing.Go(func() { sidecars, inv.WorkloadsErr = s.listWorkloadSidecars(ctx) })
+	listing.Go(func() { inv.Classes, inv.ClassesErr = ReadClasses(ctx, s.Client) })
+	listing.Go(func() { inv.Registered, inv.RegisteredErr = s.listRegisteredDrivers(ctx) })
+	listing.Go(func() { inv.Leases, inv.LeasesErr = s.listLeases(ctx) })
+	listing.Wait()
+
 	inv.readAt = serverclock.Of(s.Client).Now()
-	inv.Sidecars = withPods(workloads, pods)
-	for _, d := range inv.Sidecars {
-		d.PodsErr = inv.PodsErr
-		reading.Go(func() { s.inspect(ctx, d) })
+	inv.Sidecars = attachPods(sidecars, pods)
+	slices.SortStableFunc(inv.Sidecars, func(a, b *Deployed) int {
+		return strings.Compare(a.Pod.Namespace+" "+a.Name, b.Pod.Namespace+" "+b.Name)
+	})
+
+	var inspecting sync.WaitGroup
+	for _, sidecar := range inv.Sidecars {
+		sidecar.PodsErr = inv.PodsErr
+		inspecting.Go(func() { s.readDetails(ctx, sidecar) })
 	}
-	reading.Wait()
+	inspecting.Wait()
 	return inv
 }
 
-// pods returns those with a sidecar.
-func (s Survey) pods(ctx context.Context) (pods []*corev1.Pod, _ error) {
-	err := EachIn(ctx, Query{Resource: "pods", Fallback: s.Fallback}, s.Client.CoreV1().Pods, func(pod *corev1.Pod) {
+// listSidecarPods returns the pods that have a sidecar.
+func (s Survey) listSidecarPods(ctx context.Context) ([]*corev1.Pod, error) {
+	var pods []*corev1.Pod
+	err := EachIn(ctx, s.queryFor("pods"), s.Client.CoreV1().Pods, func(pod *corev1.Pod) {
 		if s.OnPod != nil {
 			s.OnPod(pod)
 		}
 		if len(workload.Sidecars(&pod.Spec)) > 0 {
-			pods = append(pods, pod.DeepCopy()) // or its whole page stays in memory
+			// Without the copy, the pod would keep its whole page of the list in memory.
+			pods = append(pods, pod.DeepCopy())
 		}
 	})
 	return pods, err
 }
 
-// workloads returns those with a sidecar.
-func (s Survey) workloads(ctx context.Context) (all []*Deployed, _ error) {
+// listWorkloadSidecars returns the sidecars of all Deployments, StatefulSets and DaemonSets.
+func (s Survey) listWorkloadSidecars(ctx context.Context) ([]*Deployed, error) {
+	var sidecars []*Deployed
 	add := func(object metav1.Object) {
 		if s.OnWorkload != nil {
 			s.OnWorkload(object)
 		}
-		all = append(all, sidecarsIn(workload.Of(object))...)
+		sidecars = append(sidecars, sidecarsIn(workload.Of(object))...)
 	}
+
 	apps := s.Client.AppsV1()
 	err := errors.Join(
-		EachIn(ctx, Query{Resource: "deployments", Fallback: s.Fallback}, apps.Deployments, func(o *appsv1.Deployment) { add(o) }),
-		EachIn(ctx, Query{Resource: "statefulsets", Fallback: s.Fallback}, apps.StatefulSets, func(o *appsv1.StatefulSet) { add(o) }),
-		EachIn(ctx, Query{Resource: "daemonsets", Fallback: s.Fallback}, apps.DaemonSets, func(o *appsv1.DaemonSet) { add(o) }),
+		EachIn(ctx, s.queryFor("deployments"), apps.Deployments, func(o *appsv1.Deployment) { add(o) }),
+		EachIn(ctx, s.queryFor("statefulsets"), apps.StatefulSets, func(o *appsv1.StatefulSet) { add(o) }),
+		EachIn(ctx, s.queryFor("daemonsets"), apps.DaemonSets, func(o *appsv1.DaemonSet) { add(o) }),
 	)
-	return all, err
+	return sidecars, err
 }
 
-func (s Survey) registered(ctx context.Context) (sets.Set[string], error) {
-	names, storage := sets.New[string](), s.Client.StorageV1()
-	return names, errors.Join(
-		Each(ctx, Query{Resource: "csidrivers"}, storage.CSIDrivers().List, func(d *storagev1.CSIDriver) { names.Insert(d.Name) }),
-		Each(ctx, Query{Resource: "csinodes"}, storage.CSINodes().List, func(node *storagev1.CSINode) {
-			for _, d := range node.Spec.Drivers {
-				names.Insert(d.Name)
-			}
-		}),
-	)
-}
-
-// withPods gives each workload its pods. The other pods get the workload that they tell of.
-func withPods(all []*Deployed, pods []*corev1.Pod) []*Deployed {
-	for _, pod := range pods {
-		i := slices.IndexFunc(all, func(d *Deployed) bool { return d.Has(pod) })
-		if i < 0 {
-			i, all = len(all), append(all, sidecarsIn(workload.OfPod(pod))...)
+// listRegisteredDrivers returns the drivers that CSIDriver and CSINode objects name.
+func (s Survey) listRegisteredDrivers(ctx context.Context) (sets.Set[string], error) {
+	names := sets.New[string]()
+	addDriver := func(driver *storagev1.CSIDriver) { names.Insert(driver.Name) }
+	addDriversOfNode := func(node *storagev1.CSINode) {
+		for _, driver := range node.Spec.Drivers {
+			names.Insert(driver.Name)
 		}
-		for _, d := range all[i:] {
-			if d.Workload == all[i].Workload {
-				d.Pods = append(d.Pods, pod)
+	}
+
+	storage := s.Client.StorageV1()
+	err := errors.Join(
+		Each(ctx, Query{Resource: "csidrivers"}, storage.CSIDrivers().List, addDriver),
+		Each(ctx, Query{Resource: "csinodes"}, storage.CSINodes().List, addDriversOfNode),
+	)
+	return names, err
+}
+
+// listLeases returns all Leases except for the heartbeats of nodes.
+func (s Survey) listLeases(ctx context.Context) ([]*coordinationv1.Lease, error) {
+	query := s.queryFor("leases")
+	query.Fields = "metadata.namespace!=" + corev1.NamespaceNodeLease
+
+	var leases []*coordinationv1.Lease
+	err := EachIn(ctx, query, s.Client.CoordinationV1().Leases, func(lease *coordinationv1.Lease) {
+		leases = append(leases, lease)
+	})
+	return leases, err
+}
+
+// queryFor selects all objects of a namespaced resource.
+func (s Survey) queryFor(resource string) Query {
+	return Query{Resource: resource, Fallback: s.Fallback}
+}
+
+// attachPods adds each pod to the sidecars of its workload, and returns all sidecars. If a pod's
+// workload is not among them, it is derived from the pod and added. Each pod must have a sidecar.
+func attachPods(sidecars []*Deployed, pods []*corev1.Pod) []*Deployed {
+	for _, pod := range pods {
+		first := slices.IndexFunc(sidecars, func(sidecar *Deployed) bool { return sidecar.Has(pod) })
+		if first < 0 {
+			first = len(sidecars)
+			sidecars = append(sidecars, sidecarsIn(workload.OfPod(pod))...)
+		}
+
+		// A workload may have several sidecars, and each of them gets the pod.
+		for _, sidecar := range sidecars[first:] {
+			if sidecar.Workload == sidecars[first].Workload {
+				sidecar.Pods = append(sidecar.Pods, pod)
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b *Deployed) int {
-		return strings.Compare(a.Pod.Namespace+" "+a.Name, b.Pod.Namespace+" "+b.Name)
-	})
-	return all
+	return sidecars
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -21,52 +20,82 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Described returns the operation of a record. Of one that cannot be replayed, such as a copy from a backup, it has the
-// names that can be read, and no request.
+// This file interprets records. A record is a Lease in which the sidecar stores an operation, that
+// is, its CreateVolume request for one claim, until the volume has a PersistentVolume.
+
+// Described returns the operation of a record, and never nil. If the sidecar cannot replay the
+// record, for example because it is a copy from a backup, the operation has only the names that can
+// be read, and no request.
 func Described(record operations.Record) *operations.Operation {
 	if record.Operation != nil {
 		return record.Operation
 	}
+
 	op := &operations.Operation{Driver: record.Lease.Labels[wellknown.LabelOperationsOf]}
-	_ = json.Unmarshal([]byte(record.Lease.Annotations[wellknown.AnnOperation]), op) // record.Err says what is wrong
+	// The error is not needed, because record.Err already says what is wrong.
+	_ = json.Unmarshal([]byte(record.Lease.Annotations[wellknown.AnnOperation]), op)
 	return op
 }
 
-// HasVolume reports whether pv, which may be nil, has the volume of the operation. In node deployment it may be the
-// volume of another node; current is the topology that the operation's node has now, nil if unknown.
+// HasVolume reports whether pv, which may be nil, is the PersistentVolume of the operation's volume.
+// current is the present topology of the operation's node, or nil if that is unknown.
 func HasVolume(pv *corev1.PersistentVolume, op *operations.Operation, current *csi.Topology) bool {
-	if pv == nil || pv.Name != op.VolumeName || pv.Spec.CSI != nil && pv.Spec.CSI.Driver != op.Driver {
+	if pv == nil || pv.Name != op.VolumeName {
 		return false
 	}
-	var known []*csi.Topology
+	if pv.Spec.CSI != nil && pv.Spec.CSI.Driver != op.Driver {
+		return false
+	}
+
+	// In node deployment, a PersistentVolume of that name may have the volume of another node. The
+	// topology of the operation's node decides, either as it was recorded or as it is at present.
+	var topologies []*csi.Topology
 	if recorded := op.Request.GetAccessibilityRequirements().GetPreferred(); len(recorded) > 0 {
-		known = append(known, recorded[0])
+		topologies = append(topologies, recorded[0])
 	}
 	if current != nil {
-		known = append(known, current)
+		topologies = append(topologies, current)
+	}
+	if len(topologies) == 0 {
+		return true
 	}
 
+	settings := provisioning.Settings{Driver: op.Driver}
 	translator := options.NewTranslator(klog.Logger{})
-	return len(known) == 0 || slices.ContainsFunc(known, func(local *csi.Topology) bool {
-		return !intree.OnOtherNode(provisioning.Settings{Driver: op.Driver}, translator, pv, op.Node, local)
-	})
+	for _, topology := range topologies {
+		if !intree.OnOtherNode(settings, translator, pv, op.Node, topology) {
+			return true
+		}
+	}
+	return false
 }
 
-// IsSaved reads whether a PersistentVolume has the volume of the operation.
+// IsSaved reports whether the operation's volume has a PersistentVolume. It reads that
+// PersistentVolume and, if necessary, the operation's node.
 func IsSaved(ctx context.Context, client kubernetes.Interface, op *operations.Operation) (bool, error) {
 	if op.VolumeName == "" {
 		return false, nil
 	}
-	pv, err := (&lookup.Reader{Client: client}).PV(ctx, op.VolumeName)
-	if err != nil || pv == nil || op.Node == "" || (provisioning.Settings{Driver: op.Driver}).MadeOn(pv, op.Node) {
-		return HasVolume(pv, op, nil), err
+	reader := &lookup.Reader{Client: client}
+	pv, err := reader.PV(ctx, op.VolumeName)
+	savedByRecord := HasVolume(pv, op, nil)
+	if err != nil || pv == nil {
+		return savedByRecord, err
 	}
+
+	// The node's present topology matters only if another node may have provisioned the volume.
+	settings := provisioning.Settings{Driver: op.Driver}
+	if op.Node == "" || settings.MadeOn(pv, op.Node) {
+		return savedByRecord, nil
+	}
+
 	node, err := client.CoreV1().Nodes().Get(ctx, op.Node, metav1.GetOptions{})
-	switch saved := HasVolume(pv, op, nil); {
+	switch {
 	case err == nil:
 		return HasVolume(pv, op, &csi.Topology{Segments: node.Labels}), nil
-	case saved, apierrors.IsNotFound(err):
-		return saved, nil
+	case savedByRecord || apierrors.IsNotFound(err):
+		// The record alone answers the question, or the node is gone and can add nothing.
+		return savedByRecord, nil
 	}
 	return false, fmt.Errorf("check whether node %s can reach PersistentVolume %s: %w", op.Node, pv.Name, err)
 }

@@ -19,7 +19,7 @@ func TestRunsOursWithoutALease(t *testing.T) {
 		ours, original bool
 	}{
 		"the log wins over the image name": {change: func(*Deployed) {}, ours: true},
-		"the log shows nothing":            {change: func(d *Deployed) { d.loggedBy = "" }, original: true},
+		"the log shows nothing":            {change: func(d *Deployed) { d.confirmedByLog = "" }, original: true},
 		"the sidecar has crashed":          {change: func(d *Deployed) { crash(d, 0) }, original: true},
 		"it should hold a leader Lease":    {change: func(d *Deployed) { d.Options.Election.Enabled = true }, original: true},
 		"an old pod is stopping":           {change: func(d *Deployed) { d.Pods[1].DeletionTimestamp = &metav1.Time{} }},
@@ -27,7 +27,7 @@ func TestRunsOursWithoutALease(t *testing.T) {
 	} {
 		d := running("a")
 		d.Pod.Spec.Containers[0].Image = "mirror.example.com/sig-storage/csi-provisioner:v1"
-		d.Options.Election.Enabled, d.loggedBy = false, d.Pods[0].Name
+		d.Options.Election.Enabled, d.confirmedByLog = false, d.Pods[0].Name
 		second := d.Pods[0].DeepCopy()
 		second.Status.ContainerStatuses[0].Ready = false
 		d.Pods = append(d.Pods, second)
