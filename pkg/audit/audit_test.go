@@ -306,11 +306,11 @@ func TestClaimIn(t *testing.T) {
 	for id, want := range map[string]string{
 		"pvc-0123": "ns/a", "vol/pvc-pvc-4567#1": "ns/b", "pvc-012": "", "pvc-9999pvc-0123": "ns/a", "": "", "opaque": "", "pvc-": "",
 	} {
-		if got := claimIn(id, "pvc", claims); got != want {
+		if got := claimByVolumeName(id, "pvc", claims); got != want {
 			t.Errorf("%q: claim %q, want %q", id, got, want)
 		}
 	}
-	if got := claimIn("pvc-0123", "pvc", nil); got != "" {
+	if got := claimByVolumeName("pvc-0123", "pvc", nil); got != "" {
 		t.Errorf("without claims: %q", got)
 	}
 }
@@ -318,14 +318,14 @@ func TestClaimIn(t *testing.T) {
 // BenchmarkRun shows what an audit holds at a time: 100,000 volumes, each with its PersistentVolume.
 func BenchmarkRun(b *testing.B) {
 	const volumes = 100_000
-	handles := map[string]handle{}
+	handles := map[string]handleState{}
 	for i := range volumes {
-		handles[fmt.Sprintf("vol-%032d", i)] = handle{own: true}
+		handles[fmt.Sprintf("vol-%032d", i)] = handleState{expected: true}
 	}
 	lister := manyVolumes(volumes)
 	b.ReportAllocs()
 	for b.Loop() {
-		a := &auditor{cfg: Config{Volumes: lister}, handles: maps.Clone(handles), report: &Report{}}
+		a := &auditor{cfg: Config{Volumes: lister}, initialHandles: maps.Clone(handles), report: &Report{}}
 		if candidates, err := a.readVolumes(b.Context()); err != nil || len(candidates) != 0 || a.report.Volumes != volumes {
 			b.Fatal(err, len(candidates), a.report.Volumes)
 		}

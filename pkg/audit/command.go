@@ -26,55 +26,66 @@ In the sidecar's container, it takes the arguments of the running process. With
 if the comparison was possible, whatever it found, with 1 if not, and with 2 if
 the command line is invalid.`
 
-// command has the flags of the command audit.
+// command is the command audit. It has no flags beyond those that all commands share.
 type command struct{ query.Base }
 
 // NewCommand returns the command audit of csi-provisioner. Only package app can use it.
 func NewCommand(o *options.Options) query.Command {
-	a := &command{query.NewBase(o, 10*time.Minute, "audit", "Compare the driver's volumes with the PersistentVolumes",
-		auditHelp)}
-	a.AddShared()
-	return a
+	const short = "Compare the driver's volumes with the PersistentVolumes"
+	c := &command{Base: query.NewBase(o, 10*time.Minute, "audit", short, auditHelp)}
+	c.AddShared()
+	return c
 }
 
-// Answer implements query.Command.
-func (o *command) Answer(ctx context.Context) (query.Answer, error) {
-	o.AdoptProcess()
-	o.Connection.Limits.QPS = -1 // one page after the other
-	clients, err := query.ReadOnlyClients(ctx, o.Options)
+// Answer implements query.Command. It connects to the cluster and the driver, and runs the audit.
+func (c *command) Answer(ctx context.Context) (query.Answer, error) {
+	c.AdoptProcess()
+
+	// The client needs no rate limit, because the audit requests one page after the other.
+	c.Connection.Limits.QPS = -1
+	clients, err := query.ReadOnlyClients(ctx, c.Options)
 	if err != nil {
 		return nil, err
 	}
-	identity, d, err := o.ConnectDriver(ctx)
+
+	identity, connection, err := c.ConnectDriver(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer d.Close()
+	defer connection.Close()
 	if !identity.Controller.Has(csi.ControllerServiceCapability_RPC_LIST_VOLUMES) {
 		return nil, fmt.Errorf("driver %s lacks the capability LIST_VOLUMES: its volumes cannot be listed", identity.Name)
 	}
-	settings, err := o.Settings(identity)
+
+	settings, err := c.Settings(identity)
 	if err != nil {
 		return nil, err
 	}
-	a := Config{
-		Driver: identity.Name, InTree: settings.InTree, Volumes: d, Client: clients.Core,
-		VolumeNamePrefix: settings.VolumeNamePrefix, VolumeNameUUIDLength: settings.VolumeNameUUIDLength,
+	cfg := Config{
+		Driver:               identity.Name,
+		InTree:               settings.InTree,
+		Volumes:              connection,
+		Client:               clients.Core,
+		VolumeNamePrefix:     settings.VolumeNamePrefix,
+		VolumeNameUUIDLength: settings.VolumeNameUUIDLength,
 	}
 	migration := newMigration(options.NewTranslator(klog.FromContext(ctx)))
-	if a.InTree != "" {
-		a.ToCSI = migration.toCSI
+	if cfg.InTree != "" {
+		cfg.ToCSI = migration.toCSI
 	}
-	if o.Node.Enabled {
-		a.Reachable = func(pv *corev1.PersistentVolume) (bool, error) {
+	if c.Node.Enabled {
+		// The driver on this node lists only the volumes that are accessible from the node.
+		cfg.Reachable = func(pv *corev1.PersistentVolume) (bool, error) {
 			return topology.Accessible(pv.Spec.NodeAffinity, identity.Node.GetAccessibleTopology())
 		}
 	}
-	report, err := Run(ctx, a)
+
+	report, err := Run(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	listsPublished := identity.Controller.Has(csi.ControllerServiceCapability_RPC_LIST_VOLUMES_PUBLISHED_NODES)
-	notes := append(migration.notes(), auditNotes(report, listsPublished)...)
+
+	listsPublishedNodes := identity.Controller.Has(csi.ControllerServiceCapability_RPC_LIST_VOLUMES_PUBLISHED_NODES)
+	notes := append(migration.notes(), auditNotes(report, listsPublishedNodes)...)
 	return auditAnswer{Version: query.ReportVersion, Report: report, Notes: notes}, nil
 }

@@ -1,5 +1,7 @@
 package audit
 
+// This file reads the driver's list of volumes, and copes with drivers whose paging is faulty.
+
 import (
 	"context"
 	"errors"
@@ -8,6 +10,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
@@ -18,68 +21,99 @@ type VolumeLister interface {
 }
 
 const (
-	// pageSize is how many volumes one request asks for. A driver may return fewer, or all.
+	// pageSize is how many volumes one request asks for. A driver may return fewer, or all of them.
 	pageSize = 500
-	// maxRestarts is how many times the list of volumes is read from its beginning, if the driver refuses tokens.
+	// unlimitedPageSize leaves the size of pages to the driver.
+	unlimitedPageSize = 0
+	// maxRestarts is how often the list is read from its beginning if the driver rejects tokens.
 	maxRestarts = 3
-	// maxEmptyPages in a row mean that the driver makes up tokens beyond the end of its list.
+	// maxEmptyPages is the number of consecutive empty pages after which the driver is assumed to be
+	// making up tokens beyond the end of its list.
 	maxEmptyPages = 1000
 )
 
-// errTokenExpired: the driver has answered ABORTED to a token. The CSI specification asks for reading the list from its beginning then.
+// errTokenExpired means that the driver has responded to a token with ABORTED. The CSI
+// specification then asks the caller to read the list from its beginning.
 var errTokenExpired = errors.New("the driver rejects the token of its ListVolumes response")
 
-// errCrashed ends the audit, because another call could take the driver down again.
-var errCrashed = errors.New("the connection broke during ListVolumes, so the call may have crashed the driver; " +
-	"check its log before you run audit again")
+// errDriverMayHaveCrashed ends the audit, because another call could crash the driver again.
+var errDriverMayHaveCrashed = errors.New(
+	"the connection broke during ListVolumes, so the call may have crashed the driver; " +
+		"check its log before you run audit again")
 
-// eachVolume calls f at least once with every volume that the driver lists. If paging fails, it asks for the whole list.
-func eachVolume(ctx context.Context, lister VolumeLister, f func(*csi.ListVolumesResponse_Entry)) error {
-	var paged error
+// eachVolume calls visit for every volume that the driver lists. It may visit a volume several
+// times, because it starts over if paging fails.
+func eachVolume(ctx context.Context, lister VolumeLister, visit func(*csi.ListVolumesResponse_Entry)) error {
+	var pagingErr error
 	for range maxRestarts {
-		if paged = eachPage(ctx, lister, pageSize, f); !errors.Is(paged, errTokenExpired) {
+		pagingErr = listOnce(ctx, lister, pageSize, visit)
+		if !errors.Is(pagingErr, errTokenExpired) {
 			break
 		}
 	}
-	if paged == nil {
+	if pagingErr == nil {
 		return nil
 	}
-	if errors.Is(paged, errCrashed) {
-		return fmt.Errorf("list the driver's volumes: %w", paged)
+	if errors.Is(pagingErr, errDriverMayHaveCrashed) {
+		return fmt.Errorf("list the driver's volumes: %w", pagingErr)
 	}
-	if err := eachPage(ctx, lister, 0, f); err != nil {
-		return fmt.Errorf("list the driver's volumes: %w; without max_entries: %w", paged, err)
+
+	// The driver may still be able to return the whole list at once.
+	if err := listOnce(ctx, lister, unlimitedPageSize, visit); err != nil {
+		return fmt.Errorf("list the driver's volumes: %w; without max_entries: %w", pagingErr, err)
 	}
 	return nil
 }
 
-// eachPage reads the list once from its beginning. A size of 0 leaves the size of pages to the driver.
-func eachPage(ctx context.Context, lister VolumeLister, size int32, f func(*csi.ListVolumesResponse_Entry)) error {
-	sent := map[string]bool{}
-	for token, empty := "", 0; empty < maxEmptyPages; empty++ {
-		sent[token] = true
-		page, err := lister.ListVolumes(ctx, &csi.ListVolumesRequest{MaxEntries: size, StartingToken: token})
-		switch {
-		case token != "" && status.Code(err) == codes.Aborted:
-			return fmt.Errorf("%w: %w", errTokenExpired, err)
-		case status.Code(err) == codes.Unavailable && outcome.MayBeRunning(err):
-			return fmt.Errorf("%w: %w", errCrashed, err)
-		case err != nil:
+// listOnce reads the list from its beginning to its end, and calls visit for each entry.
+func listOnce(
+	ctx context.Context, lister VolumeLister, maxEntries int32, visit func(*csi.ListVolumesResponse_Entry),
+) error {
+	token := ""
+	sentTokens := sets.New[string]()
+	for pagesSinceEntry := 0; pagesSinceEntry < maxEmptyPages; pagesSinceEntry++ {
+		sentTokens.Insert(token)
+		page, err := readPage(ctx, lister, maxEntries, token)
+		if err != nil {
 			return err
 		}
-		for _, entry := range page.GetEntries() {
-			empty = 0
-			f(entry)
+
+		entries := page.GetEntries()
+		for _, entry := range entries {
+			visit(entry)
 		}
-		firstIsFull := token == "" && size > 0 && len(page.GetEntries()) == int(size)
-		switch token = page.GetNextToken(); {
-		case token == "" && firstIsFull:
+		if len(entries) > 0 {
+			pagesSinceEntry = 0
+		}
+
+		isFirstPage := token == ""
+		isFull := maxEntries != unlimitedPageSize && len(entries) == int(maxEntries)
+		token = page.GetNextToken()
+		switch {
+		case token == "" && isFirstPage && isFull:
+			// The driver may honor max_entries without ever returning a token.
 			return errors.New("the driver may have truncated its list at max_entries")
 		case token == "":
 			return nil
-		case sent[token]:
+		case sentTokens.Has(token):
 			return fmt.Errorf("the driver returns the token %q twice", token)
 		}
 	}
 	return errors.New("the driver keeps returning empty pages")
+}
+
+// readPage calls ListVolumes once. Its error wraps errTokenExpired or errDriverMayHaveCrashed if
+// one of them applies.
+func readPage(
+	ctx context.Context, lister VolumeLister, maxEntries int32, token string,
+) (*csi.ListVolumesResponse, error) {
+	page, err := lister.ListVolumes(ctx, &csi.ListVolumesRequest{MaxEntries: maxEntries, StartingToken: token})
+	switch {
+	case token != "" && status.Code(err) == codes.Aborted:
+		return nil, fmt.Errorf("%w: %w", errTokenExpired, err)
+	case status.Code(err) == codes.Unavailable && outcome.MayBeRunning(err):
+		// The call was sent, but the driver never responded.
+		return nil, fmt.Errorf("%w: %w", errDriverMayHaveCrashed, err)
+	}
+	return page, err
 }

@@ -1,71 +1,48 @@
 package audit
 
+// This file matches volume handles with volume IDs that aren't equal to them. The handle that is
+// translated from an in-tree PersistentVolume may be incomplete, or spelled differently.
+
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 )
 
-// unspecified stands in a migrated handle for what the in-tree PersistentVolume does not tell, such as project and zone.
+// unspecified is the segment that a translated handle has in place of what the in-tree
+// PersistentVolume doesn't say, such as the project or the zone.
 const unspecified = "UNSPECIFIED"
 
-// partialHandles are handles with unspecified segments, by their baseName.
+// partialHandles holds handles with unspecified segments, by their baseName.
 type partialHandles map[string][]string
 
-// add ignores a complete handle.
-func (p partialHandles) add(handle string) {
+// addIfPartial adds the handle unless it is complete.
+func (p partialHandles) addIfPartial(handle string) {
 	if strings.Contains(handle, unspecified) {
 		name := baseName(handle)
 		p[name] = append(p[name], handle)
 	}
 }
 
-// matching returns the handles that may mean the volume with that ID.
+// matching returns the handles that may refer to the volume with this ID, or nil if none does.
 func (p partialHandles) matching(id string) []string {
-	fits := func(want, got string) bool { return want == got || want == unspecified }
-	var found []string
+	var matches []string
 	for _, handle := range p[baseName(id)] {
-		if slices.EqualFunc(strings.Split(handle, "/"), strings.Split(id, "/"), fits) {
-			found = append(found, handle)
+		if slices.EqualFunc(strings.Split(handle, "/"), strings.Split(id, "/"), segmentMatches) {
+			matches = append(matches, handle)
 		}
 	}
-	return found
+	return matches
 }
 
-// baseName returns what different spellings of a volume's ID usually have in common.
-func baseName(id string) string { return strings.ToLower(path.Base(id)) }
-
-// claimIn returns the claim whose volume name the ID contains, "" for none. All names begin with the prefix and have one
-// length.
-func claimIn(id, prefix string, claims map[string]string) string {
-	length := 0
-	for name := range claims {
-		length = len(name)
-		break
-	}
-	for at := 0; length > 0; at++ {
-		next := strings.Index(id[at:], prefix+"-")
-		if next < 0 || at+next+length > len(id) {
-			break
-		}
-		at += next
-		if claim, ok := claims[id[at:at+length]]; ok {
-			return claim
-		}
-	}
-	return ""
+// segmentMatches compares one segment of a handle with the same segment of an ID. An unspecified
+// segment matches anything.
+func segmentMatches(handleSegment, idSegment string) bool {
+	return handleSegment == idSegment || handleSegment == unspecified
 }
 
-var uuid = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
-
-// claimByUID returns the claim whose UID the ID contains, "" for none. Names from --volume-name-template, or from
-// earlier flags, have only that in common.
-func claimByUID(id string, claims map[string]string) string {
-	for _, uid := range uuid.FindAllString(id, -1) {
-		if claim, ok := claims[uid]; ok {
-			return claim
-		}
-	}
-	return ""
+// baseName returns the last segment of an ID in lower case. Different spellings of one volume's ID
+// usually have that in common.
+func baseName(id string) string {
+	return strings.ToLower(path.Base(id))
 }
