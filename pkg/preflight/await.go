@@ -1,5 +1,7 @@
 package preflight
 
+// This file implements --until-yes, which repeats the checks until a migration is confirmed.
+
 import (
 	"context"
 	"errors"
@@ -10,31 +12,44 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// The pause between two checks grows from firstPause to longestPause, because each may list all pods of the cluster.
-const firstPause, longestPause = time.Second, 8 * time.Second
+// The pause between two runs of the checks doubles from firstPause up to longestPause, because each
+// run may list all pods of the cluster.
+const (
+	firstPause   = time.Second
+	longestPause = 8 * time.Second
+)
 
-// awaitServing repeats check until csi-provisioner serves the driver or ctx ends, and returns the last answer. It
-// writes each new reason for the wait to progress.
-func awaitServing(ctx context.Context, check func(context.Context) (*checkAnswer, error), progress io.Writer) (*checkAnswer, error) {
+// checkFunc runs all checks once. It returns an error only if there is no answer.
+type checkFunc func(context.Context) (*checkAnswer, error)
+
+// awaitServing repeats check until csi-provisioner serves the driver, and writes each new reason
+// for the wait to progress. If ctx ends first, it returns the last answer together with an error.
+func awaitServing(ctx context.Context, check checkFunc, progress io.Writer) (*checkAnswer, error) {
 	answer, err := check(ctx)
 	if err != nil {
-		return nil, err // No wait mends a wrong name or a missing right.
+		// Waiting doesn't help against a misspelled name or a missing permission.
+		return nil, err
 	}
-	var shown string
+
+	var printedReason string
 	for pause := firstPause; answer.Serving.Verdict != Yes; pause = min(2*pause, longestPause) {
-		if answer.Serving.Reason != shown {
-			shown = answer.Serving.Reason
-			fmt.Fprintf(progress, "Waiting: %s\n", query.Visible(shown))
+		if answer.Serving.Reason != printedReason {
+			printedReason = answer.Serving.Reason
+			fmt.Fprintf(progress, "Waiting: %s\n", query.Visible(printedReason))
 		}
+
 		select {
 		case <-ctx.Done():
 			return answer, errors.New("timed out (see --wait)")
 		case <-time.After(pause):
 		}
-		next, err := checkWhole(ctx, check)
+
+		next, err := checkWithoutDeadline(ctx, check)
 		switch {
-		case ctx.Err() != nil: // The last whole answer stands.
-		case err != nil: // An upgrade may delete the workload and create it again.
+		case ctx.Err() != nil:
+			// This run was interrupted, so keep the answer of the last complete run.
+		case err != nil:
+			// Keep waiting, because an upgrade may delete the workload and create it again.
 			answer.Serving = &Answer{Verdict: Undecided, Reason: err.Error()}
 		default:
 			answer = next
@@ -43,12 +58,14 @@ func awaitServing(ctx context.Context, check func(context.Context) (*checkAnswer
 	return answer, nil
 }
 
-// checkWhole runs check until ctx ends, but hides the deadline. client-go's rate limiter fails requests shortly before
-// a deadline, and the answer would then tell of that instead of the sidecar.
-func checkWhole(ctx context.Context, check func(context.Context) (*checkAnswer, error)) (*checkAnswer, error) {
-	checking, cancel := context.WithCancel(context.WithoutCancel(ctx))
+// checkWithoutDeadline runs check with a context that is canceled when ctx ends, but has no
+// deadline. client-go's rate limiter fails requests shortly before a deadline, and the answer would
+// then describe those failures instead of the sidecar.
+func checkWithoutDeadline(ctx context.Context, check checkFunc) (*checkAnswer, error) {
+	checkCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	stop := context.AfterFunc(ctx, cancel)
 	defer stop()
-	return check(checking)
+
+	return check(checkCtx)
 }

@@ -1,8 +1,9 @@
 package preflight
 
+// This file checks that the PVCs of each of the driver's StorageClasses can be provisioned.
+
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	storagev1 "k8s.io/api/storage/v1"
@@ -15,137 +16,156 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// obstacle keeps all claims of a StorageClass from getting a volume. The zero value is none.
-type obstacle struct {
-	kind, text string
-	// unproven means that it can be neither seen nor ruled out.
-	unproven bool
+// checkTypeClasses is the Type of the checks about StorageClasses.
+const checkTypeClasses = "StorageClasses"
+
+// classProblem is something that keeps all PVCs of a StorageClass from getting a volume. The zero
+// value means that there is no problem.
+type classProblem struct {
+	// checkType is the Type of the check that reports the problem.
+	checkType string
+	// text describes the problem. It omits the class's name, so that classes can share a check.
+	text string
+	// unconfirmed means that the problem can be neither confirmed nor ruled out.
+	unconfirmed bool
 }
 
-const classKind, nodesKind = "StorageClasses", "CSINodes"
+func (p classProblem) exists() bool {
+	return p != classProblem{}
+}
 
-// classesOf returns the classes that the driver serves, with those of the in-tree plugin that it replaces.
+// classesOf returns the classes that the driver serves, including those of the in-tree plugin that
+// the driver replaces.
 func classesOf(driver string, all []storagev1.StorageClass) []storagev1.StorageClass {
-	return slices.DeleteFunc(slices.Clone(all), func(c storagev1.StorageClass) bool { return locate.DriverOfProvisioner(c.Provisioner) != driver })
+	var classes []storagev1.StorageClass
+	for _, class := range all {
+		if locate.DriverOfProvisioner(class.Provisioner) == driver {
+			classes = append(classes, class)
+		}
+	}
+	return classes
 }
 
-// checkClasses checks that claims of each class of the driver can get a volume.
-func (r *Report) checkClasses(s Settings, f Facts) {
-	if f.ClassesErr != nil {
-		return // checkRights reports it
+// checkClasses adds one check for each distinct problem of the driver's classes.
+func (r *Report) checkClasses(settings Settings, facts Facts) {
+	if facts.ClassesErr != nil {
+		return // checkRights reports the error.
 	}
-	classes := classesOf(s.Driver, f.Classes)
-	var obstacles []obstacle
-	names := map[obstacle][]string{}
-	blocked := 0
+	classes := classesOf(settings.Driver, facts.Classes)
+
+	var problems []classProblem // The slice keeps the order, which the map doesn't.
+	classNames := map[classProblem][]string{}
+	allClassesFail := true
+	hasNodeProblem := false
 	for _, class := range classes {
-		o := s.obstacle(&class, f)
-		if o == (obstacle{}) {
+		problem := settings.firstProblem(&class, facts)
+		if !problem.exists() || problem.unconfirmed {
+			allClassesFail = false
+		}
+		if !problem.exists() {
 			continue
 		}
-		if names[o] = append(names[o], class.Name); len(names[o]) == 1 {
-			obstacles = append(obstacles, o)
+		if classNames[problem] == nil {
+			problems = append(problems, problem)
 		}
-		if !o.unproven {
-			blocked++
-		}
+		classNames[problem] = append(classNames[problem], class.Name)
+		hasNodeProblem = hasNodeProblem || problem.checkType == checkTypeNodes
 	}
-	for _, o := range obstacles {
-		i, verb := partial, "cannot be provisioned"
-		if o.unproven {
-			i, verb = undecided, "might not be provisioned"
-		} else if blocked == len(classes) {
-			i = fatal
-		}
-		r.add(i, o.kind, "PVCs of StorageClass %s %s: %s", strings.Join(names[o], ", "), verb, o.text)
+
+	for _, problem := range problems {
+		r.addClassProblem(problem, classNames[problem], allClassesFail)
 	}
 	if len(classes) == 0 {
-		r.add(undecided, classKind, "no StorageClass has the provisioner %s: nothing is provisioned until you create one", s.Driver)
+		r.addWithImpact(impactUndecided, checkTypeClasses,
+			"no StorageClass has the provisioner %s: nothing is provisioned until you create one", settings.Driver)
 	}
-	if !slices.ContainsFunc(obstacles, func(o obstacle) bool { return o.kind == nodesKind }) {
-		r.noteNodes(f)
-	}
-}
-
-// noteNodes reports the registrations of a driver whose classes lack none.
-func (r *Report) noteNodes(f Facts) {
-	switch {
-	case f.NodesErr != nil:
-		r.Add(Unknown, nodesKind, "%v", f.NodesErr)
-	case f.Nodes == 0:
-		r.Add(OK, nodesKind, "the driver is not registered on any node; registration is needed to mount volumes, but not to provision them")
-	default:
-		r.Add(OK, nodesKind, "the driver is registered on %d of the nodes", f.Nodes)
+	if !hasNodeProblem {
+		r.addNodeCount(facts)
 	}
 }
 
-// obstacle returns the first obstacle of a class.
-func (s Settings) obstacle(class *storagev1.StorageClass, f Facts) obstacle {
-	late := provisioning.WaitsForConsumer(class)
+// addClassProblem adds the check for a problem that the named classes share. The problem is fatal
+// only if all classes of the driver fail, whether for this reason or another.
+func (r *Report) addClassProblem(problem classProblem, classNames []string, allClassesFail bool) {
+	effect := impactPartial
+	outcome := "cannot be provisioned"
+	if problem.unconfirmed {
+		effect = impactUndecided
+		outcome = "might not be provisioned"
+	} else if allClassesFail {
+		effect = impactFatal
+	}
+
+	r.addWithImpact(effect, problem.checkType,
+		"PVCs of StorageClass %s %s: %s", strings.Join(classNames, ", "), outcome, problem.text)
+}
+
+// firstProblem returns the first problem of a class, or the zero value if the class has none.
+func (s Settings) firstProblem(class *storagev1.StorageClass, facts Facts) classProblem {
 	if err := rebind.CheckClass(class); err != nil {
-		return obstacle{kind: classKind, text: err.Error()}
+		return classProblem{checkType: checkTypeClasses, text: err.Error()}
 	}
-	switch err := parameterError(class); {
-	case err != nil && class.Provisioner == s.Driver: // parameters of an in-tree plugin are translated first
-		return obstacle{kind: classKind, text: err.Error()}
-	case f.secrets[class.Name] != obstacle{}:
-		return f.secrets[class.Name]
-	case late && s.lacksCapacity(f) && f.capacityErr != nil:
-		return obstacle{kind: classKind, text: "they need storage capacity: " + f.capacityErr.Error(), unproven: true}
-	case late && s.lacksCapacity(f) && !f.withCapacity.Has(class.Name):
-		return obstacle{kind: classKind, text: "the CSIDriver sets storageCapacity but no capacity is published, " +
-			"so their pods are not scheduled: add --enable-capacity"}
-	case !late && s.Node && !s.NodeImmediate:
-		return obstacle{kind: classKind, unproven: true,
-			text: "with --node-deployment-immediate-binding=false, another controller must select their node"}
-	case s.needsTopology(class):
-		return s.topologyObstacle(class, f)
+
+	// The parameters of an in-tree plugin's class are translated before the sidecar uses them, so
+	// they can't be validated as they are.
+	if class.Provisioner == s.Driver {
+		if err := validateParameters(class); err != nil {
+			return classProblem{checkType: checkTypeClasses, text: strings.ReplaceAll(err.Error(), "\n", "; ")}
+		}
 	}
-	return obstacle{}
-}
 
-// parameterError returns the error that the parameters of a class cause for any claim.
-func parameterError(class *storagev1.StorageClass) error {
-	_, unknown := volume.Parameters(class.Parameters)
-	_, fsType := volume.FSType(class.Parameters, "")
-	_, secrets := volume.ResolveSecrets(forAnyClaim(class.Parameters), secret.Names{})
-	if err := errors.Join(unknown, fsType, secrets); err != nil {
-		return errors.New(strings.ReplaceAll(err.Error(), "\n", "; "))
+	if problem := facts.secretProblems[class.Name]; problem.exists() {
+		return problem
 	}
-	return nil
+	if problem := s.nodeSelectionProblem(class, facts); problem.exists() {
+		return problem
+	}
+	if s.needsNodeTopology(class) {
+		return s.topologyProblem(class, facts)
+	}
+	return classProblem{}
 }
 
-// lacksCapacity reports whether the scheduler waits for CSIStorageCapacity objects that this sidecar does not publish.
-func (s Settings) lacksCapacity(f Facts) bool {
-	return !s.Capacity && f.CSIDriver != nil && ptr.Deref(f.CSIDriver.Spec.StorageCapacity, false)
+// validateParameters returns the errors that the parameters of a class cause for every PVC.
+func validateParameters(class *storagev1.StorageClass) error {
+	_, parametersErr := volume.Parameters(class.Parameters)
+	_, fsTypeErr := volume.FSType(class.Parameters, "")
+	_, secretsErr := volume.ResolveSecrets(withPlaceholders(class.Parameters), secret.Names{})
+	return errors.Join(parametersErr, fsTypeErr, secretsErr)
 }
 
-// needsTopology reports whether requests for the class are built from the topology of nodes. In node deployment, the
-// driver tells it.
-func (s Settings) needsTopology(class *storagev1.StorageClass) bool {
-	return s.Topology && !s.Node &&
-		(provisioning.WaitsForConsumer(class) || len(class.AllowedTopologies) == 0 && !s.noImmediateTopology)
-}
+// nodeSelectionProblem returns what keeps a node from being selected for the PVCs of a class, or
+// the zero value if nothing does.
+func (s Settings) nodeSelectionProblem(class *storagev1.StorageClass, facts Facts) classProblem {
+	bindsImmediately := !provisioning.WaitsForConsumer(class)
+	needsOtherPublisher := !bindsImmediately && s.lacksCapacityPublishing(facts)
 
-// topologyObstacle returns the obstacle of a class that needs the topology of nodes.
-func (s Settings) topologyObstacle(class *storagev1.StorageClass, f Facts) obstacle {
-	fault, remedy := "is registered without topology keys", "add --topology-optional, for classes without allowedTopologies"
 	switch {
-	case f.NodesErr != nil:
-		return obstacle{kind: nodesKind, text: "the topology of nodes is not known: " + f.NodesErr.Error(), unproven: true}
-	case f.unlabeled != "": // keys show that the driver has topology
-		return obstacle{kind: nodesKind, text: "no Node has the driver's topology keys as labels: " + f.unlabeled}
-	case f.Nodes == 0:
-		fault, remedy = "is not registered on any node", "start its node plugin"
-	case !f.keyless || s.topologyOptional && len(class.AllowedTopologies) == 0:
-		return obstacle{}
+	case needsOtherPublisher && facts.capacityErr != nil:
+		return classProblem{
+			checkType:   checkTypeClasses,
+			text:        "they need storage capacity: " + facts.capacityErr.Error(),
+			unconfirmed: true,
+		}
+	case needsOtherPublisher && !facts.classesWithCapacity.Has(class.Name):
+		return classProblem{
+			checkType: checkTypeClasses,
+			text: "the CSIDriver sets storageCapacity but no capacity is published, " +
+				"so their pods are not scheduled: add --enable-capacity",
+		}
+	case bindsImmediately && s.Node && !s.NodeImmediate:
+		return classProblem{
+			checkType:   checkTypeClasses,
+			text:        "with --node-deployment-immediate-binding=false, another controller must select their node",
+			unconfirmed: true,
+		}
 	}
-	switch {
-	case !s.CapabilitiesUnknown:
-		return obstacle{kind: nodesKind, text: "the driver supports topology, but " + fault + ": " + remedy}
-	case f.servedWithoutTopology:
-		return obstacle{}
-	}
-	return obstacle{kind: nodesKind, unproven: true, text: "the driver " + fault + ", which is a problem if it has " +
-		"VOLUME_ACCESSIBILITY_CONSTRAINTS. To be sure, run check in the container, or specify --driver and --capabilities"}
+	return classProblem{}
+}
+
+// lacksCapacityPublishing reports whether the scheduler waits for CSIStorageCapacity objects that
+// this sidecar does not publish. Something else may publish them.
+func (s Settings) lacksCapacityPublishing(facts Facts) bool {
+	schedulerNeedsCapacity := facts.CSIDriver != nil && ptr.Deref(facts.CSIDriver.Spec.StorageCapacity, false)
+	return schedulerNeedsCapacity && !s.Capacity
 }

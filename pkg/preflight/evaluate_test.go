@@ -31,7 +31,7 @@ func healthy() (Settings, Facts) {
 	yes, grace := true, int64(40)
 	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("http")}}}
 	return s, Facts{
-		User: "system:serviceaccount:ns:sa", Rights: []Rights{{need: s.baseNeed()}}, Nodes: 2,
+		User: "system:serviceaccount:ns:sa", Rights: []Rights{{requiredRole: s.baseRole()}}, Nodes: 2,
 		Classes:   []storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "c"}, Provisioner: "d"}},
 		CSIDriver: &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{StorageCapacity: &yes}}, Lease: &coordinationv1.Lease{},
 		Pod: &corev1.Pod{Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace, Containers: []corev1.Container{{
@@ -63,7 +63,7 @@ func TestEvaluate(t *testing.T) {
 		"all is well": {},
 		"no right":    {func(_ *Settings, f *Facts) { f.Rights[0].Denied = []string{"create persistentvolumes"} }, Check{"Rights", Failed, "not allowed to create persistentvolumes. As a result, nothing is provisioned"}},
 		"no right that is optional": {func(s *Settings, f *Facts) {
-			f.Rights = []Rights{{need: need{file: "f", kind: role, namespace: "ns", without: noClones}, Denied: []string{"get x"}}}
+			f.Rights = []Rights{{requiredRole: requiredRole{file: "f", kind: kindRole, namespace: "ns", ifDenied: noClaimUpdates}, Denied: []string{"get x"}}}
 		}, Check{"Rights", Warning, "in namespace ns: not allowed to get x."}},
 		"rights that are unknown": {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
 		"somebody else's rights":  {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
@@ -136,13 +136,13 @@ func TestEachShippedRightIsAskedFor(t *testing.T) {
 	f := Facts{Classes: []storagev1.StorageClass{classWithSecret("d", "ns", "s")}}
 	f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true"}
 	asked := map[string]bool{}
-	for _, n := range append(central.needs(f), node.needs(f)...) {
+	for _, n := range append(central.requiredRoles(f), node.requiredRoles(f)...) {
 		rules, err := shippedRules(n)
 		if err != nil || len(rules) == 0 {
 			t.Errorf("%s of %s: %v", n.kind, n.file, err)
 		}
-		for key := range n.lesser {
-			if !slices.ContainsFunc(n.rights(rules), func(r right) bool { return key == r.Resource || key == r.Verb+" "+r.Resource }) {
+		for key := range n.ifDeniedByPermission {
+			if !slices.ContainsFunc(n.permissions(rules), func(r permission) bool { return key == r.Resource || key == r.Verb+" "+r.Resource }) {
 				t.Errorf("%s does not grant %s", n.file, key)
 			}
 		}
@@ -164,7 +164,7 @@ func classWithSecret(driver, namespace, name string) storagev1.StorageClass {
 func TestClassesThatNameSecrets(t *testing.T) {
 	t.Parallel()
 	var got []string
-	for _, n := range secretNeeds("d", []storagev1.StorageClass{
+	for _, n := range secretRoles("d", []storagev1.StorageClass{
 		{Provisioner: "d"},
 		classWithSecret("other", "other", "s"),
 		classWithSecret("d", "ns", "s"),
@@ -172,7 +172,7 @@ func TestClassesThatNameSecrets(t *testing.T) {
 		classWithSecret("d", "ns", "s-${pvc.annotations['a']}"),
 		classWithSecret("d", "${pvc.namespace}", "s"),
 	}) {
-		got = append(got, n.namespace+"/"+n.object+" "+string(n.without.result))
+		got = append(got, n.namespace+"/"+n.objectName+" "+string(n.ifDenied.impact.result))
 	}
 	if want := []string{"ns/s Failed", "ns/ Failed", "/s Unknown"}; !slices.Equal(got, want) {
 		t.Errorf("needs %q, want %q", got, want)
@@ -195,9 +195,9 @@ func TestAnswers(t *testing.T) {
 		"no token":                   {func(_ *Settings, f *Facts) { f.Pod.Spec.AutomountServiceAccountToken = new(false) }, No, Yes},
 		"no name of the driver":      {func(s *Settings, _ *Facts) { s.Driver = "" }, Undecided, Yes},
 		"classes cannot be read":     {func(_ *Settings, f *Facts) { f.ClassesErr = errors.New("no right") }, Undecided, Yes},
-		"no answer to the dry run":   {func(_ *Settings, f *Facts) { f.newLeaseErr = errors.New("away") }, Yes, Undecided},
-		"a quota, the lease exists":  {func(_ *Settings, f *Facts) { f.newLeaseErr = quota }, Yes, No},
-		"a quota, there is no lease": {func(_ *Settings, f *Facts) { f.newLeaseErr, f.LeaseErr = quota, missing }, No, No},
+		"no answer to the dry run":   {func(_ *Settings, f *Facts) { f.leaseDryRunErr = errors.New("away") }, Yes, Undecided},
+		"a quota, the lease exists":  {func(_ *Settings, f *Facts) { f.leaseDryRunErr = quota }, Yes, No},
+		"a quota, there is no lease": {func(_ *Settings, f *Facts) { f.leaseDryRunErr, f.LeaseErr = quota, missing }, No, No},
 		"an account without tokens": {func(_ *Settings, f *Facts) {
 			f.account = &corev1.ServiceAccount{AutomountServiceAccountToken: new(false)}
 		}, No, Yes},
@@ -223,10 +223,10 @@ func TestAnswers(t *testing.T) {
 		}, Yes, Yes},
 		"no right to read the pod": {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, refused }, Undecided, Yes},
 		"no right to read the pod of the running sidecar": {func(s *Settings, f *Facts) {
-			s.Sidecar, s.LeaderElection, s.beside, f.PodErr = nil, false, true, refused
+			s.Sidecar, s.LeaderElection, s.inSidecarContainer, f.PodErr = nil, false, true, refused
 		}, Yes, Yes},
 		"no answer about the pod of the running sidecar": {func(s *Settings, f *Facts) {
-			s.Sidecar, s.LeaderElection, s.beside, f.PodErr = nil, false, true, errors.New("away")
+			s.Sidecar, s.LeaderElection, s.inSidecarContainer, f.PodErr = nil, false, true, errors.New("away")
 		}, Undecided, Yes},
 		"no answer about the CSIDriver": {func(_ *Settings, f *Facts) { f.CSIDriverErr = errors.New("away") }, Undecided, Yes},
 		"no answer about the lease":     {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
@@ -245,11 +245,11 @@ func TestAnswers(t *testing.T) {
 			s.deployed.Pods, f.Lease.Spec.HolderIdentity = append(s.deployed.Pods, leader), new("leader")
 		}, Undecided, Yes},
 		"nobody leads":                            {func(_ *Settings, f *Facts) { f.now = time.Now() }, No, Yes},
-		"nobody leads, and the election is new":   {func(s *Settings, f *Facts) { s.changed, f.now = true, time.Now() }, Yes, Yes},
-		"nobody leads beside the running sidecar": {func(s *Settings, _ *Facts) { s.Sidecar, s.deployed, s.beside = nil, nil, true }, No, Yes},
-		"a new port with hostNetwork":             {func(s *Settings, f *Facts) { s.changed, f.Pod.Spec.HostNetwork = true, true }, Undecided, Yes},
+		"nobody leads, and the election is new":   {func(s *Settings, f *Facts) { s.argsOverridden, f.now = true, time.Now() }, Yes, Yes},
+		"nobody leads beside the running sidecar": {func(s *Settings, _ *Facts) { s.Sidecar, s.deployed, s.inSidecarContainer = nil, nil, true }, No, Yes},
+		"a new port with hostNetwork":             {func(s *Settings, f *Facts) { s.argsOverridden, f.Pod.Spec.HostNetwork = true, true }, Undecided, Yes},
 		"a new port in the arguments of another container": {func(s *Settings, f *Facts) {
-			s.changed = true
+			s.argsOverridden = true
 			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Name: "d", Args: []string{"--metricsport", "8080"}})
 		}, Undecided, Yes},
 		"a socket below another name of /run": {func(s *Settings, _ *Facts) {

@@ -1,5 +1,8 @@
 package preflight
 
+// This file warns if the sidecar's flags produce volume names that a particular driver is known to
+// mishandle.
+
 import (
 	"strings"
 
@@ -10,52 +13,82 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// keptOfName has the drivers that use only the first characters of a volume's name, and how many at most. They return the
-// volume that they already have under that part. Synology cuts the names of shares; the others are known from their source.
-var keptOfName = map[string]int{
-	"csi.san.synology.com": 24, "csi-vxflexos.dellemc.com": 31, "linodebs.csi.linode.com": 32, "csi.huawei.com": 31,
+// truncatedNameLength lists the drivers that truncate a volume's name, with the most characters
+// that each keeps. If two names begin alike, such a driver returns the first volume for both.
+// Synology truncates the names of shares. The other limits are known from the drivers' source code.
+var truncatedNameLength = map[string]int{
+	"csi.san.synology.com":     24,
+	"csi-vxflexos.dellemc.com": 31,
+	"linodebs.csi.linode.com":  32,
+	"csi.huawei.com":           31,
 }
 
-// juiceFS answers OK to DeleteVolume and deletes nothing unless the name contains pvc-<UID>. That is known from its source.
+// juiceFS is a driver whose DeleteVolume succeeds but deletes nothing unless the volume's name
+// contains pvc-<UID>. That is known from its source code.
 const juiceFS = "csi.juicefs.com"
 
-// naming is what the flags for the names of volumes mean to a driver. The zero value is that of their defaults.
-type naming struct {
-	template bool
-	// shortLacksPVC and longLacksPVC report that the volume of a claim with the shortest, or the longest, name and
-	// namespace has no pvc-<UID> in its name. They differ if --volume-name-max-length cuts the end off a template.
-	shortLacksPVC, longLacksPVC bool
+// volumeNaming describes the volume names that the sidecar's flags produce. The zero value
+// describes the default names, pvc-<UID>.
+type volumeNaming struct {
+	// usesTemplate means that --volume-name-template is set.
+	usesTemplate bool
+	// shortestLacksMarker means that the volume's name doesn't contain the marker pvc-<UID> if the
+	// PVC has the shortest possible name and namespace.
+	shortestLacksMarker bool
+	// longestLacksMarker means the same for the longest possible name and namespace. The two differ
+	// if --volume-name-max-length cuts the end off a template.
+	longestLacksMarker bool
 }
 
-func namingOf(settings provisioning.Settings) naming {
-	lacksPVC := func(namespaceLength, nameLength int) bool {
-		const uid = "0b1c2d3e-4f50-6172-8394-a5b6c7d8e9f0"
-		name, err := settings.ClaimVolumeName(&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{
-			Namespace: strings.Repeat("a", namespaceLength), Name: strings.Repeat("a", nameLength), UID: uid,
-		}})
-		return err == nil && !strings.Contains(name, "pvc-"+uid)
-	}
-	return naming{
-		template:      settings.VolumeNameTemplate.Text != "",
-		shortLacksPVC: lacksPVC(1, 1),
-		longLacksPVC:  lacksPVC(validation.DNS1123LabelMaxLength, validation.DNS1123SubdomainMaxLength),
+// namingOf describes the volume names that these settings produce, by naming two sample PVCs.
+func namingOf(settings provisioning.Settings) volumeNaming {
+	longestNamespace := strings.Repeat("a", validation.DNS1123LabelMaxLength)
+	longestName := strings.Repeat("a", validation.DNS1123SubdomainMaxLength)
+	return volumeNaming{
+		usesTemplate:        settings.VolumeNameTemplate.Text != "",
+		shortestLacksMarker: volumeNameLacksMarker(settings, "a", "a"),
+		longestLacksMarker:  volumeNameLacksMarker(settings, longestNamespace, longestName),
 	}
 }
 
-// checkNames warns of names that the driver is known to mishandle.
-func (r *Report) checkNames(driver string, n naming) {
-	const leaks = "driver %s reports a volume as deleted but keeps its data unless the name contains pvc-<UID>"
-	switch kept := keptOfName[driver]; {
-	case kept > 0 && n.template:
-		r.Add(Warning, "Arguments", "driver %s may keep only the first %d characters of a name, or fewer. --volume-name-template puts "+
-			"the PVC's UID last, so PVCs with similar names do not get their own volumes: remove the flag", driver, kept)
-	case driver != juiceFS:
-	case n.shortLacksPVC && n.template:
-		r.Add(Warning, "Arguments", leaks+": make --volume-name-template end in pvc, or remove the flag", driver)
-	case n.shortLacksPVC:
-		r.Add(Warning, "Arguments", leaks+": remove --volume-name-prefix and --volume-name-uuid-length", driver)
-	case n.longLacksPVC:
-		r.Add(Warning, "Arguments", leaks+". For a PVC with a long name or namespace, --volume-name-max-length cuts pvc off "+
-			"the end of --volume-name-template: keep those names short enough, or remove the template", driver)
+// volumeNameLacksMarker reports whether the volume of a PVC with this namespace and name would get
+// a name without pvc-<UID>. It returns false if the settings produce no name at all.
+func volumeNameLacksMarker(settings provisioning.Settings, namespace, name string) bool {
+	const sampleUID = "0b1c2d3e-4f50-6172-8394-a5b6c7d8e9f0"
+	claim := &corev1.PersistentVolumeClaim{
+		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: sampleUID},
+	}
+
+	volumeName, err := settings.ClaimVolumeName(claim)
+	return err == nil && !strings.Contains(volumeName, "pvc-"+sampleUID)
+}
+
+// checkNames warns of volume names that the driver is known to mishandle.
+func (r *Report) checkNames(driver string, naming volumeNaming) {
+	if length, truncates := truncatedNameLength[driver]; truncates && naming.usesTemplate {
+		r.Add(Warning, "Arguments",
+			"driver %s may keep only the first %d characters of a name, or fewer. --volume-name-template puts "+
+				"the PVC's UID last, so PVCs with similar names do not get their own volumes: remove the flag",
+			driver, length)
+	}
+	if driver == juiceFS {
+		r.checkJuiceFSNames(naming)
+	}
+}
+
+// checkJuiceFSNames warns of volume names for which JuiceFS would keep the data of a deleted volume.
+func (r *Report) checkJuiceFSNames(naming volumeNaming) {
+	const keepsData = "driver %s reports a volume as deleted but keeps its data unless the name contains pvc-<UID>"
+
+	switch {
+	case naming.shortestLacksMarker && naming.usesTemplate:
+		r.Add(Warning, "Arguments", keepsData+": make --volume-name-template end in pvc, or remove the flag", juiceFS)
+	case naming.shortestLacksMarker:
+		r.Add(Warning, "Arguments", keepsData+": remove --volume-name-prefix and --volume-name-uuid-length", juiceFS)
+	case naming.longestLacksMarker:
+		r.Add(Warning, "Arguments",
+			keepsData+". For a PVC with a long name or namespace, --volume-name-max-length cuts pvc off "+
+				"the end of --volume-name-template: keep those names short enough, or remove the template",
+			juiceFS)
 	}
 }

@@ -8,52 +8,73 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 )
 
-// checkAnswer is the JSON output. Its names are API.
+// checkAnswer is the output of the command check. Scripts rely on its JSON names, so they must not
+// change. The unexported fields are only for the table.
 type checkAnswer struct {
+	// Version is the version of the JSON format.
 	Version int `json:"version"`
 	Report
-	// Serving answers whether this program serves the driver now; nil without --serving.
+	// Serving answers whether csi-provisioner serves the driver now. It is nil without --serving.
 	Serving *Answer `json:"serving,omitempty"`
 
-	// printRights is the command that prints the missing permissions, or empty if it would print none.
-	printRights string
-	// fates has a row for each StorageClass: its name, and what deleting a new PVC does.
-	fates [][]string
-	// besideSidecar is set if the command runs in the container of the sidecar.
-	besideSidecar bool
+	// printRightsCommand is the command line that prints the missing permissions as manifests. It
+	// is empty if that command would print none of them.
+	printRightsCommand string
+	// deletionRows has a row for each StorageClass: its name, and what deleting a new PVC does.
+	deletionRows [][]string
+	// inSidecarContainer means that the command runs in the container of the sidecar.
+	inSidecarContainer bool
 }
 
 // WriteTable implements query.Answer. Only the wide table lists the checks that passed.
-func (a checkAnswer) WriteTable(p *query.Page, wide bool) {
-	var rows [][]string
+func (a checkAnswer) WriteTable(page *query.Page, wide bool) {
+	var checkRows [][]string
 	for _, check := range a.Checks {
 		if wide || check.Result != OK {
-			rows = append(rows, []string{string(check.Result), check.Type, check.Message})
+			checkRows = append(checkRows, []string{string(check.Result), check.Type, check.Message})
 		}
 	}
-	if passed := len(a.Checks) - len(rows); passed > 0 {
-		p.Textf("Driver %s: %d of %d checks passed (see -o wide).", cmp.Or(a.Driver, "unknown"), passed, len(a.Checks))
-		p.Blank()
+
+	if hidden := len(a.Checks) - len(checkRows); hidden > 0 {
+		driver := cmp.Or(a.Driver, "unknown")
+		page.Textf("Driver %s: %d of %d checks passed (see -o wide).", driver, hidden, len(a.Checks))
+		page.Blank()
 	}
-	if !wide && len(a.fates) > 0 {
-		p.Table("", []string{"STORAGECLASS", retention.ClassColumn}, a.fates)
-		p.Blank()
+	// The wide table has the content of deletionRows among its checks.
+	if !wide && len(a.deletionRows) > 0 {
+		page.Table("", []string{"STORAGECLASS", retention.ClassColumn}, a.deletionRows)
+		page.Blank()
 	}
-	if len(rows) > 0 {
-		p.Table("", []string{"RESULT", "CHECK", "MESSAGE"}, rows)
-		p.Blank()
+	if len(checkRows) > 0 {
+		page.Table("", []string{"RESULT", "CHECK", "MESSAGE"}, checkRows)
+		page.Blank()
 	}
-	answers := [][]string{{"Is it set up to work?", a.Works.String()}, {"Will it be crash-safe?", a.CrashSafe.String()}}
+
+	a.writeVerdicts(page)
+	a.writeNextSteps(page)
+}
+
+func (a checkAnswer) writeVerdicts(page *query.Page) {
+	rows := [][]string{
+		{"Is it set up to work?", a.Works.String()},
+		{"Will it be crash-safe?", a.CrashSafe.String()},
+	}
 	if a.Serving != nil {
-		answers = append(answers, []string{"Does csi-provisioner serve now?", a.Serving.String()})
+		rows = append(rows, []string{"Does csi-provisioner serve now?", a.Serving.String()})
 	}
-	p.Columns("", answers)
-	if a.printRights != "" {
-		p.Textf("To print the missing RBAC permissions as manifests, run %s", hint.Command(a.printRights))
+	page.Columns("", rows)
+}
+
+// writeNextSteps suggests the commands that the user may want to run next.
+func (a checkAnswer) writeNextSteps(page *query.Page) {
+	if a.printRightsCommand != "" {
+		page.Textf("To print the missing RBAC permissions as manifests, run %s", hint.Command(a.printRightsCommand))
 	}
-	if a.besideSidecar { // In a large cluster, status needs more memory than the sidecar's container has.
-		p.Textf("If PVCs are stuck, run the kubectl plugin's status command on your workstation.")
-		return
+
+	if a.inSidecarContainer {
+		// In a large cluster, status needs more memory than the sidecar's container has.
+		page.Textf("If PVCs are stuck, run the kubectl plugin's status command on your workstation.")
+	} else {
+		page.Textf("If PVCs are stuck, run %s", hint.Plugin("status"))
 	}
-	p.Textf("If PVCs are stuck, run %s", hint.Plugin("status"))
 }

@@ -24,7 +24,7 @@ func TestOutput(t *testing.T) {
 		"original": func(_ *Settings, f *Facts) { f.Lease.Spec.HolderIdentity = &f.Pod.Name },
 		"problems": func(s *Settings, f *Facts) {
 			s.DrainTimeout, f.Lease.Spec.HolderIdentity = time.Minute, nil
-			f.Rights = append(f.Rights, Rights{need: s.leaseNeeds()[0], Denied: []string{"get/create/update leases"}})
+			f.Rights = append(f.Rights, Rights{requiredRole: s.leaseRoles()[0], Denied: []string{"get/create/update leases"}})
 			f.Classes[1].Labels = map[string]string{wellknown.AnnRebind: "true"}
 			status := &f.Pod.Status.ContainerStatuses[0]
 			status.Ready, status.State.Terminated = false, &corev1.ContainerStateTerminated{ExitCode: 1}
@@ -41,9 +41,9 @@ func TestOutput(t *testing.T) {
 		change(&s, &f)
 		a := checkAnswer{Report: Report{Driver: s.Driver}}
 		a.Evaluate(s, f)
-		a.Serving, a.fates = new(serving(s, f, a.Works)), a.noteRetention(s, f)
+		a.Serving, a.deletionRows = new(servingAnswer(s, f, a.Works)), a.checkRetention(s, f)
 		if f.lacksLeaseRole() {
-			a.printRights = hint.PluginName + " check statefulset/controller -n ns --print-rights"
+			a.printRightsCommand = hint.PluginName + " check statefulset/controller -n ns --print-rights"
 		}
 		page := query.Page{Terminal: 80}
 		a.WriteTable(&page, name == "wide")
@@ -57,7 +57,7 @@ func TestOutput(t *testing.T) {
 func TestStatusIsNotSuggestedInTheSidecarsContainer(t *testing.T) {
 	t.Parallel()
 	var page query.Page
-	checkAnswer{besideSidecar: true}.WriteTable(&page, false)
+	checkAnswer{inSidecarContainer: true}.WriteTable(&page, false)
 	if got := page.String(); strings.Contains(got, hint.PluginName+" status") || !strings.Contains(got, "workstation") {
 		t.Errorf("the output is:\n%s", got)
 	}

@@ -51,7 +51,7 @@ func TestASecretThatCannotBeReadIsNotTakenToExist(t *testing.T) {
 		account.PrependReactor("get", "secrets", func(k8stesting.Action) (bool, runtime.Object, error) { return true, nil, err })
 		s, f := healthy()
 		f.Classes[0] = classWithSecret("d", "ns", "s")
-		f.secrets = secretObstacles(t.Context(), account, f.Classes, false)
+		f.secretProblems = readSecretProblems(t.Context(), account, f.Classes, false)
 		var r Report
 		if r.Evaluate(s, f); r.Works.Verdict != want {
 			t.Errorf("after %q: %s, want %s", err, r.Works, want)
@@ -65,7 +65,7 @@ func TestADryRunThatIsLeftOutHasNotPassed(t *testing.T) {
 	server.PrependReactor("create", "selfsubjectaccessreviews", func(k8stesting.Action) (bool, runtime.Object, error) {
 		return true, nil, overrun
 	})
-	if err := tryLease(t.Context(), server, "ns"); !errors.Is(err, overrun) {
+	if err := dryRunLeaseCreation(t.Context(), server, "ns"); !errors.Is(err, overrun) {
 		t.Errorf("error %v, want that of the review", err)
 	}
 }

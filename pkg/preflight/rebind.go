@@ -1,8 +1,9 @@
 package preflight
 
-import (
-	"slices"
+// This file covers StorageClasses with the annotation for rebinding, with which a recreated PVC
+// gets the volume of its deleted predecessor: the permissions that they need, and their pitfalls.
 
+import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/utils/ptr"
@@ -12,44 +13,65 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-func notRebound(class *storagev1.StorageClass) loss {
-	return loss{partial, "recreated PVCs of StorageClass " + class.Name + " stay Pending"}
+// rebindingFails returns the consequence of lacking a permission that the class needs to rebind.
+func rebindingFails(class *storagev1.StorageClass) consequence {
+	return consequence{impactPartial, "recreated PVCs of StorageClass " + class.Name + " stay Pending"}
 }
 
-// rebindNeeds returns the role for namespaces if one of the driver's classes compares their age with that of volumes.
-func rebindNeeds(classes []storagev1.StorageClass) []need {
-	i := slices.IndexFunc(classes, func(class storagev1.StorageClass) bool { return rebind.ChecksNamespace(&class) })
-	if i < 0 {
-		return nil
+// rebindRoles returns the role for reading namespaces if one of the classes rebinds only volumes
+// that are not older than the PVC's namespace. Otherwise it returns nil.
+func rebindRoles(classes []storagev1.StorageClass) []requiredRole {
+	for _, class := range classes {
+		if rebind.ChecksNamespace(&class) {
+			return []requiredRole{{
+				file:     "rbac-rebind.yaml",
+				kind:     kindClusterRole,
+				ifDenied: rebindingFails(&class),
+			}}
+		}
 	}
-	return []need{{file: "rbac-rebind.yaml", kind: clusterRole, without: notRebound(&classes[i])}}
+	return nil
 }
 
-// withRebinding returns the need for the base role, in which patch has no substitute if one of the driver's classes rebinds.
-func withRebinding(base need, classes []storagev1.StorageClass) need {
-	if i := slices.IndexFunc(classes, func(class storagev1.StorageClass) bool { return rebind.Enabled(&class) }); i >= 0 {
-		base.lesser["patch persistentvolumes"], base.onlyPatch = notRebound(&classes[i]), true
+// adjustForRebinding returns the base role, made stricter if one of the classes rebinds: the
+// sidecar must then be allowed to patch PersistentVolumes, and update is no substitute.
+func adjustForRebinding(base requiredRole, classes []storagev1.StorageClass) requiredRole {
+	for _, class := range classes {
+		if rebind.Enabled(&class) {
+			base.requiresPatch = true
+			base.ifDeniedByPermission["patch persistentvolumes"] = rebindingFails(&class)
+			break
+		}
 	}
 	return base
 }
 
-// checkRebind warns of classes whose annotation rebind does not do what their user expects.
-func (r *Report) checkRebind(s Settings, f Facts) {
-	for _, class := range classesOf(s.Driver, f.Classes) {
+// checkRebind warns of classes in which rebinding does not do what the user expects.
+func (r *Report) checkRebind(settings Settings, facts Facts) {
+	for _, class := range classesOf(settings.Driver, facts.Classes) {
 		if !rebind.Enabled(&class) {
 			continue
 		}
+
 		if locate.IsDefault(&class) {
-			r.Add(Warning, classKind, "the default StorageClass %s has the annotation %s, so deleting a PVC does not reset it, "+
-				"even for operators that rebuild a replica that way: use a separate class", class.Name, wellknown.AnnRebind)
+			r.Add(Warning, checkTypeClasses,
+				"the default StorageClass %s has the annotation %s, so deleting a PVC does not reset it, "+
+					"even for operators that rebuild a replica that way: use a separate class",
+				class.Name, wellknown.AnnRebind)
 		}
-		retains := ptr.Deref(class.ReclaimPolicy, "") == corev1.PersistentVolumeReclaimRetain
-		if !retains && !locate.Delays(&class, s.deleteDelay) {
-			r.Add(Warning, classKind, "StorageClass %s has the annotation %s, but its volumes are deleted with their PVCs: "+
-				"add the annotation %s", class.Name, wellknown.AnnRebind, wellknown.AnnDeleteDelay)
+
+		// Only a volume that outlives its PVC can be rebound.
+		retainsVolumes := ptr.Deref(class.ReclaimPolicy, "") == corev1.PersistentVolumeReclaimRetain
+		if !retainsVolumes && !locate.Delays(&class, settings.deleteDelay) {
+			r.Add(Warning, checkTypeClasses,
+				"StorageClass %s has the annotation %s, but its volumes are deleted with their PVCs: "+
+					"add the annotation %s",
+				class.Name, wellknown.AnnRebind, wellknown.AnnDeleteDelay)
 		}
-		if s.leadership(f).RunsOriginal(s.deployed) {
-			r.Add(Warning, classKind, "external-provisioner is running, and ignores the annotation %s of StorageClass %s",
+
+		if settings.leadership(facts).RunsOriginal(settings.deployed) {
+			r.Add(Warning, checkTypeClasses,
+				"external-provisioner is running, and ignores the annotation %s of StorageClass %s",
 				wellknown.AnnRebind, class.Name)
 		}
 	}

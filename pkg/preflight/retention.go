@@ -1,127 +1,122 @@
 package preflight
 
+// This file tells the user whether data is protected: what deleting a PVC does to its volume, and
+// which retention settings are incorrect. These checks never change a verdict.
+
 import (
-	"cmp"
-	"context"
-	"fmt"
+	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// maxClaimMistakes limits the rows about claims, because one template can put its mistake on thousands.
-const maxClaimMistakes = 5
-
-// claimMistakes are the mistaken settings on the claims of a driver.
-type claimMistakes struct {
-	first []string
-	more  int
-	err   error
+// checkRetention adds all checks about retention. It returns a table row for each of the driver's
+// classes, with the class's name and what deleting a new PVC does.
+func (r *Report) checkRetention(settings Settings, facts Facts) [][]string {
+	deleteDelay := settings.knownDeleteDelay(facts)
+	rows := r.describeDeletion(settings, facts, deleteDelay)
+	r.checkRetentionSettings(settings, facts, deleteDelay)
+	return rows
 }
 
-func readClaimMistakes(ctx context.Context, client kubernetes.Interface, classes []storagev1.StorageClass) (found claimMistakes) {
-	if len(classes) == 0 {
-		return found
-	}
-	byName := locate.Classes{}
-	for _, class := range classes {
-		byName[class.Name] = &class
-	}
-	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List) {
-		if err != nil {
-			found.err = err
-			break
-		}
-		if class := byName[volume.ClassName(claim)]; class != nil {
-			found.add(claim, class)
-		}
-	}
-	return found
-}
+// describeDeletion adds a check for each class that says what deleting a new PVC does, and returns
+// the same information as table rows. deleteDelay is --delete-delay, or nil if that is unknown.
+func (r *Report) describeDeletion(settings Settings, facts Facts, deleteDelay *time.Duration) [][]string {
+	runsExternalProvisioner := settings.leadershipInAnyNamespace(facts).RunsOriginal(settings.deployed)
 
-func (m *claimMistakes) add(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) {
-	for _, mistake := range retention.ClaimMistakes(claim, class) {
-		if len(m.first) < maxClaimMistakes {
-			m.first = append(m.first, fmt.Sprintf("PVC %s/%s: %s", claim.Namespace, claim.Name, mistake))
-		} else {
-			m.more++
+	var rows [][]string
+	var protectedClasses []string
+	for _, class := range classesOf(settings.Driver, facts.Classes) {
+		outcome := retention.OfClass(&class, deleteDelay)
+		if runsExternalProvisioner {
+			outcome = outcome.UnderOriginal()
 		}
-	}
-}
+		if outcome.NeedsOurs() {
+			// The class has a delete delay or rebinds, which only csi-provisioner implements.
+			protectedClasses = append(protectedClasses, class.Name)
+		}
 
-// noteFates says for each class what deleting a new PVC does, and returns the same as rows of a table.
-func (r *Report) noteFates(s Settings, f Facts, flag *time.Duration) (rows [][]string) {
-	const kind = "Deletion"
-	caveat, affected, original := OK, "", s.leader(f).RunsOriginal(s.deployed)
-	for _, class := range classesOf(s.Driver, f.Classes) {
-		fate := retention.OfClass(&class, flag)
-		if original {
-			fate = fate.UnderOriginal()
-		}
-		r.Add(OK, kind, "StorageClass %s: when a new PVC is deleted, its volume is %s", class.Name, fate.Text)
-		rows = append(rows, []string{class.Name, fate.Text})
-		if fate.NeedsOurs() {
-			caveat, affected = Unknown, cmp.Or(affected, "for StorageClass ")+class.Name+", "
-		}
+		r.Add(OK, "Deletion", "StorageClass %s: when a new PVC is deleted, its volume is %s", class.Name, outcome.Text)
+		rows = append(rows, []string{class.Name, outcome.Text})
 	}
-	switch {
-	case len(rows) == 0, original:
-	case !s.isSeenToServe(f, r.Works):
-		r.Add(caveat, kind, "%s%s", affected, retention.NoPromise)
-	case s.delayGiven:
-		r.Add(caveat, kind, "%sthis might not be enforced: --delete-delay comes from this command, not from the running sidecar", affected)
+
+	// If external-provisioner runs, the rows already say what it does, so they need no caveat.
+	if len(rows) > 0 && !runsExternalProvisioner {
+		r.addEnforcementCaveat(settings, facts, protectedClasses)
 	}
 	return rows
 }
 
-// noteRetention adds the results of noteFates, which it returns, and the mistaken settings. It changes no verdict.
-func (r *Report) noteRetention(s Settings, f Facts) (fates [][]string) {
-	const settings = "Settings"
-	classes, flag := classesOf(s.Driver, f.Classes), s.knownDelay(f)
-	fates = r.noteFates(s, f, flag)
-	for _, class := range classes {
-		for _, mistake := range retention.ClassMistakes(&class, flag) {
-			r.Add(Warning, settings, "StorageClass %s: %s", class.Name, mistake)
+// addEnforcementCaveat adds a check if the running sidecar might not do what describeDeletion has
+// said. protectedClasses are the classes that rely on csi-provisioner to keep or rebind volumes.
+func (r *Report) addEnforcementCaveat(settings Settings, facts Facts, protectedClasses []string) {
+	// If no class relies on csi-provisioner, the caveat is harmless and counts as passed.
+	result := OK
+	prefix := ""
+	if len(protectedClasses) > 0 {
+		result = Unknown
+		prefix = "for StorageClass " + strings.Join(protectedClasses, ", ") + ", "
+	}
+
+	switch {
+	case !settings.isKnownToServe(facts, r.Works):
+		r.Add(result, "Deletion", "%s%s", prefix, retention.NoPromise)
+	case settings.deleteDelayOverridden:
+		r.Add(result, "Deletion",
+			"%sthis might not be enforced: --delete-delay comes from this command, not from the running sidecar", prefix)
+	}
+}
+
+// checkRetentionSettings warns of incorrect retention settings on the driver's classes and PVCs.
+func (r *Report) checkRetentionSettings(settings Settings, facts Facts, deleteDelay *time.Duration) {
+	const checkType = "Settings"
+
+	for _, class := range classesOf(settings.Driver, facts.Classes) {
+		for _, mistake := range retention.ClassMistakes(&class, deleteDelay) {
+			r.Add(Warning, checkType, "StorageClass %s: %s", class.Name, mistake)
 		}
 	}
-	for _, mistake := range f.claims.first {
-		r.Add(Warning, settings, "%s", mistake)
+
+	onClaims := facts.claimMistakes
+	for _, message := range onClaims.messages {
+		r.Add(Warning, checkType, "%s", message)
 	}
-	if f.claims.more > 0 {
-		r.Add(Warning, settings, "more incorrect settings on PVCs, not shown: %d", f.claims.more)
+	if onClaims.omitted > 0 {
+		r.Add(Warning, checkType, "more incorrect settings on PVCs, not shown: %d", onClaims.omitted)
 	}
-	if f.claims.err != nil {
-		r.Add(Unknown, settings, "the settings on PVCs were not checked: %v", f.claims.err)
+	if onClaims.err != nil {
+		r.Add(Unknown, checkType, "the settings on PVCs were not checked: %v", onClaims.err)
 	}
-	return fates
 }
 
-// knownDelay returns the --delete-delay that the user is trying out, or else the one in force. It is nil if that is unknown.
-func (s Settings) knownDelay(f Facts) *time.Duration {
-	switch {
-	case s.delayGiven:
+// knownDeleteDelay returns the --delete-delay that the user is trying out, or else the one that is
+// in force. It returns nil if the delay is unknown.
+func (s Settings) knownDeleteDelay(facts Facts) *time.Duration {
+	if s.deleteDelayOverridden {
 		return &s.deleteDelay
-	case s.deployed == nil:
-		return s.leader(f).DeleteDelay(s.caller)
 	}
-	return s.leader(f).DeleteDelay(nil, s.deployed)
+
+	leadership := s.leadershipInAnyNamespace(facts)
+	if s.deployed == nil {
+		return leadership.DeleteDelay(s.callerOptions)
+	}
+	return leadership.DeleteDelay(nil, s.deployed)
 }
 
-// isSeenToServe reports whether this program is known to serve the driver with these settings.
-func (s Settings) isSeenToServe(f Facts, works Answer) bool {
+// isKnownToServe reports whether csi-provisioner is known to serve the driver with these settings.
+// works is the Report's verdict on whether the sidecar works.
+func (s Settings) isKnownToServe(facts Facts, works Answer) bool {
 	if s.deployed != nil {
-		return s.leader(f).RunsOurs(s.deployed)
+		return s.leadershipInAnyNamespace(facts).RunsOurs(s.deployed)
 	}
-	// The sidecar in this container may stand by, or work beside external-provisioner.
-	l := s.leadership(f)
-	isActive := !s.LeaderElection || l.Holder != ""
-	return s.beside && isActive && works.Verdict != No && !l.RunsOriginal() && !f.leaders.leader.RunsOriginal()
+	if !s.inSidecarContainer || works.Verdict == No {
+		return false
+	}
+
+	// The sidecar in this container is csi-provisioner, but it may be on standby, or may be working
+	// at the same time as external-provisioner.
+	leadership := s.leadership(facts)
+	lacksLeader := s.LeaderElection && leadership.Holder == ""
+	runsExternalProvisioner := leadership.RunsOriginal() || facts.clusterLeaders.leader.RunsOriginal()
+	return !lacksLeader && !runsExternalProvisioner
 }

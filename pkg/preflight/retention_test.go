@@ -23,7 +23,7 @@ func wantRetention(t *testing.T, s Settings, f Facts, pattern string) {
 	t.Helper()
 	yes := Answer{Verdict: Yes}
 	r := Report{Ready: true, Works: yes, CrashSafe: yes}
-	r.noteRetention(s, f)
+	r.checkRetention(s, f)
 	var rows []string
 	for _, c := range r.Checks {
 		rows = append(rows, fmt.Sprintf("%s %s %s", c.Result, c.Type, c.Message))
@@ -59,18 +59,18 @@ func TestRetentionOfClasses(t *testing.T) {
 			f.Classes[0].ReclaimPolicy = new(corev1.PersistentVolumeReclaimRetain)
 		}, `retained; rebinds$`},
 		"the sidecar's flag": {withArgument("--delete-delay=1h"), `kept for 1h.*$`},
-		"the caller's flag":  {func(s *Settings, _ *Facts) { s.deleteDelay, s.delayGiven = time.Hour, true }, `kept for 1h.*\nUnknown .*might not be enforced`},
+		"the caller's flag":  {func(s *Settings, _ *Facts) { s.deleteDelay, s.deleteDelayOverridden = time.Hour, true }, `kept for 1h.*\nUnknown .*might not be enforced`},
 		"a hidden argument":  {withArgument("--delete-delay=$(HIDDEN)"), `which is unknown`},
 		"no workload":        {func(s *Settings, _ *Facts) { s.deployed = nil }, `which is unknown.*\n.*might not be enforced`},
 		"in the container": {func(s *Settings, _ *Facts) {
-			s.deployed, s.beside, s.caller = nil, true, &options.Options{Adopted: true}
+			s.deployed, s.inSidecarContainer, s.callerOptions = nil, true, &options.Options{Adopted: true}
 		}, `immediately$`},
 		"external-provisioner leads": {func(s *Settings, f *Facts) {
 			annotate(key, "1h")(s, f)
 			f.Lease.Spec.HolderIdentity = new("p")
 		}, `a new PVC is deleted, its volume is deleted immediately, because external-provisioner ignores the delete delay$`},
 		"in a standby of external-provisioner": {func(s *Settings, f *Facts) {
-			s.deployed, s.beside, f.Lease.Spec.HolderIdentity = nil, true, new("p")
+			s.deployed, s.inSidecarContainer, f.Lease.Spec.HolderIdentity = nil, true, new("p")
 		}, `is deleted immediately$`},
 		"another driver's class": {func(_ *Settings, f *Facts) { f.Classes[0].Provisioner = "other" }, `^$`},
 		"an underscore":          {annotate("provisioner.storage.kubernetes.io/delete_delay", "72h"), corrected},
@@ -100,10 +100,10 @@ func TestMistakesOnClaims(t *testing.T) {
 	}
 	server := fake.NewClientset(claims...)
 	s, f := healthy()
-	f.claims = readClaimMistakes(t.Context(), server, f.Classes)
+	f.claimMistakes = readClaimMistakes(t.Context(), server, f.Classes)
 	wantRetention(t, s, f, `(Warning Settings PVC \S+/data-\d: .*no effect.*\n){5}.*not shown: 2$`)
 
 	server.PrependReactor("list", "*", func(k8stesting.Action) (bool, runtime.Object, error) { return true, nil, errors.New("no right") })
-	f.claims = readClaimMistakes(t.Context(), server, f.Classes)
+	f.claimMistakes = readClaimMistakes(t.Context(), server, f.Classes)
 	wantRetention(t, s, f, `Unknown Settings .*no right$`)
 }

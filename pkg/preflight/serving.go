@@ -1,5 +1,9 @@
 package preflight
 
+// This file implements --serving, which confirms a migration from external-provisioner to
+// csi-provisioner. Both programs have the same image name and the same arguments, so the verdict
+// Yes needs proof from a running process.
+
 import (
 	"cmp"
 	"fmt"
@@ -8,52 +12,93 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
-// serving answers whether this program serves the driver from the workload now. Both programs have the same image name
-// and the same arguments, so Yes needs a proof from a running process.
-func serving(s Settings, f Facts, works Answer) Answer {
-	answer := func(verdict Verdict, format string, args ...any) Answer {
-		return Answer{Verdict: verdict, Reason: fmt.Sprintf(format, args...)}
-	}
-	d, l := s.deployed, s.leader(f)
-	images := strings.Join(d.Images(), ", ")
-	switch rollout := s.rollout(f); {
+// servingAnswer answers whether csi-provisioner now serves the driver from the checked workload.
+// works is the Report's verdict on whether the sidecar works.
+func servingAnswer(settings Settings, facts Facts, works Answer) Answer {
+	deployed := settings.deployed
+	leadership := settings.leadershipInAnyNamespace(facts)
+	rollout := settings.rollout(facts)
+	leaders := facts.clusterLeaders
+
+	switch {
 	case rollout.Cause != "":
-		return answer(No, "%s", rollout.Cause)
-	case f.leaders.rivalry.State == locate.Down:
-		return answer(No, "%s", f.leaders.rivalry.Cause)
+		// The rollout hasn't finished.
+		return answerf(No, "%s", rollout.Cause)
+	case leaders.conflict.State == locate.Down:
+		// The driver has leaders in several namespaces.
+		return answerf(No, "%s", leaders.conflict.Cause)
 	case works.Verdict == No:
 		return works
-	case l.RunsOriginal(d):
-		return answer(No, "external-provisioner serves the driver; the pods of %s have the image %s", d, images)
-	case f.leaders.err != nil:
-		return answer(Undecided, "another sidecar may serve the driver too: %v", f.leaders.err)
-	case d.PodsErr != nil:
-		return answer(Undecided, "%v", d.PodsErr)
-	case l.Holder != "" && (l.Namespace != s.Namespace || len(d.Leaders(l)) == 0):
-		return answer(No, "the leader lease in namespace %s is held by %s, which is not a pod of %s", l.Namespace, l.Holder, d)
+	case leadership.RunsOriginal(deployed):
+		return answerf(No, "external-provisioner serves the driver; the pods of %s have the image %s",
+			deployed, imageList(deployed))
+	case leaders.err != nil:
+		return answerf(Undecided, "another sidecar may serve the driver too: %v", leaders.err)
+	case deployed.PodsErr != nil:
+		return answerf(Undecided, "%v", deployed.PodsErr)
+	case settings.isLedByAnotherWorkload(leadership):
+		return answerf(No, "the leader lease in namespace %s is held by %s, which is not a pod of %s",
+			leadership.Namespace, leadership.Holder, deployed)
 	}
-	switch h := s.health(f); {
-	case h.State != locate.Active && (s.LeaderElection || !h.Unproven):
-		return answer(Undecided, "%s", h.Cause)
-	case s.LeaderElection && l.PodAmong(d) == "":
-		return answer(Yes, "a pod of %s holds the leader lease", d)
-	case s.LeaderElection:
-		return answer(Yes, "pod %s holds the leader lease", l.PodAmong(d))
-	case d.HasStoppingPod():
-		return answer(Undecided, "an old pod of %s is still stopping, and may run external-provisioner", d)
-	case l.RunsOurs(d):
-		return answer(Yes, "it provisions in pod %s", cmp.Or(d.ProvisioningPod(), l.Pod()))
-	case f.logErr != nil:
-		return answer(Undecided, "without leader election, only the sidecar's log can confirm it: %v", f.logErr)
+
+	// Nothing speaks against the migration, so look for proof of it.
+	health := settings.health(facts)
+	// Without leader election, a healthy sidecar may leave no sign that it is active. Its log can
+	// still provide the proof.
+	onlyLacksProof := health.Unproven && !settings.LeaderElection
+	if health.State != locate.Active && !onlyLacksProof {
+		return answerf(Undecided, "%s", health.Cause)
 	}
-	return answer(Undecided, "the log of container %s (%s) does not show that csi-provisioner has begun to provision; "+
-		"if the log was rotated, restart the pods", d.Container.Name, images)
+	if settings.LeaderElection {
+		return servingAnswerWithElection(deployed, leadership)
+	}
+	return servingAnswerWithoutElection(deployed, leadership, facts.logErr)
 }
 
-// leader returns who leads the driver in any namespace.
-func (s Settings) leader(f Facts) locate.Leadership {
-	if f.leaders.leader.Holder != "" {
-		return f.leaders.leader
+// isLedByAnotherWorkload reports whether the leader lease is held, but not by a pod of the checked
+// workload.
+func (s Settings) isLedByAnotherWorkload(leadership locate.Leadership) bool {
+	if leadership.Holder == "" {
+		return false
 	}
-	return s.leadership(f)
+	return leadership.Namespace != s.Namespace || len(s.deployed.Leaders(leadership)) == 0
+}
+
+// servingAnswerWithElection returns the answer for a healthy workload that holds the leader lease.
+// The Lease is the proof, because its holder's identity shows which program wrote it.
+func servingAnswerWithElection(deployed *locate.Deployed, leadership locate.Leadership) Answer {
+	pod := leadership.PodAmong(deployed)
+	if pod == "" {
+		// With hostNetwork, the Lease may name the node instead of the pod.
+		return answerf(Yes, "a pod of %s holds the leader lease", deployed)
+	}
+	return answerf(Yes, "pod %s holds the leader lease", pod)
+}
+
+// servingAnswerWithoutElection returns the answer for a workload without leader election, in which
+// every running pod may provision. logErr is the error from reading the sidecar's log.
+func servingAnswerWithoutElection(deployed *locate.Deployed, leadership locate.Leadership, logErr error) Answer {
+	switch {
+	case deployed.HasStoppingPod():
+		return answerf(Undecided, "an old pod of %s is still stopping, and may run external-provisioner", deployed)
+	case leadership.RunsOurs(deployed):
+		return answerf(Yes, "it provisions in pod %s", cmp.Or(deployed.ProvisioningPod(), leadership.Pod()))
+	case logErr != nil:
+		return answerf(Undecided, "without leader election, only the sidecar's log can confirm it: %v", logErr)
+	default:
+		return answerf(Undecided,
+			"the log of container %s (%s) does not show that csi-provisioner has begun to provision; "+
+				"if the log was rotated, restart the pods",
+			deployed.Container.Name, imageList(deployed))
+	}
+}
+
+// answerf returns an Answer with a formatted reason.
+func answerf(verdict Verdict, format string, args ...any) Answer {
+	return Answer{Verdict: verdict, Reason: fmt.Sprintf(format, args...)}
+}
+
+// imageList returns the sidecar images of the workload's pods, for a message.
+func imageList(deployed *locate.Deployed) string {
+	return strings.Join(deployed.Images(), ", ")
 }

@@ -74,7 +74,7 @@ func TestNodeOfAHostNetworkIsNotCalledAPod(t *testing.T) {
 			other.Name, other.Status.Phase = "other", neighbor
 			s.deployed.Pods = []*corev1.Pod{other, f.Pod}
 		}
-		if got := serving(s, f, Answer{Verdict: Yes}); !strings.HasPrefix(got.String(), "Yes: "+want) {
+		if got := servingAnswer(s, f, Answer{Verdict: Yes}); !strings.HasPrefix(got.String(), "Yes: "+want) {
 			t.Errorf("beside a pod in phase %q: %s, want %q", neighbor, got, want)
 		}
 	}

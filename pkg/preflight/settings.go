@@ -1,67 +1,149 @@
 package preflight
 
 import (
+	"cmp"
+	"net"
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
-// Settings are the properties of the sidecar that determine what it needs.
+// Settings are the properties of the sidecar that determine what it needs from the cluster. They
+// come from its arguments, its environment and its driver's capabilities.
 type Settings struct {
-	// Driver is the driver's name.
+	// Driver is the driver's name. It is empty if the name is unknown.
 	Driver string
-	// Capabilities of the driver that the sidecar uses.
-	Topology, Snapshots, Attachments, Modify bool
-	// Features that are enabled by arguments. Node is --node-deployment.
-	LeaderElection, OperationLeases, Capacity, CrossNamespace, Node, NodeImmediate, NodeCleanup bool
-	// Namespace has the leases, CapacityNamespace the CSIStorageCapacity objects.
-	Namespace, CapacityNamespace string
-	// OwnerLevel is --capacity-ownerref-level.
-	OwnerLevel int
+
+	// Topology means that the sidecar uses the driver's VOLUME_ACCESSIBILITY_CONSTRAINTS.
+	Topology bool
+	// Snapshots means that the driver supports snapshots.
+	Snapshots bool
+	// Attachments means that the driver has PUBLISH_UNPUBLISH_VOLUME.
+	Attachments bool
+	// Modify means that the sidecar uses the driver's MODIFY_VOLUME, for VolumeAttributesClasses.
+	Modify bool
+	// CapabilitiesUnknown means that the driver wasn't asked for its capabilities. The four fields
+	// above then assume that the driver has all of them.
+	CapabilitiesUnknown bool
+
+	// AttributesGate means that the arguments explicitly enable the feature gate
+	// VolumeAttributesClass.
+	AttributesGate bool
+	// CrossNamespace is the feature gate CrossNamespaceVolumeDataSource.
+	CrossNamespace bool
+
+	// LeaderElection is --leader-election.
+	LeaderElection bool
+	// OperationLeases is --operation-leases.
+	OperationLeases bool
+	// Namespace is the namespace of the sidecar's Leases.
+	Namespace string
 	// Lease is the name of the leader lease.
 	Lease string
-	// Pod is the sidecar's pod, in PodNamespace; "" when that is unknown.
-	Pod, PodNamespace string
-	// Port is that of --http-endpoint; "" means no server.
+
+	// Capacity is --enable-capacity.
+	Capacity bool
+	// CapacityNamespace is the namespace of the CSIStorageCapacity objects.
+	CapacityNamespace string
+	// OwnerLevel is --capacity-ownerref-level.
+	OwnerLevel int
+
+	// Node is --node-deployment, with which an instance of the sidecar runs on each node.
+	Node bool
+	// NodeImmediate is --node-deployment-immediate-binding.
+	NodeImmediate bool
+	// NodeCleanup is --node-deployment-cleanup, which cleans up after nodes that are lost.
+	NodeCleanup bool
+
+	// Pod is the name of the sidecar's pod. It is empty if the name is unknown.
+	Pod string
+	// PodNamespace is the namespace of that pod.
+	PodNamespace string
+	// Port is the port of --http-endpoint. It is empty if the sidecar runs no HTTP server.
 	Port string
 	// DrainTimeout is --shutdown-drain-timeout.
 	DrainTimeout time.Duration
-	// CapabilitiesUnknown means that the capabilities above are those that the driver may have.
-	CapabilitiesUnknown bool
-	// AttributesGate means that the arguments switch on the feature gate VolumeAttributesClass.
-	AttributesGate bool
-	// Workload and its Sidecar are where the settings come from, in place of Pod; nil for a command line.
-	Workload *workload.Workload
-	Sidecar  *workload.Sidecar
 
-	// noImmediateTopology is --immediate-topology=false, and topologyOptional is --topology-optional.
-	noImmediateTopology, topologyOptional bool
-	// socket is --csi-address.
-	socket string
-	// deployed is the workload with the options of its sidecar; nil for a command line.
+	// Workload is the workload that the settings come from, and is checked instead of Pod. It is
+	// nil if the user has named no workload.
+	Workload *workload.Workload
+	// Sidecar is the sidecar in Workload, or nil if Workload is nil.
+	Sidecar *workload.Sidecar
+	// deployed is Workload with its pods and its sidecar's options, or nil if Workload is nil.
 	deployed *locate.Deployed
-	// deleteDelay is --delete-delay. delayGiven means that it is from the command line of check.
+
+	// noImmediateTopology is --immediate-topology=false.
+	noImmediateTopology bool
+	// topologyOptional is --topology-optional.
+	topologyOptional bool
+	// socket is --csi-address. It is empty if the address is unknown.
+	socket string
+	// deleteDelay is --delete-delay.
 	deleteDelay time.Duration
-	delayGiven  bool
-	naming      naming
-	// changed means that the command line overrides arguments of the workload, so its pods prove nothing about them.
-	changed bool
-	// beside means that check runs in the container of a running sidecar.
-	beside bool
-	// caller has the options of the command. It is nil if a workload is checked.
-	caller *options.Options
+	// naming describes the volume names that the sidecar's flags produce.
+	naming volumeNaming
+
+	// deleteDelayOverridden means that deleteDelay comes from the command line of check, and not
+	// from the sidecar.
+	deleteDelayOverridden bool
+	// argsOverridden means that the command line of check overrides arguments of the workload, so
+	// the running pods prove nothing about these settings.
+	argsOverridden bool
+	// inSidecarContainer means that check runs in the container of a running sidecar.
+	inSidecarContainer bool
+	// callerOptions are the options of check itself. They are nil if a workload is checked.
+	callerOptions *options.Options
 }
 
-// election returns the name of the lease that the sidecar contends for, and what happens if it cannot. The name is
-// empty if that of the driver is not known. ok is false if there is no election.
-func (s Settings) election() (lease string, without loss, ok bool) {
-	if s.LeaderElection || !s.Node || !s.NodeCleanup {
-		return s.Lease, loss{fatal, "no replica leads"}, s.LeaderElection
+// settingsOf returns the settings of a sidecar with these options and this driver. The caller adds
+// the fields that say where the options come from.
+func settingsOf(opts *options.Options, identity driver.Identity) Settings {
+	gates := opts.Gates()
+	capabilities := options.CapabilitiesOf(identity, gates)
+	capabilitiesUnknown := identity.Controller == nil
+	mayHaveTopology := capabilities.Topology || capabilitiesUnknown
+	mayHaveModify := capabilities.Modify || capabilitiesUnknown
+
+	env := &opts.Environment
+	_, port, _ := net.SplitHostPort(opts.HTTP.Endpoint()) // Without an endpoint, the port is empty.
+
+	return Settings{
+		Driver:              identity.Name,
+		Topology:            mayHaveTopology && gates.Topology,
+		Snapshots:           capabilities.Snapshot || capabilitiesUnknown,
+		Attachments:         capabilities.PublishUnpublish || capabilitiesUnknown,
+		Modify:              mayHaveModify && gates.VolumeAttributesClass,
+		CapabilitiesUnknown: capabilitiesUnknown,
+
+		AttributesGate: gates.VolumeAttributesClass && gates.VolumeAttributesClassSet,
+		CrossNamespace: gates.CrossNamespaceVolumeDataSource,
+
+		LeaderElection:  opts.Election.Enabled,
+		OperationLeases: opts.Work.OperationLeases,
+		Namespace:       opts.LeaseNamespace(),
+		Lease:           election.LeaseName(identity.Name),
+
+		Capacity:          opts.Capacity.Enabled,
+		CapacityNamespace: cmp.Or(env.Namespace, opts.PodNamespace()),
+		OwnerLevel:        opts.Capacity.OwnerLevel,
+
+		Node:          opts.Node.Enabled,
+		NodeImmediate: opts.Node.ImmediateBinding,
+		NodeCleanup:   opts.Node.Cleanup,
+
+		Pod:          cmp.Or(env.PodName, env.AccountPod.Name),
+		PodNamespace: opts.PodNamespace(),
+		Port:         port,
+		DrainTimeout: opts.Work.DrainTimeout,
+
+		noImmediateTopology: !opts.Provisioning.ImmediateTopology,
+		topologyOptional:    opts.Provisioning.TopologyOptional,
+		socket:              opts.Connection.CSIAddress,
+		deleteDelay:         opts.Provisioning.DeleteDelay,
+		naming:              namingOf(opts.Provisioning.Settings),
 	}
-	if s.Lease != "" {
-		lease = s.Lease + "-cleanup"
-	}
-	return lease, noCleanup, true
 }

@@ -28,7 +28,7 @@ func TestClassesGetOnlyTheRulesThatTheyNeed(t *testing.T) {
 		{wellknown.AnnRebind, "true", 0, rebinds + ", get namespaces"},
 	} {
 		classes := []storagev1.StorageClass{*fixture.Class("a").Annotation(tc.key, tc.value).Obj(), *fixture.Class("plain").Obj()}
-		if got := strings.Join(describe(need{}.rights(classRules(classes, tc.flag))), ", "); got != tc.want {
+		if got := strings.Join(describePermissions(requiredRole{}.permissions(classRules(classes, tc.flag))), ", "); got != tc.want {
 			t.Errorf("%+v: %q", tc, got)
 		}
 	}

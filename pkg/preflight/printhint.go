@@ -1,0 +1,76 @@
+package preflight
+
+// This file builds the command line that check suggests when --print-rights or --print-role would
+// print permissions that the sidecar lacks.
+
+import (
+	"fmt"
+	"slices"
+
+	rbacv1 "k8s.io/api/rbac/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+)
+
+// printRightsCommand returns the command line that prints manifests with the missing permissions.
+// It returns "" if those manifests would grant nothing that the sidecar lacks.
+func (c *command) printRightsCommand(settings Settings, facts Facts) string {
+	if settings.deployed == nil {
+		return "" // Both flags need a workload.
+	}
+	classes := classesOf(settings.Driver, facts.Classes)
+	manifestsHelp := facts.lacksLeaseRole() || facts.lacksAnyOf(classRules(classes, settings.deleteDelay))
+	if !manifestsHelp {
+		return ""
+	}
+
+	flag := "--print-rights"
+	if len(classes) == 0 {
+		flag = "--print-role" // --print-rights fails for a driver without classes.
+	}
+	line := fmt.Sprintf("%s check %s -n %s %s", hint.PluginName, c.workload.Arg(), settings.Sidecar.Namespace, flag)
+
+	// Repeat those of the user's flags that affect the manifests.
+	if c.container != "" {
+		line += " -c " + c.container
+	}
+	if settings.Driver != settings.deployed.Driver {
+		// The driver wasn't inferred from the cluster, so the user has named it or its socket.
+		line += " --driver=" + hint.Word(settings.Driver)
+	}
+	if c.IsSet("leader-election-namespace") {
+		line += " --leader-election-namespace=" + settings.Namespace
+	}
+	if settings.deleteDelayOverridden {
+		line += " --delete-delay=" + delay.Format(settings.deleteDelay)
+	}
+	return line
+}
+
+// lacksLeaseRole reports whether crash safety or leader election fails for lack of a permission
+// that the printed Role for Leases grants.
+func (f Facts) lacksLeaseRole() bool {
+	for _, rights := range f.Rights {
+		isInLeaseManifest := rights.file == "rbac-base.yaml" || rights.file == "rbac-leader-election.yaml"
+		isLeaseRole := isInLeaseManifest && rights.kind == kindRole
+		affectsVerdict := len(rights.Denied) > 0 && rights.ifDenied.impact != impactWarning
+		if isLeaseRole && affectsVerdict {
+			return true
+		}
+	}
+	return false
+}
+
+// lacksAnyOf reports whether the sidecar was denied a permission of these cluster-wide rules.
+func (f Facts) lacksAnyOf(rules []rbacv1.PolicyRule) bool {
+	var unrestricted requiredRole // The zero value covers all namespaces and all objects.
+	for _, wanted := range unrestricted.permissions(rules) {
+		for _, rights := range f.Rights {
+			if slices.Contains(rights.deniedPermissions, wanted) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,71 @@
+package preflight
+
+// This file finds incorrect retention settings on the driver's PVCs, such as an annotation that has
+// an effect only on a StorageClass.
+
+import (
+	"context"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+)
+
+// maxClaimMistakes limits the number of checks about PVCs, because one template can put the same
+// mistake on thousands of them.
+const maxClaimMistakes = 5
+
+// claimMistakes are the incorrect settings on the PVCs of a driver.
+type claimMistakes struct {
+	// messages describe the first maxClaimMistakes mistakes.
+	messages []string
+	// omitted is the number of further mistakes.
+	omitted int
+	// err is the error from listing the PVCs. The other fields keep what was found before it.
+	err error
+}
+
+// readClaimMistakes lists the PVCs of all namespaces, and returns the mistakes on those that belong
+// to one of the classes.
+func readClaimMistakes(
+	ctx context.Context, client kubernetes.Interface, classes []storagev1.StorageClass,
+) claimMistakes {
+	if len(classes) == 0 {
+		return claimMistakes{}
+	}
+	classesByName := locate.Classes{}
+	for _, class := range classes {
+		classesByName[class.Name] = &class
+	}
+
+	var mistakes claimMistakes
+	list := client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List
+	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, list) {
+		if err != nil {
+			mistakes.err = err
+			break
+		}
+		if class := classesByName[volume.ClassName(claim)]; class != nil {
+			mistakes.collect(claim, class)
+		}
+	}
+	return mistakes
+}
+
+// collect adds the mistakes of one PVC.
+func (m *claimMistakes) collect(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) {
+	for _, mistake := range retention.ClaimMistakes(claim, class) {
+		if len(m.messages) < maxClaimMistakes {
+			m.messages = append(m.messages, fmt.Sprintf("PVC %s/%s: %s", claim.Namespace, claim.Name, mistake))
+		} else {
+			m.omitted++
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package preflight
+
+// This file checks that the nodes provide the topology which the sidecar needs to build the
+// CreateVolume requests of a StorageClass.
+
+import (
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+)
+
+// checkTypeNodes is the Type of the checks about the driver's registration on nodes.
+const checkTypeNodes = "CSINodes"
+
+// needsNodeTopology reports whether requests for the class are built from the topology in CSINode
+// and Node objects.
+func (s Settings) needsNodeTopology(class *storagev1.StorageClass) bool {
+	// With --node-deployment, the sidecar asks its driver for the topology instead.
+	if !s.Topology || s.Node {
+		return false
+	}
+	if provisioning.WaitsForConsumer(class) {
+		return true
+	}
+	return len(class.AllowedTopologies) == 0 && !s.noImmediateTopology
+}
+
+// topologyProblem returns the problem of a class that needs the topology of nodes, or the zero
+// value if the class has none.
+func (s Settings) topologyProblem(class *storagev1.StorageClass, facts Facts) classProblem {
+	if facts.NodesErr != nil {
+		return classProblem{
+			checkType:   checkTypeNodes,
+			text:        "the topology of nodes is not known: " + facts.NodesErr.Error(),
+			unconfirmed: true,
+		}
+	}
+	if facts.missingNodeLabels != "" {
+		// This is certain even with unknown capabilities: the keys show that the driver has topology.
+		return classProblem{
+			checkType: checkTypeNodes,
+			text:      "no Node has the driver's topology keys as labels: " + facts.missingNodeLabels,
+		}
+	}
+
+	mayOmitTopology := s.topologyOptional && len(class.AllowedTopologies) == 0
+	var fault, remedy string
+	switch {
+	case facts.Nodes == 0:
+		fault = "is not registered on any node"
+		remedy = "start its node plugin"
+	case facts.noTopologyKeys && !mayOmitTopology:
+		fault = "is registered without topology keys"
+		remedy = "add --topology-optional, for classes without allowedTopologies"
+	default:
+		return classProblem{}
+	}
+
+	// The nodes provide no topology, which matters only if the driver supports topology.
+	if !s.CapabilitiesUnknown {
+		return classProblem{
+			checkType: checkTypeNodes,
+			text:      "the driver supports topology, but " + fault + ": " + remedy,
+		}
+	}
+	if facts.worksWithoutTopology {
+		return classProblem{}
+	}
+	return classProblem{
+		checkType: checkTypeNodes,
+		text: "the driver " + fault + ", which is a problem if it has VOLUME_ACCESSIBILITY_CONSTRAINTS. " +
+			"To be sure, run check in the container, or specify --driver and --capabilities",
+		unconfirmed: true,
+	}
+}
+
+// addNodeCount says on how many nodes the driver is registered. It is for a driver whose classes
+// have no problem with the nodes, so it changes no verdict.
+func (r *Report) addNodeCount(facts Facts) {
+	switch {
+	case facts.NodesErr != nil:
+		r.Add(Unknown, checkTypeNodes, "%v", facts.NodesErr)
+	case facts.Nodes == 0:
+		r.Add(OK, checkTypeNodes, "the driver is not registered on any node; "+
+			"registration is needed to mount volumes, but not to provision them")
+	default:
+		r.Add(OK, checkTypeNodes, "the driver is registered on %d of the nodes", facts.Nodes)
+	}
+}
