@@ -173,7 +173,7 @@ groups:
     annotations:
       summary: A Lease records a CreateVolume operation that cannot be resumed, because it was restored from a backup or written by another version.
       description: '{{ $value }} Leases in {{ $labels.namespace }}.'
-      runbook: 'Run `kubectl csi-provisioner status`, then `kubectl csi-provisioner operations` for the names of the volumes. Look for each in the storage system, and delete it there unless a PersistentVolume has it or somebody needs its data. A Lease that was restored from a backup may describe another cluster''s volume, so check that cluster too. Then delete the Lease.'
+      runbook: 'Run `kubectl csi-provisioner status`, then `kubectl csi-provisioner operations` for the names of the volumes. Look for each in the storage system, and erase it there only if it passes the checks in docs/crash-safety.md#what-to-do-about-a-report. Then delete the Lease.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisioneroperationsnotreplayed
   - alert: CSIProvisionerVolumesReported
     # Each of the latest volumes has an alert for an hour, even if its sidecar is gone. The second term is for a report

@@ -65,6 +65,11 @@ func TestRunbooks(t *testing.T) {
 				t.Errorf("the runbook of %s may cost data: %q", rule.Alert, advice)
 			}
 		}
+
+		isReport := strings.Contains(rule.Annotations["description"], "was reported")
+		if isReport && !strings.Contains(runbook, "docs/crash-safety.md#what-to-do-about-a-report") {
+			t.Errorf("the runbook of %s does not link to the checks before a volume is deleted", rule.Alert)
+		}
 	}
 }
 
