@@ -21,81 +21,119 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
+// This file explains a pod or a workload, together called an application, by explaining the PVC
+// that most likely holds it up.
+
 // kindJob is not among the kinds of package workload, because no Job runs a sidecar.
 const kindJob workload.Kind = "Job"
 
 // explainApplication explains the PVC that holds up the pod or workload that the user has named.
-func (q *inquiry) explainApplication(ctx context.Context) (_ query.Answer, err error) {
+func (inv *invocation) explainApplication(ctx context.Context) (query.Answer, error) {
 	// An argument such as pod/NAME can also mean a PVC in the namespace "pod", which takes precedence.
 	mayBeDeletedClaim := false
-	if q.claim != "" {
-		_, err := q.api.Core.CoreV1().PersistentVolumeClaims(q.namespace).Get(ctx, q.claim, metav1.GetOptions{})
+	if inv.claimName != "" {
+		claims := inv.api.Core.CoreV1().PersistentVolumeClaims(inv.namespace)
+		_, err := claims.Get(ctx, inv.claimName, metav1.GetOptions{})
 		mayBeDeletedClaim = apierrors.IsNotFound(err)
 		if !mayBeDeletedClaim && !apierrors.IsForbidden(err) {
-			return q.explainNamed(ctx)
+			return inv.explainNamedObject(ctx)
 		}
 	}
 
-	namespace := q.appNamespace
-	if namespace == "" {
-		namespace, err = cluster.Namespace(ctx, q.Address())
-		if err != nil {
-			return nil, err
-		}
+	namespace, err := inv.applicationNamespace(ctx)
+	if err != nil {
+		return nil, err
 	}
-	app, err := readApplication(ctx, q.api.Caches, namespace, q.app)
+	app, err := readApplication(ctx, inv.api.Caches, namespace, inv.app)
 	if err == nil {
-		return q.explainClaimOf(ctx, app)
+		return inv.explainClaimOf(ctx, app)
 	}
 
-	err = fmt.Errorf("%s %s/%s: %w", q.app.Kind, namespace, q.app.Name, err)
+	err = fmt.Errorf("%s %s/%s: %w", inv.app.Kind, namespace, inv.app.Name, err)
 	if mayBeDeletedClaim {
-		_, claimErr := q.explainNamed(ctx)
+		// The error about the missing PVC says whether it has left a volume behind.
+		_, claimErr := inv.explainNamedObject(ctx)
 		err = errors.Join(err, claimErr)
 	}
 	return nil, err
 }
 
-func (q *inquiry) explainClaimOf(ctx context.Context, app waits.Application) (query.Answer, error) {
-	q.namespace = app.Object.GetNamespace()
-	q.followed = follow.New(ctx, q.api.Caches, q.namespace)
-	q.followed.Now = q.clock.Now()
-	q.followed.AskAbout(app)
-	claims := app.Claims()
-	if len(claims) == 0 {
-		j := newReport(driver.Identity{}, "")
-		j.Object = reportObject{Kind: string(q.app.Kind), Namespace: q.namespace, Name: q.app.Name, UID: app.Object.GetUID()}
-		text := q.followed.WithoutClaims(app)
-		notes := q.followed.SchedulingNotes(types.NamespacedName{Namespace: q.namespace})
-		j.setExplanation(Explanation{Answer: AnswerNothing, Status: StatusIdle, Cause: "it " + text, Notes: notes, told: notes})
-		j.Summary = fmt.Sprintf("%s %s/%s %s", q.app.Kind, q.namespace, q.app.Name, text)
-		return j, nil
+// applicationNamespace returns the value of --namespace, or else the namespace of the current
+// context.
+func (inv *invocation) applicationNamespace(ctx context.Context) (string, error) {
+	if inv.appNamespace != "" {
+		return inv.appNamespace, nil
+	}
+	return cluster.Namespace(ctx, inv.Address())
+}
+
+// explainClaimOf chooses one PVC of the application and explains it as if the user had named it. A
+// note lists the application's other PVCs.
+func (inv *invocation) explainClaimOf(ctx context.Context, app waits.Application) (query.Answer, error) {
+	inv.namespace = app.Object.GetNamespace()
+	inv.related = follow.New(ctx, inv.api.Caches, inv.namespace)
+	inv.related.Now = inv.clock.Now()
+	inv.related.AskAbout(app)
+
+	claimNames := app.Claims()
+	if len(claimNames) == 0 {
+		return inv.reportWithoutClaims(app), nil
 	}
 
-	if err := q.list(ctx); err != nil && !apierrors.IsForbidden(err) {
+	// A user who may not list PersistentVolumes still gets a limited answer.
+	if err := inv.listStorage(ctx); err != nil && !apierrors.IsForbidden(err) {
 		return nil, err
 	}
-	q.claim = q.followed.Choose(app)
-	answer, err := q.explainNamed(ctx)
-	if len(claims) == 1 {
+	inv.claimName = inv.related.Choose(app)
+	answer, err := inv.explainNamedObject(ctx)
+	if len(claimNames) == 1 {
 		return answer, err
 	}
 
-	others := slices.DeleteFunc(claims, func(name string) bool { return name == q.claim })
-	note := fmt.Sprintf("%s %s also uses PVC %s.", q.app.Kind, q.app.Name, waits.Quote(waits.Enumerate(others, ", ")))
-	if j, ok := answer.(reportJSON); ok {
-		j.Notes = append(j.Notes, note)
-		j.told = append(j.told, note)
-		return j, err
+	others := slices.DeleteFunc(claimNames, func(name string) bool { return name == inv.claimName })
+	note := fmt.Sprintf("%s %s also uses PVC %s.",
+		inv.app.Kind, inv.app.Name, waits.Quote(waits.Enumerate(others, ", ")))
+	report, hasReport := answer.(reportJSON)
+	if !hasReport {
+		return nil, fmt.Errorf("%w\n%s", err, note)
 	}
-	return nil, fmt.Errorf("%w\n%s", err, note)
+	report.Notes = append(report.Notes, note)
+	report.shortNotes = append(report.shortNotes, note)
+	return report, err
 }
 
-// readApplication returns ErrNoObject if the pod or workload doesn't exist.
-func readApplication(ctx context.Context, client kubernetes.Interface, namespace string, ref workload.Ref) (app waits.Application, err error) {
+// reportWithoutClaims returns the report about an application that uses no PVC.
+func (inv *invocation) reportWithoutClaims(app waits.Application) reportJSON {
+	description := inv.related.WithoutClaims(app)
+	notes := inv.related.SchedulingNotes(types.NamespacedName{Namespace: inv.namespace})
+
+	report := newReport(driver.Identity{}, "")
+	report.Object = reportObject{
+		Kind:      string(inv.app.Kind),
+		Namespace: inv.namespace,
+		Name:      inv.app.Name,
+		UID:       app.Object.GetUID(),
+	}
+	report.setExplanation(Explanation{
+		Answer:     AnswerNothing,
+		Status:     StatusIdle,
+		Cause:      "it " + description,
+		Notes:      notes,
+		shortNotes: notes,
+	})
+	report.Summary = fmt.Sprintf("%s %s/%s %s", inv.app.Kind, inv.namespace, inv.app.Name, description)
+	return report
+}
+
+// readApplication reads a pod or workload together with its pods. It returns ErrNoObject if the pod
+// or workload doesn't exist.
+func readApplication(
+	ctx context.Context, client kubernetes.Interface, namespace string, ref workload.Ref,
+) (waits.Application, error) {
+	var app waits.Application
 	pods := client.CoreV1().Pods(namespace)
-	err = locate.Each(ctx, locate.Query{Resource: "pods"}, pods.List, func(pod *corev1.Pod) {
-		if slices.Contains(refsOf(pod), ref) {
+	err := locate.Each(ctx, locate.Query{Resource: "pods"}, pods.List, func(pod *corev1.Pod) {
+		if slices.Contains(podAndOwnerRefs(pod), ref) {
 			app.Pods = append(app.Pods, pod.DeepCopy())
 		}
 	})
@@ -103,7 +141,8 @@ func readApplication(ctx context.Context, client kubernetes.Interface, namespace
 		return app, err
 	}
 
-	switch apps := client.AppsV1(); ref.Kind {
+	apps := client.AppsV1()
+	switch ref.Kind {
 	case workload.Pod:
 		app.Object, err = pods.Get(ctx, ref.Name, metav1.GetOptions{})
 	case workload.Deployment:
@@ -115,21 +154,23 @@ func readApplication(ctx context.Context, client kubernetes.Interface, namespace
 	case kindJob:
 		app.Object, err = client.BatchV1().Jobs(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	}
-	switch {
-	case apierrors.IsNotFound(err):
+
+	if apierrors.IsNotFound(err) {
 		return app, ErrNoObject
-	case apierrors.IsForbidden(err) && len(app.Pods) > 0: // The ClusterRole of an earlier release has no rule for Jobs.
+	}
+	if apierrors.IsForbidden(err) && len(app.Pods) > 0 {
+		// The ClusterRole of an earlier release has no rule for Jobs, so the pods have to suffice.
 		app.Object = &metav1.ObjectMeta{Namespace: namespace, Name: ref.Name}
 		return app, nil
 	}
 	return app, err
 }
 
-// refsOf returns the pod itself, and the workload that it belongs to.
-func refsOf(pod *corev1.Pod) []workload.Ref {
-	parent := workload.OfPod(pod).Ref
-	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil && owner.Kind == string(kindJob) {
-		parent = workload.Ref{Kind: kindJob, Name: owner.Name}
+// podAndOwnerRefs returns references to the pod itself and to the workload that it belongs to.
+func podAndOwnerRefs(pod *corev1.Pod) []workload.Ref {
+	owner := workload.OfPod(pod).Ref
+	if controller := metav1.GetControllerOfNoCopy(pod); controller != nil && controller.Kind == string(kindJob) {
+		owner = workload.Ref{Kind: kindJob, Name: controller.Name}
 	}
-	return []workload.Ref{{Kind: workload.Pod, Name: pod.Name}, parent}
+	return []workload.Ref{{Kind: workload.Pod, Name: pod.Name}, owner}
 }

@@ -1,11 +1,7 @@
 package explain
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
@@ -44,99 +40,71 @@ the command line is invalid.`
 // command has the options of the command explain.
 type command struct {
 	query.Base
-	claim     string
+
+	// claimName and namespace identify the PVC to explain. claimName is empty for other objects.
+	claimName string
 	namespace string
-	pv        string
-	all       bool // all objects that wait
-	// app is the named pod or workload. If claim is set too, the argument can mean either.
-	app          workload.Ref
+	// pvName is the PersistentVolume to explain. It is empty for other objects.
+	pvName string
+	// all is --all-namespaces, which explains every waiting object.
+	all bool
+	// app is the pod or workload to explain. If claimName is set too, the argument can mean either.
+	app workload.Ref
+	// appNamespace is the namespace of app. It is empty for the namespace of the current context.
 	appNamespace string
 }
 
 // NewCommand returns the command explain of csi-provisioner. Only package app can use it.
 func NewCommand(o *options.Options) query.Command {
-	e := &command{
+	c := &command{
 		Base: query.NewBase(o, 30*time.Second, "explain",
 			"Show what a PVC, pod, workload or PersistentVolume is waiting for", explainHelp),
 	}
-	e.Own.StringVarP(&e.namespace, "namespace", "n", "",
+
+	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
 		"The `namespace` of the object. Defaults to the namespace of the current context.")
-	e.Own.BoolVarP(&e.all, "all-namespaces", "A", false,
-		"Explain all unbound, Terminating and stuck PVCs and all pending deletions, one per line. A socket or --driver limits this to one driver.")
-	e.Own.StringVar(&e.pv, "pv", "", "Explain the deletion of this PersistentVolume instead of a PVC.")
-	e.AddDriver()
-	e.AddCapabilities()
-	e.AddShared()
-	e.Completions = map[string]query.Completion{query.Arguments: func(context.Context) ([]string, error) {
-		if len(e.Args) > 0 {
-			return nil, nil
-		}
-		return []string{"pvc/", "pv/", "pod/", "deploy/", "sts/", "ds/", "job/"}, nil
-	}}
-	return e
+	c.Own.BoolVarP(&c.all, "all-namespaces", "A", false,
+		"Explain all unbound, Terminating and stuck PVCs and all pending deletions, one per line. "+
+			"A socket or --driver limits this to one driver.")
+	c.Own.StringVar(&c.pvName, "pv", "", "Explain the deletion of this PersistentVolume instead of a PVC.")
+	c.AddDriver()
+	c.AddCapabilities()
+	c.AddShared()
+
+	c.Completions = map[string]query.Completion{query.Arguments: c.completeKind}
+	return c
+}
+
+// completeKind returns the shell completions for the first argument, and none for later ones.
+func (c *command) completeKind(context.Context) ([]string, error) {
+	if len(c.Args) > 0 {
+		return nil, nil
+	}
+	return []string{"pvc/", "pv/", "pod/", "deploy/", "sts/", "ds/", "job/"}, nil
 }
 
 // ValidateArgs implements query.Command.
-func (o *command) ValidateArgs(f *options.Findings) {
+func (c *command) ValidateArgs(findings *options.Findings) {
+	hasArgs := len(c.Args) > 0
+	hasPVFlag := c.pvName != ""
 	switch {
-	case o.all && (o.pv != "" || o.namespace != "" || len(o.Args) > 0):
-		f.Errorf("--all-namespaces explains all waiting objects, so it takes neither an object nor a namespace")
-	case o.all:
-	case o.pv != "" && len(o.Args) > 0:
-		f.Errorf("explain either PVC %s or --pv %s, not both", o.Args[0], o.pv)
-	case o.pv == "" && len(o.Args) == 0:
-		f.Errorf("specify a PVC to explain, a pod as pod/NAME, or a PersistentVolume as pv/NAME; -A explains all waiting objects")
-	case len(o.Args) > 0:
-		err := o.parseArgs()
-		if err != nil {
-			f.Errs = append(f.Errs, err)
+	case c.all:
+		if hasArgs || hasPVFlag || c.namespace != "" {
+			findings.Errorf("--all-namespaces explains all waiting objects, " +
+				"so it takes neither an object nor a namespace")
 		}
-		o.Args = nil
-	}
-	f.Namespace("namespace", o.namespace)
-	o.ValidateSidecar(f)
-}
-
-// apiGroup matches what kubectl accepts after the name of a kind.
-var apiGroup = regexp.MustCompile(`(\.v1)?\.(apps|batch)?$`)
-
-// otherWorkload matches the built-in kinds that have pods, but that explain doesn't take.
-var otherWorkload = regexp.MustCompile(`^(cj|cronjobs?|rs|replicasets?|rc|replicationcontrollers?)$`)
-
-const nameAPod = "name one of its pods instead, as pod/NAME"
-
-// parseArgs sets the object that the arguments name, as NAME, NAMESPACE/NAME, KIND/NAME or KIND NAME.
-func (o *command) parseArgs() error {
-	arg := strings.Join(o.Args, "/")
-	prefix, name, hasPrefix := strings.Cut(arg, "/")
-	kind := apiGroup.ReplaceAllString(strings.ToLower(prefix), "")
-	ref, err := workload.ParseRef(kind + "/" + name)
-	if kind == "job" || kind == "jobs" {
-		ref, err = workload.ParseRef("pod/" + name)
-		ref.Kind = kindJob
-	}
-
-	mayBeNamespace := len(o.Args) == 1 && prefix == kind && cmp.Or(o.namespace, prefix) == prefix
-	switch {
-	case err == nil:
-		o.app = ref
-		o.appNamespace = o.namespace
-		if !mayBeNamespace {
-			return nil
+	case hasPVFlag && hasArgs:
+		findings.Errorf("explain either PVC %s or --pv %s, not both", c.Args[0], c.pvName)
+	case !hasPVFlag && !hasArgs:
+		findings.Errorf("specify a PVC to explain, a pod as pod/NAME, or a PersistentVolume as pv/NAME; " +
+			"-A explains all waiting objects")
+	case hasArgs:
+		if err := c.parseArgs(); err != nil {
+			findings.Errs = append(findings.Errs, err)
 		}
-	case hasPrefix && query.IsKind(kind):
-		arg = kind + "/" + name
-	case hasPrefix && otherWorkload.MatchString(kind) && !mayBeNamespace:
-		return fmt.Errorf("cannot explain %q: %s", arg, nameAPod)
-	case len(o.Args) > 1:
-		return fmt.Errorf("explain one PVC at a time, not %q", o.Args)
-	case hasPrefix && cmp.Or(o.namespace, prefix) != prefix:
-		return fmt.Errorf("if %q is a workload, %s; if it is a PVC, remove one of its two namespaces", arg, nameAPod)
+		c.Args = nil
 	}
 
-	object, err := query.ParseObject(arg, o.namespace)
-	o.namespace = object.Namespace
-	o.claim = object.Claim
-	o.pv = object.PV
-	return err
+	findings.Namespace("namespace", c.namespace)
+	c.ValidateSidecar(findings)
 }

@@ -121,7 +121,7 @@ func TestExplainTakesNamesAsKubectl(t *testing.T) {
 			if _, err := o.check(); err != nil {
 				t.Fatal(err)
 			}
-			if got := (named{o.namespace, o.claim, o.pv}); got != tc.want {
+			if got := (named{o.namespace, o.claimName, o.pvName}); got != tc.want {
 				t.Errorf("%+v, want %+v", got, tc.want)
 			}
 		})
@@ -173,7 +173,7 @@ func TestTopologyOfANodeWhoseDriverIsNotAsked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			info, err := infoOf("n", tc.member)
+			info, err := nodeInfoOf("n", tc.member)
 			if (err == nil) != tc.ok {
 				t.Fatalf("error %v, want none: %v", err, tc.ok)
 			}

@@ -5,183 +5,224 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
-	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 )
 
-// driverOfObject returns the driver of the claim or PersistentVolume to explain.
-func (q *inquiry) driverOfObject(ctx context.Context) (string, error) {
-	if q.Driver != "" {
-		return q.Driver, nil
-	}
-	if q.pv != "" {
-		pv, err := q.api.Core.CoreV1().PersistentVolumes().Get(ctx, q.pv, metav1.GetOptions{})
-		if err != nil {
-			return "", fmt.Errorf("read PersistentVolume %s: %w", q.pv, err)
-		}
-		return locate.VolumeDriver(pv), nil
-	}
-	claim, err := q.reading().readClaim(ctx, q.namespace, q.claim)
-	if err != nil {
-		return "", err
-	}
-	classes, err := locate.ReadClasses(ctx, q.api.Core)
-	return classes.DriverOf(claim), err
-}
+// This file finds the sidecar of a driver through its Leases and pods, so that the checks can run
+// with the arguments of the real sidecar.
 
-// reading returns an Explainer that can only read from the API server.
-func (q *inquiry) reading() *Explainer {
-	return &Explainer{Reader: &lookup.Reader{Client: q.api.Core}, clock: q.clock, followed: q.followed}
-}
-
+// foundSidecar is the result of the search for one driver's sidecar.
 type foundSidecar struct {
+	// surroundings is what could be seen of the sidecar.
 	surroundings *Surroundings
-	options      *options.Options
+	// options are the options with which to run the sidecar's checks.
+	options *options.Options
 }
 
-// applyDelay replaces --delete-delay with the value in force, so that no deadline comes from a pod template or a standby.
-func (f *foundSidecar) applyDelay() {
-	s, opts := f.surroundings, *f.options
-	// If the arguments could not be read, that is already listed as an assumption.
-	hasReadArguments := len(s.Assumed) == 0 && (s.health != nil || opts.Adopted)
-	mayMislead := hasReadArguments || opts.Provisioning.DeleteDelay > 0
-	if s.delayFlag == nil && !s.original && mayMislead {
-		s.Assumed = append(s.Assumed, "no --delete-delay, because the value in force is unknown")
+// sidecarOf returns the sidecar of a driver. It searches only once for each driver.
+func (inv *invocation) sidecarOf(ctx context.Context, driverName string) foundSidecar {
+	if inv.Driver != "" && inv.Driver != driverName {
+		// The socket and the arguments tell nothing about another driver.
+		return foundSidecar{surroundings: &Surroundings{}, options: inv.Options}
 	}
-	opts.Provisioning.DeleteDelay = ptr.Deref(s.delayFlag, 0)
-	f.options = &opts
+
+	sidecar, isCached := inv.sidecars[driverName]
+	if !isCached {
+		sidecar = inv.findSidecar(ctx, driverName)
+		sidecar.useEffectiveDeleteDelay()
+		inv.sidecars[driverName] = sidecar
+	}
+	return sidecar
 }
 
-// sidecarOf is findSidecar, once for each driver.
-func (q *inquiry) sidecarOf(ctx context.Context, name string) (*Surroundings, *options.Options) {
-	if q.Driver != "" && q.Driver != name { // The socket and the arguments tell nothing about another driver.
-		return &Surroundings{}, q.Options
+// findSidecar reads the Leases of the driver's sidecar and, unless the caller supplies the
+// sidecar's arguments, its pods.
+func (inv *invocation) findSidecar(ctx context.Context, driverName string) foundSidecar {
+	search := locate.Search{
+		Client:    inv.api.Lease,
+		Driver:    driverName,
+		Namespace: inv.LeaseNamespace(),
+		Node:      inv.NodeName(),
 	}
-	found, known := q.sidecars[name]
-	if !known {
-		found.surroundings, found.options = q.findSidecar(ctx, name)
-		found.applyDelay()
-		q.sidecars[name] = found
+	seen := inv.readOperations(ctx, search)
+
+	if inv.BesideSidecar && !inv.Election.Enabled {
+		// Without leader election, the sidecar in this container is the active one.
+		seen.Running = CheckPassed
+		seen.runsThisProgram = inv.driverErr == nil
+		seen.deleteDelayFlag = locate.Leadership{}.DeleteDelay(inv.Options)
+		return foundSidecar{surroundings: seen, options: inv.Options}
 	}
-	return found.surroundings, found.options
+
+	leadership := search.Leadership(ctx, seen.Records, inv.clock.Now())
+	inv.observeLeader(seen, leadership)
+	if inv.BesideSidecar || inv.identity != nil {
+		// The options are already those of the sidecar in this container or, with a socket or
+		// --capabilities, those that the caller gives.
+		return foundSidecar{surroundings: seen, options: inv.Options}
+	}
+
+	deployed, err := inv.observePods(ctx, seen, search, leadership)
+	if deployed != nil {
+		err = deployed.OptionsErr
+	}
+	if err != nil {
+		assumption := fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err)
+		seen.Assumed = append(seen.Assumed, assumption)
+	}
+	return foundSidecar{surroundings: seen, options: inv.optionsOf(deployed)}
 }
 
-// findSidecar returns what can be seen of the driver's sidecar, and the options with which to explain its work.
-func (q *inquiry) findSidecar(ctx context.Context, name string) (*Surroundings, *options.Options) {
-	search := locate.Search{Client: q.api.Lease, Driver: name, Namespace: q.LeaseNamespace(), Node: q.NodeName()}
-	records, unseen, err := search.Operations(ctx)
-	s := &Surroundings{Records: records, RecordsErr: err, DriverErr: q.driverErr}
-	if q.BesideSidecar || q.Election.Namespace != "" {
-		s.LeaseNamespace, s.OthersErr = search.Namespace, unseen
+// readOperations returns new Surroundings that have the recorded operations of the driver.
+func (inv *invocation) readOperations(ctx context.Context, search locate.Search) *Surroundings {
+	records, partialListErr, err := search.Operations(ctx)
+	seen := &Surroundings{
+		Records:    records,
+		RecordsErr: err,
+		DriverErr:  inv.driverErr,
+	}
+
+	knowsLeaseNamespace := inv.BesideSidecar || inv.Election.Namespace != ""
+	if knowsLeaseNamespace {
+		// Even a partial list covers this sidecar, so only the records of others can be missing.
+		seen.LeaseNamespace = search.Namespace
+		seen.OthersErr = partialListErr
 	} else if err == nil {
-		s.RecordsErr = unseen
+		seen.RecordsErr = partialListErr
 	}
-	if q.BesideSidecar && !q.Election.Enabled {
-		s.Running, s.ours = CheckPassed, q.driverErr == nil
-		s.delayFlag = locate.Leadership{}.DeleteDelay(q.Options)
-		return s, q.Options
-	}
-	l := search.Leadership(ctx, records, q.clock.Now())
-	h := l.Health()
-	s.Running, s.Cause, s.Pod, s.LeaseNamespace = results[h.State], h.Cause, l.Pod(), cmp.Or(l.Namespace, s.LeaseNamespace)
-	s.original = l.RunsOriginal()
-	s.ours, s.delayFlag = l.RunsOurs(), l.DeleteDelay(q.Options)
-	switch {
-	case !q.BesideSidecar:
-	case h.State == locate.Unknown:
-		s.Cause = "the sidecar in this container is running, but no leader was found: check its log"
-	case h.State == locate.Active && !q.IsOwnPod(l.Pod()):
-		s.DriverErr = nil // the leader has its own driver
-	}
-	if q.BesideSidecar || q.identity != nil { // with a socket or --capabilities the caller gives the arguments
-		return s, q.Options
-	}
-	deployed, err := q.observePods(ctx, s, search, l)
-	return s, q.optionsOf(deployed, err, s)
+	return seen
 }
 
-// observePods adds what the pods tell about the driver's sidecar, and returns that sidecar.
-func (q *inquiry) observePods(ctx context.Context, s *Surroundings, search locate.Search, l locate.Leadership) (*locate.Deployed, error) {
-	survey, name := locate.Survey{Client: q.api.Caches, Caller: q.Options, Fallback: l.Namespace}, search.Driver
-	if name == locate.NoDriver {
+// observeLeader adds what the Leases alone tell about the active sidecar.
+func (inv *invocation) observeLeader(seen *Surroundings, leadership locate.Leadership) {
+	health := leadership.Health()
+	seen.Running = resultOfState[health.State]
+	seen.Cause = health.Cause
+	seen.Pod = leadership.Pod()
+	seen.LeaseNamespace = cmp.Or(leadership.Namespace, seen.LeaseNamespace)
+	seen.runsExternalProvisioner = leadership.RunsOriginal()
+	seen.runsThisProgram = leadership.RunsOurs()
+	seen.deleteDelayFlag = leadership.DeleteDelay(inv.Options)
+	if !inv.BesideSidecar {
+		return
+	}
+
+	switch {
+	case health.State == locate.Unknown:
+		seen.Cause = "the sidecar in this container is running, but no leader was found: check its log"
+	case health.State == locate.Active && !inv.IsOwnPod(leadership.Pod()):
+		// This pod is a standby, and the leader has its own instance of the driver.
+		seen.DriverErr = nil
+	}
+}
+
+// observePods adds what the pods tell about the driver's sidecar, and returns its workload. If no
+// single workload is found, the error says why.
+func (inv *invocation) observePods(
+	ctx context.Context, seen *Surroundings, search locate.Search, leadership locate.Leadership,
+) (*locate.Deployed, error) {
+	if search.Driver == locate.NoDriver {
 		return nil, errors.New("the object has no CSI driver")
 	}
-	if l.Elected() && l.Pod() != "" { // The leader's pod is enough, and much less to read than all pods of the cluster.
-		if pod, err := search.Pod(ctx, l); err == nil {
+	survey := locate.Survey{
+		Client:   inv.api.Caches,
+		Caller:   inv.Options,
+		Fallback: leadership.Namespace,
+	}
+
+	// The leader's pod is enough, and much less to read than all pods of the cluster.
+	if leadership.Elected() && leadership.Pod() != "" {
+		if pod, err := search.Pod(ctx, leadership); err == nil {
 			deployed, err := survey.Inspect(ctx, pod)
 			if err == nil {
-				s.health = func(node string) locate.Health { return deployed.Health(l, node, q.clock.Now()) }
-				s.delayFlag = l.DeleteDelay(q.Options, deployed)
+				inv.observeLeaderWorkload(seen, deployed, leadership)
 			}
 			return deployed, err
 		}
 	}
-	if q.inventory == nil {
-		q.inventory = survey.Read(ctx)
+
+	if inv.inventory == nil {
+		inv.inventory = survey.Read(ctx)
 	}
-	inventory := q.inventory
-	inventory.Assign(name)
-	sidecars := inventory.SidecarsOf(name)
-	if len(sidecars) == 0 && l.Err != nil && !inventory.Registered.Has(name) {
-		// Only its volumes tell a provisioner that is not CSI from a misspelt driver. If they cannot be read, the caches say so.
-		_ = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, q.api.Caches.CoreV1().PersistentVolumes().List, inventory.NoteVolume)
+	return inv.observeInventory(ctx, seen, search.Driver, leadership)
+}
+
+// observeLeaderWorkload adds what the workload of the leader's pod tells about the sidecar.
+func (inv *invocation) observeLeaderWorkload(
+	seen *Surroundings, deployed *locate.Deployed, leadership locate.Leadership,
+) {
+	seen.podHealth = func(node string) locate.Health {
+		return deployed.Health(leadership, node, inv.clock.Now())
 	}
-	s.health = func(node string) locate.Health { return inventory.Health(name, l, node, q.clock.Now()) }
-	s.workloads = sidecars
-	s.original, s.Pod = l.RunsOriginal(sidecars...), l.PodAmong(sidecars...)
-	s.ours, s.delayFlag = l.RunsOurs(sidecars...), l.DeleteDelay(q.Options, sidecars...)
-	if len(sidecars) != 1 {
+	seen.deleteDelayFlag = leadership.DeleteDelay(inv.Options, deployed)
+}
+
+// observeInventory looks for the driver's sidecar among all sidecars of the cluster. It returns an
+// error unless exactly one workload serves the driver.
+func (inv *invocation) observeInventory(
+	ctx context.Context, seen *Surroundings, driverName string, leadership locate.Leadership,
+) (*locate.Deployed, error) {
+	inventory := inv.inventory
+	inventory.Assign(driverName)
+	workloads := inventory.SidecarsOf(driverName)
+
+	isUnknownDriver := len(workloads) == 0 && leadership.Err != nil && !inventory.Registered.Has(driverName)
+	if isUnknownDriver {
+		// Only its volumes distinguish a provisioner that is not CSI from a misspelled driver. An
+		// error can be ignored here, because filling the caches reports it later.
+		list := inv.api.Caches.CoreV1().PersistentVolumes().List
+		_ = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, list, inventory.NoteVolume)
+	}
+
+	seen.podHealth = func(node string) locate.Health {
+		return inventory.Health(driverName, leadership, node, inv.clock.Now())
+	}
+	seen.workloads = workloads
+	seen.runsExternalProvisioner = leadership.RunsOriginal(workloads...)
+	seen.Pod = leadership.PodAmong(workloads...)
+	seen.runsThisProgram = leadership.RunsOurs(workloads...)
+	seen.deleteDelayFlag = leadership.DeleteDelay(inv.Options, workloads...)
+
+	if len(workloads) != 1 {
 		return nil, errors.New("no single workload is known to serve the driver")
 	}
-	return sidecars[0], nil
+	return workloads[0], nil
 }
 
-// optionsOf returns the options of a sidecar, which is nil because of err, and adds what is assumed for them.
-func (q *inquiry) optionsOf(deployed *locate.Deployed, err error, s *Surroundings) *options.Options {
-	opts := q.Options
-	if deployed != nil {
-		err = deployed.OptionsErr
+// optionsOf returns the options of a sidecar's workload. It returns the caller's options if
+// deployed is nil or its arguments could not be read.
+func (inv *invocation) optionsOf(deployed *locate.Deployed) *options.Options {
+	if deployed == nil || deployed.Options == nil {
+		return inv.Options
 	}
-	if deployed != nil && deployed.Options != nil {
-		// The caller selects the node of the checks. The workload's own options still decide which pod is judged.
-		opts = new(*deployed.Options.Options)
-		opts.Node.Enabled = q.Node.Enabled
-		opts.Environment.NodeName = q.Environment.NodeName
-	}
-	if err != nil {
-		s.Assumed = append(s.Assumed, fmt.Sprintf("defaults for the sidecar's arguments that cannot be read (%v)", err))
-	}
-	return opts
+
+	// The caller selects the node for which the checks run. This changes a copy, because the
+	// workload's own options still decide which pod's health counts.
+	opts := *deployed.Options.Options
+	opts.Node.Enabled = inv.Node.Enabled
+	opts.Environment.NodeName = inv.Environment.NodeName
+	return &opts
 }
 
-// assumeIdentity returns the identity of a driver that cannot be asked. It can do what an object may need, and has
-// topology if its nodes have.
-func (q *inquiry) assumeIdentity(ctx context.Context, name string) (driver.Identity, error) {
-	capabilities := []string{"CREATE_DELETE_VOLUME", "CREATE_DELETE_SNAPSHOT", "CLONE_VOLUME", "MODIFY_VOLUME"}
-	hasTopology := func(d storagev1.CSINodeDriver) bool { return d.Name == name && len(d.TopologyKeys) > 0 }
-	if q.BesideSidecar { // its role may lack the rights for more
-		return query.IdentityOf(name, capabilities)
+// useEffectiveDeleteDelay replaces --delete-delay in the options with the value that is in force,
+// so that no deadline comes from a pod template or a standby. An unknown value counts as no delay.
+func (f *foundSidecar) useEffectiveDeleteDelay() {
+	seen := f.surroundings
+	opts := *f.options
+
+	// If the arguments could not be read, that is already listed as an assumption.
+	hasArgumentSource := seen.podHealth != nil || opts.Adopted
+	hasReadArguments := hasArgumentSource && len(seen.Assumed) == 0
+	mayMislead := hasReadArguments || opts.Provisioning.DeleteDelay > 0
+	isDelayUnknown := seen.deleteDelayFlag == nil && !seen.runsExternalProvisioner
+	if isDelayUnknown && mayMislead {
+		seen.Assumed = append(seen.Assumed, "no --delete-delay, because the value in force is unknown")
 	}
-	if q.pv != "" {
-		return query.IdentityOf(name, append(capabilities, "PUBLISH_UNPUBLISH_VOLUME"))
-	}
-	err := locate.Each(ctx, locate.Query{Resource: "csinodes"}, q.api.Core.StorageV1().CSINodes().List, func(node *storagev1.CSINode) {
-		if slices.ContainsFunc(node.Spec.Drivers, hasTopology) {
-			capabilities = append(capabilities, "VOLUME_ACCESSIBILITY_CONSTRAINTS") // A repeated one does no harm.
-		}
-	})
-	if err != nil && !apierrors.IsForbidden(err) { // The role needs that rule only for drivers with topology.
-		return driver.Identity{}, err
-	}
-	return query.IdentityOf(name, capabilities)
+
+	opts.Provisioning.DeleteDelay = ptr.Deref(seen.deleteDelayFlag, 0)
+	f.options = &opts
 }

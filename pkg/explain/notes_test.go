@@ -59,7 +59,7 @@ func TestNoteOnThePlacementOfAClone(t *testing.T) {
 	t.Parallel()
 	for zone, outOfReach := range map[string]bool{"a": false, "b": true} {
 		e := mustExplain(t, cloneOn(t, zone))
-		told := strings.Join(e.told, " ")
+		told := strings.Join(e.shortNotes, " ")
 		if e.Answer != AnswerCreate || !strings.Contains(told, "Placement: the data source PersistentVolumeClaim default/source is in {zone=a}") ||
 			strings.Contains(told, `node "n" cannot reach`) != outOfReach {
 			t.Errorf("a node in zone %s: %+v", zone, e.Explanation)
@@ -73,8 +73,8 @@ func TestNoteOnWhichNodeTriesFirst(t *testing.T) {
 		x := cloneOn(t, zone)
 		x.Reader.Node = "n"
 		e := &ClaimExplanation{Claim: pendingClaim().FromClaim("source").Obj()}
-		if err := x.noteSourcePlace(t.Context(), e); err != nil || !strings.Contains(strings.Join(e.told, " "), want) {
-			t.Errorf("a node in zone %s: notes %q, error %v, want %q", zone, e.told, err, want)
+		if err := x.noteSourceLocation(t.Context(), e); err != nil || !strings.Contains(strings.Join(e.shortNotes, " "), want) {
+			t.Errorf("a node in zone %s: notes %q, error %v, want %q", zone, e.shortNotes, err, want)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestNoteOnAMissingAttributesClass(t *testing.T) {
 	x.Reader.VACEnabled = func() bool { return true }
 	e := mustExplain(t, x)
 	if e.Status != StatusBlocked || !strings.Contains(e.Cause, "gold") ||
-		!strings.Contains(strings.Join(e.told, " "), "when its VolumeAttributesClass appears") {
+		!strings.Contains(strings.Join(e.shortNotes, " "), "when its VolumeAttributesClass appears") {
 		t.Errorf("%+v", e.Explanation)
 	}
 }

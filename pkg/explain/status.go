@@ -2,140 +2,109 @@ package explain
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
-// Status is how an object fares. Unlike the Answer it considers whether a sidecar runs, and its failures. The values
-// are API.
+// Status says whether an object makes progress. Unlike the Answer, it considers whether a sidecar
+// is running, and whether its attempts fail. The values are API.
 type Status string
 
 // The statuses of claims and PersistentVolumes.
 const (
-	// StatusIdle: the object waits for nothing.
+	// StatusIdle means that the object waits for nothing.
 	StatusIdle Status = "idle"
-	// StatusInProgress: a sidecar runs, and nothing is in its way.
+	// StatusInProgress means that a sidecar is running, and nothing is in its way.
 	StatusInProgress Status = "inProgress"
-	// StatusWaiting: the deletion of a volume waits for a time, as intended.
+	// StatusWaiting means that the deletion of a volume waits for a while, as intended.
 	StatusWaiting Status = "waiting"
-	// StatusFailing: the last attempt has failed.
+	// StatusFailing means that the last attempt has failed.
 	StatusFailing Status = "failing"
-	// StatusBlocked: the object waits until the cause is removed. That may need no repair, as when a claim has no pod yet.
+	// StatusBlocked means that the object waits until the cause is removed. That may need no repair,
+	// as when a claim has no pod yet.
 	StatusBlocked Status = "blocked"
-	// StatusUnknown: the outcome depends on something that cannot be seen.
+	// StatusUnknown means that the outcome depends on something that cannot be seen.
 	StatusUnknown Status = "unknown"
 )
 
-// observeSidecar adds whether a sidecar and its driver are there to act on the answer. record is the operation of the
-// object, nil for none.
-func (x *Explainer) observeSidecar(e *Explanation, h locate.Health, record *operations.Record) {
-	s := x.Surroundings
-	if s == nil || e.Answer == AnswerNothing {
-		return
+// conclude is the last step of an explanation. It sets the status and the cause where earlier steps
+// have left them empty, and adds the notes that depend on the status.
+func (x *Explainer) conclude(expl *Explanation) {
+	if expl.Status == "" && expl.Cause == "" {
+		expl.Status, expl.Cause = x.statusFromChecks(expl)
+	} else {
+		// An earlier step has found something more specific than the checks, so only fill the gap.
+		expl.Status = cmp.Or(expl.Status, StatusBlocked)
+		expl.setCauseIfEmpty(expl.firstCause(CheckFailed))
 	}
-	if s.DriverErr != nil {
-		e.Answer, e.Cause = AnswerNoDriver, cmp.Or(e.Cause, "the driver is not connected: "+s.DriverErr.Error())
-		e.addObserved("DriverConnected", "the driver is connected", CheckFailed, s.DriverErr.Error())
-		e.doubt("DriverCapable", "the driver cannot be asked for its capabilities")
+
+	if expl.Status == StatusInProgress && expl.wait.Stuck(x.clock.Now()) {
+		expl.addNotef("It has been waiting since %s, so it counts as stuck: check the sidecar's log.",
+			waits.Time(expl.wait.Since))
 	}
-	e.addObserved("SidecarRunning", "a sidecar of the driver is active", results[h.State], h.Cause)
-	if h.Kubectl != "" {
-		e.tellf("Next, run %s", hint.Command("kubectl "+h.Kubectl))
-	} else if h.Check != "" {
-		e.tellf("To list all missing permissions, run %s", hint.Plugin(h.Check))
-	}
-	switch {
-	case h.State == locate.Down:
-		e.Cause = cmp.Or(e.Cause, h.Cause)
-	case s.Pod != "":
-		e.tellf("The sidecar runs in pod %s.", s.Pod)
-	case record != nil && record.Held(x.clock.Now()):
-		e.tellf("The sidecar that holds the operation is %s.", *record.Lease.Spec.HolderIdentity)
-	}
-	if len(s.Assumed) > 0 {
-		e.doubt("DriverCapable", "the driver was not asked for its capabilities: to list them, run check -o wide in the "+
-			"sidecar's container, and then pass --driver, --capabilities and the sidecar's arguments to explain")
+	if x.hasAssumptions() && expl.Answer != AnswerNothing {
+		expl.noteAssumptions(x.Surroundings.Assumed)
 	}
 }
 
-// health returns the state of the sidecar that serves the node. The Lease of an operation tells that for any node.
-func (x *Explainer) health(node string, record *operations.Record) locate.Health {
-	s := x.Surroundings
-	if s == nil {
-		return locate.Health{State: locate.Active}
-	}
-	h := locate.Health{State: states[s.Running], Cause: s.Cause}
-	if s.health != nil {
-		h = s.health(node)
-	}
+// statusFromChecks derives the status and its cause from the checks and the last failure.
+func (x *Explainer) statusFromChecks(expl *Explanation) (status Status, cause string) {
+	failedCause := expl.firstCause(CheckFailed)
+	unknownCause := expl.firstCause(CheckUnknown)
+
+	// The real sidecar may accept a request that is refused under the assumed configuration. Such a
+	// refusal is certain only if the real sidecar has reported the same cause in an event.
+	isConfirmedByEvent := expl.LastFailure != nil && strings.Contains(expl.LastFailure.Message, failedCause)
+	isUncertainRefusal := expl.Answer == AnswerRefuse && x.hasAssumptions() && !isConfirmedByEvent
+
 	switch {
-	case record == nil, h.State == locate.Down:
-	case record.Held(x.clock.Now()):
-		h.State, h.Cause = locate.Active, ""
-	case h.State == locate.Unknown, record.Operation.Node != x.Reader.Node:
-		h.State, h.Cause = locate.Down, "no sidecar is working on its operation in "+waits.Where(*record)
+	case failedCause != "" && !isUncertainRefusal:
+		return StatusBlocked, failedCause
+	case expl.LastFailure.isFailedAttempt():
+		return StatusFailing, expl.LastFailure.Message
+	case failedCause != "":
+		return StatusUnknown, "unless the sidecar's configuration differs from the assumed one: " + failedCause
+	case unknownCause != "":
+		// Not knowing whether a sidecar is running takes precedence over other unknown checks.
+		return StatusUnknown, cmp.Or(expl.causeOf("SidecarRunning"), unknownCause)
+	default:
+		return StatusInProgress, ""
 	}
-	return h
 }
 
-var (
-	results = map[locate.State]Result{locate.Active: CheckPassed, locate.Unknown: CheckUnknown, locate.Down: CheckFailed}
-	states  = map[Result]locate.State{CheckPassed: locate.Active, CheckUnknown: locate.Unknown, CheckFailed: locate.Down}
-)
+// noteAssumptions lists what was assumed about the sidecar's configuration. The short output shows
+// the list only if the status is unknown.
+func (e *Explanation) noteAssumptions(assumptions []string) {
+	note := fmt.Sprintf("The checks and the request assume %s.", strings.Join(assumptions, ", and "))
+	if e.Status == StatusUnknown {
+		e.addNotef("%s", note)
+	} else {
+		e.addWideNotef("%s", note)
+	}
+}
 
-// adopt makes a wait the status and the cause.
-func (e *Explanation) adopt(w waits.Wait) {
-	e.Status, e.Cause, e.patient = StatusBlocked, w.Cause, !w.Stuck(e.clock.Now())
-	if w.Level == waits.Failing {
+// setStatusFromWait makes the object blocked or failing, with the cause of the wait.
+func (e *Explanation) setStatusFromWait(wait waits.Wait) {
+	e.Status = StatusBlocked
+	if wait.Level == waits.Failing {
 		e.Status = StatusFailing
 	}
-	if w.HeldBy != "" {
-		e.tellf("If that deletion never ends, see docs/data-loss.md#a-deletion-never-ends in the manual. Next, run %s", hint.Plugin("explain pv/"+w.HeldBy))
+	e.Cause = wait.Cause
+	e.needsNoAttentionYet = !wait.Stuck(e.clock.Now())
+
+	// HeldBy names a PersistentVolume whose stuck deletion is the root of the wait.
+	if wait.HeldBy != "" {
+		e.addNotef("If that deletion never ends, see docs/data-loss.md#a-deletion-never-ends in the manual. "+
+			"Next, run %s", hint.Plugin("explain pv/"+wait.HeldBy))
 	}
 }
 
-// conclude sets the status and the cause, as far as an observation has not.
-func (x *Explainer) conclude(e *Explanation) {
-	failed, unknown := e.firstCause(CheckFailed), e.firstCause(CheckUnknown)
-	assumed := x.Surroundings != nil && len(x.Surroundings.Assumed) > 0
-	confirmed := e.LastFailure != nil && strings.Contains(e.LastFailure.Message, failed)
-	switch {
-	case e.Status != "", e.Cause != "":
-		e.Status, e.Cause = cmp.Or(e.Status, StatusBlocked), cmp.Or(e.Cause, failed)
-	// The real sidecar may accept what one with the assumed configuration refuses.
-	case failed != "" && (e.Answer != AnswerRefuse || !assumed || confirmed):
-		e.Status, e.Cause = StatusBlocked, failed
-	case e.LastFailure.ofAttempt():
-		e.Status, e.Cause = StatusFailing, e.LastFailure.Message
-	case failed != "":
-		e.Status, e.Cause = StatusUnknown, "unless the sidecar's configuration differs from the assumed one: "+failed
-	case unknown != "":
-		e.Status, e.Cause = StatusUnknown, cmp.Or(e.causeOf("SidecarRunning"), unknown)
-	default:
-		e.Status = StatusInProgress
+// setCauseIfEmpty sets the cause, unless an earlier step has found one.
+func (e *Explanation) setCauseIfEmpty(cause string) {
+	if e.Cause == "" {
+		e.Cause = cause
 	}
-	if e.Status == StatusInProgress && e.wait.Stuck(x.clock.Now()) {
-		e.tellf("It has been waiting since %s, so it counts as stuck: check the sidecar's log.", waits.Time(e.wait.Since))
-	}
-	note := e.notef
-	if e.Status == StatusUnknown {
-		note = e.tellf
-	}
-	if assumed && e.Answer != AnswerNothing {
-		note("The checks and the request assume %s.", strings.Join(x.Surroundings.Assumed, ", and "))
-	}
-}
-
-// causeOf returns the cause of the check of that type, "" for none.
-func (e *Explanation) causeOf(checkType string) string {
-	for _, check := range e.Checks {
-		if check.Type == checkType {
-			return check.Cause
-		}
-	}
-	return ""
 }

@@ -38,7 +38,7 @@ func TestStatus(t *testing.T) {
 		if tc.check == refusal {
 			e.Answer = AnswerRefuse
 		}
-		x.observeSidecar(e, x.health("", tc.record), tc.record)
+		x.observeSidecar(e, x.sidecarHealth("", tc.record), tc.record)
 		x.conclude(e)
 		if e.Status != tc.want || !strings.Contains(e.Cause, tc.cause) {
 			t.Errorf("%s: %s because of %q, want %s because of %q", name, e.Status, e.Cause, tc.want, tc.cause)

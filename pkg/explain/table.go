@@ -15,102 +15,150 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// statuses are the results as the status of a Kubernetes condition.
-var statuses = map[Result]string{
-	CheckPassed: "True", CheckFailed: "False", CheckNotReached: "-", CheckUnknown: "Unknown",
+// This file prints the report about one object as text, which is the default output. With -o wide,
+// it includes all checks, all notes and the CSI request.
+
+// conditionStatuses has the result of a check as the status of a Kubernetes condition.
+var conditionStatuses = map[Result]string{
+	CheckPassed:     "True",
+	CheckFailed:     "False",
+	CheckNotReached: "-",
+	CheckUnknown:    "Unknown",
 }
 
 // WriteTable implements query.Answer.
-func (j reportJSON) WriteTable(p *query.Page, wide bool) {
-	p.Textf("%s", j.Summary)
-	isDetailed := wide || j.Status != StatusIdle
-	if f := j.LastFailure; f != nil && isDetailed && !j.hidesFailure {
-		line := fmt.Sprintf("Last failure (%s, last %s ago): %s",
-			query.Count(int(f.Count), "time", "times"), duration.HumanDuration(j.now.Sub(f.Last)), f.Reason)
-		if !strings.Contains(j.StatusCause, f.Message) {
-			line += ": " + f.Message
-		}
-		p.Textf("%s", line)
+func (r reportJSON) WriteTable(page *query.Page, wide bool) {
+	page.Textf("%s", r.Summary)
+	if wide || r.Status != StatusIdle {
+		r.writeLastFailure(page)
+		r.writeChecks(page, wide)
 	}
-	if isDetailed {
-		j.writeChecks(p, wide)
-	}
-	notes := j.told
+
 	if wide {
-		j.writeDetails(p)
-		notes = j.Notes
+		r.writeCall(page)
+		r.writePersistentVolume(page)
+		writeNotes(page, r.Notes)
+	} else {
+		writeNotes(page, r.shortNotes)
 	}
-	if len(notes) > 0 {
-		p.Blank()
-		p.Textf("Notes")
-	}
-	for _, note := range notes {
-		p.Labeled("  ", note)
-	}
-	if j.Undelete != "" {
-		p.Blank()
-		p.Textf("To get the data back, run:")
-		p.Linef("  %s", p.Command(j.Undelete))
+
+	if r.Undelete != "" {
+		page.Blank()
+		page.Textf("To get the data back, run:")
+		page.Linef("  %s", page.Command(r.Undelete))
 	}
 }
 
-// writeDetails prints the call and the PersistentVolume.
-func (j reportJSON) writeDetails(p *query.Page) {
-	if j.Call != nil {
-		writeCall(p, j.Call)
-	}
-	if j.PersistentVolume == nil {
+// writeLastFailure prints the newest failure, if there is one to show.
+func (r reportJSON) writeLastFailure(page *query.Page) {
+	failure := r.LastFailure
+	if failure == nil || r.hidesLastFailure {
 		return
 	}
-	p.Blank()
-	p.Textf("PersistentVolume %s", j.PersistentVolume.Name)
-	for _, use := range slices.Sorted(maps.Keys(j.PersistentVolume.Secrets)) {
-		p.Linef("  %s secret %s", use, secretName(j.PersistentVolume.Secrets[use]))
+
+	count := query.Count(int(failure.Count), "time", "times")
+	age := duration.HumanDuration(r.now.Sub(failure.Last))
+	line := fmt.Sprintf("Last failure (%s, last %s ago): %s", count, age, failure.Reason)
+
+	isMessageInSummary := strings.Contains(r.StatusCause, failure.Message)
+	if !isMessageInSummary {
+		line += ": " + failure.Message
 	}
+	page.Textf("%s", line)
 }
 
-// writeChecks prints the checks as conditions; unless wide only those that add to the summary. A condition that is not
-// met shows its cause: its name would read as a statement.
-func (j reportJSON) writeChecks(p *query.Page, wide bool) {
+// writeChecks prints the checks as a table of conditions. Unless wide is set, it prints only those
+// that add to the summary.
+func (r reportJSON) writeChecks(page *query.Page, wide bool) {
 	var rows [][]string
-	met := 0
-	for _, check := range j.Checks {
+	passed := 0
+	for _, check := range r.Checks {
 		if check.Result == CheckPassed {
-			met++
+			passed++
 		}
-		if wide || j.isNews(check) {
-			rows = append(rows, []string{check.Type, statuses[check.Result], query.OneLine(cmp.Or(check.Cause, check.Name))})
+		if wide || r.addsToSummary(check) {
+			// A condition that is not met shows its cause, because its name would read as a true
+			// statement.
+			message := cmp.Or(check.Cause, check.Name)
+			rows = append(rows, []string{check.Type, conditionStatuses[check.Result], query.OneLine(message)})
 		}
 	}
+
 	if len(rows) > 0 {
-		p.Blank()
+		page.Blank()
+		page.Table("", []string{"CONDITION", "STATUS", "MESSAGE"}, rows)
 	}
-	p.Table("", []string{"CONDITION", "STATUS", "MESSAGE"}, rows)
-	if !wide && j.Call != nil && j.Status != StatusBlocked {
-		p.Blank()
-		p.Textf("%s met. Use -o wide to see all conditions and the request.", query.Count(met, "condition is", "conditions are"))
+	if !wide && r.Call != nil && r.Status != StatusBlocked {
+		page.Blank()
+		page.Textf("%s met. Use -o wide to see all conditions and the request.",
+			query.Count(passed, "condition is", "conditions are"))
 	}
 }
 
-// isNews reports whether a check tells something that the summary does not.
-func (j reportJSON) isNews(check reportCheck) bool {
-	switch {
-	case check.Cause == "", strings.Contains(j.StatusCause, check.Cause):
+// addsToSummary reports whether a check tells the user something that the summary does not.
+func (r reportJSON) addsToSummary(check reportCheck) bool {
+	if check.Cause == "" || strings.Contains(r.StatusCause, check.Cause) {
 		return false
-	case check.Result == CheckFailed: // the summary has the reason why a claim is not the sidecar's turn
-		return check.Stage != stageEligibility || j.Answer != AnswerNothing
 	}
-	return j.Status == StatusUnknown || check.Stage == stageCluster && check.Type != "SecretExists"
+
+	if check.Result == CheckFailed {
+		// If the sidecar has nothing to do for the object, the summary already says why.
+		isNotEligible := check.Stage == stageEligibility && r.Answer == AnswerNothing
+		return !isNotEligible
+	}
+
+	// The result of the check is unknown.
+	if r.Status == StatusUnknown {
+		return true
+	}
+	return check.Stage == stageCluster && check.Type != "SecretExists"
 }
 
-func writeCall(p *query.Page, call *reportCall) {
+// writeCall prints the CSI request, if the driver would be called.
+func (r reportJSON) writeCall(page *query.Page) {
+	call := r.Call
+	if call == nil {
+		return
+	}
+
+	// Indent cannot fail, because its input was produced by marshaling a request.
 	var request bytes.Buffer
-	_ = json.Indent(&request, call.Request, "  ", "  ") // it was made of a request
-	p.Blank()
-	p.Lines(call.Method + "\n  " + request.String())
+	_ = json.Indent(&request, call.Request, "  ", "  ")
+
+	page.Blank()
+	page.Lines(call.Method + "\n  " + request.String())
 	if call.Secret != nil {
-		p.Labeled("  ", "with the contents of secret "+secretName(call.Secret)+", which was not read")
+		page.Labeled("  ", "with the contents of secret "+secretName(call.Secret)+", which was not read")
 	}
 }
 
-func secretName(ref *corev1.SecretReference) string { return ref.Namespace + "/" + ref.Name }
+// writePersistentVolume prints the PersistentVolume that would be created, if any.
+func (r reportJSON) writePersistentVolume(page *query.Page) {
+	pv := r.PersistentVolume
+	if pv == nil {
+		return
+	}
+
+	page.Blank()
+	page.Textf("PersistentVolume %s", pv.Name)
+	for _, use := range slices.Sorted(maps.Keys(pv.Secrets)) {
+		page.Linef("  %s secret %s", use, secretName(pv.Secrets[use]))
+	}
+}
+
+// writeNotes prints the notes under a heading, and nothing if there are none.
+func writeNotes(page *query.Page, notes []string) {
+	if len(notes) == 0 {
+		return
+	}
+
+	page.Blank()
+	page.Textf("Notes")
+	for _, note := range notes {
+		page.Labeled("  ", note)
+	}
+}
+
+func secretName(ref *corev1.SecretReference) string {
+	return ref.Namespace + "/" + ref.Name
+}

@@ -1,0 +1,84 @@
+package explain
+
+import (
+	"context"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
+
+// observeEvents returns the events of a claim or PersistentVolume, and adds a note with the newest
+// warning of another component, such as a policy engine. If the events cannot be listed, it adds a
+// check with an unknown result, and returns the error too.
+func (x *Explainer) observeEvents(
+	ctx context.Context, expl *Explanation, object metav1.Object,
+) ([]*corev1.Event, error) {
+	events, err := x.eventsOf(ctx, object)
+	if err != nil {
+		expl.addClusterCheck("NoFailure", "the last attempt has not failed",
+			CheckUnknown, waits.Unreadable("list events", err))
+	}
+
+	// Events are listed by name, and their names end with their creation time, so the newest is last.
+	for _, event := range slices.Backward(events) {
+		if !x.mayBeOutdated(ctx, event, object) && waits.IsForeign(event) {
+			expl.addNotef("Another component warned: %s", waits.QuoteEvent(event, x.clock.Now()))
+			break
+		}
+	}
+	return events, err
+}
+
+// mayBeOutdated reports whether the event is about a problem that explain finds in the current
+// objects instead. Such an event is not quoted, because it remains after the problem is corrected.
+func (x *Explainer) mayBeOutdated(ctx context.Context, event *corev1.Event, object metav1.Object) bool {
+	if claim, isClaim := object.(*corev1.PersistentVolumeClaim); isClaim && waits.IsSuperseded(event, claim) {
+		return true
+	}
+
+	switch event.Reason {
+	case settingwatch.Reason:
+		// The event is about a mistaken setting.
+		return true
+	case "DeleteDelayLost":
+		// The event is about a deleted PersistentVolume, which explain sees only if it has the list.
+		return x.relatedObjects(ctx, object.GetNamespace()).PVs != nil
+	default:
+		return false
+	}
+}
+
+// eventsOf returns the events of an object. With --all-namespaces, all claims share one list of
+// events. Any other object takes a request of its own.
+func (x *Explainer) eventsOf(ctx context.Context, object metav1.Object) ([]*corev1.Event, error) {
+	isListedClaim := x.allClaims[waits.KeyOf(object)] != nil
+	if !isListedClaim {
+		return readEvents(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
+	}
+
+	listClaimEvents := x.related.Events[wellknown.KindClaim]
+	eventsByUID, err := listClaimEvents()
+	return eventsByUID[object.GetUID()], err
+}
+
+// readEvents lists the events of the object with that UID. namespace is empty for a cluster-scoped
+// object.
+func readEvents(
+	ctx context.Context, client kubernetes.Interface, namespace string, uid types.UID,
+) ([]*corev1.Event, error) {
+	if namespace == "" {
+		// The events of cluster-scoped objects are in the default namespace.
+		namespace = metav1.NamespaceDefault
+	}
+
+	byUID := locate.Query{Resource: "events", Fields: "involvedObject.uid=" + string(uid)}
+	return locate.All[corev1.Event](ctx, byUID, client.CoreV1().Events(namespace).List)
+}

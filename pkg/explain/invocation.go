@@ -1,0 +1,185 @@
+package explain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
+	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+)
+
+// invocation is one run of the command explain: its options, its connections, and what it has read
+// so far.
+type invocation struct {
+	*command
+
+	api   *cluster.Clients
+	clock *serverclock.Clock
+
+	// identity comes from the driver's socket or from --capabilities. It is nil without either.
+	identity *driver.Identity
+	// connection is the connection to the driver. It is nil without a socket.
+	connection *driver.Driver
+	// driverErr is why the driver's socket doesn't answer.
+	driverErr error
+
+	// inventory has the sidecars of the whole cluster. It is nil until a driver turns out to have
+	// no leader whose pod can be read.
+	inventory *locate.Inventory
+	// sidecars caches the results of sidecarOf, by driver name.
+	sidecars map[string]foundSidecar
+
+	// storage is empty until listStorage has succeeded.
+	storage storageObjects
+	// related lists pods, nodes, events and other objects when they are first needed.
+	related *follow.Reader
+	// allClaims has every PVC of the cluster. It is set only for --all-namespaces.
+	allClaims waits.Claims
+}
+
+// Answer implements query.Command.
+func (c *command) Answer(ctx context.Context) (query.Answer, error) {
+	// AdoptProcess may replace the options with those of the sidecar in this container. The API
+	// clients must still use the caller's rate limits.
+	callerOptions := c.Options
+	c.AdoptProcess()
+
+	if c.namespace == "" && c.claimName != "" {
+		namespace, err := cluster.Namespace(ctx, c.Address())
+		if err != nil {
+			return nil, err
+		}
+		c.namespace = namespace
+	}
+
+	api, err := query.ReadOnlyClients(ctx, callerOptions)
+	if err != nil {
+		return nil, err
+	}
+	inv := &invocation{
+		command:  c,
+		api:      api,
+		clock:    serverclock.Of(api.Caches),
+		sidecars: map[string]foundSidecar{},
+		related:  follow.New(ctx, api.Caches, c.namespace),
+	}
+	if err := inv.identifyDriver(ctx); err != nil {
+		return nil, err
+	}
+	if inv.connection != nil {
+		defer inv.connection.Close()
+	}
+
+	switch {
+	case c.all:
+		return inv.explainAll(ctx)
+	case c.app.Name != "":
+		return inv.explainApplication(ctx)
+	default:
+		return inv.explainNamedObject(ctx)
+	}
+}
+
+// explainNamedObject explains the PVC or PersistentVolume that the user has named. For a PVC, it
+// falls back to a limited answer if the user lacks permissions, and adds hints to the error if the
+// PVC doesn't exist.
+func (inv *invocation) explainNamedObject(ctx context.Context) (query.Answer, error) {
+	answer, err := inv.explainWithFullChecks(ctx)
+	if inv.claimName == "" {
+		return answer, err
+	}
+
+	if apierrors.IsForbidden(err) && inv.identity == nil && !inv.BesideSidecar {
+		return inv.explainLimited(ctx, err)
+	}
+	if errors.Is(err, ErrNoObject) {
+		// An argument such as cronjob/backup was parsed as NAMESPACE/NAME.
+		if unsupportedWorkloadKind.MatchString(inv.namespace) {
+			err = fmt.Errorf("%w\nIf you mean a workload, %s", err, adviceToNamePod)
+		}
+		return nil, inv.withRemainingVolumes(ctx, err)
+	}
+	return answer, err
+}
+
+// explainWithFullChecks explains the named PVC or PersistentVolume with the caches and checks of
+// its driver's sidecar.
+func (inv *invocation) explainWithFullChecks(ctx context.Context) (query.Answer, error) {
+	driverName, err := inv.driverOfObject(ctx)
+	if err != nil {
+		return nil, err
+	}
+	view, err := inv.openDriverView(ctx, driverName)
+	if err != nil {
+		return nil, err
+	}
+	defer view.close()
+
+	var report reportJSON
+	if inv.pvName != "" {
+		report, err = inv.reportOnObject(ctx, view, metav1.NamespaceNone, inv.pvName)
+	} else {
+		report, err = inv.reportOnObject(ctx, view, inv.namespace, inv.claimName)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return report, nil
+}
+
+// reportOnObject returns the report about a PVC or, if namespace is empty, a PersistentVolume.
+func (inv *invocation) reportOnObject(
+	ctx context.Context, view *driverView, namespace, name string,
+) (reportJSON, error) {
+	if namespace == metav1.NamespaceNone {
+		return inv.reportOnVolume(ctx, view, name)
+	}
+	return inv.reportOnClaim(ctx, view, namespace, name)
+}
+
+// reportOnVolume explains a PersistentVolume, and returns the report to print.
+func (inv *invocation) reportOnVolume(ctx context.Context, view *driverView, name string) (reportJSON, error) {
+	expl, err := view.explainer.PersistentVolume(ctx, name)
+	if err != nil {
+		return reportJSON{}, err
+	}
+
+	inv.noteRepairOfDeletedPV(ctx, &expl.Explanation, expl.PV)
+	return view.baseReport.withVolume(expl)
+}
+
+// reportOnClaim explains a PVC, and returns the report to print.
+func (inv *invocation) reportOnClaim(
+	ctx context.Context, view *driverView, namespace, name string,
+) (reportJSON, error) {
+	if err := inv.listStorage(ctx); err != nil {
+		return reportJSON{}, err
+	}
+	expl, err := view.explainer.Claim(ctx, namespace, name)
+	if err != nil {
+		return reportJSON{}, err
+	}
+
+	inv.addClaimContext(ctx, view.explainer, expl)
+	return view.baseReport.withClaim(expl)
+}
+
+// uncachedExplainer returns an Explainer that has no caches and no driver. It can only read from
+// the API server, so it cannot run the checks of the controllers.
+func (inv *invocation) uncachedExplainer() *Explainer {
+	return &Explainer{
+		Reader:  &lookup.Reader{Client: inv.api.Core},
+		clock:   inv.clock,
+		related: inv.related,
+	}
+}
