@@ -1,7 +1,7 @@
 package audit
 
-// This file links volumes without a PersistentVolume to unbound PVCs. Such a volume isn't leaked:
-// it is still being provisioned.
+// This file links volumes without a PersistentVolume to unbound PVCs. A volume that matches one
+// isn't leaked: it is still being provisioned.
 
 import (
 	"context"

@@ -121,7 +121,8 @@ func (c *command) printsManifests() bool {
 }
 
 // Answer implements query.Command. If a check has failed, it returns both the answer, which is
-// printed, and an error, which sets the exit code.
+// printed, and an error, which sets the exit code. With --serving, it does so only if serving isn't
+// confirmed.
 func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 	if c.printsManifests() {
 		return c.roleManifests(ctx)

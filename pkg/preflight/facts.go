@@ -9,8 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// Facts are what the checks know about the cluster. A failed request doesn't end the command:
-// its error is stored in the last field of its group, and becomes the result of a check.
+// Facts are what the checks know about the cluster. Except for the first, a failed request doesn't
+// end the command: its error is stored in the last field of its group, and becomes the result of a
+// check.
 type Facts struct {
 	// User is the name of the user whose permissions are checked. It is empty if the API server
 	// does not reveal the name.
@@ -55,7 +56,7 @@ type Facts struct {
 	classesWithCapacity sets.Set[string]
 	capacityErr         error
 
-	// Lease is the Lease that the sidecar competes for, in the sidecar's own namespace.
+	// Lease is the Lease that the sidecar competes for, in the namespace of its Leases.
 	Lease    *coordinationv1.Lease
 	LeaseErr error
 

@@ -109,8 +109,9 @@ func (s Settings) health(facts Facts) locate.Health {
 		return locate.Health{}
 	}
 
-	// With nil Rights, Health guesses that an unready sidecar lacks permissions. Empty Rights rule
-	// that cause out. Denied permissions aren't passed on, because checkRights has the details.
+	// With nil Rights, Health guesses that an unready sidecar lacks permissions. Empty Rights say
+	// that the basic permissions are granted, which also lets a ready pod without leader election
+	// count as active. Denied permissions aren't passed on, because checkRights has the details.
 	deployed := *s.deployed
 	if facts.hasEssentialRights() {
 		deployed.Rights = &locate.Rights{}

@@ -44,8 +44,8 @@ func (s Settings) runsOnEveryNode() bool {
 	return s.Node && !s.LeaderElection
 }
 
-// leadership returns who holds the leader lease in the sidecar's own namespace. Its Holder is empty
-// if nobody does, or if the Lease could not be read.
+// leadership returns who holds the leader lease in the namespace of the sidecar's Leases. Its
+// Holder is empty if nobody does, or if the Lease could not be read.
 func (s Settings) leadership(facts Facts) locate.Leadership {
 	if s.Driver == "" {
 		// Without the driver's name, only a Lease that the workload's pods hold can be known.

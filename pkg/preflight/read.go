@@ -18,7 +18,8 @@ import (
 )
 
 // Read reads the facts for a sidecar that has the permissions of client. It returns an error only
-// if the API server cannot be reached. Other errors are stored in the Facts.
+// if its first request, which lists the StorageClasses, fails with anything but Forbidden. Other
+// errors are stored in the Facts.
 func Read(ctx context.Context, client kubernetes.Interface, settings Settings) (Facts, error) {
 	return ReadAs(ctx, client, client, settings)
 }

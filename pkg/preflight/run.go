@@ -19,8 +19,9 @@ import (
 // serviceAccountPrefix begins the user name of a service account. NAMESPACE:NAME follows it.
 const serviceAccountPrefix = "system:serviceaccount:"
 
-// behaviorChangingFlag matches the flags for leader election, the HTTP port and topology. If the
-// user overrides one of them, the running pods say nothing about the new configuration.
+// behaviorChangingFlag matches the flags for leader election, the HTTP port, feature gates, node
+// deployment and topology. If the user overrides one of them, the running pods say nothing about
+// the new configuration.
 var behaviorChangingFlag = regexp.MustCompile(
 	`^--(leader-election|http-endpoint|metrics-address|feature-gates|node-deployment|\w+-topology|topology-)`)
 

@@ -26,8 +26,8 @@ type Settings struct {
 	Attachments bool
 	// Modify means that the sidecar uses the driver's MODIFY_VOLUME, for VolumeAttributesClasses.
 	Modify bool
-	// CapabilitiesUnknown means that the driver wasn't asked for its capabilities. The four fields
-	// above then assume that the driver has all of them.
+	// CapabilitiesUnknown means that the driver wasn't asked for its capabilities, or didn't
+	// answer. The four fields above then assume that the driver has all of them.
 	CapabilitiesUnknown bool
 
 	// AttributesGate means that the arguments explicitly enable the feature gate

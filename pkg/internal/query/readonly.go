@@ -11,7 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
 
-// This file enforces, in the HTTP transport, that a diagnostic command cannot change the cluster.
+// This file has an HTTP transport that cannot change the cluster, for commands that only read.
 
 // reviewResources answer questions about a user or a permission. They are requested with POST, but
 // store nothing.

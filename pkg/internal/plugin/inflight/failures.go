@@ -51,7 +51,8 @@ func (r failureReader) lastFailure(ctx context.Context, record operations.Record
 	}
 
 	if !isOrphaned(op) {
-		// While the PVC exists, its events are enough, so those of the Lease may be unreadable.
+		// Unless the operation is orphaned, the PVC's events are enough, so those of the Lease may be
+		// unreadable.
 		return nil, inClaimNamespace.err
 	}
 	return nil, errors.Join(inClaimNamespace.err, inLeaseNamespace.err)

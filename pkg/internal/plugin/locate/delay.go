@@ -17,8 +17,8 @@ import (
 )
 
 // This file finds out which delete delay is in force. A delete delay is the time for which the
-// sidecar keeps a released volume before it deletes it. It is set by the sidecar's --delete-delay
-// or on a StorageClass.
+// sidecar keeps a released volume before it deletes it. It is set by the sidecar's --delete-delay,
+// or by an annotation of a StorageClass or a PersistentVolume.
 
 // DeleteDelay returns the --delete-delay that is in force for the driver of these sidecars, or nil
 // if it is unknown. All pods that can delete a volume must agree on it. The options of the calling

@@ -56,7 +56,8 @@ func (inv *Inventory) healthWithoutSidecar(driver string, leadership Leadership,
 		return Health{State: Unknown, Cause: "provisioner " + driver + " is not a CSI driver: see its own log"}
 	}
 
-	// More can be concluded only if the driver has no Lease at all, and everything could be listed.
+	// More can be concluded only if the driver has neither a leader Lease nor a live record of a
+	// central sidecar, and everything could be listed.
 	health := leadership.Health()
 	if !errors.Is(leadership.Err, errNoLeases) || inv.Err() != nil {
 		return health

@@ -91,7 +91,8 @@ func (d *driver) addWaitingClaim(claim *corev1.PersistentVolumeClaim) {
 }
 
 // driverOf returns the driver of the PVC's PersistentVolume or, if there is no such volume, the
-// driver of its StorageClass. The name is locate.NoDriver if that object names no driver.
+// provisioner that the PVC names, or else that of its StorageClass. The name is locate.NoDriver if
+// that object names no driver.
 func (s *snapshot) driverOf(claim *corev1.PersistentVolumeClaim) (name string, isCSI bool) {
 	if pv := s.pvs[claim.Spec.VolumeName]; pv != nil {
 		name = locate.VolumeDriver(pv)

@@ -68,7 +68,7 @@ type driverReport struct {
 	Name string `json:"name"`
 	// Sidecar is nil in the section about the objects without a driver.
 	Sidecar *sidecarReport `json:"sidecar,omitempty"`
-	// Volumes counts the driver's PersistentVolumes.
+	// Volumes counts the driver's PersistentVolumes in the view.
 	Volumes           int         `json:"volumes"`
 	WaitingClaims     waitSummary `json:"waitingClaims"`
 	Deletions         waitSummary `json:"deletions"`

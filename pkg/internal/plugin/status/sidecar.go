@@ -80,7 +80,8 @@ func unassignedSidecarReports(
 			Sidecar:  newSidecarReport(health, leadership, v.now, sidecar),
 			Warnings: warnings,
 		}
-		// An unassigned sidecar has a Lease only if csi-provisioner in one of its pods is the holder.
+		// An unassigned sidecar has a Lease only if csi-provisioner in one of its pods holds it, or
+		// was its last holder.
 		if sidecar.Lease != nil {
 			section.Sidecar.Leader = leadership.PodAmong(sidecar)
 			section.Sidecar.Program = programCSIProvisioner

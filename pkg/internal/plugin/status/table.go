@@ -1,6 +1,7 @@
 package status
 
-// This file prints the report as text. The parameter wide is true for -o wide, which shortens nothing.
+// This file prints the report as text. The parameter wide is true for -o wide, which shows all
+// causes in full.
 
 import (
 	"cmp"
