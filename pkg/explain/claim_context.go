@@ -111,8 +111,9 @@ func (inv *invocation) noteSpaceOfDelayedVolumes(explainer *Explainer, expl *Cla
 	}
 }
 
-// prependNearMisses begins the cause with the PersistentVolumes that nearly fit the claim, because
-// the claim may be meant for one of them. Those of another class get only a note.
+// prependNearMisses begins the cause with the PersistentVolumes that nearly fit the claim, if
+// provisioning is impossible or keeps failing, because the claim may be meant for one of them.
+// Those of another class get only a note, unless they match its selector or are reserved for it.
 func (e *ClaimExplanation) prependNearMisses(related *waits.Cluster) {
 	wait := e.wait
 	wait.Cause = e.Cause
@@ -127,7 +128,8 @@ func (e *ClaimExplanation) prependNearMisses(related *waits.Cluster) {
 	e.Cause = cause
 	e.hasNearMiss = true
 	if e.Claim.Spec.Selector != nil {
-		// The sidecar rejects every selector, but this one is probably meant for an existing volume.
+		// The sidecar's failure advises removing the selector, which would give the claim an empty
+		// volume.
 		e.isFailureMisleading = true
 		e.replaceFailureCause("NoSelector", cause)
 	}

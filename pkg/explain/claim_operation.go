@@ -122,8 +122,8 @@ func (x *Explainer) explainResume(ctx context.Context, expl *ClaimExplanation, o
 }
 
 // planNextCall returns the plan for the next CreateVolume call of an unfinished operation. If no
-// call is made, it returns nil and sets the cause in expl. The record lacks the driver's last
-// response, so this assumes that the response was not a final error.
+// call is made, or the request is unknown, it returns nil and sets the cause in expl. The record
+// lacks the driver's last response, so this assumes that the response was not a final error.
 func (x *Explainer) planNextCall(
 	ctx context.Context, expl *ClaimExplanation, op operations.Operation,
 ) *provisioning.Plan {
@@ -140,7 +140,8 @@ func (x *Explainer) planNextCall(
 			"If the StorageClass has changed, the operation ends with a report. %s.", waits.OrphanWayOut)
 		return recorded.Plan
 	case class == nil, op.Node != x.Reader.Node:
-		// The request can't be rebuilt without its class, or for the sidecar of another node.
+		// Without a class that this driver serves, the sidecar repeats the recorded request. This
+		// command can't rebuild the request of another node's sidecar.
 		return recorded.Plan
 	default:
 		return x.replan(ctx, expl, recorded, class)
@@ -148,7 +149,8 @@ func (x *Explainer) planNextCall(
 }
 
 // replan rebuilds the request of an operation from the current objects, and returns the plan that
-// the sidecar would send. If no call is made, it returns nil and sets the answer and cause in expl.
+// the sidecar would send. If no call is made, or the request is unknown, it returns nil and sets
+// the answer and cause in expl.
 func (x *Explainer) replan(
 	ctx context.Context, expl *ClaimExplanation, recorded provisioning.Operation, class *storagev1.StorageClass,
 ) *provisioning.Plan {

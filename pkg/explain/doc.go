@@ -12,8 +12,9 @@
 //   - wait: why the object is waiting, as package waits decides for the command status too.
 //   - operation: all CreateVolume calls for one claim. Its record is stored in a Lease.
 //
-// Functions named explain... run the checks of the controllers. Those named observe... add what the
-// controllers don't check, and those named note... add sentences for the user.
+// The Explainer's methods named explain... run the checks of the controllers. Those named
+// observe... add what the controllers don't check, and those named note... add sentences for the
+// user.
 //
 // # The ordinary path
 //

@@ -76,7 +76,8 @@ type Explanation struct {
 	needsNoAttentionYet bool
 	// isBoundWithProblem means that the PVC is bound, and Cause says what is wrong nevertheless.
 	isBoundWithProblem bool
-	// hasNearMiss means that Cause begins with a PersistentVolume that nearly fits the PVC.
+	// hasNearMiss means that Cause begins with a PersistentVolume that nearly fits the PVC, or says
+	// that none is Available for a class without a provisioner.
 	hasNearMiss bool
 	// isFailureMisleading means that LastFailure would distract from the real cause.
 	isFailureMisleading bool
@@ -109,8 +110,7 @@ type ClaimExplanation struct {
 	Explanation
 	// Claim is the explained claim. It must not be modified.
 	Claim *corev1.PersistentVolumeClaim
-	// Plan has the CreateVolume request. It is nil if the driver would not be called, and must not
-	// be modified.
+	// Plan has the CreateVolume request. It is nil if no call is planned, and must not be modified.
 	Plan *provisioning.Plan
 	// SourceFinalizer is the finalizer that Plan.Source must have before the call. It is empty if
 	// none is needed.
@@ -137,7 +137,7 @@ func (e *ClaimExplanation) needsSourceFinalizer() bool {
 	return e.SourceFinalizer != "" && !e.SourceProtected
 }
 
-// addNotef adds a note that every form of the output shows.
+// addNotef adds a note that the table about one object shows even without -o wide.
 func (e *Explanation) addNotef(format string, args ...any) {
 	note := fmt.Sprintf(format, args...)
 	e.Notes = append(e.Notes, note)

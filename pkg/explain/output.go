@@ -38,7 +38,8 @@ type reportJSON struct {
 	Cause       string         `json:"cause,omitempty"`
 	Checks      []reportCheck  `json:"checks"`
 	LastFailure *waits.Failure `json:"lastFailure,omitempty"`
-	// Call is nil if the driver would not be called.
+	// Call is the planned request, or nil if there is none. It stays set if a missing Secret or a
+	// disconnected driver prevents the call.
 	Call *reportCall `json:"call,omitempty"`
 	// PersistentVolume is the one that would be created for a claim.
 	PersistentVolume *reportPV `json:"persistentVolume,omitempty"`

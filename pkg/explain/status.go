@@ -30,8 +30,8 @@ const (
 	StatusUnknown Status = "unknown"
 )
 
-// conclude is the last step of an explanation. It sets the status and the cause where earlier steps
-// have left them empty, and adds the notes that depend on the status.
+// conclude sets the status and the cause where earlier steps have left them empty, and adds the
+// notes that depend on the status.
 func (x *Explainer) conclude(expl *Explanation) {
 	if expl.Status == "" && expl.Cause == "" {
 		expl.Status, expl.Cause = x.statusFromChecks(expl)

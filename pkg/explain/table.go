@@ -114,7 +114,7 @@ func (r reportJSON) addsToSummary(check reportCheck) bool {
 	return check.Stage == stageCluster && check.Type != "SecretExists"
 }
 
-// writeCall prints the CSI request, if the driver would be called.
+// writeCall prints the CSI request, if one is planned.
 func (r reportJSON) writeCall(page *query.Page) {
 	call := r.Call
 	if call == nil {
