@@ -1,33 +1,33 @@
 package waits
 
 import (
-	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Application is a pod or a workload that a user asks about, with its pods.
+// Application is a pod or a workload that a user asks about, together with its pods.
 type Application struct {
+	// Object is the pod, or a workload such as a Deployment.
 	Object metav1.Object
 	Pods   []*corev1.Pod
 }
 
 // Claims returns the sorted names of the PVCs that the application uses or is about to create.
 func (a Application) Claims() []string {
-	w, _ := creatorOf(a.Object)
 	names := sets.New[string]()
-	for _, key := range w.nextClaims() {
-		if template, _ := w.templateOf(key.Name); template != nil || w.wanted == 0 {
+
+	// The PVCs of a StatefulSet's templates may not exist yet. One that is scaled to zero wants none
+	// of them, and is represented by those that it would use next.
+	summary, _ := summarizeWorkload(a.Object)
+	for _, key := range summary.claimsThroughNextPod() {
+		if template, _ := summary.templateOf(key.Name); template != nil || summary.wantedPods == 0 {
 			names.Insert(key.Name)
 		}
 	}
+
 	for _, pod := range a.Pods {
 		names.Insert(claimNames(pod)...)
 	}
@@ -39,133 +39,57 @@ func (a Application) Claims() []string {
 	return sets.List(names)
 }
 
+// volumes returns the volumes of the workload's pod template and of all pods, with duplicates.
 func (a Application) volumes() []corev1.Volume {
-	_, volumes := creatorOf(a.Object)
-	volumes = slices.Clone(volumes)
+	_, templateVolumes := summarizeWorkload(a.Object)
+	volumes := slices.Clone(templateVolumes)
 	for _, pod := range a.Pods {
 		volumes = append(volumes, pod.Spec.Volumes...)
 	}
 	return volumes
 }
 
-// troubledPods includes the failed pods only if no other pod has taken their place.
-func (c *Cluster) troubledPods(a Application) []*corev1.Pod {
-	if slices.ContainsFunc(a.Pods, func(pod *corev1.Pod) bool { return pod.Status.Phase != corev1.PodFailed }) {
-		return filter(a.Pods, c.isFollowed)
-	}
-	return filter(a.Pods, func(pod *corev1.Pod) bool { return isDone(pod) || c.isFollowed(pod) })
-}
-
-// AskAbout puts the pods of the application first in all further answers.
+// AskAbout makes all further answers of the Cluster put the pods of the application first.
 func (c *Cluster) AskAbout(a Application) {
-	c.application = a.Pods
-	c.asked = c.troubledPods(a)
+	c.appPods = a.Pods
+	c.troubledAppPods = c.troubledPodsOf(a)
 }
 
-// WithoutClaims describes an application that has no PVC, in a clause without a subject.
-func (c *Cluster) WithoutClaims(a Application) string {
-	isStorage := func(v corev1.Volume) bool {
-		return v.ConfigMap == nil && v.Secret == nil && v.Projected == nil && v.DownwardAPI == nil && v.EmptyDir == nil
+// isTroubledAppPod reports whether the pod belongs to the application of AskAbout, and isn't working.
+func (c *Cluster) isTroubledAppPod(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(c.troubledAppPods, func(appPod *corev1.Pod) bool { return appPod.UID == pod.UID })
+}
+
+// troubledPodsOf returns the pods of the application that aren't working. Failed pods count only if
+// no other pod has taken their place.
+func (c *Cluster) troubledPodsOf(a Application) []*corev1.Pod {
+	hasNotFailed := func(pod *corev1.Pod) bool { return pod.Status.Phase != corev1.PodFailed }
+	if slices.ContainsFunc(a.Pods, hasNotFailed) {
+		return filter(a.Pods, c.isWorthReporting)
 	}
+	return filter(a.Pods, func(pod *corev1.Pod) bool { return isDone(pod) || c.isWorthReporting(pod) })
+}
+
+// WithoutClaims describes an application that has no PVC, in a clause without a subject. If one of
+// its pods isn't working, the clause also says why.
+func (c *Cluster) WithoutClaims(a Application) string {
 	text := "uses no PVC, so no storage is involved"
-	if inline := filter(a.volumes(), isStorage); len(inline) > 0 {
+	if inline := filter(a.volumes(), mayUseStorageSystem); len(inline) > 0 {
 		text = "uses no PVC, but defines the volume " + inline[0].Name + " in its own spec"
 	}
-	if pods := c.troubledPods(a); len(pods) > 0 {
-		return clauses(text, use{Cluster: c, pod: pods[0], pvc: &corev1.PersistentVolumeClaim{}}.wait().Cause)
+
+	pods := c.troubledPodsOf(a)
+	if len(pods) == 0 {
+		return text
 	}
-	return text
+	// With an empty PVC, the checks of the volume find nothing, and those of the pod remain.
+	withoutClaim := podClaim{Cluster: c, pod: pods[0], claim: &corev1.PersistentVolumeClaim{}}
+	return joinClauses(text, withoutClaim.briefWait().Cause)
 }
 
-// Choose returns the PVC that most likely holds up the application, which must have one. Call
-// AskAbout first.
-func (c *Cluster) Choose(a Application) string {
-	names := a.Claims()
-	ranks := map[string]suspicion{}
-	for _, name := range names {
-		ranks[name] = c.suspicionOf(types.NamespacedName{Namespace: a.Object.GetNamespace(), Name: name})
-	}
-	return slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(ranks[a], ranks[b]) })
-}
-
-func (c *Cluster) isAsked(pod *corev1.Pod) bool {
-	return slices.ContainsFunc(c.asked, func(asked *corev1.Pod) bool { return asked.UID == pod.UID })
-}
-
-// suspicion is how likely a PVC is to hold up its application. It never decides a verdict.
-type suspicion int
-
-const (
-	healthy suspicion = iota
-	notNeededYet
-	notMounted
-	// sharesTrouble means that its pod isn't working, but nothing points to this PVC.
-	sharesTrouble
-	changing
-	limitsNodes
-	awaitsNode
-	namedByWarning
-	notBound
-	hasCause
-)
-
-func (c *Cluster) suspicionOf(key types.NamespacedName) suspicion {
-	pods := filter(c.asked, func(pod *corev1.Pod) bool { return slices.Contains(claimNames(pod), key.Name) })
-	claim, _ := c.claim(key.Namespace, key.Name)
-	switch {
-	case claim == nil && c.OfMissing(key).Level > Intended:
-		return hasCause
-	case claim == nil:
-		return notNeededYet
-	case slices.ContainsFunc(pods, func(pod *corev1.Pod) bool { return isKeptOutBy(pod, claim) }):
-		return hasCause
-	case ClaimWaits(claim):
-		return c.suspicionOfWaiting(claim, pods)
-	}
-
-	rank := healthy
-	if len(c.OfUnmounted(claim)) > 0 {
-		rank = notMounted
-	}
-	pv := c.PVs[claim.Spec.VolumeName]
-	isDataInDanger := IsDeletedInUse(pv) || len(c.OfEarlierMount(claim)) > 0
-	if isDataInDanger || slices.ContainsFunc(c.ofBound(claim, nil, use.wait), func(f Finding) bool { return f.Level > Intended }) {
-		rank = changing
-	}
-	for _, pod := range pods {
-		rank = max(rank, use{Cluster: c, pod: pod, pvc: claim, pv: pv}.suspicion())
-	}
-	return rank
-}
-
-func (c *Cluster) suspicionOfWaiting(claim *corev1.PersistentVolumeClaim, pods []*corev1.Pod) suspicion {
-	class := c.Classes[volume.ClassName(claim)]
-	f := ClaimFacts{Claim: claim, Class: class, Events: c.Events[wellknown.KindClaim].seen()[claim.UID]}
-	switch {
-	case claim.DeletionTimestamp != nil, f.LastFailure().OfAttempt(), isStatic(class) && !c.hasFittingPV(claim):
-		return hasCause
-	case !c.mayAwaitPod(claim):
-		return notBound
-	case len(pods) == 0:
-		return notNeededYet
-	}
-	f.Cluster = c
-	if f.classObstacle(pods[0]).cause != "" {
-		return hasCause
-	}
-	return awaitsNode
-}
-
-func (u use) suspicion() suspicion {
-	isScheduled := u.pod.Spec.NodeName != ""
-	switch {
-	case isScheduled && u.isMounted(u.pod):
-	case u.unreachable(u.pod, u.pv) != "", isScheduled && u.volumeState() != "", u.soleHolder() != "":
-		return hasCause
-	case len(mentioning(u.currentWarnings(u.pod), u.pvc.Spec.VolumeName)) > 0:
-		return namedByWarning
-	case !isScheduled && len(affinityOf(u.pv)) > 0:
-		return limitsNodes
-	}
-	return sharesTrouble
+// mayUseStorageSystem reports whether the volume is anything but scratch space or data from the API
+// server.
+func mayUseStorageSystem(v corev1.Volume) bool {
+	isFromAPIServer := v.ConfigMap != nil || v.Secret != nil || v.Projected != nil || v.DownwardAPI != nil
+	return !isFromAPIServer && v.EmptyDir == nil
 }

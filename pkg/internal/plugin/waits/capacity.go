@@ -14,75 +14,87 @@ import (
 	"k8s.io/utils/ptr"
 )
 
+// This file checks whether the CSIStorageCapacity objects keep the scheduler from placing a PVC.
+
 // KindClass is the key of the events of StorageClasses in Cluster.Events.
 const KindClass = "StorageClass"
 
-// possibly introduces a Warning that may be about another node, because all nodes share one event.
-const possibly = ", possibly because of "
+// possiblyBecauseOf introduces a Warning that may be about another node, because all nodes share
+// one event on the StorageClass.
+const possiblyBecauseOf = ", possibly because of "
 
-// capacity says if the published capacity rules out all nodes that the pod selects.
-func (f ClaimFacts) capacity(pod *corev1.Pod) obstacle {
+// capacityObstacle returns why the published capacity rules out all nodes that the pod selects. It
+// returns the zero value if some node has room, or if that is unknown.
+func (f ClaimFacts) capacityObstacle(pod *corev1.Pod) obstacle {
 	c := f.Cluster
-	driver := c.CSIDrivers.seen()[f.Class.Provisioner]
+	driver := c.CSIDrivers.bestEffort()[f.Class.Provisioner]
 	if driver == nil || !ptr.Deref(driver.Spec.StorageCapacity, false) {
-		return obstacle{}
+		return obstacle{} // The scheduler ignores the capacity of this driver.
 	}
-	byClass, err := c.Capacities.in(metav1.NamespaceAll)
+	byClass, err := c.Capacities.get(metav1.NamespaceAll)
 	if err != nil {
 		return obstacle{}
 	}
 
 	published := byClass[f.Class.Name]
-	nodes := c.candidates(pod, f.Class)
-	request := f.Claim.Spec.Resources.Requests.Storage()
-	withRoom := filter(published, func(p *storagev1.CSIStorageCapacity) bool {
-		return cmp.Or(p.MaximumVolumeSize, p.Capacity, &resource.Quantity{}).Cmp(*request) >= 0
-	})
-	isUnknown := len(nodes) == 0 && len(published) > 0
-	if isUnknown || slices.ContainsFunc(nodes, coveredBy(withRoom)) {
+	nodes := c.candidateNodes(pod, f.Class)
+	if len(nodes) == 0 && len(published) > 0 {
+		return obstacle{} // Without nodes, it is unknown which of the objects apply.
+	}
+	withRoom := filter(published, f.fitsInto)
+	if slices.ContainsFunc(nodes, func(node *corev1.Node) bool { return anyAppliesTo(withRoom, node) }) {
 		return obstacle{}
 	}
 
-	isCovered := func(node *corev1.Node) bool { return c.hasCapacityObject(f.Class.Name, node) }
-	hasAnyObject := slices.ContainsFunc(nodes, isCovered)
-	lacksObject := func(node *corev1.Node) bool { return c.mayRunDriver(node, driver.Name) && !isCovered(node) }
+	hasObject := func(node *corev1.Node) bool { return c.hasCapacityObject(f.Class.Name, node) }
+	lacksObject := func(node *corev1.Node) bool { return c.mayRunDriver(node, driver.Name) && !hasObject(node) }
 	switch {
-	case hasAnyObject:
-		return f.withoutRoom(nodes, lacksObject)
+	case slices.ContainsFunc(nodes, hasObject):
+		return f.insufficientCapacity(nodes, lacksObject)
 	case len(nodes) > 0 && !slices.ContainsFunc(nodes, lacksObject):
-		return obstacle{cause: fmt.Sprintf("driver %s is not registered on any node that the pod selects: check its node plugin", driver.Name)}
+		// No node has an object, and none should have one.
+		const format = "driver %s is not registered on any node that the pod selects: check its node plugin"
+		return obstacle{cause: fmt.Sprintf(format, driver.Name)}
 	}
-	return f.withoutCapacity(len(published) > 0)
+	return f.unpublishedCapacity(len(published) > 0)
 }
 
-// withoutRoom is the obstacle if the published capacity is too small.
-func (f ClaimFacts) withoutRoom(nodes []*corev1.Node, lacksObject func(*corev1.Node) bool) obstacle {
-	o := obstacle{lacksSpace: true}
-	o.cause = fmt.Sprintf("no CSIStorageCapacity of StorageClass %s has room for %s on the nodes that the pod selects",
+// fitsInto reports whether the object has room for the PVC. As for the scheduler, maximumVolumeSize
+// takes precedence over capacity.
+func (f ClaimFacts) fitsInto(object *storagev1.CSIStorageCapacity) bool {
+	limit := cmp.Or(object.MaximumVolumeSize, object.Capacity, &resource.Quantity{})
+	return limit.Cmp(*f.Claim.Spec.Resources.Requests.Storage()) >= 0
+}
+
+// insufficientCapacity returns the obstacle if the capacity that is published for the nodes is too
+// small. lacksObject reports whether a node should have a CSIStorageCapacity, but has none.
+func (f ClaimFacts) insufficientCapacity(nodes []*corev1.Node, lacksObject func(*corev1.Node) bool) obstacle {
+	cause := fmt.Sprintf("no CSIStorageCapacity of StorageClass %s has room for %s on the nodes that the pod selects",
 		f.Class.Name, f.Claim.Spec.Resources.Requests.Storage())
+	found := obstacle{cause: cause, lacksSpace: true}
 
-	// A Warning outlives its cause by an hour, so it counts only while a node lacks its object.
-	failure, _ := f.Cluster.capacityFailure(f.Class)
+	failure, _ := f.Cluster.quoteCapacityFailure(f.Class)
 	if failure == "" {
-		return o
+		return found
 	}
+	// A Warning outlives its cause by an hour, so it counts only while a node lacks its object.
 	if i := slices.IndexFunc(nodes, lacksObject); i >= 0 {
-		o.cause += ", and none is published for node " + nodes[i].Name + possibly + failure
-		o.endsWithError = true
+		found.cause += ", and none is published for node " + nodes[i].Name + possiblyBecauseOf + failure
+		found.endsWithError = true
 	}
-	return o
+	return found
 }
 
-// withoutCapacity is the obstacle if none of the pod's nodes has a CSIStorageCapacity.
-func (f ClaimFacts) withoutCapacity(otherNodesHaveSome bool) obstacle {
+// unpublishedCapacity returns the obstacle if none of the pod's nodes has a CSIStorageCapacity.
+func (f ClaimFacts) unpublishedCapacity(otherNodesHaveSome bool) obstacle {
 	cause := "no capacity is published for StorageClass " + f.Class.Name
 	if otherNodesHaveSome {
 		cause += " on the nodes that the pod selects"
 	}
 
-	switch failure, err := f.Cluster.capacityFailure(f.Class); {
+	switch failure, err := f.Cluster.quoteCapacityFailure(f.Class); {
 	case failure != "" && otherNodesHaveSome:
-		return obstacle{cause: cause + possibly + failure, endsWithError: true}
+		return obstacle{cause: cause + possiblyBecauseOf + failure, endsWithError: true}
 	case failure != "":
 		return obstacle{cause: cause + ": " + failure, endsWithError: true}
 	case err != nil:
@@ -94,66 +106,63 @@ func (f ClaimFacts) withoutCapacity(otherNodesHaveSome bool) obstacle {
 		"which the storageCapacity of CSIDriver %s requires", cause, f.Class.Provisioner)}
 }
 
-// capacityFailure quotes the error in the sidecar's newest Warning about the capacity of a class, or returns "".
-func (c *Cluster) capacityFailure(class *storagev1.StorageClass) (string, error) {
-	events, err := c.Events[KindClass].in(metav1.NamespaceDefault)
-	newest := newestOf(events[class.UID], "CapacityUnknown")
-	if newest == nil {
+// quoteCapacityFailure quotes the error in the sidecar's newest Warning about the capacity of a
+// class. If it finds no Warning, it returns "" and any error from listing the events.
+func (c *Cluster) quoteCapacityFailure(class *storagev1.StorageClass) (string, error) {
+	// The events of cluster-scoped objects are in the default namespace.
+	events, err := c.Events[KindClass].get(metav1.NamespaceDefault)
+	warning := newestEvent(events[class.UID], "CapacityUnknown")
+	if warning == nil {
 		return "", err
 	}
 
-	shown := *newest
-	if _, cause, found := strings.Cut(shown.Message, "might not be scheduled: "); found {
-		shown.Message = cause
+	shortened := *warning
+	if _, cause, found := strings.Cut(warning.Message, "might not be scheduled: "); found {
+		shortened.Message = cause
 	}
-	return QuoteEvent(&shown, c.Now), nil
+	return QuoteEvent(&shortened, c.Now), nil
 }
 
-// candidates returns the nodes that both the pod and the class allow, or nil if they are unknown.
-func (c *Cluster) candidates(pod *corev1.Pod, class *storagev1.StorageClass) []*corev1.Node {
-	nodes, err := c.Nodes.in(metav1.NamespaceAll)
+// candidateNodes returns the nodes that both the pod and the class allow, or nil if the nodes are
+// unknown.
+func (c *Cluster) candidateNodes(pod *corev1.Pod, class *storagev1.StorageClass) []*corev1.Node {
+	nodes, err := c.Nodes.get(metav1.NamespaceAll)
 	if err != nil {
 		return nil
 	}
-	if terms := allowedTerms(class); len(terms) > 0 {
-		nodes = matching(nodes, terms)
+	if terms := allowedTopologyTerms(class); len(terms) > 0 {
+		nodes = nodesMatching(nodes, terms)
 	}
 	return filter(nodes, selectedBy(pod))
 }
 
-// mayRunDriver reports whether the node has registered the driver, or that is unknown.
-func (c *Cluster) mayRunDriver(node *corev1.Node, driver string) bool {
-	all, err := c.CSINodes.in(metav1.NamespaceAll)
-	return err != nil || hasDriver(all[node.Name], driver)
+// classOnNode is a key of Cluster.capacityCache.
+type classOnNode struct {
+	class string
+	node  string
 }
-
-// hasDriver reports whether the CSINode, which may be nil, lists the driver.
-func hasDriver(node *storagev1.CSINode, driver string) bool {
-	return node != nil && slices.ContainsFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
-}
-
-type classOnNode struct{ class, node string }
 
 // hasCapacityObject reports whether any capacity of the class is published for the node.
 func (c *Cluster) hasCapacityObject(class string, node *corev1.Node) bool {
-	if c.covered == nil {
-		c.covered = map[classOnNode]bool{}
+	if c.capacityCache == nil {
+		c.capacityCache = map[classOnNode]bool{}
 	}
-	key := classOnNode{class, node.Name}
-	if _, known := c.covered[key]; !known {
-		c.covered[key] = coveredBy(c.Capacities.seen()[class])(node)
+	key := classOnNode{class: class, node: node.Name}
+	if _, isCached := c.capacityCache[key]; !isCached {
+		c.capacityCache[key] = anyAppliesTo(c.Capacities.bestEffort()[class], node)
 	}
-	return c.covered[key]
+	return c.capacityCache[key]
 }
 
-// coveredBy returns a test for the nodes to which one of the objects applies.
-func coveredBy(objects []*storagev1.CSIStorageCapacity) func(*corev1.Node) bool {
-	return func(node *corev1.Node) bool {
-		return slices.ContainsFunc(objects, func(object *storagev1.CSIStorageCapacity) bool { return covers(object.NodeTopology, node) })
-	}
+// anyAppliesTo reports whether the topology of any of the objects includes the node.
+func anyAppliesTo(objects []*storagev1.CSIStorageCapacity, node *corev1.Node) bool {
+	return slices.ContainsFunc(objects, func(object *storagev1.CSIStorageCapacity) bool {
+		return topologyIncludes(object.NodeTopology, node)
+	})
 }
 
-func covers(topology *metav1.LabelSelector, node *corev1.Node) bool {
+// topologyIncludes reports whether the selector matches the node. A nil selector matches no node.
+func topologyIncludes(topology *metav1.LabelSelector, node *corev1.Node) bool {
 	if topology == nil {
 		return false
 	}

@@ -1,244 +1,205 @@
 package waits
 
 import (
-	"cmp"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	storagehelpers "k8s.io/component-helpers/storage/volume"
-	"k8s.io/utils/ptr"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// ClaimWaits reports whether a claim waits for its volume or for its deletion.
+// ClaimWaits reports whether a PVC is waiting for its volume or for its own deletion.
 func ClaimWaits(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Status.Phase != corev1.ClaimBound || claim.DeletionTimestamp != nil
 }
 
-// ClaimFacts are what can be seen of a claim that waits. With an error, the field before it is unknown.
+// ClaimFacts is what a command has read about a waiting PVC. It is the input of OfClaim.
 type ClaimFacts struct {
-	Claim   *corev1.PersistentVolumeClaim
-	Driver  string
+	Claim *corev1.PersistentVolumeClaim
+	// Driver is the name of the CSI driver that should provision the volume.
+	Driver string
+	// Sidecar is the state of that driver's sidecar.
 	Sidecar locate.Health
-	// Events are those of the claim. If its class is known, the warnings and the deferrals are enough.
-	Events    []*corev1.Event
+
+	// Events are the events of the PVC. If its class is known, it is enough to pass the Warnings and
+	// the events in which the sidecar defers the PVC.
+	Events []*corev1.Event
+	// EventsErr is set if the events could not be read.
 	EventsErr error
+	// Users has the pods, clones and operations that may use the PVC.
 	Users
-	Class    *storagev1.StorageClass
+
+	// Class is the PVC's StorageClass. It is nil if there is none, or if ClassErr is set.
+	Class *storagev1.StorageClass
+	// ClassErr is set if the class could not be read.
 	ClassErr error
-	// PV is the one that spec.volumeName names, else one that was provisioned for the claim.
-	PV    *corev1.PersistentVolume
+	// PV is the PersistentVolume that spec.volumeName names, or else one that was provisioned for
+	// the PVC. It is nil if there is none, or if PVErr is set.
+	PV *corev1.PersistentVolume
+	// PVErr is set if the PersistentVolumes could not be read.
 	PVErr error
-	// NodeSelected is when the scheduler selected a node, zero if unknown.
+
+	// NodeSelected is when the scheduler selected a node for the PVC, or zero if that is unknown.
 	NodeSelected time.Time
-	// Deletion returns the wait of a PersistentVolume, false if it is gone or is not to be deleted. With PVErr it may be nil.
+	// Deletion returns why the named PersistentVolume is not deleted yet, or false if it is gone or
+	// is not to be deleted. The function may be nil if PVErr is set.
 	Deletion func(pv string) (Wait, bool)
-	// MaxCreatesPerSource is that flag of the sidecar, 0 if it is not set or unknown.
+	// MaxCreatesPerSource is the sidecar's --max-creates-per-source, or 0 if that is unset or
+	// unknown.
 	MaxCreatesPerSource int
 	// PublishesCapacity reports that the sidecar is known to run with --enable-capacity.
 	PublishesCapacity bool
-	// Rebind is the decision about the volumes of earlier claims of its name, and NamespaceErr why that is not final.
-	Rebind       rebind.Decision
+
+	// Rebind is the decision whether the PVC gets the volume of an earlier PVC of the same name.
+	Rebind rebind.Decision
+	// NamespaceErr is set if that decision is not final because the namespace could not be read.
 	NamespaceErr error
-	// Cluster makes the cause more specific. It may be nil.
+
+	// Cluster provides the objects that make a cause more specific. It may be nil.
 	Cluster *Cluster
 }
+
+// OfClaim returns why a PVC is waiting. sidecarsTurn reports that only the sidecar holds up the PVC.
+// The cause then comes from the sidecar's events, and the caller may find a more specific one by
+// running the sidecar's checks.
+func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
+	if f.Cluster == nil {
+		f.Cluster = &Cluster{}
+	}
+	attempts := Attempts{Sidecar: f.Sidecar, Failure: f.LastFailure(), EventsErr: f.EventsErr}
+
+	switch {
+	case f.Claim.DeletionTimestamp != nil:
+		w = f.Cluster.waitForFinalizers(f.Claim, f.Users)
+	case f.Claim.Spec.VolumeName != "" && f.PVErr != nil:
+		w = f.waitWithUnreadablePV()
+	case f.Rebind.Action != rebind.Provision:
+		w, sidecarsTurn = f.waitForRebind(attempts)
+	case f.Claim.Spec.VolumeName != "":
+		w = f.Cluster.waitForBinding(f.Claim, f.PV)
+	case f.Claim.Status.Phase == corev1.ClaimLost:
+		w = f.waitOfCopiedClaim()
+	case AwaitsVelero(f.Claim):
+		w = newWait(Intended, "VeleroRestore", CauseVelero)
+	case f.AwaitsPod():
+		w = withSidecarProblem(f.waitForNodeSelection(), attempts)
+	case f.ClassErr != nil && volume.ClassName(f.Claim) != "":
+		w = f.waitWithUnreadableClass(attempts)
+	default:
+		w, sidecarsTurn = f.waitForProvisioning(attempts)
+	}
+
+	// The wait may be much younger than the PVC, which may have had no pod for months.
+	w = w.notBefore(f.Claim.CreationTimestamp.Time, f.NodeSelected, timeOrZero(f.Claim.DeletionTimestamp))
+	return w, sidecarsTurn
+}
+
+// CauseVelero is the cause of the wait of a PVC for which AwaitsVelero is true.
+const CauseVelero = "Velero is expected to restore its volume"
 
 // veleroSelector is the label by which a PVC selects the volume that Velero is still restoring.
 const veleroSelector = "velero.io/dynamic-pv-restore"
 
-// OfClaim returns why a claim waits. sidecarsTurn reports that nothing else holds it up, so that the events of the
-// sidecar give the cause, and its checks may give a more specific one.
-func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
-	f.Cluster = cmp.Or(f.Cluster, &Cluster{})
-	a := Attempts{Sidecar: f.Sidecar, Failure: f.LastFailure(), EventsErr: f.EventsErr}
-	switch {
-	case f.Claim.DeletionTimestamp != nil:
-		w = f.Cluster.finalizers(f.Claim, f.Users)
-	case f.Claim.Spec.VolumeName != "" && f.PVErr != nil:
-		w = f.withoutPV()
-	case f.Rebind.Action != rebind.Provision:
-		w, sidecarsTurn = f.rebinding(a)
-	case f.Claim.Spec.VolumeName != "":
-		w = f.Cluster.binding(f.Claim, f.PV)
-	case f.Claim.Status.Phase == corev1.ClaimLost:
-		w = f.copied()
-	case AwaitsVelero(f.Claim):
-		w = wait(Intended, "VeleroRestore", CauseVelero)
-	case f.AwaitsPod():
-		w = f.placement()
-		// The sidecar may be why no node fits: it gives claims back to the scheduler, and publishes the capacity.
-		if trouble, troubled := a.trouble(); troubled && w.Level == Transient {
-			trouble.Cause += "; " + w.Cause
-			trouble.LacksSpace = w.LacksSpace
-			w = trouble
-		}
-	case f.ClassErr != nil && volume.ClassName(f.Claim) != "":
-		w = f.withoutClass(a)
-	default:
-		w, sidecarsTurn = f.need(a)
-	}
-	// The wait may be much younger than the claim, which may have had no pod for months.
-	return w.notBefore(f.Claim.CreationTimestamp.Time, f.NodeSelected, timeOf(f.Claim.DeletionTimestamp)), sidecarsTurn
-}
-
-// CauseVelero is why a claim waits for which AwaitsVelero is true.
-const CauseVelero = "Velero is expected to restore its volume"
-
-// AwaitsVelero reports whether the data mover of Velero has given the claim a selector, so that no volume is provisioned.
+// AwaitsVelero reports whether Velero's data mover has given the PVC a selector, which keeps the
+// sidecar from provisioning a volume.
 func AwaitsVelero(claim *corev1.PersistentVolumeClaim) bool {
-	_, found := ptr.Deref(claim.Spec.Selector, metav1.LabelSelector{}).MatchLabels[veleroSelector]
+	if claim.Spec.Selector == nil {
+		return false
+	}
+	_, found := claim.Spec.Selector.MatchLabels[veleroSelector]
 	return found
 }
 
-// AwaitsPod reports whether the claim gets no volume until the scheduler selects a node.
+// AwaitsPod reports whether the PVC gets no volume until the scheduler selects a node for a pod.
 func (f ClaimFacts) AwaitsPod() bool {
 	switch {
 	case volume.SelectedNode(f.Claim) != "":
 		return false
 	case f.ClassErr != nil:
-		return saysWaitsForPod(f.Events)
+		return eventsShowWaitForPod(f.Events)
 	case f.Class == nil:
-		return f.Cluster.awaitsPodInHost(f.Claim)
+		return f.Cluster.awaitsPodInHostCluster(f.Claim)
 	}
 	return provisioning.WaitsForConsumer(f.Class)
 }
 
-// withoutClass returns the wait of a claim whose class cannot be read. Until kube-controller-manager hands it over to a
-// provisioner, it may wait for its first pod, which may take any time.
-func (f ClaimFacts) withoutClass(a Attempts) Wait {
-	if w, deferred := f.deferral(a); deferred {
+// withSidecarProblem puts a known problem of the sidecar before the cause of a PVC's Transient wait
+// for a node. The sidecar may be why no node fits, because it publishes the capacity, and hands a
+// PVC back to the scheduler after a failure.
+func withSidecarProblem(w Wait, attempts Attempts) Wait {
+	problem, found := attempts.knownProblem()
+	if !found || w.Level != Transient {
 		return w
 	}
-	_, troubled := a.trouble()
-	handedOver := volume.Provisioner(f.Claim) != "" || volume.SelectedNode(f.Claim) != ""
-	if troubled || handedOver || scheduling(f.Users).Level != Intended {
-		return a.outlook()
-	}
-	return wait(Intended, ReasonUnknown, "its StorageClass may be waiting for the first pod: "+Unreadable("list storageclasses", f.ClassErr))
+	problem.Cause += "; " + w.Cause
+	problem.LacksSpace = w.LacksSpace
+	return problem
 }
 
-// withoutPV returns the wait of a claim whose PersistentVolume cannot be read.
-func (f ClaimFacts) withoutPV() Wait {
-	state := "it is not bound to PersistentVolume " + f.Claim.Spec.VolumeName + ", which spec.volumeName names"
-	if f.Claim.Status.Phase == corev1.ClaimLost {
-		state = "it has lost PersistentVolume " + f.Claim.Spec.VolumeName + ", whose data may still exist"
+// waitWithUnreadableClass returns the wait of a PVC whose StorageClass cannot be read.
+func (f ClaimFacts) waitWithUnreadableClass(attempts Attempts) Wait {
+	if w, isDeferred := f.deferral(attempts); isDeferred {
+		return w
 	}
-	return wait(Unknown, ReasonUnknown, state+": "+Unreadable("read PersistentVolumes", f.PVErr))
+
+	_, hasProblem := attempts.knownProblem()
+	isHandedOver := volume.Provisioner(f.Claim) != "" || volume.SelectedNode(f.Claim) != ""
+	if hasProblem || isHandedOver || waitForFirstConsumer(f.Users).Level != Intended {
+		return attempts.waitForSidecar()
+	}
+
+	// Until kube-controller-manager hands the PVC over to a provisioner, the PVC may be waiting for
+	// its first pod, and there is no limit to how long that takes.
+	return newWait(Intended, ReasonUnknown,
+		"its StorageClass may be waiting for the first pod: "+Unreadable("list storageclasses", f.ClassErr))
 }
 
-// need returns the wait of a claim that no pod or PersistentVolume holds up.
-func (f ClaimFacts) need(a Attempts) (_ Wait, sidecarsTurn bool) {
+// waitForProvisioning returns the wait of a PVC that is waiting neither for a pod nor for a
+// PersistentVolume that it names. OfClaim explains sidecarsTurn.
+func (f ClaimFacts) waitForProvisioning(attempts Attempts) (_ Wait, sidecarsTurn bool) {
+	need := f.sidecarSettings().Need(provisioning.Candidate{Claim: f.Claim, Class: f.Class, ExistingPV: f.PV})
+	needsNewVolume := need.Need == provisioning.NewVolume
+	dataSource, err := dataSourceOf(f.Claim)
+	hasPopulator := err == nil && dataSource.Kind == source.Populator
+	problem, hasProblem := attempts.knownProblem()
+	deferral, isDeferred := f.deferral(attempts)
+
+	switch {
+	case isDeferred && needsNewVolume:
+		return deferral, false
+	case f.Class == nil:
+		return newWait(Blocked, "NoStorageClass", joinClauses(need.Cause, f.Cluster.suggestClass(f.Claim))), false
+	case need.Ignored == provisioning.IgnoredBinding:
+		return newWait(Transient, reasonNotBound, need.Cause+controllerManagerAdvice), false
+	case hasProblem:
+		return problem, needsNewVolume && !hasPopulator
+	case !needsNewVolume:
+		return newWait(Transient, "NotHandedOver", need.Cause+controllerManagerAdvice), false
+	case hasPopulator:
+		const format = "a populator for %s is expected to provision it"
+		return newWaitf(Intended, "Populator", format, dataSource.KindName), false
+	}
+	return attempts.waitForSidecar(), true
+}
+
+// sidecarSettings returns the settings with which the sidecar decides whether the PVC needs a volume.
+func (f ClaimFacts) sidecarSettings() provisioning.Settings {
 	settings := provisioning.Settings{Driver: f.Driver}
+	// The name of a CSI driver has no slash, so such a class names the driver's in-tree plugin.
 	if f.Class != nil && strings.Contains(f.Class.Provisioner, "/") {
 		settings.InTree = f.Class.Provisioner
 	}
-	need := settings.Need(provisioning.Candidate{Claim: f.Claim, Class: f.Class, ExistingPV: f.PV})
-	ref, err := source.Of(f.Claim, true)
-	populated := err == nil && ref.Kind == source.Populator
-	if w, deferred := f.deferral(a); deferred && need.Need == provisioning.NewVolume {
-		return w, false
-	}
-	switch trouble, troubled := a.trouble(); {
-	case f.Class == nil:
-		return wait(Blocked, "NoStorageClass", clauses(need.Cause, f.Cluster.otherClasses(f.Claim))), false
-	case need.Ignored == provisioning.IgnoredBinding:
-		return wait(Transient, "NotBound", need.Cause+askBinder), false
-	case troubled:
-		return trouble, need.Need == provisioning.NewVolume && !populated
-	case need.Need != provisioning.NewVolume:
-		return wait(Transient, "NotHandedOver", need.Cause+askBinder), false
-	case populated:
-		return waitf(Intended, "Populator", "a populator for %s is expected to provision it", ref.KindName), false
-	}
-	return a.outlook(), true
+	return settings
 }
 
-// askBinder is the next step if kube-controller-manager doesn't act. It records no event for that.
-const askBinder = ". If that lasts, read the log of kube-controller-manager: an admission webhook or policy may be rejecting its updates"
-
-const reasonLost = "Lost"
-
-// ifCopied is the cure for a PVC that was created from the manifest of a bound one.
-const ifCopied = "it stays Lost until it is recreated without the annotation " + storagehelpers.AnnBindCompleted
-
-// copied returns the wait of a PVC that is Lost although it has never been bound.
-func (f ClaimFacts) copied() Wait {
-	w := wait(Blocked, reasonLost, "it is marked as bound but names no volume, like a copy of another PVC: "+ifCopied)
-	switch {
-	case f.PV != nil:
-		w.Cause += ". Deleting it releases PersistentVolume " + f.PV.Name + ", which was created for it: " + onRelease(f.PV).Text
-	case f.PVErr == nil:
-		w.Cause += ". No volume was created for it, so deleting it erases no data"
-	}
-	return w
-}
-
-// binding returns why a claim is not bound to the PersistentVolume that it names. pv is nil if that does not exist.
-func (c *Cluster) binding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) Wait {
-	const reason = "NotBound"
-	switch name := claim.Spec.VolumeName; {
-	case pv == nil && claim.Status.Phase == corev1.ClaimLost:
-		return waitf(Blocked, reasonLost, "its PersistentVolume %s was deleted: recreate it if the volume still exists, "+
-			"as docs/troubleshooting.md#pvc-is-lost in the manual shows. "+
-			"If the PVC is a copy from another cluster, %s and spec.volumeName", name, ifCopied)
-	case pv == nil && claim.Annotations[storagehelpers.AnnBoundByController] != "": // it is younger than the list
-		return waitf(Transient, reason, "kube-controller-manager is binding it to PersistentVolume %s, which cannot be found", name)
-	case pv == nil:
-		w := waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not exist, and no volume is provisioned for such a PVC: "+
-			"create the PersistentVolume, or recreate the PVC without volumeName", name)
-		w.Cause = clauses(w.Cause, c.similarPVs(name))
-		return w
-	case isReserved(pv, claim) && pv.Spec.ClaimRef.Namespace == claim.Namespace && pv.Spec.ClaimRef.Name == claim.Name:
-		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for an earlier PVC of "+
-			"this name. To bind the two, run %s", name, hint.Command(remedy.UndeleteVolumes(name)))
-	case claim.Status.Phase == corev1.ClaimLost && isReserved(pv, claim) && isKeptOnlyBy(pv, claim):
-		return waitf(Blocked, reason, "deleting this PVC can erase the data on PersistentVolume %s, whose own PVC %s is gone. "+
-			"To bind the two instead, follow the instructions of %s", name, pv.Spec.ClaimRef.Name, hint.Plugin("explain pv/"+name))
-	case isReserved(pv, claim):
-		w := waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, is reserved for PVC %s/%s",
-			name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
-		if claim.Status.Phase == corev1.ClaimLost {
-			w.Cause += ". If this PVC is a copy of that one, " + ifCopied + " and spec.volumeName. Deleting the copy does not affect that volume"
-			if pv.Status.Phase == corev1.VolumeBound { // Whoever renames a PVC this way deletes the original next.
-				w.Cause += ", as long as that PVC exists"
-			}
-		}
-		return w
-	case pv.Spec.ClaimRef == nil && claim.Status.Phase != corev1.ClaimLost && len(misfits(claim, pv)) > 0:
-		return waitf(Blocked, reason, "PersistentVolume %s, which spec.volumeName names, does not fit: %s", name, clauses(misfits(claim, pv)...))
-	case claim.Status.Phase == corev1.ClaimLost && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == "":
-		return waitf(Blocked, reason, "it is Lost, and Kubernetes does not bind such a PVC to PersistentVolume %s, which is reserved "+
-			"by name alone. To bind the two, run %s", name, hint.Command(remedy.UndeleteVolumes(name)))
-	default:
-		return waitf(Transient, reason,
-			"kube-controller-manager has not bound it to PersistentVolume %s, which spec.volumeName names%s", name, askBinder)
-	}
-}
-
-// isKeptOnlyBy reports whether the claim, which names pv, may be all that keeps its volume from being
-// deleted. The sidecar doesn't wait for a claim of another namespace.
-func isKeptOnlyBy(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
-	return pv.Status.Phase == corev1.VolumeReleased && !guard.Retains(pv) && pv.Spec.ClaimRef.Namespace == claim.Namespace
-}
-
-// isReserved reports whether the claimRef of pv excludes the claim.
-func isReserved(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
-	ref := pv.Spec.ClaimRef
-	if ref == nil {
-		return false
-	}
-	earlierNamesake := ref.UID != "" && ref.UID != claim.UID
-	return ref.Namespace != claim.Namespace || ref.Name != claim.Name || earlierNamesake
+// dataSourceOf returns the PVC's data source, even if that is in another namespace.
+func dataSourceOf(claim *corev1.PersistentVolumeClaim) (source.Reference, error) {
+	const allowCrossNamespace = true
+	return source.Of(claim, allowCrossNamespace)
 }

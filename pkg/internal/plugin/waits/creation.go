@@ -10,29 +10,35 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
+// This file explains why a controller has not created a PVC, or a pod that would use it.
+
 // OfMissing returns who needs a PVC that doesn't exist, and why it wasn't created. It returns the
-// zero value if nobody is seen to need it.
+// zero value if nobody is known to need it.
 func (c *Cluster) OfMissing(claim types.NamespacedName) Wait {
 	var all []Wait
-	if w := c.creation(claim); w.Cause != "" {
+	if w := c.waitForWorkloads(claim); w.Cause != "" {
 		all = append(all, w)
 	}
-
-	for _, pod := range filter(c.TroubledPods.seen()[claim], awaitsStart) {
-		w := waitf(Transient, "", "pod %s is waiting for it", pod.Name)
-		if slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil }) {
-			failure := creating.failure(mentioning(c.Events["Pod"].seen()[pod.UID], claim.Name))
-			if failure != nil && !c.isLifted(claim.Namespace, failure.Message) {
-				w = waitf(Failing, "", "it cannot be created for pod %s: %s", pod.Name, QuoteEvent(failure, c.Now))
-			}
-		}
-		all = append(all, w.notBefore(waitingSince(pod)))
+	for _, pod := range filter(c.TroubledPods.bestEffort()[claim], awaitsStart) {
+		all = append(all, c.waitForMissingClaim(pod, claim).notBefore(waitingSince(pod)))
 	}
-	return join(all)
+	return mergeWaits(all)
 }
 
-// NameClash returns the wait of the pods whose ephemeral volume can't be created because the PVC has
-// its name, or the zero value.
+// waitForMissingClaim returns the wait of a pod for a PVC that doesn't exist.
+func (c *Cluster) waitForMissingClaim(pod *corev1.Pod, claim types.NamespacedName) Wait {
+	// If Kubernetes can't create the PVC of an ephemeral volume, it records an event on the pod.
+	if slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil }) {
+		failure := createStep.currentFailure(eventsMentioning(c.podEvents(pod), claim.Name))
+		if failure != nil && !c.isOutdatedQuotaError(claim.Namespace, failure.Message) {
+			return newWaitf(Failing, "", "it cannot be created for pod %s: %s", pod.Name, QuoteEvent(failure, c.Now))
+		}
+	}
+	return newWaitf(Transient, "", "pod %s is waiting for it", pod.Name)
+}
+
+// NameClash returns the wait of the pods that need the PVC's name for an ephemeral volume, which
+// can't be created while this PVC exists. It returns the zero value if there are no such pods.
 func (c *Cluster) NameClash(claim *corev1.PersistentVolumeClaim) Wait {
 	advice := "rename the pod or that volume"
 	if claim.DeletionTimestamp != nil {
@@ -40,119 +46,140 @@ func (c *Cluster) NameClash(claim *corev1.PersistentVolumeClaim) Wait {
 	}
 
 	var all []Wait
-	for _, pod := range c.TroubledPods.seen()[KeyOf(claim)] {
-		if isKeptOutBy(pod, claim) {
-			w := waitf(Transient, "", "pod %s needs the PVC's name for an ephemeral volume, and does not own the PVC: %s", pod.Name, advice)
+	for _, pod := range c.TroubledPods.bestEffort()[KeyOf(claim)] {
+		if hasNameClash(pod, claim) {
+			w := newWaitf(Transient, "",
+				"pod %s needs the PVC's name for an ephemeral volume, and does not own the PVC: %s", pod.Name, advice)
 			all = append(all, w.notBefore(pod.CreationTimestamp.Time))
 		}
 	}
-	return join(all)
+	return mergeWaits(all)
 }
 
-// isKeptOutBy reports whether a pod that has a volume of the PVC's name can't start because it isn't the owner.
-func isKeptOutBy(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
+// hasNameClash reports whether the pod can't start because its ephemeral volume needs the name of a
+// PVC that the pod doesn't own. One of the pod's volumes must refer to the PVC's name.
+func hasNameClash(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
 	return awaitsStart(pod) && !Uses(pod, claim)
 }
 
-// creation returns why workloads haven't created the PVC or a pod that uses it, or the zero value.
-func (c *Cluster) creation(claim types.NamespacedName) Wait {
+// waitForWorkloads returns why workloads haven't created the PVC or a pod that uses it. It returns
+// the zero value if no workload has anything left to create.
+func (c *Cluster) waitForWorkloads(claim types.NamespacedName) Wait {
 	var all []Wait
-	for _, w := range c.workloadsOf(claim) {
-		if one := c.creationBy(w, claim); one.Cause != "" {
-			all = append(all, one)
+	for _, owner := range c.workloadsUsing(claim) {
+		if w := c.waitForWorkload(owner, claim); w.Cause != "" {
+			all = append(all, w)
 		}
 	}
-	return join(all)
+	return mergeWaits(all)
 }
 
-func (c *Cluster) creationBy(w *creator, claim types.NamespacedName) Wait {
-	if w.kind == "Deployment" {
-		return c.refused(w, "a pod", Quote(w.refusal))
+// waitForWorkload is like waitForWorkloads, for a single workload.
+func (c *Cluster) waitForWorkload(owner *workloadSummary, claim types.NamespacedName) Wait {
+	if owner.kind == kindDeployment {
+		return c.waitForCreation(owner, "a pod", Quote(owner.replicaFailure))
 	}
 
-	events := c.Events[w.kind].seen()[w.uid]
-	template, pod := w.templateOf(claim.Name)
+	events := c.Events[owner.kind].bestEffort()[owner.uid]
+	template, podName := owner.templateOf(claim.Name)
 	if template == nil {
-		return c.refusedIn(w, "a pod", lastRefusal(events))
+		// All pods of the workload share the PVC, so any missing pod counts.
+		return c.waitForCreation(owner, "a pod", c.quoteFailure(lastFailureToCreatePod(events)))
 	}
-	if _, isMissing := c.claim(claim.Namespace, claim.Name); isMissing {
-		return c.refusedIn(w, "it", creating.failure(mentioning(events, claim.Name)))
+
+	// A StatefulSet first creates all PVCs of a replica, and then its pod.
+	if c.isClaimMissing(claim.Namespace, claim.Name) {
+		failure := createStep.currentFailure(eventsMentioning(events, claim.Name))
+		return c.waitForCreation(owner, "it", c.quoteFailure(failure))
 	}
-	if slices.ContainsFunc(c.Pods.seen()[claim], func(p *corev1.Pod) bool { return p.Name == pod }) {
+	if slices.ContainsFunc(c.Pods.bestEffort()[claim], func(pod *corev1.Pod) bool { return pod.Name == podName }) {
 		return Wait{}
 	}
-
-	for _, t := range w.templates {
-		name := t.Name + "-" + pod
-		if _, isMissing := c.claim(claim.Namespace, name); isMissing {
-			return waitf(Transient, "", "%s has not created pod %s, whose other PVC %s does not exist", w, pod, name).notBefore(c.Now)
+	for _, claimTemplate := range owner.claimTemplates {
+		claimName := claimTemplate.Name + "-" + podName
+		if c.isClaimMissing(claim.Namespace, claimName) {
+			w := newWaitf(Transient, "",
+				"%s has not created pod %s, whose other PVC %s does not exist", owner, podName, claimName)
+			// The missing PVC gets the warning, so this wait never grows old enough to count as
+			// stuck.
+			return w.notBefore(c.Now)
 		}
-		// This PVC exists by now, so the events about it are outdated.
-		events = filter(events, func(e *corev1.Event) bool { return !mentions(e.Message, name) })
+		// This PVC exists, so the failures to create it are outdated.
+		events = filter(events, func(event *corev1.Event) bool { return !mentions(event.Message, claimName) })
 	}
-	return c.refusedIn(w, "pod "+pod, creating.failure(mentioning(events, pod)))
+	failure := createStep.currentFailure(eventsMentioning(events, podName))
+	return c.waitForCreation(owner, "pod "+podName, c.quoteFailure(failure))
 }
 
-// lastRefusal returns the newest refusal, or nil if a pod was created later. Unlike other steps, a
-// success in the same second doesn't count, because a quota admits some pods and refuses the next.
-func lastRefusal(events []*corev1.Event) *corev1.Event {
-	failure := newestOf(events, creating.failed...)
-	success := newestOf(events, creating.over...)
+// lastFailureToCreatePod returns a workload's newest failure to create a pod, or nil if it has
+// created a pod later. Unlike in step.currentFailure, a success in the same second doesn't end the
+// failure, because a quota admits some pods and refuses the next.
+func lastFailureToCreatePod(events []*corev1.Event) *corev1.Event {
+	failure := newestEvent(events, createStep.failedReasons...)
+	success := newestEvent(events, createStep.doneReasons...)
 	if failure != nil && success != nil && lastSeen(success).After(lastSeen(failure)) {
 		return nil
 	}
 	return failure
 }
 
-// refusedIn is like refused, for a refusal in an event, which may be nil.
-func (c *Cluster) refusedIn(w *creator, what string, failure *corev1.Event) Wait {
-	if failure == nil {
-		return c.refused(w, what, "")
+// quoteFailure quotes the event, or returns "" if it is nil.
+func (c *Cluster) quoteFailure(event *corev1.Event) string {
+	if event == nil {
+		return ""
 	}
-	return c.refused(w, what, QuoteEvent(failure, c.Now))
+	return QuoteEvent(event, c.Now)
 }
 
-// refused returns the wait for an object that a workload hasn't created. refusal may be empty.
-func (c *Cluster) refused(w *creator, what, refusal string) Wait {
+// waitForCreation returns the wait for an object that a workload hasn't created. object is a phrase
+// such as "a pod". failure is the message of the last failed attempt, or is empty.
+func (c *Cluster) waitForCreation(owner *workloadSummary, object, failure string) Wait {
 	switch {
-	case refusal == "":
-		return waitf(Intended, "", "%s has not created %s yet", w, what)
-	case c.isLifted(w.key.Namespace, refusal):
-		return waitf(Intended, "", "%s has not created %s yet, and retries with backoff", w, what)
+	case failure == "":
+		return newWaitf(Intended, "", "%s has not created %s yet", owner, object)
+	case c.isOutdatedQuotaError(owner.key.Namespace, failure):
+		return newWaitf(Intended, "", "%s has not created %s yet, and retries with backoff", owner, object)
 	}
-	return waitf(Failing, "", "%s cannot create %s: %s", w, what, refusal)
+	return newWaitf(Failing, "", "%s cannot create %s: %s", owner, object, failure)
 }
 
-// quotaRefusal matches the API server's message, with the name of the quota and the request.
-var quotaRefusal = regexp.MustCompile(`(?:exceeded|failed|status unknown for) quota: ([a-z0-9.-]+)(?:, requested: (\S+),)?`)
+// quotaRefusalRegexp matches the API server's message if a ResourceQuota refuses an object. It
+// captures the name of the quota and, if present, the requests, such as "pods=1,requests.cpu=2".
+var quotaRefusalRegexp = regexp.MustCompile(
+	`(?:exceeded|failed|status unknown for) quota: ([a-z0-9.-]+)(?:, requested: (\S+),)?`)
 
-// isLifted reports whether the refusal came from a quota that would now allow the request. The
-// message stays until the controller retries, which can take a quarter of an hour.
-func (c *Cluster) isLifted(namespace, refusal string) bool {
-	match := quotaRefusal.FindStringSubmatch(refusal)
+// isOutdatedQuotaError reports whether the message is from a quota that no longer stands in the way.
+// Such a message stays until the controller retries, which can take a quarter of an hour.
+func (c *Cluster) isOutdatedQuotaError(namespace, message string) bool {
+	match := quotaRefusalRegexp.FindStringSubmatch(message)
 	if match == nil {
 		return false
 	}
-	quotas, err := c.Quotas.in(namespace)
-	quota := quotas[types.NamespacedName{Namespace: namespace, Name: match[1]}]
-	if quota == nil {
-		return err == nil
-	}
+	quotaName := match[1]
+	requests := match[2]
 
-	for request := range strings.SplitSeq(match[2], ",") {
+	quotas, err := c.Quotas.get(namespace)
+	quota := quotas[types.NamespacedName{Namespace: namespace, Name: quotaName}]
+	if quota == nil {
+		return err == nil // Unless the list has failed, the quota was deleted.
+	}
+	return quotaAllows(quota, requests)
+}
+
+// quotaAllows reports whether the quota has room for all of the comma-separated requests. It returns
+// false if they are empty or cannot be parsed.
+func quotaAllows(quota *corev1.ResourceQuota, requests string) bool {
+	for request := range strings.SplitSeq(requests, ",") {
 		name, amount, _ := strings.Cut(request, "=")
-		needed, err := resource.ParseQuantity(amount)
+		total, err := resource.ParseQuantity(amount)
 		if err != nil {
 			return false
 		}
-		needed.Add(quota.Status.Used[corev1.ResourceName(name)])
-		if hard, isLimited := quota.Spec.Hard[corev1.ResourceName(name)]; isLimited && needed.Cmp(hard) > 0 {
+
+		total.Add(quota.Status.Used[corev1.ResourceName(name)])
+		if limit, isLimited := quota.Spec.Hard[corev1.ResourceName(name)]; isLimited && total.Cmp(limit) > 0 {
 			return false
 		}
 	}
 	return true
-}
-
-func mentioning(events []*corev1.Event, name string) []*corev1.Event {
-	return filter(events, func(e *corev1.Event) bool { return mentions(e.Message, name) })
 }

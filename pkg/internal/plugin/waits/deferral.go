@@ -9,98 +9,127 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// The reasons of the events in which the sidecar puts off the work on a claim. They are those of the waits too.
+// This file explains a deferral: the sidecar is working, but has decided not to call CreateVolume
+// for a PVC yet.
+
+// The reasons of the events in which the sidecar defers a PVC. The resulting waits have the same
+// Reason.
 const (
 	ReasonWaitForDeletion   = "WaitForDeletion"
 	ReasonWaitForSourceNode = "WaitForSourceNode"
 )
 
-// awaitedVolume finds the PersistentVolume in the message of an event WaitForDeletion.
-var awaitedVolume = regexp.MustCompile(`\bpv/([a-z0-9.-]*[a-z0-9])`)
+// awaitedPVRegexp captures the name of the PersistentVolume in the message of a WaitForDeletion
+// event.
+var awaitedPVRegexp = regexp.MustCompile(`\bpv/([a-z0-9.-]*[a-z0-9])`)
 
-// deferral returns the wait that a working sidecar has decided for the claim, false for none.
-func (f ClaimFacts) deferral(a Attempts) (Wait, bool) {
-	if a.Sidecar.State == locate.Down {
+// deferral returns the wait of a PVC that a working sidecar has deferred. The wait is meaningless
+// if isDeferred is false.
+func (f ClaimFacts) deferral(attempts Attempts) (_ Wait, isDeferred bool) {
+	if attempts.Sidecar.State == locate.Down {
 		return Wait{}, false
 	}
-	if w, event := f.LastDeferral(a.Failure); event != nil {
+	if w, event := f.LastDeferral(attempts.Failure); event != nil {
 		return w, true
 	}
-	if a.Failure.OfAttempt() {
+	if attempts.Failure.OfAttempt() {
 		return Wait{}, false
 	}
-	return f.queued()
+	return f.waitForOtherCopies()
 }
 
-// LastDeferral returns the event in which the sidecar has put off the claim, and its wait; nil if none applies any more.
+// LastDeferral returns the newest event in which the sidecar has deferred the PVC, and the resulting
+// wait. The event is nil if there is none, or if it no longer applies. failure is the PVC's last
+// failure, and may be nil.
 func (f ClaimFacts) LastDeferral(failure *Failure) (Wait, *corev1.Event) {
 	reasons := []string{ReasonWaitForDeletion}
 	if MayAwaitSourceNode(f.Claim) {
 		reasons = append(reasons, ReasonWaitForSourceNode)
 	}
-	last := newestOf(f.Events, reasons...)
-	if last == nil || f.attemptedSince(lastSeen(last), failure) {
+	event := newestEvent(f.Events, reasons...)
+	if event == nil || f.wasAttemptedSince(lastSeen(event), failure) {
 		return Wait{}, nil
 	}
-	w, lasts := f.announced(last)
-	if !lasts {
+
+	w, stillApplies := f.waitFromEvent(event)
+	if !stillApplies {
 		return Wait{}, nil
 	}
-	return w.notBefore(last.FirstTimestamp.Time), last
+	return w.notBefore(event.FirstTimestamp.Time), event
 }
 
-// attemptedSince reports whether an attempt has failed or an operation has begun since then, which ends a deferral.
-func (f ClaimFacts) attemptedSince(t time.Time, failure *Failure) bool {
-	return failure.OfAttempt() && !failure.Last.Before(t) || slices.ContainsFunc(f.Records, func(r operations.Record) bool {
-		return r.Operation != nil && r.Operation.Claim.UID == f.Claim.UID && !r.Since().Before(t)
+// MayAwaitSourceNode reports whether a WaitForSourceNode event of the PVC would still apply.
+func MayAwaitSourceNode(claim *corev1.PersistentVolumeClaim) bool {
+	hasDataSource := claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
+	return hasDataSource && volume.SelectedNode(claim) == ""
+}
+
+// wasAttemptedSince reports whether an attempt for the PVC has failed, or an operation has begun, at
+// or after the given time. Either ends a deferral.
+func (f ClaimFacts) wasAttemptedSince(since time.Time, failure *Failure) bool {
+	if failure.OfAttempt() && !failure.Last.Before(since) {
+		return true
+	}
+	return slices.ContainsFunc(f.Records, func(record operations.Record) bool {
+		isForClaim := record.Operation != nil && record.Operation.Claim.UID == f.Claim.UID
+		return isForClaim && !record.Since().Before(since)
 	})
 }
 
-// MayAwaitSourceNode reports whether an event WaitForSourceNode of the claim would still apply.
-func MayAwaitSourceNode(claim *corev1.PersistentVolumeClaim) bool {
-	return volume.SelectedNode(claim) == "" && (claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil)
-}
-
-// announced returns the wait that an event has announced, false if the deletion that it names is over.
-func (f ClaimFacts) announced(event *corev1.Event) (Wait, bool) {
-	w, match := wait(Transient, event.Reason, event.Message), awaitedVolume.FindStringSubmatch(event.Message)
+// waitFromEvent returns the wait that a deferral event announces. stillApplies is false if the event
+// names a PersistentVolume whose deletion is no longer pending.
+func (f ClaimFacts) waitFromEvent(event *corev1.Event) (_ Wait, stillApplies bool) {
+	w := newWait(Transient, event.Reason, event.Message)
+	match := awaitedPVRegexp.FindStringSubmatch(event.Message)
 	if event.Reason != ReasonWaitForDeletion || match == nil || f.PVErr != nil {
+		// There is no PersistentVolume to look at, so the event's message is all that is known.
 		return w, true
 	}
-	deletion, pending := f.Deletion(match[1])
-	w.Cause = "it gets the directory or handle of PersistentVolume " + match[1] + ", and is waiting for the deletion of that volume"
+
+	pvName := match[1]
+	deletion, isPending := f.Deletion(pvName)
+	w.Cause = "it gets the directory or handle of PersistentVolume " + pvName +
+		", and is waiting for the deletion of that volume"
 	if deletion.Level >= Failing {
-		w.Level, w.Cause, w.HeldBy = Blocked, w.Cause+", which is stuck: "+deletion.Cause, match[1]
+		w.Level = Blocked
+		w.Cause += ", which is stuck: " + deletion.Cause
+		w.HeldBy = pvName
 	}
-	return w, pending
+	return w, isPending
 }
 
-// queued returns the wait of a claim for its turn under --max-creates-per-source, false if it has none. The sidecar
-// records no event for that, but the operations that are in its way have records.
-func (f ClaimFacts) queued() (Wait, bool) {
+// waitForOtherCopies returns the wait of a PVC that --max-creates-per-source holds back. The sidecar
+// records no event for that, but the operations ahead of the PVC have records. The wait is
+// meaningless if isQueued is false.
+func (f ClaimFacts) waitForOtherCopies() (_ Wait, isQueued bool) {
 	if f.MaxCreatesPerSource == 0 {
 		return Wait{}, false
 	}
-	ref, err := source.Of(f.Claim, true)
+	ref, err := dataSourceOf(f.Claim)
 	if err != nil || ref.Name == "" {
 		return Wait{}, false
 	}
+
 	copies := 0
-	for _, record := range f.Records {
-		switch op := record.Operation; {
-		case op == nil, record.Finished(), record.Forgotten:
-		case op.Claim.UID == f.Claim.UID:
-			return Wait{}, false
-		case op.Node != "" && op.Node != volume.SelectedNode(f.Claim): // The sidecar of each node counts for itself.
-		case op.Source.Kind == ref.KindName && op.Source.Namespace == ref.Namespace && op.Source.Name == ref.Name:
+	for _, record := range filter(f.Records, isInProgress) {
+		op := record.Operation
+		if op.Claim.UID == f.Claim.UID {
+			return Wait{}, false // The PVC's own operation has begun.
+		}
+		// In node deployment, the sidecar of each node counts only its own operations.
+		isSameSidecar := op.Node == "" || op.Node == volume.SelectedNode(f.Claim)
+		if isSameSidecar && copiesFrom(op, ref.KindName, ref.Namespace, ref.Name) {
 			copies++
 		}
 	}
-	// The queue may be long. If a copy before the claim hangs, that one counts as stuck.
-	return waitf(Intended, "WaitForOtherCopies", "other volumes are being created from %s %s/%s, and --max-creates-per-source allows %d at a time",
-		ref.KindName, ref.Namespace, ref.Name, f.MaxCreatesPerSource), copies >= f.MaxCreatesPerSource
+
+	// The wait is Intended because the queue may be long. If a copy ahead of the PVC hangs, that copy
+	// counts as stuck.
+	w := newWaitf(Intended, "WaitForOtherCopies",
+		"other volumes are being created from %s %s/%s, and --max-creates-per-source allows %d at a time",
+		ref.KindName, ref.Namespace, ref.Name, f.MaxCreatesPerSource)
+	return w, copies >= f.MaxCreatesPerSource
 }

@@ -1,118 +1,134 @@
 package waits
 
 import (
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// This file decides which events still apply. An event stays for about an hour, so its cause may
+// have ended long before a command reads it.
+
+// step is something that another component does for a pod or its volume, as its events show it.
+type step struct {
+	// failedReasons are the reasons of the events that report a failure of the step.
+	failedReasons []string
+	// doneReasons are the reasons of the events that show that the step is over.
+	doneReasons []string
+}
+
 var (
-	// attemptReasons are those of the warnings that report a failed attempt to provision or delete a volume.
-	attemptReasons = []string{"ProvisioningFailed", "ProvisioningCleanupFailed", "VolumeFailedDelete", "DriverNotConnected"}
-	// otherReasons are those of the sidecar's other warnings.
-	otherReasons = []string{
-		"OperationNotRecorded", "OperationNotReplayed", "OperationForgotten", "NodeGone", "NodeWithoutDriver",
-		"VolumeKept", "VolumeUnreachable", "VolumeNotRebound", "EarlierVolumeKept",
+	// createStep is the creation of a pod or a PVC by a controller.
+	createStep = step{
+		failedReasons: []string{"FailedCreate", "FailedBinding"},
+		doneReasons:   []string{"SuccessfulCreate"},
+	}
+	attachStep = step{
+		failedReasons: []string{"FailedAttachVolume"},
+		doneReasons:   []string{"SuccessfulAttachVolume"},
+	}
+	mountStep = step{
+		failedReasons: []string{"FailedMount", "FailedMapVolume", "VolumePermissionChangeInProgress"},
+		// The kubelet records no event for a successful mount, but these events come after it.
+		doneReasons: []string{"FailedCreatePodSandBox", "Pulling", "Pulled"},
+	}
+	resizeStep = step{
+		failedReasons: []string{"VolumeResizeFailed", "FileSystemResizeFailed"},
+		doneReasons:   []string{"VolumeResizeSuccessful", "FileSystemResizeRequired", "FileSystemResizeSuccessful"},
 	}
 )
 
-// IsForeign reports whether a warning is not about the provisioning or deletion of its object, like that of a policy engine.
-func IsForeign(event *corev1.Event) bool {
-	return event.Type == corev1.EventTypeWarning && !slices.Contains(attemptReasons, event.Reason) && !slices.Contains(otherReasons, event.Reason)
+// reasonExternalExpanding is the reason of the event with which Kubernetes hands a PVC to the
+// resizer.
+const reasonExternalExpanding = "ExternalExpanding"
+
+// isFailure reports whether the event is about a failure of the step.
+func (s step) isFailure(event *corev1.Event) bool {
+	return slices.Contains(s.failedReasons, event.Reason)
 }
 
-// Failure is a warning about provisioning or deletion. explain prints it, so its names are API.
-type Failure struct {
-	Reason  string    `json:"reason"`
-	Message string    `json:"message"`
-	Count   int32     `json:"count"`
-	Last    time.Time `json:"last"`
-}
-
-// OfAttempt reports whether f, which may be nil, is about a failed attempt.
-func (f *Failure) OfAttempt() bool { return f != nil && slices.Contains(attemptReasons, f.Reason) }
-
-// needsChange matches the sidecar's own messages about failures that a mere retry can't cure.
-var needsChange = regexp.MustCompile(`error getting handle for DataSource.*(not found|being deleted|handled by|volume mode|modifies the mode)|` +
-	`by any ReferenceGrant|lacks the capability|claim selector is not supported`)
-
-// NeedsChange reports whether f, which may be nil, lasts until an object or the driver changes. It
-// is for callers that can't run the sidecar's checks, and decides only which advice they give.
-func (f *Failure) NeedsChange() bool {
-	return f != nil && needsChange.MatchString(f.Message)
-}
-
-// Of returns f, a failure of a claim, if it is that of a recorded operation, else nil. Until a call of the operation
-// has failed, the failures from before its start are those of earlier operations.
-func (f *Failure) Of(record operations.Record) *Failure {
-	if !f.OfAttempt() {
-		return nil
+// currentFailure returns the newest failure of the step. It returns nil if there is none, or if the
+// step has ended since.
+func (s step) currentFailure(events []*corev1.Event) *corev1.Event {
+	failure := newestEvent(events, s.failedReasons...)
+	done := newestEvent(events, s.doneReasons...)
+	if failure == nil || done == nil || lastSeen(failure).After(lastSeen(done)) {
+		return failure
 	}
-	if !record.Operation.Progress.Open && f.Last.Before(record.Since().Truncate(time.Second)) { // Events have whole seconds.
-		return nil
-	}
-	return f
+	return nil
 }
 
-// LastFailure returns the newest failed attempt among the events of an object, else the sidecar's newest other warning,
-// else nil. It is for objects that kube-controller-manager has handed over to the sidecar.
-func LastFailure(events []*corev1.Event) *Failure { return lastFailure(events, true) }
-
-// LastFailure is the function of that name for a claim, which may not be handed over yet.
-func (f ClaimFacts) LastFailure() *Failure {
-	if AwaitsVelero(f.Claim) { // The sidecar rejects the selector, which is what Velero intends.
-		return nil
+// NeedsEvent reports whether the event is worth keeping in Cluster.Events.
+func (c *Cluster) NeedsEvent(event *corev1.Event) bool {
+	if object := event.InvolvedObject; object.Kind == wellknown.KindClaim {
+		claim, isMissing := c.findClaim(object.Namespace, object.Name)
+		isHealthy := claim != nil && !c.Concerns(claim)
+		return !isMissing && !isHealthy
 	}
-	provisioner := volume.Provisioner(f.Claim)
-	// kube-controller-manager runs in-tree plugins itself.
-	inTree := strings.HasPrefix(provisioner, "kubernetes.io/") && f.Claim.Annotations[wellknown.AnnMigratedTo] == ""
-	isHandedOver := provisioner != "" && !inTree
-	return f.Cluster.OnNode(lastFailure(f.Events, f.AwaitsPod() || isHandedOver), volume.SelectedNode(f.Claim))
+
+	// FailedScheduling isn't needed, because the scheduler's current message is in the pod's
+	// condition, or else in Cluster.SchedulingEvents.
+	if event.Type == corev1.EventTypeWarning && event.Reason != "FailedScheduling" {
+		return true
+	}
+	return slices.ContainsFunc([]step{createStep, attachStep, mountStep, resizeStep}, func(s step) bool {
+		return s.isFailure(event) || slices.Contains(s.doneReasons, event.Reason)
+	})
 }
 
-const pvController = "persistentvolume-controller"
+// IsSuperseded reports whether the state of the PVC says more than this Warning about it, which may
+// have outlived its cause.
+func IsSuperseded(event *corev1.Event, claim *corev1.PersistentVolumeClaim) bool {
+	isAboutResize := event.Reason == reasonExternalExpanding || resizeStep.isFailure(event)
+	isFromBeforeBinding := event.Source.Component == pvController && claim.Status.Phase == corev1.ClaimBound
+	// Kubernetes warns of lost data even if only the PersistentVolume object is gone, or if the PVC
+	// has never had a volume.
+	isFalseAlarm := event.Reason == "ClaimLost"
+	return isAboutResize || isFromBeforeBinding || isFalseAlarm
+}
 
-// lastFailure leaves out the failures of kube-controller-manager once that has done its part. It warns with the reason
-// that sidecars use, most often because a claim came before its class, and the event outlives its cause.
-func lastFailure(events []*corev1.Event, controllerIsDone bool) (newest *Failure) {
+// eventsShowWaitForPod reports whether kube-controller-manager has announced that a PVC is waiting
+// for a pod, and has recorded no Warning since.
+func eventsShowWaitForPod(events []*corev1.Event) bool {
+	announcement := newestEvent(events, "WaitForFirstConsumer", "WaitForPodScheduled")
+	if announcement == nil {
+		return false
+	}
+	return !slices.ContainsFunc(events, func(event *corev1.Event) bool {
+		isControllerWarning := event.Source.Component == pvController && event.Type == corev1.EventTypeWarning
+		return isControllerWarning && lastSeen(event).After(lastSeen(announcement))
+	})
+}
+
+// podEvents returns the events of the pod, as far as they could be read.
+func (c *Cluster) podEvents(pod *corev1.Pod) []*corev1.Event {
+	return c.Events["Pod"].bestEffort()[pod.UID]
+}
+
+// newestEvent returns the newest event that has one of the reasons, or nil. Of events with the same
+// time, the last in the list wins.
+func newestEvent(events []*corev1.Event, reasons ...string) *corev1.Event {
+	var newest *corev1.Event
 	for _, event := range events {
-		outdated := controllerIsDone && event.Source.Component == pvController && event.Reason == "ProvisioningFailed"
-		if event.Type != corev1.EventTypeWarning || IsForeign(event) || outdated {
+		if !slices.Contains(reasons, event.Reason) {
 			continue
 		}
-		f := &Failure{Reason: event.Reason, Message: event.Message, Count: max(1, event.Count), Last: lastSeen(event)}
-		if event.Series != nil {
-			f.Count = event.Series.Count
-		}
-		switch {
-		case newest == nil, f.OfAttempt() && !newest.OfAttempt():
-			newest = f
-		case f.OfAttempt() == newest.OfAttempt() && f.Last.After(newest.Last):
-			newest = f
+		if newest == nil || !lastSeen(event).Before(lastSeen(newest)) {
+			newest = event
 		}
 	}
 	return newest
 }
 
-// saysWaitsForPod reports whether the last word of kube-controller-manager on a claim is that it waits for a pod.
-func saysWaitsForPod(events []*corev1.Event) bool {
-	isWait := func(e *corev1.Event) bool {
-		return e.Reason == "WaitForFirstConsumer" || e.Reason == "WaitForPodScheduled"
-	}
-	return slices.ContainsFunc(events, func(wait *corev1.Event) bool {
-		return isWait(wait) && !slices.ContainsFunc(events, func(e *corev1.Event) bool {
-			return e.Source.Component == pvController && e.Type == corev1.EventTypeWarning && lastSeen(e).After(lastSeen(wait))
-		})
-	})
+// eventsMentioning returns the events whose message contains the name as a whole word.
+func eventsMentioning(events []*corev1.Event, name string) []*corev1.Event {
+	return filter(events, func(event *corev1.Event) bool { return mentions(event.Message, name) })
 }
 
+// lastSeen returns when the event last occurred. The two Event APIs have different fields for that.
 func lastSeen(event *corev1.Event) time.Time {
 	switch {
 	case event.Series != nil:

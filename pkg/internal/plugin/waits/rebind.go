@@ -1,23 +1,32 @@
 package waits
 
-import "github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+import (
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+)
 
+// reasonNotRebound is the Reason of a PVC that gets an earlier volume only after a user has acted.
 const reasonNotRebound = "NotRebound"
 
-// rebinding returns the wait of a claim that gets no new volume, because an earlier claim of its name has left one.
-func (f ClaimFacts) rebinding(a Attempts) (_ Wait, sidecarsTurn bool) {
-	switch d := f.Rebind; {
-	case d.NeedsNamespace:
-		if trouble, troubled := a.trouble(); troubled {
-			return trouble, false
+// waitForRebind returns the wait of a PVC that gets no new volume, because an earlier PVC of the
+// same name has left a volume behind, and the StorageClass asks for rebinding. OfClaim explains
+// sidecarsTurn.
+func (f ClaimFacts) waitForRebind(attempts Attempts) (_ Wait, sidecarsTurn bool) {
+	switch decision := f.Rebind; {
+	case decision.NeedsNamespace:
+		// The decision is not final, because the namespace could not be read.
+		if problem, found := attempts.knownProblem(); found {
+			return problem, false
 		}
-		return wait(Unknown, ReasonUnknown, "whether it gets the volume of an earlier PVC of its name depends on the age of its namespace: "+
-			Unreadable("get namespaces", f.NamespaceErr)), false
-	case d.Action == rebind.AwaitUser:
-		return wait(Blocked, reasonNotRebound, d.Cause.Error()), false
-	case d.Action == rebind.Bind:
-		return a.outlook(), true
+		cause := "whether it gets the volume of an earlier PVC of its name depends on the age of its namespace: " +
+			Unreadable("get namespaces", f.NamespaceErr)
+		return newWait(Unknown, ReasonUnknown, cause), false
+	case decision.Action == rebind.AwaitUser:
+		return newWait(Blocked, reasonNotRebound, decision.Cause.Error()), false
+	case decision.Action == rebind.Bind:
+		// The sidecar has to write the PVC's UID into the claimRef of the earlier volume.
+		return attempts.waitForSidecar(), true
 	default:
-		return wait(Transient, "NotBound", d.Cause.Error()), false
+		// All other actions wait for kube-controller-manager.
+		return newWait(Transient, reasonNotBound, decision.Cause.Error()), false
 	}
 }

@@ -16,24 +16,36 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// LacksSpace reports whether f, which may be nil, is the driver's answer ResourceExhausted.
+// This file recognizes that the storage system is full, and points to the released volumes that
+// still take up space because of a delete delay.
+
+var (
+	// quotaErrorRegexp matches the errors of drivers that report a full quota with a code other than
+	// ResourceExhausted. Their wording is unreliable, so a match only ever leads to a hint.
+	quotaErrorRegexp = regexp.MustCompile(
+		`(?is)code = .*(quota|limit.?(exceeded|reached)|(no|enough|out of|insufficient) (free )?(space|capacity))`)
+	// rateLimitRegexp matches errors about a limit that has nothing to do with space.
+	rateLimitRegexp = regexp.MustCompile(`(?i)(rate|request).?limit`)
+)
+
+// LacksSpace reports whether f, which may be nil, is a ResourceExhausted error from the driver.
 func (f *Failure) LacksSpace() bool {
 	return f.OfAttempt() && strings.Contains(f.Message, "code = "+codes.ResourceExhausted.String())
 }
 
-// Some drivers report a full quota with another code. Their wording only ever leads to a hint.
-var (
-	fullQuota  = regexp.MustCompile(`(?is)code = .*(quota|limit.?(exceeded|reached)|(no|enough|out of|insufficient) (free )?(space|capacity))`)
-	throttling = regexp.MustCompile(`(?i)(rate|request).?limit`)
-)
+// mentionsQuota reports whether f, which may be nil, is a driver's error that sounds like a full
+// quota.
+func (f *Failure) mentionsQuota() bool {
+	return f.OfAttempt() && quotaErrorRegexp.MatchString(f.Message) && !rateLimitRegexp.MatchString(f.Message)
+}
 
-// Shortage says how the driver shows that it has no room for a PVC with this wait and last failure,
-// or returns "".
+// Shortage says how the driver shows that it has no room for a PVC, given the PVC's wait and its last
+// failure, which may be nil. It returns "" if nothing points to a lack of space.
 func Shortage(w Wait, failure *Failure) string {
 	switch {
 	case failure.LacksSpace():
 		return "the driver returns ResourceExhausted"
-	case failure.OfAttempt() && fullQuota.MatchString(failure.Message) && !throttling.MatchString(failure.Message):
+	case failure.mentionsQuota():
 		return "the driver's error mentions a limit"
 	case w.LacksSpace:
 		return "the driver reports too little capacity"
@@ -41,13 +53,24 @@ func Shortage(w Wait, failure *Failure) string {
 	return ""
 }
 
-// HeldSpace says how much space the driver's volumes take that wait for a delete delay; "" if none waits. It advises no
-// deletion: they may be other people's, and in another pool than the one that is full.
-func HeldSpace(shortage string, s provisioning.Settings, pvs map[string]*corev1.PersistentVolume, classes locate.Classes, now time.Time) string {
+// HeldSpace continues a result of Shortage with the size of the driver's volumes that are waiting for
+// a delete delay. It returns "" if there are none. It doesn't advise deleting them, because they may
+// belong to other people, or be in another pool than the one that is full.
+func HeldSpace(
+	shortage string,
+	settings provisioning.Settings,
+	pvs map[string]*corev1.PersistentVolume,
+	classes locate.Classes,
+	now time.Time,
+) string {
 	var size resource.Quantity
 	count := 0
 	for _, pv := range pvs {
-		if s.OursPV(pv) && s.DeletionDelay(pv, classes[storagehelpers.GetPersistentVolumeClass(pv)], now).Holds(now) {
+		if !settings.OursPV(pv) {
+			continue
+		}
+		class := classes[storagehelpers.GetPersistentVolumeClass(pv)]
+		if settings.DeletionDelay(pv, class, now).Holds(now) {
 			size.Add(*pv.Spec.Capacity.Storage())
 			count++
 		}
@@ -55,6 +78,7 @@ func HeldSpace(shortage string, s provisioning.Settings, pvs map[string]*corev1.
 	if count == 0 {
 		return ""
 	}
+
 	subject := fmt.Sprintf("%d released volumes with %s are waiting", count, &size)
 	if count == 1 {
 		subject = fmt.Sprintf("1 released volume with %s is waiting", &size)

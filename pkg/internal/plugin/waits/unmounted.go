@@ -6,60 +6,76 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// OfUnmounted returns a finding if pods list the PVC among their volumes, but none of their containers
-// mounts it. Such pods look healthy, and lose their files with each restart.
+// OfUnmounted returns a finding if pods list the PVC among their volumes, but none of their
+// containers mounts it. Such pods look healthy, and lose their files with each restart. Otherwise
+// it returns nil.
 func (c *Cluster) OfUnmounted(claim *corev1.PersistentVolumeClaim) []Finding {
-	pods := c.application
+	// If the user has asked about an application, only its pods count.
+	pods := c.appPods
 	if pods == nil {
-		pods = c.Pods.seen()[KeyOf(claim)]
+		pods = c.Pods.bestEffort()[KeyOf(claim)]
 	}
 
-	var names []string
+	var podNames []string
 	for _, pod := range pods {
 		if isDone(pod) || !Uses(pod, claim) {
 			continue
 		}
 		if !leavesUnmounted(pod, claim.Name) {
-			return nil // Beside such a pod, the others may list the PVC only to run on the same node.
+			// This pod mounts the PVC, so the others may list it only to run on the same node.
+			return nil
 		}
-		names = append(names, pod.Name)
+		podNames = append(podNames, pod.Name)
 	}
-	if len(names) == 0 {
+	if len(podNames) == 0 {
 		return nil
 	}
 
-	w := waitf(Intended, "", "no container of pod %s mounts it, so nothing is written to this volume, and a restart can lose the data "+
-		"that is meant for it. Copy that data out of the pod first, and then add the volume to volumeMounts or volumeDevices", Enumerate(names, ", "))
+	w := newWaitf(Intended, "",
+		"no container of pod %s mounts it, so nothing is written to this volume, "+
+			"and a restart can lose the data that is meant for it. "+
+			"Copy that data out of the pod first, and then add the volume to volumeMounts or volumeDevices",
+		Enumerate(podNames, ", "))
 	return []Finding{{Wait: w, Claim: KeyOf(claim)}}
 }
 
-// leavesUnmounted reports whether no container or init container of the pod has the PVC as a mount or a device.
-func leavesUnmounted(pod *corev1.Pod, claim string) bool {
-	if len(pod.Spec.Containers) == 0 { // trimPod drops the containers only if they mount all PVCs.
-		return false
+// leavesUnmounted reports whether no container of the pod has the named PVC as a mount or a device.
+func leavesUnmounted(pod *corev1.Pod, claimName string) bool {
+	if len(pod.Spec.Containers) == 0 {
+		return false // trimPod drops the containers only if they mount all PVCs.
 	}
-	return !hasMount(pod, claim) && !hasDevice(pod, claim)
+	return !hasVolumeMount(pod, claimName) && !hasVolumeDevice(pod, claimName)
 }
 
-func hasMount(pod *corev1.Pod, claim string) bool {
-	return hasContainer(pod, func(c corev1.Container) bool {
-		return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return isVolumeOf(pod, m.Name, claim) })
+// hasVolumeMount reports whether a container or init container lists the named PVC under
+// volumeMounts.
+func hasVolumeMount(pod *corev1.Pod, claimName string) bool {
+	isForClaim := func(mount corev1.VolumeMount) bool { return volumeRefersTo(pod, mount.Name, claimName) }
+	return hasContainer(pod, func(container corev1.Container) bool {
+		return slices.ContainsFunc(container.VolumeMounts, isForClaim)
 	})
 }
 
-func hasDevice(pod *corev1.Pod, claim string) bool {
-	return hasContainer(pod, func(c corev1.Container) bool {
-		return slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return isVolumeOf(pod, d.Name, claim) })
+// hasVolumeDevice reports whether a container or init container lists the named PVC under
+// volumeDevices.
+func hasVolumeDevice(pod *corev1.Pod, claimName string) bool {
+	isForClaim := func(device corev1.VolumeDevice) bool { return volumeRefersTo(pod, device.Name, claimName) }
+	return hasContainer(pod, func(container corev1.Container) bool {
+		return slices.ContainsFunc(container.VolumeDevices, isForClaim)
 	})
 }
 
+// hasContainer reports whether any container or init container of the pod matches.
 func hasContainer(pod *corev1.Pod, matches func(corev1.Container) bool) bool {
 	return slices.ContainsFunc(pod.Spec.Containers, matches) || slices.ContainsFunc(pod.Spec.InitContainers, matches)
 }
 
-// isVolumeOf reports whether the pod's volume of that name is the named PVC.
-func isVolumeOf(pod *corev1.Pod, name, claim string) bool {
-	return claim != "" && slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
-		return v.Name == name && ClaimName(pod, &v) == claim
+// volumeRefersTo reports whether the named volume of the pod refers to the named PVC.
+func volumeRefersTo(pod *corev1.Pod, volumeName, claimName string) bool {
+	if claimName == "" {
+		return false // An empty name would match every volume that has no PVC.
+	}
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
+		return v.Name == volumeName && ClaimName(pod, &v) == claimName
 	})
 }

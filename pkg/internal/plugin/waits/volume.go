@@ -16,58 +16,110 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// VolumeWaits reports whether a PersistentVolume or its volume waits for its deletion.
+// This file explains why a PersistentVolume is not deleted yet. It asks the same guards as the
+// sidecar's deleter (package guard), and translates their verdict into a Wait.
+
+// reasonTerminating is the Reason of a deleted PersistentVolume that is waiting for something other
+// than the sidecar.
+const reasonTerminating = "Terminating"
+
+// VolumeWaits reports whether a PersistentVolume, or the volume behind it, is waiting to be deleted.
 func VolumeWaits(pv *corev1.PersistentVolume) bool {
 	return pv.DeletionTimestamp != nil || volume.ShouldDelete(pv)
 }
 
-// VolumeFacts are what can be seen of a PersistentVolume. OfVolume adds what the records tell to the Objects.
+// VolumeFacts is what a command has read about a PersistentVolume. It is the input of OfVolume.
 type VolumeFacts struct {
+	// Objects is how the guards look up other objects. OfVolume adds what the Records show.
 	Objects guard.Objects
 	Volume  provisioning.Volume
 	Now     time.Time
 	Attempts
-	// Attachments are those of the volume, with their status.
+	// Attachments are the VolumeAttachments of the volume, including their status.
 	Attachments []*storagev1.VolumeAttachment
-	// Records may be those of other volumes too.
+	// Records are the sidecar's records of CreateVolume operations. They may include those of other
+	// volumes.
 	Records []operations.Record
-	// RetryMax is --retry-interval-max of the sidecar.
+	// RetryMax is the sidecar's --retry-interval-max.
 	RetryMax time.Duration
-	// IgnoreDelays takes all delete delays to be over, as external-provisioner does.
+	// IgnoreDelays treats all delete delays as over, as external-provisioner does.
 	IgnoreDelays bool
-	// UnseenDelay names a delay that the volume may have although it shows none; "" for none.
+	// UnseenDelay names a delete delay that may apply although the objects don't show it, or is
+	// empty.
 	UnseenDelay string
 	// KeepsWorking is the result of Cluster.KeepsWorking.
 	KeepsWorking bool
 }
 
-// OfVolume returns why a PersistentVolume waits, and the facts and the verdict of the deleter's guards that this follows from.
+// OfVolume returns why a PersistentVolume is waiting. It also returns the facts and the verdict of
+// the guards from which the wait follows.
 func OfVolume(f VolumeFacts) (Wait, guard.Facts, guard.Verdict) {
-	f.Objects.Complete, f.Objects.Upcoming = f.complete, f.upcoming
+	f.Objects.Complete = f.completeFacts
+	f.Objects.Upcoming = f.upcomingVolumes
 	facts, verdict := f.Objects.Judge(f.Volume, f.Now)
-	w := f.describe(facts.Delay, verdict).notBefore(releaseOf(f.Volume.PV))
-	if !facts.Delay.Holds(f.Now) { // Only the time after the delay counts.
+
+	w := f.waitFromVerdict(verdict, facts.Delay).notBefore(releasedAt(f.Volume.PV))
+	if !facts.Delay.Holds(f.Now) {
+		// The time that the volume has spent in its delete delay doesn't count toward being stuck.
 		w = w.notBefore(facts.Delay.Until)
 	}
 	return w, facts, verdict
 }
 
-// releaseOf returns when the PersistentVolume began to wait.
-func releaseOf(pv *corev1.PersistentVolume) time.Time {
-	return Wait{}.notBefore(pv.CreationTimestamp.Time, timeOf(pv.Status.LastPhaseTransitionTime), timeOf(pv.DeletionTimestamp)).Since
+// waitFromVerdict translates the verdict of the guards. The first case that applies wins.
+func (f *VolumeFacts) waitFromVerdict(verdict guard.Verdict, delay provisioning.DeletionDelay) Wait {
+	pv := f.Volume.PV
+	switch {
+	case f.KeepsWorking:
+		return newWait(Intended, reasonTerminating, "it "+describeDeletedInUse(pv))
+	case IsDeletedInUse(pv):
+		return newWait(Transient, reasonTerminating, "it "+describeDeletedInUse(pv))
+	case verdict.Action == guard.Ignore && pv.DeletionTimestamp != nil:
+		return newWaitf(Transient, reasonTerminating,
+			"it has the finalizers %s, and %v", Enumerate(pv.Finalizers, ", "), verdict.Cause)
+	case verdict.Action == guard.Ignore:
+		return newWait(Unknown, ReasonUnknown, verdict.Cause.Error())
+	case verdict.Failing:
+		return newWait(Blocked, verdict.Reason, verdict.Cause.Error())
+	case verdict.Action == guard.AwaitDelay, verdict.Action == guard.AwaitUser:
+		return newWait(Intended, verdict.Reason, verdict.Cause.Error())
+	case verdict.Attachment != nil:
+		return f.waitForDetach(verdict)
+	case f.Sidecar.State == locate.Down:
+		// While the sidecar is down, none of the remaining cases would be the whole cause.
+		return f.waitForSidecar()
+	case verdict.Operation:
+		record, _ := RecordOf(pv, f.Records)
+		return OfFinished(record, f.Now)
+	case verdict.Action != guard.Delete:
+		return newWait(Transient, verdict.Reason, verdict.Cause.Error())
+	}
+
+	// The guards permit the deletion, but the sidecar may know of a delay that the command can't see.
+	w := f.waitForSidecar()
+	mayHaveUnseenDelay := f.UnseenDelay != "" && delay.Until.IsZero() && pv.DeletionTimestamp == nil
+	if w.Level == Transient && mayHaveUnseenDelay {
+		return newWait(Intended, ReasonUnknown, w.Cause+": it may be waiting for "+f.UnseenDelay)
+	}
+	return w
 }
 
-// running returns the operations that the sidecar has in its memory, as far as their records show them.
-func (f *VolumeFacts) running(yield func(*operations.Operation) bool) {
-	for _, record := range f.Records {
-		if record.Operation != nil && !record.Finished() && !record.Forgotten && !yield(record.Operation) {
-			return
+// waitForDetach returns why the volume is still attached to a node.
+func (f *VolumeFacts) waitForDetach(verdict guard.Verdict) Wait {
+	for _, attachment := range f.Attachments {
+		if failure := attachment.Status.DetachError; failure != nil {
+			return newWaitf(Blocked, verdict.Reason,
+				"the volume cannot be detached from node %s (VolumeAttachment %s): %s",
+				attachment.Spec.NodeName, attachment.Name, failure.Message)
 		}
 	}
+	return newWaitf(Transient, verdict.Reason,
+		"the volume is still attached to node %s", verdict.Attachment.Spec.NodeName)
 }
 
-// complete implements guard.Objects.Complete.
-func (f *VolumeFacts) complete(facts *guard.Facts) {
+// completeFacts implements guard.Objects.Complete. The sidecar knows its operations from memory,
+// whereas a command has only their records.
+func (f *VolumeFacts) completeFacts(facts *guard.Facts) {
 	pv := facts.Volume.PV
 	if !volume.ShouldDelete(pv) {
 		return
@@ -76,95 +128,75 @@ func (f *VolumeFacts) complete(facts *guard.Facts) {
 		facts.Delay = provisioning.DeletionDelay{}
 	}
 	_, facts.Recorded = RecordOf(pv, f.Records)
-	for op := range f.running {
-		if op.Source.UID != pv.Spec.ClaimRef.UID {
+
+	// Add the clones that the driver may still be copying from this volume.
+	for _, record := range f.Records {
+		op := record.Operation
+		if !isInProgress(record) || op.Source.UID != pv.Spec.ClaimRef.UID {
 			continue
 		}
-		clone := guard.Clone{Claim: claimOf(op)}
-		if orphaned := !op.Progress.OrphanedSince.IsZero(); orphaned {
-			clone.Until = releaseOf(pv).Add(f.RetryMax)
+		clone := guard.Clone{Claim: claimKeyOf(op)}
+		if !op.Progress.OrphanedSince.IsZero() {
+			// An orphaned clone holds up its source only for a limited time.
+			clone.Until = releasedAt(pv).Add(f.RetryMax)
 		}
 		facts.Clones = append(facts.Clones, clone)
 	}
 }
 
-// upcoming implements guard.Objects.Upcoming.
-func (f *VolumeFacts) upcoming(v provisioning.Volume) (found []provisioning.Volume) {
+// upcomingVolumes implements guard.Objects.Upcoming. It returns the volumes that are being created
+// and will share the directory of v.
+func (f *VolumeFacts) upcomingVolumes(v provisioning.Volume) []provisioning.Volume {
 	if !v.Directory.Known {
 		return nil
 	}
-	for op := range f.running {
-		other := provisioning.Volume{Name: op.VolumeName, Claim: claimOf(op), Directory: directory.OfRequest(op.Request.GetParameters())}
-		// The record of an open operation does not tell whether the driver is at work, so only a first call counts.
-		if !op.Progress.Open && other.Name != v.Name && v.SharesData(other) {
-			found = append(found, other)
+
+	var upcoming []provisioning.Volume
+	for _, record := range f.Records {
+		op := record.Operation
+		// Only a first call counts. Once a call has ended without a final answer, the operation is
+		// open, and its record does not show whether the driver is at work.
+		if !isInProgress(record) || op.Progress.Open {
+			continue
+		}
+		other := provisioning.Volume{
+			Name:      op.VolumeName,
+			Claim:     claimKeyOf(op),
+			Directory: directory.OfRequest(op.Request.GetParameters()),
+		}
+		if other.Name != v.Name && v.SharesData(other) {
+			upcoming = append(upcoming, other)
 		}
 	}
-	return found
+	return upcoming
 }
 
-func claimOf(op *operations.Operation) types.NamespacedName {
-	return types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}
-}
-
-// describe returns the wait that a verdict means.
-func (f *VolumeFacts) describe(delay provisioning.DeletionDelay, v guard.Verdict) Wait {
-	pv := f.Volume.PV
-	switch {
-	case f.KeepsWorking:
-		return wait(Intended, reasonTerminating, "it "+deletedInUse(pv))
-	case IsDeletedInUse(pv):
-		return wait(Transient, reasonTerminating, "it "+deletedInUse(pv))
-	case v.Action == guard.Ignore && pv.DeletionTimestamp != nil:
-		return waitf(Transient, reasonTerminating, "it has the finalizers %s, and %v", Enumerate(pv.Finalizers, ", "), v.Cause)
-	case v.Action == guard.Ignore:
-		return wait(Unknown, ReasonUnknown, v.Cause.Error())
-	case v.Failing:
-		return wait(Blocked, v.Reason, v.Cause.Error())
-	case v.Action == guard.AwaitDelay, v.Action == guard.AwaitUser:
-		return wait(Intended, v.Reason, v.Cause.Error())
-	case v.Attachment != nil:
-		return f.detach(v)
-	case f.Sidecar.State == locate.Down: // The other waits are not the whole cause then.
-		return f.outlook()
-	case v.Operation:
-		record, _ := RecordOf(pv, f.Records)
-		return OfFinished(record, f.Now)
-	case v.Action != guard.Delete:
-		return wait(Transient, v.Reason, v.Cause.Error())
-	}
-	w := f.outlook()
-	if w.Level == Transient && f.UnseenDelay != "" && delay.Until.IsZero() && pv.DeletionTimestamp == nil {
-		return wait(Intended, ReasonUnknown, w.Cause+": it may be waiting for "+f.UnseenDelay)
-	}
-	return w
-}
-
-// reasonTerminating is the Reason of a deleted PersistentVolume that waits for others than the sidecar.
-const reasonTerminating = "Terminating"
-
-// onRelease says what happens to the data when the PVC is gone, as far as the PersistentVolume tells.
-func onRelease(pv *corev1.PersistentVolume) retention.PodExit {
-	return retention.Held{PV: pv, ClassUnknown: true}.AfterPodExit()
-}
-
-// RecordOf returns the record that delays the deletion of the volume.
+// RecordOf returns the record of the operation that created the volume, or false if there is none.
+// Such a record delays the deletion of the volume.
 func RecordOf(pv *corev1.PersistentVolume, records []operations.Record) (operations.Record, bool) {
-	for _, r := range records {
-		if r.Operation != nil && locate.HasVolume(pv, r.Operation, nil) {
-			return r, true
+	for _, record := range records {
+		if record.Operation != nil && locate.HasVolume(pv, record.Operation, nil) {
+			return record, true
 		}
 	}
 	return operations.Record{}, false
 }
 
-// detach returns why the volume is still attached.
-func (f *VolumeFacts) detach(v guard.Verdict) Wait {
-	for _, a := range f.Attachments {
-		if failure := a.Status.DetachError; failure != nil {
-			return waitf(Blocked, v.Reason, "the volume cannot be detached from node %s (VolumeAttachment %s): %s",
-				a.Spec.NodeName, a.Name, failure.Message)
-		}
-	}
-	return waitf(Transient, v.Reason, "the volume is still attached to node %s", v.Attachment.Spec.NodeName)
+// releasedAt returns when the PersistentVolume began to wait for its deletion.
+func releasedAt(pv *corev1.PersistentVolume) time.Time {
+	return latest(
+		pv.CreationTimestamp.Time,
+		timeOrZero(pv.Status.LastPhaseTransitionTime),
+		timeOrZero(pv.DeletionTimestamp),
+	)
+}
+
+// describeRelease says what happens to the data once the PVC is gone, judging only by the
+// PersistentVolume.
+func describeRelease(pv *corev1.PersistentVolume) string {
+	return retention.Held{PV: pv, ClassUnknown: true}.AfterPodExit().Text
+}
+
+func claimKeyOf(op *operations.Operation) types.NamespacedName {
+	return types.NamespacedName{Namespace: op.Claim.Namespace, Name: op.Claim.Name}
 }

@@ -12,44 +12,58 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
+// This file selects and quotes the Warning events of a pod. It leaves out those whose cause is over,
+// and those that repeat what the state of objects has already shown.
+
 // maxWarnings limits how many Warnings of one pod are quoted.
 const maxWarnings = 5
 
-// withWarnings returns the state, which may be empty, and then the pod's current Warnings that add
-// to it, whatever they are about.
-func (u use) withWarnings(state string) string {
-	if _, err := u.Events["Pod"].in(u.pod.Namespace); err != nil {
-		return clauses(state, "its Warnings are unknown: "+Unreadable("list events", err))
+var (
+	// volumeNameRegexp captures the volume that an event of a pod is about.
+	volumeNameRegexp = regexp.MustCompile(`for volume "([^"]+)"`)
+	// volumeErrorPrefix matches what Kubernetes puts before the error of an attach or a mount.
+	volumeErrorPrefix = regexp.MustCompile(`\S+ failed for volume "[^"]+" : `)
+)
+
+// withWarnings returns state, followed by the pod's current Warnings that add to it, whatever they
+// are about. state describes what the objects show, and may be empty.
+func (p podClaim) withWarnings(state string) string {
+	if _, err := p.Events["Pod"].get(p.pod.Namespace); err != nil {
+		return joinClauses(state, "its Warnings are unknown: "+Unreadable("list events", err))
 	}
 
 	var quotes []string
-	seen := sets.New[string]()
-	for _, event := range u.currentWarnings(u.pod) {
-		shown := *event
-		shown.Message = strings.TrimPrefix(event.Message, "(combined from similar events): ")
-		volume := volumeIn(event)
-		if volume == "" || volume == u.pvc.Spec.VolumeName {
-			shown.Message = preamble.ReplaceAllString(shown.Message, "")
-			if repeats(shown.Message, state) {
+	quoted := sets.New[string]()
+	for _, event := range p.currentWarnings(p.pod) {
+		shortened := *event
+		shortened.Message = strings.TrimPrefix(event.Message, "(combined from similar events): ")
+		volumeName := volumeNameIn(event)
+		// A Warning about another volume of the pod keeps the prefix that names that volume.
+		if volumeName == "" || volumeName == p.claim.Spec.VolumeName {
+			shortened.Message = volumeErrorPrefix.ReplaceAllString(shortened.Message, "")
+			if addsNothing(shortened.Message, state) {
 				continue
 			}
 		}
 
-		// The kubelet repeats a message with its volumes in another order, and a driver with another ID.
-		if key := fmt.Sprint(volume, sets.List(wordsOf(shown.Message))); !seen.Has(key) {
-			seen.Insert(key)
-			quotes = append(quotes, QuoteEvent(&shown, u.Now))
+		// Duplicates are recognized by their set of words, because the kubelet repeats a message with
+		// the volumes in another order, and a driver repeats one with another ID.
+		key := fmt.Sprint(volumeName, sets.List(significantWords(shortened.Message)))
+		if !quoted.Has(key) {
+			quoted.Insert(key)
+			quotes = append(quotes, QuoteEvent(&shortened, p.Now))
 		}
 	}
 
 	if len(quotes) > maxWarnings {
 		quotes = append(quotes[:maxWarnings], fmt.Sprintf("and %d more", len(quotes)-maxWarnings))
 	}
-	return clauses(state, clauses(quotes...))
+	return joinClauses(state, joinClauses(quotes...))
 }
 
-// paraphrases maps the wording of a Warning from Kubernetes to that of the state that says the same.
-var paraphrases = map[string]string{
+// equivalentPhrases maps a phrase in a Warning from Kubernetes to the phrase with which this package
+// describes the same state.
+var equivalentPhrases = map[string]string{
 	"Back-off restarting failed container":            "is in CrashLoopBackOff",
 	"Multi-Attach error":                              "is still attached to node",
 	"Waiting for detach":                              "is still attached to node", // since Kubernetes 1.37
@@ -58,96 +72,129 @@ var paraphrases = map[string]string{
 	"but is specified in volume":                      "but the pod lists it under",
 }
 
-// repeats reports whether the message of a Warning says no more than the state.
-func repeats(message, state string) bool {
-	for theirs, ours := range paraphrases {
-		if strings.Contains(state, ours) && strings.Contains(message, theirs) {
+// addsNothing reports whether the message of an event says no more than the description of the state.
+func addsNothing(message, state string) bool {
+	if state == "" {
+		return false
+	}
+	for inMessage, inState := range equivalentPhrases {
+		if strings.Contains(message, inMessage) && strings.Contains(state, inState) {
 			return true
 		}
 	}
-	return state != "" && wordsOf(state).Insert("error").IsSuperset(wordsOf(message))
+
+	knownWords := significantWords(state)
+	knownWords.Insert("error") // This word alone is no news.
+	return knownWords.IsSuperset(significantWords(message))
 }
 
-func wordsOf(text string) sets.Set[string] {
+// significantWords returns the words of a text in lower case, without names, times and IDs.
+func significantWords(text string) sets.Set[string] {
 	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 	return sets.New(strings.FieldsFunc(Pattern(strings.ToLower(text), nil), isSeparator)...)
 }
 
-// recentEvents leaves out those from when the pod was still working. A probe fails for a while
-// before the pod stops being ready, so there is a margin.
-func (c *Cluster) recentEvents(pod *corev1.Pod) []*corev1.Event {
-	mayHaveWorked := pod.Status.Phase == corev1.PodRunning || pod.DeletionTimestamp != nil
-	return filter(c.Events["Pod"].seen()[pod.UID], func(e *corev1.Event) bool {
-		return !mayHaveWorked || lastSeen(e).Add(patience).After(waitingSince(pod))
-	})
-}
-
-// currentWarnings returns those that aren't known to be over, the newest first.
+// currentWarnings returns the pod's Warnings whose cause isn't known to be over, the newest first.
 func (c *Cluster) currentWarnings(pod *corev1.Pod) []*corev1.Event {
-	events := c.recentEvents(pod)
-	isMounted := c.isMounted(pod)
-	current := filter(events, func(e *corev1.Event) bool {
+	events := c.eventsSinceProblem(pod)
+	isMounted := c.areVolumesMounted(pod)
+
+	current := filter(events, func(event *corev1.Event) bool {
 		switch {
-		case slices.Contains(creating.failed, e.Reason):
+		case createStep.isFailure(event):
+			// The event is about the PVC of an ephemeral volume, which exists once the pod has a
+			// node.
 			return pod.Spec.NodeName == ""
-		case slices.Contains(attaching.failed, e.Reason):
-			ofVolume := filter(events, func(other *corev1.Event) bool { return volumeIn(other) == volumeIn(e) })
-			return !isMounted && !c.isAttached(pod, volumeIn(e)) && attaching.failure(ofVolume) != nil
-		case slices.Contains(mounting.failed, e.Reason):
+		case attachStep.isFailure(event):
+			return !isMounted && c.isAttachFailing(pod, volumeNameIn(event), events)
+		case mountStep.isFailure(event):
 			return !isMounted
 		}
-		return e.Type == corev1.EventTypeWarning
+		return event.Type == corev1.EventTypeWarning
 	})
 	slices.SortStableFunc(current, func(a, b *corev1.Event) int { return lastSeen(b).Compare(lastSeen(a)) })
 	return current
 }
 
-// isMounted reports whether the pod's status or its events show that all its volumes are mounted.
-func (c *Cluster) isMounted(pod *corev1.Pod) bool {
-	// No Warning outweighs this, because a restarted kubelet warns about volumes that have stayed mounted.
+// eventsSinceProblem returns the pod's events, except those from when the pod was still working.
+func (c *Cluster) eventsSinceProblem(pod *corev1.Pod) []*corev1.Event {
+	events := c.podEvents(pod)
+	mayHaveWorked := pod.Status.Phase == corev1.PodRunning || pod.DeletionTimestamp != nil
+	if !mayHaveWorked {
+		return events
+	}
+
+	// A probe fails for a while before the pod stops being ready, so there is a margin.
+	cutoff := waitingSince(pod).Add(-stuckAfter)
+	return filter(events, func(event *corev1.Event) bool { return lastSeen(event).After(cutoff) })
+}
+
+// areVolumesMounted reports whether the pod's status or events show that all its volumes are mounted.
+func (c *Cluster) areVolumesMounted(pod *corev1.Pod) bool {
+	// No Warning outweighs this, because a restarted kubelet warns about volumes that have stayed
+	// mounted.
 	if hasRunningContainer(pod) || pod.Status.Phase == corev1.PodSucceeded {
 		return true
 	}
 
-	events := c.recentEvents(pod)
-	failure := mounting.failure(events)
-	at, isMounted := mountedAt(pod)
-	if failure != nil { // A mount can fail again after a container has started.
-		isOver := at.IsZero() || !lastSeen(failure).After(at)
-		return isMounted && isOver
+	events := c.eventsSinceProblem(pod)
+	failure := mountStep.currentFailure(events)
+	if statusShowsMounted(pod) {
+		// A mount can fail again after a container has started.
+		started := lastContainerStart(pod)
+		hasFailedSince := failure != nil && !started.IsZero() && lastSeen(failure).After(started)
+		return !hasFailedSince
+	}
+	if failure != nil {
+		return false
 	}
 
-	next := newestOf(events, mounting.over...)
-	if isMounted || next == nil {
-		return isMounted
+	// The status shows nothing, but an event may come from a step after the mounts. If the pod has
+	// run before, that event counts only if it is newer than the pod's problem.
+	laterStep := newestEvent(events, mountStep.doneReasons...)
+	if laterStep == nil {
+		return false
 	}
-	return awaitsStart(pod) || lastSeen(next).After(waitingSince(pod))
+	return awaitsStart(pod) || lastSeen(laterStep).After(waitingSince(pod))
 }
 
-// isAttached reports whether a PersistentVolume is attached to the pod's node. Without a name, all
-// those of the pod have to be.
-func (c *Cluster) isAttached(pod *corev1.Pod, pv string) bool {
-	if pv != "" {
-		return slices.ContainsFunc(c.Attachments.seen()[pv], func(a *storagev1.VolumeAttachment) bool {
-			return a.Spec.NodeName == pod.Spec.NodeName && a.Status.Attached
-		})
+// isAttachFailing reports whether neither a VolumeAttachment nor a later event shows that a failed
+// attach has succeeded since. pvName is empty if the failure names no volume.
+func (c *Cluster) isAttachFailing(pod *corev1.Pod, pvName string, events []*corev1.Event) bool {
+	if pvName == "" && c.areAllVolumesAttached(pod) {
+		return false
 	}
+	if pvName != "" && c.isAttached(pod, pvName) {
+		return false
+	}
+	aboutVolume := filter(events, func(event *corev1.Event) bool { return volumeNameIn(event) == pvName })
+	return attachStep.currentFailure(aboutVolume) != nil
+}
+
+// areAllVolumesAttached reports whether the pod has PVCs, and all their volumes are attached to its
+// node.
+func (c *Cluster) areAllVolumesAttached(pod *corev1.Pod) bool {
 	names := claimNames(pod)
-	return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool {
-		claim, _ := c.claim(pod.Namespace, name)
-		return claim == nil || claim.Spec.VolumeName == "" || !c.isAttached(pod, claim.Spec.VolumeName)
+	for _, name := range names {
+		claim, _ := c.findClaim(pod.Namespace, name)
+		if claim == nil || claim.Spec.VolumeName == "" || !c.isAttached(pod, claim.Spec.VolumeName) {
+			return false
+		}
+	}
+	return len(names) > 0
+}
+
+// isAttached reports whether the named PersistentVolume is attached to the pod's node.
+func (c *Cluster) isAttached(pod *corev1.Pod, pvName string) bool {
+	return slices.ContainsFunc(c.Attachments.bestEffort()[pvName], func(attachment *storagev1.VolumeAttachment) bool {
+		return attachment.Spec.NodeName == pod.Spec.NodeName && attachment.Status.Attached
 	})
 }
 
-var (
-	namedVolume = regexp.MustCompile(`for volume "([^"]+)"`)
-	// preamble matches what Kubernetes puts before the error of an attach or a mount.
-	preamble = regexp.MustCompile(`\S+ failed for volume "[^"]+" : `)
-)
-
-// volumeIn returns the volume that an event of a pod names, or "". For a PVC, that is its PersistentVolume.
-func volumeIn(event *corev1.Event) string {
-	if match := namedVolume.FindStringSubmatch(event.Message); match != nil {
+// volumeNameIn returns the volume that an event of a pod names, or "". For a volume with a PVC,
+// Kubernetes uses the name of the PersistentVolume.
+func volumeNameIn(event *corev1.Event) string {
+	if match := volumeNameRegexp.FindStringSubmatch(event.Message); match != nil {
 		return match[1]
 	}
 	return ""

@@ -13,105 +13,152 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// Workloads has, by namespace, the workloads that use PVCs and lack pods.
-type Workloads map[string][]*creator
+// This file works out which pods and PVCs a workload should create, but has not created.
 
-// creator is a workload, reduced to what tells which pods and PVCs it should create.
-type creator struct {
+const kindDeployment = "Deployment"
+
+// Workloads has the workloads that use PVCs and lack pods, keyed by namespace.
+type Workloads map[string][]*workloadSummary
+
+// workloadSummary is a Deployment, StatefulSet, DaemonSet or Job, reduced to the fields that show
+// which pods and PVCs it should create.
+type workloadSummary struct {
 	kind string
 	key  types.NamespacedName
 	uid  types.UID
-	// wanted and existing count its pods.
-	wanted, existing int32
-	// shared has the names of the PVCs that all its pods use.
-	shared []string
-	// refusal is the message of a Deployment's ReplicaFailure condition. Other kinds have only events.
-	refusal string
-	// templates and firstOrdinal are those of a StatefulSet.
-	templates    []corev1.PersistentVolumeClaim
+
+	// wantedPods is how many pods should exist. It is 1 for any Job that should be running.
+	wantedPods int32
+	// existingPods is how many pods exist according to the workload's status.
+	existingPods int32
+	// sharedClaims has the names of the PVCs that all its pods use. Only Workloads.Add sets it.
+	sharedClaims []string
+
+	// replicaFailure is the message of a Deployment's ReplicaFailure condition, or is empty. The
+	// other kinds report a failure to create a pod only in events.
+	replicaFailure string
+	// claimTemplates are the volumeClaimTemplates of a StatefulSet.
+	claimTemplates []corev1.PersistentVolumeClaim
+	// firstOrdinal is the ordinal of the first pod of a StatefulSet.
 	firstOrdinal int
 }
 
 // Add keeps a Deployment, StatefulSet, DaemonSet or Job if it uses PVCs and lacks pods.
 func (all Workloads) Add(object metav1.Object) {
-	w, volumes := creatorOf(object)
+	summary, volumes := summarizeWorkload(object)
 	for _, v := range volumes {
 		if v.PersistentVolumeClaim != nil {
-			w.shared = append(w.shared, v.PersistentVolumeClaim.ClaimName)
+			summary.sharedClaims = append(summary.sharedClaims, v.PersistentVolumeClaim.ClaimName)
 		}
 	}
 
-	lacksPods := w.existing < w.wanted || w.refusal != ""
-	if lacksPods && len(w.shared)+len(w.templates) > 0 && object.GetDeletionTimestamp() == nil {
-		all[w.key.Namespace] = append(all[w.key.Namespace], w)
+	lacksPods := summary.existingPods < summary.wantedPods || summary.replicaFailure != ""
+	usesClaims := len(summary.sharedClaims) > 0 || len(summary.claimTemplates) > 0
+	if lacksPods && usesClaims && object.GetDeletionTimestamp() == nil {
+		all[summary.key.Namespace] = append(all[summary.key.Namespace], summary)
 	}
 }
 
-func creatorOf(object metav1.Object) (*creator, []corev1.Volume) {
-	w := &creator{key: KeyOf(object), uid: object.GetUID()}
-	switch o := object.(type) {
+// summarizeWorkload returns the summary of a workload, and the volumes of its pod template. For an
+// object of any other kind, such as a pod, the summary has only the key and the UID.
+func summarizeWorkload(object metav1.Object) (*workloadSummary, []corev1.Volume) {
+	summary := &workloadSummary{key: KeyOf(object), uid: object.GetUID()}
+	var volumes []corev1.Volume
+
+	switch typed := object.(type) {
 	case *appsv1.Deployment:
-		w.kind = "Deployment"
-		w.wanted = ptr.Deref(o.Spec.Replicas, 1)
-		w.existing = o.Status.Replicas
-		for _, c := range o.Status.Conditions {
-			if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue && o.Status.UpdatedReplicas < w.wanted {
-				w.refusal = c.Message
-			}
+		summary.kind = kindDeployment
+		summary.wantedPods = ptr.Deref(typed.Spec.Replicas, 1)
+		summary.existingPods = typed.Status.Replicas
+		if typed.Status.UpdatedReplicas < summary.wantedPods {
+			summary.replicaFailure = replicaFailureOf(typed)
 		}
-		return w, o.Spec.Template.Spec.Volumes
+		volumes = typed.Spec.Template.Spec.Volumes
 	case *appsv1.StatefulSet:
-		w.kind = "StatefulSet"
-		w.wanted = ptr.Deref(o.Spec.Replicas, 1)
-		w.existing = o.Status.Replicas
-		w.templates = o.Spec.VolumeClaimTemplates
-		w.firstOrdinal = int(ptr.Deref(o.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start)
-		// A template replaces the pod's volume of the same name.
-		return w, filter(o.Spec.Template.Spec.Volumes, func(v corev1.Volume) bool {
-			return !slices.ContainsFunc(w.templates, func(t corev1.PersistentVolumeClaim) bool { return t.Name == v.Name })
+		summary.kind = "StatefulSet"
+		summary.wantedPods = ptr.Deref(typed.Spec.Replicas, 1)
+		summary.existingPods = typed.Status.Replicas
+		summary.claimTemplates = typed.Spec.VolumeClaimTemplates
+		if typed.Spec.Ordinals != nil {
+			summary.firstOrdinal = int(typed.Spec.Ordinals.Start)
+		}
+		// A volumeClaimTemplate replaces the pod template's volume of the same name.
+		volumes = filter(typed.Spec.Template.Spec.Volumes, func(v corev1.Volume) bool {
+			return !summary.hasClaimTemplate(v.Name)
 		})
 	case *appsv1.DaemonSet:
-		w.kind = "DaemonSet"
-		w.wanted = o.Status.DesiredNumberScheduled
-		w.existing = o.Status.CurrentNumberScheduled
-		return w, o.Spec.Template.Spec.Volumes
+		summary.kind = "DaemonSet"
+		summary.wantedPods = typed.Status.DesiredNumberScheduled
+		summary.existingPods = typed.Status.CurrentNumberScheduled
+		volumes = typed.Spec.Template.Spec.Volumes
 	case *batchv1.Job:
-		w.kind = "Job"
-		w.existing = o.Status.Active
-		// Every condition of a Job means that it is suspended or over.
-		if !slices.ContainsFunc(o.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Status == corev1.ConditionTrue }) {
-			w.wanted = 1
+		summary.kind = "Job"
+		summary.existingPods = typed.Status.Active
+		if !isSuspendedOrOver(typed) {
+			summary.wantedPods = 1
 		}
-		return w, o.Spec.Template.Spec.Volumes
+		volumes = typed.Spec.Template.Spec.Volumes
 	}
-	return w, nil
+	return summary, volumes
 }
 
-func (w *creator) String() string { return w.kind + " " + w.key.Name }
+// replicaFailureOf returns the message of the Deployment's ReplicaFailure condition, or "".
+func replicaFailureOf(deployment *appsv1.Deployment) string {
+	var message string
+	for _, condition := range deployment.Status.Conditions {
+		if condition.Type == appsv1.DeploymentReplicaFailure && condition.Status == corev1.ConditionTrue {
+			message = condition.Message
+		}
+	}
+	return message
+}
+
+// isSuspendedOrOver reports whether the Job has a true condition. Every type of condition that a Job
+// can have means that it is suspended or over.
+func isSuspendedOrOver(job *batchv1.Job) bool {
+	return slices.ContainsFunc(job.Status.Conditions, func(condition batchv1.JobCondition) bool {
+		return condition.Status == corev1.ConditionTrue
+	})
+}
+
+// String returns the kind and name, for use in a cause.
+func (w *workloadSummary) String() string {
+	return w.kind + " " + w.key.Name
+}
+
+func (w *workloadSummary) hasClaimTemplate(name string) bool {
+	return slices.ContainsFunc(w.claimTemplates, func(template corev1.PersistentVolumeClaim) bool {
+		return template.Name == name
+	})
+}
 
 // templateOf returns the template from which a StatefulSet creates the named PVC, and the name of
-// the pod that gets it. The template is nil if there is none.
-func (w *creator) templateOf(claim string) (_ *corev1.PersistentVolumeClaim, pod string) {
-	for i := range w.templates {
-		suffix, found := strings.CutPrefix(claim, w.templates[i].Name+"-"+w.key.Name+"-")
+// the pod that gets the PVC. The template is nil if the PVC belongs to none of the wanted pods.
+func (w *workloadSummary) templateOf(claimName string) (_ *corev1.PersistentVolumeClaim, podName string) {
+	for i := range w.claimTemplates {
+		// Such a PVC is named <template>-<StatefulSet>-<ordinal>.
+		suffix, found := strings.CutPrefix(claimName, w.claimTemplates[i].Name+"-"+w.key.Name+"-")
 		if !found {
 			continue
 		}
 		if ordinal, err := strconv.Atoi(suffix); err == nil && w.wantsOrdinal(ordinal) {
-			return &w.templates[i], w.key.Name + "-" + suffix
+			return &w.claimTemplates[i], w.key.Name + "-" + suffix
 		}
 	}
 	return nil, ""
 }
 
-func (w *creator) wantsOrdinal(ordinal int) bool {
-	return ordinal >= w.firstOrdinal && ordinal-w.firstOrdinal < int(w.wanted)
+// wantsOrdinal reports whether a StatefulSet should have a pod with this ordinal.
+func (w *workloadSummary) wantsOrdinal(ordinal int) bool {
+	return ordinal >= w.firstOrdinal && ordinal-w.firstOrdinal < int(w.wantedPods)
 }
 
-// nextClaims returns the PVCs of a StatefulSet at least up to those of its first missing pod.
-func (w *creator) nextClaims() (keys []types.NamespacedName) {
-	for _, template := range w.templates {
-		for i := range int(w.existing) + 1 {
+// claimsThroughNextPod returns the names of a StatefulSet's PVCs for one more pod than exists, so
+// that they include those of its first missing pod. It returns nil for other workloads.
+func (w *workloadSummary) claimsThroughNextPod() []types.NamespacedName {
+	var keys []types.NamespacedName
+	for _, template := range w.claimTemplates {
+		for i := range int(w.existingPods) + 1 {
 			name := template.Name + "-" + w.key.Name + "-" + strconv.Itoa(w.firstOrdinal+i)
 			keys = append(keys, types.NamespacedName{Namespace: w.key.Namespace, Name: name})
 		}
@@ -119,10 +166,10 @@ func (w *creator) nextClaims() (keys []types.NamespacedName) {
 	return keys
 }
 
-// workloadsOf returns the workloads that lack pods and use the PVC.
-func (c *Cluster) workloadsOf(claim types.NamespacedName) []*creator {
-	return filter(c.Workloads.seen()[claim.Namespace], func(w *creator) bool {
-		template, _ := w.templateOf(claim.Name)
-		return template != nil || slices.Contains(w.shared, claim.Name)
+// workloadsUsing returns the workloads that lack pods and use the PVC.
+func (c *Cluster) workloadsUsing(claim types.NamespacedName) []*workloadSummary {
+	return filter(c.Workloads.bestEffort()[claim.Namespace], func(summary *workloadSummary) bool {
+		template, _ := summary.templateOf(claim.Name)
+		return template != nil || slices.Contains(summary.sharedClaims, claim.Name)
 	})
 }

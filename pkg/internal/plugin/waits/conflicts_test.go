@@ -71,7 +71,7 @@ func TestConflicts(t *testing.T) {
 				pv.Annotations[wellknown.AnnFirstCreated] = pv.CreationTimestamp.Format(time.RFC3339)
 				pv.CreationTimestamp = metav1.Unix(tc.repairedAt, 0)
 			}
-			got, err := f.conflicts([]*corev1.Pod{pod})
+			got, err := f.findConflicts([]*corev1.Pod{pod})
 			if !errors.Is(err, tc.nodesErr) || len(got) != min(len(tc.want), 1) {
 				t.Fatalf("got %d conflicts and error %v", len(got), err)
 			}
